@@ -1,0 +1,161 @@
+//! The settings of a member, and the errors for invalid settings and values.
+
+use std::fmt;
+use std::net::SocketAddr;
+use std::ops::RangeInclusive;
+use std::time::Duration;
+
+use bytes::Bytes;
+use quorate_core::NodeId;
+use thiserror::Error;
+
+/// The settings of a member. The defaults suit a local network.
+#[derive(Clone, Eq, PartialEq)]
+#[non_exhaustive]
+pub struct Config {
+    /// The id of this node. The 256 greatest ids are reserved for seeds.
+    pub node: NodeId,
+    /// The address at which other members reach this node. The socket may listen elsewhere, for
+    /// example at `0.0.0.0`.
+    pub address: SocketAddr,
+    /// At most 512 bytes that other members learn together with this node. Default: empty.
+    pub metadata: Bytes,
+    /// A number below 2^63 that is greater at every start. Default: 0, for which `Cluster` takes
+    /// the milliseconds since 1970. A node whose generation is too low raises it by itself.
+    pub generation: u64,
+    /// The secret of the cluster: `Cluster` drops datagrams that were not made with it. Default: 16
+    /// zeros, with which anyone who reaches the port can change the list.
+    pub key: [u8; 16],
+    /// The time between two probes, from 1 ms to an hour. An ack may take half of it. Shorter
+    /// intervals detect failures sooner, and cost more messages. Default: 1 s.
+    pub probe_interval: Duration,
+    /// The number of probe intervals in which a suspect must refute a confirmed suspicion, among up
+    /// to 10 members. Greater values give fewer false alarms, and later detection. Default: 4.
+    pub suspicion_mult: u32,
+    /// The factor by which that time is longer if no other member confirms the suspicion. 1 turns
+    /// this part of Lifeguard off. Default: 6.
+    pub max_suspicion_mult: u32,
+    /// The greatest number of probe intervals that an unhealthy node adds to each of its probes. 0
+    /// turns this part of Lifeguard off. Default: 8.
+    pub max_health: u8,
+    /// The greatest number of members that are up, including this node. Further ones are ignored
+    /// and counted. Default: 16,384.
+    pub max_members: usize,
+    /// The size of the longest message; `Cluster` adds 24 bytes. All members need the same value.
+    /// Datagrams above the MTU of the network are often lost. Default: 1,400.
+    pub max_packet_bytes: usize,
+    /// How long a dead member is remembered. Partitions that last longer heal only through seeds.
+    /// At most 4,096 dead members are remembered. Default: 24 h.
+    pub forget_after: Duration,
+}
+
+/// An invalid setting. Nothing was started: correct the setting.
+#[derive(Clone, Debug, Eq, Error, PartialEq)]
+#[non_exhaustive]
+pub enum ConfigError {
+    /// A number is too small or too large.
+    #[error("{field} is {found}, but must be from {min} to {max}")]
+    Number {
+        /// The name of the setting.
+        field: &'static str,
+        /// Its value.
+        found: u64,
+        /// The least valid value.
+        min: u64,
+        /// The greatest valid value.
+        max: u64,
+    },
+    /// A time is too short or too long.
+    #[error("{field} is {found:?}, but must be from {min:?} to {max:?}")]
+    Time {
+        /// The name of the setting.
+        field: &'static str,
+        /// Its value.
+        found: Duration,
+        /// The least valid value.
+        min: Duration,
+        /// The greatest valid value.
+        max: Duration,
+    },
+    /// An address has port 0, or is that of no single machine, such as `0.0.0.0`.
+    #[error("members cannot send to {0}: name the IP address of one machine, and a port above 0")]
+    Address(SocketAddr),
+    /// The metadata has more than 512 bytes, or the record of this node does not fit a packet.
+    #[error("the metadata is too large: {0}")]
+    Metadata(TooLarge),
+}
+
+/// Metadata, a key with its value, or all keys together are too large. Nothing has changed.
+#[derive(Clone, Copy, Debug, Eq, Error, PartialEq)]
+#[error("{bytes} bytes are above the limit of {max} bytes")]
+#[non_exhaustive]
+pub struct TooLarge {
+    /// The size that was refused.
+    pub bytes: usize,
+    /// The limit.
+    pub max: usize,
+}
+
+impl Config {
+    /// Returns the default settings of `node`, which other members reach at `address`.
+    #[must_use]
+    pub const fn new(node: NodeId, address: SocketAddr) -> Self {
+        Self {
+            node,
+            address,
+            metadata: Bytes::new(),
+            generation: 0,
+            key: [0; 16],
+            probe_interval: Duration::from_secs(1),
+            suspicion_mult: 4,
+            max_suspicion_mult: 6,
+            max_health: 8,
+            max_members: 16_384,
+            max_packet_bytes: 1400,
+            forget_after: Duration::from_secs(24 * 3600),
+        }
+    }
+}
+
+impl TooLarge {
+    pub(crate) const fn check(bytes: usize, max: usize) -> Result<(), Self> {
+        if bytes <= max { Ok(()) } else { Err(Self { bytes, max }) }
+    }
+}
+
+/// Leaves out the key, so that logs do not reveal it.
+impl fmt::Debug for Config {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Config")
+            .field("node", &self.node)
+            .field("address", &self.address)
+            .field("metadata", &self.metadata)
+            .field("generation", &self.generation)
+            .field("probe_interval", &self.probe_interval)
+            .field("suspicion_mult", &self.suspicion_mult)
+            .field("max_suspicion_mult", &self.max_suspicion_mult)
+            .field("max_health", &self.max_health)
+            .field("max_members", &self.max_members)
+            .field("max_packet_bytes", &self.max_packet_bytes)
+            .field("forget_after", &self.forget_after)
+            .finish_non_exhaustive()
+    }
+}
+
+pub(crate) fn check_number(
+    field: &'static str,
+    found: u64,
+    valid: RangeInclusive<u64>,
+) -> Result<(), ConfigError> {
+    let error = ConfigError::Number { field, found, min: *valid.start(), max: *valid.end() };
+    valid.contains(&found).then_some(()).ok_or(error)
+}
+
+pub(crate) fn check_time(
+    field: &'static str,
+    found: Duration,
+    valid: RangeInclusive<Duration>,
+) -> Result<(), ConfigError> {
+    let error = ConfigError::Time { field, found, min: *valid.start(), max: *valid.end() };
+    valid.contains(&found).then_some(()).ok_or(error)
+}

@@ -1,0 +1,3 @@
+//! The protocol.
+
+pub(crate) type Packet = std::convert::Infallible;

@@ -1,0 +1,1 @@
+//! The tests of this crate. Run one module with `cargo test -p quorate-membership MODULE::`.
