@@ -9,6 +9,8 @@ use bytes::Bytes;
 use quorate_core::NodeId;
 use thiserror::Error;
 
+use crate::message::COUNTER_MAX;
+
 /// The settings of a member. The defaults suit a local network.
 #[derive(Clone, Eq, PartialEq)]
 #[non_exhaustive]
@@ -26,7 +28,7 @@ pub struct Config {
     /// The secret of the cluster: `Cluster` drops datagrams that were not made with it. Default: 16
     /// zeros, with which anyone who reaches the port can change the list.
     pub key: [u8; 16],
-    /// The time between two probes, from 1 ms to an hour. An ack may take half of it. Shorter
+    /// The time between two probes, from 2 ms to an hour. An ack may take half of it. Shorter
     /// intervals detect failures sooner, and cost more messages. Default: 1 s.
     pub probe_interval: Duration,
     /// The number of probe intervals in which a suspect must refute a confirmed suspicion, among up
@@ -41,8 +43,8 @@ pub struct Config {
     /// The greatest number of members that are up, including this node. Further ones are ignored
     /// and counted. Default: 16,384.
     pub max_members: usize,
-    /// The size of the longest message; `Cluster` adds 24 bytes. All members need the same value.
-    /// Datagrams above the MTU of the network are often lost. Default: 1,400.
+    /// The size of the longest message, at least 600; `Cluster` adds 24 bytes. All members need the
+    /// same value. Datagrams above the MTU of the network are often lost. Default: 1,400.
     pub max_packet_bytes: usize,
     /// How long a dead member is remembered. Partitions that last longer heal only through seeds.
     /// At most 4,096 dead members are remembered. Default: 24 h.
@@ -115,6 +117,25 @@ impl Config {
             forget_after: Duration::from_secs(24 * 3600),
         }
     }
+
+    pub(crate) fn check(&self) -> Result<(), ConfigError> {
+        let shortest = Duration::from_millis(2);
+        let hour = Duration::from_secs(3600);
+        check_number("node", self.node.0, 0..=NODE_MAX)?;
+        check_address(self.address)?;
+        check_number("generation", self.generation, 0..=COUNTER_MAX)?;
+        check_time("probe_interval", self.probe_interval, shortest..=hour)?;
+        check_number("suspicion_mult", self.suspicion_mult.into(), 1..=1000)?;
+        check_number("max_suspicion_mult", self.max_suspicion_mult.into(), 1..=1000)?;
+        check_number("max_members", self.max_members as u64, 1..=1 << 20)?;
+        check_number("max_packet_bytes", self.max_packet_bytes as u64, PACKET_BYTES)?;
+        check_time("forget_after", self.forget_after, shortest..=hour * 24 * 3650)?;
+        self.check_metadata(&self.metadata).map_err(ConfigError::Metadata)
+    }
+
+    pub(crate) fn check_metadata(&self, metadata: &[u8]) -> Result<(), TooLarge> {
+        TooLarge::check(metadata.len(), METADATA_BYTES_MAX.min(self.max_packet_bytes - SYNC_BYTES))
+    }
 }
 
 impl TooLarge {
@@ -159,3 +180,22 @@ pub(crate) fn check_time(
     let error = ConfigError::Time { field, found, min: *valid.start(), max: *valid.end() };
     valid.contains(&found).then_some(()).ok_or(error)
 }
+
+pub(crate) const fn check_address(address: SocketAddr) -> Result<(), ConfigError> {
+    let ip = address.ip().to_canonical();
+    if address.port() == 0 || ip.is_unspecified() || ip.is_multicast() {
+        return Err(ConfigError::Address(address));
+    }
+    Ok(())
+}
+
+/// The greatest id of a member. Greater ones stand for the seeds of `Cluster`.
+pub(crate) const NODE_MAX: u64 = u64::MAX - 256;
+
+pub(crate) const METADATA_BYTES_MAX: usize = 512;
+
+/// The size of the longest `Sync` with the record of its sender, apart from the metadata.
+const SYNC_BYTES: usize = 594;
+
+/// From room for a `Sync` to the longest UDP datagram, less the 24 bytes of `Cluster`.
+const PACKET_BYTES: RangeInclusive<u64> = 600..=65_483;

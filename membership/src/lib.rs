@@ -1,15 +1,20 @@
 #![doc = include_str!("../README.md")]
 
 mod change;
+mod cluster;
 mod config;
+mod event;
 mod gossip;
 mod member;
 mod message;
 mod swim;
 
 pub use change::{Cause, Change};
+pub use cluster::{Cluster, JoinError};
 pub use config::{Config, ConfigError, TooLarge};
+pub use event::{Event, Stats};
 pub use member::{Member, State};
 pub use message::Message;
+pub use swim::Swim;
 
 pub use quorate_core::{self, Instant, NodeId};

@@ -1,3 +1,329 @@
-//! The protocol.
+//! The list of members, kept by probes and gossip.
+//!
+//! Source: Das, Gupta and Motivala, "SWIM: Scalable Weakly-consistent Infection-style Process Group
+//! Membership Protocol" (2002), sections 3 and 4; Dadgar, Phillips and Currey, "Lifeguard: Local
+//! Health Awareness for More Accurate Failure Detection" (2018), section IV.
+//!
+//! ```text
+//!          a probe fails             the suspicion expires            `forget_after`
+//!  Alive -----------------> Suspect -----------------------> Dead ------------------> unknown
+//!    ^                         |                               |
+//!    +-------------------------+-------------------------------+
+//!       the member raises its incarnation, or its generation
+//! ```
+//!
+//! `probe` finds suspects, and `suspicion` decides when they are dead. `merge` applies records of
+//! other members, and `identity` those of the local node. `spread` gossips changes, `sync` fetches
+//! the records that gossip has missed, and `seeds` finds the cluster.
 
-pub(crate) type Packet = std::convert::Infallible;
+mod formulas;
+mod identity;
+mod merge;
+mod packet;
+mod probe;
+mod ranking;
+mod seeds;
+mod spread;
+mod suspicion;
+mod sync;
+mod table;
+mod update;
+
+use std::convert::Infallible;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use quorate_core::{FetchId, Instant, NodeId, OutputOf, Outputs, Protocol, SplitMix64, WriteId};
+
+use crate::message::Content;
+use crate::{Change, Config, ConfigError, Event, Member, Message, State, Stats};
+use identity::{Departure, Takeover};
+use merge::Source;
+use packet::Body;
+use probe::Probes;
+use ranking::Ranking;
+use seeds::Seeds;
+use suspicion::Suspicions;
+use sync::Syncing;
+use table::Table;
+
+pub(crate) use identity::LEAVE_WITHIN;
+pub(crate) use packet::Packet;
+
+/// The core that keeps the list of members: SWIM with Lifeguard, without I/O.
+///
+/// [`Cluster`](crate::Cluster) runs it over UDP. With another transport, use
+/// `quorate_transport::drive` and `NoStorage`. That transport must authenticate senders itself.
+///
+/// # Invariants
+///
+/// - The record of a node is only replaced by a greater one, in the order of generation,
+///   incarnation, state, address and metadata.
+/// - Between two [`Change::Up`] of a member there is exactly one [`Change::Down`].
+/// - No message is longer than `max_packet_bytes`, or causes more than two messages in answer.
+/// - Probes and suspicions expire only in `handle_timeout`. A driver that is late should first hand
+///   over the messages that have arrived.
+#[derive(Clone, Debug, PartialEq)]
+#[doc(alias = "Lifeguard", alias = "memberlist")]
+pub struct Swim {
+    config: Config,
+    now: Instant,
+    random: SplitMix64,
+    table: Table,
+    /// When to forget each member that is not up.
+    tombstones: Ranking<Instant>,
+    /// How often each changed record will still be sent.
+    pending: Ranking<u32>,
+    /// The earliest time for the next round of gossip.
+    gossip_at: Instant,
+    /// Until when each sender is not told again that its record is outdated.
+    corrected_until: Ranking<Instant>,
+    probes: Probes,
+    health: u8,
+    suspicions: Suspicions,
+    syncing: Syncing,
+    seeds: Seeds,
+    takeover: Option<Takeover>,
+    departure: Option<Departure>,
+    outputs: Outputs<OutputOf<Self>>,
+    stats: Stats,
+}
+
+impl Swim {
+    /// Makes a cluster of one. Its first delivery is [`Change::Up`] of the local node. Each start
+    /// of each node needs another `seed`.
+    ///
+    /// # Errors
+    ///
+    /// [`ConfigError`] if a setting is invalid.
+    pub fn new(config: Config, seed: u64, now: Instant) -> Result<Self, ConfigError> {
+        config.check()?;
+        let local = Member {
+            node: config.node,
+            // Messages do not carry the scope of an IPv6 address.
+            address: SocketAddr::new(config.address.ip(), config.address.port()),
+            metadata: config.metadata.clone(),
+            state: State::Alive,
+            generation: config.generation,
+            incarnation: 0,
+        };
+        let mut outputs = Outputs::default();
+        outputs.deliver(Change::Up(local.clone()));
+        let mut random = SplitMix64::new(seed);
+        // Nodes that start together must not probe and reconnect together.
+        let phase = config.probe_interval * (1 + (random.next_u64() & 0x3ff) as u32) / 0x400;
+        Ok(Self {
+            table: Table::new(local, random.next_u64()),
+            tombstones: Ranking::default(),
+            pending: Ranking::default(),
+            gossip_at: now,
+            corrected_until: Ranking::default(),
+            probes: Probes::new(now + phase, &mut random),
+            health: 0,
+            suspicions: Suspicions::default(),
+            syncing: Syncing::default(),
+            seeds: Seeds::new(now, phase),
+            takeover: None,
+            departure: None,
+            stats: Stats::default(),
+            config,
+            now,
+            random,
+            outputs,
+        })
+    }
+
+    /// Returns the members that are up, by id. The local node is one of them until it leaves. Takes
+    /// O(n log n) time.
+    pub fn members(&self) -> impl Iterator<Item = &Member> {
+        let mut members: Vec<_> = self.table.up().collect();
+        members.sort_unstable_by_key(|member| member.node);
+        members.into_iter()
+    }
+
+    /// Returns the record of `node`, even if that member is dead or has left. Takes O(1) time.
+    #[must_use]
+    pub fn get(&self, node: NodeId) -> Option<&Member> {
+        self.table.get(node)
+    }
+
+    /// Returns a hash of the members that are up. Nodes with equal lists have equal digests,
+    /// whichever members they suspect.
+    #[must_use]
+    pub const fn digest(&self) -> u64 {
+        self.table.digest()
+    }
+
+    /// Returns the health of the local node, from 0 (good) to `max_health`.
+    #[must_use]
+    pub const fn health(&self) -> u8 {
+        self.health
+    }
+
+    /// Returns the counters.
+    #[must_use]
+    pub const fn stats(&self) -> &Stats {
+        &self.stats
+    }
+
+    pub(crate) const fn stats_mut(&mut self) -> &mut Stats {
+        &mut self.stats
+    }
+
+    /// Returns the member that is up and has started first. If none is up, the local node.
+    pub(crate) fn oldest(&self) -> &Member {
+        let oldest = self.table.up().min_by_key(|member| (member.generation, member.node));
+        oldest.unwrap_or_else(|| self.table.local())
+    }
+
+    fn observe(&mut self, now: Instant) {
+        self.now = self.now.max(now);
+        // If gossip resumes, a round in the past would look like a late `handle_timeout`.
+        if self.gossip_deadline().is_none() {
+            self.gossip_at = self.gossip_at.max(self.now);
+        }
+    }
+
+    fn handle_packet(&mut self, from: NodeId, packet: Packet) {
+        let Packet { generation, digest, body, updates, .. } = packet;
+        let local = self.config.node;
+        let sent_before = self.stats.sent;
+        let digest_before = self.digest();
+        let source = if let Body::Records { .. } = body { Source::Records } else { Source::Gossip };
+        // The nodes whose records the sender needs.
+        let mut owed = Vec::new();
+        for update in packet::updates(updates) {
+            if update.member.node != local {
+                self.merge(update, from, source);
+                continue;
+            }
+            // The ack repeats an earlier refutation that the sender has missed.
+            let is_accused = update.member.state != State::Alive;
+            let is_raised = self.handle_own_record(&update.member);
+            if is_raised || is_accused && matches!(body, Body::Ping { .. }) {
+                owed = vec![local];
+            }
+        }
+        owed.extend(self.take_correction(from, generation));
+        match body {
+            Body::Ping { sequence, generation } => {
+                self.handle_ping(from, sequence, generation, std::mem::take(&mut owed));
+            }
+            Body::Ack { sequence } => self.handle_ack(from, generation, sequence),
+            Body::PingRequest { sequence, node, generation } => {
+                self.handle_ping_request(from, sequence, node, generation);
+            }
+            Body::Nack { sequence } => self.handle_nack(from, sequence),
+            Body::Updates => {}
+            Body::Sync { position, sums } => {
+                self.handle_sync(from, position, &sums, &std::mem::take(&mut owed));
+            }
+            Body::Records { position } => {
+                self.handle_records(from, position, digest_before != self.digest());
+            }
+        }
+        if !owed.is_empty() {
+            self.send(from, Body::Updates, &owed);
+        }
+        if self.stats.sent < sent_before + 2 {
+            self.compare_digest(from, digest);
+        }
+    }
+
+    /// Returns `sender` if it must be told that it is down or replaced, at most once a second.
+    fn take_correction(&mut self, sender: NodeId, generation: u64) -> Option<NodeId> {
+        let held = self.table.get(sender)?;
+        let is_outdated = !held.state.is_up() || generation < held.generation;
+        if !is_outdated || self.corrected_until.rank(sender).is_some_and(|it| self.now < it) {
+            return None;
+        }
+        self.corrected_until.set(sender, self.now + Duration::from_secs(1));
+        Some(sender)
+    }
+
+    /// Extends probes and suspicions by the time for which this process did not run.
+    fn excuse_lateness(&mut self, deadline: Instant) {
+        let late = self.now.saturating_duration_since(deadline);
+        if LATE_MAX.min(self.config.probe_interval / 2) < late {
+            self.probes.postpone(late);
+            self.suspicions.postpone(late, self.now);
+            self.outputs.event(Event::Late(late));
+            self.change_health(1);
+        }
+    }
+
+    fn change_health(&mut self, change: i8) {
+        let health = formulas::changed_health(self.health, change, self.config.max_health);
+        if health != self.health {
+            self.health = health;
+            self.outputs.event(Event::Health(health));
+        }
+    }
+}
+
+impl Protocol for Swim {
+    type Message = Message;
+    type Record = Infallible;
+    type Query = Infallible;
+    type Answer = Infallible;
+    type Delivery = Change;
+    type Event = Event;
+
+    fn handle_message(&mut self, now: Instant, from: NodeId, message: Message) {
+        self.observe(now);
+        let Content::Swim(packet) = message.0 else { return };
+        self.stats.received += 1;
+        if self.has_left() || OUTPUTS_MAX <= self.outputs.len() {
+            self.stats.ignored += 1;
+        } else if from == self.config.node {
+            self.handle_own_packet(packet);
+        } else {
+            self.handle_packet(from, packet);
+        }
+    }
+
+    fn handle_persisted(&mut self, _: Instant, write: WriteId) {
+        self.outputs.handle_persisted(write);
+    }
+
+    fn handle_fetched(&mut self, _: Instant, _: FetchId, answer: Infallible) {
+        match answer {}
+    }
+
+    fn handle_timeout(&mut self, now: Instant) {
+        self.observe(now);
+        let Some(deadline) = self.poll_timeout().filter(|at| *at <= self.now) else { return };
+        if self.departure.is_some() {
+            return self.announce_departure();
+        }
+        self.excuse_lateness(deadline);
+        self.expire_suspicions();
+        self.run_probes();
+        self.run_seeds();
+        self.run_sweep();
+        self.run_gossip();
+        self.forget_tombstones();
+    }
+
+    fn poll_output(&mut self) -> Option<OutputOf<Self>> {
+        self.outputs.poll()
+    }
+
+    fn poll_timeout(&self) -> Option<Instant> {
+        if let Some(departure) = &self.departure {
+            return departure.deadline();
+        }
+        let next = self.probes.deadline().min(self.seeds.deadline());
+        let others = [self.suspicions.deadline(), self.gossip_deadline(), self.sweep_deadline()];
+        Some(others.into_iter().flatten().fold(next, Instant::min))
+    }
+}
+
+/// The number of members that relay a probe, receive a round of gossip, or hear of a departure.
+const FANOUT: usize = 3;
+
+/// The longest delay of `handle_timeout` that is normal. With short probe intervals, half of one.
+const LATE_MAX: Duration = Duration::from_millis(500);
+
+/// Messages are ignored while so many outputs wait for the driver.
+const OUTPUTS_MAX: usize = 1 << 16;

@@ -1,0 +1,193 @@
+//! The thread of a `Cluster`.
+//!
+//! ```text
+//! +-> take the datagrams that have arrived -> run deadlines -> send -> `on_change` -> wait -+
+//! +------------------------------------------------------------------------------------------+
+//! ```
+
+use std::collections::BTreeMap;
+use std::io::{self, ErrorKind};
+use std::net::SocketAddr;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::BytesMut;
+use quorate_core::{Instant, NodeId, Output, Protocol as _};
+
+use super::datagram::{self, Invalid};
+use super::{Cores, Shared};
+use crate::message::Content;
+use crate::{Change, Config, Event, Message};
+
+pub(super) struct Worker {
+    shared: Arc<Shared>,
+    node: NodeId,
+    key: [u8; 16],
+    seeds: BTreeMap<NodeId, SocketAddr>,
+    /// The outputs of the cores, which are carried out after the lock is released.
+    messages: Vec<(SocketAddr, Message)>,
+    changes: Vec<Change>,
+    events: Vec<Event>,
+}
+
+impl Worker {
+    pub(super) fn new(
+        config: &Config,
+        shared: Arc<Shared>,
+        seeds: Vec<(NodeId, SocketAddr)>,
+    ) -> Self {
+        Self {
+            shared,
+            node: config.node,
+            key: config.key,
+            seeds: seeds.into_iter().collect(),
+            messages: Vec::new(),
+            changes: Vec::new(),
+            events: Vec::new(),
+        }
+    }
+
+    /// Runs until the `Cluster` is dropped.
+    pub(super) fn run(mut self, mut on_change: impl FnMut(Change)) {
+        let shared = Arc::clone(&self.shared);
+        let mut incoming = vec![0; 1 << 16];
+        let mut outgoing = BytesMut::new();
+        loop {
+            self.count_error(shared.socket.set_nonblocking(true));
+            self.receive(BURST, &mut incoming);
+            let Some(deadline) = self.run_deadlines(&mut shared.cores.lock()) else { return };
+            shared.drained.notify_all();
+            for (to, message) in std::mem::take(&mut self.messages) {
+                datagram::seal(&self.key, self.node, &message, &mut outgoing);
+                self.count_error(shared.socket.send_to(&outgoing, to));
+            }
+            self.events.drain(..).for_each(|event| log(self.node, event));
+            for change in self.changes.drain(..) {
+                let called = catch_unwind(AssertUnwindSafe(|| on_change(change)));
+                if called.is_err() {
+                    shared.cores.lock().swim.stats_mut().panics += 1;
+                }
+            }
+            let time = deadline.saturating_duration_since(shared.now());
+            if !time.is_zero() {
+                self.count_error(shared.socket.set_nonblocking(false));
+                self.count_error(shared.socket.set_read_timeout(Some(time)));
+                self.receive(1, &mut incoming);
+            }
+        }
+    }
+
+    /// Handles up to `count` datagrams.
+    fn receive(&mut self, count: usize, buffer: &mut [u8]) {
+        for _ in 0..count {
+            match self.shared.socket.recv_from(buffer) {
+                // Commands wake this thread with empty datagrams.
+                Ok((0, _)) => {}
+                Ok((length, source)) => self.handle_datagram(&buffer[..length], source),
+                Err(error) => match error.kind() {
+                    ErrorKind::WouldBlock | ErrorKind::TimedOut | ErrorKind::Interrupted => return,
+                    // Windows reports here that an earlier datagram found a closed port.
+                    _ => self.count_error::<()>(Err(error)),
+                },
+            }
+        }
+    }
+
+    fn handle_datagram(&mut self, datagram: &[u8], source: SocketAddr) {
+        let opened = datagram::open(&self.key, datagram);
+        let shared = Arc::clone(&self.shared);
+        let cores = &mut *shared.cores.lock();
+        // The outputs of earlier commands are no answers to this datagram.
+        self.drain(cores, None);
+        match opened {
+            Err(Invalid::Tag) => cores.swim.stats_mut().wrong_tags += 1,
+            Err(Invalid::Content) => cores.swim.stats_mut().undecodable += 1,
+            Ok((from, Message(Content::Swim(packet)))) => {
+                let address = packet.address_of(from, cores.swim.get(from)).unwrap_or(source);
+                cores.swim.handle_message(shared.now(), from, Message(Content::Swim(packet)));
+                self.drain(cores, Some((from, address)));
+            }
+            Ok((from, message)) => {
+                cores.gossip.handle_message(shared.now(), from, message);
+                self.drain(cores, None);
+            }
+        }
+    }
+
+    /// Returns the next deadline, or `None` if the thread must end.
+    fn run_deadlines(&mut self, cores: &mut Cores) -> Option<Instant> {
+        let now = self.shared.now();
+        cores.gossip.handle_timeout(now);
+        cores.swim.handle_timeout(now);
+        self.drain(cores, None);
+        cores.commands = 0;
+        let deadlines = [cores.swim.poll_timeout(), cores.gossip.poll_timeout()];
+        let deadline = deadlines.into_iter().flatten().fold(now + WAIT_MAX, Instant::min);
+        (!cores.is_dropped).then_some(deadline)
+    }
+
+    /// Takes the outputs of both cores. Answers to `sender` go to the address given with it.
+    fn drain(&mut self, cores: &mut Cores, sender: Option<(NodeId, SocketAddr)>) {
+        while let Some(output) = cores.swim.poll_output() {
+            match output {
+                Output::Send { to, message } => {
+                    let address = sender.filter(|(node, _)| *node == to).map(|(_, it)| it);
+                    let address = address.or_else(|| self.address(cores, to));
+                    self.messages.extend(address.map(|address| (address, message)));
+                }
+                Output::Deliver(change) => {
+                    match &change {
+                        Change::Up(it) | Change::Updated(it) => {
+                            cores.gossip.insert_member(it.node, it.generation);
+                        }
+                        Change::Down { member, .. } => cores.gossip.remove_member(member.node),
+                        Change::Key { .. } => {}
+                    }
+                    self.changes.push(change);
+                }
+                Output::Event(event) => self.events.push(event),
+            }
+        }
+        let is_up = cores.swim.get(self.node).is_some_and(|local| local.state.is_up());
+        while let Some(output) = cores.gossip.poll_output() {
+            match output {
+                _ if !is_up => {}
+                Output::Send { to, message } => {
+                    self.messages.extend(self.address(cores, to).map(|it| (it, message)));
+                }
+                Output::Deliver(change) => self.changes.push(change),
+            }
+        }
+    }
+
+    fn address(&self, cores: &Cores, node: NodeId) -> Option<SocketAddr> {
+        cores.swim.get(node).map(|it| it.address).or_else(|| self.seeds.get(&node).copied())
+    }
+
+    fn count_error<T>(&self, result: io::Result<T>) {
+        if result.is_err() {
+            self.shared.cores.lock().swim.stats_mut().socket_errors += 1;
+        }
+    }
+}
+
+#[cfg(feature = "tracing")]
+fn log(node: NodeId, event: Event) {
+    match event {
+        Event::Conflict { .. } | Event::SeedsSilent { .. } | Event::Late(_) => {
+            tracing::warn!(%node, "{event}");
+        }
+        _ => tracing::info!(%node, "{event}"),
+    }
+}
+
+#[cfg(not(feature = "tracing"))]
+const fn log(_: NodeId, _: Event) {}
+
+/// The number of datagrams after which deadlines get their turn.
+const BURST: usize = 256;
+
+/// The longest wait. The system rounds long timeouts of sockets up by as much as an eighth, and the
+/// datagram that should wake the thread may be lost.
+const WAIT_MAX: Duration = Duration::from_millis(250);

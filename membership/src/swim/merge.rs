@@ -1,0 +1,147 @@
+//! Applies records of other members: the greater record wins.
+//!
+//! The exception is a death that this node has no reason to believe. Such a report may come from an
+//! overloaded member, or from the other side of a partition, so it only starts a suspicion.
+
+use std::cmp::Ordering;
+
+use bytes::Bytes;
+use quorate_core::NodeId;
+
+use super::Swim;
+use super::update::Update;
+use crate::{Cause, Change, Event, Member, State};
+
+/// How a record has arrived.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(super) enum Source {
+    /// As news, or from a decision of the local node.
+    Gossip,
+    /// In the answer to `Sync`. The record may be hours old.
+    Records,
+}
+
+impl Swim {
+    pub(super) fn merge(&mut self, update: Update, from: NodeId, source: Source) {
+        let Update { mut member, accuser } = update;
+        let node = member.node;
+        let held = self.table.get(node);
+        let was_up = held.is_some_and(|held| held.state.is_up());
+        let is_same_process = held.is_some_and(|held| held.generation == member.generation);
+        if member.state == State::Dead && was_up && is_same_process {
+            let is_credible = source == Source::Gossip && self.suspicions.is_old(node, self.now);
+            if !is_credible {
+                member.state = State::Suspect;
+            }
+        }
+        match held.map_or(Ordering::Greater, |held| compare(&member, held)) {
+            Ordering::Less => self.stats.stale_records += 1,
+            Ordering::Equal => self.handle_known(node, accuser),
+            Ordering::Greater if member.state.is_up() && !was_up && self.is_full() => {
+                self.stats.refused_members += 1;
+            }
+            Ordering::Greater => {
+                let is_suspect = member.state == State::Suspect;
+                // A shared buffer would keep the whole message in memory.
+                member.metadata = Bytes::copy_from_slice(&member.metadata);
+                self.replace(member, source);
+                if is_suspect {
+                    self.begin_suspicion(node, accuser);
+                    self.outputs.event(Event::Suspected { node, by: accuser.unwrap_or(from) });
+                }
+            }
+        }
+    }
+
+    /// Stores a greater record, and tells the application and the other members.
+    pub(super) fn replace(&mut self, member: Member, source: Source) {
+        let node = member.node;
+        let old = self.table.put(member.clone());
+        self.suspicions.end(node);
+        match (&old, source) {
+            // The other members have known this node for a while.
+            (None, Source::Records) => {}
+            (None, Source::Gossip) if member.state == State::Alive => self.spread_newcomer(node),
+            _ => self.spread(node),
+        }
+        if member.state.is_up() {
+            self.tombstones.remove(node);
+        } else {
+            // A copied tombstone is not passed on, or newcomers would keep it alive forever.
+            let is_copy = old.is_none() && source == Source::Records;
+            let time = self.config.forget_after / if is_copy { 2 } else { 1 };
+            self.tombstones.set(node, self.now + time);
+        }
+        self.report(old.filter(|old| old.state.is_up()), member);
+        if TOMBSTONES_MAX < self.tombstones.len() {
+            let oldest = self.tombstones.iter().next();
+            oldest.into_iter().for_each(|(_, node)| self.forget(node));
+        }
+    }
+
+    pub(super) fn forget_tombstones(&mut self) {
+        while let Some(node) = self.tombstones.pop_due(self.now) {
+            self.forget(node);
+        }
+        while self.corrected_until.pop_due(self.now).is_some() {}
+    }
+
+    fn forget(&mut self, node: NodeId) {
+        self.table.forget(node);
+        self.tombstones.remove(node);
+        self.pending.remove(node);
+        self.corrected_until.remove(node);
+    }
+
+    /// Handles a record that equals the stored one.
+    fn handle_known(&mut self, node: NodeId, accuser: Option<NodeId>) {
+        let is_confirmed = accuser.is_some_and(|it| self.suspicions.confirm(node, it, self.now));
+        if is_confirmed {
+            return self.spread(node);
+        }
+        self.stats.stale_records += 1;
+        if accuser == self.suspicions.last_accuser(node) {
+            // Other members spread the same update, so this node can stop sooner.
+            self.count_transmissions(node, 2);
+        }
+    }
+
+    /// Delivers the changes from `old`, if that member was up, to `new`.
+    fn report(&mut self, old: Option<Member>, new: Member) {
+        match old {
+            None if new.state.is_up() => self.outputs.deliver(Change::Up(new)),
+            None => {}
+            Some(_) if !new.state.is_up() => {
+                let cause = if new.state == State::Left { Cause::Left } else { Cause::Failed };
+                self.outputs.deliver(Change::Down { member: new, cause });
+            }
+            Some(old) if old.generation < new.generation => {
+                let member = Member { state: State::Dead, ..old };
+                self.outputs.deliver(Change::Down { member, cause: Cause::Restarted });
+                self.outputs.deliver(Change::Up(new));
+            }
+            Some(old) => {
+                if old.state == State::Suspect && new.state == State::Alive {
+                    self.outputs.event(Event::Refuted { node: new.node });
+                }
+                if old.address != new.address || old.metadata != new.metadata {
+                    self.outputs.deliver(Change::Updated(new));
+                }
+            }
+        }
+    }
+
+    const fn is_full(&self) -> bool {
+        self.config.max_members <= self.table.peer_count() + 1
+    }
+}
+
+/// Orders the records of one node. The order is total, so all members choose the same record.
+pub(super) fn compare(one: &Member, other: &Member) -> Ordering {
+    let version = |it: &Member| (it.generation, it.incarnation, it.state);
+    let content = || (one.address, &one.metadata).cmp(&(other.address, &other.metadata));
+    version(one).cmp(&version(other)).then_with(content)
+}
+
+/// The number of members that are remembered although they are dead or have left.
+const TOMBSTONES_MAX: usize = 4096;

@@ -1,0 +1,157 @@
+//! The messages of `Swim`.
+//!
+//! ```text
+//! packet   u8 kind | generation | incarnation | u64 digest | body | updates, to the end
+//!
+//! kind     0 Ping          sequence | generation of the receiver
+//!          1 Ack           sequence
+//!          2 PingRequest   sequence | node | generation
+//!          3 Nack          sequence
+//!          4 Updates
+//!          5 Sync          position | 128 x u32
+//!          6 Records       position
+//! ```
+//!
+//! Numbers with a size are little-endian, and the others are varints. The first three describe the
+//! sender. `sync.rs` explains positions.
+
+use std::fmt;
+use std::net::SocketAddr;
+
+use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
+use quorate_core::{DecodeError, NodeId, Wire, varint};
+
+use super::table::GROUPS;
+use super::update::{Update, take_up_to};
+use crate::Member;
+use crate::config::NODE_MAX;
+use crate::message::COUNTER_MAX;
+
+#[derive(Clone, Debug, Eq, PartialEq)]
+pub(crate) struct Packet {
+    pub(super) generation: u64,
+    pub(super) incarnation: u64,
+    pub(super) digest: u64,
+    pub(super) body: Body,
+    /// Valid updates, one after the other.
+    pub(super) updates: Bytes,
+}
+
+#[derive(Clone, Debug, Eq, PartialEq)]
+pub(super) enum Body {
+    Ping { sequence: u64, generation: u64 },
+    Ack { sequence: u64 },
+    PingRequest { sequence: u64, node: NodeId, generation: u64 },
+    Nack { sequence: u64 },
+    Updates,
+    Sync { position: u64, sums: Box<[u32; GROUPS]> },
+    Records { position: u64 },
+}
+
+impl Packet {
+    /// Returns the address of the sending process, if this packet or the record `held` has it. The
+    /// record may belong to another process with the same id.
+    pub(crate) fn address_of(&self, sender: NodeId, held: Option<&Member>) -> Option<SocketAddr> {
+        let first = updates(self.updates.clone()).next();
+        let mut records = first.iter().map(|update| &update.member).chain(held);
+        records
+            .find(|it| it.node == sender && it.generation == self.generation)
+            .map(|it| it.address)
+    }
+
+    /// Returns the size of the message with this packet.
+    pub(super) fn message_bytes(&self) -> usize {
+        let size = |number: u64| number.max(1).ilog2() as usize / 7 + 1;
+        let body = match self.body {
+            Body::Ping { sequence, generation } => size(sequence) + size(generation),
+            Body::Ack { sequence } | Body::Nack { sequence } => size(sequence),
+            Body::PingRequest { sequence, node, generation } => {
+                size(sequence) + size(node.0) + size(generation)
+            }
+            Body::Updates => 0,
+            Body::Sync { position, .. } => size(position) + 4 * GROUPS,
+            Body::Records { position } => size(position),
+        };
+        2 + size(self.generation) + size(self.incarnation) + 8 + body + self.updates.len()
+    }
+}
+
+/// Reads the updates of a packet, without an allocation.
+pub(super) fn updates(mut bytes: Bytes) -> impl Iterator<Item = Update> {
+    std::iter::from_fn(move || if bytes.is_empty() { None } else { Update::take(&mut bytes).ok() })
+}
+
+impl Wire for Packet {
+    fn encode(&self, out: &mut BytesMut) {
+        let (kind, numbers): (u8, &[u64]) = match self.body {
+            Body::Ping { sequence, generation } => (0, &[sequence, generation]),
+            Body::Ack { sequence } => (1, &[sequence]),
+            Body::PingRequest { sequence, node, generation } => {
+                (2, &[sequence, node.0, generation])
+            }
+            Body::Nack { sequence } => (3, &[sequence]),
+            Body::Updates => (4, &[]),
+            Body::Sync { position, .. } => (5, &[position]),
+            Body::Records { position } => (6, &[position]),
+        };
+        out.reserve(self.message_bytes());
+        out.put_u8(kind);
+        varint::put(self.generation, out);
+        varint::put(self.incarnation, out);
+        out.put_u64_le(self.digest);
+        numbers.iter().for_each(|number| varint::put(*number, out));
+        if let Body::Sync { sums, .. } = &self.body {
+            out.put_slice(sums.map(u32::to_le_bytes).as_flattened());
+        }
+        out.put_slice(&self.updates);
+    }
+
+    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
+        let kind = input.try_get_u8()?;
+        let generation = take_up_to("generation", COUNTER_MAX, input)?;
+        let incarnation = take_up_to("incarnation", COUNTER_MAX, input)?;
+        let digest = input.try_get_u64_le()?;
+        let body = match kind {
+            0 => Body::Ping {
+                sequence: varint::take("sequence", input)?,
+                generation: take_up_to("generation", COUNTER_MAX, input)?,
+            },
+            1 => Body::Ack { sequence: varint::take("sequence", input)? },
+            2 => Body::PingRequest {
+                sequence: varint::take("sequence", input)?,
+                node: NodeId(take_up_to("node", NODE_MAX, input)?),
+                generation: take_up_to("generation", COUNTER_MAX, input)?,
+            },
+            3 => Body::Nack { sequence: varint::take("sequence", input)? },
+            4 => Body::Updates,
+            5 => {
+                let position = varint::take("position", input)?;
+                let mut sums = [[0; 4]; GROUPS];
+                input.try_copy_to_slice(sums.as_flattened_mut())?;
+                Body::Sync { position, sums: Box::new(sums.map(u32::from_le_bytes)) }
+            }
+            6 => Body::Records { position: varint::take("position", input)? },
+            found => return Err(DecodeError::UnknownKind { field: "kind", found }),
+        };
+        let updates = if input.is_empty() { Bytes::new() } else { input.clone() };
+        while !input.is_empty() {
+            Update::take(input)?;
+        }
+        Ok(Self { generation, incarnation, digest, body, updates })
+    }
+}
+
+impl fmt::Display for Packet {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.body {
+            Body::Ping { sequence, .. } => write!(f, "Ping #{sequence}"),
+            Body::Ack { sequence } => write!(f, "Ack #{sequence}"),
+            Body::PingRequest { sequence, node, .. } => write!(f, "PingRequest #{sequence} {node}"),
+            Body::Nack { sequence } => write!(f, "Nack #{sequence}"),
+            Body::Updates => f.write_str("Updates"),
+            Body::Sync { .. } => f.write_str("Sync"),
+            Body::Records { .. } => f.write_str("Records"),
+        }?;
+        updates(self.updates.clone()).try_for_each(|update| write!(f, " [{update}]"))
+    }
+}

@@ -1,0 +1,111 @@
+//! Finds the cluster: through seeds at the start, and through seeds and dead members after a
+//! partition.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use quorate_core::{Instant, NodeId};
+
+use super::Swim;
+use super::table::choose;
+use crate::Event;
+
+#[derive(Clone, Debug, PartialEq)]
+pub(super) struct Seeds {
+    /// The seeds of `Cluster` have reserved ids, and are recognized by their addresses.
+    all: Vec<(NodeId, Option<SocketAddr>)>,
+    /// When to ask all seeds again. `None` once one has answered.
+    retry_at: Option<Instant>,
+    attempts: u32,
+    reconnect_at: Instant,
+    /// Whether a seed or a dead member was asked, and none has answered yet.
+    awaits_answer: bool,
+}
+
+impl Seeds {
+    /// `phase` is a random part of a probe interval.
+    pub(super) fn new(now: Instant, phase: Duration) -> Self {
+        let reconnect_at = now + phase * RECONNECT_INTERVALS;
+        Self { all: Vec::new(), retry_at: None, attempts: 0, reconnect_at, awaits_answer: false }
+    }
+
+    pub(super) fn deadline(&self) -> Instant {
+        self.retry_at.map_or(self.reconnect_at, |at| at.min(self.reconnect_at))
+    }
+}
+
+impl Swim {
+    /// Asks `seeds` for their members until one answers: again after 1, 2, 4, .. 30 s. The seeds
+    /// replace earlier ones, and may include the local node. Has no effect after `leave`.
+    pub fn join(&mut self, now: Instant, seeds: &[NodeId]) {
+        self.join_at(now, seeds.iter().map(|seed| (*seed, None)).collect());
+    }
+
+    pub(crate) fn join_at(&mut self, now: Instant, mut seeds: Vec<(NodeId, Option<SocketAddr>)>) {
+        self.observe(now);
+        seeds.retain(|(node, at)| *node != self.config.node && *at != Some(self.config.address));
+        self.seeds = Seeds { all: seeds, retry_at: None, attempts: 0, ..self.seeds };
+        if !self.seeds.all.is_empty() && self.departure.is_none() {
+            self.ask_seeds();
+        }
+    }
+
+    pub(super) fn run_seeds(&mut self) {
+        let is_due = self.seeds.retry_at.take_if(|at| *at <= self.now).is_some();
+        if is_due && self.absent_seeds().len() == self.seeds.all.len() {
+            self.stats.unanswered_joins += 1;
+            self.outputs.event(Event::SeedsSilent { attempts: self.seeds.attempts });
+            self.ask_seeds();
+        }
+        if self.seeds.reconnect_at <= self.now {
+            self.reconnect();
+        }
+    }
+
+    /// Returns whether `Records` of `from` are the first answer of a seed or a dead member. A seed
+    /// may have several addresses, so every sender counts that was not asked in another way.
+    pub(super) fn take_first_answer(&mut self, from: NodeId) -> bool {
+        let is_first = self.seeds.awaits_answer && self.syncing.peer() != Some(from);
+        if is_first {
+            self.seeds.awaits_answer = false;
+            self.seeds.retry_at = None;
+        }
+        is_first
+    }
+
+    fn ask_seeds(&mut self) {
+        let seconds = 2_u64.saturating_pow(self.seeds.attempts).min(RETRY_SECONDS_MAX);
+        self.seeds.retry_at = Some(self.now + Duration::from_secs(seconds));
+        self.seeds.attempts = self.seeds.attempts.saturating_add(1);
+        self.seeds.awaits_answer = true;
+        for (seed, _) in self.seeds.all.clone() {
+            self.send_sync(seed, 0);
+        }
+    }
+
+    /// Asks a dead member and a seed, so that thousands of dead members do not hide the seeds.
+    fn reconnect(&mut self) {
+        self.seeds.reconnect_at = self.now + self.config.probe_interval * RECONNECT_INTERVALS;
+        let dead = choose(&self.dead_members(self.now), &mut self.random);
+        let seed = choose(&self.absent_seeds(), &mut self.random);
+        let seed = seed.filter(|_| self.seeds.retry_at.is_none() && seed != dead);
+        for node in dead.into_iter().chain(seed) {
+            self.seeds.awaits_answer = true;
+            self.send_sync(node, 0);
+        }
+    }
+
+    /// Returns the seeds that are not up.
+    fn absent_seeds(&self) -> Vec<NodeId> {
+        let absent = self.seeds.all.iter().filter(|(node, address)| match address {
+            Some(address) => self.table.up().all(|member| member.address != *address),
+            None => !self.table.is_up(*node),
+        });
+        absent.map(|(node, _)| *node).collect()
+    }
+}
+
+const RETRY_SECONDS_MAX: u64 = 30;
+
+/// The number of probe intervals between two attempts to heal a partition.
+const RECONNECT_INTERVALS: u32 = 30;

@@ -1,0 +1,142 @@
+//! Spreads changed records: in rounds of gossip, and in the free room of probes.
+//!
+//! A member has at most one pending update, which is only a number of remaining transmissions. The
+//! record is encoded when it is sent. Updates that were sent least often go first.
+
+use bytes::{Bytes, BytesMut};
+use quorate_core::{Instant, NodeId};
+
+use super::packet::{Body, Packet};
+use super::table::choose;
+use super::update::Update;
+use super::{FANOUT, Swim, formulas};
+use crate::message::Content;
+use crate::{Member, Message, State};
+
+/// A packet that is being filled with updates.
+pub(super) struct Draft {
+    pub(super) packet: Packet,
+    updates: BytesMut,
+    max_update_bytes: usize,
+}
+
+impl Swim {
+    pub(super) fn spread(&mut self, node: NodeId) {
+        let members = self.table.peer_count() as u64 + 1;
+        self.pending.set(node, formulas::transmissions(members, TRANSMISSION_MULT));
+    }
+
+    /// Gossip sends each record many times to each member. In a mass join, it therefore leaves most
+    /// newcomers to `Sync`, and stays free for suspicions.
+    pub(super) fn spread_newcomer(&mut self, node: NodeId) {
+        if self.pending.len() < NEWCOMERS_MAX {
+            self.spread(node);
+        } else {
+            self.syncing.has_skipped_gossip = true;
+        }
+    }
+
+    pub(super) fn count_transmissions(&mut self, node: NodeId, count: u32) {
+        match self.pending.rank(node) {
+            Some(left) if count < left => self.pending.set(node, left - count),
+            Some(_) => self.pending.remove(node),
+            None => {}
+        }
+    }
+
+    pub(super) fn gossip_deadline(&self) -> Option<Instant> {
+        (0 < self.pending.len() && 0 < self.table.peer_count()).then_some(self.gossip_at)
+    }
+
+    pub(super) fn run_gossip(&mut self) {
+        if self.gossip_deadline().is_none_or(|at| self.now < at) {
+            return;
+        }
+        self.gossip_at = self.now + self.config.probe_interval / ROUNDS_PER_INTERVAL;
+        for peer in self.table.sample(FANOUT, &[], &mut self.random) {
+            if 0 < self.pending.len() {
+                self.send(peer, Body::Updates, &[]);
+            }
+        }
+        self.tell_dead_member();
+    }
+
+    /// Sends `body` with the records of `first`. Pending updates fill the packet if `to` is up.
+    pub(super) fn send(&mut self, to: NodeId, body: Body, first: &[NodeId]) {
+        let mut draft = self.draft(body, first);
+        if 0 < self.pending.len() && self.table.is_up(to) {
+            let mut added = Vec::new();
+            for (_, node) in self.pending.iter().rev().filter(|(_, it)| !first.contains(it)) {
+                let member = self.table.get(node).expect("forgotten nodes have no pending update");
+                let has_room = self.add(&mut draft, member);
+                if !has_room {
+                    break;
+                }
+                added.push(node);
+            }
+            added.into_iter().for_each(|node| self.count_transmissions(node, 1));
+        }
+        self.send_draft(to, draft);
+    }
+
+    /// Begins a packet with the records of `first`.
+    pub(super) fn draft(&self, body: Body, first: &[NodeId]) -> Draft {
+        let Member { generation, incarnation, .. } = *self.table.local();
+        let digest = self.digest();
+        let packet = Packet { generation, incarnation, digest, body, updates: Bytes::new() };
+        let max_update_bytes = self.config.max_packet_bytes - packet.message_bytes();
+        let mut draft = Draft { packet, updates: BytesMut::new(), max_update_bytes };
+        for member in first.iter().filter_map(|node| self.table.get(*node)) {
+            self.add(&mut draft, member);
+        }
+        draft
+    }
+
+    /// Adds a record to `draft` if there is room, and returns whether there was.
+    pub(super) fn add(&self, draft: &mut Draft, member: &Member) -> bool {
+        let before = draft.updates.len();
+        Update::put(member, self.suspicions.last_accuser(member.node), &mut draft.updates);
+        let has_room = draft.updates.len() <= draft.max_update_bytes;
+        if !has_room {
+            draft.updates.truncate(before);
+        }
+        has_room
+    }
+
+    pub(super) fn send_draft(&mut self, to: NodeId, draft: Draft) {
+        let packet = Packet { updates: draft.updates.freeze(), ..draft.packet };
+        self.stats.sent += 1;
+        self.outputs.send(to, Message(Content::Swim(packet)));
+    }
+
+    /// Gives members that died recently their share of the gossip, so that they can refute their
+    /// death. They do not use up the transmissions that are meant for running members.
+    fn tell_dead_member(&mut self) {
+        let recently = self.config.probe_interval * RECENT_INTERVALS;
+        let first_recent = self.now + self.config.forget_after.saturating_sub(recently);
+        let dead = self.dead_members(first_recent);
+        let all = dead.len() + self.table.peer_count();
+        let has_turn = self.random.below(all as u64) < (FANOUT * dead.len()) as u64;
+        if let Some(node) = choose(&dead, &mut self.random).filter(|_| has_turn) {
+            self.send(node, Body::Updates, &[node]);
+        }
+    }
+
+    /// Returns the dead members that are remembered at least until `until`.
+    pub(super) fn dead_members(&self, until: Instant) -> Vec<NodeId> {
+        let newest = self.tombstones.iter().rev().take_while(|(at, _)| until <= *at);
+        let members = newest.filter_map(|(_, node)| self.table.get(node));
+        members.filter(|it| it.state == State::Dead).map(|it| it.node).collect()
+    }
+}
+
+/// The transmissions of an update for each decimal digit of the number of members.
+const TRANSMISSION_MULT: u32 = 4;
+
+/// The number of pending updates from which on newcomers are not gossiped.
+const NEWCOMERS_MAX: usize = 16;
+
+const ROUNDS_PER_INTERVAL: u32 = 5;
+
+/// For how many probe intervals dead members still receive gossip.
+const RECENT_INTERVALS: u32 = 30;
