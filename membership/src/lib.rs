@@ -9,6 +9,7 @@ mod swim;
 
 pub use change::{Cause, Change};
 pub use config::{Config, ConfigError, TooLarge};
+pub use gossip::Gossip;
 pub use member::{Member, State};
 pub use message::Message;
 

@@ -1,0 +1,174 @@
+//! Finds the writes that one of two nodes lacks, and sends them.
+//!
+//! Each message can be handled without the earlier ones, so the next round repairs any loss.
+
+use std::sync::LazyLock;
+
+use quorate_core::NodeId;
+
+use super::Gossip;
+use super::packet::{
+    DELTA_HEADER_BYTES, DIGEST_HEADER_BYTES, IdRange, MAX_RANGES, Packet, RangeHash, Row, Section,
+    encoded_bytes,
+};
+use super::store::Store;
+use crate::Message;
+use crate::message::Content;
+
+impl Gossip {
+    pub(super) fn start_round(&mut self) {
+        let index = self.random_index(self.generations.len() - 1);
+        self.partner = self.generations.keys().copied().filter(|it| *it != self.node).nth(index);
+        if let Some(partner) = self.partner {
+            self.send(partner, Packet::Hash(vec![self.hash(IdRange::ALL)]));
+        }
+    }
+
+    /// Answers one range that differs: with its digest if that fits, else with smaller ranges.
+    pub(super) fn handle_hash(&mut self, from: NodeId, mut hashes: Vec<RangeHash>) {
+        self.rotate(&mut hashes);
+        let differing = hashes.into_iter().find(|theirs| *theirs != self.hash(theirs.range));
+        let Some(RangeHash { range, .. }) = differing else { return };
+        let rows: Vec<Row> = self.rows(range).collect();
+        let fitting = self.count_fitting(&rows);
+        if fitting == rows.len() {
+            return self.send(from, Packet::Digest { range: Some(range), rows });
+        }
+        let step = fitting.max(rows.len().div_ceil(MAX_RANGES));
+        let mut parts = Vec::new();
+        let mut rest = range;
+        for row in rows.iter().step_by(step).skip(1) {
+            parts.push(self.hash(IdRange { last: NodeId(row.node.0 - 1), ..rest }));
+            rest.first = row.node;
+        }
+        parts.push(self.hash(rest));
+        self.send(from, Packet::Hash(parts));
+    }
+
+    pub(super) fn handle_digest(&mut self, from: NodeId, range: Option<IdRange>, rows: &[Row]) {
+        let mut lagging = Vec::new();
+        let mut wanted = Vec::new();
+        for theirs in rows {
+            if !self.is_current(theirs.node, theirs.generation) {
+                continue;
+            }
+            if theirs.node == self.node && 0 < theirs.horizon {
+                self.stores.entry(self.node).or_default().overtake(theirs.horizon);
+            }
+            let ours = self.store(theirs.node).row(theirs.node, theirs.generation);
+            if theirs.version < ours.version {
+                lagging.push(*theirs);
+            } else if ours.version < theirs.version && range.is_some() {
+                wanted.push(ours);
+            }
+        }
+        for ours in range.into_iter().flat_map(|range| self.rows(range)) {
+            if rows.binary_search_by_key(&ours.node, |row| row.node).is_err() {
+                lagging.push(Row { version: 0, horizon: 0, ..ours });
+            }
+        }
+        self.send_delta(from, lagging);
+        self.send_request(from, wanted);
+    }
+
+    pub(super) fn handle_delta(&mut self, from: NodeId, sections: Vec<Section>) {
+        let mut has_progress = false;
+        for section in sections {
+            let node = section.node;
+            let is_peer = node != self.node && self.is_current(node, section.generation);
+            if is_peer && self.store(node).accepts(&section) {
+                has_progress = true;
+                for change in self.stores.entry(node).or_default().apply(self.now, section) {
+                    self.outputs.deliver(change);
+                }
+            }
+        }
+        if !has_progress {
+            self.ignored += 1;
+            return;
+        }
+        self.schedule_round();
+        // If both sides continued, the number of exchanges would double with every step.
+        if self.partner == Some(from) {
+            self.send(from, Packet::Hash(vec![self.hash(IdRange::ALL)]));
+        }
+    }
+
+    /// Fills a packet for the copies at `rows`. Members get equal shares, so that a member with
+    /// many writes does not delay the others.
+    fn send_delta(&mut self, to: NodeId, mut rows: Vec<Row>) {
+        rows.retain(|row| row.node != to);
+        self.rotate(&mut rows);
+        let mut room = self.max_packet_bytes - DELTA_HEADER_BYTES;
+        let mut sections = Vec::new();
+        for (index, row) in rows.iter().enumerate() {
+            let share = (room / (rows.len() - index)).max(MIN_SHARE_BYTES).min(room);
+            let Some(section) = self.store(row.node).section(*row, share) else { continue };
+            let Some(rest) = room.checked_sub(encoded_bytes(&section)) else { break };
+            room = rest;
+            sections.push(section);
+        }
+        if !sections.is_empty() {
+            self.send(to, Packet::Delta(sections));
+        }
+    }
+
+    fn send_request(&mut self, to: NodeId, mut rows: Vec<Row>) {
+        self.rotate(&mut rows);
+        rows.truncate(self.count_fitting(&rows).min(MAX_REQUESTED_MEMBERS));
+        rows.sort_by_key(|row| row.node);
+        if !rows.is_empty() {
+            self.send(to, Packet::Digest { range: None, rows });
+        }
+    }
+
+    fn send(&mut self, to: NodeId, packet: Packet) {
+        self.outputs.send(to, Message(Content::Gossip(packet)));
+    }
+
+    /// Brings a random item to the front, so that no item is always left out.
+    fn rotate<T>(&mut self, items: &mut [T]) {
+        items.rotate_left(self.random_index(items.len()));
+    }
+
+    /// Returns an index below `len`, or 0 if `len` is 0.
+    fn random_index(&mut self, len: usize) -> usize {
+        usize::try_from(self.random.below(len.max(1) as u64)).expect("the index is below a usize")
+    }
+
+    /// Returns how many of the first rows fit a `Digest`.
+    fn count_fitting(&self, rows: &[Row]) -> usize {
+        let sizes = rows.iter().scan(DIGEST_HEADER_BYTES, |bytes, row| {
+            *bytes += encoded_bytes(row);
+            Some(*bytes)
+        });
+        sizes.take_while(|bytes| *bytes <= self.max_packet_bytes).count()
+    }
+
+    fn hash(&self, range: IdRange) -> RangeHash {
+        RangeHash { range, hash: self.rows(range).map(Row::hash).fold(0, u64::wrapping_add) }
+    }
+
+    fn rows(&self, range: IdRange) -> impl Iterator<Item = Row> {
+        // Both maps are ordered by node, so one pass finds all generations.
+        let mut members = self.generations.range(range.ids());
+        self.stores.range(range.ids()).filter_map(move |(node, store)| {
+            let (_, generation) = members.find(|(member, _)| *member == node)?;
+            Some(store.row(*node, *generation))
+        })
+    }
+
+    fn store(&self, node: NodeId) -> &Store {
+        static EMPTY: LazyLock<Store> = LazyLock::new(Store::default);
+        self.stores.get(&node).unwrap_or(&EMPTY)
+    }
+
+    fn is_current(&self, node: NodeId, generation: u64) -> bool {
+        self.generations.get(&node) == Some(&generation)
+    }
+}
+
+/// With smaller shares, the headers of sections would take much of a packet.
+const MIN_SHARE_BYTES: usize = 256;
+/// A packet rarely has room for the writes of more members.
+const MAX_REQUESTED_MEMBERS: usize = 32;

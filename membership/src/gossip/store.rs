@@ -1,0 +1,253 @@
+//! The keys of one member: the original at their owner, or a copy at another node.
+//!
+//! The owner numbers its writes. A store keeps the last write of each key; a removal leaves a mark.
+//!
+//! ```text
+//! 0 ------------ floor ------------ version ------------ newest
+//!   marks may be       all marks            writes that exist,
+//!   missing            are held             but have not arrived
+//! ```
+//!
+//! A copy below the floor of its peer may have missed removals, and is reset: it fetches all writes
+//! again from version 0. Its old keys stay readable as unconfirmed entries. Once the copy is
+//! complete, the entries that are still unconfirmed are the removed keys.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use quorate_core::{Instant, NodeId};
+
+use super::packet::{COUNT_BYTES, Row, Section, Write, encoded_bytes};
+use crate::message::COUNTER_MAX;
+use crate::{Change, TooLarge};
+
+/// # Invariants
+///
+/// - `version <= horizon <= newest` and `floor <= horizon`. `version < horizon` only in a reset.
+/// - If a confirmed entry is outdated, the owner's last write of its key is after `horizon`.
+/// - If `version == newest`, the store is complete: it has the keys of the owner at that version.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(super) struct Store {
+    entries: BTreeMap<Arc<str>, Entry>,
+    /// The keys of the confirmed entries, by version.
+    log: BTreeMap<u64, Arc<str>>,
+    /// The time at which each confirmed mark expires, by version.
+    marks: BTreeMap<u64, Instant>,
+    /// All writes up to this version have arrived, except those that later writes replace.
+    version: u64,
+    /// The store needs no marks up to this version. A reset sets it to the version of the sender,
+    /// so that a floor that keeps rising does not restart the reset.
+    horizon: u64,
+    /// The greatest version that any sender knew of.
+    newest: u64,
+    /// The greatest version of a mark that may be missing.
+    floor: u64,
+    /// The cost of all entries, and of those with a value.
+    total_bytes: usize,
+    live_bytes: usize,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+struct Entry {
+    version: u64,
+    /// `None` for the mark of a removal.
+    value: Option<Bytes>,
+}
+
+impl Store {
+    /// Makes the next write of the owner.
+    pub(super) fn write(&mut self, now: Instant, key: &str, value: Option<&[u8]>) {
+        self.advance(self.version + 1);
+        self.insert(now, self.version, key, value);
+        self.drop_marks(now);
+    }
+
+    /// Makes all peers reset their copies if one is ahead of the owner. Such a copy was forged, or
+    /// comes from an earlier process with the same generation.
+    pub(super) fn overtake(&mut self, horizon: u64) {
+        // The upper half of the versions is left for writes, so that they never run out.
+        if self.version < horizon && horizon < COUNTER_MAX / 2 {
+            self.advance(horizon + 1);
+            self.floor = self.version;
+        }
+    }
+
+    /// Applies a section that the store [`accepts`](Self::accepts), and returns the changes.
+    pub(super) fn apply(&mut self, now: Instant, section: Section) -> Vec<Change> {
+        let node = section.node;
+        if self.horizon < section.floor {
+            self.reset();
+            self.horizon = section.head;
+        }
+        let held = self.version;
+        if held < section.floor {
+            self.floor = self.floor.max(section.floor);
+        }
+        let mut changes = Vec::new();
+        let unseen = section.writes.into_iter().filter(|write| held < write.version);
+        for Write { version, key, value } in unseen {
+            let is_changed = self.get(&key) != value.as_ref();
+            self.insert(now, version, &key, value.as_deref());
+            if is_changed {
+                changes.push(Change::Key { node, value: self.get(&key).cloned(), key });
+            }
+        }
+        self.newest = self.newest.max(section.newest);
+        self.advance(section.last);
+        if self.version == self.newest {
+            self.drop_unconfirmed(node, 0, &mut changes);
+        }
+        self.drop_marks(now);
+        self.drop_unconfirmed(node, MAX_STORE_BYTES, &mut changes);
+        if MAX_STORE_BYTES < self.total_bytes {
+            // The owner keeps the limit, so some entries are outdated. Only a reset finds them.
+            self.reset();
+            self.drop_unconfirmed(node, MAX_STORE_BYTES, &mut changes);
+        }
+        changes
+    }
+
+    /// Drops the oldest marks while they have expired, or the store is too large.
+    pub(super) fn drop_marks(&mut self, now: Instant) {
+        while let Some((&version, &expires_at)) = self.marks.first_key_value()
+            && (expires_at <= now || MAX_STORE_BYTES < self.total_bytes)
+        {
+            self.remove(&Arc::clone(&self.log[&version]));
+            self.floor = self.floor.max(version);
+        }
+    }
+
+    /// Returns whether `section` continues this copy, or starts a reset that it needs.
+    pub(super) fn accepts(&self, section: &Section) -> bool {
+        section.continues(self.version, self.horizon)
+    }
+
+    /// Returns the next writes for the copy at `row`, or `None` if there are none that it can use.
+    /// The section exceeds `max_bytes` only if it has at most one write.
+    pub(super) fn section(&self, row: Row, max_bytes: usize) -> Option<Section> {
+        let Self { version: head, newest, floor, .. } = *self;
+        let Row { node, generation, .. } = row;
+        let after = if row.horizon < floor { 0 } else { row.version };
+        let writes = Vec::new();
+        let mut section =
+            Section { node, generation, after, last: head, head, newest, floor, writes };
+        if self.version < self.horizon || !section.continues(row.version, row.horizon) {
+            return None;
+        }
+        let mut bytes = encoded_bytes(&section) + COUNT_BYTES;
+        for (&version, key) in self.log.range(after + 1..) {
+            let write = Write { version, key: key.to_string(), value: self.get(key).cloned() };
+            bytes += encoded_bytes(&write);
+            if max_bytes < bytes && !section.writes.is_empty() {
+                section.last = version - 1;
+                break;
+            }
+            section.writes.push(write);
+        }
+        Some(section)
+    }
+
+    /// Checks that a value fits. Marks do not count, because they are dropped to make room.
+    pub(super) fn check_room(&self, key: &str, value: &[u8]) -> Result<(), TooLarge> {
+        let freed = self.get(key).map_or(0, |old| cost(key, Some(old)));
+        TooLarge::check(self.live_bytes - freed + cost(key, Some(value)), MAX_STORE_BYTES)
+    }
+
+    pub(super) fn get(&self, key: &str) -> Option<&Bytes> {
+        self.entries.get(key)?.value.as_ref()
+    }
+
+    pub(super) fn keys(&self) -> impl Iterator<Item = (&str, &Bytes)> {
+        self.entries.iter().filter_map(|(key, entry)| Some((&**key, entry.value.as_ref()?)))
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.entries.is_empty()
+    }
+
+    pub(super) const fn row(&self, node: NodeId, generation: u64) -> Row {
+        Row { node, generation, version: self.version, horizon: self.horizon }
+    }
+
+    fn advance(&mut self, version: u64) {
+        self.version = version;
+        self.horizon = self.horizon.max(version);
+        self.newest = self.newest.max(version);
+    }
+
+    fn reset(&mut self) {
+        self.version = 0;
+        self.log.clear();
+        self.marks.clear();
+        self.entries.values_mut().for_each(|entry| entry.version = UNCONFIRMED);
+    }
+
+    /// Drops unconfirmed entries until none is left, or the store has at most `max_bytes`.
+    fn drop_unconfirmed(&mut self, node: NodeId, max_bytes: usize, changes: &mut Vec<Change>) {
+        if self.total_bytes <= max_bytes || self.entries.len() == self.log.len() {
+            return;
+        }
+        self.entries.retain(|key, entry| {
+            if entry.version != UNCONFIRMED || self.total_bytes <= max_bytes {
+                return true;
+            }
+            let bytes = cost(key, entry.value.as_deref());
+            self.total_bytes -= bytes;
+            if entry.value.is_some() {
+                self.live_bytes -= bytes;
+                changes.push(Change::Key { node, key: key.to_string(), value: None });
+            }
+            false
+        });
+    }
+
+    fn insert(&mut self, now: Instant, version: u64, key: &str, value: Option<&[u8]>) {
+        self.remove(key);
+        self.total_bytes += cost(key, value);
+        match value {
+            Some(_) => self.live_bytes += cost(key, value),
+            None => _ = self.marks.insert(version, now + MARK_LIFETIME),
+        }
+        let key = Arc::from(key);
+        self.log.insert(version, Arc::clone(&key));
+        // Without a copy, a short value would keep the buffer of its whole packet alive.
+        self.entries.insert(key, Entry { version, value: value.map(Bytes::copy_from_slice) });
+    }
+
+    fn remove(&mut self, key: &str) {
+        let Some(Entry { version, value }) = self.entries.remove(key) else { return };
+        self.log.remove(&version);
+        self.total_bytes -= cost(key, value.as_deref());
+        match value {
+            Some(value) => self.live_bytes -= cost(key, Some(&value)),
+            None => _ = self.marks.remove(&version),
+        }
+    }
+}
+
+impl Section {
+    /// Returns whether a copy with `version` and `horizon` can use this section.
+    fn continues(&self, version: u64, horizon: u64) -> bool {
+        // Any other sender may hold a removed key whose mark the copy will never receive.
+        let can_reset = self.head == self.newest && horizon <= self.head;
+        if horizon < self.floor {
+            return can_reset && self.after == 0;
+        }
+        (self.after..self.last).contains(&version) && (version == horizon || can_reset)
+    }
+}
+
+fn cost(key: &str, value: Option<&[u8]>) -> usize {
+    ENTRY_BYTES + key.len() + value.map_or(0, <[u8]>::len)
+}
+
+/// The version of entries from before a reset. Writes are numbered from 1.
+const UNCONFIRMED: u64 = 0;
+/// The limit for the entries of one member. Every node holds those of all members.
+const MAX_STORE_BYTES: usize = 1 << 20;
+/// The cost of an entry besides key and value, which limits the number of entries.
+const ENTRY_BYTES: usize = 16;
+/// Far longer than a removal needs to reach all members, so that resets are rare.
+const MARK_LIFETIME: Duration = Duration::from_secs(3600);
