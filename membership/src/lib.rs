@@ -13,6 +13,7 @@ pub use change::{Cause, Change};
 pub use cluster::{Cluster, JoinError};
 pub use config::{Config, ConfigError, TooLarge};
 pub use event::{Event, Stats};
+pub use gossip::Gossip;
 pub use member::{Member, State};
 pub use message::Message;
 pub use swim::Swim;
