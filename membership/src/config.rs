@@ -181,6 +181,7 @@ pub(crate) fn check_time(
     valid.contains(&found).then_some(()).ok_or(error)
 }
 
+#[inline]
 pub(crate) const fn check_address(address: SocketAddr) -> Result<(), ConfigError> {
     let ip = address.ip().to_canonical();
     if address.port() == 0 || ip.is_unspecified() || ip.is_multicast() {

@@ -192,19 +192,22 @@ impl Swim {
         let source = if let Body::Records { .. } = body { Source::Records } else { Source::Gossip };
         // The nodes whose records the sender needs.
         let mut owed = Vec::new();
-        for update in packet::updates(updates) {
-            if update.member.node != local {
-                self.merge(update, from, source);
+        for mut update in packet::updates(&updates) {
+            if update.node != local {
+                self.merge(&mut update, from, source);
                 continue;
             }
             // The ack repeats an earlier refutation that the sender has missed.
-            let is_accused = update.member.state != State::Alive;
-            let is_raised = self.handle_own_record(&update.member);
+            let is_accused = update.state != State::Alive;
+            let is_raised = self.handle_own_record(&update);
             if is_raised || is_accused && matches!(body, Body::Ping { .. }) {
                 owed = vec![local];
             }
         }
-        owed.extend(self.take_correction(from, generation));
+        // With equal digests, the record of the sender is current.
+        if digest != self.digest() {
+            owed.extend(self.take_correction(from, generation));
+        }
         match body {
             Body::Ping { sequence, generation } => {
                 self.handle_ping(from, sequence, generation, std::mem::take(&mut owed));
@@ -276,7 +279,7 @@ impl Protocol for Swim {
         if self.has_left() || OUTPUTS_MAX <= self.outputs.len() {
             self.stats.ignored += 1;
         } else if from == self.config.node {
-            self.handle_own_packet(packet);
+            self.handle_own_packet(&packet);
         } else {
             self.handle_packet(from, packet);
         }

@@ -6,8 +6,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_core::{Instant, NodeId};
 
-use super::merge::compare;
 use super::packet::{self, Body, Packet};
+use super::update::Update;
 use super::{FANOUT, Swim};
 use crate::message::COUNTER_MAX;
 use crate::{Cause, Change, Event, Member, State, TooLarge};
@@ -109,13 +109,13 @@ impl Swim {
     }
 
     /// Handles a record with the local id. Returns whether the local record was raised above it.
-    pub(super) fn handle_own_record(&mut self, record: &Member) -> bool {
+    pub(super) fn handle_own_record(&mut self, record: &Update<'_>) -> bool {
         let local = self.table.local().clone();
-        if self.departure.is_some() || compare(record, &local).is_le() {
+        if self.departure.is_some() || record.compare(&local).is_le() {
             self.stats.stale_records += 1;
             return false;
         }
-        let is_accusation = local == Member { state: State::Alive, ..record.clone() };
+        let is_accusation = local == Member { state: State::Alive, ..record.to_member() };
         if !is_accusation {
             return self.take_over(record);
         }
@@ -127,9 +127,9 @@ impl Swim {
 
     /// Handles a packet with the local id as its sender: a seed is this process itself, or a second
     /// process with the same id.
-    pub(super) fn handle_own_packet(&mut self, packet: Packet) {
+    pub(super) fn handle_own_packet(&mut self, packet: &Packet) {
         let local = self.table.local();
-        let mut records = packet::updates(packet.updates).map(|update| update.member);
+        let mut records = packet::updates(&packet.updates);
         let Some(other) = records.find(|it| it.node == local.node && it.address != local.address)
         else {
             self.stats.ignored += 1;
@@ -145,7 +145,7 @@ impl Swim {
     ///
     /// Once, this is normal: the clock was set back since the last start. A second process would
     /// answer in the same way, so further takeovers wait longer each time.
-    fn take_over(&mut self, other: &Member) -> bool {
+    fn take_over(&mut self, other: &Update<'_>) -> bool {
         let mut pause = Duration::from_secs(1);
         let is_recent = |last: &&mut Takeover| self.now < last.at + last.pause + PAUSE_MAX;
         if let Some(last) = self.takeover.as_mut().filter(is_recent) {

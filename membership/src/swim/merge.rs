@@ -5,7 +5,6 @@
 
 use std::cmp::Ordering;
 
-use bytes::Bytes;
 use quorate_core::NodeId;
 
 use super::Swim;
@@ -22,30 +21,26 @@ pub(super) enum Source {
 }
 
 impl Swim {
-    pub(super) fn merge(&mut self, update: Update, from: NodeId, source: Source) {
-        let Update { mut member, accuser } = update;
-        let node = member.node;
+    pub(super) fn merge(&mut self, update: &mut Update<'_>, from: NodeId, source: Source) {
+        let Update { node, accuser, .. } = *update;
         let held = self.table.get(node);
         let was_up = held.is_some_and(|held| held.state.is_up());
-        let is_same_process = held.is_some_and(|held| held.generation == member.generation);
-        if member.state == State::Dead && was_up && is_same_process {
+        let is_same_process = held.is_some_and(|held| held.generation == update.generation);
+        if update.state == State::Dead && was_up && is_same_process {
             let is_credible = source == Source::Gossip && self.suspicions.is_old(node, self.now);
             if !is_credible {
-                member.state = State::Suspect;
+                update.state = State::Suspect;
             }
         }
-        match held.map_or(Ordering::Greater, |held| compare(&member, held)) {
+        match held.map_or(Ordering::Greater, |held| update.compare(held)) {
             Ordering::Less => self.stats.stale_records += 1,
             Ordering::Equal => self.handle_known(node, accuser),
-            Ordering::Greater if member.state.is_up() && !was_up && self.is_full() => {
+            Ordering::Greater if update.state.is_up() && !was_up && self.is_full() => {
                 self.stats.refused_members += 1;
             }
             Ordering::Greater => {
-                let is_suspect = member.state == State::Suspect;
-                // A shared buffer would keep the whole message in memory.
-                member.metadata = Bytes::copy_from_slice(&member.metadata);
-                self.replace(member, source);
-                if is_suspect {
+                self.replace(update.to_member(), source);
+                if update.state == State::Suspect {
                     self.begin_suspicion(node, accuser);
                     self.outputs.event(Event::Suspected { node, by: accuser.unwrap_or(from) });
                 }
@@ -134,13 +129,6 @@ impl Swim {
     const fn is_full(&self) -> bool {
         self.config.max_members <= self.table.peer_count() + 1
     }
-}
-
-/// Orders the records of one node. The order is total, so all members choose the same record.
-pub(super) fn compare(one: &Member, other: &Member) -> Ordering {
-    let version = |it: &Member| (it.generation, it.incarnation, it.state);
-    let content = || (one.address, &one.metadata).cmp(&(other.address, &other.metadata));
-    version(one).cmp(&version(other)).then_with(content)
 }
 
 /// The number of members that are remembered although they are dead or have left.

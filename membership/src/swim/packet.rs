@@ -22,7 +22,7 @@ use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use quorate_core::{DecodeError, NodeId, Wire, varint};
 
 use super::table::GROUPS;
-use super::update::{Update, take_up_to};
+use super::update::{Update, take_varint};
 use crate::Member;
 use crate::config::NODE_MAX;
 use crate::message::COUNTER_MAX;
@@ -52,11 +52,9 @@ impl Packet {
     /// Returns the address of the sending process, if this packet or the record `held` has it. The
     /// record may belong to another process with the same id.
     pub(crate) fn address_of(&self, sender: NodeId, held: Option<&Member>) -> Option<SocketAddr> {
-        let first = updates(self.updates.clone()).next();
-        let mut records = first.iter().map(|update| &update.member).chain(held);
-        records
-            .find(|it| it.node == sender && it.generation == self.generation)
-            .map(|it| it.address)
+        let held = held.map(|member| Update::new(member, None));
+        let mut records = updates(&self.updates).take(1).chain(held);
+        Some(records.find(|it| it.node == sender && it.generation == self.generation)?.address)
     }
 
     /// Returns the size of the message with this packet.
@@ -77,8 +75,8 @@ impl Packet {
 }
 
 /// Reads the updates of a packet, without an allocation.
-pub(super) fn updates(mut bytes: Bytes) -> impl Iterator<Item = Update> {
-    std::iter::from_fn(move || if bytes.is_empty() { None } else { Update::take(&mut bytes).ok() })
+pub(super) fn updates(mut bytes: &[u8]) -> impl Iterator<Item = Update<'_>> {
+    std::iter::from_fn(move || Update::take(&mut bytes).ok())
 }
 
 impl Wire for Packet {
@@ -106,38 +104,40 @@ impl Wire for Packet {
         out.put_slice(&self.updates);
     }
 
-    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
+    fn decode(bytes: &mut Bytes) -> Result<Self, DecodeError> {
+        let input = &mut &bytes[..];
         let kind = input.try_get_u8()?;
-        let generation = take_up_to("generation", COUNTER_MAX, input)?;
-        let incarnation = take_up_to("incarnation", COUNTER_MAX, input)?;
+        let generation = take_varint("generation", COUNTER_MAX, input)?;
+        let incarnation = take_varint("incarnation", COUNTER_MAX, input)?;
         let digest = input.try_get_u64_le()?;
         let body = match kind {
             0 => Body::Ping {
-                sequence: varint::take("sequence", input)?,
-                generation: take_up_to("generation", COUNTER_MAX, input)?,
+                sequence: take_varint("sequence", u64::MAX, input)?,
+                generation: take_varint("generation", COUNTER_MAX, input)?,
             },
-            1 => Body::Ack { sequence: varint::take("sequence", input)? },
+            1 => Body::Ack { sequence: take_varint("sequence", u64::MAX, input)? },
             2 => Body::PingRequest {
-                sequence: varint::take("sequence", input)?,
-                node: NodeId(take_up_to("node", NODE_MAX, input)?),
-                generation: take_up_to("generation", COUNTER_MAX, input)?,
+                sequence: take_varint("sequence", u64::MAX, input)?,
+                node: NodeId(take_varint("node", NODE_MAX, input)?),
+                generation: take_varint("generation", COUNTER_MAX, input)?,
             },
-            3 => Body::Nack { sequence: varint::take("sequence", input)? },
+            3 => Body::Nack { sequence: take_varint("sequence", u64::MAX, input)? },
             4 => Body::Updates,
             5 => {
-                let position = varint::take("position", input)?;
+                let position = take_varint("position", u64::MAX, input)?;
                 let mut sums = [[0; 4]; GROUPS];
                 input.try_copy_to_slice(sums.as_flattened_mut())?;
                 Body::Sync { position, sums: Box::new(sums.map(u32::from_le_bytes)) }
             }
-            6 => Body::Records { position: varint::take("position", input)? },
+            6 => Body::Records { position: take_varint("position", u64::MAX, input)? },
             found => return Err(DecodeError::UnknownKind { field: "kind", found }),
         };
-        let updates = if input.is_empty() { Bytes::new() } else { input.clone() };
+        let updates_at = bytes.len() - input.len();
         while !input.is_empty() {
             Update::take(input)?;
         }
-        Ok(Self { generation, incarnation, digest, body, updates })
+        bytes.advance(updates_at);
+        Ok(Self { generation, incarnation, digest, body, updates: std::mem::take(bytes) })
     }
 }
 
@@ -152,6 +152,6 @@ impl fmt::Display for Packet {
             Body::Sync { .. } => f.write_str("Sync"),
             Body::Records { .. } => f.write_str("Records"),
         }?;
-        updates(self.updates.clone()).try_for_each(|update| write!(f, " [{update}]"))
+        updates(&self.updates).try_for_each(|update| write!(f, " [{update}]"))
     }
 }

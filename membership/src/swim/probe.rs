@@ -218,7 +218,7 @@ impl Swim {
         self.change_health(i8::try_from(missing).expect("there are at most three relays"));
         let local = self.config.node;
         let member = Member { state: State::Suspect, ..probe.target };
-        self.merge(Update { member, accuser: Some(local) }, local, Source::Gossip);
+        self.merge(&mut Update::new(&member, Some(local)), local, Source::Gossip);
     }
 }
 

@@ -3,7 +3,7 @@
 //! A member has at most one pending update, which is only a number of remaining transmissions. The
 //! record is encoded when it is sent. Updates that were sent least often go first.
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use quorate_core::{Instant, NodeId};
 
 use super::packet::{Body, Packet};
@@ -16,7 +16,7 @@ use crate::{Member, Message, State};
 /// A packet that is being filled with updates.
 pub(super) struct Draft {
     pub(super) packet: Packet,
-    updates: BytesMut,
+    updates: Vec<u8>,
     max_update_bytes: usize,
 }
 
@@ -29,7 +29,7 @@ impl Swim {
     /// Gossip sends each record many times to each member. In a mass join, it therefore leaves most
     /// newcomers to `Sync`, and stays free for suspicions.
     pub(super) fn spread_newcomer(&mut self, node: NodeId) {
-        if self.pending.len() < NEWCOMERS_MAX {
+        if self.pending.len() < NEWCOMERS_MAX && !self.syncing.has_skipped_gossip {
             self.spread(node);
         } else {
             self.syncing.has_skipped_gossip = true;
@@ -85,7 +85,7 @@ impl Swim {
         let digest = self.digest();
         let packet = Packet { generation, incarnation, digest, body, updates: Bytes::new() };
         let max_update_bytes = self.config.max_packet_bytes - packet.message_bytes();
-        let mut draft = Draft { packet, updates: BytesMut::new(), max_update_bytes };
+        let mut draft = Draft { packet, updates: Vec::new(), max_update_bytes };
         for member in first.iter().filter_map(|node| self.table.get(*node)) {
             self.add(&mut draft, member);
         }
@@ -95,7 +95,8 @@ impl Swim {
     /// Adds a record to `draft` if there is room, and returns whether there was.
     pub(super) fn add(&self, draft: &mut Draft, member: &Member) -> bool {
         let before = draft.updates.len();
-        Update::put(member, self.suspicions.last_accuser(member.node), &mut draft.updates);
+        draft.updates.reserve(draft.max_update_bytes - before);
+        Update::new(member, self.suspicions.last_accuser(member.node)).put(&mut draft.updates);
         let has_room = draft.updates.len() <= draft.max_update_bytes;
         if !has_room {
             draft.updates.truncate(before);
@@ -104,7 +105,7 @@ impl Swim {
     }
 
     pub(super) fn send_draft(&mut self, to: NodeId, draft: Draft) {
-        let packet = Packet { updates: draft.updates.freeze(), ..draft.packet };
+        let packet = Packet { updates: draft.updates.into(), ..draft.packet };
         self.stats.sent += 1;
         self.outputs.send(to, Message(Content::Swim(packet)));
     }

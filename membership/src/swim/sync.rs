@@ -49,6 +49,7 @@ impl Swim {
     pub(super) fn compare_digest(&mut self, from: NodeId, digest: u64) {
         if digest == self.digest() || self.departure.is_some() {
             self.syncing.differs_since = None;
+            self.syncing.has_skipped_gossip = false;
             return;
         }
         let interval = self.config.probe_interval;

@@ -24,7 +24,8 @@ use crate::Member;
 /// - `sums` and `digest` are the wrapping sums of the hashes of the members that are up.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub(super) struct Table {
-    local: NodeId,
+    /// A copy of the local record, which every message needs.
+    local: Member,
     groups: Vec<Vec<Member>>,
     places: Places,
     /// The first `probed` of them were probed in this round.
@@ -47,7 +48,7 @@ struct Place {
 impl Table {
     pub(super) fn new(local: Member, seed: u64) -> Self {
         let mut table = Self {
-            local: local.node,
+            local: local.clone(),
             groups: vec![Vec::new(); GROUPS],
             places: Places::with_hasher(WordHash(seed)),
             peers: Vec::new(),
@@ -63,6 +64,10 @@ impl Table {
     pub(super) fn put(&mut self, member: Member) -> Option<Member> {
         let node = member.node;
         let is_up = member.state.is_up();
+        let is_peer = node != self.local.node;
+        if !is_peer {
+            self.local = member.clone();
+        }
         let added = hash(&member);
         let group = &mut self.groups[group_of(node)];
         let unused = Place { in_group: narrow(group.len()), in_peers: 0 };
@@ -78,10 +83,10 @@ impl Table {
             None
         };
         let was_up = old.as_ref().is_some_and(|old| old.state.is_up());
-        if node != self.local && is_up && !was_up {
+        if is_peer && is_up && !was_up {
             place.in_peers = narrow(self.peers.len());
             self.peers.push(node);
-        } else if node != self.local && was_up && !is_up {
+        } else if is_peer && was_up && !is_up {
             let at = place.in_peers as usize;
             self.remove_peer(at);
         }
@@ -118,7 +123,7 @@ impl Table {
     }
 
     pub(super) fn local(&self) -> &Member {
-        self.get(self.local).expect("the local record is never forgotten")
+        &self.local
     }
 
     pub(super) fn is_up(&self, node: NodeId) -> bool {
