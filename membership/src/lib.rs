@@ -2,13 +2,16 @@
 
 mod change;
 mod config;
+mod detector;
 mod gossip;
 mod member;
 mod message;
+pub mod split_brain;
 mod swim;
 
 pub use change::{Cause, Change};
 pub use config::{Config, ConfigError, TooLarge};
+pub use detector::{Exponential, FailureDetector, PhiAccrual};
 pub use gossip::Gossip;
 pub use member::{Member, State};
 pub use message::Message;

@@ -1,0 +1,140 @@
+//! Follows the changes of a cluster, and decides once a partition is stable.
+
+use std::time::Duration;
+
+use quorate_core::{Instant, NodeId};
+
+use super::{Decision, Observed, Standing, Strategy, decide};
+use crate::{Cause, Change, Member};
+
+/// Decides about a partition once the set of unreachable members has stopped changing.
+///
+/// Members that have failed are unreachable; a crash looks like a partition. Members that leave or
+/// restart cause no decision. The age of a member is its generation, and no member is indirect.
+/// Members that join while others are unreachable are `Joining`: they do not count until the
+/// partition has healed, or this side has won.
+///
+/// # After a decision
+///
+/// [`cluster`](Self::cluster) keeps the view of the decision until the next call of
+/// [`observe`](Self::observe).
+///
+/// - After `DownUnreachable`, `AcquireNow` and `AcquireLate`, that call forgets the unreachable
+///   members. The next partition is decided among the survivors. A downed member that returns is a
+///   new member. A process that has not got the lease must stop.
+/// - After `DownReachable` and `DownAll`, the process must stop. Until then, the resolver keeps
+///   counting the unreachable members.
+///
+/// A process that starts during a partition never learns of the other side. If stopped processes
+/// are restarted automatically, they must wait for a minimum number of members before they work.
+///
+/// # Invariants
+///
+/// - `cluster` is ordered by id.
+/// - Each change of the set of unreachable members leads to at most one decision.
+#[derive(Clone, Debug, Eq, PartialEq)]
+pub struct Resolver {
+    strategy: Strategy,
+    stable_after: Duration,
+    /// The node of the first change.
+    local: Option<NodeId>,
+    cluster: Vec<Observed>,
+    decide_at: Option<Instant>,
+    /// Whether the unreachable members are downed, and are kept only for `nodes_to_down`.
+    has_won: bool,
+}
+
+impl Resolver {
+    /// Makes a resolver without members.
+    ///
+    /// Failures are noticed one by one. `stable_after` must be longer than the time in which a node
+    /// notices all failures of a partition. Otherwise, a minority downs the other members one by
+    /// one, and both sides continue. No decision is made while members keep failing and returning.
+    #[must_use]
+    pub const fn new(strategy: Strategy, stable_after: Duration) -> Self {
+        let cluster = Vec::new();
+        Self { strategy, stable_after, local: None, cluster, decide_at: None, has_won: false }
+    }
+
+    /// Applies a change. The resolver needs all changes of one node, in order, from the first one.
+    /// Takes O(members) time.
+    pub fn observe(&mut self, now: Instant, change: &Change) {
+        if self.has_won {
+            self.has_won = false;
+            self.cluster.retain(|member| member.is_reachable);
+            self.settle();
+        }
+        let unreachable_before = self.count_unreachable();
+        match change {
+            Change::Up(member) | Change::Updated(member) => self.insert(member),
+            Change::Down { member, cause } => match (self.position(member.node), cause) {
+                (Ok(index), Cause::Failed) => self.cluster[index].is_reachable = false,
+                (Ok(index), Cause::Left | Cause::Restarted) => _ = self.cluster.remove(index),
+                (Err(_), _) => {}
+            },
+            Change::Key { .. } => return,
+        }
+        // A change concerns one member, so the set changes only together with its size.
+        let unreachable = self.count_unreachable();
+        let has_left = self.local.is_some_and(|local| self.position(local).is_err());
+        if unreachable == 0 || has_left {
+            self.settle();
+        } else if unreachable != unreachable_before {
+            self.decide_at = Some(now + self.stable_after);
+        }
+    }
+
+    /// Returns the decision once it is due, and `None` before and afterwards. The decision is never
+    /// `Stay`. A node that has left decides nothing.
+    pub fn decide(&mut self, now: Instant) -> Option<Decision> {
+        self.decide_at.take_if(|at| *at <= now)?;
+        let decision = decide(self.strategy, &self.cluster);
+        self.has_won = !matches!(decision, Decision::DownReachable | Decision::DownAll);
+        Some(decision)
+    }
+
+    /// Returns the time at which [`decide`](Self::decide) must be called, if a decision is pending.
+    #[must_use]
+    pub const fn poll_timeout(&self) -> Option<Instant> {
+        self.decide_at
+    }
+
+    /// Returns the reachable and unreachable members by id, for [`Decision::nodes_to_down`].
+    #[must_use]
+    pub fn cluster(&self) -> &[Observed] {
+        &self.cluster
+    }
+
+    fn insert(&mut self, member: &Member) {
+        self.local.get_or_insert(member.node);
+        let observed = Observed {
+            node: member.node,
+            joined: member.generation,
+            standing: Standing::Joining,
+            is_reachable: true,
+            is_indirect: false,
+            is_counted: true,
+        };
+        match self.position(member.node) {
+            Ok(index) => {
+                let standing = self.cluster[index].standing;
+                self.cluster[index] = Observed { standing, ..observed };
+            }
+            Err(index) => self.cluster.insert(index, observed),
+        }
+    }
+
+    /// Ends a partition: no decision is pending, and all members count.
+    fn settle(&mut self) {
+        self.decide_at = None;
+        self.cluster.iter_mut().for_each(|member| member.standing = Standing::Up);
+    }
+
+    fn position(&self, node: NodeId) -> Result<usize, usize> {
+        self.cluster.binary_search_by_key(&node, |member| member.node)
+    }
+
+    fn count_unreachable(&self) -> usize {
+        self.cluster.iter().filter(|member| !member.is_reachable).count()
+    }
+}
