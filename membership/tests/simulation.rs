@@ -1,0 +1,3 @@
+//! The protocols under all faults of the simulator.
+
+mod gossip;
