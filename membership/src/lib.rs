@@ -1,8 +1,10 @@
 #![doc = include_str!("../README.md")]
 
 mod change;
+mod cluster;
 mod config;
 mod detector;
+mod event;
 mod gossip;
 mod member;
 mod message;
@@ -10,10 +12,13 @@ pub mod split_brain;
 mod swim;
 
 pub use change::{Cause, Change};
+pub use cluster::{Cluster, JoinError};
 pub use config::{Config, ConfigError, TooLarge};
 pub use detector::{Exponential, FailureDetector, PhiAccrual};
+pub use event::{Event, Stats};
 pub use gossip::Gossip;
 pub use member::{Member, State};
 pub use message::Message;
+pub use swim::Swim;
 
 pub use quorate_core::{self, Instant, NodeId};
