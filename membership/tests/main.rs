@@ -4,4 +4,5 @@ mod conformance;
 mod detector;
 mod gossip;
 mod simulation;
+mod split_brain;
 mod story;
