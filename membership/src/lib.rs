@@ -3,15 +3,18 @@
 mod change;
 mod cluster;
 mod config;
+mod detector;
 mod event;
 mod gossip;
 mod member;
 mod message;
+pub mod split_brain;
 mod swim;
 
 pub use change::{Cause, Change};
 pub use cluster::{Cluster, JoinError};
 pub use config::{Config, ConfigError, TooLarge};
+pub use detector::{Exponential, FailureDetector, PhiAccrual};
 pub use event::{Event, Stats};
 pub use gossip::Gossip;
 pub use member::{Member, State};
