@@ -19,8 +19,9 @@ use super::table::GROUPS;
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct Syncing {
-    /// Since when all messages had another digest than the local one.
+    /// The first and the last of the recent messages with another digest than the local one.
     differs_since: Option<Instant>,
+    differed_at: Instant,
     /// Whether newcomers were not gossiped, so that waiting for gossip is useless.
     pub(super) has_skipped_gossip: bool,
     /// The present or last sweep.
@@ -47,12 +48,16 @@ impl Syncing {
 impl Swim {
     /// Begins a sweep if the digests of peers have differed for longer than gossip explains.
     pub(super) fn compare_digest(&mut self, from: NodeId, digest: u64) {
+        let interval = self.config.probe_interval;
         if digest == self.digest() || self.departure.is_some() {
-            self.syncing.differs_since = None;
+            // One equal digest proves little: half of the cluster may lack the same records.
+            if self.syncing.differed_at + interval * IDLE_INTERVALS <= self.now {
+                self.syncing.differs_since = None;
+            }
             self.syncing.has_skipped_gossip = false;
             return;
         }
-        let interval = self.config.probe_interval;
+        self.syncing.differed_at = self.now;
         let since = *self.syncing.differs_since.get_or_insert(self.now);
         let waits_for_gossip = self.gossip_deadline().is_some() && !self.syncing.has_skipped_gossip;
         let patience = if waits_for_gossip { BUSY_INTERVALS } else { IDLE_INTERVALS };
