@@ -204,8 +204,8 @@ impl Swim {
                 owed = vec![local];
             }
         }
-        // With equal digests, the record of the sender is current.
-        if digest != self.digest() {
+        // With equal digests, the record of the sender is current, unless it is a suspect.
+        if digest != self.digest() || self.suspicions.deadline().is_some() {
             owed.extend(self.take_correction(from, generation));
         }
         match body {
@@ -233,10 +233,10 @@ impl Swim {
         }
     }
 
-    /// Returns `sender` if it must be told that it is down or replaced, at most once a second.
+    /// Returns `sender` at most once a second, if it must learn that it is accused or replaced.
     fn take_correction(&mut self, sender: NodeId, generation: u64) -> Option<NodeId> {
         let held = self.table.get(sender)?;
-        let is_outdated = !held.state.is_up() || generation < held.generation;
+        let is_outdated = held.state != State::Alive || generation < held.generation;
         if !is_outdated || self.corrected_until.rank(sender).is_some_and(|it| self.now < it) {
             return None;
         }
@@ -300,8 +300,9 @@ impl Protocol for Swim {
             return self.announce_departure();
         }
         self.excuse_lateness(deadline);
-        self.expire_suspicions();
         self.run_probes();
+        // After the probes, because a failed probe may shorten a suspicion to the present.
+        self.expire_suspicions();
         self.run_seeds();
         self.run_sweep();
         self.run_gossip();

@@ -5,6 +5,7 @@
 
 #[path = "../src/detector/normal.rs"]
 mod normal;
+mod swim;
 #[path = "../src/detector/window.rs"]
 mod window;
 
@@ -34,7 +35,7 @@ fn functions_have_the_listed_values() {
             ("window_variance", [capacity, samples]) => {
                 (filled_window(capacity, samples)?.variance() as f64 / 1e12).to_string()
             }
-            _ => return Err("unknown function, or wrong number of arguments".into()),
+            _ => swim::value(function, &arguments)?,
         };
         compare(&found, expected)
     });

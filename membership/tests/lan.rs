@@ -15,6 +15,8 @@ pub(crate) struct Lan<P> {
     pub(crate) now: Instant,
     /// These nodes are cut off from all others.
     pub(crate) side: BTreeSet<u64>,
+    /// A process, and the node whose id it uses. Both receive the messages for that id.
+    pub(crate) twin: Option<(u64, u64)>,
     pub(crate) loss_percent: u64,
     pub(crate) messages: u64,
     pub(crate) bytes: u64,
@@ -45,6 +47,7 @@ impl<P: Protocol<Message: Wire>> Lan<P> {
         Self {
             now: Instant::default(),
             side: BTreeSet::new(),
+            twin: None,
             loss_percent: 0,
             messages: 0,
             bytes: 0,
@@ -93,7 +96,11 @@ impl<P: Protocol<Message: Wire>> Lan<P> {
     }
 
     /// Runs for `time`, and shows each output with its time and its node.
-    pub(crate) fn watch(&mut self, time: Duration, mut see: impl FnMut(Instant, u64, &OutputOf<P>)) {
+    pub(crate) fn watch(
+        &mut self,
+        time: Duration,
+        mut see: impl FnMut(Instant, u64, &OutputOf<P>),
+    ) {
         let end = self.now + time;
         while self.queue.peek().is_some_and(|next| next.0.0 <= end) {
             let Reverse((at, _, event)) = self.queue.pop().expect("it was just seen");
@@ -149,7 +156,12 @@ impl<P: Protocol<Message: Wire>> Lan<P> {
             let is_lost = 0 < self.loss_percent && self.random.below(100) < self.loss_percent;
             if !is_cut && !is_lost {
                 let at = self.now + Duration::from_micros(500 + self.random.below(1000));
-                self.push(at, Event::Message { from: node, to, bytes: bytes.freeze() });
+                let from = self.twin.filter(|(twin, _)| *twin == node).map_or(node, |(_, id)| id);
+                let bytes = bytes.freeze();
+                if let Some((twin, _)) = self.twin.filter(|(_, id)| *id == to) {
+                    self.push(at, Event::Message { from, to: twin, bytes: bytes.clone() });
+                }
+                self.push(at, Event::Message { from, to, bytes });
             }
         }
         let site = self.site(node);
@@ -169,7 +181,12 @@ impl<P: Protocol<Message: Wire>> Lan<P> {
         let index = usize::try_from(node).expect("ids are small");
         while self.sites.len() <= index {
             let now = self.now;
-            self.sites.push(Site { core: None, wake_at: None, stalls_until: now, sleeps_until: now });
+            self.sites.push(Site {
+                core: None,
+                wake_at: None,
+                stalls_until: now,
+                sleeps_until: now,
+            });
         }
         &mut self.sites[index]
     }

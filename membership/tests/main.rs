@@ -1,8 +1,16 @@
 //! The tests of this crate. Run one module with `cargo test -p quorate-membership MODULE::`.
 
+mod cluster;
 mod conformance;
 mod detector;
 mod gossip;
+mod lan;
+mod list;
+mod properties;
+mod rules;
+mod scale;
+mod scripts;
 mod simulation;
+mod solo;
 mod split_brain;
 mod story;

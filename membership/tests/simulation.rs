@@ -1,3 +1,4 @@
 //! The protocols under all faults of the simulator.
 
 mod gossip;
+mod swim;

@@ -19,13 +19,14 @@ pub(crate) use list::findings;
 use workshop::{Verdict, Workshop};
 
 /// The values of the argument `family`.
-pub const NAMES: [&str; 11] = [
+pub const NAMES: [&str; 12] = [
     "node",
     "kv",
     "raft",
     "consensus",
     "clocks",
     "crdt",
+    "membership",
     "partitioning",
     "resilience",
     "wal",

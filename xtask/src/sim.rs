@@ -171,6 +171,13 @@ const FAMILIES: &[Family] = &[
     },
     Family { name: "crdt", package: "quorate-crdt", dir: "crdt", filter: "", seeds: 50 },
     Family {
+        name: "membership",
+        package: "quorate-membership",
+        dir: "membership",
+        filter: "",
+        seeds: 200,
+    },
+    Family {
         name: "partitioning",
         package: "quorate-partitioning",
         dir: "partitioning",

@@ -3,14 +3,15 @@
 //!
 //! `cargo run --release --manifest-path benches/peers/Cargo.toml -- [family] [--quick] [--json]`
 //!
-//! A family is `clocks`, `consensus`, `crdt`, `node`, `partitioning`, `resilience`, `sim` or `wal`.
-//! `wal-appends`, `wal-reads`, `wal-waits` and `wal-losses` are parts of `wal`. In rows with a
-//! ratio below 1, the other library is better; these rows are kept. A run of a family without
-//! `--quick` writes its section of `RESULTS.md`.
+//! A family is `clocks`, `consensus`, `crdt`, `membership`, `node`, `partitioning`, `resilience`,
+//! `sim` or `wal`. `wal-appends`, `wal-reads`, `wal-waits` and `wal-losses` are parts of `wal`. In
+//! rows with a ratio below 1, the other library is better; these rows are kept. A run of a family
+//! without `--quick` writes its section of `RESULTS.md`.
 
 mod clocks;
 mod consensus;
 mod crdt;
+mod membership;
 mod node;
 mod partitioning;
 // The simulation of the tests. The rows of `worlds` need only a part of it.
@@ -67,10 +68,11 @@ fn main() -> io::Result<()> {
 /// Measures a family, or a part of one. The argument is `true` for a quick run.
 type Run = fn(bool) -> io::Result<Results>;
 
-const FAMILIES: [(&str, Run); 8] = [
+const FAMILIES: [(&str, Run); 9] = [
     ("clocks", clocks::run),
     ("consensus", consensus::run),
     ("crdt", crdt::run),
+    ("membership", membership::run),
     ("node", node::run),
     ("partitioning", partitioning::run),
     ("resilience", resilience::run),

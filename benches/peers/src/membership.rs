@@ -3,6 +3,7 @@
 mod bounds;
 mod foca;
 mod joins;
+mod keys;
 #[expect(dead_code, reason = "only the tests use all of it")]
 #[path = "../../../membership/tests/lan.rs"]
 mod lan;
@@ -23,6 +24,7 @@ pub fn run(is_quick: bool) -> io::Result<Results> {
     let mut results = stalls::run();
     results.rows.extend(joins::rows(is_quick));
     results.rows.extend(stale::rows(is_quick));
+    results.rows.extend(keys::rows());
     results.add(bounds::run(is_quick));
     Ok(results)
 }

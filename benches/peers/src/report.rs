@@ -209,6 +209,7 @@ fn section(family: &str, results: &Results) -> io::Result<String> {
         "clocks" => CLOCKS_NOTES,
         "consensus" => CONSENSUS_NOTES,
         "crdt" => CRDT_NOTES,
+        "membership" => MEMBERSHIP_NOTES,
         "node" => NODE_NOTES,
         "partitioning" => PARTITIONING_NOTES,
         "resilience" => RESILIENCE_NOTES,
@@ -313,6 +314,21 @@ const NODE_NOTES: &str = "
 - `node`, rows that miss their target: with 64 clients, a write waits most of its time for a change
   from one thread or process to the next, of which it needs about ten. The processors are idle for a
   third of the time. More clients use them better: with 1,000, a write takes half as long.
+";
+
+const MEMBERSHIP_NOTES: &str = "
+- `membership`: all cores run in one loop in virtual time, in which a packet takes 0.5 to 1.5 ms.
+  Node i joins through node 0 after i ms. foca has `Config::new_lan(n)` and members of 9 bytes. Ours
+  has its defaults and generations of 6 bytes, as in `Cluster`. Neither side has a tag.
+- `membership`, joins: one run of 90 s, in which the last node is killed after 30 s. Wall time is
+  that of the run, less that of as many empty events. Bounds count from the start of the last node.
+- `membership`, stalls: for 240 s, some of 128 members hold all their messages for the stall time,
+  and then pass them for 64 ms. An eviction is a healthy member that another healthy one reports as
+  down. Even without Lifeguard, ours takes an unexpected report of death only as a suspicion.
+- `membership`, stale updates: the time to decode and to ignore one of 50 updates in a message.
+- `membership`, keys: 100 members join with 10 keys each, and 15 keys change within 30 s. Both sides
+  gossip every 300 ms. The traffic of chitchat also detects failures, so ours includes that of
+  `Swim`, and the 24 bytes that `Cluster` adds to a message.
 ";
 
 const PARTITIONING_NOTES: &str = "

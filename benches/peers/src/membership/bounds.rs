@@ -34,7 +34,11 @@ pub fn run(is_quick: bool) -> Results {
     drop(lan);
     if !is_quick {
         bound("complete lists after a join of 3,000, s", settle(&mut Swim::cluster(3000)), 10.0);
-        bound("complete lists after a join of 10,000, s", settle(&mut Swim::cluster(10_000)), 120.0);
+        bound(
+            "complete lists after a join of 10,000, s",
+            settle(&mut Swim::cluster(10_000)),
+            120.0,
+        );
         bound("stale update, 10,000 members against 100", stale::growth(), 2.0);
     }
     Results { text, ..Results::default() }

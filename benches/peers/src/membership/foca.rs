@@ -61,7 +61,8 @@ impl Library for Foca {
 
     fn gossip(nodes: &[u64], incarnation: u8) -> Bytes {
         let mut out = BytesMut::new();
-        let header = Header { src: id(1), src_incarnation: 1, dst: id(0), message: Message::Gossip };
+        let header =
+            Header { src: id(1), src_incarnation: 1, dst: id(0), message: Message::Gossip };
         _ = Fields.encode_header(&header, &mut out);
         out.put_u16(nodes.len() as u16);
         for node in nodes {

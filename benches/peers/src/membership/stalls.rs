@@ -25,7 +25,8 @@ pub fn run() -> Results {
             _ = writeln!(results.text, "| {millis} | {count} | {ours} | {plain} | {theirs} |");
             if millis == 8192 && count == 4 {
                 let values = [ours + 1, theirs + 1].map(f64::from);
-                let row = row("**healthy members evicted, 4 of 128 stall**", "count", 100.0, values);
+                let row =
+                    row("**healthy members evicted, 4 of 128 stall**", "count", 100.0, values);
                 results.rows.push(Row { note: "both counts + 1".into(), ..row });
             }
         }
