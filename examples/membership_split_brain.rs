@@ -52,7 +52,7 @@ fn main() -> Result<(), Box<dyn Error>> {
 /// Passes the changes of one member to a resolver, until it decides.
 fn resolve(node: NodeId, cluster: &Cluster, changes: &Receiver<Change>) {
     // The wait must cover all failures of a partition, which are noticed one by one.
-    let mut resolver = Resolver::new(Strategy::KeepMajority, Duration::from_secs(5));
+    let mut resolver = Resolver::new(Strategy::KeepMajority, Duration::from_secs(6));
     let decision = loop {
         let wait = resolver.poll_timeout().map(|at| at.saturating_duration_since(cluster.now()));
         if let Ok(change) = changes.recv_timeout(wait.unwrap_or(Duration::MAX)) {

@@ -137,9 +137,7 @@ impl Gossip {
     pub fn set(&mut self, now: Instant, key: &str, value: Bytes) -> Result<(), TooLarge> {
         let max_bytes = MAX_WRITE_BYTES.min(self.max_packet_bytes - MAX_FRAMING_BYTES);
         TooLarge::check(key.len() + value.len(), max_bytes)?;
-        if let Some(store) = self.stores.get(&self.node) {
-            store.check_room(key, &value)?;
-        }
+        self.store(self.node).check_room(key, &value)?;
         self.write(now, key, Some(value));
         Ok(())
     }
@@ -233,7 +231,7 @@ impl Protocol for Gossip {
         }
         match packet {
             Packet::Hash(hashes) => self.handle_hash(from, hashes),
-            Packet::Digest { range, rows } => self.handle_digest(from, range, &rows),
+            Packet::Digest(range, rows) => self.handle_digest(from, range, &rows),
             Packet::Delta(sections) => self.handle_delta(from, sections),
         }
     }

@@ -53,7 +53,7 @@ fn detectors_give_the_listed_answers() {
                     answers.push(if is_available { "y" } else { "n" }.to_owned());
                 }
                 Some(("p", time)) => {
-                    answers.push(detector.suspicion(at(time.parse()?)).to_string())
+                    answers.push(detector.suspicion(at(time.parse()?)).to_string());
                 }
                 _ => return Err(format!("unknown step {step}").into()),
             }
@@ -104,7 +104,6 @@ fn check_table<const CELLS: usize>(name: &str, check: impl Fn([&str; CELLS]) -> 
                 failures.push(format!("{place}:{line}: {}: {error}", cells.join(" | ")));
             }
         }
-        println!("{name}: {} rows", rows(&text).count());
     }
     assert!(failures.is_empty(), "{}", failures.join("\n"));
 }

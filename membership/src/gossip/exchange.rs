@@ -7,10 +7,7 @@ use std::sync::LazyLock;
 use quorate_core::NodeId;
 
 use super::Gossip;
-use super::packet::{
-    DELTA_HEADER_BYTES, DIGEST_HEADER_BYTES, IdRange, MAX_RANGES, Packet, RangeHash, Row, Section,
-    encoded_bytes,
-};
+use super::packet::{self, IdRange, MAX_RANGES, Packet, RangeHash, Row, Section, encoded_bytes};
 use super::store::Store;
 use crate::Message;
 use crate::message::Content;
@@ -32,7 +29,7 @@ impl Gossip {
         let rows: Vec<Row> = self.rows(range).collect();
         let fitting = self.count_fitting(&rows);
         if fitting == rows.len() {
-            return self.send(from, Packet::Digest { range: Some(range), rows });
+            return self.send(from, Packet::Digest(Some(range), rows));
         }
         let step = fitting.max(rows.len().div_ceil(MAX_RANGES));
         let mut parts = Vec::new();
@@ -76,7 +73,7 @@ impl Gossip {
         for section in sections {
             let node = section.node;
             let is_peer = node != self.node && self.is_current(node, section.generation);
-            if is_peer && self.store(node).accepts(&section) {
+            if is_peer && section.continues(self.store(node).row(node, section.generation)) {
                 has_progress = true;
                 for change in self.stores.entry(node).or_default().apply(self.now, section) {
                     self.outputs.deliver(change);
@@ -99,7 +96,7 @@ impl Gossip {
     fn send_delta(&mut self, to: NodeId, mut rows: Vec<Row>) {
         rows.retain(|row| row.node != to);
         self.rotate(&mut rows);
-        let mut room = self.max_packet_bytes - DELTA_HEADER_BYTES;
+        let mut room = self.max_packet_bytes - packet::DELTA_HEADER_BYTES;
         let mut sections = Vec::new();
         for (index, row) in rows.iter().enumerate() {
             let share = (room / (rows.len() - index)).max(MIN_SHARE_BYTES).min(room);
@@ -118,7 +115,7 @@ impl Gossip {
         rows.truncate(self.count_fitting(&rows).min(MAX_REQUESTED_MEMBERS));
         rows.sort_by_key(|row| row.node);
         if !rows.is_empty() {
-            self.send(to, Packet::Digest { range: None, rows });
+            self.send(to, Packet::Digest(None, rows));
         }
     }
 
@@ -138,7 +135,7 @@ impl Gossip {
 
     /// Returns how many of the first rows fit a `Digest`.
     fn count_fitting(&self, rows: &[Row]) -> usize {
-        let sizes = rows.iter().scan(DIGEST_HEADER_BYTES, |bytes, row| {
+        let sizes = rows.iter().scan(packet::DIGEST_HEADER_BYTES, |bytes, row| {
             *bytes += encoded_bytes(row);
             Some(*bytes)
         });
@@ -151,14 +148,14 @@ impl Gossip {
 
     fn rows(&self, range: IdRange) -> impl Iterator<Item = Row> {
         // Both maps are ordered by node, so one pass finds all generations.
-        let mut members = self.generations.range(range.ids());
-        self.stores.range(range.ids()).filter_map(move |(node, store)| {
+        let mut members = self.generations.range(range.first..=range.last);
+        self.stores.range(range.first..=range.last).filter_map(move |(node, store)| {
             let (_, generation) = members.find(|(member, _)| *member == node)?;
             Some(store.row(*node, *generation))
         })
     }
 
-    fn store(&self, node: NodeId) -> &Store {
+    pub(super) fn store(&self, node: NodeId) -> &Store {
         static EMPTY: LazyLock<Store> = LazyLock::new(Store::default);
         self.stores.get(&node).unwrap_or(&EMPTY)
     }

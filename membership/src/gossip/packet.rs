@@ -27,10 +27,7 @@ pub(crate) enum Packet {
     Hash(Vec<RangeHash>),
     /// With a range, the rows are all that the sender has in it. Without one, the sender asks only
     /// for the members in the rows.
-    Digest {
-        range: Option<IdRange>,
-        rows: Vec<Row>,
-    },
+    Digest(Option<IdRange>, Vec<Row>),
     Delta(Vec<Section>),
 }
 
@@ -81,10 +78,6 @@ pub(super) struct Write {
 
 impl IdRange {
     pub(super) const ALL: Self = Self { first: NodeId(0), last: NodeId(u64::MAX) };
-
-    pub(super) const fn ids(self) -> RangeInclusive<NodeId> {
-        self.first..=self.last
-    }
 }
 
 impl Row {
@@ -101,7 +94,7 @@ impl Wire for Packet {
                 out.put_u8(HASH);
                 put_list(hashes, out);
             }
-            Self::Digest { range, rows } => {
+            Self::Digest(range, rows) => {
                 out.put_u8(DIGEST);
                 put_option(range.as_ref(), out);
                 put_list(rows, out);
@@ -124,7 +117,7 @@ impl Wire for Packet {
                 let range = take_option(input)?;
                 let rows: Vec<Row> = take_list(input)?;
                 require("order of rows", rows.is_sorted_by(|a, b| a.node < b.node))?;
-                Self::Digest { range, rows }
+                Self::Digest(range, rows)
             }
             DELTA => Self::Delta(take_list(input)?),
             found => return Err(DecodeError::UnknownKind { field: "kind", found }),
@@ -213,53 +206,35 @@ impl Wire for Write {
 
 impl fmt::Display for Packet {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let ids = |range| match range {
+            IdRange::ALL => "all".to_owned(),
+            IdRange { first, last } => format!("{first}-{last}"),
+        };
         match self {
             Self::Hash(hashes) => {
                 f.write_str("Hash")?;
-                hashes.iter().try_for_each(|it| write!(f, " {}={:016x}", it.range, it.hash))
+                hashes.iter().try_for_each(|it| write!(f, " {}={:016x}", ids(it.range), it.hash))
             }
-            Self::Digest { range, rows } => {
-                match range {
-                    Some(range) => write!(f, "Digest {range}")?,
-                    None => f.write_str("Digest only")?,
-                }
-                rows.iter().try_for_each(|row| write!(f, " [{row}]"))
+            Self::Digest(range, rows) => {
+                write!(f, "Digest {}", range.map(ids).as_deref().unwrap_or("only"))?;
+                rows.iter().try_for_each(|Row { node, generation, version, horizon }| {
+                    let reset = (version < horizon).then(|| format!(" horizon={horizon}"));
+                    write!(f, " [{node} g{generation} v{version}{}]", reset.unwrap_or_default())
+                })
             }
             Self::Delta(sections) => {
                 f.write_str("Delta")?;
-                sections.iter().try_for_each(|section| write!(f, " [{section}]"))
+                sections.iter().try_for_each(
+                    |Section { node, after, last, floor, writes, .. }| {
+                        write!(
+                            f,
+                            " [{node} v{after}->v{last} floor={floor} writes={}]",
+                            writes.len()
+                        )
+                    },
+                )
             }
         }
-    }
-}
-
-impl fmt::Display for IdRange {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match *self {
-            Self::ALL => f.write_str("all"),
-            Self { first, last } => write!(f, "{first}-{last}"),
-        }
-    }
-}
-
-impl fmt::Display for Row {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} g{} v{}", self.node, self.generation, self.version)?;
-        if self.version < self.horizon {
-            write!(f, " horizon={}", self.horizon)?;
-        }
-        Ok(())
-    }
-}
-
-impl fmt::Display for Section {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { node, generation, after, last, head, floor, .. } = self;
-        write!(f, "{node} g{generation} v{after}->v{last} head={head} floor={floor}")?;
-        self.writes.iter().try_for_each(|write| {
-            let sign = if write.value.is_some() { '+' } else { '-' };
-            write!(f, " {sign}{}", write.key.escape_debug())
-        })
     }
 }
 
@@ -281,9 +256,7 @@ fn take_list<T: Wire>(input: &mut Bytes) -> Result<Vec<T>, DecodeError> {
 
 fn put_option(value: Option<&impl Wire>, out: &mut BytesMut) {
     out.put_u8(value.is_some().into());
-    if let Some(value) = value {
-        value.encode(out);
-    }
+    value.into_iter().for_each(|value| value.encode(out));
 }
 
 fn take_option<T: Wire>(input: &mut Bytes) -> Result<Option<T>, DecodeError> {

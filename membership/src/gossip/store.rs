@@ -74,7 +74,7 @@ impl Store {
         }
     }
 
-    /// Applies a section that the store [`accepts`](Self::accepts), and returns the changes.
+    /// Applies a section that [continues](Section::continues) this copy, and returns the changes.
     pub(super) fn apply(&mut self, now: Instant, section: Section) -> Vec<Change> {
         let node = section.node;
         if self.horizon < section.floor {
@@ -119,11 +119,6 @@ impl Store {
         }
     }
 
-    /// Returns whether `section` continues this copy, or starts a reset that it needs.
-    pub(super) fn accepts(&self, section: &Section) -> bool {
-        section.continues(self.version, self.horizon)
-    }
-
     /// Returns the next writes for the copy at `row`, or `None` if there are none that it can use.
     /// The section exceeds `max_bytes` only if it has at most one write.
     pub(super) fn section(&self, row: Row, max_bytes: usize) -> Option<Section> {
@@ -133,7 +128,7 @@ impl Store {
         let writes = Vec::new();
         let mut section =
             Section { node, generation, after, last: head, head, newest, floor, writes };
-        if self.version < self.horizon || !section.continues(row.version, row.horizon) {
+        if self.version < self.horizon || !section.continues(row) {
             return None;
         }
         let mut bytes = encoded_bytes(&section) + COUNT_BYTES;
@@ -189,18 +184,13 @@ impl Store {
         if self.total_bytes <= max_bytes || self.entries.len() == self.log.len() {
             return;
         }
-        self.entries.retain(|key, entry| {
-            if entry.version != UNCONFIRMED || self.total_bytes <= max_bytes {
-                return true;
+        let unconfirmed = self.entries.iter().filter(|(_, entry)| entry.version == UNCONFIRMED);
+        for key in unconfirmed.map(|(key, _)| key.to_string()).collect::<Vec<_>>() {
+            if max_bytes < self.total_bytes {
+                let old_value = self.remove(&key);
+                changes.extend(old_value.map(|_| Change::Key { node, key, value: None }));
             }
-            let bytes = cost(key, entry.value.as_deref());
-            self.total_bytes -= bytes;
-            if entry.value.is_some() {
-                self.live_bytes -= bytes;
-                changes.push(Change::Key { node, key: key.to_string(), value: None });
-            }
-            false
-        });
+        }
     }
 
     fn insert(&mut self, now: Instant, version: u64, key: &str, value: Option<&[u8]>) {
@@ -216,20 +206,20 @@ impl Store {
         self.entries.insert(key, Entry { version, value: value.map(Bytes::copy_from_slice) });
     }
 
-    fn remove(&mut self, key: &str) {
-        let Some(Entry { version, value }) = self.entries.remove(key) else { return };
+    fn remove(&mut self, key: &str) -> Option<Bytes> {
+        let Entry { version, value } = self.entries.remove(key)?;
         self.log.remove(&version);
+        self.marks.remove(&version);
         self.total_bytes -= cost(key, value.as_deref());
-        match value {
-            Some(value) => self.live_bytes -= cost(key, Some(&value)),
-            None => _ = self.marks.remove(&version),
-        }
+        self.live_bytes -= value.as_ref().map_or(0, |value| cost(key, Some(value)));
+        value
     }
 }
 
 impl Section {
-    /// Returns whether a copy with `version` and `horizon` can use this section.
-    fn continues(&self, version: u64, horizon: u64) -> bool {
+    /// Returns whether this section continues the copy at `row`, or starts a reset that it needs.
+    pub(super) fn continues(&self, row: Row) -> bool {
+        let Row { version, horizon, .. } = row;
         // Any other sender may hold a removed key whose mark the copy will never receive.
         let can_reset = self.head == self.newest && horizon <= self.head;
         if horizon < self.floor {

@@ -47,9 +47,12 @@ pub struct Resolver {
 impl Resolver {
     /// Makes a resolver without members.
     ///
-    /// Failures are noticed one by one. `stable_after` must be longer than the time in which a node
-    /// notices all failures of a partition. Otherwise, a minority downs the other members one by
-    /// one, and both sides continue. No decision is made while members keep failing and returning.
+    /// Failures are noticed one by one. `stable_after` must be longer than any pause between two
+    /// failures of one partition; start with 60 probe intervals. Otherwise, a minority downs the
+    /// other members one by one, and both sides continue.
+    ///
+    /// A small side notices its last failure much later than a large one, and so decides later. No
+    /// decision is made while members keep failing and returning.
     #[must_use]
     pub const fn new(strategy: Strategy, stable_after: Duration) -> Self {
         let cluster = Vec::new();
@@ -107,19 +110,17 @@ impl Resolver {
 
     fn insert(&mut self, member: &Member) {
         self.local.get_or_insert(member.node);
+        let position = self.position(member.node);
         let observed = Observed {
             node: member.node,
             joined: member.generation,
-            standing: Standing::Joining,
+            standing: position.map_or(Standing::Joining, |index| self.cluster[index].standing),
             is_reachable: true,
             is_indirect: false,
             is_counted: true,
         };
-        match self.position(member.node) {
-            Ok(index) => {
-                let standing = self.cluster[index].standing;
-                self.cluster[index] = Observed { standing, ..observed };
-            }
+        match position {
+            Ok(index) => self.cluster[index] = observed,
             Err(index) => self.cluster.insert(index, observed),
         }
     }
