@@ -6,7 +6,7 @@ use std::process::{Child, Command, Stdio};
 use std::sync::mpsc::{self, Receiver, Sender};
 use std::time::{Duration, Instant};
 
-use quorate_examples::print_line;
+use quorate_kv::print_line;
 
 use crate::Result;
 

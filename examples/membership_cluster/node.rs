@@ -6,7 +6,7 @@ use std::sync::mpsc;
 use std::time::Duration;
 
 use clap::Args;
-use quorate_examples::print_line;
+use quorate_kv::print_line;
 use quorate_membership::{Cluster, Config, NodeId, Stats};
 
 #[derive(Args)]
