@@ -3,9 +3,8 @@
 use std::fmt;
 
 use bytes::Bytes;
-use quorate_core::NodeId;
 
-use crate::Member;
+use crate::{Member, NodeId};
 
 /// A change of the list of members. Applied in order, the changes give the members that are up.
 /// The first change is `Up` of the local node.
@@ -52,7 +51,9 @@ impl fmt::Display for Change {
         match self {
             Self::Up(member) => write!(f, "{} is up", member.node),
             Self::Updated(member) => write!(f, "{} is updated", member.node),
-            Self::Down { member, cause } => write!(f, "{} is down: {cause}", member.node),
+            Self::Down { member, cause } => {
+                write!(f, "{} is down: {}", member.node, format!("{cause:?}").to_lowercase())
+            }
             Self::Key { node, key, value: Some(value) } => {
                 write!(f, "{node} has set {}={}", key.escape_debug(), value.escape_ascii())
             }
@@ -60,15 +61,5 @@ impl fmt::Display for Change {
                 write!(f, "{node} has removed {}", key.escape_debug())
             }
         }
-    }
-}
-
-impl fmt::Display for Cause {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Failed => "failed",
-            Self::Left => "left",
-            Self::Restarted => "restarted",
-        })
     }
 }

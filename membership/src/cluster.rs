@@ -3,6 +3,7 @@
 mod datagram;
 mod worker;
 
+use std::collections::BTreeMap;
 use std::hash::{BuildHasher as _, RandomState};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::sync::Arc;
@@ -12,12 +13,11 @@ use std::{fmt, io};
 
 use bytes::Bytes;
 use parking_lot::{Condvar, Mutex};
-use quorate_core::{Instant, NodeId};
 use thiserror::Error;
 
 use crate::config::{NODE_MAX, check_address, check_number};
 use crate::swim::LEAVE_WITHIN;
-use crate::{Change, Config, ConfigError, Gossip, Member, Stats, Swim, TooLarge};
+use crate::{Change, Config, ConfigError, Gossip, Instant, Member, NodeId, Stats, Swim, TooLarge};
 use worker::Worker;
 
 /// A member of a cluster: [`Swim`] and [`Gossip`] with a UDP socket and a thread. It needs no async
@@ -95,12 +95,13 @@ impl Cluster {
         let random = || RandomState::new().hash_one(config.node);
         let now = Instant::default();
         let mut swim = Swim::new(config.clone(), random(), now)?;
-        let seeds: Vec<_> = (NODE_MAX + 1..=u64::MAX).map(NodeId).zip(seeds.to_vec()).collect();
+        let seeds = BTreeMap::from_iter((NODE_MAX + 1..=u64::MAX).map(NodeId).zip(seeds.to_vec()));
         swim.join_at(now, seeds.iter().map(|(id, address)| (*id, Some(*address))).collect());
         let interval = config.probe_interval / 2;
         let mut gossip = Gossip::new(config.node, config.generation, interval, random(), now)?;
-        gossip.set_max_packet_bytes(config.max_packet_bytes);
+        gossip.max_packet_bytes = config.max_packet_bytes;
 
+        socket.set_write_timeout(Some(config.probe_interval / 100))?;
         let wake_address = reachable(socket.local_addr()?);
         let shared = Arc::new(Shared {
             cores: Mutex::new(Cores { swim, gossip, commands: 0, is_dropped: false }),
@@ -108,10 +109,12 @@ impl Cluster {
             socket,
             started_at: std::time::Instant::now(),
         });
-        let worker = Worker::new(&config, Arc::clone(&shared), seeds);
+        let address = config.address;
+        let worker =
+            Worker { shared: shared.clone(), config, seeds, messages: vec![], changes: vec![] };
         let builder = thread::Builder::new().name("quorate-members".to_owned());
         let thread = Some(builder.spawn(move || worker.run(on_change))?);
-        Ok(Self { shared, thread, address: config.address, wake_address })
+        Ok(Self { shared, thread, address, wake_address })
     }
 
     /// Returns the members that are up, by id. The local node is one of them until it leaves.
@@ -192,7 +195,7 @@ impl Cluster {
     pub fn stats(&self) -> Stats {
         let cores = self.shared.cores.lock();
         let stats = *cores.swim.stats();
-        Stats { ignored: stats.ignored + cores.gossip.ignored(), ..stats }
+        Stats { ignored: stats.ignored + cores.gossip.ignored, ..stats }
     }
 
     fn command<T>(&self, command: impl FnOnce(&mut Cores, Instant) -> T) -> T {
@@ -201,9 +204,7 @@ impl Cluster {
         let mut cores = self.shared.cores.lock();
         let result = command(&mut cores, self.now());
         cores.commands += 1;
-        let is_first = cores.commands == 1;
-        drop(cores);
-        if is_first {
+        if cores.commands == 1 {
             self.wake();
         }
         result

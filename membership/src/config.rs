@@ -23,7 +23,8 @@ pub struct Config {
     /// At most 512 bytes that other members learn together with this node. Default: empty.
     pub metadata: Bytes,
     /// A number below 2^63 that is greater at every start. Default: 0, for which `Cluster` takes
-    /// the milliseconds since 1970. A node whose generation is too low raises it by itself.
+    /// the milliseconds since 1970. Users of `Swim` set it themselves. A node raises a generation
+    /// that is too low, but a restart with the same generation and address may go unnoticed.
     pub generation: u64,
     /// The secret of the cluster: `Cluster` drops datagrams that were not made with it. Default: 16
     /// zeros, with which anyone who reaches the port can change the list.
@@ -144,22 +145,11 @@ impl TooLarge {
     }
 }
 
-/// Leaves out the key, so that logs do not reveal it.
+/// Only names the process, so that logs do not reveal the key.
 impl fmt::Debug for Config {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Config")
-            .field("node", &self.node)
-            .field("address", &self.address)
-            .field("metadata", &self.metadata)
-            .field("generation", &self.generation)
-            .field("probe_interval", &self.probe_interval)
-            .field("suspicion_mult", &self.suspicion_mult)
-            .field("max_suspicion_mult", &self.max_suspicion_mult)
-            .field("max_health", &self.max_health)
-            .field("max_members", &self.max_members)
-            .field("max_packet_bytes", &self.max_packet_bytes)
-            .field("forget_after", &self.forget_after)
-            .finish_non_exhaustive()
+        let Self { node, address, generation, .. } = self;
+        write!(f, "Config {{ node: {node}, address: {address}, generation: {generation}, .. }}")
     }
 }
 

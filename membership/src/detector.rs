@@ -19,13 +19,11 @@ mod window;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use quorate_core::Instant;
-
-use crate::ConfigError;
 use crate::config::check_time;
+use crate::{ConfigError, Instant};
 pub use exponential::Exponential;
 pub use phi_accrual::PhiAccrual;
-use window::{MAX_INTERVAL, Window};
+use window::{MAX_INTERVAL, Window, from_nanos};
 
 /// The failure detector of one peer. Any message from the peer may count as a heartbeat.
 ///
@@ -124,7 +122,8 @@ impl FailureDetector {
             Model::Exponential(_, window) if window.count() == 0 => {
                 return Some(self.heard_at.unwrap_or_default());
             }
-            Model::Exponential(config, window) => config.timeout(window),
+            // The peer is still available at exactly the threshold.
+            Model::Exponential(config, window) => from_nanos(config.tolerated_nanos(window) + 1),
         };
         Some(self.heard_at? + timeout)
     }

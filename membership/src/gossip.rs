@@ -82,17 +82,21 @@ use store::Store;
 pub struct Gossip {
     node: NodeId,
     interval: Duration,
-    max_packet_bytes: usize,
+    /// At least 560, for the longest `Hash`. Must not change after the first `set`.
+    pub(crate) max_packet_bytes: usize,
     /// The generation of each member, including this node.
     generations: BTreeMap<NodeId, u64>,
     /// The keys of the members of which any write is known.
     stores: BTreeMap<NodeId, Store>,
     /// The peer of the last round.
     partner: Option<NodeId>,
+    /// The number of exchanges in that round that left no backlog.
+    exchanges: u64,
     next_round_at: Option<Instant>,
     now: Instant,
     random: SplitMix64,
-    ignored: u64,
+    /// The number of messages from non-members, and of deltas without any usable write.
+    pub(crate) ignored: u64,
     outputs: Outputs<OutputOf<Self>>,
 }
 
@@ -120,6 +124,7 @@ impl Gossip {
             generations: BTreeMap::from([(node, generation)]),
             stores: BTreeMap::new(),
             partner: None,
+            exchanges: 0,
             next_round_at: None,
             now,
             random: SplitMix64::new(seed),
@@ -177,12 +182,6 @@ impl Gossip {
         }
     }
 
-    /// Sets the size of the longest message. Call it before the first `set`.
-    pub(crate) fn set_max_packet_bytes(&mut self, bytes: usize) {
-        assert!(MIN_PACKET_BYTES <= bytes, "{}: packets of {bytes} bytes are too small", self.node);
-        self.max_packet_bytes = bytes;
-    }
-
     /// Returns the value of a key of `node`, as far as this node knows it.
     #[must_use]
     pub fn get(&self, node: NodeId, key: &str) -> Option<&Bytes> {
@@ -192,11 +191,6 @@ impl Gossip {
     /// Returns the known keys of `node` with their values, ordered by key.
     pub fn keys(&self, node: NodeId) -> impl Iterator<Item = (&str, &Bytes)> {
         self.stores.get(&node).into_iter().flat_map(Store::keys)
-    }
-
-    /// Returns the number of messages from non-members, and of deltas without any usable write.
-    pub(crate) const fn ignored(&self) -> u64 {
-        self.ignored
     }
 
     fn write(&mut self, now: Instant, key: &str, value: Option<Bytes>) {
@@ -270,14 +264,14 @@ impl Protocol for Gossip {
 
 /// Fits the MTU of Ethernet, with the headers of IPv6 and UDP.
 const DEFAULT_PACKET_BYTES: usize = 1400;
-/// Fits the longest `Hash`.
-const MIN_PACKET_BYTES: usize = 560;
 
 #[cfg(test)]
 mod tests {
     use quorate_core::Output;
 
     use super::*;
+
+    const MIN_PACKET_BYTES: usize = 560;
 
     #[test]
     fn the_longest_values_fit_the_smallest_packets() {
@@ -286,7 +280,7 @@ mod tests {
         let now = Instant::default();
         let mut nodes = ids.map(|id| Gossip::new(id, COUNTER_MAX, interval, 1, now).unwrap());
         for (node, peer) in nodes.iter_mut().zip(ids.into_iter().rev()) {
-            node.set_max_packet_bytes(MIN_PACKET_BYTES);
+            node.max_packet_bytes = MIN_PACKET_BYTES;
             node.insert_member(peer, COUNTER_MAX);
         }
         nodes[0].stores.entry(ids[0]).or_default().overtake(1 << 61);
@@ -312,6 +306,6 @@ mod tests {
         let now = Instant::default();
         let mut node = Gossip::new(NodeId(1), 1, Duration::from_secs(1), 1, now).unwrap();
         node.handle_message(now, NodeId(2), Message(Content::Gossip(Packet::Hash(Vec::new()))));
-        assert_eq!(node.ignored(), 1);
+        assert_eq!(node.ignored, 1);
     }
 }

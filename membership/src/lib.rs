@@ -8,6 +8,7 @@ mod event;
 mod gossip;
 mod member;
 mod message;
+mod random;
 pub mod split_brain;
 mod swim;
 

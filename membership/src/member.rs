@@ -1,6 +1,5 @@
 //! The record of one process in the list of members.
 
-use std::fmt;
 use std::net::SocketAddr;
 
 use bytes::Bytes;
@@ -41,16 +40,5 @@ pub enum State {
 impl State {
     pub(crate) const fn is_up(self) -> bool {
         matches!(self, Self::Alive | Self::Suspect)
-    }
-}
-
-impl fmt::Display for State {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Alive => "alive",
-            Self::Suspect => "suspect",
-            Self::Dead => "dead",
-            Self::Left => "left",
-        })
     }
 }

@@ -10,8 +10,8 @@
 //! [`decide`] compares the sides in one view of the cluster. [`Resolver`] builds that view from
 //! [`Change`](crate::Change)s, and waits until it is stable.
 //!
-//! At most one side continues if all nodes use the same strategy, and had the same members before
-//! the partition. All sides may stop. Sides decide at different times, so a decision is no lock.
+//! At most one side continues if all nodes use the same strategy, and count the same members.
+//! All sides may stop. Sides decide at different times, so a decision is no lock.
 //! Stopping a node, and the lease of [`Strategy::LeaseMajority`], are left to the caller.
 //!
 //! # Examples

@@ -29,6 +29,7 @@ mod sync;
 mod table;
 mod update;
 
+use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -77,7 +78,7 @@ pub struct Swim {
     /// The earliest time for the next round of gossip.
     gossip_at: Instant,
     /// Until when each sender is not told again that its record is outdated.
-    corrected_until: Ranking<Instant>,
+    corrected_until: BTreeMap<NodeId, Instant>,
     probes: Probes,
     health: u8,
     suspicions: Suspicions,
@@ -86,7 +87,7 @@ pub struct Swim {
     takeover: Option<Takeover>,
     departure: Option<Departure>,
     outputs: Outputs<OutputOf<Self>>,
-    stats: Stats,
+    pub(crate) stats: Stats,
 }
 
 impl Swim {
@@ -113,11 +114,11 @@ impl Swim {
         // Nodes that start together must not probe and reconnect together.
         let phase = config.probe_interval * (1 + (random.next_u64() & 0x3ff) as u32) / 0x400;
         Ok(Self {
-            table: Table::new(local, random.next_u64()),
+            table: Table::new(local),
             tombstones: Ranking::default(),
             pending: Ranking::default(),
             gossip_at: now,
-            corrected_until: Ranking::default(),
+            corrected_until: BTreeMap::new(),
             probes: Probes::new(now + phase, &mut random),
             health: 0,
             suspicions: Suspicions::default(),
@@ -151,7 +152,7 @@ impl Swim {
     /// whichever members they suspect.
     #[must_use]
     pub const fn digest(&self) -> u64 {
-        self.table.digest()
+        self.table.digest
     }
 
     /// Returns the health of the local node, from 0 (good) to `max_health`.
@@ -166,14 +167,10 @@ impl Swim {
         &self.stats
     }
 
-    pub(crate) const fn stats_mut(&mut self) -> &mut Stats {
-        &mut self.stats
-    }
-
     /// Returns the member that is up and has started first. If none is up, the local node.
     pub(crate) fn oldest(&self) -> &Member {
         let oldest = self.table.up().min_by_key(|member| (member.generation, member.node));
-        oldest.unwrap_or_else(|| self.table.local())
+        oldest.unwrap_or(&self.table.local)
     }
 
     fn observe(&mut self, now: Instant) {
@@ -192,6 +189,12 @@ impl Swim {
         let source = if let Body::Records { .. } = body { Source::Records } else { Source::Gossip };
         // The nodes whose records the sender needs.
         let mut owed = Vec::new();
+        let mut owes_local = match body {
+            Body::Ping { generation, .. } => generation != self.table.local.generation,
+            // A newcomer knows its seed only by an address, and needs its record to ask again.
+            Body::Sync { position, .. } => position == 0,
+            _ => false,
+        };
         for mut update in packet::updates(&updates) {
             if update.node != local {
                 self.merge(&mut update, from, source);
@@ -200,24 +203,21 @@ impl Swim {
             // The ack repeats an earlier refutation that the sender has missed.
             let is_accused = update.state != State::Alive;
             let is_raised = self.handle_own_record(&update);
-            if is_raised || is_accused && matches!(body, Body::Ping { .. }) {
-                owed = vec![local];
-            }
+            owes_local |= is_raised || is_accused && matches!(body, Body::Ping { .. });
         }
         // With equal digests, the record of the sender is current, unless it is a suspect.
         if digest != self.digest() || self.suspicions.deadline().is_some() {
             owed.extend(self.take_correction(from, generation));
         }
+        owed.extend(owes_local.then_some(local));
         match body {
-            Body::Ping { sequence, generation } => {
-                self.handle_ping(from, sequence, generation, std::mem::take(&mut owed));
+            Body::Ping { sequence, generation } if generation == self.table.local.generation => {
+                self.send(from, Body::Ack { sequence }, &std::mem::take(&mut owed));
             }
             Body::Ack { sequence } => self.handle_ack(from, generation, sequence),
-            Body::PingRequest { sequence, node, generation } => {
-                self.handle_ping_request(from, sequence, node, generation);
-            }
+            Body::PingRequest(request) => self.handle_ping_request(from, request),
             Body::Nack { sequence } => self.handle_nack(from, sequence),
-            Body::Updates => {}
+            Body::Ping { .. } | Body::Updates => {}
             Body::Sync { position, sums } => {
                 self.handle_sync(from, position, &sums, &std::mem::take(&mut owed));
             }
@@ -237,10 +237,10 @@ impl Swim {
     fn take_correction(&mut self, sender: NodeId, generation: u64) -> Option<NodeId> {
         let held = self.table.get(sender)?;
         let is_outdated = held.state != State::Alive || generation < held.generation;
-        if !is_outdated || self.corrected_until.rank(sender).is_some_and(|it| self.now < it) {
+        if !is_outdated || self.corrected_until.get(&sender).is_some_and(|it| self.now < *it) {
             return None;
         }
-        self.corrected_until.set(sender, self.now + Duration::from_secs(1));
+        self.corrected_until.insert(sender, self.now + Duration::from_secs(1));
         Some(sender)
     }
 
@@ -307,6 +307,7 @@ impl Protocol for Swim {
         self.run_sweep();
         self.run_gossip();
         self.forget_tombstones();
+        self.corrected_until.retain(|_, until| self.now < *until);
     }
 
     fn poll_output(&mut self) -> Option<OutputOf<Self>> {
@@ -315,7 +316,7 @@ impl Protocol for Swim {
 
     fn poll_timeout(&self) -> Option<Instant> {
         if let Some(departure) = &self.departure {
-            return departure.deadline();
+            return departure.retry_at;
         }
         let next = self.probes.deadline().min(self.seeds.deadline());
         let others = [self.suspicions.deadline(), self.gossip_deadline(), self.sweep_deadline()];

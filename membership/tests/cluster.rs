@@ -184,6 +184,22 @@ fn on_change_may_panic_and_may_call_the_cluster() {
 }
 
 #[test]
+fn a_departure_is_sent_although_the_cluster_is_dropped_at_once() {
+    let seed = Process::start(1, &[]);
+    let (config, socket) = bind(2);
+    let (sender, own) = mpsc::channel::<Cluster>();
+    let on_change = move |change: Change| {
+        if change.to_string() == "n1 is up" {
+            own.recv().unwrap().leave();
+        }
+    };
+    sender
+        .send(Cluster::join(config, socket, &[seed.cluster.address()], on_change).unwrap())
+        .unwrap();
+    seed.sees("n2 is down: left");
+}
+
+#[test]
 fn a_burst_of_commands_loses_no_change() {
     let member = Process::start(1, &[]);
     (0..10_000).for_each(|it| member.cluster.set("k", it.to_string().into()).unwrap());

@@ -89,6 +89,19 @@ fn writes_above_a_limit_change_nothing() {
 }
 
 #[test]
+fn a_round_ends_although_the_partner_keeps_writing() {
+    let mut network = Network::new(2);
+    network.set(1, "a", "1");
+    network.tick(1);
+    for count in 0.. {
+        assert!(count < 200, "the round never ends");
+        network.set(2, "hot", count.to_string());
+        let Some(datagram) = network.in_flight.pop_front() else { break };
+        network.deliver(datagram);
+    }
+}
+
+#[test]
 fn marks_make_room_for_new_keys() {
     let mut network = full_network();
     network.remove(1, "0500");

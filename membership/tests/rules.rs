@@ -294,6 +294,21 @@ fn tombstones_are_passed_on_for_half_of_their_time_and_are_no_part_of_the_digest
 }
 
 #[test]
+fn a_seed_sends_its_own_record_first() {
+    let answer = Solo::new(1000).receive(5000, SYNC, &[0], &[]);
+    assert!(answer[0].starts_with("-> n5000 Records [n0 alive 5.0]"), "{}", answer[0]);
+}
+
+#[test]
+fn old_crashes_do_not_hide_a_new_partition() {
+    let mut solo = Solo::new(1);
+    (3..4000).for_each(|node| _ = solo.gossip(record(node, "D5.0")));
+    solo.idle(SECOND);
+    solo.gossip(record(2, "D5.0"));
+    assert!(solo.idle(900 * SECOND).iter().any(|it| it.starts_with("-> n2 Sync")));
+}
+
+#[test]
 fn at_most_4096_tombstones_are_kept() {
     let mut solo = Solo::new(1);
     (2..5000).for_each(|node| _ = solo.gossip(record(node, "D5.0")));

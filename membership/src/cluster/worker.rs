@@ -15,39 +15,20 @@ use std::time::Duration;
 use bytes::BytesMut;
 use quorate_core::{Instant, NodeId, Output, Protocol as _};
 
-use super::datagram::{self, Invalid};
-use super::{Cores, Shared};
+use super::{Cores, Shared, datagram};
 use crate::message::Content;
-use crate::{Change, Config, Event, Message};
+use crate::{Change, Config, Message};
 
 pub(super) struct Worker {
-    shared: Arc<Shared>,
-    node: NodeId,
-    key: [u8; 16],
-    seeds: BTreeMap<NodeId, SocketAddr>,
+    pub(super) shared: Arc<Shared>,
+    pub(super) config: Config,
+    pub(super) seeds: BTreeMap<NodeId, SocketAddr>,
     /// The outputs of the cores, which are carried out after the lock is released.
-    messages: Vec<(SocketAddr, Message)>,
-    changes: Vec<Change>,
-    events: Vec<Event>,
+    pub(super) messages: Vec<(SocketAddr, Message)>,
+    pub(super) changes: Vec<Change>,
 }
 
 impl Worker {
-    pub(super) fn new(
-        config: &Config,
-        shared: Arc<Shared>,
-        seeds: Vec<(NodeId, SocketAddr)>,
-    ) -> Self {
-        Self {
-            shared,
-            node: config.node,
-            key: config.key,
-            seeds: seeds.into_iter().collect(),
-            messages: Vec::new(),
-            changes: Vec::new(),
-            events: Vec::new(),
-        }
-    }
-
     /// Runs until the `Cluster` is dropped.
     pub(super) fn run(mut self, mut on_change: impl FnMut(Change)) {
         let shared = Arc::clone(&self.shared);
@@ -56,22 +37,22 @@ impl Worker {
         loop {
             self.count_error(shared.socket.set_nonblocking(true));
             self.receive(BURST, &mut incoming);
-            let Some(deadline) = self.run_deadlines(&mut shared.cores.lock()) else { return };
+            let deadline = self.run_deadlines(&mut shared.cores.lock());
+            // A burst of answers may fill the buffer of the socket, so sends must wait.
+            self.count_error(shared.socket.set_nonblocking(false));
             shared.drained.notify_all();
             for (to, message) in std::mem::take(&mut self.messages) {
-                datagram::seal(&self.key, self.node, &message, &mut outgoing);
+                datagram::seal(&self.config.key, self.config.node, &message, &mut outgoing);
                 self.count_error(shared.socket.send_to(&outgoing, to));
             }
-            self.events.drain(..).for_each(|event| log(self.node, event));
+            // After the sends, which may announce a departure.
+            let Some(deadline) = deadline else { return };
             for change in self.changes.drain(..) {
                 let called = catch_unwind(AssertUnwindSafe(|| on_change(change)));
-                if called.is_err() {
-                    shared.cores.lock().swim.stats_mut().panics += 1;
-                }
+                shared.cores.lock().swim.stats.panics += u64::from(called.is_err());
             }
             let time = deadline.saturating_duration_since(shared.now());
             if !time.is_zero() {
-                self.count_error(shared.socket.set_nonblocking(false));
                 self.count_error(shared.socket.set_read_timeout(Some(time)));
                 self.receive(1, &mut incoming);
             }
@@ -95,23 +76,19 @@ impl Worker {
     }
 
     fn handle_datagram(&mut self, datagram: &[u8], source: SocketAddr) {
-        let opened = datagram::open(&self.key, datagram);
         let shared = Arc::clone(&self.shared);
         let cores = &mut *shared.cores.lock();
         // The outputs of earlier commands are no answers to this datagram.
         self.drain(cores, None);
-        match opened {
-            Err(Invalid::Tag) => cores.swim.stats_mut().wrong_tags += 1,
-            Err(Invalid::Content) => cores.swim.stats_mut().undecodable += 1,
-            Ok((from, Message(Content::Swim(packet)))) => {
-                let address = packet.address_of(from, cores.swim.get(from)).unwrap_or(source);
-                cores.swim.handle_message(shared.now(), from, Message(Content::Swim(packet)));
-                self.drain(cores, Some((from, address)));
-            }
-            Ok((from, message)) => {
-                cores.gossip.handle_message(shared.now(), from, message);
-                self.drain(cores, None);
-            }
+        let opened = datagram::open(&self.config.key, datagram, &mut cores.swim.stats);
+        let Some((from, message)) = opened else { return };
+        if let Content::Swim(packet) = &message.0 {
+            let address = packet.address_of(from, cores.swim.get(from)).unwrap_or(source);
+            cores.swim.handle_message(shared.now(), from, message);
+            self.drain(cores, Some((from, address)));
+        } else {
+            cores.gossip.handle_message(shared.now(), from, message);
+            self.drain(cores, None);
         }
     }
 
@@ -146,10 +123,13 @@ impl Worker {
                     }
                     self.changes.push(change);
                 }
-                Output::Event(event) => self.events.push(event),
+                #[cfg(feature = "tracing")]
+                Output::Event(event) => tracing::warn!(node = %self.config.node, "{event}"),
+                #[cfg(not(feature = "tracing"))]
+                Output::Event(_) => {}
             }
         }
-        let is_up = cores.swim.get(self.node).is_some_and(|local| local.state.is_up());
+        let is_up = cores.swim.get(self.config.node).is_some_and(|local| local.state.is_up());
         while let Some(output) = cores.gossip.poll_output() {
             match output {
                 _ if !is_up => {}
@@ -167,23 +147,10 @@ impl Worker {
 
     fn count_error<T>(&self, result: io::Result<T>) {
         if result.is_err() {
-            self.shared.cores.lock().swim.stats_mut().socket_errors += 1;
+            self.shared.cores.lock().swim.stats.socket_errors += 1;
         }
     }
 }
-
-#[cfg(feature = "tracing")]
-fn log(node: NodeId, event: Event) {
-    match event {
-        Event::Conflict { .. } | Event::SeedsSilent { .. } | Event::Late(_) => {
-            tracing::warn!(%node, "{event}");
-        }
-        _ => tracing::info!(%node, "{event}"),
-    }
-}
-
-#[cfg(not(feature = "tracing"))]
-const fn log(_: NodeId, _: Event) {}
 
 /// The number of datagrams after which deadlines get their turn.
 const BURST: usize = 256;

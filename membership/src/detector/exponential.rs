@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::VALID_TIMES;
-use super::window::{MAX_SAMPLES, Window, from_nanos};
+use super::window::{MAX_SAMPLES, Window};
 use crate::ConfigError;
 use crate::config::{check_number, check_time};
 
@@ -78,24 +78,19 @@ impl Exponential {
         }
     }
 
-    /// Returns the shortest silence whose phi is above the threshold.
-    pub(super) fn timeout(&self, window: &Window) -> Duration {
-        from_nanos(self.tolerated_nanos(window) + 1)
-    }
-
     pub(super) fn phi(&self, window: &Window, silence: Duration) -> f64 {
         let tolerated = self.tolerated_nanos(window).max(1);
         f64::from(self.threshold) * silence.as_nanos() as f64 / tolerated as f64
     }
 
     /// Returns the silence whose phi equals the threshold. `window` must not be empty.
-    fn tolerated_nanos(&self, window: &Window) -> u128 {
+    pub(super) fn tolerated_nanos(&self, window: &Window) -> u128 {
         let threshold = u128::from(self.threshold);
         if self.is_smoothed {
-            let sum = window.sum() + ESTIMATE_SAMPLES * self.first_estimate.as_nanos();
+            let sum = window.sum + ESTIMATE_SAMPLES * self.first_estimate.as_nanos();
             threshold * sum / (window.count() + ESTIMATE_SAMPLES)
         } else {
-            threshold * LN_10_MILLIONTHS * window.sum() / (window.count() * 1_000_000)
+            threshold * LN_10_MILLIONTHS * window.sum / (window.count() * 1_000_000)
         }
     }
 }

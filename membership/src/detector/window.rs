@@ -8,7 +8,7 @@ use std::time::Duration;
 pub(super) struct Window {
     samples: VecDeque<u64>,
     max_samples: usize,
-    sum: u128,
+    pub(super) sum: u128,
     sum_of_squares: u128,
 }
 
@@ -34,12 +34,8 @@ impl Window {
         self.samples.len() as u128
     }
 
-    pub(super) const fn sum(&self) -> u128 {
-        self.sum
-    }
-
     pub(super) fn mean(&self) -> Duration {
-        from_nanos(self.sum() / self.count().max(1))
+        from_nanos(self.sum / self.count().max(1))
     }
 
     pub(super) fn variance(&self) -> u128 {

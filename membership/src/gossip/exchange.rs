@@ -4,17 +4,16 @@
 
 use std::sync::LazyLock;
 
-use quorate_core::NodeId;
-
 use super::Gossip;
 use super::packet::{self, IdRange, MAX_RANGES, Packet, RangeHash, Row, Section, encoded_bytes};
 use super::store::Store;
-use crate::Message;
 use crate::message::Content;
+use crate::{Message, NodeId, random};
 
 impl Gossip {
     pub(super) fn start_round(&mut self) {
-        let index = self.random_index(self.generations.len() - 1);
+        self.exchanges = 0;
+        let index = random::index(self.generations.len() - 1, &mut self.random);
         self.partner = self.generations.keys().copied().filter(|it| *it != self.node).nth(index);
         if let Some(partner) = self.partner {
             self.send(partner, Packet::Hash(vec![self.hash(IdRange::ALL)]));
@@ -69,6 +68,8 @@ impl Gossip {
     }
 
     pub(super) fn handle_delta(&mut self, from: NodeId, sections: Vec<Section>) {
+        let has_backlog = sections.iter().any(|section| section.last < section.head);
+        self.exchanges += u64::from(!has_backlog);
         let mut has_progress = false;
         for section in sections {
             let node = section.node;
@@ -85,8 +86,8 @@ impl Gossip {
             return;
         }
         self.schedule_round();
-        // If both sides continued, the number of exchanges would double with every step.
-        if self.partner == Some(from) {
+        // Only the node that began the round continues it, or exchanges would multiply.
+        if self.partner == Some(from) && self.exchanges < MAX_EXCHANGES {
             self.send(from, Packet::Hash(vec![self.hash(IdRange::ALL)]));
         }
     }
@@ -125,12 +126,7 @@ impl Gossip {
 
     /// Brings a random item to the front, so that no item is always left out.
     fn rotate<T>(&mut self, items: &mut [T]) {
-        items.rotate_left(self.random_index(items.len()));
-    }
-
-    /// Returns an index below `len`, or 0 if `len` is 0.
-    fn random_index(&mut self, len: usize) -> usize {
-        usize::try_from(self.random.below(len.max(1) as u64)).expect("the index is below a usize")
+        items.rotate_left(random::index(items.len(), &mut self.random));
     }
 
     /// Returns how many of the first rows fit a `Digest`.
@@ -169,3 +165,5 @@ impl Gossip {
 const MIN_SHARE_BYTES: usize = 256;
 /// A packet rarely has room for the writes of more members.
 const MAX_REQUESTED_MEMBERS: usize = 32;
+/// The exchanges without a backlog in one round. A busy writer would never let a round end.
+const MAX_EXCHANGES: u64 = 32;

@@ -224,15 +224,10 @@ impl fmt::Display for Packet {
             }
             Self::Delta(sections) => {
                 f.write_str("Delta")?;
-                sections.iter().try_for_each(
-                    |Section { node, after, last, floor, writes, .. }| {
-                        write!(
-                            f,
-                            " [{node} v{after}->v{last} floor={floor} writes={}]",
-                            writes.len()
-                        )
-                    },
-                )
+                sections.iter().try_for_each(|section| {
+                    let Section { node, after, last, floor, writes, .. } = section;
+                    write!(f, " [{node} v{after}->v{last} floor={floor} writes={}]", writes.len())
+                })
             }
         }
     }

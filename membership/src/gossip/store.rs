@@ -17,11 +17,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_core::{Instant, NodeId};
 
 use super::packet::{COUNT_BYTES, Row, Section, Write, encoded_bytes};
 use crate::message::COUNTER_MAX;
-use crate::{Change, TooLarge};
+use crate::{Change, Instant, NodeId, TooLarge};
 
 /// # Invariants
 ///

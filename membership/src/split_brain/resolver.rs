@@ -2,10 +2,8 @@
 
 use std::time::Duration;
 
-use quorate_core::{Instant, NodeId};
-
 use super::{Decision, Observed, Standing, Strategy, decide};
-use crate::{Cause, Change, Member};
+use crate::{Cause, Change, Instant, Member, NodeId};
 
 /// Decides about a partition once the set of unreachable members has stopped changing.
 ///
@@ -24,6 +22,10 @@ use crate::{Cause, Change, Member};
 ///   new member. A process that has not got the lease must stop.
 /// - After `DownReachable` and `DownAll`, the process must stop. Until then, the resolver keeps
 ///   counting the unreachable members.
+///
+/// The sides must count the same members, but their lists are not agreed. A process that joins one
+/// side after the cut, and before its first failure is noticed, counts on that side only. If that
+/// tips the balance, both sides continue. Only `LeaseMajority` and `DownAll` exclude this.
 ///
 /// A process that starts during a partition never learns of the other side. If stopped processes
 /// are restarted automatically, they must wait for a minimum number of members before they work.

@@ -4,13 +4,12 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_core::{Instant, NodeId};
 
 use super::packet::{self, Body, Packet};
 use super::update::Update;
 use super::{FANOUT, Swim};
 use crate::message::COUNTER_MAX;
-use crate::{Cause, Change, Event, Member, State, TooLarge};
+use crate::{Cause, Change, Event, Instant, Member, NodeId, State, TooLarge};
 
 /// The last time that the local node took its id from another process, by a greater generation.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -28,14 +27,8 @@ pub(super) struct Departure {
     sequence: u64,
     informed: Vec<NodeId>,
     /// When to announce it again. `None` once the node has left.
-    retry_at: Option<Instant>,
+    pub(super) retry_at: Option<Instant>,
     ends_at: Instant,
-}
-
-impl Departure {
-    pub(super) const fn deadline(&self) -> Option<Instant> {
-        self.retry_at
-    }
 }
 
 impl Swim {
@@ -48,7 +41,7 @@ impl Swim {
     pub fn set_metadata(&mut self, now: Instant, metadata: Bytes) -> Result<(), TooLarge> {
         self.config.check_metadata(&metadata)?;
         self.observe(now);
-        let local = self.table.local();
+        let local = &self.table.local;
         if self.departure.is_none() && local.metadata != metadata {
             let local = Member { metadata, incarnation: local.incarnation + 1, ..*local };
             self.outputs.deliver(Change::Updated(local.clone()));
@@ -64,7 +57,7 @@ impl Swim {
         if self.departure.is_some() {
             return;
         }
-        let member = Member { state: State::Left, ..self.table.local().clone() };
+        let member = Member { state: State::Left, ..self.table.local.clone() };
         self.publish(member.clone());
         self.outputs.deliver(Change::Down { member, cause: Cause::Left });
         let sequence = self.probes.next_sequence();
@@ -103,14 +96,14 @@ impl Swim {
             return;
         };
         departure.informed.push(from);
-        if FANOUT.min(self.table.peer_count()) <= departure.informed.len() {
+        if FANOUT.min(self.table.peers.len()) <= departure.informed.len() {
             departure.retry_at = None;
         }
     }
 
     /// Handles a record with the local id. Returns whether the local record was raised above it.
     pub(super) fn handle_own_record(&mut self, record: &Update<'_>) -> bool {
-        let local = self.table.local().clone();
+        let local = self.table.local.clone();
         if self.departure.is_some() || record.compare(&local).is_le() {
             self.stats.stale_records += 1;
             return false;
@@ -128,7 +121,7 @@ impl Swim {
     /// Handles a packet with the local id as its sender: a seed is this process itself, or a second
     /// process with the same id.
     pub(super) fn handle_own_packet(&mut self, packet: &Packet) {
-        let local = self.table.local();
+        let local = &self.table.local;
         let mut records = packet::updates(&packet.updates);
         let Some(other) = records.find(|it| it.node == local.node && it.address != local.address)
         else {
@@ -164,7 +157,7 @@ impl Swim {
             return false;
         }
         let generation = other.generation + 1;
-        let local = Member { generation, incarnation: 0, ..self.table.local().clone() };
+        let local = Member { generation, incarnation: 0, ..self.table.local.clone() };
         self.outputs.deliver(Change::Updated(local.clone()));
         self.publish(local);
         true

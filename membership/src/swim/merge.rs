@@ -5,11 +5,9 @@
 
 use std::cmp::Ordering;
 
-use quorate_core::NodeId;
-
 use super::Swim;
 use super::update::Update;
-use crate::{Cause, Change, Event, Member, State};
+use crate::{Cause, Change, Event, Member, NodeId, State};
 
 /// How a record has arrived.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -32,10 +30,11 @@ impl Swim {
                 update.state = State::Suspect;
             }
         }
+        let is_full = self.config.max_members <= self.table.peers.len() + 1;
         match held.map_or(Ordering::Greater, |held| update.compare(held)) {
             Ordering::Less => self.stats.stale_records += 1,
             Ordering::Equal => self.handle_known(node, accuser),
-            Ordering::Greater if update.state.is_up() && !was_up && self.is_full() => {
+            Ordering::Greater if update.state.is_up() && !was_up && is_full => {
                 self.stats.refused_members += 1;
             }
             Ordering::Greater => {
@@ -68,24 +67,19 @@ impl Swim {
             self.tombstones.set(node, self.now + time);
         }
         self.report(old.filter(|old| old.state.is_up()), member);
-        if TOMBSTONES_MAX < self.tombstones.len() {
-            let oldest = self.tombstones.iter().next();
-            oldest.into_iter().for_each(|(_, node)| self.forget(node));
-        }
+        self.forget_tombstones();
     }
 
+    /// Forgets the oldest tombstones while they have expired, or are too many.
     pub(super) fn forget_tombstones(&mut self) {
-        while let Some(node) = self.tombstones.pop_due(self.now) {
-            self.forget(node);
+        while let Some((at, node)) = self.tombstones.first()
+            && (at <= self.now || TOMBSTONES_MAX < self.tombstones.len())
+        {
+            self.table.forget(node);
+            self.tombstones.remove(node);
+            self.pending.remove(node);
+            self.corrected_until.remove(&node);
         }
-        while self.corrected_until.pop_due(self.now).is_some() {}
-    }
-
-    fn forget(&mut self, node: NodeId) {
-        self.table.forget(node);
-        self.tombstones.remove(node);
-        self.pending.remove(node);
-        self.corrected_until.remove(node);
     }
 
     /// Handles a record that equals the stored one.
@@ -124,10 +118,6 @@ impl Swim {
                 }
             }
         }
-    }
-
-    const fn is_full(&self) -> bool {
-        self.config.max_members <= self.table.peer_count() + 1
     }
 }
 

@@ -21,11 +21,12 @@ use std::net::SocketAddr;
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use quorate_core::{DecodeError, NodeId, Wire, varint};
 
+use super::probe::Ping;
 use super::table::GROUPS;
 use super::update::{Update, take_varint};
-use crate::Member;
 use crate::config::NODE_MAX;
 use crate::message::COUNTER_MAX;
+use crate::{Member, State};
 
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub(crate) struct Packet {
@@ -41,7 +42,7 @@ pub(crate) struct Packet {
 pub(super) enum Body {
     Ping { sequence: u64, generation: u64 },
     Ack { sequence: u64 },
-    PingRequest { sequence: u64, node: NodeId, generation: u64 },
+    PingRequest(Ping),
     Nack { sequence: u64 },
     Updates,
     Sync { position: u64, sums: Box<[u32; GROUPS]> },
@@ -53,7 +54,8 @@ impl Packet {
     /// record may belong to another process with the same id.
     pub(crate) fn address_of(&self, sender: NodeId, held: Option<&Member>) -> Option<SocketAddr> {
         let held = held.map(|member| Update::new(member, None));
-        let mut records = updates(&self.updates).take(1).chain(held);
+        let mut records =
+            updates(&self.updates).take(2).filter(|it| it.state == State::Alive).chain(held);
         Some(records.find(|it| it.node == sender && it.generation == self.generation)?.address)
     }
 
@@ -63,9 +65,7 @@ impl Packet {
         let body = match self.body {
             Body::Ping { sequence, generation } => size(sequence) + size(generation),
             Body::Ack { sequence } | Body::Nack { sequence } => size(sequence),
-            Body::PingRequest { sequence, node, generation } => {
-                size(sequence) + size(node.0) + size(generation)
-            }
+            Body::PingRequest(it) => size(it.sequence) + size(it.node.0) + size(it.generation),
             Body::Updates => 0,
             Body::Sync { position, .. } => size(position) + 4 * GROUPS,
             Body::Records { position } => size(position),
@@ -84,9 +84,7 @@ impl Wire for Packet {
         let (kind, numbers): (u8, &[u64]) = match self.body {
             Body::Ping { sequence, generation } => (0, &[sequence, generation]),
             Body::Ack { sequence } => (1, &[sequence]),
-            Body::PingRequest { sequence, node, generation } => {
-                (2, &[sequence, node.0, generation])
-            }
+            Body::PingRequest(it) => (2, &[it.sequence, it.node.0, it.generation]),
             Body::Nack { sequence } => (3, &[sequence]),
             Body::Updates => (4, &[]),
             Body::Sync { position, .. } => (5, &[position]),
@@ -116,11 +114,11 @@ impl Wire for Packet {
                 generation: take_varint("generation", COUNTER_MAX, input)?,
             },
             1 => Body::Ack { sequence: take_varint("sequence", u64::MAX, input)? },
-            2 => Body::PingRequest {
+            2 => Body::PingRequest(Ping {
                 sequence: take_varint("sequence", u64::MAX, input)?,
                 node: NodeId(take_varint("node", NODE_MAX, input)?),
                 generation: take_varint("generation", COUNTER_MAX, input)?,
-            },
+            }),
             3 => Body::Nack { sequence: take_varint("sequence", u64::MAX, input)? },
             4 => Body::Updates,
             5 => {
@@ -146,7 +144,7 @@ impl fmt::Display for Packet {
         match self.body {
             Body::Ping { sequence, .. } => write!(f, "Ping #{sequence}"),
             Body::Ack { sequence } => write!(f, "Ack #{sequence}"),
-            Body::PingRequest { sequence, node, .. } => write!(f, "PingRequest #{sequence} {node}"),
+            Body::PingRequest(it) => write!(f, "PingRequest #{} {}", it.sequence, it.node),
             Body::Nack { sequence } => write!(f, "Nack #{sequence}"),
             Body::Updates => f.write_str("Updates"),
             Body::Sync { .. } => f.write_str("Sync"),

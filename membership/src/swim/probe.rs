@@ -41,11 +41,11 @@ struct Probe {
 }
 
 /// Identifies a ping, and therefore the ack that answers it.
-#[derive(Clone, Copy, Debug, PartialEq)]
-struct Ping {
-    sequence: u64,
-    node: NodeId,
-    generation: u64,
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(super) struct Ping {
+    pub(super) sequence: u64,
+    pub(super) node: NodeId,
+    pub(super) generation: u64,
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -95,23 +95,6 @@ impl Swim {
         }
     }
 
-    /// Answers a ping for `generation` of the local node, together with the records of `owed`.
-    pub(super) fn handle_ping(
-        &mut self,
-        from: NodeId,
-        sequence: u64,
-        generation: u64,
-        mut owed: Vec<NodeId>,
-    ) {
-        if generation == self.table.local().generation {
-            return self.send(from, Body::Ack { sequence }, &owed);
-        }
-        if !owed.contains(&self.config.node) {
-            owed.insert(0, self.config.node);
-        }
-        self.send(from, Body::Updates, &owed);
-    }
-
     pub(super) fn handle_ack(&mut self, from: NodeId, generation: u64, sequence: u64) {
         let ping = Ping { sequence, node: from, generation };
         let is_relayed = |it: &Probe| it.ping.sequence == sequence && it.relays.contains(&from);
@@ -129,13 +112,8 @@ impl Swim {
         }
     }
 
-    pub(super) fn handle_ping_request(
-        &mut self,
-        requester: NodeId,
-        sequence: u64,
-        node: NodeId,
-        generation: u64,
-    ) {
+    pub(super) fn handle_ping_request(&mut self, requester: NodeId, request: Ping) {
+        let Ping { sequence, node, generation } = request;
         let relayed = &mut self.probes.relayed;
         if relayed.iter().any(|it| it.requester == requester && it.sequence == sequence) {
             self.stats.ignored += 1;
@@ -178,9 +156,11 @@ impl Swim {
 
     fn ping(&mut self, node: NodeId, generation: u64) -> Ping {
         let sequence = self.probes.next_sequence();
-        // A suspect learns of the accusation first, so that its ack can refute it.
-        let accused = self.table.get(node).filter(|it| it.state != State::Alive).map(|it| it.node);
-        self.send(node, Body::Ping { sequence, generation }, accused.as_slice());
+        // A suspect gets the accusation, so that its ack can refute it. The local record follows,
+        // because the suspect may have sent its acks to another process with this id.
+        let is_accused = self.table.get(node).is_some_and(|it| it.state != State::Alive);
+        let first: &[NodeId] = if is_accused { &[node, self.config.node] } else { &[] };
+        self.send(node, Body::Ping { sequence, generation }, first);
         Ping { sequence, node, generation }
     }
 
@@ -189,11 +169,11 @@ impl Swim {
         let Some(due_at) = probe.relay_at.take_if(|at| *at <= self.now) else { return };
         // The relays get their full time, even if this call is a little late.
         self.probes.next_at = self.probes.next_at + self.now.saturating_duration_since(due_at);
-        let Ping { sequence, node, generation } = probe.ping;
-        probe.relays = self.table.sample(FANOUT, &[node], &mut self.random);
+        let ping = probe.ping;
+        probe.relays = self.table.sample(FANOUT, &[ping.node], &mut self.random);
         probe.silent_relays.clone_from(&probe.relays);
         for relay in probe.relays.clone() {
-            self.send(relay, Body::PingRequest { sequence, node, generation }, &[]);
+            self.send(relay, Body::PingRequest(ping), &[]);
         }
     }
 

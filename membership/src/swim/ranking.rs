@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_core::{Instant, NodeId};
+use quorate_core::NodeId;
 
 /// Nodes with one rank each, such as a deadline.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
@@ -37,13 +37,8 @@ impl<R: Copy + Ord> Ranking<R> {
     pub(super) fn len(&self) -> usize {
         self.ranks.len()
     }
-}
 
-impl Ranking<Instant> {
-    /// Removes and returns a node whose deadline has passed.
-    pub(super) fn pop_due(&mut self, now: Instant) -> Option<NodeId> {
-        let (_, node) = self.iter().next().filter(|(at, _)| *at <= now)?;
-        self.remove(node);
-        Some(node)
+    pub(super) fn first(&self) -> Option<(R, NodeId)> {
+        self.order.first().copied()
     }
 }

@@ -4,22 +4,20 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use quorate_core::{Instant, NodeId};
-
 use super::Swim;
-use super::table::choose;
-use crate::Event;
+use crate::random::choose;
+use crate::{Event, Instant, NodeId};
 
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Seeds {
     /// The seeds of `Cluster` have reserved ids, and are recognized by their addresses.
     all: Vec<(NodeId, Option<SocketAddr>)>,
     /// When to ask all seeds again. `None` once one has answered.
-    retry_at: Option<Instant>,
+    pub(super) retry_at: Option<Instant>,
     attempts: u32,
     reconnect_at: Instant,
     /// Whether a seed or a dead member was asked, and none has answered yet.
-    awaits_answer: bool,
+    pub(super) awaits_answer: bool,
 }
 
 impl Seeds {
@@ -62,17 +60,6 @@ impl Swim {
         }
     }
 
-    /// Returns whether `Records` of `from` are the first answer of a seed or a dead member. A seed
-    /// may have several addresses, so every sender counts that was not asked in another way.
-    pub(super) fn take_first_answer(&mut self, from: NodeId) -> bool {
-        let is_first = self.seeds.awaits_answer && self.syncing.peer() != Some(from);
-        if is_first {
-            self.seeds.awaits_answer = false;
-            self.seeds.retry_at = None;
-        }
-        is_first
-    }
-
     fn ask_seeds(&mut self) {
         let seconds = 2_u64.saturating_pow(self.seeds.attempts).min(RETRY_SECONDS_MAX);
         self.seeds.retry_at = Some(self.now + Duration::from_secs(seconds));
@@ -86,7 +73,10 @@ impl Swim {
     /// Asks a dead member and a seed, so that thousands of dead members do not hide the seeds.
     fn reconnect(&mut self) {
         self.seeds.reconnect_at = self.now + self.config.probe_interval * RECONNECT_INTERVALS;
-        let dead = choose(&self.dead_members(self.now), &mut self.random);
+        let mut dead = self.dead_members(self.now);
+        // Among the newest 1, 2, 4, .. 4,096, so that many old crashes do not hide a partition.
+        dead.truncate(1 << self.random.below(13));
+        let dead = choose(&dead, &mut self.random);
         let seed = choose(&self.absent_seeds(), &mut self.random);
         let seed = seed.filter(|_| self.seeds.retry_at.is_none() && seed != dead);
         for node in dead.into_iter().chain(seed) {

@@ -4,14 +4,13 @@
 //! record is encoded when it is sent. Updates that were sent least often go first.
 
 use bytes::Bytes;
-use quorate_core::{Instant, NodeId};
 
 use super::packet::{Body, Packet};
-use super::table::choose;
 use super::update::Update;
 use super::{FANOUT, Swim, formulas};
 use crate::message::Content;
-use crate::{Member, Message, State};
+use crate::random::choose;
+use crate::{Instant, Member, Message, NodeId, State};
 
 /// A packet that is being filled with updates.
 pub(super) struct Draft {
@@ -22,7 +21,7 @@ pub(super) struct Draft {
 
 impl Swim {
     pub(super) fn spread(&mut self, node: NodeId) {
-        let members = self.table.peer_count() as u64 + 1;
+        let members = self.table.peers.len() as u64 + 1;
         self.pending.set(node, formulas::transmissions(members, TRANSMISSION_MULT));
     }
 
@@ -45,7 +44,7 @@ impl Swim {
     }
 
     pub(super) fn gossip_deadline(&self) -> Option<Instant> {
-        (0 < self.pending.len() && 0 < self.table.peer_count()).then_some(self.gossip_at)
+        (0 < self.pending.len() && !self.table.peers.is_empty()).then_some(self.gossip_at)
     }
 
     pub(super) fn run_gossip(&mut self) {
@@ -81,7 +80,7 @@ impl Swim {
 
     /// Begins a packet with the records of `first`.
     pub(super) fn draft(&self, body: Body, first: &[NodeId]) -> Draft {
-        let Member { generation, incarnation, .. } = *self.table.local();
+        let Member { generation, incarnation, .. } = self.table.local;
         let digest = self.digest();
         let packet = Packet { generation, incarnation, digest, body, updates: Bytes::new() };
         let max_update_bytes = self.config.max_packet_bytes - packet.message_bytes();
@@ -116,14 +115,14 @@ impl Swim {
         let recently = self.config.probe_interval * RECENT_INTERVALS;
         let first_recent = self.now + self.config.forget_after.saturating_sub(recently);
         let dead = self.dead_members(first_recent);
-        let all = dead.len() + self.table.peer_count();
+        let all = dead.len() + self.table.peers.len();
         let has_turn = self.random.below(all as u64) < (FANOUT * dead.len()) as u64;
         if let Some(node) = choose(&dead, &mut self.random).filter(|_| has_turn) {
             self.send(node, Body::Updates, &[node]);
         }
     }
 
-    /// Returns the dead members that are remembered at least until `until`.
+    /// Returns the dead members that are remembered at least until `until`, newest first.
     pub(super) fn dead_members(&self, until: Instant) -> Vec<NodeId> {
         let newest = self.tombstones.iter().rev().take_while(|(at, _)| until <= *at);
         let members = newest.filter_map(|(_, node)| self.table.get(node));

@@ -6,13 +6,11 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use quorate_core::{Instant, NodeId};
-
 use super::Swim;
 use super::formulas::Timeout;
 use super::merge::Source;
 use super::ranking::Ranking;
-use crate::{Config, Member, State};
+use crate::{Config, Instant, Member, NodeId, State};
 
 /// The suspicions of all members in the state `Suspect`.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -65,7 +63,7 @@ impl Suspicions {
     }
 
     pub(super) fn deadline(&self) -> Option<Instant> {
-        self.deadlines.iter().next().map(|(at, _)| at)
+        self.deadlines.first().map(|(at, _)| at)
     }
 }
 
@@ -78,7 +76,7 @@ impl Suspicion {
 impl Swim {
     pub(super) fn begin_suspicion(&mut self, node: NodeId, accuser: Option<NodeId>) {
         let Config { suspicion_mult, probe_interval, max_suspicion_mult, .. } = self.config;
-        let members = self.table.peer_count() as u64 + 1;
+        let members = self.table.peers.len() as u64 + 1;
         let timeout = Timeout::new(members, suspicion_mult, probe_interval, max_suspicion_mult);
         let suspicion =
             Suspicion { began_at: self.now, timeout, accusers: Vec::from_iter(accuser) };
@@ -87,7 +85,8 @@ impl Swim {
     }
 
     pub(super) fn expire_suspicions(&mut self) {
-        while let Some(node) = self.suspicions.deadlines.pop_due(self.now) {
+        while let Some((_, node)) = self.suspicions.deadlines.first().filter(|it| it.0 <= self.now)
+        {
             let suspect = self.table.get(node).expect("suspects are never forgotten");
             self.replace(Member { state: State::Dead, ..suspect.clone() }, Source::Gossip);
         }

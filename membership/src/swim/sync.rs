@@ -39,12 +39,6 @@ struct Sweep {
     has_news: bool,
 }
 
-impl Syncing {
-    pub(super) fn peer(&self) -> Option<NodeId> {
-        self.sweep.map(|sweep| sweep.peer)
-    }
-}
-
 impl Swim {
     /// Begins a sweep if the digests of peers have differed for longer than gossip explains.
     pub(super) fn compare_digest(&mut self, from: NodeId, digest: u64) {
@@ -88,9 +82,9 @@ impl Swim {
             // No position is longer than `END`, so the packet has room for each of them.
             let mut draft = self.draft(Body::Records { position: END }, owed);
             let first = std::mem::replace(&mut position, END);
-            let groups = self.table.groups().iter().enumerate();
+            let groups = self.table.groups.iter().enumerate();
             let records = groups
-                .filter(|(at, _)| first >> 24 <= *at as u64 && sums[*at] != self.table.sums()[*at])
+                .filter(|(at, _)| first >> 24 <= *at as u64 && sums[*at] != self.table.sums[*at])
                 .flat_map(|(at, group)| ((at as u64) << 24..).zip(group))
                 .filter(|(at, it)| first <= *at && !owed.contains(&it.node))
                 .filter(|(_, member)| is_young(self, member.node));
@@ -112,8 +106,11 @@ impl Swim {
     /// Asks for the rest of a sweep. The records of the packet are merged already.
     pub(super) fn handle_records(&mut self, from: NodeId, position: u64, has_news: bool) {
         let position = position.min(END);
-        let is_first_answer = self.take_first_answer(from);
-        if is_first_answer {
+        // A seed may have several addresses, so each sender counts that was not asked in a sweep.
+        let is_asked = self.syncing.sweep.is_some_and(|it| it.peer == from && it.position < END);
+        if self.seeds.awaits_answer && !is_asked {
+            self.seeds.awaits_answer = false;
+            self.seeds.retry_at = None;
             let asked_at = self.now;
             let sweep = Sweep { peer: from, position: 0, asked_at, repeats: REPEATS, has_news };
             self.syncing.sweep = Some(sweep);
@@ -145,7 +142,7 @@ impl Swim {
     }
 
     pub(super) fn send_sync(&mut self, to: NodeId, position: u64) {
-        let body = Body::Sync { position, sums: Box::new(*self.table.sums()) };
+        let body = Body::Sync { position, sums: self.table.sums.clone() };
         self.send_draft(to, self.draft(body, &[self.config.node]));
     }
 

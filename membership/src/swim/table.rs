@@ -9,14 +9,16 @@
 //!         IP address as IPv6, port + 2^16 * length of the metadata, each 8 bytes of the metadata
 //! ```
 
-use std::hash::{BuildHasher, Hasher};
+use std::hash::{BuildHasherDefault, Hasher};
 use std::net::IpAddr;
 
 use quorate_core::{NodeId, SplitMix64};
 
 use crate::Member;
+use crate::random::{self, choose, mix};
 
-/// The records of all known nodes, including the local one. A change takes O(1) time.
+/// The records of all known nodes, including the local one. A change takes O(1) time, except that
+/// a member that goes down is searched in `peers`. Only the methods change the fields.
 ///
 /// # Invariants
 ///
@@ -25,32 +27,26 @@ use crate::Member;
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub(super) struct Table {
     /// A copy of the local record, which every message needs.
-    local: Member,
-    groups: Vec<Vec<Member>>,
+    pub(super) local: Member,
+    pub(super) groups: Vec<Vec<Member>>,
+    /// The index of each record in its group.
     places: Places,
     /// The first `probed` of them were probed in this round.
-    peers: Vec<NodeId>,
+    pub(super) peers: Vec<NodeId>,
     probed: usize,
-    sums: Box<[u32; GROUPS]>,
-    digest: u64,
+    pub(super) sums: Box<[u32; GROUPS]>,
+    pub(super) digest: u64,
 }
 
-#[expect(clippy::disallowed_types, reason = "never iterated, and its hash follows from the seed")]
-type Places = std::collections::HashMap<NodeId, Place, WordHash>;
-
-#[derive(Clone, Copy, Debug, Eq, PartialEq)]
-struct Place {
-    in_group: u32,
-    /// Only valid for nodes in `peers`.
-    in_peers: u32,
-}
+#[expect(clippy::disallowed_types, reason = "never iterated, and its hash is fixed")]
+type Places = std::collections::HashMap<NodeId, usize, BuildHasherDefault<WordHash>>;
 
 impl Table {
-    pub(super) fn new(local: Member, seed: u64) -> Self {
+    pub(super) fn new(local: Member) -> Self {
         let mut table = Self {
             local: local.clone(),
             groups: vec![Vec::new(); GROUPS],
-            places: Places::with_hasher(WordHash(seed)),
+            places: Places::default(),
             peers: Vec::new(),
             probed: 0,
             sums: Box::new([0; GROUPS]),
@@ -70,9 +66,8 @@ impl Table {
         }
         let added = hash(&member);
         let group = &mut self.groups[group_of(node)];
-        let unused = Place { in_group: narrow(group.len()), in_peers: 0 };
-        let place = self.places.entry(node).or_insert(unused);
-        let old = if let Some(old) = group.get_mut(place.in_group as usize) {
+        let place = *self.places.entry(node).or_insert(group.len());
+        let old = if let Some(old) = group.get_mut(place) {
             Some(std::mem::replace(old, member))
         } else {
             if group.len() == group.capacity() {
@@ -84,11 +79,11 @@ impl Table {
         };
         let was_up = old.as_ref().is_some_and(|old| old.state.is_up());
         if is_peer && is_up && !was_up {
-            place.in_peers = narrow(self.peers.len());
             self.peers.push(node);
         } else if is_peer && was_up && !is_up {
-            let at = place.in_peers as usize;
-            self.remove_peer(at);
+            let at = self.peers.iter().position(|peer| *peer == node).expect("it was up");
+            self.peers.remove(at);
+            self.probed -= usize::from(at < self.probed);
         }
         let difference = added.wrapping_sub(old.as_ref().map_or(0, hash));
         self.digest = self.digest.wrapping_add(difference);
@@ -99,11 +94,11 @@ impl Table {
 
     /// Removes the record of a member that is not up.
     pub(super) fn forget(&mut self, node: NodeId) {
-        let Some(Place { in_group, .. }) = self.places.remove(&node) else { return };
+        let Some(place) = self.places.remove(&node) else { return };
         let group = &mut self.groups[group_of(node)];
-        group.swap_remove(in_group as usize);
-        if let Some(moved) = group.get(in_group as usize) {
-            self.places.entry(moved.node).and_modify(|place| place.in_group = in_group);
+        group.swap_remove(place);
+        if let Some(moved) = group.get(place) {
+            self.places.insert(moved.node, place);
         }
     }
 
@@ -112,18 +107,15 @@ impl Table {
         if self.probed == self.peers.len() {
             self.probed = 0;
         }
-        let node = choose(&self.peers[self.probed..], random)?;
-        self.swap_peers(self.places[&node].in_peers as usize, self.probed);
+        let at = self.probed + random::index(self.peers.len() - self.probed, random);
+        let node = *self.peers.get(at)?;
+        self.peers.swap(at, self.probed);
         self.probed += 1;
         self.get(node)
     }
 
     pub(super) fn get(&self, node: NodeId) -> Option<&Member> {
-        Some(&self.groups[group_of(node)][self.places.get(&node)?.in_group as usize])
-    }
-
-    pub(super) fn local(&self) -> &Member {
-        &self.local
+        Some(&self.groups[group_of(node)][*self.places.get(&node)?])
     }
 
     pub(super) fn is_up(&self, node: NodeId) -> bool {
@@ -133,11 +125,6 @@ impl Table {
     /// Returns the members that are up, in no particular order.
     pub(super) fn up(&self) -> impl Iterator<Item = &Member> {
         self.groups.iter().flatten().filter(|member| member.state.is_up())
-    }
-
-    /// Returns the number of other members that are up.
-    pub(super) const fn peer_count(&self) -> usize {
-        self.peers.len()
     }
 
     /// Returns `count` different random peers that are not among `except`, or all such peers.
@@ -155,46 +142,6 @@ impl Table {
         chosen.truncate(count);
         chosen
     }
-
-    pub(super) fn groups(&self) -> &[Vec<Member>] {
-        &self.groups
-    }
-
-    pub(super) fn sums(&self) -> &[u32; GROUPS] {
-        &self.sums
-    }
-
-    pub(super) const fn digest(&self) -> u64 {
-        self.digest
-    }
-
-    fn remove_peer(&mut self, mut at: usize) {
-        // The last peer takes the free place, and must not miss its probe for that.
-        if at < self.probed {
-            self.probed -= 1;
-            self.swap_peers(at, self.probed);
-            at = self.probed;
-        }
-        self.swap_peers(at, self.peers.len() - 1);
-        self.peers.pop();
-    }
-
-    fn swap_peers(&mut self, one: usize, other: usize) {
-        self.peers.swap(one, other);
-        for at in [one, other] {
-            self.places.entry(self.peers[at]).and_modify(|place| place.in_peers = narrow(at));
-        }
-    }
-}
-
-/// Returns a random one of `nodes`.
-pub(super) fn choose(nodes: &[NodeId], random: &mut SplitMix64) -> Option<NodeId> {
-    let at = random.below(nodes.len().max(1) as u64);
-    nodes.get(usize::try_from(at).ok()?).copied()
-}
-
-fn narrow(index: usize) -> u32 {
-    u32::try_from(index).expect("`max_members` is at most 2^20")
 }
 
 const fn group_of(node: NodeId) -> usize {
@@ -221,7 +168,7 @@ fn hash(member: &Member) -> u64 {
 }
 
 /// A fast hash for a few words, which is the same on every platform.
-#[derive(Clone, Copy, Debug)]
+#[derive(Default)]
 struct WordHash(u64);
 
 impl Hasher for WordHash {
@@ -241,18 +188,6 @@ impl Hasher for WordHash {
     fn finish(&self) -> u64 {
         self.0
     }
-}
-
-impl BuildHasher for WordHash {
-    type Hasher = Self;
-
-    fn build_hasher(&self) -> Self {
-        *self
-    }
-}
-
-const fn mix(word: u64) -> u64 {
-    SplitMix64::new(word).next_u64()
 }
 
 /// The number of groups. Their sums take 512 bytes of a packet.

@@ -117,7 +117,7 @@ impl<'a> Update<'a> {
 impl fmt::Display for Update<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { node, state, generation, incarnation, .. } = self;
-        write!(f, "{node} {state} {generation}.{incarnation}")?;
+        write!(f, "{node} {} {generation}.{incarnation}", format!("{state:?}").to_lowercase())?;
         self.accuser.map_or(Ok(()), |accuser| write!(f, " by {accuser}"))
     }
 }

@@ -13,6 +13,7 @@ use crate::report::Row;
 
 pub fn rows(is_quick: bool) -> Vec<Row> {
     let runs = [measure::<Swim>(1000), measure::<Foca>(1000)];
+    assert_eq!(runs[0].noticed, 999, "all of our members notice the crash");
     let crash = runs.map(|it| it.crash_seconds);
     let crash = row("**crash noticed by all, 1,000 members**", "s", 0.9, crash);
     let note = format!("noticed by {} and {} of 999", runs[0].noticed, runs[1].noticed);
