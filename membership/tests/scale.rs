@@ -67,6 +67,19 @@ fn crashes_are_noticed_as_soon_as_the_readme_says() {
     }
 }
 
+/// A member that misses both a confirmation and the death needs about 20 s.
+#[test]
+fn no_member_notices_a_crash_long_after_the_others() {
+    let mut lan = joined(30);
+    for crashed in (1..30).cycle().take(100) {
+        lan.kill(crashed);
+        let downs = downs(&mut lan, 25 * SECOND);
+        assert!(downs[28].0 < downs[0].0 + 2 * SECOND, "{downs:?}");
+        lan.start(crashed, joining(config(crashed), lan.now));
+        assert!(lan.settle(60 * SECOND).is_some());
+    }
+}
+
 #[test]
 fn an_idle_member_sends_two_short_messages_a_second() {
     let mut lan = joined(50);

@@ -33,7 +33,7 @@ impl Swim {
         let is_full = self.config.max_members <= self.table.peers.len() + 1;
         match held.map_or(Ordering::Greater, |held| update.compare(held)) {
             Ordering::Less => self.stats.stale_records += 1,
-            Ordering::Equal => self.handle_known(node, accuser),
+            Ordering::Equal => self.handle_known(node, update.state, accuser),
             Ordering::Greater if update.state.is_up() && !was_up && is_full => {
                 self.stats.refused_members += 1;
             }
@@ -83,14 +83,15 @@ impl Swim {
     }
 
     /// Handles a record that equals the stored one.
-    fn handle_known(&mut self, node: NodeId, accuser: Option<NodeId>) {
+    fn handle_known(&mut self, node: NodeId, state: State, accuser: Option<NodeId>) {
         let is_confirmed = accuser.is_some_and(|it| self.suspicions.confirm(node, it, self.now));
         if is_confirmed {
             return self.spread(node);
         }
         self.stats.stale_records += 1;
-        if accuser == self.suspicions.last_accuser(node) {
-            // Other members spread the same update, so this node can stop sooner.
+        if state == State::Alive {
+            // Other members spread the same update, so this node can stop sooner. Suspicions and
+            // deaths keep all their transmissions, because `Sync` cannot make up for them.
             self.count_transmissions(node, 2);
         }
     }
