@@ -183,6 +183,7 @@ where
             self.peers.entry(peer).or_insert_with(|| Peer::new(now));
         }
         self.check_identity();
+        self.plan_collection();
         self.plan();
     }
 
@@ -194,6 +195,7 @@ where
             let id = ReplicaId(self.random.next_u64());
             self.identity = Identity::Confirmed;
             self.write_as(id);
+            self.plan_collection();
         }
         self.plan();
     }
@@ -237,6 +239,7 @@ where
         let former = self.value.store().id();
         let id = self.identity.writer(former);
         let store = self.value.store_mut();
+        let former_ids = (id != former).then(|| store.ids());
         if id != former {
             store.set_id(id);
         }
@@ -244,9 +247,11 @@ where
         store.begin_notes();
         let result = change(&mut self.value);
         let store = self.value.store_mut();
-        let noted = store.end_notes().expect("the value is still the same one");
+        let noted = store.end_notes().expect("a write must not replace the value");
         if noted.dots.is_empty() {
-            store.set_id(former);
+            if let Some(ids) = former_ids {
+                store.set_ids(ids);
+            }
             return (result, None);
         }
         let last = Dot { by: id, counter: store.next_dot().counter - 1 };
@@ -309,12 +314,15 @@ where
         if self.identity.is_lost() {
             return;
         }
+        let is_full = self.config.max_outputs <= self.outputs.len();
         if !self.peers.contains_key(&from) {
             self.stats.strangers += 1;
-            self.outputs.event(Event::Ignored { from });
+            if !is_full {
+                self.outputs.event(Event::Ignored { from });
+            }
             return;
         }
-        if self.config.max_outputs <= self.outputs.len() {
+        if is_full {
             self.stats.dropped += 1;
             return;
         }

@@ -79,9 +79,10 @@ impl<K: Clone + Ord, P: Clone + Ord> Store<K, P> {
         }
     }
 
-    /// Writes as `id` from now on.
+    /// Writes as `id` from now on. The former id is kept even if it has no changes, because peers
+    /// may have transferred rights to it.
     pub(crate) fn set_id(&mut self, id: ReplicaId) {
-        if self.id != id && 0 < self.last {
+        if self.id != id {
             self.former_ids.push(self.id);
         }
         self.former_ids.retain(|former| *former != id);

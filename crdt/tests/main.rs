@@ -3,6 +3,7 @@
 mod conformance;
 mod group;
 mod identity;
+mod limits;
 mod models;
 mod oracle;
 mod picture;

@@ -66,7 +66,10 @@ where
                 self.check_identity();
             }
             // The log is empty, or a copy of that of another node.
-            None => self.write_as(fresh),
+            None => {
+                self.value.store_mut().set_ids(vec![fresh]);
+                self.write_as(fresh);
+            }
         }
     }
 
@@ -127,6 +130,7 @@ where
             check.answers.values().all(|answer| last(answer, check.home) <= check.last);
         let id = if is_complete { check.home } else { check.fresh };
         self.identity = Identity::Confirmed;
+        self.plan_collection();
         if id != self.value.store().id() {
             self.write_as(id);
         }

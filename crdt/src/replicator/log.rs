@@ -1,6 +1,7 @@
 //! The length of the log, which is written again when it is much longer than the value.
 
 use bytes::BytesMut;
+use quorate_clocks::VersionVector;
 use quorate_core::{Wire, WriteId};
 
 use super::message::Stored;
@@ -96,7 +97,15 @@ where
             bytes += entry_bytes;
             part.push(entry);
         }
-        parts.push(Self { base, dots: dots.difference(&in_parts), entries: part });
+        let mut dots = dots.difference(&in_parts);
+        if max_bytes < bytes + bytes_of(&dots) {
+            // Scattered removals need parts of their own.
+            let live = context(part.iter().map(|it| it.dot).collect());
+            let gone = split_dots(dots.difference(&live), max_bytes);
+            parts.extend(gone.map(|dots| Self { base: base.clone(), dots, entries: Vec::new() }));
+            dots = live;
+        }
+        parts.push(Self { base, dots, entries: part });
         parts
     }
 
@@ -106,7 +115,19 @@ where
     }
 }
 
-fn bytes_of(value: &impl Wire) -> usize {
+/// Splits `dots` into sets of about `max_bytes` or less.
+fn split_dots(mut dots: Context, max_bytes: usize) -> impl Iterator<Item = Context> {
+    std::iter::from_fn(move || {
+        let ranges = dots.ranges().take(1 + max_bytes / RANGE_BYTES);
+        let ends: VersionVector<_> = ranges.map(|(by, range)| (*by, *range.end())).collect();
+        let rest = dots.difference(&Context::from(&ends));
+        let first = dots.difference(&rest);
+        dots = rest;
+        (!first.is_empty()).then_some(first)
+    })
+}
+
+pub(super) fn bytes_of(value: &impl Wire) -> usize {
     let mut out = BytesMut::new();
     value.encode(&mut out);
     out.len()
@@ -114,3 +135,6 @@ fn bytes_of(value: &impl Wire) -> usize {
 
 /// A log that is shorter than so many long messages is not written again.
 const MESSAGES_MIN: usize = 4;
+
+/// The usual maximum for one encoded range of dots, with the id of its replica.
+const RANGE_BYTES: usize = 16;

@@ -15,6 +15,8 @@ pub(super) struct Peer {
     pub(super) seen: Option<Context>,
     /// Its last report of which this node has seen everything.
     pub(super) covered: Option<Context>,
+    /// A later report, which names changes that are still on their way to this node.
+    pub(super) uncovered: Option<Context>,
     pub(super) heard_at: Instant,
     /// The last start of the peer that is known.
     pub(super) run: u64,
@@ -70,6 +72,7 @@ impl Peer {
             replica: None,
             seen: None,
             covered: None,
+            uncovered: None,
             heard_at: now,
             run: 0,
             has_answered: false,
@@ -79,6 +82,25 @@ impl Peer {
             push_at: None,
             report_at: None,
         }
+    }
+
+    /// Updates `covered` for a node that has seen `own`. Returns whether it is new.
+    pub(super) fn cover(&mut self, report: &Context, own: &Context) -> bool {
+        let is_covered = |report: &Context| report.difference(own).is_empty();
+        let newest = if is_covered(report) {
+            self.uncovered = None;
+            Some(report.clone())
+        } else {
+            // If the peer keeps writing, none of its reports is covered when it arrives.
+            let earlier = self.uncovered.take_if(|earlier| is_covered(earlier));
+            self.uncovered.get_or_insert_with(|| report.clone());
+            earlier
+        };
+        let is_new = newest.is_some() && newest != self.covered;
+        if is_new {
+            self.covered = newest;
+        }
+        is_new
     }
 
     /// Returns when there is something to do for this peer.

@@ -5,6 +5,7 @@ use std::time::Duration;
 use bytes::{Buf as _, BytesMut};
 use quorate_core::{NodeId, Wire};
 
+use super::log::bytes_of;
 use super::message::Body;
 use super::peer::{Peer, Question, Received, Repeat, Sending};
 use super::{Event, Message, Replicator};
@@ -26,6 +27,11 @@ where
                 peer.report_at.get_or_insert(report_at);
             }
         }
+        self.plan_collection();
+    }
+
+    /// Plans to look for garbage.
+    pub(super) fn plan_collection(&mut self) {
         let collect_at = self.now + self.collect_patience();
         self.collect_at.get_or_insert(collect_at);
     }
@@ -113,7 +119,12 @@ where
     /// Tells a peer what this node has. `run` is that of its question, or 0.
     pub(super) fn answer(&mut self, node: NodeId, run: u64, wants_live: bool) {
         let store = self.value.store();
-        let live = wants_live.then(|| store.live());
+        let live = wants_live.then(|| {
+            let live = store.live();
+            // A report is not split. If it names all seen dots as live, it is short, and the peer
+            // also sends the removals that this node already has, in parts.
+            if bytes_of(&live) <= self.part_bytes() { live } else { store.seen().clone() }
+        });
         let answer = Body::Have { replica: store.id(), run, seen: store.seen().clone(), live };
         self.outputs.send_when_durable(node, Message(answer));
     }
@@ -240,6 +251,8 @@ where
         let Some(peer) = self.peers.get_mut(&from) else { return };
         if std::mem::replace(&mut peer.run, run) != run && peer.has_answered {
             peer.has_answered = false;
+            // A peer that was restored from a backup may never send the changes of this report.
+            peer.uncovered = None;
             self.forget_answer(from);
         }
     }
@@ -271,8 +284,7 @@ where
                 || !sending.base.difference(&seen).is_empty()
         };
         peer.sending.take_if(is_over);
-        if seen.difference(store.seen()).is_empty() && peer.covered.as_ref() != Some(&seen) {
-            peer.covered = Some(seen.clone());
+        if peer.cover(&seen, store.seen()) {
             self.collect_at.get_or_insert(collect_at);
         }
         if !store.seen().difference(&seen).is_empty() {

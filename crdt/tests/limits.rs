@@ -1,0 +1,249 @@
+//! Replicators at their limits: long reports, garbage, strangers, and rights of former ids.
+
+use std::time::Duration;
+
+use bytes::BytesMut;
+use quorate_crdt::quorate_core::{Instant, NodeId, Output, Protocol as _, Wire};
+use quorate_crdt::{
+    BoundedCounter, Config, Crdt, Delta, Digest, GCounter, Message, OrSet, Record, ReplicaId,
+    Replicator, RwSet,
+};
+
+/// Nodes with ids from 0. Disks take no time, and messages take one step.
+struct Cluster<T: Crdt> {
+    nodes: Vec<Node<T>>,
+    /// The sender, the receiver and the message.
+    messages: Vec<(NodeId, NodeId, Message)>,
+    /// The node whose messages are lost.
+    absent: Option<NodeId>,
+    now: Instant,
+    starts: u64,
+    longest_message_bytes: usize,
+}
+
+struct Node<T: Crdt> {
+    replicator: Replicator<T>,
+    config: Config,
+    log: Vec<Record<T>>,
+}
+
+impl<T: Crdt> Cluster<T>
+where
+    Delta<T>: Wire,
+{
+    fn new(count: u64, adjust: impl Fn(&mut Config)) -> Self {
+        let now = Instant::default();
+        let node = |id| {
+            let mut config = Config::new(NodeId(id), (0..count).map(NodeId));
+            adjust(&mut config);
+            let replicator = Replicator::new(config.clone(), [], id, now);
+            Node { replicator, config, log: Vec::new() }
+        };
+        let nodes = (0..count).map(node).collect();
+        let messages = Vec::new();
+        Self { nodes, messages, absent: None, now, starts: count, longest_message_bytes: 0 }
+    }
+
+    fn restart(&mut self, at: usize) {
+        self.starts += 1;
+        let Node { replicator, config, log } = &mut self.nodes[at];
+        *replicator = Replicator::new(config.clone(), log.clone(), self.starts, self.now);
+    }
+
+    fn write<R>(&mut self, at: usize, change: impl FnOnce(&mut T) -> R) -> R {
+        self.nodes[at].replicator.write(self.now, change).expect("there is room")
+    }
+
+    fn run_for(&mut self, seconds: u64) {
+        (0..100 * seconds).for_each(|_| self.step());
+    }
+
+    /// Runs all nodes for 10 ms.
+    fn step(&mut self) {
+        self.now = self.now + Duration::from_millis(10);
+        let mut arrived = std::mem::take(&mut self.messages);
+        arrived.retain(|(from, to, _)| self.absent.is_none_or(|it| it != *from && it != *to));
+        for Node { replicator, config, log } in &mut self.nodes {
+            for (from, _, message) in arrived.iter().filter(|(_, to, _)| *to == config.node) {
+                self.longest_message_bytes = self.longest_message_bytes.max(bytes_of(message));
+                replicator.handle_message(self.now, *from, message.clone());
+            }
+            replicator.handle_timeout(self.now);
+            while let Some(output) = replicator.poll_output() {
+                match output {
+                    Output::Send { to, message } => self.messages.push((config.node, to, message)),
+                    Output::Persist { write, record } => {
+                        log.push(record);
+                        replicator.handle_persisted(self.now, write);
+                    }
+                    _ => {}
+                }
+            }
+        }
+    }
+
+    fn value(&self, at: usize) -> &T {
+        self.nodes[at].replicator.value()
+    }
+}
+
+fn bytes_of(value: &impl Wire) -> usize {
+    let mut out = BytesMut::new();
+    value.encode(&mut out);
+    out.len()
+}
+
+/// Returns whether `value` has marks that could be removed if it were the only copy.
+pub(crate) fn has_garbage<T: Crdt>(value: &T) -> bool {
+    let mut copy = T::new(ReplicaId(0));
+    copy.merge(value);
+    copy.collect(&[]);
+    copy.digest() != value.digest()
+}
+
+/// Returns two nodes with a set whose digest is much longer than their limit of 200 bytes.
+fn with_many_gaps() -> Cluster<OrSet<u64>> {
+    let mut cluster = Cluster::<OrSet<u64>>::new(2, |config| {
+        config.max_message_bytes = 200;
+        config.max_buffered_bytes = 0;
+    });
+    cluster.write(0, |set| (0..2000).for_each(|it| set.add(it)));
+    cluster.write(0, |set| (0..2000).step_by(2).for_each(|it| _ = set.remove(&it)));
+    cluster.run_for(5);
+    assert!(2000 < bytes_of(&cluster.value(1).digest()));
+    cluster
+}
+
+#[test]
+fn a_long_digest_makes_no_long_message() {
+    let mut cluster = with_many_gaps();
+    cluster.write(0, |set| set.remove(&1));
+    cluster.write(1, |set| set.add(2));
+    cluster.run_for(5);
+    assert_eq!(cluster.value(0), cluster.value(1));
+    assert!(cluster.value(1).iter().take(3).eq(&[2, 3, 5]));
+    assert!(cluster.longest_message_bytes < 300, "{}", cluster.longest_message_bytes);
+}
+
+#[test]
+fn many_removals_make_no_long_record() {
+    let mut cluster = with_many_gaps();
+    let longest = cluster.nodes.iter().flat_map(|node| &node.log).map(bytes_of).max();
+    assert!(longest.is_some_and(|bytes| bytes < 300), "{longest:?}");
+    for at in 0..2 {
+        cluster.restart(at);
+        assert_eq!(cluster.value(0), cluster.value(1));
+    }
+}
+
+#[test]
+fn garbage_goes_when_an_absent_member_is_removed() {
+    let mut cluster = Cluster::<RwSet<u64>>::new(3, |_| {});
+    cluster.absent = Some(NodeId(2));
+    cluster.write(0, |set| set.remove(&1));
+    cluster.run_for(70);
+    assert!(has_garbage(cluster.value(0)));
+    for node in &mut cluster.nodes[..2] {
+        node.replicator.set_members(cluster.now, [0, 1].map(NodeId));
+    }
+    cluster.run_for(70);
+    assert!(!has_garbage(cluster.value(0)));
+}
+
+/// Each report names changes that are still on their way.
+#[test]
+fn garbage_goes_while_all_members_keep_writing() {
+    let mut cluster = Cluster::<RwSet<u64>>::new(3, |_| {});
+    cluster.write(0, |set| set.remove(&1));
+    for _ in 0..500 {
+        (0..3).for_each(|at| cluster.write(at, |set| set.add(2)));
+        cluster.step();
+    }
+    assert!(!has_garbage(cluster.value(0)));
+}
+
+#[test]
+fn changes_travel_through_the_center_of_a_star() {
+    let mut cluster = Cluster::<RwSet<u64>>::new(3, |config| {
+        config.peers = (config.node != NodeId(0)).then(|| [NodeId(0)].into());
+    });
+    cluster.write(1, |set| set.add(1));
+    cluster.write(2, |set| set.add(2));
+    cluster.run_for(1);
+    assert!((0..3).all(|at| cluster.value(at).iter().eq(&[1, 2])));
+}
+
+/// Returns two nodes. Node 1 has received the right to subtract 4, and has never written.
+fn with_received_rights() -> Cluster<BoundedCounter> {
+    let mut cluster = Cluster::<BoundedCounter>::new(2, |_| {});
+    cluster.write(0, |quota| quota.add(10));
+    cluster.run_for(1);
+    let to = cluster.nodes[0].replicator.replica_of(NodeId(1)).expect("the peer has answered");
+    assert_eq!(cluster.write(0, |quota| quota.transfer(to, 4)), Ok(()));
+    cluster.run_for(1);
+    cluster
+}
+
+#[test]
+fn received_rights_survive_restarts() {
+    let mut cluster = with_received_rights();
+    cluster.absent = Some(NodeId(1));
+    for left in [3, 2] {
+        cluster.restart(1);
+        assert!(cluster.write(1, |quota| quota.subtract(5)).is_err());
+        assert_eq!(cluster.write(1, |quota| quota.subtract(1)), Ok(()));
+        assert_eq!(cluster.value(1).rights(), left);
+        cluster.run_for(1);
+    }
+}
+
+#[test]
+fn received_rights_survive_a_renewal() {
+    let mut cluster = with_received_rights();
+    let replicator = &mut cluster.nodes[1].replicator;
+    let former = replicator.replica_of(NodeId(1));
+    replicator.renew(cluster.now);
+    assert_ne!(replicator.replica_of(NodeId(1)), former);
+    assert_eq!(replicator.value().rights(), 4);
+}
+
+/// Returns all messages that node 0 sends for one change of a counter.
+fn messages_of_a_counter() -> Vec<Message> {
+    let mut cluster = Cluster::<GCounter>::new(2, |_| {});
+    cluster.write(0, |counter| counter.add(1));
+    let mut sent = Vec::new();
+    for _ in 0..20 {
+        cluster.step();
+        sent.extend(cluster.messages.iter().filter(|it| it.0 == NodeId(0)).map(|it| it.2.clone()));
+    }
+    sent
+}
+
+#[test]
+fn changes_of_another_type_are_ignored_and_counted() {
+    let mut cluster = Cluster::<OrSet<u64>>::new(2, |_| {});
+    let replicator = &mut cluster.nodes[1].replicator;
+    for message in messages_of_a_counter() {
+        replicator.handle_message(cluster.now, NodeId(0), message);
+    }
+    assert_eq!(replicator.stats().invalid, 1);
+    assert_eq!(replicator.value().digest(), Digest::default());
+}
+
+#[test]
+fn strangers_do_not_grow_a_full_queue() {
+    let mut cluster = Cluster::<GCounter>::new(1, |config| config.max_outputs = 5);
+    let replicator = &mut cluster.nodes[0].replicator;
+    for message in messages_of_a_counter().into_iter().cycle().take(100) {
+        replicator.handle_message(cluster.now, NodeId(9), message);
+    }
+    assert_eq!(replicator.stats().strangers, 100);
+    assert_eq!(std::iter::from_fn(|| replicator.poll_output()).count(), 5);
+}
+
+#[test]
+#[should_panic(expected = "must not replace the value")]
+fn a_write_must_not_replace_the_value() {
+    let mut cluster = Cluster::<GCounter>::new(1, |_| {});
+    cluster.write(0, |counter| *counter = GCounter::new(ReplicaId(1)));
+}
