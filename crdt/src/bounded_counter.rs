@@ -7,7 +7,7 @@ use thiserror::Error;
 use crate::ReplicaId;
 use crate::crdt::value;
 use crate::number;
-use crate::store::{Dot, Store, written_by};
+use crate::store::{Dot, Store};
 
 /// A counter that never falls below zero at any replica, such as a quota or a stock. Each replica
 /// has the right to subtract what it has added, and can transfer this right to others.
@@ -30,6 +30,7 @@ use crate::store::{Dot, Store, written_by};
 /// Source: Balegas et al., "Extending Eventually Consistent Cloud Databases for Enforcing Numeric
 /// Invariants" (2015).
 #[derive(Debug, Eq, PartialEq)]
+#[doc(alias = "Bounded Counter")]
 #[doc(alias = "escrow")]
 pub struct BoundedCounter(Store<(), Account>);
 
@@ -125,8 +126,8 @@ impl BoundedCounter {
     }
 
     fn change(&mut self, change: impl FnOnce(&mut Account)) {
-        self.0.update((), |entries, next| {
-            let own = written_by(entries, next.by).first();
+        self.0.update((), |entries, _| {
+            let own = entries.first();
             let mut account = own.map(|(_, account)| account.clone()).unwrap_or_default();
             change(&mut account);
             (own.map(|(dot, _)| *dot), account)

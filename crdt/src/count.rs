@@ -21,7 +21,7 @@ use quorate_core::{DecodeError, Wire, varint};
 
 use crate::ReplicaId;
 use crate::number;
-use crate::store::{Context, Dot, written_by};
+use crate::store::{Context, Dot};
 
 /// An entry of a counter.
 #[derive(Clone, Debug, Eq, Ord, PartialEq, PartialOrd)]
@@ -55,14 +55,14 @@ impl Counted for Count {
 }
 
 impl Count {
-    /// Adds `amount` to the total of the writer of `next`, the next dot. Returns the dot that the
-    /// new entry replaces.
+    /// Adds `amount` to the total in `entries`, which are those of the writer of the dot `next`.
+    /// Returns the dot that the new entry replaces.
     pub(crate) fn add(
         entries: &[(Dot, impl Counted)],
         amount: i64,
         next: Dot,
     ) -> (Option<Dot>, Self) {
-        let own = totals(written_by(entries, next.by)).next();
+        let own = totals(entries).next();
         let (start, sum) = own.as_ref().map_or((next.counter, 0), |total| (total.start, total.sum));
         (own.map(|total| total.dot), Self::Total { start, sum: sum + i128::from(amount) })
     }

@@ -5,7 +5,7 @@ use quorate_core::{DecodeError, Wire};
 
 use crate::crdt::value;
 use crate::number;
-use crate::store::{Store, written_by};
+use crate::store::Store;
 
 /// A counter that never falls. Concurrent additions sum up.
 ///
@@ -35,8 +35,8 @@ value! {
 impl GCounter {
     /// Adds `amount`.
     pub fn add(&mut self, amount: u64) {
-        self.0.update((), |entries, next| {
-            let own = written_by(entries, next.by).first();
+        self.0.update((), |entries, _| {
+            let own = entries.first();
             let (old, Sum(sum)) = own.map_or((None, Sum(0)), |(dot, sum)| (Some(*dot), *sum));
             (old, Sum(sum + u128::from(amount)))
         });

@@ -11,6 +11,8 @@ use crate::store::Dot;
 pub(crate) struct Names<K> {
     /// Sorted by replica.
     columns: Vec<Column<K>>,
+    /// The position of the column that got the last key. It usually gets the next one too.
+    last_used: usize,
 }
 
 #[derive(Clone, Debug)]
@@ -23,7 +25,7 @@ struct Column<K> {
 
 impl<K> Names<K> {
     pub(crate) const fn new() -> Self {
-        Self { columns: Vec::new() }
+        Self { columns: Vec::new(), last_used: 0 }
     }
 
     /// Adds the key of an entry. Takes O(n) time if the replica has later ones.
@@ -41,14 +43,14 @@ impl<K> Names<K> {
         }
     }
 
-    /// Adds many keys, in any order. Takes O(n log n) time.
+    /// Adds many keys, in any order. Only the keys after the first new one of a replica are moved.
     pub(crate) fn extend(&mut self, mut keys: Vec<(Dot, K)>) {
         keys.sort_unstable_by_key(|(dot, _)| *dot);
         let mut keys = keys.into_iter().peekable();
-        while let Some((Dot { by, .. }, _)) = keys.peek() {
-            let by = *by;
+        while let Some(&(Dot { by, counter: first }, _)) = keys.peek() {
             let column = self.column_mut(by);
-            let mut old = std::mem::take(&mut column.keys).into_iter().peekable();
+            let kept = column.keys.partition_point(|it| it.0 < first);
+            let mut old = column.keys.split_off(kept).into_iter().peekable();
             while let Some((dot, key)) = keys.next_if(|(dot, _)| dot.by == by) {
                 while let Some(earlier) = old.next_if(|it| it.0 < dot.counter) {
                     column.keys.push(earlier);
@@ -65,15 +67,17 @@ impl<K> Names<K> {
     /// Removes the key of an entry that is gone.
     pub(crate) fn remove(&mut self, dot: &Dot) -> Option<K> {
         let at = self.columns.binary_search_by_key(&dot.by, |it| it.by).ok()?;
-        let column = &mut self.columns[at];
-        let at = column.find(dot.counter).ok()?;
-        let key = column.keys[at].1.take()?;
-        column.gone += 1;
-        if column.keys.len() < 2 * column.gone {
-            column.keys.retain(|(_, key)| key.is_some());
-            column.gone = 0;
+        self.columns[at].remove(dot.counter)
+    }
+
+    /// Moves the key of `old` to `counter`, which is greater than all numbers of its replica.
+    pub(crate) fn renumber(&mut self, old: Dot, counter: u64) {
+        let column = self.column_mut(old.by);
+        if let Some(last) = column.keys.last_mut().filter(|last| last.0 == old.counter) {
+            last.0 = counter;
+        } else if let Some(key) = column.remove(old.counter) {
+            column.keys.push((counter, Some(key)));
         }
-        Some(key)
     }
 
     pub(crate) fn get(&self, dot: &Dot) -> Option<&K> {
@@ -107,16 +111,37 @@ impl<K> Names<K> {
     }
 
     fn column_mut(&mut self, by: ReplicaId) -> &mut Column<K> {
+        if self.columns.get(self.last_used).is_some_and(|it| it.by == by) {
+            return &mut self.columns[self.last_used];
+        }
         let at = self.columns.binary_search_by_key(&by, |it| it.by).unwrap_or_else(|at| {
             self.columns.insert(at, Column { by, keys: Vec::new(), gone: 0 });
             at
         });
+        self.last_used = at;
         &mut self.columns[at]
     }
 }
 
 impl<K> Column<K> {
+    fn remove(&mut self, counter: u64) -> Option<K> {
+        let at = self.find(counter).ok()?;
+        let key = self.keys[at].1.take()?;
+        self.gone += 1;
+        if self.keys.len() < 2 * self.gone {
+            self.keys.retain(|(_, key)| key.is_some());
+            self.gone = 0;
+        }
+        Some(key)
+    }
+
     fn find(&self, counter: u64) -> Result<usize, usize> {
+        // Fast path: recent numbers usually have no gaps.
+        let distance = self.keys.last().and_then(|last| last.0.checked_sub(counter));
+        let guess = distance.and_then(|it| (self.keys.len() - 1).checked_sub(it.try_into().ok()?));
+        if let Some(at) = guess.filter(|at| self.keys[*at].0 == counter) {
+            return Ok(at);
+        }
         self.keys.binary_search_by_key(&counter, |it| it.0)
     }
 }

@@ -15,10 +15,10 @@
 mod merge;
 
 use std::borrow::Borrow;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, btree_map};
 use std::fmt;
 
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 
 use crate::ReplicaId;
 use crate::names::Names;
@@ -125,7 +125,7 @@ impl<K: Clone + Ord, P: Clone + Ord> Store<K, P> {
     /// Replaces all entries of `key` by a new one.
     pub(crate) fn put(&mut self, key: K, payload: P) {
         let dot = self.take_dot();
-        let entry = smallvec![(dot, payload)];
+        let entry = Entries::from_buf([(dot, payload)]);
         self.keys.insert(dot, key.clone());
         if let Some(noted) = &mut self.noted {
             noted.keys.insert(key.clone());
@@ -135,8 +135,8 @@ impl<K: Clone + Ord, P: Clone + Ord> Store<K, P> {
         }
     }
 
-    /// Writes one entry of `key`. From the present entries and the new dot, `change` makes the new
-    /// payload, and names the entry that it replaces.
+    /// Writes one entry of `key`. From the entries of this replica and the new dot, `change` makes
+    /// the new payload, and names the entry that it replaces.
     pub(crate) fn update(
         &mut self,
         key: K,
@@ -147,23 +147,23 @@ impl<K: Clone + Ord, P: Clone + Ord> Store<K, P> {
             let payload = change(&[], dot).1;
             return self.insert(Entry { key, dot, payload });
         };
-        let (old, payload) = change(entries, dot);
+        let first = entries.partition_point(|it| it.0.by < dot.by);
+        let count = entries[first..].iter().take_while(|it| it.0.by == dot.by).count();
+        let own = &mut entries[first..first + count];
+        let (old, payload) = change(own, dot);
         if let Some(noted) = &mut self.noted {
             noted.single_dots.extend(old);
             noted.keys.insert(key.clone());
         }
-        let mut at = entries.partition_point(|it| it.0 < old.unwrap_or(dot));
-        if let Some(old) = old {
-            self.keys.remove(&old);
-            entries[at] = (dot, payload);
-            while entries.get(at + 1).is_some_and(|next| next.0 < dot) {
-                entries.swap(at, at + 1);
-                at += 1;
-            }
+        if let Some(at) = own.iter().position(|it| Some(it.0) == old) {
+            self.keys.renumber(own[at].0, dot.counter);
+            own[at] = (dot, payload);
+            // The new dot is the greatest one of this replica.
+            own[at..].rotate_left(1);
         } else {
-            entries.insert(at, (dot, payload));
+            entries.insert(first + count, (dot, payload));
+            self.keys.insert(dot, key);
         }
-        self.keys.insert(dot, key);
     }
 
     /// Removes all entries of `keys`, as one change. Returns whether there were any.
@@ -196,6 +196,13 @@ impl<K: Clone + Ord, P: Clone + Ord> Store<K, P> {
 
     /// Merges the state of `dots`: those without an entry in `entries` are gone.
     pub(crate) fn absorb(&mut self, dots: &Context, mut entries: Vec<Entry<K, P>>) {
+        // Fast path: a single unseen write removes nothing.
+        if let Some(dot) = only_dot(dots).filter(|dot| !self.seen.contains(dot)) {
+            if let Some(entry) = entries.pop() {
+                self.insert(entry);
+            }
+            return self.see_new(dot);
+        }
         let mut live: Vec<Dot> = entries.iter().map(|it| it.dot).collect();
         live.sort_unstable();
         let mut live = live.into_iter().peekable();
@@ -288,12 +295,19 @@ impl<K: Clone + Ord, P: Clone + Ord> Store<K, P> {
 
     fn take_dot(&mut self) -> Dot {
         let dot = self.next_dot();
-        self.last = dot.counter;
+        self.see_new(dot);
+        dot
+    }
+
+    /// Adds an unseen dot to `seen`.
+    fn see_new(&mut self, dot: Dot) {
+        if dot.by == self.id {
+            self.last = self.last.max(dot.counter);
+        }
         self.seen.insert(dot);
         if let Some(noted) = &mut self.noted {
             noted.single_dots.push(dot);
         }
-        dot
     }
 
     /// Removes the name of an entry that is gone, and returns its key.
@@ -311,14 +325,7 @@ impl<K: Clone + Ord, P: Clone + Ord> Store<K, P> {
         if let Some(noted) = &mut self.noted {
             noted.dots.union(&dots.difference(&self.seen));
         }
-        // A single change is the most common case, and a union copies the whole set.
-        let mut ranges = dots.ranges();
-        match (ranges.next(), ranges.next()) {
-            (Some((by, range)), None) if range.start() == range.end() => {
-                self.seen.insert(Dot { by: *by, counter: *range.start() });
-            }
-            _ => self.seen.union(dots),
-        }
+        self.seen.union(dots);
     }
 
     /// Adds an entry whose dot has none.
@@ -341,9 +348,16 @@ impl<K: Clone + Ord, P: Clone + Ord> Store<K, P> {
             // The dot is noted already.
             noted.keys.insert(key.clone());
         }
-        let entries = self.entries.entry(key).or_default();
-        let at = entries.partition_point(|it| it.0 < dot);
-        entries.insert(at, (dot, payload));
+        match self.entries.entry(key) {
+            btree_map::Entry::Vacant(place) => {
+                place.insert(Entries::from_buf([(dot, payload)]));
+            }
+            btree_map::Entry::Occupied(place) => {
+                let entries = place.into_mut();
+                let at = entries.partition_point(|it| it.0 < dot);
+                entries.insert(at, (dot, payload));
+            }
+        }
     }
 
     fn drop_entry(&mut self, dot: Dot) {
@@ -357,11 +371,13 @@ impl<K: Clone + Ord, P: Clone + Ord> Store<K, P> {
     }
 }
 
-/// Returns the entries that `replica` has written.
-pub(crate) fn written_by<P>(entries: &[(Dot, P)], replica: ReplicaId) -> &[(Dot, P)] {
-    let first = entries.partition_point(|it| it.0.by < replica);
-    let count = entries[first..].iter().take_while(|it| it.0.by == replica).count();
-    &entries[first..first + count]
+/// Returns the dot of a set that has exactly one.
+#[inline]
+fn only_dot(dots: &Context) -> Option<Dot> {
+    let mut ranges = dots.ranges();
+    let (by, range) = ranges.next()?;
+    let is_single = range.start() == range.end() && ranges.next().is_none();
+    is_single.then(|| Dot { by: *by, counter: *range.start() })
 }
 
 /// Returns a set of these dots.

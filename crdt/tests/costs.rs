@@ -128,3 +128,19 @@ fn a_single_change_does_not_depend_on_the_size() {
     let (small, large) = (cost(1000), cost(100_000));
     assert!(large[0] <= 3 * small[0] && large[1] <= small[1] + 5, "{small:?} {large:?}");
 }
+
+#[test]
+fn a_few_changes_do_not_copy_the_index() {
+    let mut writer = OrSet::new(ReplicaId(1));
+    (0..10_000).for_each(|it| writer.add(it));
+    let mut set = OrSet::new(ReplicaId(2));
+    set.merge(&writer);
+    let bytes = [10_000, 10_002].map(|first| {
+        writer.add(first);
+        writer.add(first + 1);
+        let delta = writer.diff(&set.digest());
+        allocation_counter::measure(|| assert!(set.apply(delta))).bytes_total
+    });
+    // The index may double its capacity for one of the deltas.
+    assert!(bytes[0].min(bytes[1]) < 4096, "{bytes:?}");
+}
