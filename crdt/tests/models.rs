@@ -249,9 +249,9 @@ impl Model for Register {
 /// A write at a time, in one of three keys. `None` deletes.
 #[derive(Clone, Debug)]
 pub(crate) struct TimedWrite {
-    key: u64,
-    value: Option<u64>,
-    time: Timestamp,
+    pub(crate) key: u64,
+    pub(crate) value: Option<u64>,
+    pub(crate) time: Timestamp,
 }
 
 impl TimedWrite {
@@ -423,7 +423,7 @@ impl Model for Document {
     }
 }
 
-/// `Some` appends a number, `None` keeps the last two operations.
+/// `Some` appends a number, `None` changes nothing. `properties` tests `trim`.
 pub(crate) struct Log;
 
 impl Model for Log {

@@ -35,13 +35,13 @@ pub(crate) trait Model {
 pub(crate) struct Event<C> {
     pub(crate) change: C,
     pub(crate) by: u64,
-    seen: BTreeSet<usize>,
+    pub(crate) seen: BTreeSet<usize>,
 }
 
 /// The events that one replica knows.
 pub(crate) struct Events<'a, C> {
-    all: &'a [Event<C>],
-    known: &'a BTreeSet<usize>,
+    pub(crate) all: &'a [Event<C>],
+    pub(crate) known: &'a BTreeSet<usize>,
 }
 
 impl<'a, C> Events<'a, C> {

@@ -5,20 +5,25 @@
 //! events.
 
 mod document;
+mod marks;
 mod member;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::marker::PhantomData;
 use std::time::Duration;
 
-use quorate_crdt::Event;
+use quorate_crdt::quorate_core::WriteId;
+use quorate_crdt::{Digest, Event, LwwMap, OrMap, RwSet};
 use quorate_sim::{Faults, Law, Node, NodeId, Nodes, OpId, Reply, Suite, World};
 
-use document::{Change, check};
-use member::{Group, Notice};
+use document::{Change, Document};
+use member::{Group, Notice, Path};
+
+use crate::limits::has_garbage;
 
 #[test]
 fn copies_have_the_meaning_of_their_events() {
-    suite("copies_have_the_meaning_of_their_events", Group { has_backups: false })
+    suite::<OrMap<u64, u64>>("copies_have_the_meaning_of_their_events", false)
         .must_see(["crash", "power cut", "parts", "full comparison"])
         .seeds(0..60)
         .run();
@@ -27,14 +32,31 @@ fn copies_have_the_meaning_of_their_events() {
 /// One node continues from an old copy of its log.
 #[test]
 fn restored_backups_do_no_harm() {
-    suite("restored_backups_do_no_harm", Group { has_backups: true })
+    suite::<OrMap<u64, u64>>("restored_backups_do_no_harm", true)
         .must_see(["backup", "renewed"])
         .seeds(0..60)
         .run();
 }
 
-fn suite(name: &'static str, group: Group) -> Suite<Group> {
-    Suite::new(name, group)
+/// No backup is restored here: its writes may be concurrent with marks that are already collected.
+#[test]
+fn removals_win_while_their_marks_are_collected() {
+    suite::<RwSet<Path>>("removals_win_while_their_marks_are_collected", false)
+        .must_see(["crash", "power cut", "parts", "full comparison", "collected"])
+        .seeds(0..40)
+        .run();
+}
+
+#[test]
+fn the_latest_change_wins_with_skewed_clocks() {
+    suite::<LwwMap<Path, u64>>("the_latest_change_wins_with_skewed_clocks", false)
+        .must_see(["crash", "power cut", "parts", "full comparison", "collected"])
+        .seeds(0..40)
+        .run();
+}
+
+fn suite<T: Document>(name: &'static str, has_backups: bool) -> Suite<Group<T>> {
+    Suite::new(name, Group { has_backups, document: PhantomData })
         .nodes(2..=4)
         .spare(|_| 0)
         .adjust(|plan| plan.max_down = plan.nodes)
@@ -51,18 +73,21 @@ fn suite(name: &'static str, group: Group) -> Suite<Group> {
 #[derive(Clone, Debug, Default)]
 struct Meaning {
     acknowledged: BTreeSet<u64>,
-    /// The number of events that each node had at its last check.
-    checked: BTreeMap<NodeId, usize>,
+    /// The number of events and the digest that each node had at its last check.
+    checked: BTreeMap<NodeId, (usize, Digest)>,
+    /// The last record of each node at its last check.
+    last_writes: BTreeMap<NodeId, WriteId>,
     seen: BTreeSet<&'static str>,
 }
 
-impl Law<Group> for Meaning {
+impl<T: Document> Law<Group<T>> for Meaning {
     fn name(&self) -> &'static str {
         "meaning"
     }
 
-    fn booted(&mut self, node: &Node<Group>) {
+    fn booted(&mut self, node: &Node<Group<T>>) {
         self.seen.extend(node.core.seen());
+        self.last_writes.remove(&node.id);
     }
 
     fn completed(&mut self, id: OpId, _: &Change, reply: &Reply<Change>) -> Result<(), String> {
@@ -72,7 +97,7 @@ impl Law<Group> for Meaning {
         Ok(())
     }
 
-    fn told(&mut self, _: &Node<Group>, event: &Notice) -> Result<(), String> {
+    fn told(&mut self, _: &Node<Group<T>>, event: &Notice) -> Result<(), String> {
         match event.0 {
             Event::Renewed { .. } => _ = self.seen.insert("renewed"),
             Event::IdentityLost => {
@@ -83,13 +108,23 @@ impl Law<Group> for Meaning {
         Ok(())
     }
 
-    fn check(&mut self, _: &Nodes<Group>, changed: &Node<Group>) -> Result<(), String> {
+    fn check(&mut self, _: &Nodes<Group<T>>, changed: &Node<Group<T>>) -> Result<(), String> {
         self.seen.extend(changed.core.seen());
-        let count = document::events(changed.core.value()).count();
-        if self.checked.insert(changed.id, count) == Some(count) {
+        let value = changed.core.value();
+        let count = value.events().count();
+        let last_write = self.last_writes.insert(changed.id, changed.core.last_write);
+        let has_same_events = self.checked.get(&changed.id).is_some_and(|it| it.0 == count);
+        if has_same_events && last_write == Some(changed.core.last_write) {
             return Ok(());
         }
-        check(changed.core.value())
+        let state = (count, value.digest());
+        match self.checked.insert(changed.id, state.clone()) {
+            Some(before) if before == state => return Ok(()),
+            // Only the removal of garbage changes a value without an event.
+            Some(_) if has_same_events => _ = self.seen.insert("collected"),
+            _ => {}
+        }
+        value.check()
     }
 
     fn seen(&self) -> Vec<&'static str> {
@@ -97,15 +132,18 @@ impl Law<Group> for Meaning {
     }
 }
 
-/// All values are equal, and have all acknowledged events.
-fn agree(world: &World<Group>) -> Result<(), String> {
+/// All values are equal, and have all acknowledged events and no garbage.
+fn agree<T: Document>(world: &World<Group<T>>) -> Result<(), String> {
     let nodes: Vec<_> = world.nodes().iter().collect();
     let first = nodes.first().ok_or("no node runs")?;
     if let Some(other) = nodes.iter().find(|it| it.core.value() != first.core.value()) {
         return Err(format!("{} and {} differ", first.id, other.id));
     }
+    if has_garbage(first.core.value()) {
+        return Err("garbage is left".into());
+    }
     let law = world.law::<Meaning>().ok_or("there is no law")?;
-    let events: BTreeSet<u64> = document::events(first.core.value()).collect();
+    let events: BTreeSet<u64> = first.core.value().events().collect();
     let lost = law.acknowledged.iter().find(|event| !events.contains(event));
     // A backup has forgotten the changes that had not left its node.
     match lost.filter(|_| !law.seen.contains("backup")) {

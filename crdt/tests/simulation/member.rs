@@ -3,48 +3,59 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::fmt;
+use std::marker::PhantomData;
 use std::time::Duration;
 
+use bytes::{Bytes, BytesMut};
 use quorate_crdt::quorate_core::{
-    FetchId, Instant, NodeId, Output, OutputOf, Protocol, SplitMix64, Storage as _, WriteId,
+    DecodeError, FetchId, Instant, NodeId, Output, OutputOf, Protocol, SplitMix64, Storage as _,
+    Wire, WriteId, varint,
 };
 use quorate_crdt::{Config, Event, Message, Record, Replicator};
 use quorate_sim::{Boot, Done, Invoked, Node, OpId, Records, Refused, System};
 
-use super::document::{Change, Document, play};
+use super::document::{Change, Document};
 
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Group {
+pub(crate) struct Group<T> {
     pub(crate) has_backups: bool,
+    pub(crate) document: PhantomData<fn() -> T>,
 }
 
-pub(crate) struct Member {
-    replicator: Replicator<Document>,
+pub(crate) struct Member<T: Document> {
+    replicator: Replicator<T>,
     /// The content of the backup, if this run began with one. It comes first in the log, and the
     /// replicator waits until it is durable.
-    backup: Vec<Stored>,
+    backup: Vec<Stored<T>>,
     written: u64,
     durable: u64,
+    /// The last record of the replicator. Each change of the value has one.
+    pub(crate) last_write: WriteId,
     keeps_log: bool,
     seen: BTreeSet<&'static str>,
 }
 
-#[derive(Clone, Debug)]
-pub(crate) enum Stored {
-    Record(Record<Document>),
+pub(crate) enum Stored<T: Document> {
+    Record(Record<T>),
     /// The node continues from a backup, whose records follow.
     Backup,
 }
 
 /// The path of a change.
-#[derive(Clone, Debug)]
-pub(crate) struct Path(Vec<u64>);
+#[derive(Clone, Debug, Eq, Ord, PartialEq, PartialOrd)]
+pub(crate) struct Path(pub(crate) Vec<u64>);
 
 #[derive(Clone, Debug)]
 pub(crate) struct Notice(pub(crate) Event);
 
-impl Member {
-    pub(crate) fn value(&self) -> &Document {
+impl Path {
+    /// Returns the number of the event, if this is the path of one.
+    pub(crate) fn event(&self) -> Option<u64> {
+        if let [1, event, ..] = self.0[..] { Some(event / 16) } else { None }
+    }
+}
+
+impl<T: Document> Member<T> {
+    pub(crate) fn value(&self) -> &T {
         self.replicator.value()
     }
 
@@ -53,9 +64,9 @@ impl Member {
     }
 }
 
-impl Protocol for Member {
+impl<T: Document> Protocol for Member<T> {
     type Message = Message;
-    type Record = Stored;
+    type Record = Stored<T>;
     type Query = Infallible;
     type Answer = Infallible;
     type Delivery = Path;
@@ -107,10 +118,11 @@ impl Protocol for Member {
         Some(match self.replicator.poll_output()? {
             Output::Send { to, message } => Output::Send { to, message },
             Output::Persist { write, record } => {
+                self.last_write = write;
                 Output::Persist { write: WriteId(write.0 + backup), record: Stored::Record(record) }
             }
             Output::Fetch { query, .. } => match query {},
-            Output::Deliver(path) => Output::Deliver(Path(path)),
+            Output::Deliver(delivery) => Output::Deliver(T::path(delivery)),
             Output::Event(event) => Output::Event(Notice(event)),
         })
     }
@@ -120,15 +132,15 @@ impl Protocol for Member {
     }
 }
 
-impl System for Group {
-    type Core = Member;
-    type Storage = Records<Member>;
+impl<T: Document> System for Group<T> {
+    type Core = Member<T>;
+    type Storage = Records<Member<T>>;
     /// The clients that wait for an event.
     type Application = BTreeMap<u64, OpId>;
     type Operation = Change;
     type Return = Change;
 
-    fn boot(&self, boot: &Boot<'_, Member>) -> Result<(Member, Records<Member>), Refused> {
+    fn boot(&self, boot: &Boot<'_, Member<T>>) -> Result<(Member<T>, Records<Member<T>>), Refused> {
         let storage = boot.records_without_fetch();
         let mut records = Vec::new();
         let mut had_backup = false;
@@ -159,7 +171,10 @@ impl System for Group {
         let seen = backup.first().map(|_| "backup").into_iter().collect();
         let replicator = Replicator::new(config, records, random.next_u64(), boot.now());
         let keeps_log = self.has_backups;
-        Ok((Member { replicator, backup, written: 0, durable: 0, keeps_log, seen }, storage))
+        let last_write = WriteId(0);
+        let member =
+            Member { replicator, backup, written: 0, durable: 0, last_write, keeps_log, seen };
+        Ok((member, storage))
     }
 
     fn invoke(
@@ -171,7 +186,7 @@ impl System for Group {
     ) -> Invoked {
         let now = node.now();
         let number = id.unique();
-        match node.core.replicator.write(now, |document| play(document, number, *change)) {
+        match node.core.replicator.write(now, |document| document.play(number, *change)) {
             Ok(()) => {
                 node.application.insert(number, id);
                 Invoked::Started
@@ -180,9 +195,9 @@ impl System for Group {
         }
     }
 
-    fn deliver(&self, node: &mut Node<Self>, Path(path): Path, done: &mut Done<Change>) {
-        if let [1, event] = path[..]
-            && let Some(id) = node.application.remove(&(event / 16))
+    fn deliver(&self, node: &mut Node<Self>, path: Path, done: &mut Done<Change>) {
+        if let Some(event) = path.event()
+            && let Some(id) = node.application.remove(&event)
         {
             done.ok(id, Change::Reset);
         }
@@ -193,7 +208,29 @@ fn pick(random: &mut SplitMix64, count: u64) -> usize {
     usize::try_from(random.below(count)).expect("it is small")
 }
 
-impl fmt::Display for Stored {
+impl Wire for Path {
+    fn encode(&self, out: &mut BytesMut) {
+        varint::put(self.0.len() as u64, out);
+        self.0.iter().for_each(|part| varint::put(*part, out));
+    }
+
+    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
+        let length = varint::take_count("path", 1, input)?;
+        (0..length).map(|_| varint::take("part", input)).collect::<Result<_, _>>().map(Self)
+    }
+}
+
+// A derive would need a value that is `Clone`.
+impl<T: Document> Clone for Stored<T> {
+    fn clone(&self) -> Self {
+        match self {
+            Self::Record(record) => Self::Record(record.clone()),
+            Self::Backup => Self::Backup,
+        }
+    }
+}
+
+impl<T: Document> fmt::Display for Stored<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Record(record) => record.fmt(f),
