@@ -1,7 +1,7 @@
 //! The commands of the script module `replicator`, which show all outputs of a group of nodes.
 //!
 //! ```text
-//! nodes 2           starts n1 and n2
+//! nodes 2           starts n1 and n2; `max_message_bytes=40` changes this setting
 //! n1: add x         changes the set of n1
 //! n1: remove x
 //! run 100ms         messages take no time
@@ -27,6 +27,7 @@ pub(crate) struct Group {
     cut: BTreeSet<NodeId>,
     now: Instant,
     starts: u64,
+    max_message_bytes: Option<usize>,
     /// The ids of writers, in the order of their occurrence.
     ids: Vec<String>,
     output: String,
@@ -35,7 +36,8 @@ pub(crate) struct Group {
 impl Group {
     fn start(&mut self, node: NodeId, log: Vec<Record<Set>>, count: u64) {
         self.starts += 1;
-        let config = Config::new(node, (1..=count).map(NodeId));
+        let mut config = Config::new(node, (1..=count).map(NodeId));
+        config.max_message_bytes = self.max_message_bytes.unwrap_or(config.max_message_bytes);
         let replicator = Replicator::new(config, log.iter().cloned(), self.starts, self.now);
         self.nodes.insert(node, (replicator, log));
         self.poll(node);
@@ -122,6 +124,8 @@ impl Runner for Group {
         match command.name.as_str() {
             "nodes" => {
                 let count = argument.parse()?;
+                self.max_message_bytes =
+                    args.take_key("max_message_bytes").map(str::parse).transpose()?;
                 (1..=count).for_each(|id| self.start(NodeId(id), Vec::new(), count));
             }
             "run" => {

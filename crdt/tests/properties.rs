@@ -3,7 +3,7 @@
 use bytes::{Bytes, BytesMut};
 use proptest::prelude::*;
 use quorate_crdt::quorate_core::Wire;
-use quorate_crdt::{Crdt as _, Delta, Digest, MvRegister, OrSet, PnCounter, ReplicaId};
+use quorate_crdt::{CausalLog, Crdt as _, Delta, Digest, MvRegister, OrSet, PnCounter, ReplicaId};
 
 /// Two programs have continued the same file under the same id, which is a mistake.
 #[test]
@@ -38,6 +38,21 @@ fn a_change_that_changes_nothing_is_not_sent() {
     let mut counter = PnCounter::new(ReplicaId(1));
     counter.reset();
     assert!(counter.diff(&Digest::default()).is_empty());
+}
+
+#[test]
+fn trimming_takes_only_operations_that_it_has_seen() {
+    let mut first = CausalLog::new(ReplicaId(1));
+    (1..=3).for_each(|operation| first.append(operation));
+    let mut second = CausalLog::new(ReplicaId(2));
+    second.append(9);
+    second.merge(&first);
+    first.trim(1);
+    first.append(4);
+    assert!(second.apply(first.diff(&second.digest())));
+    first.merge(&second);
+    assert_eq!(first, second);
+    assert!(first.iter().eq(&[9, 3, 4]));
 }
 
 /// Returns the bytes of a set with some removals.

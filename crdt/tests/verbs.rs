@@ -95,19 +95,25 @@ impl Module for TwoPhase {
         value: &mut Self::Value,
         verb: &str,
         args: &mut ArgumentConsumer<'_>,
-        names: &Names,
+        _: &Names,
     ) -> Output {
-        if verb == "clear" {
-            return RemoveWins::change(value, verb, args, names);
-        }
-        let element: String = next(args)?;
-        let mark = format!("-{element}");
+        let remove = |value: &mut Self::Value, element: String| {
+            value.remove(&element);
+            value.add(format!("-{element}"));
+        };
         match verb {
-            "add" if value.contains(&mark) => {}
-            "add" => value.add(element),
-            "remove" => {
-                value.remove(&element);
-                value.add(mark);
+            "add" => {
+                let element: String = next(args)?;
+                if !value.contains(&format!("-{element}")) {
+                    value.add(element);
+                }
+            }
+            "remove" => remove(value, next(args)?),
+            "clear" => {
+                let elements = value.iter().filter(|element| !element.starts_with('-'));
+                for element in elements.cloned().collect::<Vec<_>>() {
+                    remove(value, element);
+                }
             }
             _ => return unknown(verb),
         }
