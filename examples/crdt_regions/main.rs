@@ -14,8 +14,10 @@
 
 mod demo;
 mod node;
+mod run_error;
 
 use std::error::Error;
+use std::process::ExitCode;
 
 use clap::Parser;
 
@@ -32,9 +34,15 @@ enum Command {
 }
 
 #[tokio::main]
-async fn main() -> Result<(), Box<dyn Error>> {
-    match Cli::parse().command {
-        Some(Command::Node(options)) => node::run(options).await,
+async fn main() -> ExitCode {
+    let result = match Cli::parse().command {
+        Some(Command::Node(options)) => node::run(options).await.map_err(Into::into),
         None => demo::run(),
+    };
+    let Err(error) = result else { return ExitCode::SUCCESS };
+    eprintln!("error: {error}");
+    for cause in std::iter::successors(error.source(), |cause| Error::source(*cause)) {
+        eprintln!("  because: {cause}");
     }
+    ExitCode::FAILURE
 }
