@@ -25,6 +25,8 @@ use crate::store::Store;
 /// assert!(phone.contains(&"milk"));
 /// ```
 #[derive(Debug, Eq, PartialEq)]
+#[doc(alias = "OR-Set")]
+#[doc(alias = "grow-only set")]
 #[doc(alias = "add-wins set")]
 #[doc(alias = "AWSet")]
 #[doc(alias = "ORSWOT")]

@@ -32,6 +32,7 @@ use crate::store::{Context, Dot, Store};
 #[doc(alias = "remove-wins set")]
 #[doc(alias = "RWSet")]
 #[doc(alias = "2P-Set")]
+#[doc(alias = "two-phase set")]
 pub struct RwSet<E>(Store<E, Mark>);
 
 /// The effect of a change on its element.

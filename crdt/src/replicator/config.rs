@@ -30,7 +30,7 @@ pub struct Config {
     /// comparison. Default: 16 MiB.
     pub max_buffered_bytes: usize,
     /// Longer differences are sent and stored in parts. Each element must fit into a record of the
-    /// storage. Default: 1 MiB.
+    /// storage. Keep it below the frame limit of the transport. Default: 1 MiB.
     pub max_message_bytes: usize,
     /// The maximum number of waiting outputs. While it is reached, writes are refused and messages
     /// are dropped. Default: 8,192.
