@@ -130,7 +130,8 @@ impl<K: Clone + Ord, P: Clone + Ord> Store<K, P> {
         if let Some(noted) = &mut self.noted {
             noted.keys.insert(key.clone());
         }
-        for (old, _) in self.entries.insert(key, entry).into_iter().flatten() {
+        let Some(replaced) = self.entries.insert(key, entry) else { return };
+        for (old, _) in replaced {
             self.forget(old);
         }
     }
