@@ -12,13 +12,13 @@
 //! Source: Bieniusa et al., "An Optimized Conflict-Free Replicated Set" (2012); Almeida, Shoker and
 //! Baquero, "Delta State Replicated Data Types" (2018).
 
-use std::borrow::Borrow;
-use std::cmp::Ordering;
-use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
-use std::iter::Peekable;
+mod merge;
 
-use smallvec::{SmallVec, smallvec};
+use std::borrow::Borrow;
+use std::collections::{BTreeMap, BTreeSet, btree_map};
+use std::fmt;
+
+use smallvec::SmallVec;
 
 use crate::ReplicaId;
 use crate::names::Names;
@@ -79,9 +79,10 @@ impl<K: Clone + Ord, P: Clone + Ord> Store<K, P> {
         }
     }
 
-    /// Writes as `id` from now on.
+    /// Writes as `id` from now on. The former id is kept even if it has no changes, because peers
+    /// may have transferred rights to it.
     pub(crate) fn set_id(&mut self, id: ReplicaId) {
-        if self.id != id && 0 < self.last {
+        if self.id != id {
             self.former_ids.push(self.id);
         }
         self.former_ids.retain(|former| *former != id);
@@ -124,18 +125,19 @@ impl<K: Clone + Ord, P: Clone + Ord> Store<K, P> {
     /// Replaces all entries of `key` by a new one.
     pub(crate) fn put(&mut self, key: K, payload: P) {
         let dot = self.take_dot();
-        let entry = smallvec![(dot, payload)];
+        let entry = Entries::from_buf([(dot, payload)]);
         self.keys.insert(dot, key.clone());
         if let Some(noted) = &mut self.noted {
             noted.keys.insert(key.clone());
         }
-        for (old, _) in self.entries.insert(key, entry).into_iter().flatten() {
+        let Some(replaced) = self.entries.insert(key, entry) else { return };
+        for (old, _) in replaced {
             self.forget(old);
         }
     }
 
-    /// Writes one entry of `key`. From the present entries and the new dot, `change` makes the new
-    /// payload, and names the entry that it replaces.
+    /// Writes one entry of `key`. From the entries of this replica and the new dot, `change` makes
+    /// the new payload, and names the entry that it replaces.
     pub(crate) fn update(
         &mut self,
         key: K,
@@ -146,23 +148,23 @@ impl<K: Clone + Ord, P: Clone + Ord> Store<K, P> {
             let payload = change(&[], dot).1;
             return self.insert(Entry { key, dot, payload });
         };
-        let (old, payload) = change(entries, dot);
+        let first = entries.partition_point(|it| it.0.by < dot.by);
+        let count = entries[first..].iter().take_while(|it| it.0.by == dot.by).count();
+        let own = &mut entries[first..first + count];
+        let (old, payload) = change(own, dot);
         if let Some(noted) = &mut self.noted {
             noted.single_dots.extend(old);
             noted.keys.insert(key.clone());
         }
-        let mut at = entries.partition_point(|it| it.0 < old.unwrap_or(dot));
-        if let Some(old) = old {
-            self.keys.remove(&old);
-            entries[at] = (dot, payload);
-            while entries.get(at + 1).is_some_and(|next| next.0 < dot) {
-                entries.swap(at, at + 1);
-                at += 1;
-            }
+        if let Some(at) = own.iter().position(|it| Some(it.0) == old) {
+            self.keys.renumber(own[at].0, dot.counter);
+            own[at] = (dot, payload);
+            // The new dot is the greatest one of this replica.
+            own[at..].rotate_left(1);
         } else {
-            entries.insert(at, (dot, payload));
+            entries.insert(first + count, (dot, payload));
+            self.keys.insert(dot, key);
         }
-        self.keys.insert(dot, key);
     }
 
     /// Removes all entries of `keys`, as one change. Returns whether there were any.
@@ -193,50 +195,15 @@ impl<K: Clone + Ord, P: Clone + Ord> Store<K, P> {
         }
     }
 
-    /// Merges all of `other`.
-    pub(crate) fn merge(&mut self, other: &Self) {
-        let Difference { gone, new } = self.compare(other);
-        gone.into_iter().for_each(|dot| self.drop_entry(dot));
-        self.insert_all(new);
-        self.see(&other.seen);
-    }
-
-    fn compare(&self, other: &Self) -> Difference<K, P> {
-        let mut gone = Vec::new();
-        let mut new = Vec::new();
-        for Pair { key, own, theirs } in join(self.entries.iter(), other.entries.iter()) {
-            if own == theirs {
-                continue;
-            }
-            for entry in own.iter().filter(|it| !theirs.contains(it)) {
-                if other.is_later(key, entry) {
-                    gone.push(entry.0);
-                }
-            }
-            for entry in theirs.iter().filter(|it| !own.contains(it)) {
-                if !self.seen.contains(&entry.0) || self.is_beaten_by(key, entry) {
-                    let (dot, payload) = entry.clone();
-                    new.push(Entry { key: key.clone(), dot, payload });
-                }
-            }
-        }
-        Difference { gone, new }
-    }
-
-    /// Returns whether this replica has a later state of the dot of `entry`, which another one has.
-    fn is_later(&self, key: &K, entry: &(Dot, P)) -> bool {
-        self.seen.contains(&entry.0)
-            && self.entry(entry.0).is_none_or(|(own, payload)| (key, &entry.1) < (own, payload))
-    }
-
-    /// Returns whether this replica has a smaller entry with the same dot, because two writers have
-    /// shared an id.
-    fn is_beaten_by(&self, key: &K, entry: &(Dot, P)) -> bool {
-        self.entry(entry.0).is_some_and(|(own, payload)| (own, payload) < (key, &entry.1))
-    }
-
     /// Merges the state of `dots`: those without an entry in `entries` are gone.
     pub(crate) fn absorb(&mut self, dots: &Context, mut entries: Vec<Entry<K, P>>) {
+        // Fast path: a single unseen write removes nothing.
+        if let Some(dot) = only_dot(dots).filter(|dot| !self.seen.contains(dot)) {
+            if let Some(entry) = entries.pop() {
+                self.insert(entry);
+            }
+            return self.see_new(dot);
+        }
         let mut live: Vec<Dot> = entries.iter().map(|it| it.dot).collect();
         live.sort_unstable();
         let mut live = live.into_iter().peekable();
@@ -329,12 +296,19 @@ impl<K: Clone + Ord, P: Clone + Ord> Store<K, P> {
 
     fn take_dot(&mut self) -> Dot {
         let dot = self.next_dot();
-        self.last = dot.counter;
+        self.see_new(dot);
+        dot
+    }
+
+    /// Adds an unseen dot to `seen`.
+    fn see_new(&mut self, dot: Dot) {
+        if dot.by == self.id {
+            self.last = self.last.max(dot.counter);
+        }
         self.seen.insert(dot);
         if let Some(noted) = &mut self.noted {
             noted.single_dots.push(dot);
         }
-        dot
     }
 
     /// Removes the name of an entry that is gone, and returns its key.
@@ -352,14 +326,7 @@ impl<K: Clone + Ord, P: Clone + Ord> Store<K, P> {
         if let Some(noted) = &mut self.noted {
             noted.dots.union(&dots.difference(&self.seen));
         }
-        // A single change is the most common case, and a union copies the whole set.
-        let mut ranges = dots.ranges();
-        match (ranges.next(), ranges.next()) {
-            (Some((by, range)), None) if range.start() == range.end() => {
-                self.seen.insert(Dot { by: *by, counter: *range.start() });
-            }
-            _ => self.seen.union(dots),
-        }
+        self.seen.union(dots);
     }
 
     /// Adds an entry whose dot has none.
@@ -382,9 +349,16 @@ impl<K: Clone + Ord, P: Clone + Ord> Store<K, P> {
             // The dot is noted already.
             noted.keys.insert(key.clone());
         }
-        let entries = self.entries.entry(key).or_default();
-        let at = entries.partition_point(|it| it.0 < dot);
-        entries.insert(at, (dot, payload));
+        match self.entries.entry(key) {
+            btree_map::Entry::Vacant(place) => {
+                place.insert(Entries::from_buf([(dot, payload)]));
+            }
+            btree_map::Entry::Occupied(place) => {
+                let entries = place.into_mut();
+                let at = entries.partition_point(|it| it.0 < dot);
+                entries.insert(at, (dot, payload));
+            }
+        }
     }
 
     fn drop_entry(&mut self, dot: Dot) {
@@ -398,11 +372,13 @@ impl<K: Clone + Ord, P: Clone + Ord> Store<K, P> {
     }
 }
 
-/// Returns the entries that `replica` has written.
-pub(crate) fn written_by<P>(entries: &[(Dot, P)], replica: ReplicaId) -> &[(Dot, P)] {
-    let first = entries.partition_point(|it| it.0.by < replica);
-    let count = entries[first..].iter().take_while(|it| it.0.by == replica).count();
-    &entries[first..first + count]
+/// Returns the dot of a set that has exactly one.
+#[inline]
+fn only_dot(dots: &Context) -> Option<Dot> {
+    let mut ranges = dots.ranges();
+    let (by, range) = ranges.next()?;
+    let is_single = range.start() == range.end() && ranges.next().is_none();
+    is_single.then(|| Dot { by: *by, counter: *range.start() })
 }
 
 /// Returns a set of these dots.
@@ -414,43 +390,6 @@ pub(crate) fn context(mut dots: Vec<Dot>) -> Context {
 /// Returns the greatest number of `id` in `dots`.
 pub(crate) fn last(dots: &Context, id: ReplicaId) -> u64 {
     dots.ranges().filter(|(by, _)| **by == id).map(|(_, range)| *range.end()).max().unwrap_or(0)
-}
-
-/// The changes that a merge with another replica makes.
-struct Difference<K, P> {
-    gone: Vec<Dot>,
-    new: Vec<Entry<K, P>>,
-}
-
-/// The entries of two replicas for one key.
-struct Pair<'a, K, P> {
-    key: &'a K,
-    own: &'a [(Dot, P)],
-    theirs: &'a [(Dot, P)],
-}
-
-/// Joins the entries of two replicas, which are sorted by key.
-fn join<'a, K: Ord + 'a, P: 'a>(
-    own: impl Iterator<Item = (&'a K, &'a Entries<P>)>,
-    theirs: impl Iterator<Item = (&'a K, &'a Entries<P>)>,
-) -> impl Iterator<Item = Pair<'a, K, P>> {
-    let (mut own, mut theirs) = (own.peekable(), theirs.peekable());
-    std::iter::from_fn(move || {
-        let order = match (own.peek(), theirs.peek()) {
-            (Some((own, _)), Some((theirs, _))) => own.cmp(theirs),
-            (Some(_), None) => Ordering::Less,
-            (None, _) => Ordering::Greater,
-        };
-        let own = next_unless(&mut own, order == Ordering::Greater);
-        let theirs = next_unless(&mut theirs, order == Ordering::Less);
-        let key = own.or(theirs)?.0;
-        let entries = |it: Option<(_, &'a Entries<P>)>| it.map_or(&[][..], |it| it.1.as_slice());
-        Some(Pair { key, own: entries(own), theirs: entries(theirs) })
-    })
-}
-
-fn next_unless<I: Iterator>(iterator: &mut Peekable<I>, is_skipped: bool) -> Option<I::Item> {
-    if is_skipped { None } else { iterator.next() }
 }
 
 /// The id of the writer does not matter.
