@@ -288,7 +288,7 @@ async fn run_status(cluster: &ClusterArgs) -> Result<ExitCode, Box<dyn Error>> {
         match client::status(node).await {
             Some(status) => print_line(serde_json::to_string(&status)?),
             None => {
-                eprintln!("{} does not answer", node.address());
+                eprintln!("{} does not answer", node.address);
                 code = ExitCode::FAILURE;
             }
         }

@@ -5,6 +5,7 @@
 //! patience ends, the result is unknown.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
@@ -52,6 +53,8 @@ impl Client {
     /// Makes a change, which is applied at most once. `Response::Differs` is not an error.
     pub(super) async fn change(&mut self, operation: Operation) -> Result<Response, ClientError> {
         self.number += 1;
+        let leader = self.nodes.iter().position(|it| it.is_leader.load(Ordering::Relaxed));
+        self.current = leader.unwrap_or(self.current);
         self.send(Request::Change { client: self.id, number: self.number, operation }).await
     }
 
@@ -100,6 +103,9 @@ impl Client {
                     (may_be_done, why) = (true, "a node did not answer".into());
                 }
             }
+            if let Some(node) = node {
+                node.is_leader.store(false, Ordering::Relaxed);
+            }
             self.current = (self.current + 1) % self.nodes.len().max(1);
             sleep(Duration::from_micros(5_000 + self.random.below(20_000))).await;
         }
@@ -109,6 +115,19 @@ impl Client {
             ClientError::Refused(why)
         })
     }
+}
+
+/// Directs the changes of all clients to the leader, and never returns. Followers forward changes
+/// in small batches, which need twice as many syncs.
+pub(super) async fn follow_leader(nodes: Arc<[Link]>) {
+    let watches = nodes.iter().map(async |node| {
+        loop {
+            let is_leader = status(node).await.is_some_and(|it| it.role == "leader");
+            node.is_leader.store(is_leader, Ordering::Relaxed);
+            sleep(STATUS_INTERVAL).await;
+        }
+    });
+    futures::future::join_all(watches).await;
 }
 
 /// Returns the status of a node, or `None` if it does not answer.
@@ -126,3 +145,4 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(6);
 /// The time that the client waits for the last answer after its patience has ended.
 const LAST_ANSWER_WITHIN: Duration = Duration::from_secs(1);
 const STATUS_WITHIN: Duration = Duration::from_secs(2);
+const STATUS_INTERVAL: Duration = Duration::from_millis(250);

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use indicatif::{ProgressBar, ProgressStyle};
 use tokio::time::sleep;
 
-use super::client::{Client, ClientError};
+use super::client::{Client, ClientError, follow_leader};
 use super::cluster::Cluster;
 use super::link::Link;
 use super::report::Report;
@@ -63,6 +63,7 @@ pub(super) async fn run(options: Options) -> io::Result<Report> {
     let mut cluster = Cluster::start(3)?;
     let raw_syncs_per_second = measure_syncs(cluster.folder())?;
     cluster.wait_for_leader().await?;
+    tokio::spawn(follow_leader(Arc::clone(cluster.nodes())));
     let load = Arc::new(Load {
         options,
         nodes: Arc::clone(cluster.nodes()),

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
@@ -18,8 +19,11 @@ use tokio::time::{Instant, timeout, timeout_at};
 use super::wire::Response;
 
 /// The connection to a node. It is opened by the first request, and again after a failure.
+#[derive(Default)]
 pub(super) struct Link {
-    address: String,
+    pub(super) address: String,
+    /// Whether the last status named this node as the leader, and no request has failed since.
+    pub(super) is_leader: AtomicBool,
     requests: Mutex<Option<mpsc::UnboundedSender<Call>>>,
 }
 
@@ -45,11 +49,7 @@ impl Link {
     /// Returns a link to each of the addresses.
     pub(super) fn all(addresses: impl IntoIterator<Item = impl ToString>) -> Arc<[Self]> {
         let links = addresses.into_iter();
-        links.map(|it| Self { address: it.to_string(), requests: Mutex::default() }).collect()
-    }
-
-    pub(super) fn address(&self) -> &str {
-        &self.address
+        links.map(|it| Self { address: it.to_string(), ..Self::default() }).collect()
     }
 
     /// Sends an encoded request, and waits for the answer.

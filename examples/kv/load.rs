@@ -6,7 +6,8 @@
 //! outcome is `ok`, `fail` (the operation had no effect) or `unknown`. After `unknown`, a client
 //! continues under a new number, because its last operation may still take effect.
 //!
-//! A load of one kind of operation measures speed. It records nothing.
+//! A load of one kind of operation measures speed: it records nothing, and writes at the leader.
+//! Other loads write at all nodes, so that their history also checks forwarded writes.
 
 use std::fs::File;
 use std::io::{self, BufWriter, Write as _};
@@ -20,7 +21,7 @@ use quorate::quorate_core::SplitMix64;
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use super::client::{Client, ClientError};
+use super::client::{Client, ClientError, follow_leader};
 use super::link::Link;
 use super::state::Operation;
 use super::wire::Response;
@@ -74,6 +75,7 @@ pub(super) async fn run(options: Options) -> io::Result<Counts> {
     let options = Arc::new(options);
     let began = Instant::now();
     if let Some(only) = options.only {
+        tokio::spawn(follow_leader(Arc::clone(&options.nodes)));
         return repeat(&options, only).await;
     }
     // A client continues under the next free number after `unknown`.

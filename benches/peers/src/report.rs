@@ -307,7 +307,8 @@ const CRDT_NOTES: &str = "
 const NODE_NOTES: &str = "
 - `node`: three processes replicate 100,000 keys with values of 256 bytes, on one disk. The clients
   are in a fourth process. Those of etcd, made with tonic, and those of `kv` share a connection to
-  each node. CPU time is that of all four processes. Both versions of `kv` are built as with the
+  each node. All clients write at the leader and read at every node.
+  CPU time is that of all four processes. Both versions of `kv` are built as with the
   profile `dist`. All programs run with their defaults: a node of `kv` campaigns after 0.6 to 1.2 s
   without a leader, and one of etcd after 1 to 2 s.
 - `node`, rows that miss their target: with 64 clients, a write waits most of its time for a change

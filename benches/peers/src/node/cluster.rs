@@ -131,6 +131,10 @@ impl<'a> Cluster<'a> {
         Ok(match self.program {
             Program::Etcd(_) => {
                 let kind = if load.is_read { "get" } else { "put" };
+                // Writes go to the leader, as those of `kv` do. A single write may find none.
+                let is_for_leader = !load.is_read && 1 < load.operations;
+                let leader = if is_for_leader { etcd::leader(&self.clients)? } else { None };
+                let endpoints = leader.map_or(endpoints, |it| self.clients[it].clone());
                 let mut command = Command::new(env::current_exe()?);
                 command.args(["child", "etcd", kind, &clients, &operations, &endpoints]);
                 command
