@@ -193,7 +193,7 @@ impl<P: Protocol<Message: Wire>> Lan<P> {
 }
 
 impl Lan<Swim> {
-    /// Runs until each list has exactly the running nodes. Returns the time, unless it is above `max`.
+    /// Runs until each list has exactly the running nodes. Returns the time, up to `max`.
     pub(crate) fn settle(&mut self, max: Duration) -> Option<Duration> {
         let step = Duration::from_millis(100);
         let mut time = Duration::ZERO;

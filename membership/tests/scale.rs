@@ -24,7 +24,7 @@ fn joined(count: u64) -> Lan<Swim> {
     lan
 }
 
-/// Runs the cluster, and returns each `Down`: its time since the call, its reporter, and its member.
+/// Runs the cluster, and returns each `Down`: its time from now, its reporter and its member.
 fn downs(lan: &mut Lan<Swim>, time: Duration) -> Vec<(Duration, u64, u64)> {
     let began_at = lan.now;
     let mut downs = Vec::new();

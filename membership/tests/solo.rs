@@ -92,9 +92,8 @@ impl Solo {
 
     /// Returns a record in the form `A5.3`, or `-`.
     pub(crate) fn held(&self, node: u64) -> String {
-        self.swim.get(NodeId(node)).map_or("-".to_owned(), |it| {
-            format!("{:.1}{}.{}", format!("{:?}", it.state), it.generation, it.incarnation)
-        })
+        let Some(it) = self.swim.get(NodeId(node)) else { return "-".to_owned() };
+        format!("{:.1}{}.{}", format!("{:?}", it.state), it.generation, it.incarnation)
     }
 }
 

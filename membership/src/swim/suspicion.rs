@@ -1,7 +1,7 @@
 //! Decides when a suspect is dead.
 //!
-//! A suspicion begins with a long timeout, which shrinks with each member whose own probe has failed
-//! too. A node that receives no messages hears no confirmations, and therefore waits longest.
+//! A suspicion begins with a long timeout, which shrinks with each member whose own probe has
+//! failed too. A node that receives no messages hears no confirmations, and so waits longest.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

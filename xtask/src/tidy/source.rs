@@ -19,7 +19,9 @@ fn check_file(name: &str, text: &str, findings: &mut Vec<String>) {
     if !text.starts_with("//!") && !text.starts_with("#![doc") {
         findings.push(format!("{name}:1: say what the file is, in `//!`"));
     }
-    if name.contains("/src/") && super::is_protocol(text) && !text.contains("Source:") {
+    // Comparisons only wrap the protocols of other libraries.
+    let is_ours = name.contains("/src/") && !name.starts_with("benches/peers/");
+    if is_ours && super::is_protocol(text) && !text.contains("Source:") {
         findings.push(format!("{name}:1: name the paper of the protocol in a `Source:` line"));
     }
     for (index, line) in text.lines().enumerate() {

@@ -33,8 +33,8 @@ fn time_row(name: &str, target: f64, runs: [Run; 2]) -> Row {
     Row { note, ..row(name, "s", target, runs.map(|it| it.wall_seconds)) }
 }
 
-#[derive(Clone, Copy, Debug)]
-pub struct Run {
+#[derive(Clone, Copy)]
+struct Run {
     wall_seconds: f64,
     megabytes: f64,
     /// The virtual time from the crash to the last report of it.
@@ -43,7 +43,7 @@ pub struct Run {
     shortest: usize,
 }
 
-pub(super) fn measure<L: Library>(count: u64) -> Run {
+fn measure<L: Library>(count: u64) -> Run {
     let began = time::Instant::now();
     let mut lan = L::cluster(count);
     lan.run(RUN / 3 - Duration::from_millis(count));
