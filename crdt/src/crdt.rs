@@ -55,7 +55,8 @@ pub trait Crdt: Value {
     fn apply(&mut self, delta: Delta<Self>) -> bool {
         let Delta { base, dots, entries } = delta;
         let store = self.store_mut();
-        let is_complete = base.difference(store.seen()).is_empty();
+        // A copy that has not changed since its digest needs only the cheap comparison.
+        let is_complete = base == *store.seen() || base.difference(store.seen()).is_empty();
         if is_complete {
             store.absorb(&dots, entries);
         }

@@ -17,7 +17,7 @@ use quorate_core::{DecodeError, Wire, varint};
 
 use crate::ReplicaId;
 use crate::crdt::Crdt;
-use crate::store::{Context, Dot, Entry};
+use crate::store::{Context, Dot, Entry, Sent};
 
 /// The changes that a copy has seen. The default is that of an empty value.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
@@ -34,7 +34,7 @@ pub struct Delta<T: Crdt> {
     /// All dots whose state is in this delta. Those without an entry are gone.
     pub(crate) dots: Context,
     /// Sorted.
-    pub(crate) entries: Vec<Entry<T::Key, T::Payload>>,
+    pub(crate) entries: Sent<T::Key, T::Payload>,
 }
 
 impl<T: Crdt> Delta<T> {
@@ -88,7 +88,7 @@ impl<T: Crdt<Key: Wire, Payload: Wire>> Wire for Delta<T> {
         let (base, dots) = (take_context(input)?, take_context(input)?);
         let replicas = replicas(&dots);
         let count = varint::take_count("entries", 2, input)?;
-        let mut entries: Vec<Entry<T::Key, T::Payload>> = Vec::new();
+        let mut entries: Sent<T::Key, T::Payload> = Sent::new();
         for _ in 0..count {
             let key = T::Key::decode(input)?;
             let position = varint::take("replica", input)?;

@@ -58,6 +58,9 @@ pub(crate) struct Noted<K> {
 /// The entries of one key, sorted by dot. There is at least one.
 pub(crate) type Entries<P> = SmallVec<[(Dot, P); 1]>;
 
+/// The entries of a delta. A single one, which is the usual case, needs no allocation.
+pub(crate) type Sent<K, P> = SmallVec<[Entry<K, P>; 1]>;
+
 /// An entry that is sent to another replica.
 #[derive(Clone, Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub(crate) struct Entry<K, P> {
@@ -196,7 +199,7 @@ impl<K: Clone + Ord, P: Clone + Ord> Store<K, P> {
     }
 
     /// Merges the state of `dots`: those without an entry in `entries` are gone.
-    pub(crate) fn absorb(&mut self, dots: &Context, mut entries: Vec<Entry<K, P>>) {
+    pub(crate) fn absorb(&mut self, dots: &Context, mut entries: Sent<K, P>) {
         // Fast path: a single unseen write removes nothing.
         if let Some(dot) = only_dot(dots).filter(|dot| !self.seen.contains(dot)) {
             if let Some(entry) = entries.pop() {
@@ -214,12 +217,12 @@ impl<K: Clone + Ord, P: Clone + Ord> Store<K, P> {
         let gone: Vec<Dot> = self.live_in(dots).filter(is_gone).collect();
         gone.into_iter().for_each(|dot| self.drop_entry(dot));
         entries.retain(|entry| !self.seen.contains(&entry.dot));
-        self.insert_all(entries);
+        self.insert_all(entries.into_vec());
         self.see(dots);
     }
 
     /// Returns the entries with a dot in `dots`, sorted.
-    pub(crate) fn entries_in(&self, dots: &Context) -> Vec<Entry<K, P>> {
+    pub(crate) fn entries_in(&self, dots: &Context) -> Sent<K, P> {
         let entry = |key: &K, dot: Dot, payload: &P| Entry {
             key: key.clone(),
             dot,
@@ -233,7 +236,7 @@ impl<K: Clone + Ord, P: Clone + Ord> Store<K, P> {
             let chosen = all.filter(|(_, dot, _)| dots.contains(dot));
             return chosen.map(|(key, dot, payload)| entry(key, dot, payload)).collect();
         }
-        let mut entries: Vec<_> = self
+        let mut entries: Sent<K, P> = self
             .live_in(dots)
             .map(|dot| {
                 let (key, payload) = self.entry(dot).expect("`keys` has only live dots");

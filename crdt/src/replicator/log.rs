@@ -6,7 +6,7 @@ use quorate_core::{Wire, WriteId};
 
 use super::message::Stored;
 use super::{Record, Replicator};
-use crate::store::{Context, Entry, context};
+use crate::store::{Context, Entry, Sent, context};
 use crate::{Crdt, Delta, Digest};
 
 #[derive(Clone, Debug, Default)]
@@ -82,7 +82,7 @@ where
     fn split(self, max_bytes: usize) -> Vec<Self> {
         let Self { base, dots, entries } = self;
         let mut parts = Vec::new();
-        let mut part = Vec::new();
+        let mut part = Sent::new();
         let mut bytes = 0;
         let mut in_parts = Context::default();
         for entry in entries {
@@ -102,7 +102,7 @@ where
             // Scattered removals need parts of their own.
             let live = context(part.iter().map(|it| it.dot).collect());
             let gone = split_dots(dots.difference(&live), max_bytes);
-            parts.extend(gone.map(|dots| Self { base: base.clone(), dots, entries: Vec::new() }));
+            parts.extend(gone.map(|dots| Self { base: base.clone(), dots, entries: Sent::new() }));
             dots = live;
         }
         parts.push(Self { base, dots, entries: part });
@@ -111,7 +111,7 @@ where
 
     fn bytes_of(entry: &Entry<T::Key, T::Payload>) -> usize {
         let dots = [entry.dot].into_iter().collect();
-        bytes_of(&Self { base: Context::default(), dots, entries: vec![entry.clone()] })
+        bytes_of(&Self { base: Context::default(), dots, entries: [entry.clone()].into() })
     }
 }
 

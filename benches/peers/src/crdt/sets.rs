@@ -83,7 +83,7 @@ fn filled(count: u64) -> Sets {
 pub fn rows(rounds: usize) -> Vec<Row> {
     let mut rows = merges("**set merge, 2 x 10,000, 1 % apart**", 10_000, rounds, true);
     rows.extend(merges("set merge, 2 x 100,000, 1 % apart", 100_000, rounds.min(5), false));
-    rows.extend(changes("**one change into 100,000**", 100_000, rounds.min(5), true));
+    rows.extend(changes("**one change into 100,000**", 100_000, rounds, true));
     rows.extend(changes("one change into 1,000,000", 1_000_000, rounds.min(5), false));
     rows.extend(writes(rounds));
     rows.extend(memory());
