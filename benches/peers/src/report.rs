@@ -322,7 +322,8 @@ const MEMBERSHIP_NOTES: &str = "
   Node i joins through node 0 after i ms. foca has `Config::new_lan(n)` and members of 9 bytes. Ours
   has its defaults and generations of 6 bytes, as in `Cluster`. Neither side has a tag.
 - `membership`, joins: one run of 90 s, in which the last node is killed after 30 s. Wall time is
-  that of the run, less that of as many empty events. Bounds count from the start of the last node.
+  that of the run, less that of as many empty events; for 1,000, the median of three.
+  Bounds count from the start of the last node.
 - `membership`, stalls: for 240 s, some of 128 members hold all their messages for the stall time,
   and then pass them for 64 ms. An eviction is a healthy member that another healthy one reports as
   down. Even without Lifeguard, ours takes an unexpected report of death only as a suspicion.

@@ -33,7 +33,7 @@ impl Swim {
         let is_full = self.config.max_members <= self.table.peers.len() + 1;
         match held.map_or(Ordering::Greater, |held| update.compare(held)) {
             Ordering::Less => self.stats.stale_records += 1,
-            Ordering::Equal => self.handle_known(node, update.state, accuser),
+            Ordering::Equal => self.handle_known(update),
             Ordering::Greater if update.state.is_up() && !was_up && is_full => {
                 self.stats.refused_members += 1;
             }
@@ -65,9 +65,9 @@ impl Swim {
             let is_copy = old.is_none() && source == Source::Records;
             let time = self.config.forget_after / if is_copy { 2 } else { 1 };
             self.tombstones.set(node, self.now + time);
+            self.forget_tombstones();
         }
         self.report(old.filter(|old| old.state.is_up()), member);
-        self.forget_tombstones();
     }
 
     /// Forgets the oldest tombstones while they have expired, or are too many.
@@ -83,15 +83,16 @@ impl Swim {
     }
 
     /// Handles a record that equals the stored one.
-    fn handle_known(&mut self, node: NodeId, state: State, accuser: Option<NodeId>) {
+    fn handle_known(&mut self, update: &Update<'_>) {
+        let Update { node, state, incarnation, accuser, .. } = *update;
         let is_confirmed = accuser.is_some_and(|it| self.suspicions.confirm(node, it, self.now));
         if is_confirmed {
             return self.spread(node);
         }
         self.stats.stale_records += 1;
-        if state == State::Alive {
-            // Other members spread the same update, so this node can stop sooner. Suspicions and
-            // deaths keep all their transmissions, because `Sync` cannot make up for them.
+        if state == State::Alive && incarnation == 0 {
+            // Other members spread the same newcomer, so this node can stop sooner. Suspicions,
+            // refutations and deaths keep their transmissions, because `Sync` would come too late.
             self.count_transmissions(node, 2);
         }
     }

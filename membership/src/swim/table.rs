@@ -72,7 +72,7 @@ impl Table {
         } else {
             if group.len() == group.capacity() {
                 // Records are most of the memory of a node, so a group does not double.
-                group.reserve_exact(1 + group.len() / 4);
+                group.reserve_exact(2 + group.len() / 4);
             }
             group.push(member);
             None

@@ -109,7 +109,7 @@ impl<'a> Update<'a> {
 
     pub(super) fn to_member(self) -> Member {
         let Self { node, address, metadata, state, generation, incarnation, .. } = self;
-        let metadata = Bytes::copy_from_slice(metadata);
+        let metadata = if metadata.is_empty() { Bytes::new() } else { metadata.to_vec().into() };
         Member { node, address, metadata, state, generation, incarnation }
     }
 }

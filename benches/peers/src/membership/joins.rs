@@ -9,10 +9,15 @@ use quorate_membership::Swim;
 use super::foca::Foca;
 use super::lan::Lan;
 use super::{Library, SEED, row};
-use crate::report::Row;
+use crate::report::{Row, median};
 
 pub fn rows(is_quick: bool) -> Vec<Row> {
-    let runs = [measure::<Swim>(1000), measure::<Foca>(1000)];
+    // Runs differ only in their wall time.
+    let rounds = [(); 3].map(|()| [measure::<Swim>(1000), measure::<Foca>(1000)]);
+    let runs = [0, 1].map(|side| {
+        let wall_seconds = median(rounds.map(|round| round[side].wall_seconds).to_vec());
+        Run { wall_seconds, ..rounds[0][side] }
+    });
     assert_eq!(runs[0].noticed, 999, "all of our members notice the crash");
     let crash = runs.map(|it| it.crash_seconds);
     let crash = row("**crash noticed by all, 1,000 members**", "s", 0.9, crash);
