@@ -224,7 +224,11 @@ mod tests {
         for family in FAMILIES {
             let text = tree.text(&format!("{}.rs", family.test()));
             let start = format!("fn {}", family.filter);
-            assert!(text.is_some_and(|text| text.contains(&start)), "{}", family.name);
+            // Only the empty filter also matches the tests of submodules.
+            let folder = family.test();
+            let below = tree.below(&folder).filter(|_| family.filter.is_empty());
+            let mut texts = below.map(|(_, text)| text).chain(text);
+            assert!(texts.any(|text| text.contains(&start)), "{}", family.name);
         }
     }
 
