@@ -3,6 +3,7 @@
 //! ```text
 //! traits of quorate-core
 //!   disk::check(|| my_disk())                          a fresh, empty disk for each case
+//!   runtime::check(|| my_runtime())                    tasks, and sockets on loopback
 //!   storage::check(|| open(), |number| record(number)) the same storage, opened again
 //!   timer::check(|| my_timer())                        in real time, for about a second
 //!   time_source::check(|| my_clock())
@@ -31,6 +32,7 @@ pub mod lock;
 pub mod queue;
 pub mod register;
 pub mod replicated_log;
+pub mod runtime;
 pub mod storage;
 pub mod time_source;
 pub mod timer;

@@ -33,7 +33,7 @@ pub use decision::{Delay, Ratio, mix};
 pub use disk::{Disk, DiskFile, DiskLock, Op, Operation};
 pub use law::{Law, ViolationKind};
 pub use mistake::Mistake;
-pub use network::{ByteStream, Endpoint, Network, NetworkStats};
+pub use network::{ByteStream, Endpoint, Network, NetworkStats, VirtualRuntime};
 pub use plan::{Family, Fault, FaultKind, Faults, Knobs, Plan, PlanError, Setting};
 pub use quorate_check::{self as check, History, history};
 pub use quorate_core::{self, Instant, NodeId, Protocol};

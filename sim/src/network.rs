@@ -8,6 +8,7 @@
 //! ```
 
 mod bytes;
+mod runtime;
 
 use std::collections::VecDeque;
 use std::future::poll_fn;
@@ -21,6 +22,8 @@ use quorate_core::{Closed, NodeId, Transport};
 
 pub use self::bytes::ByteStream;
 use self::bytes::Connection;
+use self::runtime::Process;
+pub use self::runtime::VirtualRuntime;
 use crate::decision::nanos;
 use crate::links::{Fate, Links};
 use crate::plan::Knobs;
@@ -61,6 +64,7 @@ struct Shared {
     seed: u64,
     nodes: usize,
     state: Mutex<State>,
+    processes: Vec<Mutex<Process>>,
 }
 
 #[derive(Debug)]
@@ -122,7 +126,9 @@ impl Network {
             made: 0,
             stats: NetworkStats::default(),
         };
-        let shared = Shared { time: time.clone(), seed, nodes, state: Mutex::new(state) };
+        let state = Mutex::new(state);
+        let processes = std::iter::repeat_with(Mutex::default).take(nodes).collect();
+        let shared = Shared { time: time.clone(), seed, nodes, state, processes };
         Self { shared: Arc::new(shared) }
     }
 

@@ -55,6 +55,9 @@ pub struct VirtualTime {
 struct Schedule {
     due: BTreeMap<Key, Due>,
     last: u64,
+    /// The time of the last poll of a task, and the number of polls at that time.
+    polled_at: u64,
+    polls: u32,
 }
 
 type Key = (u64, u64);
@@ -100,13 +103,14 @@ impl VirtualTime {
         Clock::following(&self.elapsed)
     }
 
-    /// Runs `future` to completion, and advances time whenever it waits. Other futures that must
-    /// run meanwhile have to be part of `future`: join them, or poll them in a `FuturesUnordered`.
+    /// Runs `future` to completion, and advances time whenever it waits. The tasks of each
+    /// [`VirtualRuntime`](crate::VirtualRuntime) run meanwhile. Other futures have to be part of
+    /// `future`: join them, or poll them in a `FuturesUnordered`.
     ///
     /// # Panics
     ///
-    /// If `future` waits while no event is scheduled, or if it is polled more than a million times
-    /// at one instant.
+    /// If `future` waits while no event is scheduled, or if it or the tasks are polled more than a
+    /// million times at one instant.
     pub fn run<T>(&self, future: impl Future<Output = T>) -> T {
         let mut future = pin!(future);
         let woken = Arc::new(Woken(AtomicBool::new(true)));
@@ -131,7 +135,7 @@ impl VirtualTime {
     }
 
     /// Advances time by `duration`, and runs the events that are due until then. It wakes futures,
-    /// but does not poll them: use it for futures that run on another thread.
+    /// but polls only the tasks of virtual runtimes: use it for futures that run on another thread.
     pub fn advance(&self, duration: Duration) {
         let end = self.elapsed().saturating_add(nanos(duration));
         while self.step(end) {}
@@ -145,6 +149,14 @@ impl VirtualTime {
     /// Schedules `what` to run at the time `at`.
     pub(crate) fn schedule(&self, at: u64, what: impl FnOnce() + Send + 'static) {
         self.insert(at, Due::Do(Box::new(what)));
+    }
+
+    /// Counts the poll of a task, and panics in a livelock.
+    pub(crate) fn count_poll(&self) {
+        let mut schedule = self.schedule.lock();
+        schedule.polls = if schedule.polled_at == self.elapsed() { schedule.polls + 1 } else { 1 };
+        schedule.polled_at = self.elapsed();
+        assert!(schedule.polls <= POLLS_MAX, "livelock: a task is always woken again");
     }
 
     fn insert(&self, at: u64, due: Due) -> Key {

@@ -5,6 +5,7 @@ mod lock;
 mod queue;
 mod register;
 mod replicated_log;
+mod runtime;
 mod service;
 mod storage;
 mod time_source;

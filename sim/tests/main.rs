@@ -8,6 +8,7 @@ mod kit;
 mod network;
 mod promises;
 mod properties;
+mod runtime;
 mod scripts;
 mod simulation;
 mod viewer;
