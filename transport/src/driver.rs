@@ -275,7 +275,7 @@ impl<P: Protocol<Message: Wire>, A: Application<P>> Host<P, A> {
     }
 }
 
-async fn yield_now() {
+pub(crate) async fn yield_now() {
     let mut has_yielded = false;
     poll_fn(|cx| {
         if std::mem::replace(&mut has_yielded, true) {

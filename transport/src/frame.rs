@@ -5,25 +5,43 @@
 //!      0      4  length   bytes from offset 8 to the end, at least 16
 //!      4      4  crc      CRC-32 (ISO-HDLC) of the 4 length bytes, then of every byte from 8 on
 //!      8      1  version  1
-//!      9      1  kind     1 hello, 2 message, 3 request, 4 response, 8 ping
-//!     10      2  flags    0
+//!      9      1  kind     see below
+//!     10      2  flags    0, or 1 in a request: a trace stands before its body
 //!     12      4  budget   of a request: ms left to answer it, 0 = no limit
-//!     16      8  id       of a request, and of its response; else 0
+//!     16      8  id       of a request, and of its response, failure or cancel; else 0
 //!     24      .  body
+//!
+//! kind          body
+//!  1 hello      see `hello.rs`
+//!  2 message    any bytes
+//!  3 request    any bytes
+//!  4 response   u16 status | any bytes
+//!  5 failure    u8 reason | u32 ms after which to try again, 0 = unknown
+//!  6 cancel     empty
+//!  7 credit     u32 bytes | u32 requests
+//!  8 ping       empty
+//! 10 goaway     u8 reason | u64 epoch or 0 | UTF-8 text of at most 256 bytes
+//! 11 batch      for each request: u32 length of its body | u64 id | u32 budget | body;
+//!               at most 64 KiB together
+//!
+//! trace         u8 version, 0 | 16 bytes trace id | 8 bytes span id | u8 flags
+//!               | u16 length of the tracestate | tracestate
 //! ```
 //!
-//! Integers are little-endian. The length is checked before memory is reserved. The body of a
-//! response begins with a status, u16.
-//!
-//! There are no chunks, batches, credits, cancellations, announced shutdowns or trace contexts.
+//! Integers are little-endian. The length is checked before memory is reserved. `Tcp` sends only
+//! the kinds 1, 2 and 8, which every version knows. A body is never split into several frames.
 
+mod body;
 mod decoder;
 mod hello;
 
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use thiserror::Error;
 
+use crate::TraceContext;
+
 pub use decoder::Decoder;
+pub(crate) use hello::Greeting;
 pub use hello::{Hello, HelloError};
 
 /// A frame in a byte stream.
@@ -37,7 +55,8 @@ pub enum Frame {
     Message(Bytes),
     /// A request, which expects a response.
     Request {
-        /// The number of the request, chosen by its sender. The response has the same number.
+        /// The number of the request, which its sender uses once on a connection. The response has
+        /// the same number.
         id: u64,
         /// The time that was left to answer when the request was sent, in milliseconds. 0 means no
         /// limit.
@@ -58,6 +77,51 @@ pub enum Frame {
     Ping {
         /// Any number.
         id: u64,
+    },
+    /// A request that belongs to a trace.
+    TracedRequest {
+        /// The number of the request.
+        id: u64,
+        /// The time that was left to answer, in milliseconds. 0 means no limit.
+        budget_ms: u32,
+        /// The trace.
+        trace: TraceContext,
+        /// The content of the request.
+        body: Bytes,
+    },
+    /// Several requests with one checksum. Each has its id, its budget in milliseconds, and its
+    /// body. The bodies, with 16 further bytes each, have at most 64 KiB together.
+    Batch(Vec<(u64, u32, Bytes)>),
+    /// Says that a request will get no response.
+    Failure {
+        /// The number of the request.
+        id: u64,
+        /// 1: the server is overloaded; 2: it is closing; 3: the request was late. Any other number
+        /// means that the request has started.
+        reason: u8,
+        /// The time after which to try again, in milliseconds. 0 if it is unknown.
+        retry_after_ms: u32,
+    },
+    /// Says that the sender no longer waits for a response.
+    Cancel {
+        /// The number of the request.
+        id: u64,
+    },
+    /// Raises the limits in the hello of the sender. This version reads it, and never sends it.
+    Credit {
+        /// The additional size of the open requests.
+        bytes: u32,
+        /// The additional number of open requests.
+        requests: u32,
+    },
+    /// Asks the receiver to send new requests on another connection.
+    Goaway {
+        /// A reason, as in [`Failure`](Self::Failure).
+        reason: u8,
+        /// The epoch of a newer connection, or 0.
+        epoch: u64,
+        /// An explanation for people. Only its first 256 bytes are encoded.
+        text: String,
     },
 }
 
@@ -104,6 +168,12 @@ pub enum FrameError {
         /// The size of the body.
         found: usize,
     },
+    /// The body does not have the form that its kind needs.
+    #[error("a frame of kind {kind} has an invalid body")]
+    Body {
+        /// The kind in the documented format.
+        kind: u8,
+    },
 }
 
 impl Frame {
@@ -113,33 +183,38 @@ impl Frame {
     ///
     /// If the body is longer than 4 GiB. Check the limit of the receiver before you encode a frame.
     pub fn encode(&self, out: &mut BytesMut) {
-        let (kind, budget, id, status, body) = self.parts();
+        let (kind, budget_ms, id) = self.head();
+        let flags = if matches!(self, Self::TracedRequest { .. }) { FLAG_TRACE } else { 0 };
         let start = out.len();
-        let status_bytes = status.map_or(0, |_| STATUS_BYTES);
-        let length = FRAME_BYTES_MIN as usize + status_bytes + body.len();
-        out.reserve(LENGTH_AND_CRC_BYTES + length);
-        out.put_u32_le(u32::try_from(length).expect("a frame is below 4 GiB"));
-        out.put_u32_le(0);
+        out.put_u64_le(0);
         out.put_u8(VERSION);
         out.put_u8(kind);
-        out.put_u16_le(0);
-        out.put_u32_le(budget);
+        out.put_u16_le(flags);
+        out.put_u32_le(budget_ms);
         out.put_u64_le(id);
-        if let Some(status) = status {
-            out.put_u16_le(status);
-        }
-        out.put_slice(body);
-        let crc = checksum(&out[start..]);
-        out[start + 4..start + 8].copy_from_slice(&crc.to_le_bytes());
+        self.encode_body(out);
+        let frame = &mut out[start..];
+        let length = u32::try_from(frame.len() - LENGTH_AND_CRC_BYTES);
+        frame[..4].copy_from_slice(&length.expect("a frame is below 4 GiB").to_le_bytes());
+        let crc = checksum(frame);
+        frame[4..8].copy_from_slice(&crc.to_le_bytes());
     }
 
-    fn parts(&self) -> (u8, u32, u64, Option<u16>, &[u8]) {
-        match self {
-            Self::Hello(body) => (KIND_HELLO, 0, 0, None, body),
-            Self::Message(body) => (KIND_MESSAGE, 0, 0, None, body),
-            Self::Request { id, budget_ms, body } => (KIND_REQUEST, *budget_ms, *id, None, body),
-            Self::Response { id, status, body } => (KIND_RESPONSE, 0, *id, Some(*status), body),
-            Self::Ping { id } => (KIND_PING, 0, *id, None, &[]),
+    /// Returns the kind, the budget and the id.
+    const fn head(&self) -> (u8, u32, u64) {
+        match *self {
+            Self::Hello(_) => (KIND_HELLO, 0, 0),
+            Self::Message(_) => (KIND_MESSAGE, 0, 0),
+            Self::Request { id, budget_ms, .. } | Self::TracedRequest { id, budget_ms, .. } => {
+                (KIND_REQUEST, budget_ms, id)
+            }
+            Self::Response { id, .. } => (KIND_RESPONSE, 0, id),
+            Self::Failure { id, .. } => (KIND_FAILURE, 0, id),
+            Self::Cancel { id } => (KIND_CANCEL, 0, id),
+            Self::Credit { .. } => (KIND_CREDIT, 0, 0),
+            Self::Ping { id } => (KIND_PING, 0, id),
+            Self::Goaway { .. } => (KIND_GOAWAY, 0, 0),
+            Self::Batch(_) => (KIND_BATCH, 0, 0),
         }
     }
 
@@ -155,20 +230,29 @@ impl Frame {
         if version != VERSION {
             return unknown("version", version.into());
         }
-        if flags != 0 {
+        let is_traced = flags == FLAG_TRACE && kind == KIND_REQUEST;
+        if flags != 0 && !is_traced {
             return unknown("flags", flags);
         }
-        match kind {
-            KIND_HELLO => Ok(Self::Hello(bytes)),
-            KIND_MESSAGE => Ok(Self::Message(bytes)),
-            KIND_REQUEST => Ok(Self::Request { id, budget_ms, body: bytes }),
+        let frame = match kind {
+            KIND_HELLO => Some(Self::Hello(bytes)),
+            KIND_MESSAGE => Some(Self::Message(bytes)),
+            KIND_REQUEST if is_traced => body::take_trace(&mut bytes)
+                .map(|trace| Self::TracedRequest { id, budget_ms, trace, body: bytes }),
+            KIND_REQUEST => Some(Self::Request { id, budget_ms, body: bytes }),
             KIND_RESPONSE if bytes.len() < STATUS_BYTES => {
-                Err(FrameError::NoStatus { found: bytes.len() })
+                return Err(FrameError::NoStatus { found: bytes.len() });
             }
-            KIND_RESPONSE => Ok(Self::Response { id, status: bytes.get_u16_le(), body: bytes }),
-            KIND_PING => Ok(Self::Ping { id }),
-            found => unknown("kind", found.into()),
-        }
+            KIND_RESPONSE => Some(Self::Response { id, status: bytes.get_u16_le(), body: bytes }),
+            KIND_FAILURE => body::failure(id, &bytes),
+            KIND_CANCEL => bytes.is_empty().then_some(Self::Cancel { id }),
+            KIND_CREDIT => body::credit(&bytes),
+            KIND_PING => Some(Self::Ping { id }),
+            KIND_GOAWAY => body::goaway(&bytes),
+            KIND_BATCH => body::batch(bytes),
+            found => return unknown("kind", found.into()),
+        };
+        frame.ok_or(FrameError::Body { kind })
     }
 }
 
@@ -183,11 +267,21 @@ fn checksum(frame: &[u8]) -> u32 {
 const VERSION: u8 = 1;
 const KIND_HELLO: u8 = 1;
 const KIND_MESSAGE: u8 = 2;
-const KIND_REQUEST: u8 = 3;
-const KIND_RESPONSE: u8 = 4;
+pub(crate) const KIND_REQUEST: u8 = 3;
+pub(crate) const KIND_RESPONSE: u8 = 4;
+const KIND_FAILURE: u8 = 5;
+const KIND_CANCEL: u8 = 6;
+const KIND_CREDIT: u8 = 7;
 const KIND_PING: u8 = 8;
+const KIND_GOAWAY: u8 = 10;
+const KIND_BATCH: u8 = 11;
+const FLAG_TRACE: u16 = 1;
 
 const LENGTH_AND_CRC_BYTES: usize = 8;
 const STATUS_BYTES: usize = 2;
 /// The length field of a frame without a body.
-const FRAME_BYTES_MIN: u32 = 16;
+pub(crate) const FRAME_BYTES_MIN: u32 = 16;
+/// The size of the longest body of a batch.
+pub(crate) const BATCH_BYTES_MAX: usize = 64 << 10;
+/// The bytes that a batch needs for each request, besides its body.
+pub(crate) const BATCH_ITEM_BYTES: usize = 16;

@@ -1,25 +1,47 @@
 #![doc = include_str!("../README.md")]
 //!
-//! Start with [`drive`]. The format of frames is documented at [`Frame`].
+//! Start with [`rpc`] for calls, or with [`drive`] to run a protocol. The format of frames is
+//! documented at [`Frame`].
 
+mod alarm;
+mod backoff;
+mod batch;
 mod callers;
 mod driver;
 mod frame;
 mod host;
 mod memory;
+mod pipeline;
 mod queue;
-#[cfg(feature = "tokio")]
+pub mod rpc;
+#[cfg(any(feature = "smol", feature = "tokio"))]
+mod runtime;
+mod socket;
 pub mod tcp;
 mod timer;
+#[cfg(feature = "tls")]
+mod tls;
+mod trace;
+mod waiting_list;
 
+pub use batch::{BatchConfig, Batcher};
 pub use callers::{CallError, Callers};
 pub use driver::{Application, DriveError, drive};
 pub use frame::{Decoder, Frame, FrameError, Hello, HelloError};
 pub use host::{Call, CommandError, Handle, Host};
 pub use memory::{Memory, Network};
-pub use quorate_core::{self, Closed, Instant, NodeId, Protocol, Timer, Transport};
+pub use pipeline::{Order, Pipeline};
+pub use quorate_core::{self, Closed, Instant, NodeId, Protocol, Runtime, Timer, Transport};
+#[cfg(feature = "smol")]
+pub use runtime::smol::Smol;
+#[cfg(feature = "tokio")]
+pub use runtime::tokio::Tokio;
 pub use timer::ThreadTimer;
 #[cfg(feature = "smol")]
 pub use timer::smol::SmolTimer;
 #[cfg(feature = "tokio")]
 pub use timer::tokio::TokioTimer;
+#[cfg(feature = "tls")]
+pub use tls::{Tls, TlsError};
+pub use trace::TraceContext;
+pub use waiting_list::WaitingList;

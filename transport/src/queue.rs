@@ -1,8 +1,7 @@
 //! A queue between tasks, with limits in items and in bytes.
 
 use std::collections::VecDeque;
-use std::pin::pin;
-use std::task::{Poll, Waker};
+use std::task::{Context, Poll, Waker};
 
 use futures::future::poll_fn;
 use parking_lot::Mutex;
@@ -82,41 +81,39 @@ impl<T> Queue<T> {
         })
     }
 
-    /// Waits for room, and adds an item. If the queue is closed, the item is dropped.
-    #[cfg(feature = "tokio")]
-    pub(crate) async fn push(&self, item: T, bytes: usize) {
-        let mut item = Some(item);
-        let waiting = poll_fn(|cx| {
-            self.with(|state| {
-                if !state.is_closed && self.is_full(state, bytes) {
-                    // Several producers may share a task, and each may be polled many times.
-                    if !state.producers.iter().any(|it| it.will_wake(cx.waker())) {
-                        state.producers.push(cx.waker().clone());
-                    }
-                    return Poll::Pending;
+    /// Adds an item if there is room. Otherwise returns it, and wakes the task when there may be
+    /// room. If the queue is closed, the item is dropped.
+    pub(crate) fn push_or_wait(&self, cx: &Context<'_>, item: T, bytes: usize) -> Option<T> {
+        self.with(|state| {
+            if state.is_closed {
+                return None;
+            }
+            if self.is_full(state, bytes) {
+                // Several producers may share a task, and each may be polled many times.
+                if !state.producers.iter().any(|it| it.will_wake(cx.waker())) {
+                    state.producers.push(cx.waker().clone());
                 }
-                if let Some(item) = item.take().filter(|_| !state.is_closed) {
-                    state.push(item, bytes);
-                }
-                Poll::Ready(())
-            })
-        });
-        pin!(waiting).await;
+                return Some(item);
+            }
+            state.push(item, bytes);
+            None
+        })
     }
 
     /// Waits for the oldest item, and removes it. Returns `None` once the queue is closed.
     pub(crate) async fn pop(&self) -> Option<T> {
-        let waiting = poll_fn(|cx| {
-            self.with(|state| match state.pop() {
-                Some(item) => Poll::Ready(Some(item)),
-                None if state.is_closed => Poll::Ready(None),
-                None => {
-                    state.consumer = Some(cx.waker().clone());
-                    Poll::Pending
-                }
-            })
-        });
-        pin!(waiting).await
+        poll_fn(|cx| self.poll_pop(cx)).await
+    }
+
+    pub(crate) fn poll_pop(&self, cx: &Context<'_>) -> Poll<Option<T>> {
+        self.with(|state| match state.pop() {
+            Some(item) => Poll::Ready(Some(item)),
+            None if state.is_closed => Poll::Ready(None),
+            None => {
+                state.consumer = Some(cx.waker().clone());
+                Poll::Pending
+            }
+        })
     }
 
     /// Removes the oldest item, if there is one.
@@ -186,21 +183,19 @@ mod tests {
         assert_eq!([queue.try_pop(), queue.try_pop(), queue.try_pop()], [Some(4), Some(5), None]);
     }
 
-    #[cfg(feature = "tokio")]
     #[test]
     fn a_producer_that_is_polled_again_registers_one_waker() {
         let queue = Queue::new(Limits { max_items: 1, max_bytes: 10 });
         assert!(queue.try_push(1, 1).is_ok());
-        let mut push = pin!(queue.push(2, 1));
         // A clone of the waker, because `will_wake` need not recognize the static one.
         let waker = Waker::noop().clone();
-        let mut cx = std::task::Context::from_waker(&waker);
+        let cx = Context::from_waker(&waker);
         for _ in 0..1000 {
-            assert!(push.as_mut().poll(&mut cx).is_pending());
+            assert_eq!(queue.push_or_wait(&cx, 2, 1), Some(2));
         }
         assert_eq!(queue.state.lock().producers.len(), 1);
         assert_eq!(queue.try_pop(), Some(1));
-        assert!(push.as_mut().poll(&mut cx).is_ready());
+        assert_eq!(queue.push_or_wait(&cx, 2, 1), None);
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! One TCP connection for each pair of nodes, on tokio.
+//! One TCP connection for each pair of nodes, on any runtime.
 //!
 //! ```text
 //!   n1 ---- dials ----> n2          the lower id dials, so that two nodes never have two sockets
@@ -14,8 +14,6 @@
 //! Source: Joshi, "Patterns of Distributed Systems" (2023), "Single-Socket Channel". Jitter:
 //! Brooker, "Exponential Backoff and Jitter" (2015).
 
-mod backoff;
-mod listener;
 mod peers;
 mod session;
 mod stats;
@@ -23,22 +21,23 @@ mod stats;
 use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
+use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::future::{Either, ready, select};
+use futures::channel::oneshot;
+use futures::future::{FutureExt as _, select};
+use futures::select_biased;
 use futures::stream::{FuturesUnordered, StreamExt as _};
-use quorate_core::{Closed, NodeId, Transport};
+use parking_lot::Mutex;
+use quorate_core::{Closed, NodeId, Runtime, Transport};
 use thiserror::Error;
-use tokio::net::TcpStream;
-use tokio::time::sleep;
 
 use crate::queue::{Limits, Queue};
-use backoff::Backoff;
-use listener::Listener;
-use peers::{Added, Peer, Peers};
-use stats::Counters;
+use crate::socket::End;
+use peers::{Added, Peers};
 
 pub use stats::Stats;
 
@@ -88,6 +87,10 @@ pub struct Config {
     pub ping_interval: Duration,
     /// The seed of the jitter. Default: `epoch`.
     pub seed: u64,
+    /// The certificates for mutual TLS. All nodes need it, or none. The certificate of each peer
+    /// must be valid for the host in its address. Default: none.
+    #[cfg(feature = "tls")]
+    pub tls: Option<crate::Tls>,
 }
 
 impl Config {
@@ -116,6 +119,8 @@ impl Config {
             max_backoff: Duration::from_secs(2),
             ping_interval: Duration::from_secs(5),
             seed: epoch,
+            #[cfg(feature = "tls")]
+            tls: None,
         }
     }
 }
@@ -134,6 +139,8 @@ pub struct BindError {
 #[derive(Clone, Debug)]
 pub struct Tcp {
     shared: Arc<Shared>,
+    /// Dropping the sender ends the task of [`Tcp::start`].
+    alive: Arc<Mutex<Option<oneshot::Sender<()>>>>,
 }
 
 /// The state that all sockets of a node share.
@@ -143,7 +150,9 @@ struct Shared {
     local_address: SocketAddr,
     inbox: Queue<(NodeId, Bytes)>,
     peers: Peers,
-    counters: Counters,
+    stats: Mutex<Stats>,
+    /// The epoch of the last dial.
+    epoch: AtomicU64,
 }
 
 /// Starts to listen. Returns the transport, and a future that runs its sockets. Poll that future
@@ -154,29 +163,53 @@ struct Shared {
 /// # Errors
 ///
 /// [`BindError`] if the address is in use, or does not belong to this machine.
+#[cfg(feature = "tokio")]
 pub fn tcp(config: Config) -> Result<(Tcp, impl Future<Output = ()> + Send), BindError> {
-    let listen = config.listen;
-    let fail = |source| BindError { listen, source };
-    let listener = Listener::bind(listen).map_err(fail)?;
-    let outbox = Limits { max_items: config.max_queued_frames, max_bytes: config.max_queued_bytes };
-    let inbox =
-        Limits { max_items: config.max_received_frames, max_bytes: config.max_received_bytes };
-    let (peers, added) = Peers::new(outbox);
-    for (node, address) in config.peers.iter().filter(|(node, _)| **node != config.node) {
-        peers.set(*node, address.to_string());
-    }
-    let shared = Arc::new(Shared {
-        peers,
-        local_address: listener.local_addr().map_err(fail)?,
-        inbox: Queue::new(inbox),
-        counters: Counters::default(),
-        config,
-    });
-    let running = run(listener, added, Arc::clone(&shared));
-    Ok((Tcp { shared }, running))
+    Tcp::listen(crate::Tokio, config)
 }
 
 impl Tcp {
+    /// Starts to listen, and spawns one task that runs all sockets. The task ends with
+    /// [`close`](Self::close), or when the last clone is dropped.
+    ///
+    /// # Errors
+    ///
+    /// [`BindError`] if the address is in use, or does not belong to this machine.
+    pub fn start(runtime: impl Runtime, config: Config) -> Result<Self, BindError> {
+        let (tcp, running) = Self::listen(runtime.clone(), config)?;
+        let (alive, dropped) = oneshot::channel();
+        *tcp.alive.lock() = Some(alive);
+        runtime.spawn(select(dropped, running.boxed()).map(drop));
+        Ok(tcp)
+    }
+
+    fn listen<R: Runtime>(
+        runtime: R,
+        config: Config,
+    ) -> Result<(Self, impl Future<Output = ()> + Send), BindError> {
+        let listen = config.listen;
+        let (listener, local_address) =
+            runtime.listen(listen).map_err(|source| BindError { listen, source })?;
+        let outbox =
+            Limits { max_items: config.max_queued_frames, max_bytes: config.max_queued_bytes };
+        let inbox =
+            Limits { max_items: config.max_received_frames, max_bytes: config.max_received_bytes };
+        let (peers, added) = Peers::new(outbox);
+        for (node, address) in config.peers.iter().filter(|(node, _)| **node != config.node) {
+            peers.set(*node, address.to_string());
+        }
+        let shared = Arc::new(Shared {
+            peers,
+            local_address,
+            inbox: Queue::new(inbox),
+            stats: Mutex::default(),
+            epoch: AtomicU64::new(config.epoch),
+            config,
+        });
+        let running = run(runtime, listener, added, Arc::clone(&shared));
+        Ok((Self { shared, alive: Arc::default() }, running))
+    }
+
     /// Returns the address at which this node listens, with the port that the system chose if the
     /// configured one is 0.
     #[must_use]
@@ -187,7 +220,7 @@ impl Tcp {
     /// Returns the counters of sent, received and dropped frames, and of connections.
     #[must_use]
     pub fn stats(&self) -> Stats {
-        self.shared.counters.read()
+        *self.shared.stats.lock()
     }
 
     /// Adds `node` to the peers, or changes its address: `10.0.0.7:7100`, or a name such as
@@ -202,22 +235,29 @@ impl Tcp {
         }
     }
 
+    /// Removes `node` from the peers: closes its connection, drops the frames that wait for it, and
+    /// refuses it from now on. Has no effect for an unknown node.
+    pub fn remove_peer(&self, node: NodeId) {
+        self.shared.peers.remove(node);
+    }
+
     /// Closes the transport: [`recv`](Transport::recv) returns [`Closed`].
     pub fn close(&self) {
         self.shared.inbox.close();
+        let alive = self.alive.lock().take();
+        // Dropping the sender wakes a task, so it must happen without the lock.
+        drop(alive);
     }
 }
 
 impl Transport for Tcp {
     async fn send(&self, to: NodeId, frame: Bytes) {
-        let Some(peer) = self.shared.peers.get(to) else {
-            return self.shared.counters.dropped(1);
-        };
         let bytes = frame.len();
-        // The peer would close the connection, and other frames would be lost too.
-        let is_too_long = (self.shared.config.max_frame_bytes as usize) < bytes + HEADER_BYTES;
-        let dropped = if is_too_long { 1 } else { peer.outbox.push_dropping_oldest(frame, bytes) };
-        self.shared.counters.dropped(dropped);
+        // The peer would close the connection for a long frame, and other frames would be lost too.
+        let fits = !is_too_long(&frame, self.shared.config.max_frame_bytes);
+        let peer = self.shared.peers.get(to).filter(|_| fits);
+        let dropped = peer.map_or(1, |peer| peer.outbox.push_dropping_oldest(frame, bytes));
+        self.shared.stats.lock().dropped += dropped;
     }
 
     async fn recv(&self) -> Result<(NodeId, Bytes), Closed> {
@@ -225,87 +265,47 @@ impl Transport for Tcp {
     }
 }
 
-async fn run(listener: Listener, added: Added, shared: Arc<Shared>) {
-    let dialed = added.filter(|(node, _)| ready(shared.config.node < *node));
-    let dials = dialed.for_each_concurrent(None, |(node, peer)| {
-        let shared = Arc::clone(&shared);
-        async move { keep_dialing(&shared, node, &peer).await }
-    });
-    futures::join!(dials, accept_connections(&listener, &shared));
+async fn run<R: Runtime>(runtime: R, listener: R::Listener, added: Added, shared: Arc<Shared>) {
+    futures::join!(
+        dial_peers(&runtime, added, &shared),
+        accept_connections(&runtime, &listener, &shared)
+    );
 }
 
-async fn accept_connections(listener: &Listener, shared: &Shared) {
+async fn dial_peers<R: Runtime>(runtime: &R, mut added: Added, shared: &Shared) {
+    let mut dials = FuturesUnordered::new();
+    loop {
+        select_biased! {
+            () = dials.select_next_some() => {}
+            (node, peer) = added.select_next_some() => {
+                if shared.config.node < node {
+                    dials.push(session::keep_dialing(runtime, shared, node, peer));
+                }
+            }
+        }
+    }
+}
+
+async fn accept_connections<R: Runtime>(runtime: &R, listener: &R::Listener, shared: &Shared) {
+    let config = &shared.config;
     let mut sessions = FuturesUnordered::new();
     loop {
-        let accepted = Box::pin(async {
-            match listener.accept().await {
-                Ok(stream) => Some(stream),
-                Err(_) => {
-                    // The process has no free file descriptor, or the peer has closed the
-                    // connection already. Existing sessions continue meanwhile.
-                    sleep(shared.config.min_backoff).await;
-                    None
-                }
-            }
-        });
-        // Without sessions, wait only for the next connection.
-        let ended = async {
-            if sessions.next().await.is_none() {
-                std::future::pending::<()>().await;
+        let mut next = pin!(crate::socket::accept(runtime, listener, config.min_backoff).fuse());
+        let (stream, from) = loop {
+            select_biased! {
+                () = sessions.select_next_some() => {}
+                accepted = next => break accepted,
             }
         };
-        match select(accepted, Box::pin(ended)).await {
-            Either::Left((Some(stream), ended)) => {
-                drop(ended);
-                if sessions.len() < shared.config.max_connections {
-                    sessions.push(session::accept(stream, shared));
-                } else {
-                    shared.counters.refused();
-                }
-            }
-            Either::Left((None, _)) | Either::Right(_) => {}
+        if sessions.len() < config.max_connections {
+            sessions.push(session::accept(runtime, shared, stream, from));
+        } else {
+            shared.count_end(&End::TooMany(config.max_connections), &from);
         }
     }
 }
 
-async fn keep_dialing(shared: &Shared, node: NodeId, peer: &Peer) {
-    let mut backoff = Backoff::new(&shared.config, node);
-    let mut epoch = shared.config.epoch;
-    loop {
-        epoch = epoch.saturating_add(1);
-        let lived = session::dial(shared, node, peer, epoch).await;
-        if STABLE_AFTER <= lived {
-            backoff.reset();
-        }
-        tokio::select! {
-            () = sleep(backoff.next_wait()) => {}
-            () = peer.wait_until_moved() => backoff.reset(),
-        }
-    }
+/// Returns whether a message is too long for frames of `max_frame_bytes`.
+const fn is_too_long(body: &Bytes, max_frame_bytes: u32) -> bool {
+    (max_frame_bytes as usize) < body.len() + crate::frame::FRAME_BYTES_MIN as usize
 }
-
-/// Tries all addresses of a peer. The first one depends on the number of the `attempt`, because
-/// another program may accept connections at one of them.
-async fn connect(shared: &Shared, peer: &Peer, attempt: u64) -> io::Result<TcpStream> {
-    shared.counters.dialed();
-    let mut result = Err(io::ErrorKind::AddrNotAvailable.into());
-    let addresses = peer.address();
-    let addresses: Vec<&str> = addresses.split(',').collect();
-    let first = usize::try_from(attempt % addresses.len() as u64).unwrap_or(0);
-    let (later, earlier) = addresses.split_at(first);
-    for address in earlier.iter().chain(later) {
-        let connected = TcpStream::connect(address);
-        let limited = tokio::time::timeout(shared.config.handshake_timeout, connected);
-        result = limited.await.unwrap_or_else(|late| Err(late.into()));
-        if result.is_ok() {
-            break;
-        }
-    }
-    result
-}
-
-/// The part of a frame's length that is not its body.
-const HEADER_BYTES: usize = 16;
-
-/// A connection that lasts this long resets the time between dials.
-const STABLE_AFTER: Duration = Duration::from_secs(1);

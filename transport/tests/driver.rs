@@ -134,8 +134,10 @@ impl Pair {
     }
 
     fn submit(&self, data: &'static str) -> u64 {
-        let call = self.handles[0].with(move |core, _, _| core.submit(data.into()));
-        block_on(call.expect("there is room")).expect("the driver runs")
+        let (sender, number) = channel();
+        let call = self.handles[0].with(move |core, _, _| sender.send(core.submit(data.into())));
+        drop(call.expect("there is room"));
+        number.recv_timeout(PATIENCE).expect("the driver runs commands")
     }
 
     /// Waits until `node` reports `wanted`.

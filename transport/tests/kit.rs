@@ -24,6 +24,31 @@ fn the_smol_timer_passes_the_test_kit() {
     kit::timer::check(quorate_transport::SmolTimer::new).expect_passed();
 }
 
+#[cfg(feature = "smol")]
+#[test]
+fn the_smol_runtime_passes_the_test_kits() {
+    kit::runtime::check(|| quorate_transport::Smol).expect_passed();
+    kit::timer::check(|| quorate_transport::Smol).expect_passed();
+}
+
+#[cfg(feature = "smol")]
+#[test]
+fn the_tcp_transport_on_smol_passes_the_test_kit() {
+    use quorate_transport::tcp::{Config, Tcp};
+
+    let pair = || {
+        let nodes = [1, 2].map(NodeId).map(|id| {
+            let config = Config::new(id, ([127, 0, 0, 1], 0).into(), [].into(), 1);
+            (id, Tcp::start(quorate_transport::Smol, config).expect("there are free ports"))
+        });
+        for (one, other) in [(1, 0), (0, 1)] {
+            nodes[one].1.set_peer(nodes[other].0, nodes[other].1.local_address());
+        }
+        nodes
+    };
+    kit::transport::check(pair).expect_passed();
+}
+
 #[cfg(feature = "tokio")]
 mod on_tokio {
     use std::collections::BTreeMap;
@@ -79,6 +104,14 @@ mod on_tokio {
         let runtime = Runtime::new().expect("a thread can be started");
         let _guard = runtime.enter();
         kit::timer::check(TokioTimer::new).expect_passed();
+    }
+
+    #[test]
+    fn the_tokio_runtime_passes_the_test_kits() {
+        let runtime = Runtime::new().expect("a thread can be started");
+        let _guard = runtime.enter();
+        kit::runtime::check(|| quorate_transport::Tokio).expect_passed();
+        kit::timer::check(|| quorate_transport::Tokio).expect_passed();
     }
 
     #[test]

@@ -3,6 +3,7 @@
 
 mod answers;
 mod callers;
+mod calls;
 mod conformance;
 mod courier;
 mod driver;
@@ -12,7 +13,11 @@ mod kit;
 #[expect(unreachable_pub, reason = "the examples show it to each other")]
 mod ports;
 mod properties;
+mod scripts;
 mod shelf;
 mod simulation;
 #[cfg(feature = "tokio")]
 mod tcp;
+#[cfg(feature = "tls")]
+mod tls;
+mod trace;

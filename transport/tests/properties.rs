@@ -1,5 +1,7 @@
 //! Properties of frames, for any input.
 
+mod patterns;
+
 use bytes::{Bytes, BytesMut};
 use proptest::prelude::*;
 use quorate_core::NodeId;
@@ -72,6 +74,23 @@ proptest! {
     }
 }
 
+#[test]
+fn a_batch_has_at_most_64_kib() {
+    for (count, is_valid) in [(4096, true), (4097, false)] {
+        let mut decoder = Decoder::new(1 << 20);
+        Frame::Batch(vec![(1, 0, Bytes::new()); count]).encode(decoder.buffer());
+        assert_eq!(decoder.next_frame().is_ok(), is_valid);
+    }
+}
+
+#[test]
+fn the_text_of_a_goaway_is_cut_between_characters() {
+    let goaway = |text| Frame::Goaway { reason: 2, epoch: 0, text };
+    let mut decoder = Decoder::new(MAX);
+    goaway("\u{20ac}".repeat(100)).encode(decoder.buffer());
+    assert_eq!(decoder.next_frame(), Ok(Some(goaway("\u{20ac}".repeat(85)))));
+}
+
 const MAX: u32 = 1024;
 
 fn encode(frames: &[Frame]) -> BytesMut {
@@ -96,5 +115,25 @@ fn frame() -> impl Strategy<Value = Frame> {
             body
         }),
         any::<u64>().prop_map(|id| Frame::Ping { id }),
+        any::<u64>().prop_map(|id| Frame::Cancel { id }),
+        any::<(u64, u8, u32)>().prop_map(|(id, reason, retry_after_ms)| Frame::Failure {
+            id,
+            reason,
+            retry_after_ms
+        }),
+        any::<(u32, u32)>().prop_map(|(bytes, requests)| Frame::Credit { bytes, requests }),
+        (any::<(u8, u64)>(), ".{0,64}").prop_map(|((reason, epoch), text)| Frame::Goaway {
+            reason,
+            epoch,
+            text
+        }),
+        prop::collection::vec((any::<u64>(), any::<u32>(), body()), 0..5).prop_map(Frame::Batch),
+        (any::<(u64, u32)>(), "([a-z]=[0-9])?", body()).prop_map(
+            |((id, budget_ms), state, body)| {
+                let trace =
+                    crate::trace::read("00-T-S-01", &[&state]).expect("the parent is valid");
+                Frame::TracedRequest { id, budget_ms, trace, body }
+            }
+        ),
     ]
 }

@@ -1,4 +1,9 @@
-//! The driver and the frames in virtual time, with faults of the network and of disks.
+//! The driver and the frames in virtual time, with faults of the network and of disks. `calls` and
+//! `nodes` do the same for `rpc` and `Tcp`.
+
+mod calls;
+mod faults;
+mod nodes;
 
 use std::collections::BTreeSet;
 use std::io;

@@ -19,7 +19,7 @@ pub(crate) use list::findings;
 use workshop::{Verdict, Workshop};
 
 /// The values of the argument `family`.
-pub const NAMES: [&str; 12] = [
+pub const NAMES: [&str; 13] = [
     "node",
     "kv",
     "raft",
@@ -29,6 +29,7 @@ pub const NAMES: [&str; 12] = [
     "membership",
     "partitioning",
     "resilience",
+    "transport",
     "wal",
     "check",
     "sim",

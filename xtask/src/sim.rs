@@ -191,6 +191,13 @@ const FAMILIES: &[Family] = &[
         filter: "",
         seeds: 20,
     },
+    Family {
+        name: "transport",
+        package: "quorate-transport",
+        dir: "transport",
+        filter: "",
+        seeds: 200,
+    },
     Family { name: "sim", package: "quorate-sim", dir: "sim", filter: "a_correct", seeds: 200 },
     Family { name: "node", package: "quorate", dir: "quorate", filter: "", seeds: 10 },
     Family {

@@ -1,6 +1,6 @@
 //! Decoding of frames from a byte stream.
 
-use bytes::BytesMut;
+use bytes::{Buf as _, BytesMut};
 
 use super::{FRAME_BYTES_MIN, Frame, FrameError, LENGTH_AND_CRC_BYTES, checksum};
 
@@ -58,28 +58,41 @@ impl Decoder {
     /// [`FrameError`] if the bytes are not a valid frame. Close the connection, because the start
     /// of the next frame is unknown.
     pub fn next_frame(&mut self) -> Result<Option<Frame>, FrameError> {
-        let Some(head) = self.buffer.first_chunk::<LENGTH_AND_CRC_BYTES>() else {
-            self.make_room(0);
-            return Ok(None);
+        let frame = self.take_frame()?;
+        if frame.is_none() {
+            self.make_room(self.needed_bytes()? - self.buffer.len());
+        }
+        Ok(frame)
+    }
+
+    /// Like [`next_frame`](Self::next_frame), but reserves no memory for the bytes that follow.
+    pub(crate) fn take_frame(&mut self) -> Result<Option<Frame>, FrameError> {
+        let Some(frame) = self.buffer.get(..self.needed_bytes()?) else { return Ok(None) };
+        let found = (&frame[4..]).get_u32_le();
+        let computed = checksum(frame);
+        if computed != found {
+            return Err(FrameError::Checksum { found, computed });
+        }
+        Frame::from_checked(self.buffer.split_to(frame.len()).freeze()).map(Some)
+    }
+
+    /// Moves the buffered bytes to new memory, so that they no longer keep that of earlier frames.
+    pub(crate) fn renew_buffer(&mut self) {
+        self.buffer = BytesMut::from(&self.buffer[..]);
+    }
+
+    /// Returns the size of the next frame, or of its length and checksum until these have arrived.
+    pub(crate) fn needed_bytes(&self) -> Result<usize, FrameError> {
+        let Some(mut head) = self.buffer.get(..LENGTH_AND_CRC_BYTES) else {
+            return Ok(LENGTH_AND_CRC_BYTES);
         };
-        let [a, b, c, d, crc @ ..] = *head;
-        let length = u32::from_le_bytes([a, b, c, d]);
-        let found = u32::from_le_bytes(crc);
+        let length = head.get_u32_le();
         if length < FRAME_BYTES_MIN || self.max_frame_bytes < length {
             let min = FRAME_BYTES_MIN;
             let max = self.max_frame_bytes;
             return Err(FrameError::Length { found: length, min, max });
         }
-        let needed = LENGTH_AND_CRC_BYTES + length as usize;
-        if self.buffer.len() < needed {
-            self.make_room(needed - self.buffer.len());
-            return Ok(None);
-        }
-        let computed = checksum(&self.buffer[..needed]);
-        if computed != found {
-            return Err(FrameError::Checksum { found, computed });
-        }
-        Frame::from_checked(self.buffer.split_to(needed).freeze()).map(Some)
+        Ok(LENGTH_AND_CRC_BYTES.saturating_add(length as usize))
     }
 
     /// Makes room for `bytes`, and for the frames that may follow. Otherwise, a full buffer would

@@ -11,9 +11,12 @@
 //!     24      8  epoch            increases with every connection of the sender
 //!     32      4  max_frame_bytes  the longest frame that the sender accepts
 //!     36      4  max_requests     the limit of open requests, 0 = none allowed
-//!     40      4  window_bytes     the limit of unread bytes, 0 = no limit
+//!     40      4  window_bytes     the limit for the bodies of open requests, 0 = no limit
 //!     44      8  features         0
 //! ```
+//!
+//! Clients and servers of `rpc` have the node `u64::MAX`. Their `max_frame_bytes` is 17 KiB more
+//! than the longest body that they accept, which leaves room for any trace.
 
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use quorate_core::NodeId;
@@ -33,6 +36,15 @@ pub struct Hello {
     pub epoch: u64,
     /// The length of the longest frame that the sender accepts.
     pub max_frame_bytes: u32,
+}
+
+/// A hello with its limits for requests. `Hello` cannot get further fields, because programs build
+/// it.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Greeting {
+    pub(crate) hello: Hello,
+    pub(crate) max_requests: u32,
+    pub(crate) window_bytes: u32,
 }
 
 /// Why a connection was rejected.
@@ -76,17 +88,7 @@ impl Hello {
     /// Encodes the body of the frame.
     #[must_use]
     pub fn encode(&self) -> Bytes {
-        let mut out = BytesMut::with_capacity(HELLO_BYTES);
-        out.put_slice(MAGIC);
-        out.put_u8(VERSION);
-        out.put_u8(VERSION);
-        out.put_u16_le(0);
-        out.put_u64_le(self.node.0);
-        out.put_u64_le(self.cluster);
-        out.put_u64_le(self.epoch);
-        out.put_u32_le(self.max_frame_bytes);
-        out.put_bytes(0, 16);
-        out.freeze()
+        Greeting::from(*self).encode()
     }
 
     /// Decodes the body of the frame.
@@ -95,7 +97,34 @@ impl Hello {
     ///
     /// [`HelloError::NotHello`] if `body` is not a hello, and [`HelloError::Version`] if there is
     /// no common version.
-    pub fn decode(mut body: Bytes) -> Result<Self, HelloError> {
+    pub fn decode(body: Bytes) -> Result<Self, HelloError> {
+        Greeting::decode(body).map(|greeting| greeting.hello)
+    }
+
+    /// Checks that the sender is `node`.
+    pub(crate) fn expect(&self, node: NodeId) -> Result<(), HelloError> {
+        if self.node == node { Ok(()) } else { Err(HelloError::Node { found: self.node }) }
+    }
+}
+
+impl Greeting {
+    pub(crate) fn encode(&self) -> Bytes {
+        let mut out = BytesMut::with_capacity(HELLO_BYTES);
+        out.put_slice(MAGIC);
+        out.put_u8(VERSION);
+        out.put_u8(VERSION);
+        out.put_u16_le(0);
+        out.put_u64_le(self.hello.node.0);
+        out.put_u64_le(self.hello.cluster);
+        out.put_u64_le(self.hello.epoch);
+        out.put_u32_le(self.hello.max_frame_bytes);
+        out.put_u32_le(self.max_requests);
+        out.put_u32_le(self.window_bytes);
+        out.put_u64_le(0);
+        out.freeze()
+    }
+
+    pub(crate) fn decode(mut body: Bytes) -> Result<Self, HelloError> {
         if body.len() < HELLO_BYTES || !body.starts_with(MAGIC) {
             return Err(HelloError::NotHello);
         }
@@ -106,12 +135,20 @@ impl Hello {
             return Err(HelloError::Version { lowest, highest });
         }
         body.advance(2);
-        Ok(Self {
+        let hello = Hello {
             node: NodeId(body.get_u64_le()),
             cluster: body.get_u64_le(),
             epoch: body.get_u64_le(),
             max_frame_bytes: body.get_u32_le(),
-        })
+        };
+        Ok(Self { hello, max_requests: body.get_u32_le(), window_bytes: body.get_u32_le() })
+    }
+}
+
+impl From<Hello> for Greeting {
+    /// Makes the greeting of a side that accepts no requests.
+    fn from(hello: Hello) -> Self {
+        Self { hello, max_requests: 0, window_bytes: 0 }
     }
 }
 

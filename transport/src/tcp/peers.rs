@@ -8,7 +8,6 @@ use futures::channel::mpsc::{UnboundedReceiver, UnboundedSender, unbounded};
 use futures::channel::oneshot;
 use parking_lot::{Mutex, RwLock};
 use quorate_core::NodeId;
-use tokio::sync::Notify;
 
 use crate::queue::{Limits, Queue};
 
@@ -28,8 +27,8 @@ pub(super) type Added = UnboundedReceiver<(NodeId, Arc<Peer>)>;
 #[derive(Debug)]
 pub(super) struct Peer {
     address: Mutex<String>,
-    /// Notified when the address has changed.
-    moved: Notify,
+    /// Has an item if the address has changed. Closed when the peer is removed.
+    pub(super) moved: Queue<()>,
     pub(super) outbox: Queue<Bytes>,
     /// The connection that is in use.
     active: Mutex<ActiveConnection>,
@@ -62,13 +61,23 @@ impl Peers {
         }
         let peer = Arc::new(Peer {
             address: Mutex::new(address),
-            moved: Notify::new(),
+            moved: Queue::new(Limits { max_items: 1, max_bytes: 0 }),
             outbox: Queue::new(self.outbox),
             active: Mutex::default(),
         });
         known.insert(node, Arc::clone(&peer));
         // The receiver is gone if the sockets of this node are closed.
         _ = self.added.unbounded_send((node, peer));
+    }
+
+    /// Ends the connection to `node`, and the dials.
+    pub(super) fn remove(&self, node: NodeId) {
+        let Some(peer) = self.known.write().remove(&node) else { return };
+        peer.outbox.close();
+        peer.moved.close();
+        let end = peer.active.lock().end.take();
+        // Dropping the sender wakes the connection, so it must happen without the lock.
+        drop(end);
     }
 }
 
@@ -81,13 +90,8 @@ impl Peer {
         let mut current = self.address.lock();
         if *current != address {
             *current = address;
-            self.moved.notify_one();
+            _ = self.moved.try_push((), 0);
         }
-    }
-
-    /// Waits until the address has changed since the last call.
-    pub(super) async fn wait_until_moved(&self) {
-        self.moved.notified().await;
     }
 
     /// Makes the connection of `epoch` the active one, and ends the previous one. Returns a future

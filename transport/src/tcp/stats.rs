@@ -1,6 +1,9 @@
 //! The counters of a transport.
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::fmt::Display;
+
+use super::Shared;
+use crate::socket::End;
 
 /// The counters of a [`Tcp`](super::Tcp) transport.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
@@ -19,61 +22,19 @@ pub struct Stats {
     pub sessions: u64,
     /// Connections closed because of a [`FrameError`](crate::FrameError).
     pub bad_frames: u64,
-    /// Connections that were closed because of a [`HelloError`](crate::HelloError), or because
-    /// there were too many.
+    /// Connections that were closed because of a [`HelloError`](crate::HelloError), a missing
+    /// hello or a failure of TLS, or because there were too many.
     pub refused: u64,
 }
 
-#[derive(Debug, Default)]
-pub(super) struct Counters {
-    sent: AtomicU64,
-    received: AtomicU64,
-    dropped: AtomicU64,
-    dials: AtomicU64,
-    sessions: AtomicU64,
-    bad_frames: AtomicU64,
-    refused: AtomicU64,
-}
-
-impl Counters {
-    pub(super) fn sent(&self, count: u64) {
-        self.sent.fetch_add(count, Ordering::Relaxed);
-    }
-
-    pub(super) fn received(&self) {
-        self.received.fetch_add(1, Ordering::Relaxed);
-    }
-
-    pub(super) fn dropped(&self, count: u64) {
-        self.dropped.fetch_add(count, Ordering::Relaxed);
-    }
-
-    pub(super) fn dialed(&self) {
-        self.dials.fetch_add(1, Ordering::Relaxed);
-    }
-
-    pub(super) fn began(&self) {
-        self.sessions.fetch_add(1, Ordering::Relaxed);
-    }
-
-    pub(super) fn bad_frame(&self) {
-        self.bad_frames.fetch_add(1, Ordering::Relaxed);
-    }
-
-    pub(super) fn refused(&self) {
-        self.refused.fetch_add(1, Ordering::Relaxed);
-    }
-
-    pub(super) fn read(&self) -> Stats {
-        let get = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
-        Stats {
-            sent: get(&self.sent),
-            received: get(&self.received),
-            dropped: get(&self.dropped),
-            dials: get(&self.dials),
-            sessions: get(&self.sessions),
-            bad_frames: get(&self.bad_frames),
-            refused: get(&self.refused),
-        }
+impl Shared {
+    /// Counts and reports the end of a connection.
+    pub(super) fn count_end(&self, end: &End, peer: &dyn Display) {
+        end.report(SIDE, peer);
+        let mut stats = self.stats.lock();
+        stats.bad_frames += u64::from(end.is_bad_frame());
+        stats.refused += u64::from(end.is_refusal());
     }
 }
+
+pub(super) const SIDE: &str = "node";

@@ -26,10 +26,14 @@ impl Timer for SmolTimer {
         self.clock.now()
     }
 
-    async fn sleep_until(&self, at: Instant) {
-        match self.clock.to_std(at) {
-            Some(at) => _ = smol::Timer::at(at).await,
-            None => pending().await,
-        }
+    fn sleep_until(&self, at: Instant) -> impl Future<Output = ()> + Send {
+        sleep_until(self.clock, at)
+    }
+}
+
+pub(crate) async fn sleep_until(clock: Clock, at: Instant) {
+    match clock.to_std(at) {
+        Some(at) => _ = smol::Timer::at(at).await,
+        None => pending().await,
     }
 }

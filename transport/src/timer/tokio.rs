@@ -28,14 +28,18 @@ impl Timer for TokioTimer {
         self.clock.now()
     }
 
-    async fn sleep_until(&self, at: Instant) {
-        // Tokio's `sleep_until` yields to the runtime even if the time has passed.
-        if at <= self.clock.now() {
-            return;
-        }
-        match self.clock.to_std(at) {
-            Some(at) => tokio::time::sleep_until(at.into()).await,
-            None => pending().await,
-        }
+    fn sleep_until(&self, at: Instant) -> impl Future<Output = ()> + Send {
+        sleep_until(self.clock, at)
+    }
+}
+
+pub(crate) async fn sleep_until(clock: Clock, at: Instant) {
+    // Tokio's `sleep_until` yields to the runtime even if the time has passed.
+    if at <= clock.now() {
+        return;
+    }
+    match clock.to_std(at) {
+        Some(at) => tokio::time::sleep_until(at.into()).await,
+        None => pending().await,
     }
 }

@@ -84,6 +84,7 @@ const TARGETS: &[(&str, &str)] = &[
     ("sim/src/recording/read.rs", "sim_recording"),
     ("transport/src/frame/decoder.rs", "transport_frame"),
     ("transport/src/frame/hello.rs", "transport_hello"),
+    ("transport/src/trace.rs", "transport_trace"),
     ("wal/src/format/frame.rs", "wal_frame"),
     ("wal/src/format/header.rs", "wal_header"),
     ("wal/src/format/seal.rs", "wal_footer"),

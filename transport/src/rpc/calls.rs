@@ -1,0 +1,207 @@
+//! The calls of a client that have no outcome yet. This file performs no I/O.
+//!
+//! ```text
+//! begin --> queue --> a window of a connection --> is_sent --> end
+//!             ^          |                           |
+//!             +----------+ no byte was taken         | refused by a closing server
+//!             +--------------------------------------+
+//! ```
+
+use std::collections::VecDeque;
+use std::task::Waker;
+
+use bytes::Bytes;
+use futures::channel::oneshot;
+use quorate_core::Instant;
+
+use super::{Cause, Config, Context, RequestError, Response, Stats};
+use crate::WaitingList;
+
+pub(super) type Outcome = Result<Response, RequestError>;
+
+/// The state that the callers share with the task of their client.
+///
+/// # Invariants
+///
+/// - Each call is in the queue or in one window.
+/// - Only the task gives outcomes to waiting calls. It does so between its writes, so `is_sent` is
+///   always up to date then.
+pub(super) struct Calls {
+    waiting: WaitingList<Call>,
+    /// The numbers and ids of the calls outside of windows, oldest first. Some may have ended.
+    queue: VecDeque<(u64, u64)>,
+    /// The size of the bodies of all calls.
+    bytes: usize,
+    max_bytes: usize,
+    max_body_bytes: usize,
+    last_number: u64,
+    /// The places of calls that ended without an answer. The task frees them.
+    pub(super) abandoned: Vec<Place>,
+    /// Calls whose callers are woken after the lock is released.
+    pub(super) settled: Vec<(Call, Outcome)>,
+    pub(super) stats: Stats,
+    pub(super) has_task: bool,
+    /// Wakes the task. `None` if it was woken already.
+    pub(super) waker: Option<Waker>,
+    /// Whether the last clone of the client was dropped.
+    pub(super) is_closed: bool,
+}
+
+pub(super) struct Call {
+    pub(super) body: Bytes,
+    pub(super) context: Context,
+    pub(super) caller: oneshot::Sender<Outcome>,
+    pub(super) place: Option<Place>,
+    /// Whether a socket has taken a byte of its frame.
+    pub(super) is_sent: bool,
+    number: u64,
+}
+
+/// The place of a call in the window of a connection.
+#[derive(Clone, Copy)]
+pub(super) struct Place {
+    pub(super) window: u64,
+    /// The id in the frames of this connection.
+    pub(super) request: u64,
+}
+
+impl Call {
+    pub(super) const fn new(
+        body: Bytes,
+        context: Context,
+        caller: oneshot::Sender<Outcome>,
+    ) -> Self {
+        Self { body, context, caller, place: None, is_sent: false, number: 0 }
+    }
+}
+
+impl Calls {
+    pub(super) fn new(config: &Config) -> Self {
+        Self {
+            waiting: WaitingList::new(config.max_calls),
+            queue: VecDeque::new(),
+            bytes: 0,
+            max_bytes: config.max_call_bytes,
+            max_body_bytes: config.max_body_bytes.min(config.max_call_bytes),
+            last_number: 0,
+            abandoned: Vec::new(),
+            settled: Vec::new(),
+            stats: Stats::default(),
+            has_task: false,
+            waker: None,
+            is_closed: false,
+        }
+    }
+
+    /// Adds a call, and returns its id. Above a limit, settles the call and returns `None`.
+    pub(super) fn begin(&mut self, now: Instant, mut call: Call) -> Option<u64> {
+        let bytes = call.body.len();
+        let until = call.context.until.unwrap_or(Instant::from_nanos(u64::MAX));
+        self.last_number += 1;
+        call.number = self.last_number;
+        let inserted = if self.max_body_bytes < bytes {
+            Err((call, Cause::TooLarge { bytes, max: self.max_body_bytes }))
+        } else if until <= now {
+            Err((call, Cause::Deadline))
+        } else if self.max_bytes - self.bytes < bytes {
+            Err((call, Cause::Full))
+        } else {
+            let within = until.saturating_duration_since(now);
+            self.waiting.insert(now, within, call).map_err(|call| (call, Cause::Full))
+        };
+        let refuse = |(call, cause)| self.settle(call, Err(RequestError::NotSent(cause)));
+        let id = inserted.map_err(refuse).ok()?;
+        self.bytes += bytes;
+        if 2 * self.waiting.len() + ENDED_MIN < self.queue.len() {
+            self.queue.retain(|(_, id)| self.waiting.get_mut(*id).is_some());
+        }
+        self.queue.push_back((self.last_number, id));
+        Some(id)
+    }
+
+    /// Removes a call whose future was dropped.
+    pub(super) fn cancel(&mut self, id: u64) -> Option<Call> {
+        let call = self.waiting.complete(id)?;
+        self.bytes -= call.body.len();
+        self.abandoned.extend(call.place);
+        self.stats.cancelled += 1;
+        Some(call)
+    }
+
+    /// Returns the oldest call in the queue.
+    pub(super) fn first(&mut self) -> Option<(u64, &mut Call)> {
+        while self.waiting.get_mut(self.queue.front()?.1).is_none() {
+            self.queue.pop_front();
+        }
+        let (_, id) = *self.queue.front()?;
+        Some((id, self.waiting.get_mut(id)?))
+    }
+
+    /// Removes the call that [`first`](Self::first) has returned from the queue.
+    pub(super) fn pop_first(&mut self) {
+        self.queue.pop_front();
+    }
+
+    pub(super) fn mark_sent(&mut self, id: u64) {
+        if let Some(call) = self.waiting.get_mut(id) {
+            call.is_sent = true;
+        }
+    }
+
+    /// Returns a call to the queue. Its request must not have run.
+    pub(super) fn put_back(&mut self, id: u64) {
+        let Some(call) = self.waiting.get_mut(id) else { return };
+        call.place = None;
+        call.is_sent = false;
+        let at = self.queue.partition_point(|(number, _)| *number < call.number);
+        self.queue.insert(at, (call.number, id));
+    }
+
+    /// Gives a call its outcome. Its place must be free.
+    pub(super) fn end(&mut self, id: u64, outcome: Outcome) {
+        if let Some(call) = self.waiting.complete(id) {
+            self.bytes -= call.body.len();
+            self.settle(call, outcome);
+        }
+    }
+
+    /// Ends all calls in the queue as not sent.
+    pub(super) fn refuse_queue(&mut self, cause: &Cause) {
+        while let Some((_, id)) = self.queue.pop_front() {
+            self.end(id, Err(RequestError::NotSent(cause.clone())));
+        }
+    }
+
+    /// Ends the calls whose deadline is `until` or earlier.
+    pub(super) fn expire(&mut self, until: Instant, cause: &Cause) {
+        let expired: Vec<_> = self.waiting.expire(until).collect();
+        for (_, call) in expired {
+            self.bytes -= call.body.len();
+            self.abandoned.extend(call.place);
+            let error = if call.is_sent { RequestError::Unknown } else { RequestError::NotSent };
+            self.settle(call, Err(error(cause.clone())));
+        }
+    }
+
+    pub(super) fn poll_timeout(&self) -> Option<Instant> {
+        self.waiting.poll_timeout()
+    }
+
+    pub(super) const fn stats(&self) -> Stats {
+        Stats { open: self.waiting.len() as u64, ..self.stats }
+    }
+
+    fn settle(&mut self, call: Call, outcome: Outcome) {
+        let counter = match outcome {
+            Ok(_) => &mut self.stats.responses,
+            Err(RequestError::NotSent(_)) => &mut self.stats.not_sent,
+            Err(RequestError::Rejected { .. }) => &mut self.stats.rejected,
+            Err(RequestError::Unknown(_)) => &mut self.stats.unknown,
+        };
+        *counter += 1;
+        self.settled.push((call, outcome));
+    }
+}
+
+/// Fewer ended calls are not worth a pass over the queue.
+const ENDED_MIN: usize = 32;

@@ -1,0 +1,171 @@
+//! The client, as its callers see it.
+
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::channel::oneshot;
+use parking_lot::Mutex;
+use quorate_core::{Instant, Runtime};
+
+use super::calls::{Call, Calls};
+use super::connection::Task;
+use super::{Cause, Config, Context, RequestError, Response, Stats};
+
+/// Makes calls to one server. Clones share one connection, and the last one closes it.
+///
+/// The first call spawns a task on the runtime, and connects. After the connection has ended, the
+/// next call connects again. The time between attempts grows from `min_backoff` to `max_backoff`
+/// until a response arrives. Calls in that time end at once as not sent; after a goaway of a
+/// closing server, they wait.
+///
+/// The client keeps a slot for each call of its greatest burst.
+///
+/// # Invariants
+///
+/// - Each call has exactly one outcome.
+/// - The client sends a request again only if a closing server has refused it.
+#[derive(Clone)]
+pub struct Client {
+    inner: Arc<Inner>,
+}
+
+/// The part that only the clones of the client own, and not its task.
+struct Inner {
+    shared: Arc<Shared>,
+    now: Box<dyn Fn() -> Instant + Send + Sync>,
+    spawn: Box<dyn Fn(Arc<Shared>) + Send + Sync>,
+}
+
+pub(super) struct Shared {
+    pub(super) address: String,
+    pub(super) config: Config,
+    calls: Mutex<Calls>,
+}
+
+impl Client {
+    /// Makes a client for the server at `address`: `10.0.0.7:7100`, or a name such as
+    /// `db-2.internal:7100`. Names are resolved at every attempt to connect.
+    pub fn new(runtime: impl Runtime, address: impl ToString) -> Self {
+        Self::with_config(runtime, address, Config::default())
+    }
+
+    /// Like [`new`](Self::new), with other limits, another cluster, or TLS.
+    pub fn with_config(runtime: impl Runtime, address: impl ToString, config: Config) -> Self {
+        let config = config.clamped();
+        let calls = Mutex::new(Calls::new(&config));
+        let shared = Arc::new(Shared { address: address.to_string(), config, calls });
+        let clock = runtime.clone();
+        let now = Box::new(move || clock.now());
+        let spawn = Box::new(move |shared| runtime.spawn(Task::new(runtime.clone(), shared).run()));
+        Self { inner: Arc::new(Inner { shared, now, spawn }) }
+    }
+
+    /// Sends `body`, and waits at most `within` for the response. The server gets the remaining
+    /// time as its deadline.
+    ///
+    /// Dropping the future cancels the request. It may have run by then.
+    ///
+    /// # Errors
+    ///
+    /// [`RequestError`], which says whether the request may have run.
+    pub async fn call(
+        &self,
+        body: impl Into<Bytes>,
+        within: Duration,
+    ) -> Result<Response, RequestError> {
+        let now = (self.inner.now)();
+        self.inner.call(now, now.checked_add(within).into(), body.into()).await
+    }
+
+    /// Like [`call`](Self::call), with the deadline and the trace of `context`. Without a deadline,
+    /// the call waits for as long as the connection lasts.
+    ///
+    /// # Errors
+    ///
+    /// [`RequestError`], which says whether the request may have run.
+    pub async fn call_in(
+        &self,
+        context: &Context,
+        body: impl Into<Bytes>,
+    ) -> Result<Response, RequestError> {
+        self.inner.call((self.inner.now)(), context.clone(), body.into()).await
+    }
+
+    /// Returns the counters of calls and connections, for all clones together.
+    #[must_use]
+    pub fn stats(&self) -> Stats {
+        self.inner.shared.calls.lock().stats()
+    }
+}
+
+impl Inner {
+    async fn call(&self, now: Instant, context: Context, body: Bytes) -> super::calls::Outcome {
+        let (caller, outcome) = oneshot::channel();
+        let (id, had_task) = self.shared.notify(|calls| {
+            let id = calls.begin(now, Call::new(body, context, caller));
+            (id, std::mem::replace(&mut calls.has_task, true))
+        });
+        let mut open = Open { shared: &self.shared, id };
+        if !had_task {
+            (self.spawn)(Arc::clone(&self.shared));
+        }
+        let outcome = outcome.await;
+        open.id = None;
+        // The sender is dropped without an outcome only if another waker has panicked.
+        outcome.unwrap_or(Err(RequestError::Unknown(Cause::Disconnected)))
+    }
+}
+
+impl Shared {
+    /// Runs `work` with the lock. Wakers may run any code, so callers get their outcomes after the
+    /// lock is released.
+    pub(super) fn with<T>(&self, work: impl FnOnce(&mut Calls) -> T) -> T {
+        let mut calls = self.calls.lock();
+        let result = work(&mut calls);
+        let settled = std::mem::take(&mut calls.settled);
+        drop(calls);
+        for (call, outcome) in settled {
+            // The caller may have dropped its future.
+            _ = call.caller.send(outcome);
+        }
+        result
+    }
+
+    /// Runs `work` with the lock, and then wakes the task.
+    fn notify<T>(&self, work: impl FnOnce(&mut Calls) -> T) -> T {
+        let (result, task) = self.with(|calls| (work(calls), calls.waker.take()));
+        if let Some(task) = task {
+            task.wake();
+        }
+        result
+    }
+}
+
+/// Cancels a call when its future is dropped.
+struct Open<'a> {
+    shared: &'a Shared,
+    id: Option<u64>,
+}
+
+impl Drop for Open<'_> {
+    fn drop(&mut self) {
+        if let Some(id) = self.id {
+            self.shared.notify(|calls| calls.cancel(id));
+        }
+    }
+}
+
+impl Drop for Inner {
+    fn drop(&mut self) {
+        self.shared.notify(|calls| calls.is_closed = true);
+    }
+}
+
+impl fmt::Debug for Client {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let address = &self.inner.shared.address;
+        f.debug_struct("Client").field("address", address).finish_non_exhaustive()
+    }
+}

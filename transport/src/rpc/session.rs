@@ -1,0 +1,190 @@
+//! The task of one connection of a server.
+//!
+//! ```text
+//! frame --> requests that have arrived --> closing, late or overloaded: failure --> socket
+//!                                      +-> running ---------------------> answer --> socket
+//! ```
+//!
+//! All frames of one read are decoded before the first request starts. After a pause of the server,
+//! a request may have waited in the socket beyond its deadline, and only its cancel shows that.
+//!
+//! While the client does not take its answers, the session reads nothing and starts nothing.
+
+use std::collections::{BTreeSet, VecDeque};
+use std::convert::Infallible;
+use std::future::poll_fn;
+use std::net::SocketAddr;
+use std::pin::pin;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::task::{self, Poll};
+use std::time::Duration;
+
+use bytes::Bytes;
+use quorate_core::{Instant, Runtime};
+
+use super::config::{NO_NODE, max_body_bytes};
+use super::error::{DRAINING, LATE, OVERLOADED};
+use super::running::Running;
+use super::server::{Entry, SIDE, Shared};
+use super::{Context, Request};
+use crate::alarm::{Alarm, poll_turns};
+use crate::frame::{Frame, FrameError, KIND_REQUEST};
+use crate::socket::{self, End, Socket, report_begin};
+
+/// Runs a connection until it ends, or until the server is closed.
+pub(super) async fn run<R: Runtime>(runtime: R, entry: Entry, stream: R::Stream, from: SocketAddr) {
+    let mut serving = pin!(serve(&runtime, &entry, stream, from));
+    let until_closed = poll_fn(|cx| {
+        entry.waker.register(cx.waker());
+        let is_closed = entry.server.is_closed.load(Ordering::Acquire);
+        if is_closed { Poll::Ready(Err(End::Stopped)) } else { serving.as_mut().poll(cx) }
+    });
+    let Err(end) = until_closed.await;
+    entry.server.count(&end, from);
+}
+
+async fn serve<R: Runtime>(
+    runtime: &R,
+    entry: &Entry,
+    stream: R::Stream,
+    from: SocketAddr,
+) -> Result<Infallible, End> {
+    let server = &*entry.server;
+    let settings = server.config.server_settings();
+    let (socket, client) = socket::open(runtime, stream, None, &settings).await?;
+    client.hello.expect(NO_NODE)?;
+    server.load.lock().stats.connections += 1;
+    report_begin(SIDE, &from);
+    let max_response_bytes = max_body_bytes(&client).min(server.config.max_body_bytes);
+    let mut session = Session {
+        runtime,
+        server,
+        certificate: socket.certificate(),
+        socket,
+        from,
+        arrived: VecDeque::new(),
+        cancelled: BTreeSet::new(),
+        running: Running::new(server, Arc::clone(&entry.waker), max_response_bytes),
+        has_sent_goaway: false,
+        alarm: Alarm::default(),
+    };
+    Err(poll_fn(|cx| poll_turns(cx, |cx| session.turn(cx))).await)
+}
+
+struct Session<'a, R: Runtime> {
+    runtime: &'a R,
+    server: &'a Shared,
+    socket: Socket<R::Stream>,
+    from: SocketAddr,
+    certificate: Option<Bytes>,
+    /// The requests of the last read that have not started yet.
+    arrived: VecDeque<(u64, Request)>,
+    /// The ids in the cancels of the last read.
+    cancelled: BTreeSet<u64>,
+    running: Running<'a>,
+    has_sent_goaway: bool,
+    alarm: Alarm,
+}
+
+impl<R: Runtime> Session<'_, R> {
+    /// Returns whether another turn may make progress.
+    fn turn(&mut self, cx: &mut task::Context<'_>) -> Result<bool, End> {
+        let now = self.runtime.now();
+        if !self.has_sent_goaway && self.server.is_closing.load(Ordering::Acquire) {
+            // The client closes the connection, because only it knows that no request is under way.
+            Frame::Goaway { reason: DRAINING, epoch: 0, text: String::new() }
+                .encode(&mut self.socket.out);
+            self.has_sent_goaway = true;
+        }
+        self.running.expire(now);
+        if self.socket.is_idle(now) {
+            self.arrived.shrink_to_fit();
+            self.running.shrink();
+        }
+        // The socket comes before the services. On tokio, a busy service uses up the budget of
+        // this task, and the socket then waits until the next poll.
+        self.socket.write(cx, now)?;
+        let can_read = self.socket.has_room() && self.arrived.is_empty();
+        let has_read = can_read && self.socket.read(cx, now)?;
+        if !can_read {
+            self.socket.reset_silence(now);
+        }
+        while let Some((frame, arrived_at)) = self.socket.take_frame()? {
+            self.handle_frame(frame, arrived_at);
+        }
+        self.running.poll_woken();
+        self.answer_and_start()?;
+        let was_full = !self.socket.has_room();
+        self.socket.write(cx, now)?;
+        if has_read || ((was_full || !can_read) && self.socket.has_room()) {
+            return Ok(true);
+        }
+        let deadline =
+            self.running.poll_timeout().into_iter().fold(self.socket.deadline(), Ord::min);
+        Ok(self.alarm.has_rung(cx, self.runtime, deadline))
+    }
+
+    fn handle_frame(&mut self, frame: Frame, arrived_at: Instant) {
+        let mut push = |id, budget_ms: u32, body, trace| {
+            let until =
+                (0 < budget_ms).then(|| arrived_at + Duration::from_millis(budget_ms.into()));
+            let context = Context { until, trace };
+            let certificate = self.certificate.clone();
+            self.arrived.push_back((id, Request { body, context, from: self.from, certificate }));
+        };
+        match frame {
+            Frame::Request { id, budget_ms, body } => push(id, budget_ms, body, None),
+            Frame::TracedRequest { id, budget_ms, trace, body } => {
+                push(id, budget_ms, body, Some(trace));
+            }
+            Frame::Batch(all) => all.into_iter().for_each(|it| push(it.0, it.1, it.2, None)),
+            Frame::Cancel { id } if self.running.has(id) => self.running.cancel(id),
+            Frame::Cancel { id } => _ = self.cancelled.insert(id),
+            _ => {}
+        }
+    }
+
+    /// Encodes answers and starts requests, until there are none or the socket has no room.
+    fn answer_and_start(&mut self) -> Result<(), FrameError> {
+        while self.socket.has_room() {
+            if let Some(answer) = self.running.answers.pop_front() {
+                answer.encode(&mut self.socket.out);
+            } else if let Some((id, request)) = self.arrived.pop_front() {
+                self.start(id, request)?;
+            } else {
+                self.cancelled.clear();
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    fn start(&mut self, id: u64, request: Request) -> Result<(), FrameError> {
+        if self.cancelled.contains(&id) {
+            self.server.load.lock().stats.cancelled += 1;
+            return Ok(());
+        }
+        if self.running.has(id) || self.server.config.max_body_bytes < request.body.len() {
+            return Err(FrameError::Body { kind: KIND_REQUEST });
+        }
+        let now = self.runtime.now();
+        let is_late = request.context.until.is_some_and(|until| until <= now);
+        let (reason, retry_after_ms) = if self.has_sent_goaway {
+            (DRAINING, 0)
+        } else if is_late {
+            (LATE, 0)
+        } else if self.running.start(now, id, request) {
+            return Ok(());
+        } else {
+            (OVERLOADED, RETRY_AFTER_MS)
+        };
+        let stats = &mut self.server.load.lock().stats;
+        *(if reason == LATE { &mut stats.late } else { &mut stats.rejected }) += 1;
+        Frame::Failure { id, reason, retry_after_ms }.encode(&mut self.socket.out);
+        Ok(())
+    }
+}
+
+/// The time for which an overloaded server asks its callers to wait.
+const RETRY_AFTER_MS: u32 = 100;

@@ -1,0 +1,95 @@
+//! The runtime of tokio.
+
+use std::io;
+use std::net::SocketAddr;
+use std::pin::Pin;
+use std::task::{Context, Poll};
+
+use futures::io::{AsyncRead, AsyncWrite};
+use quorate_core::{Instant, Runtime, Timer};
+use tokio::io::{AsyncRead as _, AsyncWrite as _, ReadBuf};
+use tokio::net::{TcpListener, TcpStream};
+
+use super::CLOCK;
+use super::listener::Listener;
+use crate::timer::tokio::sleep_until;
+
+/// The current tokio runtime, which needs `net` and `time` enabled.
+///
+/// All values of `Tokio` and `Smol` in a process have the same clock. As the functions of tokio do,
+/// all methods but `now` panic outside of a tokio runtime.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Tokio;
+
+/// A socket of tokio, with the traits of `futures-io`.
+#[derive(Debug)]
+#[expect(unnameable_types, reason = "users name it as `Runtime::Stream`")]
+pub struct Stream(TcpStream);
+
+impl Timer for Tokio {
+    fn now(&self) -> Instant {
+        CLOCK.now()
+    }
+
+    fn sleep_until(&self, at: Instant) -> impl Future<Output = ()> + Send {
+        sleep_until(*CLOCK, at)
+    }
+}
+
+impl Runtime for Tokio {
+    type Stream = Stream;
+    type Listener = Listener<TcpListener>;
+
+    fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
+        tokio::spawn(task);
+    }
+
+    async fn connect(&self, address: &str) -> io::Result<Stream> {
+        Stream::new(TcpStream::connect(address).await?)
+    }
+
+    fn listen(&self, address: SocketAddr) -> io::Result<(Self::Listener, SocketAddr)> {
+        Listener::bind(address, TcpListener::from_std)
+    }
+
+    async fn accept(&self, listener: &Self::Listener) -> io::Result<(Stream, SocketAddr)> {
+        let (socket, from) = listener.socket.accept().await?;
+        Ok((Stream::new(socket)?, from))
+    }
+}
+
+impl Stream {
+    fn new(socket: TcpStream) -> io::Result<Self> {
+        socket.set_nodelay(true)?;
+        Ok(Self(socket))
+    }
+}
+
+impl AsyncRead for Stream {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        into: &mut [u8],
+    ) -> Poll<io::Result<usize>> {
+        let mut into = ReadBuf::new(into);
+        Pin::new(&mut self.0).poll_read(cx, &mut into).map_ok(|()| into.filled().len())
+    }
+}
+
+impl AsyncWrite for Stream {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        from: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.0).poll_write(cx, from)
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.0).poll_flush(cx)
+    }
+
+    fn poll_close(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.0).poll_shutdown(cx)
+    }
+}

@@ -1,0 +1,293 @@
+//! One connection that carries frames. `Tcp`, `Client` and `Server` all use it.
+//!
+//! ```text
+//! open      TLS, if it is configured; then each side sends a hello
+//! read      stream --> buffer of the thread --> decoder --> take_frame
+//! write     out --> stream; a ping if nothing was written for `ping_interval`
+//! check     ends the connection if the peer sends no data, or accepts none
+//! ```
+//!
+//! A connection frees its buffers when it sends a ping. Memory grows
+//! with the bytes that have arrived, not with the length that a frame announces.
+
+mod end;
+mod stream;
+
+use std::cell::Cell;
+use std::future::poll_fn;
+use std::io;
+use std::net::SocketAddr;
+use std::pin::Pin;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use bytes::{Buf as _, BytesMut};
+use futures::io::{AsyncRead, AsyncWrite};
+use quorate_core::{Instant, Runtime};
+
+use crate::alarm::within;
+use crate::driver::yield_now;
+use crate::frame::{Decoder, Frame, Greeting, HelloError};
+use stream::Stream;
+
+pub(crate) use end::{End, report_begin};
+
+/// The settings of one side of a connection.
+#[derive(Clone, Debug)]
+pub(crate) struct Settings {
+    pub(crate) greeting: Greeting,
+    pub(crate) handshake_timeout: Duration,
+    pub(crate) ping_interval: Duration,
+    #[cfg(feature = "tls")]
+    pub(crate) tls: Option<crate::Tls>,
+}
+
+/// An open connection.
+pub(crate) struct Socket<S> {
+    stream: Stream<S>,
+    /// The frames that the stream has not taken yet.
+    pub(crate) out: BytesMut,
+    /// Whether the stream may hold bytes back, as TLS does.
+    needs_flush: bool,
+    decoder: Decoder,
+    /// The time of the last read.
+    read_at: Instant,
+    /// The time at which the next frame began to arrive.
+    frame_began_at: Instant,
+    /// When the connection ends, unless bytes arrive.
+    silent_at: Instant,
+    /// When the stream last took bytes, or began to refuse them.
+    wrote_at: Instant,
+    /// Whether the stream has refused bytes in the last write.
+    pub(crate) is_blocked: bool,
+    ping_interval: Duration,
+    handshake_timeout: Duration,
+}
+
+/// Waits for the next connection. After an error, waits for `pause`: the process may have no free
+/// file descriptor.
+pub(crate) async fn accept<R: Runtime>(
+    runtime: &R,
+    listener: &R::Listener,
+    pause: Duration,
+) -> (R::Stream, SocketAddr) {
+    // A flood of connections must not keep the other work of this task waiting.
+    yield_now().await;
+    loop {
+        match runtime.accept(listener).await {
+            Ok(accepted) => return accepted,
+            Err(_) => runtime.sleep_until(runtime.now() + pause.max(INTERVAL_MIN)).await,
+        }
+    }
+}
+
+/// Connects to `address`, and runs the handshakes. Each of the two has the same time limit.
+pub(crate) async fn dial<R: Runtime>(
+    runtime: &R,
+    address: &str,
+    settings: &Settings,
+) -> Result<(Socket<R::Stream>, Greeting), End> {
+    let stream = within(runtime, settings.handshake_timeout, runtime.connect(address)).await;
+    let stream = stream.ok_or_else(|| io::Error::from(io::ErrorKind::TimedOut))??;
+    open(runtime, stream, Some(address), settings).await
+}
+
+/// Runs the handshakes on `stream`, and returns the greeting of the peer. `dialed` is the address
+/// of the peer, if this side has dialed it.
+pub(crate) async fn open<R: Runtime>(
+    runtime: &R,
+    stream: R::Stream,
+    dialed: Option<&str>,
+    settings: &Settings,
+) -> Result<(Socket<R::Stream>, Greeting), End> {
+    let own = settings.greeting;
+    let handshakes = async {
+        let stream = stream::new(stream, dialed, settings).await?;
+        let mut socket = Socket::new(stream, settings, runtime.now());
+        Frame::Hello(own.encode()).encode(&mut socket.out);
+        let first = poll_fn(|cx| socket.poll_first_frame(cx, runtime.now())).await?;
+        Ok::<_, End>((socket, first))
+    };
+    let opened = within(runtime, settings.handshake_timeout, handshakes).await;
+    let (mut socket, first) = opened.ok_or(End::NoHello)??;
+    let Frame::Hello(body) = first else { return Err(HelloError::NotHello.into()) };
+    let greeting = Greeting::decode(body)?;
+    let found = greeting.hello.cluster;
+    let expected = own.hello.cluster;
+    if found != expected {
+        return Err(HelloError::Cluster { found, expected }.into());
+    }
+    socket.decoder.set_max_frame_bytes(own.hello.max_frame_bytes);
+    // The peer may start to send pings a round trip after this side started to wait.
+    socket.silent_at = runtime.now() + socket.round_trip_timeout();
+    Ok((socket, greeting))
+}
+
+impl<S: AsyncRead + AsyncWrite + Unpin> Socket<S> {
+    fn new(stream: Stream<S>, settings: &Settings, now: Instant) -> Self {
+        Self {
+            stream,
+            out: BytesMut::new(),
+            needs_flush: false,
+            decoder: Decoder::new(HELLO_FRAME_BYTES_MAX),
+            read_at: now,
+            frame_began_at: now,
+            silent_at: now,
+            wrote_at: now,
+            is_blocked: false,
+            ping_interval: settings.ping_interval.max(INTERVAL_MIN),
+            handshake_timeout: settings.handshake_timeout,
+        }
+    }
+
+    /// Reads once, and returns whether bytes have arrived. Take all frames before the next read.
+    pub(crate) fn read(&mut self, cx: &mut Context<'_>, now: Instant) -> Result<bool, End> {
+        // Bodies share their buffer. Reads are long only within a large frame, so that a small body
+        // which a service keeps holds little memory.
+        let buffered = self.decoder.buffer().len();
+        let missing = self.decoder.needed_bytes()?.saturating_sub(buffered);
+        let mut scratch = SCRATCH.take();
+        scratch.resize(LONG_READ_BYTES, 0);
+        let into = &mut scratch[..missing.clamp(SHORT_READ_BYTES, LONG_READ_BYTES)];
+        let polled = Pin::new(&mut self.stream).poll_read(cx, into);
+        if let Poll::Ready(Ok(count @ 1..)) = polled {
+            if buffered == 0 {
+                self.frame_began_at = now;
+            }
+            self.decoder.buffer().extend_from_slice(&into[..count]);
+            self.read_at = now;
+            self.reset_silence(now);
+        }
+        SCRATCH.set(scratch);
+        match polled {
+            Poll::Ready(Ok(1..)) => Ok(true),
+            Poll::Ready(Ok(0)) => {
+                Err(self.decoder.finish().map_or_else(End::from, |()| End::Closed))
+            }
+            Poll::Ready(Err(error)) => Err(error.into()),
+            Poll::Pending if self.silent_at <= now => Err(End::Silence),
+            Poll::Pending => Ok(false),
+        }
+    }
+
+    /// Returns the next complete frame, and the time at which its first byte arrived.
+    pub(crate) fn take_frame(&mut self) -> Result<Option<(Frame, Instant)>, End> {
+        let frame_bytes = self.decoder.needed_bytes()?;
+        let Some(frame) = self.decoder.take_frame()? else { return Ok(None) };
+        if SHARED_BYTES_MAX < frame_bytes {
+            self.decoder.renew_buffer();
+        }
+        Ok(Some((frame, std::mem::replace(&mut self.frame_began_at, self.read_at))))
+    }
+
+    /// Restarts the wait for bytes of the peer. A side that stops reading calls this in place of
+    /// [`read`](Self::read).
+    pub(crate) fn reset_silence(&mut self, now: Instant) {
+        self.silent_at = now + self.ping_interval.saturating_mul(SILENT_INTERVALS_MAX);
+    }
+
+    /// Writes as much of `out` as the stream takes, or a ping if one is due. Even after an error,
+    /// no byte that is left in `out` has been sent.
+    pub(crate) fn write(&mut self, cx: &mut Context<'_>, now: Instant) -> Result<(), End> {
+        if self.is_idle(now) {
+            // The buffers keep their memory only while the connection is busy.
+            self.out = BytesMut::new();
+            self.decoder.renew_buffer();
+            Frame::Ping { id: 0 }.encode(&mut self.out);
+        } else if self.out.is_empty() && !self.needs_flush {
+            self.is_blocked = false;
+            return Ok(());
+        }
+        let waiting = self.out.len();
+        let was_blocked = self.is_blocked;
+        self.is_blocked = self.poll_write(cx)?.is_pending();
+        if self.out.len() < waiting || !was_blocked || !self.is_blocked {
+            self.wrote_at = now;
+        }
+        // The limit applies to each write, not to all of them, because a slow link is not a broken
+        // one. The socket has room again only after the peer has confirmed earlier data.
+        if self.is_blocked && self.wrote_at + self.round_trip_timeout() <= now {
+            return Err(End::Silence);
+        }
+        Ok(())
+    }
+
+    /// Returns whether the next write is a ping.
+    pub(crate) fn is_idle(&self, now: Instant) -> bool {
+        self.out.is_empty() && !self.needs_flush && self.wrote_at + self.ping_interval <= now
+    }
+
+    /// Returns whether `out` has room for further frames. With more bytes, copying them would delay
+    /// the first one.
+    pub(crate) fn has_room(&self) -> bool {
+        self.out.len() < WRITE_BYTES
+    }
+
+    /// Returns when to read and write again, even if the stream has not woken the task.
+    pub(crate) fn deadline(&self) -> Instant {
+        let patience = if self.is_blocked { self.round_trip_timeout() } else { self.ping_interval };
+        self.silent_at.min(self.wrote_at + patience)
+    }
+
+    fn poll_write(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        while !self.out.is_empty() {
+            let written = futures::ready!(Pin::new(&mut self.stream).poll_write(cx, &self.out));
+            if written.is_err() && matches!(self.stream, Stream::Right(_)) {
+                // TLS may have sent a part of `out` before the error, and does not report how much.
+                self.out.clear();
+            }
+            let count = written?;
+            if count == 0 {
+                return Poll::Ready(Err(io::ErrorKind::WriteZero.into()));
+            }
+            self.out.advance(count);
+            self.needs_flush = true;
+        }
+        futures::ready!(Pin::new(&mut self.stream).poll_flush(cx))?;
+        self.needs_flush = false;
+        Poll::Ready(Ok(()))
+    }
+
+    /// Sends the hello in `out`, and then waits for that of the peer.
+    fn poll_first_frame(&mut self, cx: &mut Context<'_>, now: Instant) -> Poll<Result<Frame, End>> {
+        futures::ready!(self.poll_write(cx))?;
+        loop {
+            if let Some((frame, _)) = self.take_frame()? {
+                return Poll::Ready(Ok(frame));
+            }
+            // The handshake has a time limit of its own.
+            self.reset_silence(now);
+            if !self.read(cx, now)? {
+                return Poll::Pending;
+            }
+        }
+    }
+
+    /// Returns the time limit for an operation that needs a round trip, which takes at most as long
+    /// as a handshake may.
+    const fn round_trip_timeout(&self) -> Duration {
+        let silence = self.ping_interval.saturating_mul(SILENT_INTERVALS_MAX);
+        silence.saturating_add(self.handshake_timeout)
+    }
+}
+
+thread_local! {
+    /// Streams read only into initialized memory. All connections of a thread share this buffer.
+    static SCRATCH: Cell<Vec<u8>> = const { Cell::new(Vec::new()) };
+}
+
+const SHORT_READ_BYTES: usize = 32 << 10;
+const LONG_READ_BYTES: usize = 256 << 10;
+const WRITE_BYTES: usize = 256 << 10;
+
+/// The frames after a longer one get another buffer.
+const SHARED_BYTES_MAX: usize = 128 << 10;
+
+/// The greatest length of a hello frame, with a reserve.
+const HELLO_FRAME_BYTES_MAX: u32 = 256;
+
+/// The number of ping intervals without any data after which a connection is closed.
+const SILENT_INTERVALS_MAX: u32 = 3;
+
+/// With an interval of 0 between pings or attempts to accept, a task would never wait.
+const INTERVAL_MIN: Duration = Duration::from_millis(1);

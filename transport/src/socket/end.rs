@@ -1,0 +1,83 @@
+//! The reasons why a connection ends, and the events of the feature `tracing`.
+
+use std::fmt::Display;
+use std::io;
+
+use thiserror::Error;
+
+use crate::frame::{FrameError, HelloError};
+
+/// Why a connection has ended, or was never established.
+#[derive(Debug, Error)]
+pub(crate) enum End {
+    #[error(transparent)]
+    Io(io::Error),
+    #[error("TLS failed: {0}")]
+    Tls(io::Error),
+    #[error(transparent)]
+    Frame(#[from] FrameError),
+    #[error(transparent)]
+    Hello(#[from] HelloError),
+    #[error("the peer has sent no hello in time")]
+    NoHello,
+    #[error("the peer sends or accepts no data")]
+    Silence,
+    #[error("the peer has closed the connection")]
+    Closed,
+    #[error("{0} connections are open already")]
+    TooMany(usize),
+    #[error("the connection is no longer needed")]
+    Replaced,
+    #[error("this side has closed the connection")]
+    Stopped,
+}
+
+impl End {
+    /// Returns whether one side has rejected the other.
+    pub(crate) const fn is_refusal(&self) -> bool {
+        matches!(self, Self::Tls(_) | Self::Hello(_) | Self::NoHello | Self::TooMany(_))
+    }
+
+    pub(crate) const fn is_bad_frame(&self) -> bool {
+        matches!(self, Self::Frame(_))
+    }
+
+    /// Emits the event for the end of a connection to `peer`. `side` names the owner.
+    pub(crate) fn report(&self, side: &'static str, peer: &dyn Display) {
+        #[cfg(feature = "tracing")]
+        if self.is_refusal() {
+            tracing::warn!(side, %peer, reason = %self, "connection refused");
+        } else if self.is_bad_frame() {
+            tracing::warn!(side, %peer, reason = %self, "connection ended");
+        } else {
+            tracing::debug!(side, %peer, reason = %self, "connection ended");
+        }
+        _ = (side, peer);
+    }
+}
+
+/// Emits the event for an established connection.
+pub(crate) fn report_begin(side: &'static str, peer: &dyn Display) {
+    #[cfg(feature = "tracing")]
+    tracing::debug!(side, %peer, "connection began");
+    _ = (side, peer);
+}
+
+impl From<io::Error> for End {
+    fn from(error: io::Error) -> Self {
+        // Sockets never report invalid data. Rustls does, for certificates and for other protocols.
+        if error.kind() == io::ErrorKind::InvalidData { Self::Tls(error) } else { Self::Io(error) }
+    }
+}
+
+impl From<End> for io::Error {
+    fn from(end: End) -> Self {
+        let kind = match end {
+            End::Io(error) => return error,
+            End::NoHello | End::Silence => io::ErrorKind::TimedOut,
+            End::Tls(_) | End::Frame(_) | End::Hello(_) => io::ErrorKind::InvalidData,
+            _ => io::ErrorKind::ConnectionAborted,
+        };
+        Self::new(kind, end)
+    }
+}

@@ -1,0 +1,161 @@
+//! The trace that a request belongs to, and its HTTP headers.
+//!
+//! Source: W3C, "Trace Context" (2021), section 3.
+//!
+//! ```text
+//! traceparent   version - trace id - span id - flags      2, 32, 16 and 2 lower-case hex digits
+//! tracestate    key=value,key=value                       at most 32 members
+//! ```
+
+use std::fmt::Write as _;
+
+/// A W3C trace context. It joins the requests of one operation across services.
+///
+/// [`Client::call_in`](crate::rpc::Client::call_in) passes it on unchanged. A service that records
+/// spans of its own replaces `span_id` first. A context with an id of zeros is invalid, and is not
+/// passed on.
+///
+/// # Examples
+///
+/// ```
+/// use quorate_transport::TraceContext;
+///
+/// let parent = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01";
+/// let headers = [("TraceParent", parent), ("tracestate", "shop=7")];
+/// let trace = TraceContext::from_headers(headers.into_iter()).ok_or("it is invalid")?;
+/// assert_eq!(trace.state(), "shop=7");
+/// assert_eq!(trace.to_headers()[0], ("traceparent", parent.to_owned()));
+/// # Ok::<(), &str>(())
+/// ```
+#[doc(alias = "context propagation")]
+#[derive(Clone, Debug, Eq, PartialEq)]
+pub struct TraceContext {
+    /// The id of the whole trace.
+    pub trace_id: [u8; 16],
+    /// The id of the span of the caller.
+    pub span_id: [u8; 8],
+    /// The trace flags. Bit 0 says that the caller records this trace.
+    pub flags: u8,
+    /// Valid, and without blanks around its members.
+    state: Box<str>,
+}
+
+impl TraceContext {
+    /// Reads the headers of an HTTP request, given as names and values. Names match in any case.
+    ///
+    /// Returns `None` unless there is exactly one `traceparent`, and it is valid. An invalid
+    /// `tracestate` is dropped. Of a valid one, the first 32 members are kept.
+    pub fn from_headers<'a>(headers: impl Iterator<Item = (&'a str, &'a str)>) -> Option<Self> {
+        let mut parents = Vec::new();
+        let mut states = Vec::new();
+        for (name, value) in headers {
+            if name.eq_ignore_ascii_case(PARENT) {
+                parents.push(value);
+            } else if name.eq_ignore_ascii_case(STATE) {
+                states.push(value);
+            }
+        }
+        let [parent] = parents[..] else { return None };
+        let mut fields = parent.trim_matches(BLANKS).split('-');
+        let [version] = from_hex(fields.next()?)?;
+        let trace_id = from_hex(fields.next()?)?;
+        let span_id = from_hex(fields.next()?)?;
+        let [flags] = from_hex(fields.next()?)?;
+        // Only later versions may have further fields.
+        if version == 0xff || (version == 0 && fields.next().is_some()) {
+            return None;
+        }
+        Self::new(trace_id, span_id, flags, &states.join(","))
+    }
+
+    /// Returns `None` if an id is zero. Drops an invalid `state`.
+    pub(crate) fn new(
+        trace_id: [u8; 16],
+        span_id: [u8; 8],
+        flags: u8,
+        state: &str,
+    ) -> Option<Self> {
+        let state = normalize(state).unwrap_or_default().into();
+        Some(Self { trace_id, span_id, flags, state }).filter(Self::is_valid)
+    }
+
+    /// Returns the headers `traceparent` and `tracestate`. The second value may be empty.
+    #[must_use]
+    pub fn to_headers(&self) -> [(&'static str, String); 2] {
+        let mut parent = String::from("00");
+        for field in [&self.trace_id[..], &self.span_id, &[self.flags]] {
+            parent.push('-');
+            // Writing to a string cannot fail.
+            field.iter().for_each(|byte| _ = write!(parent, "{byte:02x}"));
+        }
+        [(PARENT, parent), (STATE, self.state().to_owned())]
+    }
+
+    /// Returns the `tracestate`, which has the data of tracing systems. It may be empty.
+    #[must_use]
+    pub fn state(&self) -> &str {
+        &self.state
+    }
+
+    pub(crate) fn is_valid(&self) -> bool {
+        self.trace_id != [0; 16] && self.span_id != [0; 8]
+    }
+}
+
+/// Reads exactly `N` bytes from lower-case hex digits.
+fn from_hex<const N: usize>(text: &str) -> Option<[u8; N]> {
+    let digit = |digit: u8| match digit {
+        b'0'..=b'9' => Some(digit - b'0'),
+        b'a'..=b'f' => Some(digit - b'a' + 10),
+        _ => None,
+    };
+    if text.len() != 2 * N {
+        return None;
+    }
+    let mut bytes = [0; N];
+    for (byte, pair) in bytes.iter_mut().zip(text.as_bytes().chunks(2)) {
+        *byte = digit(pair[0])? << 4 | digit(pair[1])?;
+    }
+    Some(bytes)
+}
+
+/// Returns the first members of a `tracestate` without blanks, or `None` if one of them is invalid.
+fn normalize(state: &str) -> Option<String> {
+    let members = state.split(',').map(|member| member.trim_matches(BLANKS));
+    let members: Vec<&str> = members.filter(|it| !it.is_empty()).take(MEMBERS_MAX).collect();
+    let mut keys = Vec::new();
+    for member in &members {
+        let (key, value) = member.split_once('=')?;
+        if !is_key(key) || !is_value(value) || keys.contains(&key) {
+            return None;
+        }
+        keys.push(key);
+    }
+    Some(members.join(","))
+}
+
+fn is_key(key: &str) -> bool {
+    let is_name = |name: &str, max: usize| {
+        let is_allowed =
+            |it: u8| matches!(it, b'a'..=b'z' | b'0'..=b'9' | b'_' | b'-' | b'*' | b'/');
+        name.len() <= max && name.bytes().all(is_allowed)
+    };
+    let is_letter = |it: char| it.is_ascii_lowercase();
+    match key.split_once('@') {
+        None => key.starts_with(is_letter) && is_name(key, 256),
+        Some((tenant, system)) => {
+            let is_tenant = tenant.starts_with(char::is_alphanumeric) && is_name(tenant, 241);
+            is_tenant && system.starts_with(is_letter) && is_name(system, 14)
+        }
+    }
+}
+
+fn is_value(value: &str) -> bool {
+    let is_allowed = |it: u8| matches!(it, b' '..=b'~') && it != b'=';
+    (1..=256).contains(&value.len()) && value.bytes().all(is_allowed)
+}
+
+const PARENT: &str = "traceparent";
+const STATE: &str = "tracestate";
+const BLANKS: [char; 2] = [' ', '\t'];
+const MEMBERS_MAX: usize = 32;

@@ -1,0 +1,69 @@
+//! Trace contexts in HTTP headers, with the kinds of cases that the W3C tests.
+
+use quorate_transport::TraceContext;
+
+const TRACE: &str = "4bf92f3577b34da6a3ce929d0e0e4736";
+const SPAN: &str = "00f067aa0ba902b7";
+
+/// `T` and `S` in `parent` stand for a valid trace id and span id.
+pub(crate) fn read(parent: &str, states: &[&str]) -> Option<TraceContext> {
+    let parent = parent.replace('T', TRACE).replace('S', SPAN);
+    let states = states.iter().map(|state| ("TraceState", *state));
+    TraceContext::from_headers(
+        [("TraceParent", &*parent), ("other", "x")].into_iter().chain(states),
+    )
+}
+
+#[test]
+fn a_valid_parent_is_written_as_version_00() {
+    for parent in ["00-T-S-01", " 00-T-S-01\t", "cc-T-S-01", "cc-T-S-01-later"] {
+        let headers = read(parent, &[]).expect(parent).to_headers();
+        let parent = format!("00-{TRACE}-{SPAN}-01");
+        assert_eq!(headers, [("traceparent", parent), ("tracestate", String::new())]);
+    }
+}
+
+#[test]
+fn an_invalid_parent_gives_no_context() {
+    let with_trace = |trace: &str| format!("00-{trace}-S-01");
+    let ids = [&"0".repeat(32), &TRACE.to_uppercase(), &TRACE[1..], "T0"].map(with_trace);
+    let others = [
+        "00-T-S-01-later",
+        "00-T-S-01-",
+        "cc-T-S-01.later",
+        "ff-T-S-01",
+        "0-T-S-01",
+        "000-T-S-01",
+        "00-T-0000000000000000-01",
+        "00-T-00f067aa0ba902b.-01",
+        "00-T-S-1",
+        "00-T-S-001",
+        "00-T-S-+1",
+        "00-T-S-\u{e9}",
+        "",
+    ];
+    for parent in ids.iter().map(String::as_str).chain(others) {
+        assert_eq!(read(parent, &["foo=1"]), None, "{parent}");
+    }
+    let parent = format!("00-{TRACE}-{SPAN}-01");
+    assert_eq!(TraceContext::from_headers([("traceparent", &*parent); 2].into_iter()), None);
+    assert_eq!(TraceContext::from_headers([("tracestate", "foo=1")].into_iter()), None);
+}
+
+#[test]
+fn an_invalid_state_is_dropped_and_the_parent_stays() {
+    let state =
+        |states: &[&str]| read("00-T-S-01", states).expect("it is valid").state().to_owned();
+    for states in [&["foo=1,bar=2"][..], &["foo=1 , \tbar=2"], &["foo=1", "", "bar=2"]] {
+        assert_eq!(state(states), "foo=1,bar=2");
+    }
+    assert_eq!(state(&["1a@b_-*/= x"]), "1a@b_-*/= x");
+    let long = [format!("{}=1", "k".repeat(257)), format!("k={}", "v".repeat(257))];
+    let keys = ["foo =1", "FOO=1", "foo.bar=1", "@foo=1", "foo@=1", "foo@@bar=1", "1foo=1"];
+    let others = ["foo=1,foo=2", "foo", "foo=", "foo=1=2", "foo=\u{e9}", &long[0], &long[1]];
+    for invalid in keys.into_iter().chain(others) {
+        assert_eq!(state(&["good=1", invalid]), "", "{invalid}");
+    }
+    let members: Vec<String> = (0..40).map(|number| format!("k{number}=1")).collect();
+    assert_eq!(state(&[&members.join(",")]), members[..32].join(","));
+}
