@@ -11,9 +11,7 @@ use bytes::Bytes;
 use clap::{Args, Parser, Subcommand};
 use quorate::{NodeId, recover_alone};
 
-use super::client::{self, Client, ClientError};
-use super::link::Link;
-use super::server::FRAME_BYTES_MAX;
+use super::client::{Client, ClientError, Link};
 use super::state::Operation;
 use super::wire::{Request, Response};
 use super::{demo, load, node};
@@ -29,23 +27,7 @@ struct Cli {
     #[command(subcommand)]
     command: Option<Command>,
     #[command(flatten)]
-    demo: Demo,
-}
-
-#[derive(Args, Debug)]
-struct Demo {
-    /// Print one line of JSON instead of the table
-    #[arg(long)]
-    json: bool,
-    /// The number of keys to write
-    #[arg(long, default_value_t = 100_000, value_parser = clap::value_parser!(u64).range(30..))]
-    writes: u64,
-    /// The length of each value in bytes
-    #[arg(long, default_value_t = 256, value_parser = clap::value_parser!(u32).range(1..=262_144))]
-    value_bytes: u32,
-    /// The number of concurrent clients
-    #[arg(long, default_value_t = 64, value_parser = clap::value_parser!(u32).range(1..=1024))]
-    clients: u32,
+    demo: demo::Options,
 }
 
 #[derive(Debug, Subcommand)]
@@ -112,7 +94,12 @@ enum Command {
     /// the lost disks had are gone. Then start this node, and add others with empty folders.
     Recover(FolderArgs),
     /// Write and read with many clients, and record their history
-    Load(LoadArgs),
+    Load {
+        #[command(flatten)]
+        cluster: ClusterArgs,
+        #[command(flatten)]
+        options: load::Options,
+    },
 }
 
 #[derive(Args, Debug)]
@@ -161,111 +148,73 @@ struct ClusterArgs {
     patience: u64,
 }
 
-#[derive(Args, Debug)]
-struct LoadArgs {
-    #[command(flatten)]
-    cluster: ClusterArgs,
-    /// The number of clients
-    #[arg(long, default_value_t = 8, value_parser = clap::value_parser!(u64).range(1..=1024))]
-    clients: u64,
-    /// The number of writes of all clients together; reads are not counted
-    #[arg(long, default_value_t = 1000)]
-    writes: u64,
-    /// The minimum length of each value in bytes
-    #[arg(long, default_value_t = 16)]
-    value_bytes: usize,
-    /// The number of keys, which all clients share
-    #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u64).range(1..))]
-    keys: u64,
-    /// Only put or get values, and count these as writes
-    #[arg(long, conflicts_with = "history")]
-    only: Option<load::Only>,
-    /// The file for the history, as JSON lines
-    #[arg(long)]
-    history: Option<PathBuf>,
-}
-
 /// Runs `kv`.
 pub fn main() -> ExitCode {
     let cli = Cli::parse();
     // Threads that pass work to each other take more time than one.
-    let mut builder = tokio::runtime::Builder::new_current_thread();
-    let runtime = match builder.enable_all().build() {
-        Ok(runtime) => runtime,
-        Err(error) => return fail(&error),
-    };
-    match runtime.block_on(run(cli)) {
-        Ok(code) => code,
-        Err(error) => fail(&*error),
-    }
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    let result = runtime.map_err(Into::into).and_then(|runtime| runtime.block_on(run(cli)));
+    result.map_or_else(|error| fail(&*error), |is_good| u8::from(!is_good).into())
 }
 
-async fn run(cli: Cli) -> Result<ExitCode, Box<dyn Error>> {
-    match cli.command {
-        None => run_demo(cli.demo).await,
-        Some(Command::Node(args)) => run_node(args).await,
-        Some(Command::Status { cluster }) => run_status(&cluster).await,
-        Some(Command::Load(args)) => run_load(args).await,
-        Some(Command::Add { node, address, cluster }) => {
-            cluster.send(Request::Join { node, address: address.unwrap_or_default() }).await
+/// The result of a command. `Ok(false)` is a negative answer, with the exit code 1.
+type Outcome = Result<bool, Box<dyn Error>>;
+
+async fn run(cli: Cli) -> Outcome {
+    let Some(command) = cli.command else { return run_demo(cli.demo).await };
+    match command {
+        Command::Node(args) => run_node(args).await,
+        Command::Status { cluster } => run_status(&cluster).await,
+        Command::Load { cluster, options } => {
+            let counts = load::run(Link::all(&cluster.endpoints), options).await?;
+            print_line(serde_json::to_string(&counts)?);
+            Ok(0 < counts.ok)
         }
-        Some(Command::Remove { node, cluster }) => cluster.send(Request::Leave { node }).await,
-        Some(Command::Recover(args)) => {
+        Command::Add { node, address, cluster } => {
+            let address = address.unwrap_or_default();
+            Ok(is_done(&cluster.client().send(Request::Join { node, address }).await?))
+        }
+        Command::Remove { node, cluster } => {
+            Ok(is_done(&cluster.client().send(Request::Leave { node }).await?))
+        }
+        Command::Recover(args) => {
             recover_alone(&args.options(BTreeSet::new())?.config())?;
-            Ok(ExitCode::SUCCESS)
+            Ok(true)
         }
-        Some(Command::Get { key, raw, cluster }) => match cluster.client().get(key.into()).await? {
-            Some(value) => {
-                print_bytes(&value);
-                if !raw {
-                    print_bytes(b"\n");
-                }
-                Ok(ExitCode::SUCCESS)
-            }
-            None => {
-                eprintln!("there is no such key");
-                Ok(ExitCode::FAILURE)
-            }
-        },
-        Some(Command::Put { key, value, cluster, .. }) => {
-            let value = match value {
-                Some(value) => value.into(),
-                None => read_value()?,
+        Command::Get { key, raw, cluster } => {
+            let Some(value) = cluster.client().get(key.into()).await? else {
+                return Ok(is_done(&Response::Differs(None)));
             };
+            print_bytes(&value);
+            print_bytes(if raw { b"" } else { b"\n" });
+            Ok(true)
+        }
+        Command::Put { key, value, cluster, .. } => {
+            let value = value.map_or_else(read_value, |value| Ok(value.into()))?;
             cluster.change(Operation::Put { key: key.into(), value }).await
         }
-        Some(Command::Delete { key, cluster }) => {
+        Command::Delete { key, cluster } => {
             cluster.change(Operation::Delete { key: key.into() }).await
         }
-        Some(Command::Cas { key, old, new, cluster }) => {
-            let key = key.into();
-            let old = old.into();
-            let new = new.into();
+        Command::Cas { key, old, new, cluster } => {
+            let [key, old, new] = [key, old, new].map(Bytes::from);
             cluster.change(Operation::Cas { key, old, new }).await
         }
     }
 }
 
-async fn run_demo(args: Demo) -> Result<ExitCode, Box<dyn Error>> {
-    let options = demo::Options {
-        writes: args.writes,
-        value_bytes: args.value_bytes as usize,
-        clients: args.clients as usize,
-    };
+async fn run_demo(options: demo::Options) -> Outcome {
     // If the demo is interrupted, dropping its future stops the nodes and removes their data.
     let report = tokio::select! {
         report = demo::run(options) => report?,
         _ = tokio::signal::ctrl_c() => return Err("interrupted".into()),
     };
-    if args.json {
-        print_line(serde_json::to_string(&report)?);
-    } else {
-        print_bytes(report.to_string().as_bytes());
-    }
-    Ok(if report.is_good() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+    let text = if options.json { serde_json::to_string(&report)? } else { report.to_string() };
+    print_line(text.trim_end());
+    Ok(report.is_good())
 }
 
-async fn run_node(args: NodeArgs) -> Result<ExitCode, Box<dyn Error>> {
+async fn run_node(args: NodeArgs) -> Outcome {
     let founders = match &args.founders[..] {
         _ if args.joins => BTreeSet::new(),
         [] => args.folder.peers.iter().map(|peer| peer.0).collect(),
@@ -279,36 +228,20 @@ async fn run_node(args: NodeArgs) -> Result<ExitCode, Box<dyn Error>> {
         })?;
     }
     node::run(options, args.client).await?;
-    Ok(ExitCode::SUCCESS)
+    Ok(true)
 }
 
-async fn run_status(cluster: &ClusterArgs) -> Result<ExitCode, Box<dyn Error>> {
-    let mut code = ExitCode::SUCCESS;
+async fn run_status(cluster: &ClusterArgs) -> Outcome {
+    let mut have_all_answered = true;
     for node in &*Link::all(&cluster.endpoints) {
-        match client::status(node).await {
-            Some(status) => print_line(serde_json::to_string(&status)?),
-            None => {
-                eprintln!("{} does not answer", node.address);
-                code = ExitCode::FAILURE;
-            }
+        if let Some(status) = node.status().await {
+            print_line(serde_json::to_string(&status)?);
+        } else {
+            eprintln!("{} does not answer", node.address);
+            have_all_answered = false;
         }
     }
-    Ok(code)
-}
-
-async fn run_load(args: LoadArgs) -> Result<ExitCode, Box<dyn Error>> {
-    let counts = load::run(load::Options {
-        nodes: Link::all(&args.cluster.endpoints),
-        clients: args.clients,
-        writes: args.writes,
-        value_bytes: args.value_bytes,
-        keys: args.keys,
-        only: args.only,
-        history: args.history,
-    })
-    .await?;
-    print_line(serde_json::to_string(&counts)?);
-    Ok(if 0 < counts.ok { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+    Ok(have_all_answered)
 }
 
 impl FolderArgs {
@@ -327,30 +260,27 @@ impl ClusterArgs {
         Client::new(&Link::all(&self.endpoints), Duration::from_secs(self.patience))
     }
 
-    async fn send(&self, request: Request) -> Result<ExitCode, Box<dyn Error>> {
-        self.client().send(request).await?;
-        Ok(ExitCode::SUCCESS)
-    }
-
-    async fn change(&self, operation: Operation) -> Result<ExitCode, Box<dyn Error>> {
-        match self.client().change(operation).await? {
-            Response::Differs(Some(value)) => {
-                eprintln!("the key has another value: {}", value.escape_ascii());
-                Ok(ExitCode::FAILURE)
-            }
-            Response::Differs(None) => {
-                eprintln!("there is no such key");
-                Ok(ExitCode::FAILURE)
-            }
-            _ => Ok(ExitCode::SUCCESS),
-        }
+    async fn change(&self, operation: Operation) -> Outcome {
+        Ok(is_done(&self.client().change(operation).await?))
     }
 }
 
-/// Reads a value from the standard input, up to the largest size that a node accepts.
+/// Returns whether the answer is positive. Otherwise, prints the reason.
+fn is_done(response: &Response) -> bool {
+    match response {
+        Response::Differs(Some(value)) => {
+            eprintln!("the key has another value: {}", value.escape_ascii());
+        }
+        Response::Differs(None) => eprintln!("there is no such key"),
+        _ => return true,
+    }
+    false
+}
+
+/// Reads a value from the standard input, but not much more than a node accepts.
 fn read_value() -> std::io::Result<Bytes> {
     let mut value = Vec::new();
-    std::io::stdin().lock().take(u64::from(FRAME_BYTES_MAX)).read_to_end(&mut value)?;
+    std::io::stdin().lock().take(2 << 20).read_to_end(&mut value)?;
     Ok(value.into())
 }
 
@@ -380,13 +310,8 @@ fn port(text: &str) -> Option<u16> {
 
 /// Prints an error with all its causes, and returns the exit code.
 fn fail(error: &(dyn Error + 'static)) -> ExitCode {
-    let mut text = error.to_string();
-    let mut cause = error.source();
-    while let Some(error) = cause {
-        text = format!("{text}: {error}");
-        cause = error.source();
-    }
-    eprintln!("kv: {text}");
+    let causes = std::iter::successors(Some(error), |error| (*error).source());
+    eprintln!("kv: {}", causes.map(ToString::to_string).collect::<Vec<_>>().join(": "));
     if error.is::<ClientError>() { ExitCode::from(NO_ANSWER) } else { ExitCode::FAILURE }
 }
 

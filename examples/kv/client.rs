@@ -5,16 +5,17 @@
 //! patience ends, the result is unknown.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use bytes::{Bytes, BytesMut};
-use quorate::quorate_core::{SplitMix64, Wire as _};
+use bytes::Bytes;
+use quorate::quorate_core::{Certainty as _, SplitMix64};
+use quorate_transport::Tokio;
+use quorate_transport::rpc::{self, Cause, RequestError};
 use thiserror::Error;
 use tokio::time::{Instant, sleep};
 
-use super::link::{Failure, Link};
-use super::server::{FRAME_BYTES_MAX, Status};
+use super::server::{Status, rpc_config};
 use super::state::Operation;
 use super::wire::{Request, Response};
 
@@ -29,6 +30,14 @@ pub(super) struct Client {
     random: SplitMix64,
 }
 
+/// The connection to one node. All clients of a process share it.
+pub(super) struct Link {
+    pub(super) address: String,
+    rpc: rpc::Client,
+    /// Whether the last status named this node as the leader, and no request has failed since.
+    is_leader: AtomicBool,
+}
+
 /// The reason why a request has no answer.
 #[derive(Debug, Error)]
 pub(super) enum ClientError {
@@ -41,12 +50,13 @@ pub(super) enum ClientError {
 }
 
 impl Client {
-    /// Returns a client for the nodes. It repeats a request for up to `patience`.
+    /// Returns a client for `nodes`, which are at least one. It repeats a request for up to
+    /// `patience`.
     pub(super) fn new(nodes: &Arc<[Link]>, patience: Duration) -> Self {
         // A random id: the standard library takes the keys of its hashers from the system.
         let id = std::hash::BuildHasher::hash_one(&std::hash::RandomState::new(), 0);
         let mut random = SplitMix64::new(id);
-        let current = usize::try_from(random.below(nodes.len().max(1) as u64)).unwrap_or(0);
+        let current = usize::try_from(random.below(nodes.len() as u64)).unwrap_or(0);
         Self { nodes: Arc::clone(nodes), current, id, number: 0, patience, random }
     }
 
@@ -70,50 +80,56 @@ impl Client {
     /// a later rejection by another node is reported as `Unknown`.
     pub(super) async fn send(&mut self, request: Request) -> Result<Response, ClientError> {
         let is_change = !matches!(request, Request::Get { .. } | Request::Status);
-        let mut body = BytesMut::new();
-        request.encode(&mut body);
-        let body = body.freeze();
-        let (bytes, max) = (body.len(), FRAME_BYTES_MAX as usize / 2 + 4096);
-        if max < bytes {
-            let why = format!("the request has {bytes} bytes, the limit is {max}");
-            return Err(ClientError::Refused(why));
-        }
+        let body = request.encode();
         let until = Instant::now() + self.patience;
         let mut may_be_done = false;
-        let mut why = String::from("no node could be reached");
-        while Instant::now() < until {
+        let mut why = None;
+        while let Some(left) = until.checked_duration_since(Instant::now()) {
             // The client waits for the last answer a little longer, because without it the result
             // of a change is unknown.
-            let answer_until = (Instant::now() + ANSWER_WITHIN).min(until + LAST_ANSWER_WITHIN);
-            let node = self.nodes.get(self.current);
-            let answer = match node {
-                Some(node) => node.send(body.clone(), answer_until).await,
-                None => Err(Failure::NotSent),
-            };
-            match answer {
-                Ok(Response::Refused(reason)) if may_be_done && is_change => {
-                    return Err(ClientError::Unknown(reason));
+            let within = ANSWER_WITHIN.min(left + LAST_ANSWER_WITHIN);
+            let node = &self.nodes[self.current];
+            match node.rpc.call(body.clone(), within).await.map(Response::from) {
+                Ok(Response::Refused(reason)) => {
+                    why = Some(reason);
+                    break;
                 }
-                Ok(Response::Refused(reason)) => return Err(ClientError::Refused(reason)),
-                Ok(Response::Busy(reason)) => why = reason,
-                Ok(Response::Unknown(reason)) => (may_be_done, why) = (true, reason),
+                Ok(Response::Busy(reason)) => why = Some(reason),
+                Ok(Response::Unknown(reason)) => (may_be_done, why) = (true, Some(reason)),
                 Ok(response) => return Ok(response),
-                Err(Failure::NotSent) => {}
-                Err(Failure::NoAnswer) => {
-                    (may_be_done, why) = (true, "a node did not answer".into());
+                Err(RequestError::NotSent(Cause::TooLarge { bytes, max })) => {
+                    why = Some(format!("the request has {bytes} bytes, the limit is {max}"));
+                    break;
                 }
+                Err(error) if error.is_definite() => {}
+                Err(_) => (may_be_done, why) = (true, Some("a node did not answer".into())),
             }
-            if let Some(node) = node {
-                node.is_leader.store(false, Ordering::Relaxed);
-            }
-            self.current = (self.current + 1) % self.nodes.len().max(1);
+            node.is_leader.store(false, Ordering::Relaxed);
+            self.current = (self.current + 1) % self.nodes.len();
             sleep(Duration::from_micros(5_000 + self.random.below(20_000))).await;
         }
-        Err(if may_be_done && is_change {
-            ClientError::Unknown(why)
-        } else {
-            ClientError::Refused(why)
-        })
+        let error =
+            if may_be_done && is_change { ClientError::Unknown } else { ClientError::Refused };
+        Err(error(why.unwrap_or_else(|| "no node could be reached".into())))
+    }
+}
+
+impl Link {
+    /// Returns a link to each of the addresses.
+    pub(super) fn all(addresses: impl IntoIterator<Item = impl ToString>) -> Arc<[Self]> {
+        let link = |address: String| {
+            let rpc = rpc::Client::with_config(Tokio, &address, rpc_config());
+            Self { address, rpc, is_leader: AtomicBool::new(false) }
+        };
+        addresses.into_iter().map(|address| link(address.to_string())).collect()
+    }
+
+    /// Returns the status of the node, or `None` if it does not answer.
+    pub(super) async fn status(&self) -> Option<Status> {
+        match self.rpc.call(Request::Status.encode(), STATUS_WITHIN).await.ok()?.into() {
+            Response::Status(json) => serde_json::from_str(&json).ok(),
+            _ => None,
+        }
     }
 }
 
@@ -122,22 +138,12 @@ impl Client {
 pub(super) async fn follow_leader(nodes: Arc<[Link]>) {
     let watches = nodes.iter().map(async |node| {
         loop {
-            let is_leader = status(node).await.is_some_and(|it| it.role == "leader");
+            let is_leader = node.status().await.is_some_and(|it| it.role == "leader");
             node.is_leader.store(is_leader, Ordering::Relaxed);
             sleep(STATUS_INTERVAL).await;
         }
     });
     futures::future::join_all(watches).await;
-}
-
-/// Returns the status of a node, or `None` if it does not answer.
-pub(super) async fn status(node: &Link) -> Option<Status> {
-    let mut body = BytesMut::new();
-    Request::Status.encode(&mut body);
-    match node.send(body.freeze(), Instant::now() + STATUS_WITHIN).await {
-        Ok(Response::Status(json)) => serde_json::from_str(&json).ok(),
-        _ => None,
-    }
 }
 
 /// The timeout for an answer of one node.

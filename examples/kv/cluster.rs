@@ -12,18 +12,18 @@ use std::time::Duration;
 use tempfile::TempDir;
 use tokio::time::sleep;
 
-use super::client;
-use super::link::Link;
+use super::client::Link;
 use super::server::Status;
 use crate::ports::Ports;
 
 /// The processes of a cluster. They are killed when this value is dropped, and end when this
 /// process ends.
 pub(super) struct Cluster {
-    folder: TempDir,
+    pub(super) folder: TempDir,
     peers: BTreeMap<u64, SocketAddr>,
     clients: BTreeMap<u64, SocketAddr>,
-    nodes: Arc<[Link]>,
+    /// The connections to all nodes.
+    pub(super) nodes: Arc<[Link]>,
     /// The number of nodes that found the cluster.
     count: u64,
     children: BTreeMap<u64, Child>,
@@ -50,16 +50,13 @@ impl Cluster {
     pub(super) fn start_node(&mut self, id: u64) -> io::Result<()> {
         let peers: Vec<String> = self.peers.iter().map(|(id, at)| format!("{id}={at}")).collect();
         let founders: Vec<String> = (1..=self.count).map(|id| id.to_string()).collect();
-        let founders = ["--founders".to_owned(), founders.join(",")];
-        let joins = ["--joins".to_owned()];
-        let role = if id <= self.count { &founders[..] } else { &joins[..] };
+        let founders = format!("--founders={}", founders.join(","));
         let log = File::options().create(true).append(true).open(self.log(id))?;
         let child = Command::new(std::env::current_exe()?)
             .args(["node", "--id", &id.to_string(), "--peers", &peers.join(",")])
             .args(["--client", &self.clients[&id].to_string(), "--data"])
             .arg(self.folder.path().join(format!("node-{id}")))
-            .args(role)
-            .arg("--until-input-ends")
+            .args([if id <= self.count { &founders } else { "--joins" }, "--until-input-ends"])
             .stdin(Stdio::piped())
             .stdout(Stdio::null())
             .stderr(log)
@@ -77,13 +74,8 @@ impl Cluster {
         Ok(())
     }
 
-    /// Returns the connections to all nodes.
-    pub(super) const fn nodes(&self) -> &Arc<[Link]> {
-        &self.nodes
-    }
-
     pub(super) async fn statuses(&self) -> Vec<Status> {
-        let statuses = self.nodes.iter().map(client::status);
+        let statuses = self.nodes.iter().map(Link::status);
         futures::future::join_all(statuses).await.into_iter().flatten().collect()
     }
 
@@ -98,10 +90,6 @@ impl Cluster {
             sleep(Duration::from_millis(20)).await;
         }
         Err(io::Error::other(format!("there is no leader.\n{}", self.logs())))
-    }
-
-    pub(super) fn folder(&self) -> &std::path::Path {
-        self.folder.path()
     }
 
     /// Returns the log output of all nodes.

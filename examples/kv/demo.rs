@@ -8,22 +8,31 @@ use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use futures::future::try_join_all;
 use indicatif::{ProgressBar, ProgressStyle};
 use tokio::time::sleep;
 
-use super::client::{Client, ClientError, follow_leader};
+use super::client::{Client, ClientError, Link, follow_leader};
 use super::cluster::Cluster;
-use super::link::Link;
 use super::report::Report;
 use super::state::Operation;
 use super::wire::Request;
 
-/// The size of the demo.
-#[derive(Clone, Copy, Debug)]
+// The size of the demo. A doc comment would appear in the help text.
+#[derive(clap::Args, Clone, Copy, Debug)]
 pub(super) struct Options {
-    pub(super) writes: u64,
-    pub(super) value_bytes: usize,
-    pub(super) clients: usize,
+    /// Print one line of JSON instead of the table
+    #[arg(long)]
+    pub(super) json: bool,
+    /// The number of keys to write
+    #[arg(long, default_value_t = 100_000, value_parser = clap::value_parser!(u64).range(30..))]
+    writes: u64,
+    /// The length of each value in bytes
+    #[arg(long, default_value_t = 256, value_parser = clap::value_parser!(u32).range(1..=262_144))]
+    value_bytes: u32,
+    /// The number of concurrent clients
+    #[arg(long, default_value_t = 64, value_parser = clap::value_parser!(u32).range(1..=1024))]
+    clients: u32,
 }
 
 /// The state that all clients share.
@@ -33,6 +42,8 @@ struct Load {
     began: Instant,
     next: AtomicU64,
     acknowledged: AtomicU64,
+    lost: AtomicU64,
+    wrong: AtomicU64,
     /// The result of each write: one of the constants from `NOT_TRIED` on.
     results: Vec<AtomicU8>,
 }
@@ -61,15 +72,17 @@ const UNKNOWN: u8 = 3;
 #[expect(clippy::disallowed_methods, reason = "the report has the duration")]
 pub(super) async fn run(options: Options) -> io::Result<Report> {
     let mut cluster = Cluster::start(3)?;
-    let raw_syncs_per_second = measure_syncs(cluster.folder())?;
+    let raw_syncs_per_second = measure_syncs(cluster.folder.path())?;
     cluster.wait_for_leader().await?;
-    tokio::spawn(follow_leader(Arc::clone(cluster.nodes())));
+    tokio::spawn(follow_leader(Arc::clone(&cluster.nodes)));
     let load = Arc::new(Load {
         options,
-        nodes: Arc::clone(cluster.nodes()),
+        nodes: Arc::clone(&cluster.nodes),
         began: Instant::now(),
         next: AtomicU64::new(0),
         acknowledged: AtomicU64::new(0),
+        lost: AtomicU64::new(0),
+        wrong: AtomicU64::new(0),
         results: (0..options.writes).map(|_| AtomicU8::new(NOT_TRIED)).collect(),
     });
 
@@ -77,24 +90,26 @@ pub(super) async fn run(options: Options) -> io::Result<Report> {
     let writers: Vec<_> =
         (0..options.clients).map(|_| tokio::spawn(write(Arc::clone(&load), bar.clone()))).collect();
     let events = disturb(&mut cluster, &load).await?;
-    let mut acknowledged = Vec::new();
-    for writer in writers {
-        acknowledged.extend(writer.await.map_err(io::Error::other)?);
-    }
+    let mut acknowledged = try_join_all(writers).await?.concat();
     bar.finish_and_clear();
     let writes_ended = load.began.elapsed();
 
-    let (lost, wrong, reads_per_second) = read_back(&load).await?;
+    let bar = progress("reading", options.writes);
+    load.next.store(0, Ordering::Relaxed);
+    let readers = (0..options.clients).map(|_| read(&load, &bar));
+    try_join_all(readers).await.map_err(io::Error::other)?;
+    bar.finish_and_clear();
+    let reading = load.began.elapsed() - writes_ended;
     let mut report = Report {
         writes: options.writes,
         value_bytes: options.value_bytes,
         clients: options.clients,
         acknowledged: load.acknowledged.load(Ordering::Relaxed),
-        lost,
-        wrong,
+        lost: load.lost.load(Ordering::Relaxed),
+        wrong: load.wrong.load(Ordering::Relaxed),
         refused: load.count(REFUSED),
         unknown: load.count(UNKNOWN),
-        reads_per_second,
+        reads_per_second: (options.writes as f64 / reading.as_secs_f64()).round(),
         raw_syncs_per_second,
         seconds: load.began.elapsed().as_secs_f64(),
         ..Report::default()
@@ -126,7 +141,7 @@ async fn disturb(cluster: &mut Cluster, load: &Load) -> io::Result<Events> {
     let restarted = load.began.elapsed();
     cluster.start_node(leader)?;
     cluster.start_node(NEW_NODE)?;
-    let mut operator = Client::new(cluster.nodes(), PATIENCE);
+    let mut operator = Client::new(&cluster.nodes, PATIENCE);
     let join = Request::Join { node: NEW_NODE, address: String::new() };
     operator.send(join).await.map_err(io::Error::other)?;
     Ok(Events { leader, killed, restarted })
@@ -135,11 +150,17 @@ async fn disturb(cluster: &mut Cluster, load: &Load) -> io::Result<Events> {
 impl Load {
     /// Waits until about `count` writes have ended.
     async fn wait_for(&self, count: u64) {
-        while self.next.load(Ordering::Relaxed) < count.saturating_add(self.options.clients as u64)
+        while self.next.load(Ordering::Relaxed) < count.saturating_add(self.options.clients.into())
             && self.acknowledged.load(Ordering::Relaxed) < count
         {
             sleep(Duration::from_millis(2)).await;
         }
+    }
+
+    /// Returns the number of the next key, and the result of its write. `None` after the last key.
+    fn take_next(&self) -> Option<(u64, &AtomicU8)> {
+        let number = self.next.fetch_add(1, Ordering::Relaxed);
+        Some((number, self.results.get(usize::try_from(number).ok()?)?))
     }
 
     fn count(&self, result: u8) -> u64 {
@@ -153,7 +174,7 @@ impl Load {
     /// Returns the value for a key. Each key is written once.
     fn value(&self, number: u64) -> Bytes {
         let word = format!("value-{number:08}-");
-        word.bytes().cycle().take(self.options.value_bytes).collect()
+        word.bytes().cycle().take(self.options.value_bytes as usize).collect()
     }
 }
 
@@ -162,77 +183,38 @@ impl Load {
 async fn write(load: Arc<Load>, bar: ProgressBar) -> Vec<Acknowledged> {
     let mut client = Client::new(&load.nodes, PATIENCE);
     let mut acknowledged = Vec::new();
-    loop {
-        let number = load.next.fetch_add(1, Ordering::Relaxed);
-        let index = usize::try_from(number).ok();
-        let Some(result) = index.and_then(|index| load.results.get(index)) else {
-            return acknowledged;
-        };
+    while let Some((number, result)) = load.take_next() {
         let began = Instant::now();
         let put = Operation::Put { key: Load::key(number), value: load.value(number) };
-        let answer = client.change(put).await;
-        result.store(
-            match answer {
-                Ok(_) => DONE,
-                Err(ClientError::Refused(_)) => REFUSED,
-                Err(ClientError::Unknown(_)) => UNKNOWN,
-            },
-            Ordering::Relaxed,
-        );
-        if answer.is_ok() {
-            load.acknowledged.fetch_add(1, Ordering::Relaxed);
-            acknowledged.push(Acknowledged { at: load.began.elapsed(), latency: began.elapsed() });
+        match client.change(put).await {
+            Ok(_) => {
+                result.store(DONE, Ordering::Relaxed);
+                load.acknowledged.fetch_add(1, Ordering::Relaxed);
+                let latency = began.elapsed();
+                acknowledged.push(Acknowledged { at: load.began.elapsed(), latency });
+            }
+            Err(ClientError::Refused(_)) => result.store(REFUSED, Ordering::Relaxed),
+            Err(ClientError::Unknown(_)) => result.store(UNKNOWN, Ordering::Relaxed),
         }
         bar.inc(1);
     }
+    acknowledged
 }
 
-/// Reads all keys. Returns the number of lost keys, the number of wrong values, and the reads per
-/// second.
-#[expect(clippy::disallowed_methods, reason = "the reads are measured")]
-async fn read_back(load: &Arc<Load>) -> io::Result<(u64, u64, f64)> {
-    let bar = progress("reading", load.options.writes);
-    let began = Instant::now();
-    let next = Arc::new(AtomicU64::new(0));
-    let readers: Vec<_> = (0..load.options.clients)
-        .map(|_| tokio::spawn(read(Arc::clone(load), Arc::clone(&next), bar.clone())))
-        .collect();
-    let mut lost = 0;
-    let mut wrong = 0;
-    for reader in readers {
-        let found = reader.await.map_err(io::Error::other)?.map_err(io::Error::other)?;
-        lost += found.0;
-        wrong += found.1;
-    }
-    bar.finish_and_clear();
-    let per_second = load.options.writes as f64 / began.elapsed().as_secs_f64();
-    Ok((lost, wrong, per_second.round()))
-}
-
-/// Runs a client, which reads the next key until all keys are read. Returns the number of lost keys
-/// and the number of wrong values.
-async fn read(
-    load: Arc<Load>,
-    next: Arc<AtomicU64>,
-    bar: ProgressBar,
-) -> Result<(u64, u64), ClientError> {
+/// Runs a client, which reads the next key until all keys are read. Counts lost keys and wrong
+/// values.
+async fn read(load: &Load, bar: &ProgressBar) -> Result<(), ClientError> {
     let mut client = Client::new(&load.nodes, PATIENCE);
-    let mut lost = 0;
-    let mut wrong = 0;
-    loop {
-        let number = next.fetch_add(1, Ordering::Relaxed);
-        let index = usize::try_from(number).ok();
-        let Some(result) = index.and_then(|index| load.results.get(index)) else {
-            return Ok((lost, wrong));
-        };
+    while let Some((number, result)) = load.take_next() {
         match (client.get(Load::key(number)).await?, result.load(Ordering::Relaxed)) {
             (Some(value), DONE | UNKNOWN) if value == load.value(number) => {}
             (None, REFUSED | UNKNOWN | NOT_TRIED) => {}
-            (None, _) => lost += 1,
-            (Some(_), _) => wrong += 1,
+            (None, _) => _ = load.lost.fetch_add(1, Ordering::Relaxed),
+            (Some(_), _) => _ = load.wrong.fetch_add(1, Ordering::Relaxed),
         }
         bar.inc(1);
     }
+    Ok(())
 }
 
 /// Computes the rates and latencies of the report.

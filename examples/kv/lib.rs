@@ -1,4 +1,4 @@
-//! A replicated key-value store of a few hundred lines: a `quorate::Node`, and a server for clients
+//! A replicated key-value store of 1,600 lines: a `quorate::Node`, and a server for clients
 //! that are no nodes.
 //!
 //! | file | content |
@@ -7,7 +7,7 @@
 //! | `migrate` | the entries and snapshots of the first version |
 //! | `node`, `server` | one node, and its connections to clients |
 //! | `wire` | the requests of clients and the answers of nodes |
-//! | `client`, `link` | a client, and the connections that all clients of a process share |
+//! | `client` | a client, and the connections that all clients of a process share |
 //! | `load` | many clients that record a history |
 //! | `demo`, `cluster`, `report` | the demo, its processes, and its report |
 //! | `cli` | the command line |
@@ -15,12 +15,14 @@
 //! Data folders of the first version, commit 2aad4e2, keep all their values. Stop all clients and
 //! nodes of that version before the first node of this one starts. The nodes would not talk to each
 //! other, and a change that a client repeats after the upgrade could be applied twice.
+//!
+//! Clients call nodes with `quorate_transport::rpc`, which begins with a hello. A `kv` from before
+//! `rpc` sends none, so upgrade clients together with the nodes that they call.
 
 mod cli;
 mod client;
 mod cluster;
 mod demo;
-mod link;
 mod load;
 mod migrate;
 mod node;

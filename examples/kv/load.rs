@@ -17,25 +17,37 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use futures::future::try_join_all;
+use parking_lot::Mutex;
 use quorate::quorate_core::SplitMix64;
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use super::client::{Client, ClientError, follow_leader};
-use super::link::Link;
+use super::client::{Client, ClientError, Link, follow_leader};
 use super::state::Operation;
 use super::wire::Response;
 
-/// The size of the load, and the file for its history.
-#[derive(Clone)]
+// The size of the load. A doc comment would appear in the help text.
+#[derive(clap::Args, Debug)]
 pub(super) struct Options {
-    pub(super) nodes: Arc<[Link]>,
-    pub(super) clients: u64,
-    pub(super) writes: u64,
-    pub(super) value_bytes: usize,
-    pub(super) keys: u64,
-    pub(super) only: Option<Only>,
-    pub(super) history: Option<PathBuf>,
+    /// The number of clients
+    #[arg(long, default_value_t = 8, value_parser = clap::value_parser!(u64).range(1..=1024))]
+    clients: u64,
+    /// The number of writes of all clients together; reads are not counted
+    #[arg(long, default_value_t = 1000)]
+    writes: u64,
+    /// The minimum length of each value in bytes
+    #[arg(long, default_value_t = 16)]
+    value_bytes: usize,
+    /// The number of keys, which all clients share
+    #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u64).range(1..))]
+    keys: u64,
+    /// Only put or get values, and count these as writes
+    #[arg(long, conflicts_with = "history")]
+    only: Option<Only>,
+    /// The file for the history, as JSON lines
+    #[arg(long)]
+    history: Option<PathBuf>,
 }
 
 /// A load with one kind of operation.
@@ -61,108 +73,50 @@ struct Line {
 #[derive(Clone, Copy, Debug, Default, Serialize)]
 pub(super) struct Counts {
     pub(super) ok: u64,
-    pub(super) fail: u64,
-    pub(super) unknown: u64,
+    fail: u64,
+    unknown: u64,
     /// The time of the slowest operation.
-    pub(super) slowest_ms: u64,
+    slowest_ms: u64,
+}
+
+/// The state that all clients share.
+struct Load {
+    options: Options,
+    nodes: Arc<[Link]>,
+    began: Instant,
+    /// A client continues under the next free number after `unknown`.
+    last_client: AtomicU64,
+    counts: Mutex<Counts>,
 }
 
 /// Runs the load, and writes its history.
 #[expect(clippy::disallowed_methods, reason = "the history has real times")]
-pub(super) async fn run(options: Options) -> io::Result<Counts> {
+pub(super) async fn run(nodes: Arc<[Link]>, options: Options) -> io::Result<Counts> {
     // The file is created before the load runs, so that an invalid path is reported at once.
-    let mut history = options.history.as_deref().map(create).transpose()?;
-    let options = Arc::new(options);
-    let began = Instant::now();
-    if let Some(only) = options.only {
-        tokio::spawn(follow_leader(Arc::clone(&options.nodes)));
-        return repeat(&options, only).await;
+    let history = options.history.as_deref().map(create).transpose()?;
+    if options.only.is_some() {
+        tokio::spawn(follow_leader(Arc::clone(&nodes)));
     }
-    // A client continues under the next free number after `unknown`.
-    let last_client = Arc::new(AtomicU64::new(options.clients));
-    let workers: Vec<_> = (1..=options.clients)
-        .map(|number| {
-            let worker = Worker {
-                options: Arc::clone(&options),
-                began,
-                number,
-                last_client: Arc::clone(&last_client),
-                random: SplitMix64::new(number),
-            };
-            tokio::spawn(worker.run(options.share(number)))
-        })
-        .collect();
-    let mut lines = Vec::new();
-    for worker in workers {
-        lines.extend(worker.await.map_err(io::Error::other)?);
-    }
+    let Options { clients, writes, .. } = options;
+    let last_client = AtomicU64::new(clients);
+    let counts = Mutex::default();
+    let load = Arc::new(Load { options, nodes, began: Instant::now(), last_client, counts });
+    let workers = (1..=clients).map(|number| {
+        let client = Client::new(&load.nodes, PATIENCE);
+        let random = SplitMix64::new(number);
+        let worker = Worker { load: Arc::clone(&load), client, number, random, lines: Vec::new() };
+        tokio::spawn(worker.run((writes + clients - number) / clients))
+    });
+    let mut lines: Vec<Line> = try_join_all(workers).await?.into_iter().flatten().collect();
     lines.sort_by_key(|line| line.start_ns);
-    if let Some(mut file) = history.take() {
+    if let Some(mut file) = history {
         for line in &lines {
             serde_json::to_writer(&mut file, line)?;
             file.write_all(b"\n")?;
         }
         file.into_inner()?.sync_all()?;
     }
-    let count = |outcome| lines.iter().filter(|line| line.outcome == outcome).count() as u64;
-    let slowest_ns = lines.iter().map(|line| line.end_ns - line.start_ns).max();
-    Ok(Counts {
-        ok: count("ok"),
-        fail: count("fail"),
-        unknown: count("unknown"),
-        slowest_ms: slowest_ns.unwrap_or_default() / 1_000_000,
-    })
-}
-
-/// Puts or gets values, without a history.
-#[expect(clippy::disallowed_methods, reason = "people compare real times")]
-async fn repeat(options: &Arc<Options>, only: Only) -> io::Result<Counts> {
-    let value = Bytes::from(vec![b'x'; options.value_bytes]);
-    let clients: Vec<_> = (1..=options.clients)
-        .map(|number| {
-            let (options, value) = (Arc::clone(options), value.clone());
-            tokio::spawn(async move {
-                let mut random = SplitMix64::new(number);
-                let mut client = Client::new(&options.nodes, PATIENCE);
-                let mut counts = Counts::default();
-                for _ in 0..options.share(number) {
-                    let key = format!("key-{}", random.below(options.keys)).into();
-                    let began = Instant::now();
-                    let result = match only {
-                        Only::Put => {
-                            let value = value.clone();
-                            client.change(Operation::Put { key, value }).await.map(drop)
-                        }
-                        Only::Get => client.get(key).await.map(drop),
-                    };
-                    match result {
-                        Ok(()) => counts.ok += 1,
-                        Err(ClientError::Refused(_)) => counts.fail += 1,
-                        Err(ClientError::Unknown(_)) => counts.unknown += 1,
-                    }
-                    let elapsed_ms = u64::try_from(began.elapsed().as_millis());
-                    counts.slowest_ms = counts.slowest_ms.max(elapsed_ms.unwrap_or(u64::MAX));
-                }
-                counts
-            })
-        })
-        .collect();
-    let mut sum = Counts::default();
-    for client in clients {
-        let counts = client.await.map_err(io::Error::other)?;
-        sum.ok += counts.ok;
-        sum.fail += counts.fail;
-        sum.unknown += counts.unknown;
-        sum.slowest_ms = sum.slowest_ms.max(counts.slowest_ms);
-    }
-    Ok(sum)
-}
-
-impl Options {
-    /// Returns how many operations the client `number` makes.
-    fn share(&self, number: u64) -> u64 {
-        (self.writes + self.clients - number) / self.clients
-    }
+    Ok(*load.counts.lock())
 }
 
 fn create(path: &Path) -> io::Result<BufWriter<File>> {
@@ -172,98 +126,105 @@ fn create(path: &Path) -> io::Result<BufWriter<File>> {
     File::create(path).map(BufWriter::new).map_err(named)
 }
 
+/// One client of the load.
 struct Worker {
-    options: Arc<Options>,
-    began: Instant,
+    load: Arc<Load>,
+    client: Client,
     number: u64,
-    last_client: Arc<AtomicU64>,
     random: SplitMix64,
+    lines: Vec<Line>,
 }
 
 impl Worker {
+    /// Makes `writes` changes, or as many reads in a load of reads. Returns their history.
     async fn run(mut self, writes: u64) -> Vec<Line> {
-        let mut client = Client::new(&self.options.nodes, PATIENCE);
-        let mut lines = Vec::new();
+        let Options { keys, only, value_bytes, .. } = self.load.options;
+        let filler = Bytes::from(vec![b'x'; value_bytes]);
         let mut written = 0;
-        let mut seen: Option<(String, String)> = None;
+        // The last key that this client has read, with its value.
+        let mut seen: Option<(Bytes, Bytes)> = None;
         while written < writes {
-            let key = format!("key-{}", self.random.below(self.options.keys));
-            let choice = self.random.below(10);
-            let value = self.value(written);
-            let start_ns = self.now_ns();
-            let (op, value, result) = match (&seen, choice) {
-                (_, 0..3) => {
-                    let found = client.get(key.clone().into()).await;
-                    let text = found.as_ref().ok().and_then(|it| it.as_ref().map(text));
-                    seen = text.clone().map(|text| (key.clone(), text));
-                    ("get", json!(text), found.map(|_| Response::Done))
-                }
-                (Some((seen_key, old)), 3..5) => {
-                    let key = seen_key.clone();
-                    let old = old.clone();
-                    let cas = Operation::Cas {
-                        key: key.clone().into(),
-                        old: old.clone().into(),
-                        new: value.clone().into(),
-                    };
-                    let result = client.change(cas).await;
-                    lines.push(self.line("cas", key, json!([old, value]), start_ns, &result));
-                    written += 1;
-                    seen = None;
-                    self.renew(&result, &mut client);
+            let key = Bytes::from(format!("key-{}", self.random.below(keys)));
+            let unique = || {
+                let word = format!("c{}-{written}-", self.number);
+                [word.as_bytes(), filler.get(word.len()..).unwrap_or_default()].concat().into()
+            };
+            let operation = match (only, self.random.below(10), &seen) {
+                (Some(Only::Put), ..) => Operation::Put { key, value: filler.clone() },
+                (Some(Only::Get), ..) | (None, 0..3, _) => {
+                    seen = self.get(&key).await.map(|value| (key, value));
+                    written += u64::from(only.is_some());
                     continue;
                 }
-                (_, 5) => {
-                    written += 1;
-                    let delete = Operation::Delete { key: key.clone().into() };
-                    ("delete", Value::Null, client.change(delete).await)
+                (None, 3..5, Some((key, old))) => {
+                    Operation::Cas { key: key.clone(), old: old.clone(), new: unique() }
                 }
-                _ => {
-                    written += 1;
-                    let put =
-                        Operation::Put { key: key.clone().into(), value: value.clone().into() };
-                    ("put", json!(value), client.change(put).await)
-                }
+                (None, 5, _) => Operation::Delete { key },
+                (None, ..) => Operation::Put { key, value: unique() },
             };
-            lines.push(self.line(op, key, value, start_ns, &result));
-            self.renew(&result, &mut client);
+            seen.take_if(|_| matches!(operation, Operation::Cas { .. }));
+            self.change(operation).await;
+            written += 1;
         }
-        lines
+        self.lines
     }
 
-    fn line(
-        &self,
-        op: &'static str,
-        key: String,
-        value: Value,
+    async fn get(&mut self, key: &Bytes) -> Option<Bytes> {
+        let start_ns = self.now_ns();
+        let result = self.client.get(key.clone()).await;
+        let found = result.as_ref().ok().cloned().flatten();
+        let describe = || ("get", text(key), json!(found.as_ref().map(text)));
+        self.record(start_ns, &result.map(|_| Response::Done), describe);
+        found
+    }
+
+    async fn change(&mut self, operation: Operation) {
+        let start_ns = self.now_ns();
+        let result = self.client.change(operation.clone()).await;
+        self.record(start_ns, &result, || match &operation {
+            Operation::Put { key, value } => ("put", text(key), json!(text(value))),
+            Operation::Delete { key } => ("delete", text(key), Value::Null),
+            Operation::Cas { key, old, new } => ("cas", text(key), json!([text(old), text(new)])),
+        });
+    }
+
+    /// Counts an operation. For a history, `describe` returns its name, its key and its value.
+    fn record(
+        &mut self,
         start_ns: u64,
         result: &Result<Response, ClientError>,
-    ) -> Line {
-        let outcome = match result {
-            Ok(Response::Differs(_)) | Err(ClientError::Refused(_)) => "fail",
-            Ok(_) => "ok",
-            Err(ClientError::Unknown(_)) => "unknown",
+        describe: impl FnOnce() -> (&'static str, String, Value),
+    ) {
+        let end_ns = self.now_ns();
+        let mut counts = self.load.counts.lock();
+        counts.slowest_ms = counts.slowest_ms.max((end_ns - start_ns) / 1_000_000);
+        let (outcome, count) = match result {
+            Ok(Response::Differs(_)) | Err(ClientError::Refused(_)) => ("fail", &mut counts.fail),
+            Ok(_) => ("ok", &mut counts.ok),
+            Err(ClientError::Unknown(_)) => ("unknown", &mut counts.unknown),
         };
-        Line { client: self.number, op, key, value, start_ns, end_ns: self.now_ns(), outcome }
-    }
-
-    /// Continues as a new client if the last operation may still take effect.
-    fn renew(&mut self, result: &Result<Response, ClientError>, client: &mut Client) {
-        if matches!(result, Err(ClientError::Unknown(_))) {
-            self.number = self.last_client.fetch_add(1, Ordering::Relaxed) + 1;
-            *client = Client::new(&self.options.nodes, PATIENCE);
+        *count += 1;
+        if self.load.options.history.is_some() {
+            let (op, key, value) = describe();
+            self.lines.push(Line {
+                client: self.number,
+                op,
+                key,
+                value,
+                start_ns,
+                end_ns,
+                outcome,
+            });
         }
-    }
-
-    /// Returns a unique value.
-    fn value(&self, written: u64) -> String {
-        let word = format!("c{}-{written}-", self.number);
-        let length = self.options.value_bytes.max(word.len());
-        word.chars().chain(std::iter::repeat('x')).take(length).collect()
+        if outcome == "unknown" {
+            // The operation may still take effect, so the worker continues as a new client.
+            self.number = self.load.last_client.fetch_add(1, Ordering::Relaxed) + 1;
+            self.client = Client::new(&self.load.nodes, PATIENCE);
+        }
     }
 
     fn now_ns(&self) -> u64 {
-        u64::try_from(self.began.elapsed().as_nanos()).unwrap_or(u64::MAX)
+        u64::try_from(self.load.began.elapsed().as_nanos()).unwrap_or(u64::MAX)
     }
 }
 

@@ -5,6 +5,10 @@
 
 use std::process::ExitCode;
 
+/// The threads of a node free much of what other threads allocate, which is slow with glibc.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 fn main() -> ExitCode {
     quorate_kv::main()
 }

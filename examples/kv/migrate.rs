@@ -14,11 +14,10 @@
 use std::collections::BTreeMap;
 
 use bytes::{Buf as _, Bytes};
-use quorate::quorate_core::DecodeError;
 use serde::{Deserialize, Serialize};
 
 use super::state::{Operation, Outcome, Pairs, Values};
-use super::wire::{take_change, take_field};
+use super::wire::{Request, take_field, take_number};
 
 /// The clients of the first version.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
@@ -47,42 +46,36 @@ pub(super) struct Stored {
     pub(super) operation: Operation,
 }
 
-/// Reads an entry.
+/// Reads an entry, which has the form of a request.
 pub(super) fn command(bytes: &[u8]) -> Option<Stored> {
-    let mut input = Bytes::copy_from_slice(bytes);
-    let kind = input.try_get_u8().ok()?;
-    let (client, number, operation) = take_change(kind, &mut input).ok()?;
-    input.is_empty().then_some(Stored { client, number, operation })
+    match Request::decode(Bytes::copy_from_slice(bytes))? {
+        Request::Change { client, number, operation } => Some(Stored { client, number, operation }),
+        _ => None,
+    }
 }
 
 /// Reads a snapshot.
 pub(super) fn state(bytes: &[u8]) -> Option<Pairs> {
-    let mut input = Bytes::copy_from_slice(bytes);
-    let state = take_state(&mut input).ok()?;
-    input.is_empty().then_some(state)
-}
-
-fn take_state(input: &mut Bytes) -> Result<Pairs, DecodeError> {
-    let mut clients = Clients { applied: input.try_get_u64_le()?, ..Clients::default() };
-    let mut values = Values::new();
-    for _ in 0..input.try_get_u64_le()? {
-        let key = take_field(input)?;
-        values.insert(key, take_field(input)?);
+    let input = &mut Bytes::copy_from_slice(bytes);
+    let mut clients = Clients { applied: take_number(input)?, ..Clients::default() };
+    let mut values = Values::default();
+    for _ in 0..take_number(input)? {
+        values.insert(take_field(input)?, take_field(input)?);
     }
-    for _ in 0..input.try_get_u64_le()? {
-        let client = input.try_get_u64_le()?;
-        let number = input.try_get_u64_le()?;
-        let at = input.try_get_u64_le()?;
-        let outcome = match input.try_get_u8()? {
+    for _ in 0..take_number(input)? {
+        let client = take_number(input)?;
+        let number = take_number(input)?;
+        let at = take_number(input)?;
+        let outcome = match input.try_get_u8().ok()? {
             0 => Outcome::Done,
             1 => Outcome::Missing,
             2 => Outcome::Differs(take_field(input)?),
-            found => return Err(DecodeError::UnknownKind { field: "outcome", found }),
+            _ => return None,
         };
         clients.last.insert(client, Change { number, outcome, at });
         clients.order.insert(at, client);
     }
-    Ok(Pairs { values, clients: Some(clients), delivered: 0 })
+    input.is_empty().then_some(Pairs { values, clients: Some(clients), delivered: 0 })
 }
 
 impl Pairs {

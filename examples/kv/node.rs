@@ -2,14 +2,14 @@
 
 use std::collections::BTreeSet;
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::Duration;
 
 use quorate::{Config, Node, NodeId, StartError, StopError};
 use thiserror::Error;
-use tokio::net::{TcpListener, lookup_host};
+use tokio::net::lookup_host;
 
-use super::server::{self, Server};
+use super::server::Server;
 
 /// The arguments of a node.
 #[derive(Clone, Debug)]
@@ -43,30 +43,28 @@ pub(super) enum NodeError {
 /// Runs a node, which serves clients at the address `clients`, until it fails.
 pub(super) async fn run(options: Options, clients: String) -> Result<(), NodeError> {
     // The sockets are opened first, so that a node without them changes nothing on the disk.
-    let fail = |source| NodeError::Listen { address: clients.clone(), source };
-    let listener = TcpListener::bind(&clients).await.map_err(fail)?;
-    let address = listener.local_addr().map_err(fail)?;
+    let started = Server::start(&clients).await;
+    let (server, address) =
+        started.map_err(|source| NodeError::Listen { address: clients, source })?;
     let peers = resolve(&options).await;
     check(&options, &peers)?;
 
     let config = options.config();
     let node = Node::start(config.clone()).await?;
-    write(&options.data, &peers)?;
+    _ = server.node.set(node.clone());
     let Options { id, data, .. } = &options;
-    eprintln!(
-        "{id}: peers at {}, clients at {address}, data in {}",
-        config.peers[id],
-        data.display()
-    );
-    match node.status().await {
-        Ok(status) if 0 < status.torn_bytes => {
-            eprintln!("{id}: cut a torn tail of {} bytes", status.torn_bytes);
-        }
-        _ => {}
+    if let Some(peers) = peers {
+        // A crash may lose this file, and then any folder is accepted.
+        let written = std::fs::write(data.join(PEERS), peers.join("\n") + "\n");
+        written.map_err(|source| NodeError::Folder { path: data.display().to_string(), source })?;
+    }
+    let own = &config.peers[id];
+    eprintln!("{id}: peers at {own}, clients at {address}, data in {}", data.display());
+    if let Ok(torn_bytes @ 1..) = node.status().await.map(|status| status.torn_bytes) {
+        eprintln!("{id}: cut a torn tail of {torn_bytes} bytes");
     }
     tokio::select! {
         stopped = node.stopped() => stopped?,
-        () = server::serve(listener, Server::new(node.clone(), config)) => {}
         _ = tokio::signal::ctrl_c() => node.stop().await,
     }
     Ok(())
@@ -114,22 +112,11 @@ fn check(options: &Options, peers: &Option<Vec<String>>) -> Result<(), NodeError
     let own = format!("{}=", options.id.0);
     let found = text.lines().map(|line| line.trim_start_matches('\u{feff}').trim());
     let found: Vec<_> = found.filter(|it| !it.is_empty() && !it.starts_with(&own)).collect();
-    match peers {
-        Some(peers) if !peers.is_empty() && !found.is_empty() => {
-            if found.iter().any(|it| peers.iter().any(|peer| peer == it)) {
-                return Ok(());
-            }
-            Err(NodeError::OtherCluster { path, found: found.join(", ") })
-        }
-        _ => Ok(()),
+    let peers = peers.as_deref().unwrap_or_default();
+    if peers.is_empty() || found.is_empty() || peers.iter().any(|peer| found.contains(&&**peer)) {
+        return Ok(());
     }
-}
-
-/// Writes the addresses of the other nodes. A crash may lose them, and then any folder is accepted.
-fn write(data: &Path, peers: &Option<Vec<String>>) -> Result<(), NodeError> {
-    let Some(peers) = peers else { return Ok(()) };
-    let written = std::fs::write(data.join(PEERS), peers.join("\n") + "\n");
-    written.map_err(|source| NodeError::Folder { path: data.display().to_string(), source })
+    Err(NodeError::OtherCluster { path, found: found.join(", ") })
 }
 
 /// The file with the addresses of the other nodes at the last start.

@@ -8,8 +8,8 @@ use serde::Serialize;
 #[derive(Clone, Debug, Default, Serialize)]
 pub(super) struct Report {
     pub(super) writes: u64,
-    pub(super) value_bytes: usize,
-    pub(super) clients: usize,
+    pub(super) value_bytes: u32,
+    pub(super) clients: u32,
     pub(super) acknowledged: u64,
     /// Acknowledged writes whose key is missing.
     pub(super) lost: u64,

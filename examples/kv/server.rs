@@ -1,34 +1,31 @@
 //! Answers the requests of clients at one node.
 
-use std::sync::Arc;
+use std::io;
+use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use bytes::{Bytes, BytesMut};
-use futures::FutureExt as _;
-use futures::stream::{FuturesUnordered, StreamExt as _};
+use bytes::Bytes;
 use quorate::quorate_consensus::raft::ChangeError;
-use quorate::quorate_core::{Certainty as _, Wire as _};
-use quorate::{Config, Node, NodeId, ReadError, RequestKey, WriteError};
-use quorate_transport::{Decoder, Frame, FrameError};
+use quorate::quorate_core::Certainty as _;
+use quorate::{Node, NodeId, ReadError, RequestKey, WriteError};
+use quorate_transport::{Tokio, rpc};
 use serde::{Deserialize, Serialize};
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::Semaphore;
-use tokio::time::{sleep, timeout};
+use tokio::net::lookup_host;
+use tokio::sync::SetOnce;
+use tokio::time::timeout;
 
 use super::node::ANSWER_WITHIN;
 use super::state::{Command, Pairs};
 use super::wire::{Request, Response};
 
-/// The state that all connections of a node share.
-#[derive(Clone)]
-pub(super) struct Server(Arc<Shared>);
-
-struct Shared {
-    node: Node<Pairs>,
-    config: Config,
-    bad_frames: AtomicU64,
+/// The service of a node. It runs until the process ends.
+#[derive(Default)]
+pub(super) struct Server {
+    /// Requests wait until the node has started.
+    pub(super) node: SetOnce<Node<Pairs>>,
+    rpc: OnceLock<rpc::Server>,
     bad_requests: AtomicU64,
 }
 
@@ -60,27 +57,33 @@ pub(super) struct Status {
 }
 
 impl Server {
-    pub(super) fn new(node: Node<Pairs>, config: Config) -> Self {
-        let bad_frames = AtomicU64::new(0);
-        let bad_requests = AtomicU64::new(0);
-        Self(Arc::new(Shared { node, config, bad_frames, bad_requests }))
-    }
-
-    /// Answers one request.
-    async fn answer(&self, mut body: Bytes) -> Response {
-        match Request::decode(&mut body) {
-            Ok(request) if body.is_empty() => {
-                self.perform(request).await.unwrap_or_else(|refusal| refusal)
-            }
-            _ => {
-                self.0.bad_requests.fetch_add(1, Ordering::Relaxed);
-                Response::Refused("invalid request".into())
+    /// Listens for clients at `address`. Returns the server, and its address with the real port.
+    pub(super) async fn start(address: &str) -> io::Result<(Arc<Self>, SocketAddr)> {
+        let server = Arc::new(Self::default());
+        let mut failure = io::ErrorKind::NotFound.into();
+        for address in lookup_host(address).await? {
+            let shared = Arc::clone(&server);
+            let service = move |request: rpc::Request| Arc::clone(&shared).answer(request.body);
+            match rpc::Server::with_config(Tokio, address, service, rpc_config()) {
+                Ok(rpc) => {
+                    return Ok((Arc::clone(&server), server.rpc.get_or_init(|| rpc).address()));
+                }
+                Err(error) => failure = error.source,
             }
         }
+        Err(failure)
+    }
+
+    async fn answer(self: Arc<Self>, body: Bytes) -> Response {
+        let Some(request) = Request::decode(body) else {
+            self.bad_requests.fetch_add(1, Ordering::Relaxed);
+            return Response::Refused("invalid request".into());
+        };
+        self.perform(request).await.unwrap_or_else(|refusal| refusal)
     }
 
     async fn perform(&self, request: Request) -> Result<Response, Response> {
-        let node = &self.0.node;
+        let node = self.node.wait().await;
         Ok(match request {
             Request::Change { client, number, operation } => {
                 let key = RequestKey { client: client.into(), number };
@@ -89,7 +92,7 @@ impl Server {
             Request::Get { key } => {
                 Response::Value(node.read(move |state| state.values.get(&key).cloned()).await?)
             }
-            Request::Status => self.status().await?,
+            Request::Status => self.status(node).await?,
             Request::Join { node: new, address } => {
                 let new = NodeId(new);
                 let known = node.status().await?.addresses;
@@ -116,15 +119,15 @@ impl Server {
         })
     }
 
-    async fn status(&self) -> Result<Response, Response> {
-        let found = self.0.node.status().await?;
+    async fn status(&self, node: &Node<Pairs>) -> Result<Response, Response> {
+        let found = node.status().await?;
         let counts = |state: &Pairs| (state.delivered, state.values.len());
         // A node that waits for others has no state yet.
-        let counted = timeout(COUNTED_WITHIN, self.0.node.read_stale(Duration::MAX, counts)).await;
+        let counted = timeout(COUNTED_WITHIN, node.read_stale(Duration::MAX, counts)).await;
         let (delivered, keys) = counted.map_or(Ok((0, 0)), |counted| counted)?;
         let raft = found.raft;
         let status = Status {
-            id: self.0.config.node.0,
+            id: raft.id.0,
             role: raft.role.to_string(),
             term: raft.term.0,
             leader: raft.leader.map(|leader| leader.0),
@@ -139,8 +142,12 @@ impl Server {
             syncs: found.syncs,
             disk_full: found.is_disk_full,
             leader_changes: found.leader_changes,
-            bad_frames: self.0.bad_frames.load(Ordering::Relaxed) + found.bad_frames,
-            bad_requests: self.0.bad_requests.load(Ordering::Relaxed),
+            bad_frames: self
+                .rpc
+                .get()
+                .map_or(0, |rpc| rpc.stats().bad_frames + rpc.stats().refused)
+                + found.bad_frames,
+            bad_requests: self.bad_requests.load(Ordering::Relaxed),
             frames_dropped: found.dropped_frames,
         };
         let json = serde_json::to_string(&status);
@@ -173,107 +180,21 @@ impl From<ReadError> for Response {
     }
 }
 
-/// Accepts connections of clients, and serves them in the background. Never returns.
-pub(super) async fn serve(listener: TcpListener, server: Server) {
-    let connections = Arc::new(Semaphore::new(CONNECTIONS_MAX));
-    loop {
-        let accepted = listener.accept().await;
-        let permit = Arc::clone(&connections).try_acquire_owned();
-        match (accepted, permit) {
-            (Ok((stream, _)), Ok(permit)) => {
-                let server = server.clone();
-                tokio::spawn(async move {
-                    if let Err(ConnectionError::InvalidFrame) = serve_client(stream, &server).await
-                    {
-                        server.0.bad_frames.fetch_add(1, Ordering::Relaxed);
-                    }
-                    drop(permit);
-                });
-            }
-            // The process has no free file descriptor, or too many clients are connected.
-            _ => sleep(Duration::from_millis(10)).await,
-        }
-    }
+/// Returns the configuration of the calls between clients and nodes.
+pub(super) fn rpc_config() -> rpc::Config {
+    let mut config = rpc::Config::default();
+    config.max_body_bytes = BODY_BYTES_MAX;
+    config.max_requests = 4096;
+    // The demo has up to 1,024 clients with values of 256 KiB.
+    config.max_call_bytes = 1 << 30;
+    // Clients try the nodes in turn, and should find a restarted one soon.
+    config.min_backoff = Duration::from_millis(10);
+    config.max_backoff = Duration::from_millis(100);
+    config
 }
-
-/// The reason why a connection is closed.
-enum ConnectionError {
-    Io,
-    InvalidFrame,
-}
-
-impl From<std::io::Error> for ConnectionError {
-    fn from(_: std::io::Error) -> Self {
-        Self::Io
-    }
-}
-
-impl From<FrameError> for ConnectionError {
-    fn from(_: FrameError) -> Self {
-        Self::InvalidFrame
-    }
-}
-
-/// Handles the requests of one connection concurrently, and sends all answers that are ready at
-/// once.
-async fn serve_client(stream: TcpStream, server: &Server) -> Result<(), ConnectionError> {
-    stream.set_nodelay(true)?;
-    let (mut read, mut write) = stream.into_split();
-    let mut decoder = Decoder::new(FRAME_BYTES_MAX);
-    let mut answers = FuturesUnordered::new();
-    let mut out = BytesMut::new();
-    loop {
-        while answers.len() < REQUESTS_MAX
-            && let Some(frame) = decoder.next_frame()?
-        {
-            match frame {
-                Frame::Request { id, body, .. } => {
-                    answers.push(async move { (id, server.answer(body).await) });
-                }
-                Frame::Ping { .. } => {}
-                _ => return Err(ConnectionError::InvalidFrame),
-            }
-        }
-        let has_room = answers.len() < REQUESTS_MAX;
-        tokio::select! {
-            Some(answer) = answers.next() => {
-                let mut ready = Some(answer);
-                while let Some((id, response)) = ready {
-                    let (status, body) = response.into_parts();
-                    Frame::Response { id, status, body }.encode(&mut out);
-                    ready = match out.len() {
-                        0..ANSWERS_BYTES => answers.next().now_or_never().flatten(),
-                        _ => None,
-                    };
-                }
-                // A client that does not read its answers is disconnected.
-                let written = timeout(WRITE_WITHIN, write.write_all(&out)).await;
-                written.map_err(|_| ConnectionError::Io)??;
-                out.clear();
-            }
-            count = read.read_buf(decoder.buffer()), if has_room => {
-                if count? == 0 {
-                    return decoder.finish().map_err(ConnectionError::from);
-                }
-            }
-        }
-    }
-}
-
-/// The maximum number of pending requests of one connection.
-const REQUESTS_MAX: usize = 1024;
-
-/// The maximum number of connections.
-const CONNECTIONS_MAX: usize = 512;
-
-/// The size at which answers are sent, although others are ready.
-const ANSWERS_BYTES: usize = 1 << 20;
 
 /// The timeout for the state of this node, in which a change may take long.
 const COUNTED_WITHIN: Duration = Duration::from_millis(500);
 
-/// The timeout for sending answers.
-const WRITE_WITHIN: Duration = Duration::from_secs(15);
-
-/// The size of the longest frame that is read. Longer values than 1 MiB are refused with an error.
-pub(super) const FRAME_BYTES_MAX: u32 = 2 << 20;
+/// The size of the longest request. A node refuses changes above 1 MiB.
+const BODY_BYTES_MAX: usize = (1 << 20) + 4096;

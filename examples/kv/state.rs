@@ -23,7 +23,7 @@ pub(super) struct Pairs {
 
 /// With 100,000 keys, a change takes half as long as in a `BTreeMap`.
 #[expect(clippy::disallowed_types, reason = "snapshots are sorted, so that equal states are equal")]
-pub(super) type Values = std::collections::HashMap<Bytes, Bytes>;
+pub(super) type Values = std::collections::HashMap<Bytes, Bytes, foldhash::fast::RandomState>;
 
 /// An entry of the log.
 #[derive(Clone, Debug, Deserialize, Serialize)]
