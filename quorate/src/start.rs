@@ -42,6 +42,8 @@ impl<S: StateMachine> Node<S> {
         folder::check(&config)?;
         let mut log = quorate_wal::Config::default();
         log.seed = None;
+        // Raft keeps the newest entries in memory itself.
+        log.tail_cache_bytes = 0;
         let path = || config.data.clone();
         let (storage, recovered) = RaftStore::open(&config.data, log)
             .map_err(|source| StartError::Open { path: path(), source })?;

@@ -94,6 +94,8 @@ impl Relay {
         raft.snapshot_after_bytes = usize::MAX;
         raft.trailing_entries = u64::MAX;
         raft.announce_commits = true;
+        // A small cache reuses its memory. With the default of Raft, writes take a tenth longer.
+        raft.cached_bytes = 8 << 20;
         raft.read_timeout = request_timeout;
         let mut random = SplitMix64::new(seed);
         let mut members = Members::new(addresses);
