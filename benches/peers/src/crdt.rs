@@ -2,6 +2,7 @@
 //! results are compared before anything is timed.
 
 mod convergence;
+mod growth;
 mod sets;
 mod single;
 
@@ -15,7 +16,7 @@ pub fn run(is_quick: bool) -> io::Result<Results> {
     let mut rows = sets::rows(rounds);
     rows.push(convergence::row());
     rows.extend(single::rows(rounds));
-    Ok(Results { rows, ..Results::default() })
+    Ok(Results { rows, text: growth::table(rounds), failure: None })
 }
 
 const FAMILY: Family = Family("crdt");

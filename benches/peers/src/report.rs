@@ -53,8 +53,8 @@ impl Row {
         match self.target {
             None => "-".into(),
             Some(target) if self.ratio().is_nan() => format!("{target:.1}"),
-            Some(target) if target <= self.ratio() => format!("{target:.1} met"),
-            Some(target) => format!("{target:.1} missed"),
+            Some(target) if target <= self.ratio() => format!("{target:?} met"),
+            Some(target) => format!("{target:?} missed"),
         }
     }
 
@@ -98,6 +98,19 @@ pub fn table(rows: &[Row]) -> String {
             row.verdict(),
             row.note
         );
+    }
+    out
+}
+
+/// Returns a table of costs at ten times the size. Each row has its name, its large and its small
+/// cost, and the greatest allowed factor between them.
+pub fn growth(rows: &[(&str, (f64, f64), f64)]) -> String {
+    let mut out = String::from(
+        "\n| at ten times the size | cost grows by | at most | |\n|---|---:|---:|---|\n",
+    );
+    for (name, (large, small), max) in rows {
+        let verdict = if large / small <= *max { "met" } else { "missed" };
+        _ = writeln!(out, "| {name} | {} | {max} | {verdict} |", short(large / small));
     }
     out
 }
@@ -214,6 +227,7 @@ fn section(family: &str, results: &Results) -> io::Result<String> {
         "partitioning" => PARTITIONING_NOTES,
         "resilience" => RESILIENCE_NOTES,
         "sim" => SIM_NOTES,
+        "transport" => TRANSPORT_NOTES,
         _ => WAL_NOTES,
     });
     Ok(text)
@@ -308,13 +322,13 @@ const CRDT_NOTES: &str = "
 const NODE_NOTES: &str = "
 - `node`: three processes replicate 100,000 keys with values of 256 bytes, on one disk. The clients
   are in a fourth process. Those of etcd, made with tonic, and those of `kv` share a connection to
-  each node. All clients write at the leader and read at every node.
-  CPU time is that of all four processes. Both versions of `kv` are built as with the
-  profile `dist`. All programs run with their defaults: a node of `kv` campaigns after 0.6 to 1.2 s
-  without a leader, and one of etcd after 1 to 2 s.
-- `node`, rows that miss their target: with 64 clients, a write waits most of its time for a change
-  from one thread or process to the next, of which it needs about ten. The processors are idle for a
-  third of the time. More clients use them better: with 1,000, a write takes half as long.
+  each node. All clients write at the leader and read at every node. CPU time is that of all four
+  processes. Both versions of `kv` are built as with the profile `dist`; only that of today uses the
+  allocator mimalloc. All programs run with their defaults: a node of `kv` campaigns after 0.6 to
+  1.2 s without a leader, and one of etcd after 1 to 2 s.
+- `node`, 64 clients: their writes share one round trip and one sync on each node. That takes about
+  as long as the write of a single client, and is half of our time. The three nodes share one disk.
+  A busy host lengthens this half, and lowers the ratios.
 ";
 
 const MEMBERSHIP_NOTES: &str = "
@@ -378,4 +392,15 @@ const SIM_NOTES: &str = "
   measurement starts. Both checkers must return the same verdicts. The key-value logs have no peer,
   because no other crate here checks a history key by key.
 - `sim`, `list_append`: there is no peer, because Elle is not written in Rust.
+";
+
+const TRANSPORT_NOTES: &str = "
+- `transport`, calls: the service returns the body, over loopback and without TLS. The server and
+  the clients each have a tokio runtime with one thread, on its own processor. Each caller is a
+  task, and each call has a deadline. 1,000 clients have a connection and one call each. Only our
+  side computes checksums. tarpc uses bincode, `TCP_NODELAY` and limits above the number of calls.
+  tonic has a codec for raw bytes. The bare loop uses blocking sockets, and has no frames.
+- `transport`, smol: the server and the clients share the one thread of its global executor.
+- `transport`, waiting list: the time to complete a random entry of a full list, and to insert
+  another one. All entries have the same timeout, unless the row says otherwise.
 ";

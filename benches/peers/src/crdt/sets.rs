@@ -173,10 +173,10 @@ fn changes(name: &str, count: u64, rounds: usize, has_target: bool) -> Vec<Row> 
 }
 
 /// The changes of one round.
-const CHANGES: u32 = 200;
+pub const CHANGES: u32 = 200;
 
 /// Copies the next changes, because a change that has just arrived is in the caches.
-fn fresh<T: Clone>(changes: &mut impl Iterator<Item = T>) -> impl Iterator<Item = T> {
+pub fn fresh<T: Clone>(changes: &mut impl Iterator<Item = T>) -> impl Iterator<Item = T> {
     let changes: Vec<T> = changes.take(CHANGES as usize).collect();
     changes.clone().into_iter()
 }
