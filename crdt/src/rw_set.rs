@@ -47,11 +47,11 @@ value! {
     RwSet<E>, 2, E, Mark;
     set, keys => (E, bool): keys.map(|it| { let has = set.contains(&it); (it, has) }).collect();
 
-    /// Removes the elements whose removals are all known everywhere.
+    /// Removes the absent elements whose entries are all known everywhere. That includes adds that
+    /// have lost: a replica that has seen only the removal can replace it, and then they win again.
     fn collect_settled(&mut self, settled: &Context) {
         let is_garbage = |entries: &[(Dot, Mark)]| {
-            let mut removals = entries.iter().filter(|it| it.1 == Mark::Removed).peekable();
-            removals.peek().is_some() && removals.all(|(dot, _)| settled.contains(dot))
+            !is_present(entries) && entries.iter().all(|(dot, _)| settled.contains(dot))
         };
         let entries = self.0.entries().iter().filter(|(_, entries)| is_garbage(entries));
         let garbage: Vec<E> = entries.map(|(element, _)| element.clone()).collect();

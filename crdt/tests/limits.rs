@@ -247,3 +247,23 @@ fn a_write_must_not_replace_the_value() {
     let mut cluster = Cluster::<GCounter>::new(1, |_| {});
     cluster.write(0, |counter| *counter = GCounter::new(ReplicaId(1)));
 }
+
+/// Both copies remove an element and add it again. Each then sees only the removal of the other.
+#[test]
+fn an_add_that_has_lost_stays_until_all_have_seen_it() {
+    let mut sets = [1, 2].map(|id| RwSet::new(ReplicaId(id)));
+    let removals = sets.each_mut().map(|set| {
+        set.remove(&"tea");
+        let removal = (set.diff(&Digest::default()), set.digest());
+        set.add("tea");
+        removal
+    });
+    for (set, (removal, digest)) in sets.iter_mut().rev().zip(removals) {
+        assert!(set.apply(removal));
+        assert!(!set.contains(&"tea"));
+        set.collect(&[digest]);
+    }
+    let [mut one, other] = sets;
+    one.merge(&other);
+    assert!(one.contains(&"tea"), "each removal was followed by an add");
+}
