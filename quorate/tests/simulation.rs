@@ -33,6 +33,15 @@ fn nodes_keep_their_laws() {
         .run();
 }
 
+/// Two of five founders miss the moment of the founding. They cannot tell this from a lost folder,
+/// so the cluster needs the other three until a leader has filled them.
+#[test]
+fn founders_that_were_late_are_filled_before_they_vote() {
+    let suite = suite("founders_that_were_late_are_filled_before_they_vote", false);
+    let world = suite.play(suite.plan(1_798_228_209_702)).expect("the laws hold");
+    assert!(world.seen().contains(&"log lost"));
+}
+
 /// One folder after the other is deleted, and filled again by the other nodes.
 #[test]
 fn deleted_folders_are_filled_before_their_nodes_vote() {
@@ -87,6 +96,7 @@ fn suite(name: &'static str, are_members_changing: bool) -> Suite<Cluster> {
         .adjust(hurry)
         .workload(Operation::draw)
         .law(SameStates::default())
+        .impaired(|world, id| world.law().is_some_and(|it: &SameStates| !it.voters.contains(&id)))
         .judge(Linearizable::whole(Words))
         .converges(Duration::from_secs(60), agree)
 }
@@ -189,6 +199,8 @@ impl Model for Words {
 struct SameStates {
     states: BTreeMap<Index, List>,
     seen: BTreeSet<&'static str>,
+    /// The nodes that have found their cluster, and need no leader to fill them.
+    voters: BTreeSet<NodeId>,
 }
 
 impl Law<Cluster> for SameStates {
@@ -210,6 +222,11 @@ impl Law<Cluster> for SameStates {
     }
 
     fn check(&mut self, _: &Nodes<Cluster>, changed: &Node<Cluster>) -> Result<(), String> {
+        if changed.core.raft().is_some_and(|raft| !raft.status().is_log_lost) {
+            self.voters.insert(changed.id);
+        } else {
+            self.voters.remove(&changed.id);
+        }
         let (applied, state) = changed.application.node.state();
         let known = self.states.entry(applied).or_insert(*state);
         if *known == *state {

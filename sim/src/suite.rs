@@ -46,6 +46,7 @@ pub struct Suite<S: System> {
     within: Duration,
     agrees: Option<Agrees<S>>,
     adjust: Option<Adjust>,
+    is_impaired: fn(&World<S>, NodeId) -> bool,
     must_see: Vec<&'static str>,
     mistake: Mistake,
     max_shrink_runs: u32,
@@ -77,6 +78,7 @@ impl<S: System + Send> Suite<S> {
             within: Duration::from_secs(60),
             agrees: None,
             adjust: None,
+            is_impaired: |_, _| false,
             must_see: Vec::new(),
             mistake: Mistake::None,
             max_shrink_runs: SHRINK_RUNS_MAX,
@@ -124,6 +126,17 @@ impl<S: System + Send> Suite<S> {
     #[must_use]
     pub fn spare(mut self, spare: fn(usize) -> usize) -> Self {
         self.setting.spare = spare;
+        self
+    }
+
+    /// Names the nodes that cannot count towards a quorum when the faults end, although their disks
+    /// are good: for example, a node that must be filled by a leader before it votes.
+    ///
+    /// Half of the runs heal only as many nodes as the system needs. These runs choose other nodes,
+    /// and heal all nodes if there are too few others.
+    #[must_use]
+    pub fn impaired(mut self, is_impaired: fn(&World<S>, NodeId) -> bool) -> Self {
+        self.is_impaired = is_impaired;
         self
     }
 
@@ -291,8 +304,12 @@ impl<S: System + Send> Suite<S> {
     fn core(&self, world: &World<S>) -> Vec<NodeId> {
         let mut ids = world.nodes().ids().to_vec();
         let plan = world.plan();
-        ids.sort_by_key(|id| (world.is_spoiled(*id), mix(plan.seed, HEAL, id.0)));
-        ids.truncate((plan.nodes - (self.setting.spare)(plan.nodes)).max(1));
+        let is_impaired = |id: &NodeId| (self.is_impaired)(world, *id);
+        ids.sort_by_key(|id| (is_impaired(id), world.is_spoiled(*id), mix(plan.seed, HEAL, id.0)));
+        let needed = (plan.nodes - (self.setting.spare)(plan.nodes)).max(1);
+        if !ids.iter().take(needed).any(is_impaired) {
+            ids.truncate(needed);
+        }
         ids
     }
 
