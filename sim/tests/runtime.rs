@@ -49,7 +49,7 @@ fn a_crash_drops_tasks_frees_ports_and_breaks_connections() {
         let owned = Arc::clone(&owned);
         runtime.spawn(async move {
             pending::<()>().await;
-            drop(owned)
+            drop(owned);
         });
     }
     time.advance(Duration::ZERO);

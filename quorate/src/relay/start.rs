@@ -55,8 +55,16 @@ pub struct Limits {
 
 impl Setup {
     pub(crate) fn new(config: &Config, sender: u128, seed: u64, limits: Limits) -> Self {
+        let mut raft = config.raft();
+        // The relay decides when a snapshot is due, and which entries stay.
+        raft.snapshot_after_bytes = usize::MAX;
+        raft.trailing_entries = u64::MAX;
+        raft.announce_commits = true;
+        // A small cache reuses its memory. With the default of Raft, writes take a tenth longer.
+        raft.cached_bytes = 8 << 20;
+        raft.read_timeout = config.request_timeout;
         Self {
-            raft: config.raft(),
+            raft,
             founders: config.founders.clone(),
             addresses: config.peers.clone(),
             cluster: config.identity(),
@@ -88,15 +96,8 @@ impl Relay {
         records: impl Iterator<Item = Result<Record, StorageError>>,
         now: Instant,
     ) -> Result<Self, StartError> {
-        let Setup { mut raft, founders, addresses, cluster, request_timeout, .. } = setup;
+        let Setup { raft, founders, addresses, cluster, request_timeout, .. } = setup;
         let Setup { is_cluster_fixed, sender, seed, limits, .. } = setup;
-        // This core decides when a snapshot is due, and which entries stay.
-        raft.snapshot_after_bytes = usize::MAX;
-        raft.trailing_entries = u64::MAX;
-        raft.announce_commits = true;
-        // A small cache reuses its memory. With the default of Raft, writes take a tenth longer.
-        raft.cached_bytes = 8 << 20;
-        raft.read_timeout = request_timeout;
         let mut random = SplitMix64::new(seed);
         let mut members = Members::new(addresses);
         let mut failed = None;
