@@ -52,15 +52,16 @@ async fn bytes_arrive_in_order<R: Runtime>(runtime: &R) -> Checked {
     let (listener, address) = done("listen", runtime.listen(ANY_PORT))?;
     let (mut dialed, mut accepted) = done("connect", pair(runtime, &listener, address).await)?;
     let sent: Vec<u8> = (0..=250).cycle().take(1 << 20).collect();
-    let mut received = Vec::new();
+    let mut received = vec![0; sent.len()];
     let write = async {
         dialed.write_all(&sent).await?;
         dialed.flush().await?;
         drop(dialed);
         Ok(())
     };
-    done("the transfer", try_join(write, accepted.read_to_end(&mut received)).await)?;
-    ensure(sent == received, || "the received bytes differ from the sent ones".to_owned())
+    done("the transfer", try_join(write, accepted.read_exact(&mut received)).await)?;
+    ensure(sent == received, || "the received bytes differ from the sent ones".to_owned())?;
+    expect("the bytes after the last one", done("read", accepted.read(&mut [0]).await)?, 0)
 }
 
 async fn a_port_has_one_listener<R: Runtime>(runtime: &R) -> Checked {
