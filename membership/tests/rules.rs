@@ -294,6 +294,18 @@ fn tombstones_are_passed_on_for_half_of_their_time_and_are_no_part_of_the_digest
 }
 
 #[test]
+fn a_second_sweep_gets_only_the_records_that_were_added_since_the_first() {
+    let mut behind = Solo::new(1000);
+    behind.swim.join(behind.now, &[NodeId(1)]);
+    let Some(Output::Send { message, .. }) = behind.swim.poll_output() else { panic!("no Sync") };
+    let mut seed = Solo::new(1003);
+    seed.swim.handle_message(seed.now, NodeId(1), message);
+    let answer = seed.lines().concat();
+    let has = |node: &u64| answer.contains(&format!("n{node} alive"));
+    assert_eq!(Vec::from_iter((2..=1003).filter(has)), [1001, 1002, 1003], "{answer}");
+}
+
+#[test]
 fn a_seed_sends_its_own_record_first() {
     let answer = Solo::new(1000).receive(5000, SYNC, &[0], &[]);
     assert!(answer[0].starts_with("-> n5000 Records [n0 alive 5.0]"), "{}", answer[0]);

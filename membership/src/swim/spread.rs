@@ -134,7 +134,7 @@ impl Swim {
 const TRANSMISSION_MULT: u32 = 4;
 
 /// The number of pending updates from which on newcomers are not gossiped.
-const NEWCOMERS_MAX: usize = 64;
+const NEWCOMERS_MAX: usize = 16;
 
 const ROUNDS_PER_INTERVAL: u32 = 5;
 

@@ -1,7 +1,7 @@
 //! Fetches the records that gossip has missed, in a sweep over the table of one peer.
 //!
 //! ```text
-//! Sync: position 0, sums -->                  the peer skips groups with equal sums
+//! Sync: position 0, sums -->                  the peer skips records that the sums cover
 //!                        <-- Records: 0       position 0: a second packet follows
 //!                        <-- Records: p
 //! Sync: position p, sums -->                  the asking node controls the rate
@@ -76,18 +76,15 @@ impl Swim {
     ) {
         // A tombstone must not return to a node that has already forgotten it.
         let first_young = self.now + self.config.forget_after / 2;
-        let is_young =
-            |swim: &Self, node| swim.tombstones.rank(node).is_none_or(|at| first_young < at);
         for (owed, is_last) in [(owed, false), (&[], true)] {
             // No position is longer than `END`, so the packet has room for each of them.
             let mut draft = self.draft(Body::Records { position: END }, owed);
             let first = std::mem::replace(&mut position, END);
-            let groups = self.table.groups.iter().enumerate();
-            let records = groups
-                .filter(|(at, _)| first >> 24 <= *at as u64 && sums[*at] != self.table.sums[*at])
-                .flat_map(|(at, group)| ((at as u64) << 24..).zip(group))
+            let records = (0..GROUPS)
+                .filter(|at| first >> 24 <= *at as u64)
+                .flat_map(|at| self.table.after_sum(at, sums[at]))
                 .filter(|(at, it)| first <= *at && !owed.contains(&it.node))
-                .filter(|(_, member)| is_young(self, member.node));
+                .filter(|(_, it)| self.tombstones.rank(it.node).is_none_or(|at| first_young < at));
             for (at, member) in records {
                 let has_room = self.add(&mut draft, member);
                 if !has_room {

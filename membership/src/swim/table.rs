@@ -65,14 +65,16 @@ impl Table {
             self.local = member.clone();
         }
         let added = hash(&member);
+        // A sweep fills the groups in order, so the one before predicts the length of this one.
+        let expected = self.groups[(group_of(node) + GROUPS - 1) % GROUPS].len();
         let group = &mut self.groups[group_of(node)];
         let place = *self.places.entry(node).or_insert(group.len());
         let old = if let Some(old) = group.get_mut(place) {
             Some(std::mem::replace(old, member))
         } else {
-            if group.len() == group.capacity() {
+            if place == group.capacity() {
                 // Records are most of the memory of a node, so a group does not double.
-                group.reserve_exact(2 + group.len() / 4);
+                group.reserve_exact(expected.saturating_sub(place).max(2 + place / 4));
             }
             group.push(member);
             None
@@ -97,9 +99,7 @@ impl Table {
         let Some(place) = self.places.remove(&node) else { return };
         let group = &mut self.groups[group_of(node)];
         group.swap_remove(place);
-        if let Some(moved) = group.get(place) {
-            self.places.insert(moved.node, place);
-        }
+        self.places.extend(group.get(place).map(|moved| (moved.node, place)));
     }
 
     /// Returns a random peer that was not probed in this round: one step of a shuffle.
@@ -116,6 +116,18 @@ impl Table {
 
     pub(super) fn get(&self, node: NodeId) -> Option<&Member> {
         Some(&self.groups[group_of(node)][*self.places.get(&node)?])
+    }
+
+    /// Returns the records of the group `at` that a peer with the sum `sum` may lack, each with its
+    /// position. A peer that has copied the group earlier has the sum of its beginning.
+    pub(super) fn after_sum(&self, at: usize, sum: u32) -> impl Iterator<Item = (u64, &Member)> {
+        let group = &self.groups[at];
+        let (mut known, mut rest) = (group.len(), self.sums[at].wrapping_sub(sum));
+        while rest != 0 && 0 < known {
+            known -= 1;
+            rest = rest.wrapping_sub((hash(&group[known]) & 0xffff_ffff) as u32);
+        }
+        ((at as u64) << 24..).zip(group).skip(known)
     }
 
     pub(super) fn is_up(&self, node: NodeId) -> bool {
@@ -178,11 +190,8 @@ impl Hasher for WordHash {
 
     /// Reads little-endian words, and fills the last one with zeros.
     fn write(&mut self, bytes: &[u8]) {
-        for chunk in bytes.chunks(8) {
-            let mut word = [0; 8];
-            word[..chunk.len()].copy_from_slice(chunk);
-            self.write_u64(u64::from_le_bytes(word));
-        }
+        let word = |chunk: &[u8]| chunk.iter().rfold(0, |word, byte| word << 8 | u64::from(*byte));
+        bytes.chunks(8).for_each(|chunk| self.write_u64(word(chunk)));
     }
 
     fn finish(&self) -> u64 {
