@@ -104,7 +104,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ),
     ("quorate-coordination", &["quorate-core", "quorate-consensus", "quorate-clocks"]),
     ("quorate-crdt", &["quorate-core", "quorate-clocks"]),
-    ("quorate-transactions", &["quorate-core", "quorate-clocks"]),
+    ("quorate-transactions", &["quorate-core", "quorate-clocks", "quorate-transport"]),
 ];
 
 const LEAF: &[&str] = &["quorate-core"];

@@ -1,0 +1,155 @@
+//! The steps of a saga, and their order.
+
+use std::collections::BTreeMap;
+
+use thiserror::Error;
+
+use self::DefinitionError::{Misplaced, Repeated, Steps, Unknown};
+
+/// The graph of a saga. Each step names the steps that it comes after, which must be added before
+/// it. Steps without a path between them run concurrently.
+///
+/// All undoable steps come before the pivot, and all retryable steps after it, directly or not. To
+/// share steps between sagas, write a function that adds them.
+///
+/// # Examples
+///
+/// Try-confirm-cancel (TCC) is a saga whose pivot has no work:
+///
+/// ```
+/// use quorate_transactions::saga::Definition;
+///
+/// let order = Definition::new("order")
+///     .step("reserve stock", &[])
+///     .step("reserve credit", &[])
+///     .pivot("decide", &["reserve stock", "reserve credit"])
+///     .retryable("confirm stock", &["decide"])
+///     .retryable("confirm credit", &["decide"]);
+/// ```
+#[derive(Clone, Debug, Eq, PartialEq)]
+#[must_use = "a definition does nothing before it is in a `Config`"]
+pub struct Definition {
+    pub(super) name: String,
+    steps: Vec<(String, Kind, Vec<String>)>,
+}
+
+/// The first mistake of a [`Definition`]. The texts are names of steps.
+#[derive(Clone, Debug, Eq, Error, PartialEq)]
+#[non_exhaustive]
+pub enum DefinitionError {
+    /// The definition has no step, or more than this limit, `max_steps`.
+    #[error("it needs 1 to {0} steps")]
+    Steps(usize),
+    /// A list `after` names a step that was not added before.
+    #[error("the step `{0}` is unknown: add it before the steps that come after it")]
+    Unknown(String),
+    /// Two steps have one name, or a list `after` has a name twice.
+    #[error("the step `{0}` is named twice")]
+    Repeated(String),
+    /// The step is a second pivot, or is undoable and not before the pivot, or is retryable and not
+    /// after a pivot.
+    #[error("the step `{0}` is misplaced: undoable steps lead to one pivot, retryable ones follow")]
+    Misplaced(String),
+}
+
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(super) enum Kind {
+    Undoable,
+    Pivot,
+    Retryable,
+}
+
+/// A valid definition, with the positions of steps instead of their names.
+#[derive(Clone, Debug, Default, Eq, PartialEq)]
+pub(super) struct Graph {
+    pub(super) name: String,
+    /// The hash of all names, kinds and edges, by which an open saga finds its definition.
+    pub(super) hash: u128,
+    pub(super) steps: Vec<Vertex>,
+    pub(super) pivot: Option<usize>,
+}
+
+#[derive(Clone, Debug, Eq, PartialEq)]
+pub(super) struct Vertex {
+    pub(super) name: String,
+    pub(super) kind: Kind,
+    pub(super) after: Vec<usize>,
+    pub(super) before: Vec<usize>,
+}
+
+impl Definition {
+    /// Makes a definition without steps.
+    pub fn new(name: impl Into<String>) -> Self {
+        Self { name: name.into(), steps: Vec::new() }
+    }
+
+    /// Adds a step that is undone if the saga turns back.
+    pub fn step(self, name: impl Into<String>, after: &[&str]) -> Self {
+        self.add(name.into(), Kind::Undoable, after)
+    }
+
+    /// Adds the step that decides the saga. It has no undo, and is repeated until it is done or
+    /// refused.
+    pub fn pivot(self, name: impl Into<String>, after: &[&str]) -> Self {
+        self.add(name.into(), Kind::Pivot, after)
+    }
+
+    /// Adds a step that is repeated until it is done. If it is refused, the saga is parked.
+    pub fn retryable(self, name: impl Into<String>, after: &[&str]) -> Self {
+        self.add(name.into(), Kind::Retryable, after)
+    }
+
+    fn add(mut self, name: String, kind: Kind, after: &[&str]) -> Self {
+        self.steps.push((name, kind, after.iter().map(|name| (*name).to_owned()).collect()));
+        self
+    }
+
+    /// Checks the definition. Takes O((steps + edges) log steps) time.
+    pub(super) fn graph(&self, max_steps: usize) -> Result<Graph, DefinitionError> {
+        if !(1..=max_steps).contains(&self.steps.len()) {
+            return Err(Steps(max_steps));
+        }
+        let mut graph = Graph { name: self.name.clone(), ..Graph::default() };
+        graph.hash = hash(&[self.name.as_bytes()]);
+        let mut positions = BTreeMap::<_, usize>::new();
+        for (index, (name, kind, names)) in self.steps.iter().enumerate() {
+            let mut after = Vec::new();
+            for name in names {
+                let earlier = *positions.get(name).ok_or_else(|| Unknown(name.clone()))?;
+                if graph.steps[earlier].before.last() == Some(&index) {
+                    return Err(Repeated(name.clone()));
+                }
+                graph.steps[earlier].before.push(index);
+                after.push(earlier);
+            }
+            if positions.insert(name, index).is_some() {
+                return Err(Repeated(name.clone()));
+            }
+            after.sort_unstable();
+            let edges: Vec<u8> = after.iter().flat_map(|it| (*it as u64).to_le_bytes()).collect();
+            let parts = [&graph.hash.to_le_bytes(), name.as_bytes(), &[*kind as u8], &edges];
+            graph.hash = hash(&parts);
+            graph.steps.push(Vertex { name: name.clone(), kind: *kind, after, before: Vec::new() });
+        }
+        graph.pivot = graph.steps.iter().position(|it| it.kind == Kind::Pivot);
+        // Without cycles, it is enough that each step has a neighbor on a path to the pivot.
+        let has_other = |list: &[usize], kind| list.iter().any(|it| graph.steps[*it].kind != kind);
+        let misplaced = graph.steps.iter().enumerate().find(|(index, it)| match it.kind {
+            Kind::Undoable => graph.pivot.is_some() && !has_other(&it.before, Kind::Retryable),
+            Kind::Pivot => graph.pivot != Some(*index),
+            Kind::Retryable => !has_other(&it.after, Kind::Undoable),
+        });
+        misplaced.map(|(_, step)| Misplaced(step.name.clone())).map_or(Ok(graph), Err)
+    }
+}
+
+/// Returns the FNV-1a hash with 128 bits of `parts`, each after its length in 8 little-endian bytes.
+pub(super) fn hash(parts: &[&[u8]]) -> u128 {
+    let mut hash = 0x6c62_272e_07bb_0142_62b8_2175_6295_c58d;
+    for part in parts {
+        for byte in (part.len() as u64).to_le_bytes().iter().chain(*part) {
+            hash = (hash ^ u128::from(*byte)).wrapping_mul(1 << 88 | 0x13b);
+        }
+    }
+    hash
+}

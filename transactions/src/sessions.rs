@@ -1,0 +1,169 @@
+//! Recognizes repeated requests by numbers that clients give them.
+//!
+//! Source: Kafka's KIP-98, "Exactly Once Delivery and Transactional Messaging" (2017); Ongaro,
+//! "Consensus: Bridging Theory and Practice" (2014), section 6.3, for the removal of clients.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use quorate_core::DecodeError;
+
+use crate::wire::{Field as _, field, layout, versioned};
+
+/// The last five batches of requests of each client, with their answers.
+///
+/// The result depends only on the order of the calls, so it can be part of a replicated state. Its
+/// `Wire` format is made for snapshots.
+///
+/// A new client replaces the one that has executed nothing for the longest time, if there are too
+/// many. That client is [`Expired`](Offer::Expired) afterwards. Only its batch with the number 0
+/// cannot be told from the first one of a new client, so that batch should have no effect.
+///
+/// # Examples
+///
+/// ```
+/// use quorate_transactions::{Offer, Sessions};
+///
+/// let mut sessions = Sessions::default();
+/// let (client, epoch) = (7, 0);
+/// assert_eq!(sessions.offer(client, epoch, 0, 3), Offer::Execute); // requests 0, 1 and 2
+/// sessions.answer(client, "stored");
+/// assert_eq!(sessions.offer(client, epoch, 0, 3), Offer::Duplicate("stored".into()));
+/// assert_eq!(sessions.offer(client, epoch, 4, 1), Offer::OutOfOrder);
+/// ```
+#[doc(alias("idempotent producer", "client sessions"))]
+#[derive(Clone, Debug, Eq, PartialEq)]
+pub struct Sessions {
+    max_clients: usize,
+    sessions: BTreeMap<u64, Session>,
+    /// The clients by their last use.
+    by_use: BTreeMap<u64, u64>,
+}
+
+/// What a service does with a batch. Only `Execute` has changed the [`Sessions`].
+#[derive(Clone, Debug, Eq, PartialEq)]
+#[expect(clippy::exhaustive_enums, reason = "a service must handle every case")]
+#[must_use = "only `Execute` allows the batch to run"]
+pub enum Offer {
+    /// The batch is new. Run it, and then call [`Sessions::answer`].
+    Execute,
+    /// The batch has run. The bytes are its answer, or empty if it has got none.
+    Duplicate(Bytes),
+    /// The batch does not follow the last one, or repeats one that is older than the last five.
+    OutOfOrder,
+    /// The client has begun a higher epoch. The process that sent this batch must stop.
+    Fenced,
+    /// The client is unknown, and its earlier batches may have run. It must begin again at 0.
+    Expired,
+    /// `first` is above 2^31 - 1, or `count` is not between 1 and 2^31 - 1.
+    Invalid,
+}
+
+#[derive(Clone, Debug, Eq, PartialEq)]
+struct Session {
+    client: u64,
+    last_use: u64,
+    epoch: u16,
+    /// One to [`BATCHES_MAX`] batches, oldest first.
+    batches: Vec<Batch>,
+}
+
+#[derive(Clone, Debug, Eq, PartialEq)]
+struct Batch {
+    first: u32,
+    last: u32,
+    answer: Bytes,
+}
+
+impl Sessions {
+    /// Makes a table for at most `max_clients` clients. The default is 65,536, and 0 counts as 1.
+    #[must_use]
+    pub const fn new(max_clients: usize) -> Self {
+        Self { max_clients, sessions: BTreeMap::new(), by_use: BTreeMap::new() }
+    }
+
+    /// Returns whether a batch of `count` requests may run, whose first one has the number `first`.
+    ///
+    /// A client numbers its requests from 0 in each epoch, and continues with 0 after 2^31 - 1. A
+    /// client that has lost its numbers begins a higher epoch.
+    pub fn offer(&mut self, client: u64, epoch: u16, first: u32, count: u32) -> Offer {
+        if NUMBERS <= first || !(1..NUMBERS).contains(&count) {
+            return Offer::Invalid;
+        }
+        let last = (first + (count - 1)) % NUMBERS;
+        let session = self.sessions.get(&client);
+        let batches = session.filter(|it| it.epoch == epoch).map_or(&[][..], |it| &it.batches);
+        if let Some(batch) = batches.iter().find(|it| it.first == first && it.last == last) {
+            return Offer::Duplicate(batch.answer.clone());
+        }
+        let follows = first == batches.last().map_or(0, |batch| (batch.last + 1) % NUMBERS);
+        match session {
+            None if !follows => return Offer::Expired,
+            Some(session) if epoch < session.epoch => return Offer::Fenced,
+            _ if !follows => return Offer::OutOfOrder,
+            _ => {}
+        }
+        let mut batches = batches[batches.len().saturating_sub(BATCHES_MAX - 1)..].to_vec();
+        batches.push(Batch { first, last, answer: Bytes::new() });
+        let last_use = self.by_use.last_key_value().map_or(0, |(newest, _)| newest + 1);
+        self.insert(Session { client, last_use, epoch, batches });
+        Offer::Execute
+    }
+
+    /// Keeps `answer` for repeats of the last batch of `client`. Returns `false`, and changes
+    /// nothing, if the client is unknown.
+    pub fn answer(&mut self, client: u64, answer: impl Into<Bytes>) -> bool {
+        let batch = self.sessions.get_mut(&client).and_then(|it| it.batches.last_mut());
+        batch.map(|batch| batch.answer = answer.into()).is_some()
+    }
+
+    fn insert(&mut self, session: Session) {
+        self.by_use.insert(session.last_use, session.client);
+        if let Some(old) = self.sessions.insert(session.client, session) {
+            self.by_use.remove(&old.last_use);
+        }
+        if self.max_clients.max(1) < self.sessions.len() {
+            self.by_use.pop_first().map(|(_, oldest)| self.sessions.remove(&oldest));
+        }
+    }
+
+    /// Writes `max_clients`, and the sessions in the order of their last use.
+    fn put_all(&self, out: &mut bytes::BytesMut) {
+        self.max_clients.put(out);
+        self.sessions.len().put(out);
+        self.by_use.values().for_each(|client| self.sessions[client].put(out));
+    }
+
+    fn take_all(input: &mut Bytes) -> Result<Self, DecodeError> {
+        let mut all = Self::new(usize::take(input)?);
+        for (count, session) in Vec::<Session>::take(input)?.into_iter().enumerate() {
+            let is_valid = (1..=BATCHES_MAX).contains(&session.batches.len())
+                && session.batches.iter().all(|it| it.first.max(it.last) < NUMBERS)
+                && all.by_use.last_key_value().is_none_or(|(newest, _)| *newest < session.last_use)
+                && session.last_use < 1 << 63;
+            all.insert(session);
+            // A repeated client, or one too many, has replaced another.
+            if !is_valid || all.sessions.len() == count {
+                return Err(DecodeError::Mismatch { field: "session" });
+            }
+        }
+        Ok(all)
+    }
+}
+
+impl Default for Sessions {
+    fn default() -> Self {
+        Self::new(65_536)
+    }
+}
+
+layout!(struct Session { client, last_use, epoch, batches });
+layout!(struct Batch { first, last, answer });
+field!(Sessions, Sessions::put_all, Sessions::take_all);
+versioned!(Sessions);
+
+/// The number of different request numbers, as in Kafka.
+const NUMBERS: u32 = 1 << 31;
+
+/// The number of batches of a client that are kept, and that the client may have in flight.
+const BATCHES_MAX: usize = 5;

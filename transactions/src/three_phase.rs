@@ -1,0 +1,266 @@
+//! Three-phase commit, for study: an atomic commit that does not block when nodes crash.
+//!
+//! Source: Skeen, "Nonblocking Commit Protocols" (1981).
+//!
+//! ```text
+//! coordinator                    participant     if it hears nothing more
+//!   -- CanCommit { work } -->    votes           aborts
+//!   <-- Vote ----------------
+//!   -- PreCommit ----------->                    sends PreCommit to all others, and commits
+//!   <-- Acknowledge ---------
+//!   -- DoCommit ------------>    commits
+//! ```
+//!
+//! As in the paper, each message arrives once within a known time, and crashed nodes stay away. So there
+//! are no records and no repeats. **A partition or a slow node can split the decision.** In
+//! production, use [`TwoPhaseCommit`](crate::TwoPhaseCommit) over a Raft log instead.
+//!
+//! A coordinator may crash when only some participants have `PreCommit`. They pass it on before
+//! they commit, and the others wait long enough for that. This rule replaces the election of a new
+//! coordinator in the paper.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::convert::Infallible;
+
+use bytes::Bytes;
+use quorate_core::{FetchId, Instant, NodeId, Output, OutputOf, Outputs, Protocol, WriteId};
+
+use crate::Decision::{self, Abort, Commit};
+use crate::retry::Deadlines;
+use crate::two_phase::Role::{self, Coordinator, Participant};
+use crate::two_phase::{CommandError, CommitError, Config, Delivery, Status};
+use crate::wire::{display_as_debug, layout, versioned};
+use crate::{TransactionId as Id, Vote};
+
+/// The coordinator and the participant of one node.
+///
+/// It has the settings and deliveries of [`TwoPhaseCommit`](crate::TwoPhaseCommit). `vote_timeout`
+/// is the longest time from any message to its answer, and must be equal at all nodes. A node that
+/// starts again needs a new id.
+#[doc(alias = "3PC")]
+#[derive(Clone, Debug, PartialEq)]
+pub struct ThreePhaseCommit {
+    config: Config,
+    last_number: u64,
+    open: BTreeMap<Key, Open>,
+    deadlines: Deadlines<Key>,
+    outputs: Outputs<OutputOf<Self>>,
+    ignored: u64,
+    now: Instant,
+}
+
+/// A message between two [`ThreePhaseCommit`] cores.
+#[derive(Clone, Debug, Eq, PartialEq)]
+pub struct Message(Id, Body);
+
+#[derive(Clone, Debug, Eq, PartialEq)]
+enum Body {
+    /// All participants, and the work for this one.
+    CanCommit(Vec<NodeId>, Bytes),
+    /// The vote of the participant.
+    Vote(Decision),
+    PreCommit,
+    Acknowledge,
+    DoCommit,
+    DoAbort,
+}
+
+type Key = (Id, Role);
+
+#[derive(Clone, Debug, Default, PartialEq)]
+struct Open {
+    nodes: Vec<NodeId>,
+    has_pre_commit: bool,
+    /// At the coordinator: the participants that have answered in this phase.
+    answered: BTreeSet<NodeId>,
+    /// At a participant: the bytes of its yes vote.
+    redo: Option<Bytes>,
+}
+
+impl ThreePhaseCommit {
+    /// Makes the core of a node.
+    #[must_use]
+    pub fn new(config: Config) -> Self {
+        let (last_number, open, outputs, ignored, now) = Default::default();
+        Self { config, last_number, open, deadlines: Deadlines::new(), outputs, ignored, now }
+    }
+
+    /// Begins a transaction with one piece of work for each participant.
+    ///
+    /// # Errors
+    ///
+    /// [`CommitError`] if the work is invalid or too many transactions are open.
+    pub fn commit(
+        &mut self,
+        now: Instant,
+        work: impl IntoIterator<Item = (NodeId, Bytes)>,
+    ) -> Result<Id, CommitError> {
+        let work = self.config.collect(work)?;
+        self.now = self.now.max(now);
+        let id = Id { coordinator: self.config.node, start: 1, number: self.last_number + 1 };
+        let nodes = Vec::from_iter(work.keys().copied());
+        self.begin((id, Coordinator), nodes.clone(), 1).ok_or(CommitError::Full)?;
+        self.last_number = id.number;
+        for (node, work) in work {
+            self.outputs.send(node, Message(id, Body::CanCommit(nodes.clone(), work)));
+        }
+        Ok(id)
+    }
+
+    /// Answers a [`Delivery::Prepare`].
+    ///
+    /// # Errors
+    ///
+    /// [`CommandError`] if no vote is due.
+    pub fn vote(&mut self, now: Instant, id: Id, vote: Vote) -> Result<(), CommandError> {
+        self.now = self.now.max(now);
+        let error = CommandError::Status(id, self.status(id));
+        let key = (id, Participant);
+        let open = self.open.get_mut(&key).filter(|it| it.redo.is_none()).ok_or(error)?;
+        let decision = if vote == Vote::No { Abort } else { Commit };
+        match vote {
+            Vote::Yes(redo) => open.redo = Some(redo),
+            _ => _ = self.remove(key),
+        }
+        self.outputs.send(id.coordinator, Message(id, Body::Vote(decision)));
+        Ok(())
+    }
+
+    /// Returns what this node knows about `id`. A decided transaction is `Unknown`.
+    #[must_use]
+    pub fn status(&self, id: Id) -> Status {
+        match self.open.get(&(id, Participant)) {
+            _ if self.open.contains_key(&(id, Coordinator)) => Status::Active,
+            Some(Open { redo: Some(_), .. }) => Status::Prepared,
+            Some(_) => Status::Working,
+            None => Status::Unknown,
+        }
+    }
+
+    /// Returns the number of messages that were ignored.
+    #[must_use]
+    pub const fn ignored(&self) -> u64 {
+        self.ignored
+    }
+
+    /// Handles a message. Returns `None` if it is ignored.
+    fn receive(&mut self, from: NodeId, Message(id, body): Message) -> Option<()> {
+        let is_answer = matches!(body, Body::Vote(_) | Body::Acknowledge);
+        let key = (id, if is_answer { Coordinator } else { Participant });
+        let is_order = from == id.coordinator && !is_answer;
+        if let Body::CanCommit(nodes, work) = body {
+            // Each participant may wait for two round trips, and pass `PreCommit` on in a third.
+            let round_trips = u32::try_from(3 * nodes.len()).ok().filter(|_| is_order)?;
+            self.begin(key, nodes, round_trips)?;
+            self.outputs.deliver(Delivery::Prepare { id, work });
+            return Some(());
+        }
+        let open = self.open.get_mut(&key).filter(|it| is_order || it.nodes.contains(&from))?;
+        match (body, open.has_pre_commit) {
+            (Body::Vote(Commit), false) | (Body::Acknowledge, true) => {
+                open.answered.insert(from);
+                let is_last = open.answered.len() == open.nodes.len();
+                if is_last && open.has_pre_commit {
+                    self.decide(key, Commit);
+                } else if is_last {
+                    open.has_pre_commit = true;
+                    open.answered.clear();
+                    self.deadlines.set(key, self.now + self.config.vote_timeout);
+                    self.send_to_all(key, &Body::PreCommit);
+                }
+            }
+            (Body::PreCommit, false) if open.redo.is_some() => {
+                open.has_pre_commit = true;
+                self.deadlines.set(key, self.now + self.config.vote_timeout.saturating_mul(2));
+                self.outputs.send(id.coordinator, Message(id, Body::Acknowledge));
+            }
+            (Body::DoCommit, _) if is_order && open.redo.is_some() => self.decide(key, Commit),
+            (Body::DoAbort, false) if is_order => self.decide(key, Abort),
+            (Body::Vote(Abort), false) => self.decide(key, Abort),
+            _ => return None,
+        }
+        Some(())
+    }
+
+    /// Opens a transaction, unless it is open or there is no room.
+    fn begin(&mut self, key: Key, nodes: Vec<NodeId>, round_trips: u32) -> Option<()> {
+        let has_room = self.open.len() < self.config.max_transactions;
+        (has_room && !self.open.contains_key(&key)).then_some(())?;
+        self.open.insert(key, Open { nodes, ..Open::default() });
+        self.deadlines.set(key, self.now + self.config.vote_timeout.saturating_mul(round_trips));
+        Some(())
+    }
+
+    fn decide(&mut self, key @ (id, role): Key, decision: Decision) {
+        let is_commit = decision == Commit;
+        if role == Coordinator {
+            self.send_to_all(key, if is_commit { &Body::DoCommit } else { &Body::DoAbort });
+        }
+        let delivery = match self.remove(key).and_then(|open| open.redo) {
+            _ if role == Coordinator => Delivery::Decided { id, decision },
+            Some(redo) if is_commit => Delivery::Commit { id, redo },
+            _ => Delivery::Abort { id },
+        };
+        self.outputs.deliver(delivery);
+    }
+
+    fn remove(&mut self, key: Key) -> Option<Open> {
+        self.deadlines.remove(key);
+        self.open.remove(&key)
+    }
+
+    fn send_to_all(&mut self, key: Key, body: &Body) {
+        let message = Message(key.0, body.clone());
+        self.open[&key].nodes.iter().for_each(|to| self.outputs.send(*to, message.clone()));
+    }
+}
+
+impl Protocol for ThreePhaseCommit {
+    type Message = Message;
+    type Record = Infallible;
+    type Query = Infallible;
+    type Answer = Infallible;
+    type Delivery = Delivery;
+    type Event = Infallible;
+
+    fn handle_message(&mut self, now: Instant, from: NodeId, message: Message) {
+        self.now = self.now.max(now);
+        self.ignored += u64::from(self.receive(from, message).is_none());
+    }
+
+    fn handle_persisted(&mut self, _: Instant, _: WriteId) {}
+
+    fn handle_fetched(&mut self, _: Instant, _: FetchId, _: Infallible) {}
+
+    fn handle_timeout(&mut self, now: Instant) {
+        self.now = self.now.max(now);
+        for key in self.deadlines.due(self.now) {
+            let has_pre_commit = self.open[&key].has_pre_commit;
+            if has_pre_commit && key.1 == Participant {
+                self.send_to_all(key, &Body::PreCommit);
+            }
+            self.decide(key, if has_pre_commit { Commit } else { Abort });
+        }
+    }
+
+    fn poll_output(&mut self) -> Option<OutputOf<Self>> {
+        loop {
+            match self.outputs.poll()? {
+                Output::Send { to, message } if to == self.config.node => self.receive(to, message),
+                output => return Some(output),
+            };
+        }
+    }
+
+    fn poll_timeout(&self) -> Option<Instant> {
+        self.deadlines.next()
+    }
+}
+
+layout!(struct Message { 0, 1 });
+layout!(enum Body {
+    1 => CanCommit(nodes, work), 2 => Vote(decision), 3 => PreCommit, 4 => Acknowledge,
+    5 => DoCommit, 6 => DoAbort
+});
+versioned!(Message);
+display_as_debug!(Message);

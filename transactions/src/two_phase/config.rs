@@ -1,0 +1,123 @@
+//! The settings of atomic commit, and its errors. After an error, nothing has changed.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use bytes::Bytes;
+use quorate_core::NodeId;
+use thiserror::Error;
+
+use super::Status;
+use crate::TransactionId;
+
+/// Settings of a [`TwoPhaseCommit`](super::TwoPhaseCommit). The limits hold for the coordinator and
+/// for the participant of a node separately. Give all nodes the same ones.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+#[non_exhaustive]
+pub struct Config {
+    /// The id of this node.
+    pub node: NodeId,
+    /// The time after which a transaction aborts if a vote is missing. Longer times tolerate slower
+    /// nodes, but keep the locks of the others longer. Default: 5 s.
+    pub vote_timeout: Duration,
+    /// The pause before the first repeat of a message. Default: 100 ms.
+    pub min_pause: Duration,
+    /// The longest pause. Pauses are random, and their ceiling doubles. Default: 10 s.
+    pub max_pause: Duration,
+    /// The maximum number of open transactions. A committed one is open until all participants have
+    /// acknowledged it. Default: 65,536.
+    pub max_transactions: usize,
+    /// The maximum length of the work and the redo of all open transactions. Default: 256 MiB.
+    pub max_bytes: usize,
+    /// The maximum number of participants in a transaction. Default: 256.
+    pub max_participants: usize,
+    /// The maximum length of one piece of work, and of one redo. It must fit into a frame of the
+    /// transport and into a record of the storage. Default: 1 MiB.
+    pub max_work_bytes: usize,
+    /// The number of waiting outputs at which no more messages are sent. Default: 1,000,000.
+    pub max_outputs: usize,
+    /// The number of records after which a node makes a checkpoint by itself, if the application
+    /// has no commit to make durable. Lower values write more and restart faster. Default: 4,096.
+    pub checkpoint_after: usize,
+}
+
+/// Why a core cannot start.
+#[derive(Clone, Copy, Debug, Eq, Error, PartialEq)]
+#[non_exhaustive]
+pub enum ConfigError {
+    /// `vote_timeout` or `min_pause` is 0.
+    #[error("vote_timeout and min_pause must be greater than 0")]
+    ZeroTime,
+    /// The records were written by this other node.
+    #[error("the records belong to {0}: use that id, or the log of this node")]
+    OtherNode(NodeId),
+    /// The records lack a commit that the application has not made durable.
+    #[error("the records lack a commit after the last checkpoint: pass all records of the log")]
+    Incomplete,
+}
+
+/// Why a transaction has not begun.
+#[derive(Clone, Copy, Debug, Eq, Error, PartialEq)]
+#[non_exhaustive]
+pub enum CommitError {
+    /// There are no participants, or more than this limit.
+    #[error("a transaction needs work for 1 to {0} nodes")]
+    Participants(usize),
+    /// This node has two pieces of work.
+    #[error("{0} has two pieces of work: join them")]
+    Repeated(NodeId),
+    /// A piece of work is longer than this limit.
+    #[error("a piece of work has more than {0} bytes: split it, or raise max_work_bytes")]
+    TooLarge(usize),
+    /// `max_transactions` or `max_bytes` is reached, for example because a participant is down.
+    #[error("too many transactions are open: try again later")]
+    Full,
+}
+
+/// Why a command for an open transaction was refused.
+#[derive(Clone, Copy, Debug, Eq, Error, PartialEq)]
+#[non_exhaustive]
+pub enum CommandError {
+    /// The transaction has this status in the role that the command concerns. It is `Unknown` for
+    /// finished transactions, and for those of other nodes.
+    #[error("the command is too early, too late or at the wrong node: {0} is {1:?} here")]
+    Status(TransactionId, Status),
+    /// The redo of a vote is longer than this, the room within `max_work_bytes` and `max_bytes`.
+    #[error("the redo has more than {0} bytes: vote no")]
+    TooLarge(usize),
+}
+
+impl Config {
+    /// Returns the default settings for the node `node`.
+    #[must_use]
+    pub const fn new(node: NodeId) -> Self {
+        Self {
+            node,
+            vote_timeout: Duration::from_secs(5),
+            min_pause: Duration::from_millis(100),
+            max_pause: Duration::from_secs(10),
+            max_transactions: 65_536,
+            max_bytes: 256 << 20,
+            max_participants: 256,
+            max_work_bytes: 1 << 20,
+            max_outputs: 1_000_000,
+            checkpoint_after: 4096,
+        }
+    }
+
+    /// Returns the work of a new transaction by node, if it is within the limits.
+    pub(crate) fn collect(
+        &self,
+        work: impl IntoIterator<Item = (NodeId, Bytes)>,
+    ) -> Result<BTreeMap<NodeId, Bytes>, CommitError> {
+        let mut by_node = BTreeMap::new();
+        for (node, work) in work.into_iter().take(self.max_participants.saturating_add(1)) {
+            if self.max_work_bytes < work.len() {
+                return Err(CommitError::TooLarge(self.max_work_bytes));
+            }
+            by_node.insert(node, work).map_or(Ok(()), |_| Err(CommitError::Repeated(node)))?;
+        }
+        let is_valid = (1..=self.max_participants).contains(&by_node.len());
+        is_valid.then_some(by_node).ok_or(CommitError::Participants(self.max_participants))
+    }
+}
