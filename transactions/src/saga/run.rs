@@ -61,12 +61,12 @@ impl Sagas {
     /// # Errors
     ///
     /// [`OpenError`] if `config` is invalid, or the records cannot be read.
-    pub fn over<F: Future<Output = Result<Bytes, StepError>>>(
+    pub fn over<F: Future<Output = Result<Bytes, StepError>> + Send>(
         config: Config,
         storage: impl Storage<Record, Query = Infallible, Answer = Infallible>,
         timer: impl Timer,
-        act: impl Fn(Task) -> F,
-    ) -> Result<(Self, impl Future<Output = Result<(), DriveError>>), OpenError> {
+        act: impl Fn(Task) -> F + Send + Sync,
+    ) -> Result<(Self, impl Future<Output = Result<(), DriveError>> + Send), OpenError> {
         let (timeout, max_commands) = (config.attempt_timeout, config.max_open.max(BATCH));
         let mut failure = None;
         let records = storage.replay().map_while(|it| it.map_err(|it| failure = Some(it)).ok());
@@ -82,7 +82,7 @@ impl Sagas {
                 attempt(begun.ok(), timer.sleep_until(timer.now() + timeout)).map(|it| (task, it))
             });
             let results = attempts.buffer_unordered(usize::MAX).ready_chunks(BATCH);
-            let reported = results.for_each(|batch| report(batch, &handle, &timer));
+            let reported = results.for_each(|batch| report(batch, &handle, &timer)).boxed();
             let driven = drive(host, Network::new().join(NodeId(0)), storage, Borrowed(&timer));
             future::try_join(driven, reported.map(Ok)).await.map(drop)
         };
