@@ -2,45 +2,40 @@
 //! only once.
 //!
 //! Raft does not recognize repeated requests: a change that is proposed twice is in the log twice.
-//! Each change therefore has the id of its client and a number, and each node remembers the last
-//! answer to each client (Ongaro's thesis, section 6.3).
+//! Each change therefore has the id of its client and a number, and each node keeps the last
+//! answers to each client in its `Sessions` (Ongaro's thesis, section 6.3).
 //!
 //! Run with `cargo run --example consensus_sessions`.
 
-use std::collections::BTreeMap;
 use std::error::Error;
 use std::time::Duration;
 
+use bytes::Buf as _;
 use quorate_consensus::raft::{Config, Delivery};
 use quorate_consensus::{Membership, NodeId, Payload};
 use quorate_examples::cluster::Cluster;
+use quorate_transactions::{Offer, Sessions};
 
 /// The replicated state of one node.
 #[derive(Debug, Default)]
 struct Account {
     balance: u64,
-    /// The last change of each client.
-    sessions: BTreeMap<u64, Session>,
-}
-
-/// The last change of a client, and the answer to it.
-#[derive(Debug)]
-struct Session {
-    number: u64,
-    answer: u64,
+    /// The last changes of each client, with their answers.
+    sessions: Sessions,
 }
 
 impl Account {
     /// Adds `amount`, unless this change was applied before. Returns the balance after the change.
-    fn deposit(&mut self, client: u64, number: u64, amount: u64) -> u64 {
-        if let Some(last) = self.sessions.get(&client)
-            && number <= last.number
-        {
-            return last.answer;
+    fn deposit(&mut self, client: u64, number: u32, amount: u64) -> Result<u64, Box<dyn Error>> {
+        match self.sessions.offer(client, EPOCH, number, 1) {
+            Offer::Execute => {
+                self.balance += amount;
+                self.sessions.answer(client, self.balance.to_be_bytes().to_vec());
+                Ok(self.balance)
+            }
+            Offer::Duplicate(mut answer) => Ok(answer.try_get_u64()?),
+            refused => Err(format!("change {number} of client {client}: {refused:?}").into()),
         }
-        self.balance += amount;
-        self.sessions.insert(client, Session { number, answer: self.balance });
-        self.balance
     }
 }
 
@@ -50,7 +45,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     founders.nodes().for_each(|id| cluster.start(Config::new(id), &founders));
     cluster.wait(Duration::from_secs(3));
 
-    let change = "client=7 number=1 amount=100";
+    let change = "client=7 number=0 amount=100";
     let first = cluster.leader().ok_or("there is no leader")?;
     cluster.with(first, |raft, now| raft.propose(now, change.into()))?;
     cluster.settle();
@@ -71,7 +66,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         for entry in entries {
             if let Payload::Data(data) = &entry.payload {
                 let [client, number, amount] = parse(data).ok_or("not a deposit")?;
-                answer = account.deposit(client, number, amount);
+                answer = account.deposit(client, number.try_into()?, amount)?;
                 times += 1;
             }
         }
@@ -86,3 +81,6 @@ fn parse(data: &[u8]) -> Option<[u64; 3]> {
     let mut numbers = text.split(' ').map(|field| field.split_once('=')?.1.parse().ok());
     Some([numbers.next()??, numbers.next()??, numbers.next()??])
 }
+
+/// A client begins a higher epoch only if it has lost its numbers.
+const EPOCH: u16 = 0;

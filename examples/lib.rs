@@ -1,4 +1,4 @@
-//! Code that several examples share: Raft nodes in one process.
+//! Code that several examples share: Raft nodes in one process, and child processes.
 
 /// The README of the workspace. Its example is compiled and run as a test.
 #[cfg(doctest)]
@@ -7,3 +7,4 @@ pub struct FrontPage;
 
 pub mod cluster;
 mod held;
+pub mod process;
