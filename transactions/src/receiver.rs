@@ -84,13 +84,9 @@ pub enum Begin {
     Mismatch,
 }
 
-/// A finished request. It is stored by `Wire`.
+/// The key, the fingerprint and the answer of a finished request. It is stored by `Wire`.
 #[derive(Clone, Debug, Eq, PartialEq)]
-pub struct Record {
-    key: Bytes,
-    fingerprint: u64,
-    answer: Bytes,
-}
+pub struct Record(Bytes, u64, Bytes);
 
 /// A limit is reached. Nothing has changed: try again when older keys have expired.
 #[derive(Clone, Copy, Debug, Eq, Error, PartialEq)]
@@ -155,7 +151,7 @@ impl Receiver {
     ) -> Result<Record, NotInFlight> {
         let found = self.entries.get_key_value(key.as_ref());
         let Some((key, (fingerprint, None))) = found else { return Err(NotInFlight) };
-        let record = Record { key: key.clone(), fingerprint: *fingerprint, answer: answer.into() };
+        let record = Record(key.clone(), *fingerprint, answer.into());
         self.restore(now, record.clone());
         Ok(record)
     }
@@ -169,7 +165,7 @@ impl Receiver {
 
     /// Adds a stored record after a restart, regardless of the limits. Its retention begins again.
     pub fn restore(&mut self, now: Instant, record: Record) {
-        let Record { key, fingerprint, answer } = record;
+        let Record(key, fingerprint, answer) = record;
         // A key has a second record if it was used again after its retention.
         if self.remove(&key).is_none() {
             self.finished.push_back((now + self.config.retention, key.clone()));
@@ -180,9 +176,7 @@ impl Receiver {
 
     /// Returns the records of the keys that are kept. They can replace all stored records.
     pub fn records(&self) -> impl Iterator<Item = Record> {
-        self.entries.iter().filter_map(|(key, (fingerprint, answer))| {
-            Some(Record { key: key.clone(), fingerprint: *fingerprint, answer: answer.clone()? })
-        })
+        self.entries.iter().filter_map(|(key, it)| Some(Record(key.clone(), it.0, it.1.clone()?)))
     }
 
     /// Removes a key, and returns its answer if it has one.
@@ -200,5 +194,5 @@ impl Default for Config {
     }
 }
 
-layout!(struct Record { key, fingerprint, answer });
+layout!(struct Record { 0, 1, 2 });
 versioned!(Record);

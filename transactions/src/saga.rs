@@ -99,8 +99,8 @@ pub enum Outcome {
     /// that names the step that has used up its attempts.
     Undone(Bytes),
     /// The saga is neither done nor undone, and waits for a [`Resolution`]. An undo has used up its
-    /// attempts, a retryable step was refused, or the definition is missing. An abandoned saga keeps
-    /// this outcome.
+    /// attempts, a retryable step was refused, or the definition is missing. An abandoned saga
+    /// keeps this outcome.
     Parked,
 }
 
@@ -158,7 +158,8 @@ impl Executor {
     ///
     /// # Errors
     ///
-    /// [`StartError`] if the name is unknown, the id belongs to another saga, or a limit is reached.
+    /// [`StartError`] if the name is unknown, the id belongs to another saga, or a limit is
+    /// reached.
     pub fn start(
         &mut self,
         now: Instant,
@@ -193,7 +194,7 @@ impl Executor {
     /// Reports the result of `task`. The output of an undo is dropped.
     ///
     /// A step that is refused after an attempt with unknown effect is undone, because that attempt
-    /// may still arrive.
+    /// may still arrive. Attempts before a restart are not known, so a refusal must be final.
     ///
     /// # Errors
     ///
@@ -211,18 +212,16 @@ impl Executor {
         let limit = if task.is_undo { config.undo_attempts } else { config.step_attempts };
         let is_limited = saga.graph.steps[task.index].kind == Kind::Undoable;
         let is_last = saga.is_stopped(task.index) || (is_limited && limit <= task.attempt);
-        let step = &mut saga.steps[task.index];
         let fits = |bytes: &Bytes| !task.is_undo && bytes.len() <= config.max_output_bytes;
         let (end, bytes) = match result {
             Ok(_) if task.is_undo => (End::Done, Bytes::new()),
             Ok(output) if fits(&output) => (End::Done, output),
             Err(StepError::Refused(message)) if fits(&message) => {
-                (if step.is_uncertain { End::RefusedLate } else { End::Refused }, message)
+                (if task.attempt == 1 { End::Refused } else { End::RefusedLate }, message)
             }
             _ if is_last => (End::Exhausted, Bytes::new()),
             _ => {
-                step.is_running = false;
-                step.is_uncertain = true;
+                saga.steps[task.index].is_running = false;
                 let seed = task.number.rotate_left(32) ^ task.index as u64;
                 let at = self.now + pause(config.min_pause, config.max_pause, seed, task.attempt);
                 self.deadlines.set((task.id, task.number, task.index), at);
@@ -322,7 +321,7 @@ impl Executor {
         let step = &mut saga.steps[index];
         if is_stopped && step.attempts != 0 {
             self.change(id, Change::Step(index, End::Exhausted, Bytes::new()));
-        } else if is_stopped && !step.is_uncertain {
+        } else if is_stopped && !step.is_restored {
             self.change(id, Change::Step(index, End::NotRun, Bytes::new()));
         } else {
             step.attempts = step.attempts.saturating_add(1);

@@ -11,8 +11,8 @@
 //!   -- DoCommit ------------>    commits
 //! ```
 //!
-//! As in the paper, each message arrives once within a known time, and crashed nodes stay away. So there
-//! are no records and no repeats. **A partition or a slow node can split the decision.** In
+//! As in the paper, each message arrives once within a known time, and crashed nodes stay away. So
+//! there are no records and no repeats. **A partition or a slow node can split the decision.** In
 //! production, use [`TwoPhaseCommit`](crate::TwoPhaseCommit) over a Raft log instead.
 //!
 //! A coordinator may crash when only some participants have `PreCommit`. They pass it on before

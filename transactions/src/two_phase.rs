@@ -116,8 +116,8 @@ pub enum Delivery {
 #[non_exhaustive]
 pub enum Event {
     /// An operator at the node has decided otherwise than the coordinator, so the data must be
-    /// repaired by hand. The coordinator reports this when it is told. The participant reports it
-    /// again at each start, until [`forget`](TwoPhaseCommit::forget).
+    /// repaired by hand. The coordinator reports this each time that it is told. The participant
+    /// reports it at each start, until [`forget`](TwoPhaseCommit::forget).
     Mixed(TransactionId, NodeId),
 }
 
@@ -259,6 +259,6 @@ impl Protocol for TwoPhaseCommit {
 
 display_as_debug!(Delivery, Event, Message, Record);
 
-/// The first write of a core, which makes its start durable. Until then, a crash would make the next
-/// start use the same ids.
+/// The first write of a core, which makes its start durable. Until then, a crash would make the
+/// next start use the same ids.
 const STARTED: WriteId = WriteId(1);

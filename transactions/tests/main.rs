@@ -1,1 +1,15 @@
-//! x
+//! The tests of this crate. Run one module with `cargo test -p quorate-transactions MODULE::`.
+
+#![expect(clippy::unwrap_used, reason = "a panic in a function of a test fails that test")]
+
+mod cluster;
+mod conformance;
+mod exhaustive;
+mod properties;
+mod saga;
+#[cfg(feature = "driver")]
+mod sagas;
+mod scripts;
+mod simulation;
+mod solo;
+mod two_phase;

@@ -19,7 +19,7 @@ pub(crate) use list::findings;
 use workshop::{Verdict, Workshop};
 
 /// The values of the argument `family`.
-pub const NAMES: [&str; 13] = [
+pub const NAMES: [&str; 14] = [
     "node",
     "kv",
     "raft",
@@ -29,6 +29,7 @@ pub const NAMES: [&str; 13] = [
     "membership",
     "partitioning",
     "resilience",
+    "transactions",
     "transport",
     "wal",
     "check",

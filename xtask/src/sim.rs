@@ -192,6 +192,13 @@ const FAMILIES: &[Family] = &[
         seeds: 20,
     },
     Family {
+        name: "transactions",
+        package: "quorate-transactions",
+        dir: "transactions",
+        filter: "",
+        seeds: 200,
+    },
+    Family {
         name: "transport",
         package: "quorate-transport",
         dir: "transport",

@@ -143,7 +143,8 @@ impl Definition {
     }
 }
 
-/// Returns the FNV-1a hash with 128 bits of `parts`, each after its length in 8 little-endian bytes.
+/// Returns the FNV-1a hash with 128 bits of `parts`, each after its length in 8 little-endian
+/// bytes.
 pub(super) fn hash(parts: &[&[u8]]) -> u128 {
     let mut hash = 0x6c62_272e_07bb_0142_62b8_2175_6295_c58d;
     for part in parts {

@@ -50,8 +50,8 @@ pub(super) struct Step {
     blockers: usize,
     /// The attempts in this run of the executor.
     pub(super) attempts: u32,
-    /// Whether an attempt without a result may have reached the service.
-    pub(super) is_uncertain: bool,
+    /// Whether the step may have run before this executor started.
+    pub(super) is_restored: bool,
 }
 
 impl Instance {

@@ -8,8 +8,8 @@ use super::{Executor, Outcome, SagaId};
 
 /// The state of a saga. It has no steps if the executor lacks its definition.
 ///
-/// `{}` prints one line, such as `flight=done card=started outcome=running`. `{:#}` draws a tree, in
-/// which each step is below the last one that it comes after:
+/// `{}` prints one line, such as `flight=done card=started outcome=running`. `{:#}` draws a tree,
+/// in which each step is below the last one that it comes after:
 ///
 /// ```text
 /// saga 17: undone
@@ -47,8 +47,8 @@ pub enum StepState {
 }
 
 impl Executor {
-    /// Returns the state of the saga `id`, or `None` if it is unknown. The last changes of its steps
-    /// may not be durable yet.
+    /// Returns the state of the saga `id`, or `None` if it is unknown. The last changes of its
+    /// steps may not be durable yet.
     #[must_use]
     pub fn progress(&self, id: SagaId) -> Option<Progress> {
         let (graph, states) = if let Some(saga) = self.open.get(&id) {

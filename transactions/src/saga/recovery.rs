@@ -73,7 +73,8 @@ impl Executor {
         Ok(executor)
     }
 
-    /// Writes all sagas anew if most records are obsolete, so that a parked one does not keep the log.
+    /// Writes all sagas anew if most records are obsolete, so that a parked one does not keep the
+    /// log.
     pub(super) fn rewrite_if_due(&mut self) {
         let needed = self.change_count + self.known.len();
         if self.journal.record_count <= self.config.rewrite_after.max(2 * needed + 1) {
@@ -131,8 +132,8 @@ impl Executor {
         let graph = self.graphs.iter().find(|graph| graph.hash == *hash);
         let mut saga = graph.cloned().and_then(replay).or_else(|| replay(missing.into()))?;
         let ready = Vec::from_iter((0..saga.steps.len()).filter(|it| saga.steps[*it].is_active));
-        // These steps may have run. If the saga has turned back, they run again and are then undone.
-        ready.iter().for_each(|index| saga.steps[*index].is_uncertain = saga.is_stopped(*index));
+        // These steps may have run, so they run again even if the saga turns back.
+        ready.iter().for_each(|index| saga.steps[*index].is_restored = true);
         if saga.is_parked() {
             let index = (0..saga.steps.len()).find(|index| saga.is_parked_at(*index));
             let step = index.map(|index| saga.graph.steps[index].name.clone());

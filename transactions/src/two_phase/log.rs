@@ -115,8 +115,8 @@ impl TwoPhaseCommit {
         Some(delivery)
     }
 
-    /// Writes the open transactions anew, if more than `min_records` records have been written since
-    /// the last time, and if that costs less than these records did.
+    /// Writes the open transactions anew, if more than `min_records` records have been written
+    /// since the last time, and if that costs less than these records did.
     pub(super) fn rewrite(&mut self, min_records: usize) {
         self.cut_if_applied();
         let cost = self.transactions.len() + self.branches.len() + self.redo_bytes / RECORD_BYTES;

@@ -98,12 +98,11 @@ impl TwoPhaseCommit {
         // A later branch belongs to a core that has replaced this one, and may still be open there.
         let is_valid = number <= self.counters.branch && (number, decision) != (ANY_BRANCH, Commit);
         is_valid.then_some(())?;
+        let (to, last_write) = (id.coordinator, self.journal.last_write);
         let branch = self.branch(id, |it| [it.branch.number, ANY_BRANCH].contains(&number));
         match (branch.ok().map(|it| it.phase), decision) {
             // The branch is finished. A core that was replaced never completes its last write.
-            (None, Commit) => {
-                self.send(id.coordinator, Message(id, Body::Acknowledge), self.journal.last_write);
-            }
+            (None, Commit) => self.send(to, Message(id, Body::Acknowledge), last_write),
             (Some(Working), _) => {
                 self.remove_branch(id);
                 self.outputs.deliver(Delivery::Abort { id });
@@ -116,14 +115,14 @@ impl TwoPhaseCommit {
             }
             (Some(Resolved(own)), _) if own == decision => self.enter(id, Forgotten(own)),
             (Some(Resolved(own)), _) => self.enter(id, Mixed(own)),
-            (Some(Mixed(Abort)), Commit) => self.report(id),
+            (Some(Mixed(Abort)), Commit) => self.send(to, Message(id, Body::Mixed), last_write),
             _ => return None,
         }
         Some(())
     }
 
-    /// Tells the coordinator the phase of a branch, once it is durable. Work without a vote is given
-    /// up.
+    /// Tells the coordinator the phase of a branch, once it is durable. Work without a vote is
+    /// given up.
     pub(super) fn report(&mut self, id: Id) {
         let Some(open) = self.branches.get_mut(&id) else { return };
         open.attempts = open.attempts.saturating_add(1);

@@ -26,8 +26,8 @@ pub(super) enum Body {
 
 /// A record of a [`TwoPhaseCommit`](super::TwoPhaseCommit).
 ///
-/// It begins with the start of the node that wrote it, so that recovery can skip the late records of
-/// a core that was replaced.
+/// It begins with the start of the node that wrote it, so that recovery can skip the late records
+/// of a core that was replaced.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Record(pub(super) u64, pub(super) Entry);
 

@@ -31,6 +31,7 @@ pub(super) fn check(tree: &Tree) -> Vec<String> {
 /// Returns whether the line begins a decoder.
 fn is_decoder(line: &str) -> bool {
     let is_wire = line.starts_with("impl") && line.contains("Wire for ");
+    let is_wire = is_wire || line.starts_with("versioned!(");
     let is_public = line.trim_start().starts_with("pub");
     is_wire
         || is_public
@@ -82,6 +83,12 @@ const TARGETS: &[(&str, &str)] = &[
     ("sim/src/maelstrom/message.rs", "sim_maelstrom"),
     ("sim/src/plan/json.rs", "sim_plan"),
     ("sim/src/recording/read.rs", "sim_recording"),
+    ("transactions/src/receiver.rs", "transactions_forms"),
+    ("transactions/src/saga/record.rs", "transactions_sagas"),
+    ("transactions/src/sessions.rs", "transactions_forms"),
+    ("transactions/src/three_phase.rs", "transactions_commits"),
+    ("transactions/src/transaction.rs", "transactions_forms"),
+    ("transactions/src/two_phase/wire.rs", "transactions_commits"),
     ("transport/src/frame/decoder.rs", "transport_frame"),
     ("transport/src/frame/hello.rs", "transport_hello"),
     ("transport/src/trace.rs", "transport_trace"),

@@ -1,0 +1,180 @@
+//! Published tables, and the stored bytes of all formats.
+//!
+//! The tables are in `tests/vectors/transactions.json`. If the environment variable
+//! `QUORATE_VECTORS` names a folder with a file of that name, its tables are checked, too.
+
+use std::collections::BTreeSet;
+use std::fmt::{Debug, Write as _};
+use std::path::PathBuf;
+
+use bytes::Bytes;
+use quorate_core::{DecodeError, Instant, Wire};
+use quorate_transactions::saga::{self, Definition, Resolution, SagaId, StepError};
+use quorate_transactions::{
+    Barrier, Operation, Receiver, Sessions, ThreePhaseCommit, TransactionId, TwoPhaseCommit,
+    receiver, three_phase, two_phase,
+};
+use serde_json::Value;
+
+use crate::cluster::{Cluster, Core, encode};
+use crate::scripts::{gate_name, offer_name};
+use crate::solo::{ID, Solo};
+
+/// Returns the block `name` of each file of vectors.
+pub(crate) fn blocks(name: &str) -> Vec<Value> {
+    let own = PathBuf::from(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/vectors"));
+    let folders = [Some(own), std::env::var_os("QUORATE_VECTORS").map(PathBuf::from)];
+    let paths = folders.into_iter().flatten().map(|folder| folder.join("transactions.json"));
+    let block = |path: PathBuf| {
+        let text = std::fs::read_to_string(path).expect("the vectors are readable");
+        let all: Value = serde_json::from_str(text.trim_start_matches('\u{feff}')).expect("JSON");
+        all.get(name).cloned()
+    };
+    let blocks: Vec<_> = paths.filter(|path| path.exists()).filter_map(block).collect();
+    assert!(!blocks.is_empty(), "no file has {name}");
+    blocks
+}
+
+#[test]
+fn barriers_give_the_published_answers() {
+    for (requests, expected) in blocks("barrier").iter().flat_map(|it| it.as_object().unwrap()) {
+        let mut barrier = Barrier::default();
+        let operation = |letter| match letter {
+            'T' => Operation::Try,
+            'C' => Operation::Confirm,
+            _ => Operation::Cancel,
+        };
+        let gates = requests.chars().map(|letter| gate_name(barrier.enter(operation(letter))));
+        assert_eq!(Value::from_iter(gates), *expected, "{requests}");
+    }
+}
+
+#[test]
+fn sessions_give_the_published_answers() {
+    for row in blocks("sequence_window").iter().flat_map(|it| it.as_array().unwrap()) {
+        let mut sessions = Sessions::default();
+        let batches: Vec<(u16, u32, u32)> =
+            serde_json::from_value(row["epoch_first_count"].clone()).unwrap();
+        let offers = batches.into_iter().map(|it| offer_name(&sessions.offer(1, it.0, it.1, it.2)));
+        assert_eq!(Value::from_iter(offers), row["answers"], "{row}");
+    }
+}
+
+/// Lines of a format, hexadecimal bytes and their meaning, as format version 1 has them.
+const STORED: &str = include_str!("vectors/version_1.txt");
+
+fn line(format: &str, value: &(impl Wire + Debug)) -> String {
+    let hex = encode(value).iter().fold(String::new(), |mut hex, byte| {
+        _ = write!(hex, "{byte:02x}");
+        hex
+    });
+    format!("{format} {hex} {value:?}")
+}
+
+fn reread<T: Wire + Debug>(format: &str, bytes: &Bytes) -> String {
+    for length in 0..bytes.len() {
+        assert!(T::decode(&mut bytes.slice(..length)).is_err(), "{length} bytes of {bytes:?}");
+    }
+    let mut newer = Bytes::from([&[2], &bytes[1..]].concat());
+    let error = DecodeError::UnknownKind { field: "version", found: 2 };
+    assert_eq!(T::decode(&mut newer).err(), Some(error));
+    line(format, &crate::cluster::decode::<T>(bytes.clone()))
+}
+
+#[test]
+fn stored_bytes_keep_their_meaning() {
+    for stored in STORED.lines() {
+        let [format, hex, ..] = stored.split(' ').collect::<Vec<_>>()[..] else {
+            panic!("{stored}")
+        };
+        let byte = |at| u8::from_str_radix(&hex[at..at + 2], 16).unwrap();
+        let bytes = (0..hex.len()).step_by(2).map(byte).collect();
+        let read = match format {
+            "id" => reread::<TransactionId>,
+            "2pc-message" => reread::<two_phase::Message>,
+            "2pc-record" => reread::<two_phase::Record>,
+            "3pc-message" => reread::<three_phase::Message>,
+            "saga" => reread::<saga::Record>,
+            "receiver" => reread::<receiver::Record>,
+            _ => reread::<Sessions>,
+        };
+        assert_eq!(read(format, &bytes), stored);
+    }
+    assert_eq!(Barrier::try_from(5), Err(DecodeError::UnknownKind { field: "barrier", found: 5 }));
+}
+
+/// This also freezes the hashes in the records of sagas, by which a later version finds them.
+#[test]
+fn the_cores_write_the_stored_bytes() {
+    let mut lines = BTreeSet::new();
+    let commit = "begin; vote n1 yes; vote n2 read-only; vote n3 yes; commit; deliver n0 n1; \
+        deliver n0 n2; deliver n0 n3; persist n1; persist n3; deliver n1 n0; deliver n2 n0; \
+        deliver n3 n0; persist n0;";
+    let abort =
+        "begin; vote n2 no; commit; deliver n0 n1; persist n1; deliver n0 n2; deliver n2 n0;";
+    let rest = "resolve n3 abort; deliver n0 n1; deliver n0 n2; deliver n0 n3; persist n1; \
+        persist n3; deliver n1 n0; deliver n2 n0; deliver n3 n0; deliver n3 n0; \
+        deliver n0 n1; settle;";
+    let verbs = [commit, rest, abort, "resolve n1 abort; settle;", commit].concat();
+    let cluster = messages::<TwoPhaseCommit>("2pc-message", &verbs, &mut lines);
+    lines.extend(cluster.sites.iter().flat_map(|it| &it.durable).map(|it| line("2pc-record", it)));
+    lines.insert(line("id", &cluster.id));
+    messages::<ThreePhaseCommit>("3pc-message", &[commit, "at 1s;", abort].concat(), &mut lines);
+    lines.extend(saga_records().iter().map(|record| line("saga", record)));
+    let (mut receiver, now) = (Receiver::default(), Instant::default());
+    _ = receiver.begin(now, "key", 300);
+    lines.insert(line("receiver", &receiver.finish(now, "key", "answer").unwrap()));
+    let mut sessions = Sessions::default();
+    _ = (sessions.offer(9, 1, 0, 200), sessions.answer(9, "answer"), sessions.offer(7, 0, 0, 1));
+    lines.insert(line("sessions", &sessions));
+    let text = Vec::from_iter(lines).join("\n");
+    assert!(text.lines().eq(STORED.lines()), "\n{text}\n");
+}
+
+#[test]
+fn the_keys_of_tasks_never_change() {
+    let solo = Solo::started(Definition::new("saga").step("a", &[]));
+    assert_eq!(solo.running[0].key(), "fecd277c894dbc97a469aec55eaf1a37");
+}
+
+fn messages<P: Core<Message: Debug>>(
+    format: &str,
+    verbs: &str,
+    lines: &mut BTreeSet<String>,
+) -> Cluster<P> {
+    let mut cluster = Cluster::<P>::new(3, |_| {});
+    for verb in verbs.split(';') {
+        let messages = cluster.play(verb).messages.iter();
+        lines.extend(
+            messages.map(|it| line(format, &crate::cluster::decode::<P::Message>(it.2.clone()))),
+        );
+    }
+    cluster
+}
+
+/// Returns the records of sagas that have each kind of change.
+fn saga_records() -> Vec<saga::Record> {
+    let definition =
+        Definition::new("saga").step("a", &[]).pivot("b", &["a"]).retryable("c", &["b"]);
+    let mut solo = Solo::started(definition);
+    let refused = || Err(StepError::Refused("no".into()));
+    for (step, result) in [("a", Ok("A".into())), ("b", Ok("B".into())), ("c", refused())] {
+        solo.complete(step, false, result).unwrap();
+    }
+    solo.executor.resume(solo.now, ID, Resolution::Forward).unwrap();
+    for (id, resolution) in [(SagaId(2), Resolution::Skip), (SagaId(3), Resolution::Abandon)] {
+        solo.executor.start(solo.now, id, "saga", "").unwrap();
+        solo.sync();
+        solo.complete("a", false, Err(StepError::Unknown)).unwrap();
+        solo.complete("a", false, refused()).unwrap();
+        for resolution in [Resolution::Retry, resolution] {
+            (0..10).for_each(|_| solo.complete("a", true, refused()).unwrap());
+            solo.executor.resume(solo.now, id, resolution).unwrap();
+            solo.sync();
+        }
+    }
+    solo.executor.start(solo.now, SagaId(u128::MAX), "saga", "").unwrap();
+    solo.executor.cancel(solo.now, SagaId(u128::MAX)).unwrap();
+    solo.sync();
+    solo.durable
+}

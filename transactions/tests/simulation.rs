@@ -1,0 +1,81 @@
+//! Atomic commit and sagas under faults.
+//!
+//! `SEED=17 cargo test -p quorate-transactions simulation:: -- --nocapture` repeats one run and
+//! prints its events.
+
+mod commit;
+mod sagas;
+mod verdicts;
+
+use std::marker::PhantomData;
+use std::time::Duration;
+
+use quorate_sim::{Delay, Family, Faults, Plan, Suite, System};
+use quorate_transactions::{ThreePhaseCommit, TwoPhaseCommit};
+
+use commit::{Commits, Simulated, Transfer};
+use sagas::{AllOrNothing, Request, Trips};
+use verdicts::Verdicts;
+
+#[test]
+fn two_phase_commit_is_atomic() {
+    commits::<TwoPhaseCommit>("two_phase_commit_is_atomic")
+        .must_see(["crash", "power cut", "in doubt", "second branch", "replay", "abort"])
+        .run();
+}
+
+#[test]
+fn three_phase_commit_is_atomic_without_partitions() {
+    three_phase("three_phase_commit_is_atomic_without_partitions", Faults::none())
+        .must_see(["crash", "power cut", "abort"])
+        .run();
+}
+
+#[test]
+fn a_partition_splits_the_decision_of_three_phase_commit() {
+    let faults = Faults::none().with(Family::Isolate);
+    let suite = three_phase("a_partition_splits_the_decision_of_three_phase_commit", faults);
+    let plan = Plan::from_json(include_str!("simulation/partition.json")).unwrap();
+    let violation = suite.play(plan).map(drop).expect_err("the decision is split");
+    assert!(violation.why.contains("is both committed and aborted"), "{}", violation.why);
+}
+
+#[test]
+fn each_effect_of_a_saga_is_there_once_or_not_at_all() {
+    suite("each_effect_of_a_saga_is_there_once_or_not_at_all", Trips)
+        .nodes(3..=3)
+        .workload(Request::draw)
+        .law(AllOrNothing::default())
+        .converges(Duration::from_secs(120), sagas::have_ended)
+        .must_see(["crash", "power cut", "parked", "cancelled", "no attempt left", "late step"])
+        .run();
+}
+
+/// All nodes may fail at the same time, and all are needed afterwards.
+fn suite<S: System + Send>(name: &'static str, system: S) -> Suite<S> {
+    Suite::new(name, system)
+        .spare(|_| 0)
+        .adjust(|plan| plan.max_down = plan.nodes)
+        .clients(3)
+        .operations(20)
+        .time(Duration::from_secs(10))
+        .seeds(0..200)
+}
+
+fn commits<P: Simulated>(name: &'static str) -> Suite<Commits<P>> {
+    suite(name, Commits(PhantomData))
+        .nodes(2..=5)
+        .workload(Transfer::draw)
+        .law(Verdicts::default())
+        .converges(Duration::from_secs(60), verdicts::are_complete)
+}
+
+/// Nodes crash, and messages take less than half of the time that is allowed for a round trip.
+fn three_phase(name: &'static str, faults: Faults) -> Suite<Commits<ThreePhaseCommit>> {
+    let faults =
+        faults.with(Family::Crash).with(Family::Reorder).with(Family::Tie).with(Family::Skew);
+    commits(name).faults(faults).adjust(|plan| {
+        plan.max_down = plan.nodes;
+        plan.knobs.delay = Delay::uniform(Duration::from_millis(1)..Duration::from_millis(200));
+    })
+}
