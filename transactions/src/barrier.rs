@@ -53,14 +53,16 @@ pub enum Operation {
 #[expect(clippy::exhaustive_enums, reason = "a service must handle every case")]
 #[must_use = "only `Run` allows the change"]
 pub enum Gate {
-    /// Make the change, and store the barrier with it. If the change is refused, store neither.
+    /// Make the change, and store the barrier with it. If the service refuses a try, it stores a
+    /// default barrier that has entered `Cancel` instead, so that no late copy of the try runs.
     Run,
     /// The request is a repeat. Change nothing, and answer yes.
     AlreadyDone,
     /// The cancel has arrived before the try. Store the barrier, and answer yes. A service whose
     /// try has effects outside the local transaction runs its cancel, too.
     NullCancel,
-    /// The try has arrived after its cancel. Change nothing, and answer yes.
+    /// The try has arrived after its cancel, or after its refusal. Change nothing. A service that
+    /// never refuses a try answers yes, and each other one answers no.
     Suspended,
     /// The request contradicts the earlier ones, so the coordinator is faulty. Answer no.
     Refused,

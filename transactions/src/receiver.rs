@@ -119,8 +119,7 @@ impl Receiver {
         fingerprint: u64,
     ) -> Result<Begin, Full> {
         let key = key.as_ref();
-        let expired = self.finished.partition_point(|(at, _)| *at <= now);
-        Vec::from_iter(self.finished.drain(..expired)).iter().for_each(|it| _ = self.remove(&it.1));
+        self.expire(now);
         match self.entries.get(key) {
             Some((first, _)) if *first != fingerprint => return Ok(Begin::Mismatch),
             Some((_, answer)) => return Ok(answer.clone().map_or(Begin::InFlight, Begin::Replay)),
@@ -164,8 +163,8 @@ impl Receiver {
     }
 
     /// Adds a stored record after a restart, regardless of the limits. Its retention begins again.
-    pub fn restore(&mut self, now: Instant, record: Record) {
-        let Record(key, fingerprint, answer) = record;
+    pub fn restore(&mut self, now: Instant, Record(key, fingerprint, answer): Record) {
+        self.expire(now);
         // A key has a second record if it was used again after its retention.
         if self.remove(&key).is_none() {
             self.finished.push_back((now + self.config.retention, key.clone()));
@@ -177,6 +176,11 @@ impl Receiver {
     /// Returns the records of the keys that are kept. They can replace all stored records.
     pub fn records(&self) -> impl Iterator<Item = Record> {
         self.entries.iter().filter_map(|(key, it)| Some(Record(key.clone(), it.0, it.1.clone()?)))
+    }
+
+    fn expire(&mut self, now: Instant) {
+        let expired = self.finished.partition_point(|(at, _)| *at <= now);
+        Vec::from_iter(self.finished.drain(..expired)).iter().for_each(|it| _ = self.remove(&it.1));
     }
 
     /// Removes a key, and returns its answer if it has one.

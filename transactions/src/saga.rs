@@ -100,7 +100,7 @@ pub enum Outcome {
     Undone(Bytes),
     /// The saga is neither done nor undone, and waits for a [`Resolution`]. An undo has used up its
     /// attempts, a retryable step was refused, or the definition is missing. An abandoned saga
-    /// keeps this outcome.
+    /// keeps this outcome, but is no longer among the [`parked`](Executor::parked) ones.
     Parked,
 }
 
@@ -127,7 +127,7 @@ pub enum Delivery {
     Run(Task),
     /// The saga `id` has ended, and its `outcome` is durable.
     Finished { id: SagaId, outcome: Outcome },
-    /// The saga `id` waits for an operator, because `step` has failed. That is `None` if the
+    /// The saga `id` waits for an operator, because `step` has failed. `step` is `None` if the
     /// definition is missing. Each restart delivers this again.
     Parked { id: SagaId, step: Option<String> },
 }
@@ -136,7 +136,7 @@ pub enum Delivery {
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 #[non_exhaustive]
 pub enum Event {
-    /// The oldest `cancel` or `resume` that has no such event yet is durable.
+    /// A `cancel` or a `resume` of this saga is durable. Each of these commands causes one event.
     Recorded(SagaId),
 }
 
@@ -154,7 +154,8 @@ impl Executor {
     /// Starts the saga `id` with the last definition that is called `name`.
     ///
     /// A repeated start changes nothing. The result is the outcome if the saga is finished or
-    /// parked. Otherwise it is `None`, and a [`Delivery`] reports the outcome.
+    /// parked. Otherwise it is `None`, and a [`Delivery`] reports the outcome. Never start an id
+    /// again after its [`retention`](Config::retention).
     ///
     /// # Errors
     ///
@@ -193,8 +194,8 @@ impl Executor {
 
     /// Reports the result of `task`. The output of an undo is dropped.
     ///
-    /// A step that is refused after an attempt with unknown effect is undone, because that attempt
-    /// may still arrive. Attempts before a restart are not known, so a refusal must be final.
+    /// A step that is refused after an attempt with unknown effect, or after a restart, is undone,
+    /// because an earlier request may still arrive.
     ///
     /// # Errors
     ///
@@ -212,13 +213,13 @@ impl Executor {
         let limit = if task.is_undo { config.undo_attempts } else { config.step_attempts };
         let is_limited = saga.graph.steps[task.index].kind == Kind::Undoable;
         let is_last = saga.is_stopped(task.index) || (is_limited && limit <= task.attempt);
+        let is_first = task.attempt == 1 && !saga.steps[task.index].is_restored;
         let fits = |bytes: &Bytes| !task.is_undo && bytes.len() <= config.max_output_bytes;
         let (end, bytes) = match result {
             Ok(_) if task.is_undo => (End::Done, Bytes::new()),
             Ok(output) if fits(&output) => (End::Done, output),
-            Err(StepError::Refused(message)) if fits(&message) => {
-                (if task.attempt == 1 { End::Refused } else { End::RefusedLate }, message)
-            }
+            Err(StepError::Refused(why)) if fits(&why) && is_first => (End::Refused, why),
+            Err(StepError::Refused(why)) if fits(&why) => (End::RefusedLate, why),
             _ if is_last => (End::Exhausted, Bytes::new()),
             _ => {
                 saga.steps[task.index].is_running = false;
@@ -256,11 +257,12 @@ impl Executor {
         self.open.iter().filter(|(_, saga)| saga.is_parked()).map(|(id, _)| *id)
     }
 
-    /// Returns the outcome of `id`, if the saga is parked or its end is durable.
+    /// Returns the outcome of `id`, if the saga is parked or finished, and that is durable.
     fn outcome(&self, id: SagaId) -> Option<Outcome> {
-        let known = self.known.get(&id).filter(|(.., write)| self.outputs.is_durable(*write));
-        let parked = || self.open.get(&id)?.is_parked().then_some(Outcome::Parked);
-        known.map(|(finished, ..)| finished.outcome.clone()).or_else(parked)
+        let parked = self.open.get(&id).filter(|it| it.is_parked()).map(|it| it.parked_by);
+        let known = self.known.get(&id).map(|(saga, _, write)| (saga.outcome.clone(), *write));
+        let (outcome, write) = known.or_else(|| Some((Outcome::Parked, parked?)))?;
+        self.outputs.is_durable(write).then_some(outcome)
     }
 
     fn command(&mut self, now: Instant, id: SagaId, change: Change) -> Result<(), CommandError> {
@@ -278,15 +280,15 @@ impl Executor {
         let entry = Entry::Change(saga.history.len(), change.clone());
         let ready = saga.apply(change.clone()).expect("the caller has checked the change");
         let stopped = if was_forward && saga.reason.is_some() { saga.steps.len() } else { 0 };
-        if let Change::Step(step, ..) = change
-            && saga.is_parked_at(step)
-        {
-            let step = Some(saga.graph.steps[step].name.clone());
-            self.outputs.deliver(Delivery::Parked { id, step });
-        }
+        let step = if let Change::Step(step, ..) = change { Some(step) } else { None };
+        let step = saga.parked_name(step);
         self.bytes += change.bytes();
         self.change_count += 1;
         self.persist(id, number, entry);
+        if step.is_some() {
+            self.open.entry(id).and_modify(|saga| saga.parked_by = self.journal.last_write);
+            self.outputs.deliver_when_durable(Delivery::Parked { id, step });
+        }
         self.continue_saga(id, ready);
         // When a saga turns back, its steps do not wait for the end of their pause.
         (0..stopped).for_each(|step| self.end_pause((id, number, step)));
@@ -369,12 +371,10 @@ impl Protocol for Executor {
     fn handle_persisted(&mut self, now: Instant, write: WriteId) {
         self.outputs.handle_persisted(write);
         self.advance(now);
-        for action in self.journal.take_ready(write) {
-            match action {
-                Durable::Launch(step) => self.launch(step),
-                Durable::Recorded(id) => self.outputs.event(Event::Recorded(id)),
-            }
-        }
+        self.journal.take_ready(write).for_each(|action| match action {
+            Durable::Launch(step) => self.launch(step),
+            Durable::Recorded(id) => self.outputs.event(Event::Recorded(id)),
+        });
         self.rewrite_if_due();
     }
 

@@ -107,7 +107,8 @@ impl ThreePhaseCommit {
         Ok(id)
     }
 
-    /// Answers a [`Delivery::Prepare`].
+    /// Answers a [`Delivery::Prepare`]. After a read-only vote, the node acknowledges nothing, so
+    /// the coordinator commits only after `vote_timeout`.
     ///
     /// # Errors
     ///

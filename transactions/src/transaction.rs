@@ -25,9 +25,10 @@ pub enum Vote {
     /// The participant promises that it can apply the work, and keeps its locks until the decision.
     /// The bytes are the redo: they come back with `Commit`, also after a restart.
     Yes(Bytes),
-    /// The participant refuses, so the transaction aborts. It gets no further delivery.
+    /// The participant refuses, and gets no decision. The transaction aborts, unless this vote is
+    /// lost and the participant answers a repeated `Prepare` otherwise.
     No,
-    /// The participant has changed nothing, and gets no further delivery. If it releases read locks
+    /// The participant has changed nothing, and gets no decision. If it releases read locks
     /// now, the transaction as a whole is no longer serializable.
     ReadOnly,
 }

@@ -23,7 +23,8 @@
 //!
 //! A core says nothing about a start or a branch that is not durable in its own log. So the log may
 //! be replicated: `Storage::append` proposes a record to Raft, `sync` waits until it is committed,
-//! and each new leader starts a core from the log. A node that has lost its log needs a new id.
+//! and each new leader starts a core from the log. The storage must refuse the writes of a replaced
+//! core, as Raft does. A node that has lost its log needs a new id.
 //!
 //! The module provides no isolation. The application locks what it has voted on.
 
@@ -116,8 +117,9 @@ pub enum Delivery {
 #[non_exhaustive]
 pub enum Event {
     /// An operator at the node has decided otherwise than the coordinator, so the data must be
-    /// repaired by hand. The coordinator reports this each time that it is told. The participant
-    /// reports it at each start, until [`forget`](TwoPhaseCommit::forget).
+    /// repaired by hand. The participant reports this, and again at each start until
+    /// [`forget`](TwoPhaseCommit::forget). The coordinator reports it, too, unless the message
+    /// about an abort is lost.
     Mixed(TransactionId, NodeId),
 }
 
@@ -234,12 +236,10 @@ impl Protocol for TwoPhaseCommit {
 
     fn handle_timeout(&mut self, now: Instant) {
         self.now = self.now.max(now);
-        for (id, role) in self.deadlines.due(self.now) {
-            match role {
-                Role::Coordinator => self.send_round(id),
-                Role::Participant => self.report(id),
-            }
-        }
+        self.deadlines.due(self.now).into_iter().for_each(|(id, role)| match role {
+            Role::Coordinator => self.send_round(id),
+            Role::Participant => self.report(id),
+        });
     }
 
     fn poll_output(&mut self) -> Option<OutputOf<Self>> {

@@ -150,6 +150,30 @@ fn a_refusal_after_an_unknown_attempt_is_undone() {
 }
 
 #[test]
+fn a_refusal_after_a_restart_is_undone() {
+    let mut solo = Solo::started(chain());
+    solo.restart();
+    solo.sync();
+    solo.complete("a", false, refused()).unwrap();
+    assert_eq!(running(&solo), ["undo a"]);
+}
+
+#[test]
+fn a_saga_is_reported_as_parked_only_when_that_is_durable() {
+    let mut solo = Solo::started(saga().pivot("a", &[]).retryable("b", &["a"]));
+    done(&mut solo, "a");
+    solo.lines = Some(Vec::new());
+    solo.executor.complete(solo.now, &solo.running.remove(0), refused()).unwrap();
+    for expected in [None, Some(Outcome::Parked)] {
+        solo.drain();
+        let is_delivered = solo.lines.iter().flatten().any(|line| line.contains("Parked"));
+        assert_eq!(is_delivered, expected.is_some());
+        assert_eq!(solo.executor.start(solo.now, ID, "saga", "input"), Ok(expected));
+        solo.sync();
+    }
+}
+
+#[test]
 fn each_attempt_takes_one_result_that_is_not_too_long() {
     let mut solo = Solo::started(chain());
     let first = solo.running[0].clone();

@@ -10,7 +10,7 @@ mod verdicts;
 use std::marker::PhantomData;
 use std::time::Duration;
 
-use quorate_sim::{Delay, Family, Faults, Plan, Suite, System};
+use quorate_sim::{Delay, Family, Faults, Plan, Ratio, Suite, System};
 use quorate_transactions::{ThreePhaseCommit, TwoPhaseCommit};
 
 use commit::{Commits, Simulated, Transfer};
@@ -76,6 +76,8 @@ fn three_phase(name: &'static str, faults: Faults) -> Suite<Commits<ThreePhaseCo
         faults.with(Family::Crash).with(Family::Reorder).with(Family::Tie).with(Family::Skew);
     commits(name).faults(faults).adjust(|plan| {
         plan.max_down = plan.nodes;
+        // Each node crashes only once, so crashes between two messages must be frequent.
+        plan.knobs.power_cut = Ratio::percent(1);
         plan.knobs.delay = Delay::uniform(Duration::from_millis(1)..Duration::from_millis(200));
     })
 }

@@ -28,8 +28,10 @@ pub struct Config {
     pub max_pause: Duration,
     /// The time after which `Sagas` drops an attempt, whose effect is then unknown. Default: 60 s.
     pub attempt_timeout: Duration,
-    /// How long a finished saga stays known. A later start with its id runs again. Only time in
-    /// which an executor runs counts. Default: 1 h.
+    /// How long a finished saga stays known. It must be longer than callers repeat a start: a later
+    /// one runs again with the same keys, and services may answer it with the results of steps that
+    /// were undone since. Downtime does not count, nor does the time between the last finished saga
+    /// and a restart. Default: 1 h.
     pub retention: Duration,
     /// The maximum number of open sagas, including parked ones. Default: 65,536.
     pub max_open: usize,

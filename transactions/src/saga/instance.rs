@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use quorate_core::Instant;
+use quorate_core::{Instant, WriteId};
 
 use super::definition::{Graph, Kind, Vertex, hash};
 use super::record::{Change, End, Finished};
@@ -33,6 +33,8 @@ pub(super) struct Instance {
     is_abandoned: bool,
     active: usize,
     parked: usize,
+    /// The last write that has parked a step.
+    pub(super) parked_by: WriteId,
     /// The steps that the current change has made due.
     ready: Vec<usize>,
 }
@@ -111,7 +113,12 @@ impl Instance {
         0 < self.parked || self.steps.is_empty()
     }
 
-    pub(super) fn is_parked_at(&self, index: usize) -> bool {
+    /// Returns the name of the first of `steps` that waits for an operator.
+    pub(super) fn parked_name(&self, steps: impl IntoIterator<Item = usize>) -> Option<String> {
+        Some(self.graph.steps[steps.into_iter().find(|it| self.is_parked_at(*it))?].name.clone())
+    }
+
+    fn is_parked_at(&self, index: usize) -> bool {
         let (state, kind) = (self.steps[index].state, self.graph.steps[index].kind);
         state == StepState::UndoFailed || (state == StepState::Failed && kind == Kind::Retryable)
     }

@@ -135,8 +135,7 @@ impl Executor {
         // These steps may have run, so they run again even if the saga turns back.
         ready.iter().for_each(|index| saga.steps[*index].is_restored = true);
         if saga.is_parked() {
-            let index = (0..saga.steps.len()).find(|index| saga.is_parked_at(*index));
-            let step = index.map(|index| saga.graph.steps[index].name.clone());
+            let step = saga.parked_name(0..saga.steps.len());
             self.outputs.deliver(Delivery::Parked { id, step });
         }
         self.bytes += history.iter().map(Change::bytes).sum::<usize>();

@@ -90,7 +90,8 @@ impl Sagas {
     }
 
     /// Starts a saga, and waits until it is finished or parked. A repeated start returns the
-    /// outcome of the first. If the future is dropped after its first poll, the saga still runs.
+    /// outcome of the first, within [`Config::retention`]. If the future is dropped after its first
+    /// poll, the saga still runs.
     ///
     /// # Errors
     ///
@@ -109,9 +110,7 @@ impl Sagas {
             let waiting = callers.outcomes.entry(id).or_default();
             waiting.retain(|caller| !caller.is_canceled());
             waiting.push(caller);
-            if let Some(outcome) = known {
-                callers.deliver(Delivery::Finished { id, outcome });
-            }
+            _ = known.map(|outcome| callers.deliver(Delivery::Finished { id, outcome }));
             Ok(())
         });
         call?.await?.map_err(CallError::Refused)?;

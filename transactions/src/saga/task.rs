@@ -30,8 +30,11 @@ pub struct Task {
 #[derive(Clone, Debug, Eq, Error, PartialEq)]
 #[expect(clippy::exhaustive_enums, reason = "an effect is either known or not")]
 pub enum StepError {
-    /// The service has refused the step for good: no attempt with this key has had an effect, or
-    /// will have one. The bytes become those of [`Outcome::Undone`](super::Outcome::Undone).
+    /// The service has refused the step, and has done nothing. The bytes become those of
+    /// [`Outcome::Undone`](super::Outcome::Undone).
+    ///
+    /// The pivot has no undo. Its service must store a refusal as the answer for this key, so that
+    /// a late copy of the request is refused, too.
     #[error("refused: {}", String::from_utf8_lossy(.0))]
     Refused(Bytes),
     /// Any other failure, such as a timeout or a service that is down. The step is repeated.

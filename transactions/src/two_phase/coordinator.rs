@@ -23,12 +23,10 @@ pub(super) struct Transaction {
     pub(super) attempts: u32,
 }
 
-impl Transaction {
-    /// Returns the record of the commit, if no vote is missing.
-    pub(super) fn entry(&self, id: Id) -> Option<Entry> {
-        let (nodes, branches) = self.branches.iter().unzip();
-        self.unvoted.is_empty().then_some(Entry::Committed(id, nodes, branches))
-    }
+/// Returns the record of the commit of `open`, if no vote is missing.
+pub(super) fn commit_entry(id: Id, open: &Transaction) -> Option<Entry> {
+    let (nodes, branches) = open.branches.iter().unzip();
+    open.unvoted.is_empty().then_some(Entry::Committed(id, nodes, branches))
 }
 
 impl TwoPhaseCommit {
@@ -123,7 +121,7 @@ impl TwoPhaseCommit {
                 self.deadlines.remove((id, Role::Coordinator));
                 self.ended.push(id);
             }
-        } else if *body != Body::Mixed || self.transactions.contains_key(&id) {
+        } else if *body != Body::Mixed || self.last_id < id {
             // An aborted transaction is forgotten at once, so its `Mixed` cannot be checked.
             return None;
         }
@@ -150,7 +148,7 @@ impl TwoPhaseCommit {
         } else if open.unvoted.is_empty() && open.branches.is_empty() {
             // All participants have only read, so none of them will ask for the decision.
             self.end_without_record(id, Decision::Commit);
-        } else if let Some(entry) = open.entry(id) {
+        } else if let Some(entry) = commit_entry(id, open) {
             self.write(entry);
             self.announce_commit(id);
         }

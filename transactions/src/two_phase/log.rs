@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, VecDeque};
 use bytes::Bytes;
 use quorate_core::{Instant, Outputs, WriteId};
 
-use super::coordinator::Transaction;
+use super::coordinator::{Transaction, commit_entry};
 use super::wire::{Branch, Counters, Entry, Phase, Record};
 use super::{CommandError, Config, ConfigError, Delivery, Stats};
 use crate::journal::Journal;
@@ -125,7 +125,7 @@ impl TwoPhaseCommit {
         }
         self.rewritten_after = Some((self.journal.last_write, self.counters.commit));
         let mut entries = vec![Entry::Started(self.config.node, self.counters)];
-        entries.extend(self.transactions.iter().filter_map(|(id, open)| open.entry(*id)));
+        entries.extend(self.transactions.iter().filter_map(|(id, open)| commit_entry(*id, open)));
         let open = self.branches.iter().filter(|(_, it)| OPEN.contains(&it.branch.phase));
         entries.extend(open.map(|(id, it)| Entry::Branch(*id, it.branch.clone(), 0)));
         entries.into_iter().for_each(|entry| self.persist(entry));

@@ -23,7 +23,8 @@ impl TwoPhaseCommit {
     ///
     /// # Errors
     ///
-    /// [`CommandError`] if no vote is due, or the redo is too long.
+    /// [`CommandError`] if no vote is due, or the redo is too long. The first is normal, because an
+    /// abort may overtake the vote: ignore it, and wait for the next delivery.
     pub fn vote(&mut self, now: Instant, id: Id, vote: Vote) -> Result<(), CommandError> {
         let work_bytes = self.branch(id, |it| it.branch.phase == Working)?.redo.len();
         let room = self.config.max_bytes.saturating_sub(self.redo_bytes - work_bytes);
@@ -45,9 +46,14 @@ impl TwoPhaseCommit {
     /// Decides a transaction at this participant, without its coordinator. The delivery follows
     /// once the decision is durable.
     ///
-    /// This can break atomicity. Use it only if the coordinator is gone for good. Commit if another
-    /// participant has committed, and otherwise abort at all of them. The node keeps the decision
-    /// until the coordinator confirms it, or until [`forget`](Self::forget).
+    /// This can break atomicity. Use it only if the coordinator is gone for good, and decide by the
+    /// data of the applications: [`status`](Self::status) is `Unknown` at a node that has
+    /// committed. Abort if this node has already applied the transaction, because a late `Prepare`
+    /// has then made a second branch. Otherwise commit if any participant has applied it, and abort
+    /// if none has.
+    ///
+    /// The node keeps the decision until the coordinator confirms it. Note the id, because only
+    /// [`forget`](Self::forget) frees its place otherwise.
     ///
     /// # Errors
     ///

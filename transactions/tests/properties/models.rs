@@ -157,5 +157,10 @@ fn a_restored_receiver_has_the_newest_answer_of_each_key_for_a_whole_retention()
     records.into_iter().for_each(|record| restored.restore(now + day, record));
     assert_eq!(restored.begin(now + day + day / 2, "key", 1), Ok(Begin::Replay("new".into())));
     assert_eq!(restored.begin(now + day + day, "key", 1), Ok(Begin::Execute));
+    for (days, record) in [3, 5].into_iter().zip(receiver.records().chain(receiver.records())) {
+        restored.restore(now + days * day, record);
+    }
+    assert_eq!(restored.begin(now + 5 * day, "key", 1), Ok(Begin::Replay("new".into())));
+    assert_eq!(restored.begin(now + 6 * day, "key", 1), Ok(Begin::Execute));
     assert_eq!(restored.begin(now + 9 * day, "key", 1), Ok(Begin::InFlight));
 }
