@@ -4,9 +4,9 @@
 //! `cargo run --release --manifest-path benches/peers/Cargo.toml -- [family] [--quick] [--json]`
 //!
 //! A family is `clocks`, `consensus`, `crdt`, `membership`, `node`, `partitioning`, `resilience`,
-//! `sim`, `transport` or `wal`. `wal-appends`, `wal-reads`, `wal-waits` and `wal-losses` are parts
-//! of `wal`. In rows with a ratio below 1, the other library is better; these rows are kept. A run
-//! of a family without `--quick` writes its section of `RESULTS.md`.
+//! `sim`, `transactions`, `transport` or `wal`. `wal-appends`, `wal-reads`, `wal-waits` and
+//! `wal-losses` are parts of `wal`. In rows with a ratio below 1, the other library is better;
+//! these rows are kept. A run of a family without `--quick` writes its section of `RESULTS.md`.
 
 mod clocks;
 mod consensus;
@@ -21,6 +21,7 @@ mod raft;
 mod report;
 mod resilience;
 mod sim;
+mod transactions;
 mod transport;
 mod wal;
 mod worlds;
@@ -69,7 +70,7 @@ fn main() -> io::Result<()> {
 /// Measures a family, or a part of one. The argument is `true` for a quick run.
 type Run = fn(bool) -> io::Result<Results>;
 
-const FAMILIES: [(&str, Run); 10] = [
+const FAMILIES: [(&str, Run); 11] = [
     ("clocks", clocks::run),
     ("consensus", consensus::run),
     ("crdt", crdt::run),
@@ -78,6 +79,7 @@ const FAMILIES: [(&str, Run); 10] = [
     ("partitioning", partitioning::run),
     ("resilience", resilience::run),
     ("sim", sim::run),
+    ("transactions", transactions::run),
     ("transport", transport::run),
     ("wal", wal::run),
 ];

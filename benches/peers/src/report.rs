@@ -227,6 +227,7 @@ fn section(family: &str, results: &Results) -> io::Result<String> {
         "partitioning" => PARTITIONING_NOTES,
         "resilience" => RESILIENCE_NOTES,
         "sim" => SIM_NOTES,
+        "transactions" => TRANSACTIONS_NOTES,
         "transport" => TRANSPORT_NOTES,
         _ => WAL_NOTES,
     });
@@ -392,6 +393,26 @@ const SIM_NOTES: &str = "
   measurement starts. Both checkers must return the same verdicts. The key-value logs have no peer,
   because no other crate here checks a history key by key.
 - `sim`, `list_append`: there is no peer, because Elle is not written in Rust.
+";
+
+const TRANSACTIONS_NOTES: &str = "
+- `transactions`, durable sagas: 64 tasks on tokio each start a saga, wait for its end, and start
+  the next. The three steps run one after the other, in the same process, and do nothing. Each round
+  has new files in the same folder, which are opened before the measurement. Both libraries have
+  their defaults, except that the `tick` of dtmrs is 1 ms. Two differences remain. dtmrs opens
+  SQLite with `synchronous=NORMAL`, so it does not sync each commit, while we sync before each step
+  and each outcome. Its `wait_final` asks every 20 ms, which limits 64 callers to about 3,200 sagas
+  a second.
+- `transactions`, 10 layers: each step comes after all four steps of the layer before, and returns 4
+  bytes. steno requires a single last step, so both sagas have 41 steps. Both run in one thread and
+  keep their records in memory. The graphs are built before the measurement. Our `Executor` is
+  called directly, while steno runs each step as a task of tokio. The time of steno grows about
+  fourfold with each layer, so the ratio holds for this shape only.
+- `transactions`, two-phase commit: three cores run with `drive` in one process. Each has its own
+  `RecordStore`, and their encoded messages pass through memory. Node 1 coordinates, all three vote
+  yes on 16 bytes, and each decision begins the next transaction. The measurement ends when all
+  nodes have applied all commits. The row counts the syncs of the node that has most. The raw loop
+  writes and syncs once for each commit, so the ratio is the number of commits for each sync.
 ";
 
 const TRANSPORT_NOTES: &str = "
