@@ -21,6 +21,9 @@ use crate::wire::{layout, versioned};
 
 /// Runs each request once, although clients repeat it.
 ///
+/// A server may drop the future of a request at any `await`. Run the work from `begin` to the sync
+/// of its record in a task of its own, or its key stays in flight until a restart.
+///
 /// # Invariants
 ///
 /// - A key in flight stays until `finish` or `release`.
