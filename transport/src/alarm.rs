@@ -1,55 +1,43 @@
 //! Time limits for tasks that are written as poll loops.
 
+use std::future::poll_fn;
 use std::pin::pin;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use futures::future::{BoxFuture, Either, FutureExt as _, select};
+use futures::future::{Either, Fuse, FutureExt as _, select};
 use quorate_core::{Instant, Runtime};
 
-/// Wakes a task at its deadline, or earlier.
+/// Calls `turn` until it fails, and returns the error. Each turn returns the time of the next one,
+/// which may be [`AT_ONCE`] or [`NEVER`]. The next turn comes earlier if the task is woken.
 ///
 /// The deadline of a busy connection moves with every call, almost always to a later time. The
 /// alarm then keeps its earlier sleep, so a call costs no operation on the timers of the runtime.
-#[derive(Default)]
-pub(crate) struct Alarm {
-    sleep: Option<(Instant, BoxFuture<'static, ()>)>,
-}
-
-impl Alarm {
-    /// Returns whether the deadline may have passed. Otherwise, the task is woken by then.
-    pub(crate) fn has_rung(
-        &mut self,
-        cx: &mut Context<'_>,
-        runtime: &impl Runtime,
-        deadline: Instant,
-    ) -> bool {
-        self.sleep.take_if(|(at, _)| deadline < *at);
-        let (_, sleep) = self.sleep.get_or_insert_with(|| {
-            let runtime = runtime.clone();
-            (deadline, async move { runtime.sleep_until(deadline).await }.boxed())
-        });
-        let has_rung = sleep.poll_unpin(cx).is_ready();
-        self.sleep.take_if(|_| has_rung);
-        has_rung
-    }
-}
-
-/// Calls `turn` until it returns `Ok(false)`, which means that it waits, or until it fails. A busy
-/// task yields after some turns, so that other tasks can run.
-pub(crate) fn poll_turns<E>(
-    cx: &mut Context<'_>,
-    mut turn: impl FnMut(&mut Context<'_>) -> Result<bool, E>,
-) -> Poll<E> {
-    for _ in 0..TURNS_MAX {
-        match turn(cx) {
-            Ok(true) => {}
-            Ok(false) => return Poll::Pending,
-            Err(end) => return Poll::Ready(end),
+pub(crate) async fn take_turns<E>(
+    runtime: &impl Runtime,
+    mut turn: impl FnMut(&mut Context<'_>) -> Result<Instant, E>,
+) -> E {
+    let mut alarm = pin!(Fuse::terminated());
+    let mut alarm_at = NEVER;
+    let turns = poll_fn(|cx| {
+        for _ in 0..TURNS_MAX {
+            match turn(cx) {
+                Err(end) => return Poll::Ready(end),
+                Ok(AT_ONCE) => continue,
+                Ok(next) if next < alarm_at => {
+                    alarm.set(runtime.sleep_until(next).fuse());
+                    alarm_at = next;
+                }
+                Ok(_) => {}
+            }
+            ready!(alarm.poll_unpin(cx));
+            alarm_at = NEVER;
         }
-    }
-    cx.waker().wake_by_ref();
-    Poll::Pending
+        // A busy task yields, so that other tasks can run.
+        cx.waker().wake_by_ref();
+        Poll::Pending
+    });
+    turns.await
 }
 
 /// Returns the output of `future`, or `None` if it takes longer than `limit`.
@@ -63,5 +51,8 @@ pub(crate) async fn within<T>(
         Either::Right(_) => None,
     }
 }
+
+pub(crate) const AT_ONCE: Instant = Instant::from_nanos(0);
+pub(crate) const NEVER: Instant = Instant::from_nanos(u64::MAX);
 
 const TURNS_MAX: u32 = 8;

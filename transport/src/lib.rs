@@ -33,14 +33,10 @@ pub use memory::{Memory, Network};
 pub use pipeline::{Order, Pipeline};
 pub use quorate_core::{self, Closed, Instant, NodeId, Protocol, Runtime, Timer, Transport};
 #[cfg(feature = "smol")]
-pub use runtime::smol::Smol;
+pub use runtime::smol::{Smol, SmolTimer};
 #[cfg(feature = "tokio")]
-pub use runtime::tokio::Tokio;
+pub use runtime::tokio::{Tokio, TokioTimer};
 pub use timer::ThreadTimer;
-#[cfg(feature = "smol")]
-pub use timer::smol::SmolTimer;
-#[cfg(feature = "tokio")]
-pub use timer::tokio::TokioTimer;
 #[cfg(feature = "tls")]
 pub use tls::{Tls, TlsError};
 pub use trace::TraceContext;

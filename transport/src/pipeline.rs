@@ -113,9 +113,9 @@ impl<T> Pipeline<T> {
     }
 
     /// Undoes the last [`start`](Self::start), which has returned `id`.
-    pub(crate) fn take_back(&mut self, id: u64) {
-        self.remove(id);
+    pub(crate) fn take_back(&mut self, id: u64) -> Option<T> {
         self.last_id = id - 1;
+        self.remove(id)
     }
 
     /// Removes the items from the id `first` on.

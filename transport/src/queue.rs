@@ -10,7 +10,6 @@ use parking_lot::Mutex;
 #[derive(Debug)]
 pub(crate) struct Queue<T> {
     state: Mutex<State<T>>,
-    limits: Limits,
 }
 
 /// The limits of a queue. An empty queue accepts one item of any size.
@@ -22,13 +21,12 @@ pub(crate) struct Limits {
 
 #[derive(Debug)]
 struct State<T> {
+    limits: Limits,
     items: VecDeque<(T, usize)>,
     bytes: usize,
     is_closed: bool,
     consumer: Option<Waker>,
     producers: Vec<Waker>,
-    /// The wakers to call after the lock is released, because a waker may run any code.
-    woken: Vec<Waker>,
 }
 
 /// Why an item was not added. The error returns the item.
@@ -41,28 +39,19 @@ pub(crate) enum PushError<T> {
 impl<T> Queue<T> {
     pub(crate) fn new(limits: Limits) -> Self {
         let state = State {
+            limits,
             items: VecDeque::new(),
             bytes: 0,
             is_closed: false,
             consumer: None,
             producers: Vec::new(),
-            woken: Vec::new(),
         };
-        Self { state: Mutex::new(state), limits }
+        Self { state: Mutex::new(state) }
     }
 
     /// Adds an item if there is room.
     pub(crate) fn try_push(&self, item: T, bytes: usize) -> Result<(), PushError<T>> {
-        self.with(|state| {
-            if state.is_closed {
-                return Err(PushError::Closed(item));
-            }
-            if self.is_full(state, bytes) {
-                return Err(PushError::Full(item));
-            }
-            state.push(item, bytes);
-            Ok(())
-        })
+        self.with(|state| state.try_push(item, bytes))
     }
 
     /// Adds an item, after dropping the oldest ones that leave no room for it. Returns the number
@@ -70,14 +59,10 @@ impl<T> Queue<T> {
     pub(crate) fn push_dropping_oldest(&self, item: T, bytes: usize) -> u64 {
         self.with(|state| {
             let mut dropped = 0;
-            if state.is_closed {
-                return 1;
-            }
-            while self.is_full(state, bytes) && state.pop().is_some() {
+            while state.is_full(bytes) && state.pop().is_some() {
                 dropped += 1;
             }
-            state.push(item, bytes);
-            dropped
+            dropped + u64::from(state.try_push(item, bytes).is_err())
         })
     }
 
@@ -85,18 +70,12 @@ impl<T> Queue<T> {
     /// room. If the queue is closed, the item is dropped.
     pub(crate) fn push_or_wait(&self, cx: &Context<'_>, item: T, bytes: usize) -> Option<T> {
         self.with(|state| {
-            if state.is_closed {
-                return None;
+            let Err(PushError::Full(item)) = state.try_push(item, bytes) else { return None };
+            // Several producers may share a task, and each may be polled many times.
+            if !state.producers.iter().any(|it| it.will_wake(cx.waker())) {
+                state.producers.push(cx.waker().clone());
             }
-            if self.is_full(state, bytes) {
-                // Several producers may share a task, and each may be polled many times.
-                if !state.producers.iter().any(|it| it.will_wake(cx.waker())) {
-                    state.producers.push(cx.waker().clone());
-                }
-                return Some(item);
-            }
-            state.push(item, bytes);
-            None
+            Some(item)
         })
     }
 
@@ -126,43 +105,50 @@ impl<T> Queue<T> {
         let dropped = self.with(|state| {
             state.is_closed = true;
             state.bytes = 0;
-            state.woken.extend(state.consumer.take());
-            state.woken.append(&mut state.producers);
             std::mem::take(&mut state.items)
         });
         // Dropping an item may wake a task, so it must happen without the lock.
         drop(dropped);
     }
 
-    /// Runs `work` with the lock, and calls the collected wakers after releasing it.
+    /// Runs `work` with the lock, and then wakes the tasks that can continue.
     fn with<R>(&self, work: impl FnOnce(&mut State<T>) -> R) -> R {
         let mut state = self.state.lock();
+        let items_before = state.items.len();
         let result = work(&mut state);
-        let woken = std::mem::take(&mut state.woken);
+        let can_pop = state.is_closed || !state.items.is_empty();
+        let can_push = state.is_closed || state.items.len() < items_before;
+        let consumer = state.consumer.take_if(|_| can_pop);
+        let producers = if can_push { std::mem::take(&mut state.producers) } else { Vec::new() };
+        // A waker may run any code, so wake after the lock is released.
         drop(state);
-        woken.into_iter().for_each(Waker::wake);
+        consumer.into_iter().chain(producers).for_each(Waker::wake);
         result
-    }
-
-    fn is_full(&self, state: &State<T>, bytes: usize) -> bool {
-        let Limits { max_items, max_bytes } = self.limits;
-        let is_over = max_bytes < state.bytes.saturating_add(bytes);
-        !state.items.is_empty() && (max_items <= state.items.len() || is_over)
     }
 }
 
 impl<T> State<T> {
-    fn push(&mut self, item: T, bytes: usize) {
+    fn try_push(&mut self, item: T, bytes: usize) -> Result<(), PushError<T>> {
+        if self.is_closed {
+            return Err(PushError::Closed(item));
+        }
+        if self.is_full(bytes) {
+            return Err(PushError::Full(item));
+        }
         self.items.push_back((item, bytes));
         self.bytes += bytes;
-        self.woken.extend(self.consumer.take());
+        Ok(())
     }
 
     fn pop(&mut self) -> Option<T> {
         let (item, bytes) = self.items.pop_front()?;
         self.bytes -= bytes;
-        self.woken.append(&mut self.producers);
         Some(item)
+    }
+
+    fn is_full(&self, bytes: usize) -> bool {
+        let is_over = self.limits.max_bytes < self.bytes.saturating_add(bytes);
+        !self.items.is_empty() && (self.limits.max_items <= self.items.len() || is_over)
     }
 }
 

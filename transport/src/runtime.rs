@@ -1,4 +1,4 @@
-//! The runtimes of tokio and smol.
+//! The runtimes of tokio and smol, and their timers.
 
 #[cfg(feature = "smol")]
 pub(crate) mod smol;

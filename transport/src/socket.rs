@@ -11,7 +11,6 @@
 //! with the bytes that have arrived, not with the length that a frame announces.
 
 mod end;
-mod stream;
 
 use std::cell::Cell;
 use std::future::poll_fn;
@@ -21,14 +20,13 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use bytes::{Buf as _, BytesMut};
+use bytes::{Buf as _, Bytes, BytesMut};
 use futures::io::{AsyncRead, AsyncWrite};
 use quorate_core::{Instant, Runtime};
 
 use crate::alarm::within;
 use crate::driver::yield_now;
 use crate::frame::{Decoder, Frame, Greeting, HelloError};
-use stream::Stream;
 
 pub(crate) use end::{End, report_begin};
 
@@ -43,8 +41,11 @@ pub(crate) struct Settings {
 }
 
 /// An open connection.
-pub(crate) struct Socket<S> {
-    stream: Stream<S>,
+pub(crate) struct Socket {
+    stream: Box<dyn Stream>,
+    has_tls: bool,
+    /// With TLS, the verified certificate of the peer.
+    pub(crate) certificate: Option<Bytes>,
     /// The frames that the stream has not taken yet.
     pub(crate) out: BytesMut,
     /// Whether the stream may hold bytes back, as TLS does.
@@ -63,6 +64,11 @@ pub(crate) struct Socket<S> {
     ping_interval: Duration,
     handshake_timeout: Duration,
 }
+
+/// The byte stream of a runtime, or TLS above it.
+trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
+
+impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
 
 /// Waits for the next connection. After an error, waits for `pause`: the process may have no free
 /// file descriptor.
@@ -86,7 +92,7 @@ pub(crate) async fn dial<R: Runtime>(
     runtime: &R,
     address: &str,
     settings: &Settings,
-) -> Result<(Socket<R::Stream>, Greeting), End> {
+) -> Result<(Socket, Greeting), End> {
     let stream = within(runtime, settings.handshake_timeout, runtime.connect(address)).await;
     let stream = stream.ok_or_else(|| io::Error::from(io::ErrorKind::TimedOut))??;
     open(runtime, stream, Some(address), settings).await
@@ -99,11 +105,19 @@ pub(crate) async fn open<R: Runtime>(
     stream: R::Stream,
     dialed: Option<&str>,
     settings: &Settings,
-) -> Result<(Socket<R::Stream>, Greeting), End> {
+) -> Result<(Socket, Greeting), End> {
     let own = settings.greeting;
     let handshakes = async {
-        let stream = stream::new(stream, dialed, settings).await?;
-        let mut socket = Socket::new(stream, settings, runtime.now());
+        let mut socket = Socket::new(Box::new(stream), settings, runtime.now());
+        #[cfg(feature = "tls")]
+        if let Some(tls) = &settings.tls {
+            // The state of the handshake is large, and plain connections need no room for it.
+            let stream = Box::pin(tls.handshake(socket.stream, dialed)).await?;
+            socket.certificate = crate::tls::certificate(&stream);
+            socket.stream = Box::new(stream);
+            socket.has_tls = true;
+        }
+        _ = dialed;
         Frame::Hello(own.encode()).encode(&mut socket.out);
         let first = poll_fn(|cx| socket.poll_first_frame(cx, runtime.now())).await?;
         Ok::<_, End>((socket, first))
@@ -123,10 +137,12 @@ pub(crate) async fn open<R: Runtime>(
     Ok((socket, greeting))
 }
 
-impl<S: AsyncRead + AsyncWrite + Unpin> Socket<S> {
-    fn new(stream: Stream<S>, settings: &Settings, now: Instant) -> Self {
+impl Socket {
+    fn new(stream: Box<dyn Stream>, settings: &Settings, now: Instant) -> Self {
         Self {
             stream,
+            has_tls: false,
+            certificate: None,
             out: BytesMut::new(),
             needs_flush: false,
             decoder: Decoder::new(HELLO_FRAME_BYTES_MAX),
@@ -232,7 +248,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Socket<S> {
     fn poll_write(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         while !self.out.is_empty() {
             let written = futures::ready!(Pin::new(&mut self.stream).poll_write(cx, &self.out));
-            if written.is_err() && matches!(self.stream, Stream::Right(_)) {
+            if written.is_err() && self.has_tls {
                 // TLS may have sent a part of `out` before the error, and does not report how much.
                 self.out.clear();
             }

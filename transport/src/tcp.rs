@@ -14,30 +14,27 @@
 //! Source: Joshi, "Patterns of Distributed Systems" (2023), "Single-Socket Channel". Jitter:
 //! Brooker, "Exponential Backoff and Jitter" (2015).
 
-mod peers;
+mod peer;
 mod session;
 mod stats;
 
 use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
-use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::channel::oneshot;
+use futures::channel::{mpsc, oneshot};
 use futures::future::{FutureExt as _, select};
-use futures::select_biased;
-use futures::stream::{FuturesUnordered, StreamExt as _};
-use parking_lot::Mutex;
+use futures::stream::StreamExt as _;
+use parking_lot::{Mutex, RwLock};
 use quorate_core::{Closed, NodeId, Runtime, Transport};
 use thiserror::Error;
 
 use crate::queue::{Limits, Queue};
-use crate::socket::End;
-use peers::{Added, Peers};
+use peer::Peer;
 
 pub use stats::Stats;
 
@@ -149,7 +146,9 @@ struct Shared {
     config: Config,
     local_address: SocketAddr,
     inbox: Queue<(NodeId, Bytes)>,
-    peers: Peers,
+    peers: RwLock<BTreeMap<NodeId, Arc<Peer>>>,
+    /// Passes each new peer that this node dials to the future of its sockets.
+    to_dial: mpsc::UnboundedSender<(NodeId, Arc<Peer>)>,
     stats: Mutex<Stats>,
     /// The epoch of the last dial.
     epoch: AtomicU64,
@@ -190,24 +189,26 @@ impl Tcp {
         let listen = config.listen;
         let (listener, local_address) =
             runtime.listen(listen).map_err(|source| BindError { listen, source })?;
-        let outbox =
-            Limits { max_items: config.max_queued_frames, max_bytes: config.max_queued_bytes };
         let inbox =
             Limits { max_items: config.max_received_frames, max_bytes: config.max_received_bytes };
-        let (peers, added) = Peers::new(outbox);
-        for (node, address) in config.peers.iter().filter(|(node, _)| **node != config.node) {
-            peers.set(*node, address.to_string());
-        }
+        let (to_dial, dialed) = mpsc::unbounded();
         let shared = Arc::new(Shared {
-            peers,
             local_address,
             inbox: Queue::new(inbox),
+            peers: RwLock::default(),
+            to_dial,
             stats: Mutex::default(),
             epoch: AtomicU64::new(config.epoch),
             config,
         });
-        let running = run(runtime, listener, added, Arc::clone(&shared));
-        Ok((Self { shared, alive: Arc::default() }, running))
+        let tcp = Self { shared: Arc::clone(&shared), alive: Arc::default() };
+        shared.config.peers.iter().for_each(|(node, address)| tcp.set_peer(*node, address));
+        let running = async move {
+            let dial = |(node, peer)| Arc::clone(&shared).keep_dialing(runtime.clone(), node, peer);
+            let accepting = shared.keep_accepting(&runtime, &listener);
+            futures::join!(dialed.for_each_concurrent(None, dial), accepting);
+        };
+        Ok((tcp, running))
     }
 
     /// Returns the address at which this node listens, with the port that the system chose if the
@@ -230,15 +231,26 @@ impl Tcp {
     /// therefore looks like a peer that is down. An open connection continues, and the next one
     /// goes to the new address. Several addresses, separated by commas, are tried in turn.
     pub fn set_peer(&self, node: NodeId, address: impl ToString) {
-        if node != self.shared.config.node {
-            self.shared.peers.set(node, address.to_string());
+        let config = &self.shared.config;
+        let address = address.to_string();
+        let mut peers = self.shared.peers.write();
+        if let Some(peer) = peers.get(&node) {
+            peer.set_address(address);
+        } else if node != config.node {
+            let peer = Arc::new(Peer::new(address, config));
+            peers.insert(node, Arc::clone(&peer));
+            if config.node < node {
+                // The receiver is gone if the sockets of this node are closed.
+                _ = self.shared.to_dial.unbounded_send((node, peer));
+            }
         }
     }
 
     /// Removes `node` from the peers: closes its connection, drops the frames that wait for it, and
     /// refuses it from now on. Has no effect for an unknown node.
     pub fn remove_peer(&self, node: NodeId) {
-        self.shared.peers.remove(node);
+        let Some(peer) = self.shared.peers.write().remove(&node) else { return };
+        peer.close();
     }
 
     /// Closes the transport: [`recv`](Transport::recv) returns [`Closed`].
@@ -255,53 +267,13 @@ impl Transport for Tcp {
         let bytes = frame.len();
         // The peer would close the connection for a long frame, and other frames would be lost too.
         let fits = !is_too_long(&frame, self.shared.config.max_frame_bytes);
-        let peer = self.shared.peers.get(to).filter(|_| fits);
+        let peer = self.shared.peers.read().get(&to).cloned().filter(|_| fits);
         let dropped = peer.map_or(1, |peer| peer.outbox.push_dropping_oldest(frame, bytes));
         self.shared.stats.lock().dropped += dropped;
     }
 
     async fn recv(&self) -> Result<(NodeId, Bytes), Closed> {
         self.shared.inbox.pop().await.ok_or(Closed)
-    }
-}
-
-async fn run<R: Runtime>(runtime: R, listener: R::Listener, added: Added, shared: Arc<Shared>) {
-    futures::join!(
-        dial_peers(&runtime, added, &shared),
-        accept_connections(&runtime, &listener, &shared)
-    );
-}
-
-async fn dial_peers<R: Runtime>(runtime: &R, mut added: Added, shared: &Shared) {
-    let mut dials = FuturesUnordered::new();
-    loop {
-        select_biased! {
-            () = dials.select_next_some() => {}
-            (node, peer) = added.select_next_some() => {
-                if shared.config.node < node {
-                    dials.push(session::keep_dialing(runtime, shared, node, peer));
-                }
-            }
-        }
-    }
-}
-
-async fn accept_connections<R: Runtime>(runtime: &R, listener: &R::Listener, shared: &Shared) {
-    let config = &shared.config;
-    let mut sessions = FuturesUnordered::new();
-    loop {
-        let mut next = pin!(crate::socket::accept(runtime, listener, config.min_backoff).fuse());
-        let (stream, from) = loop {
-            select_biased! {
-                () = sessions.select_next_some() => {}
-                accepted = next => break accepted,
-            }
-        };
-        if sessions.len() < config.max_connections {
-            sessions.push(session::accept(runtime, shared, stream, from));
-        } else {
-            shared.count_end(&End::TooMany(config.max_connections), &from);
-        }
     }
 }
 

@@ -1,10 +1,6 @@
-//! Timers for each runtime.
+//! The clock of all timers, and the timer that needs no runtime.
 
-#[cfg(feature = "smol")]
-pub(crate) mod smol;
 mod thread;
-#[cfg(feature = "tokio")]
-pub(crate) mod tokio;
 
 use std::time;
 

@@ -8,6 +8,7 @@ use std::error::Error;
 use std::sync::Arc;
 use std::{fmt, io};
 
+use bytes::Bytes;
 use futures::io::{AsyncRead, AsyncWrite};
 use futures_rustls::pki_types::pem::PemObject as _;
 use futures_rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
@@ -127,13 +128,15 @@ impl Tls {
 }
 
 /// Returns the certificate of the peer.
-pub(crate) fn certificate<S>(stream: &TlsStream<S>) -> Option<&CertificateDer<'static>> {
-    stream.get_ref().1.peer_certificates()?.first()
+pub(crate) fn certificate<S>(stream: &TlsStream<S>) -> Option<Bytes> {
+    Some(Bytes::copy_from_slice(stream.get_ref().1.peer_certificates()?.first()?))
 }
 
-pub(crate) fn check_host<S>(stream: &TlsStream<S>, addresses: &str) -> io::Result<()> {
-    let found = certificate(stream).ok_or(rustls::Error::NoCertificatesPresented);
-    let found = found.and_then(ParsedCertificate::try_from).map_err(invalid)?;
+/// Checks that `certificate` is valid for the host of one of `addresses`, which are separated by
+/// commas.
+pub(crate) fn check_host(certificate: Option<&[u8]>, addresses: &str) -> io::Result<()> {
+    let der = certificate.ok_or(rustls::Error::NoCertificatesPresented).map_err(invalid)?.into();
+    let found = ParsedCertificate::try_from(&der).map_err(invalid)?;
     let mut hosts = addresses.split(',').filter_map(|address| host(address).ok());
     if hosts.any(|host| verify_server_name(&found, &host).is_ok()) {
         return Ok(());

@@ -7,8 +7,6 @@
 //! tracestate    key=value,key=value                       at most 32 members
 //! ```
 
-use std::fmt::Write as _;
-
 /// A W3C trace context. It joins the requests of one operation across services.
 ///
 /// [`Client::call_in`](crate::rpc::Client::call_in) passes it on unchanged. A service that records
@@ -82,12 +80,9 @@ impl TraceContext {
     /// Returns the headers `traceparent` and `tracestate`. The second value may be empty.
     #[must_use]
     pub fn to_headers(&self) -> [(&'static str, String); 2] {
-        let mut parent = String::from("00");
-        for field in [&self.trace_id[..], &self.span_id, &[self.flags]] {
-            parent.push('-');
-            // Writing to a string cannot fail.
-            field.iter().for_each(|byte| _ = write!(parent, "{byte:02x}"));
-        }
+        let trace_id = u128::from_be_bytes(self.trace_id);
+        let span_id = u64::from_be_bytes(self.span_id);
+        let parent = format!("00-{trace_id:032x}-{span_id:016x}-{:02x}", self.flags);
         [(PARENT, parent), (STATE, self.state().to_owned())]
     }
 
@@ -102,21 +97,13 @@ impl TraceContext {
     }
 }
 
-/// Reads exactly `N` bytes from lower-case hex digits.
+/// Reads exactly `N` bytes, at most 16, from lower-case hex digits.
 fn from_hex<const N: usize>(text: &str) -> Option<[u8; N]> {
-    let digit = |digit: u8| match digit {
-        b'0'..=b'9' => Some(digit - b'0'),
-        b'a'..=b'f' => Some(digit - b'a' + 10),
-        _ => None,
-    };
-    if text.len() != 2 * N {
+    let is_digit = |it: u8| matches!(it, b'0'..=b'9' | b'a'..=b'f');
+    if text.len() != 2 * N || !text.bytes().all(is_digit) {
         return None;
     }
-    let mut bytes = [0; N];
-    for (byte, pair) in bytes.iter_mut().zip(text.as_bytes().chunks(2)) {
-        *byte = digit(pair[0])? << 4 | digit(pair[1])?;
-    }
-    Some(bytes)
+    u128::from_str_radix(text, 16).ok()?.to_be_bytes().last_chunk().copied()
 }
 
 /// Returns the first members of a `tracestate` without blanks, or `None` if one of them is invalid.

@@ -1,13 +1,12 @@
 //! The calls of a client that have no outcome yet. This file performs no I/O.
 //!
 //! ```text
-//! begin --> queue --> a window of a connection --> is_sent --> end
-//!             ^          |                           |
-//!             +----------+ no byte was taken         | refused by a closing server
-//!             +--------------------------------------+
+//! begin --> queue --> a window of a connection --> end
+//!             ^          |
+//!             +----------+ no byte was taken, or a closing server has refused it
 //! ```
 
-use std::collections::VecDeque;
+use std::collections::BTreeMap;
 use std::task::Waker;
 
 use bytes::Bytes;
@@ -16,20 +15,22 @@ use quorate_core::Instant;
 
 use super::{Cause, Config, Context, RequestError, Response, Stats};
 use crate::WaitingList;
+use crate::alarm::NEVER;
 
 pub(super) type Outcome = Result<Response, RequestError>;
+type Caller = oneshot::Sender<Outcome>;
 
 /// The state that the callers share with the task of their client.
 ///
 /// # Invariants
 ///
 /// - Each call is in the queue or in one window.
-/// - Only the task gives outcomes to waiting calls. It does so between its writes, so `is_sent` is
-///   always up to date then.
+/// - Only the task gives outcomes to waiting calls. It does so between its writes, when a socket
+///   has taken a byte of each call that has a place.
 pub(super) struct Calls {
     waiting: WaitingList<Call>,
-    /// The numbers and ids of the calls outside of windows, oldest first. Some may have ended.
-    queue: VecDeque<(u64, u64)>,
+    /// The ids of the calls outside of windows, by their numbers.
+    queue: BTreeMap<u64, u64>,
     /// The size of the bodies of all calls.
     bytes: usize,
     max_bytes: usize,
@@ -50,10 +51,9 @@ pub(super) struct Calls {
 pub(super) struct Call {
     pub(super) body: Bytes,
     pub(super) context: Context,
-    pub(super) caller: oneshot::Sender<Outcome>,
+    pub(super) caller: Caller,
     pub(super) place: Option<Place>,
-    /// Whether a socket has taken a byte of its frame.
-    pub(super) is_sent: bool,
+    /// Ascends in the order in which the calls began.
     number: u64,
 }
 
@@ -65,21 +65,11 @@ pub(super) struct Place {
     pub(super) request: u64,
 }
 
-impl Call {
-    pub(super) const fn new(
-        body: Bytes,
-        context: Context,
-        caller: oneshot::Sender<Outcome>,
-    ) -> Self {
-        Self { body, context, caller, place: None, is_sent: false, number: 0 }
-    }
-}
-
 impl Calls {
     pub(super) fn new(config: &Config) -> Self {
         Self {
             waiting: WaitingList::new(config.max_calls),
-            queue: VecDeque::new(),
+            queue: BTreeMap::new(),
             bytes: 0,
             max_bytes: config.max_call_bytes,
             max_body_bytes: config.max_body_bytes.min(config.max_call_bytes),
@@ -94,11 +84,17 @@ impl Calls {
     }
 
     /// Adds a call, and returns its id. Above a limit, settles the call and returns `None`.
-    pub(super) fn begin(&mut self, now: Instant, mut call: Call) -> Option<u64> {
-        let bytes = call.body.len();
-        let until = call.context.until.unwrap_or(Instant::from_nanos(u64::MAX));
+    pub(super) fn begin(
+        &mut self,
+        now: Instant,
+        context: Context,
+        body: Bytes,
+        caller: Caller,
+    ) -> Option<u64> {
+        let bytes = body.len();
+        let until = context.until.unwrap_or(NEVER);
         self.last_number += 1;
-        call.number = self.last_number;
+        let call = Call { body, context, caller, place: None, number: self.last_number };
         let inserted = if self.max_body_bytes < bytes {
             Err((call, Cause::TooLarge { bytes, max: self.max_body_bytes }))
         } else if until <= now {
@@ -112,17 +108,14 @@ impl Calls {
         let refuse = |(call, cause)| self.settle(call, Err(RequestError::NotSent(cause)));
         let id = inserted.map_err(refuse).ok()?;
         self.bytes += bytes;
-        if 2 * self.waiting.len() + ENDED_MIN < self.queue.len() {
-            self.queue.retain(|(_, id)| self.waiting.get_mut(*id).is_some());
-        }
-        self.queue.push_back((self.last_number, id));
+        self.queue.insert(self.last_number, id);
         Some(id)
     }
 
     /// Removes a call whose future was dropped.
     pub(super) fn cancel(&mut self, id: u64) -> Option<Call> {
         let call = self.waiting.complete(id)?;
-        self.bytes -= call.body.len();
+        self.release(&call);
         self.abandoned.extend(call.place);
         self.stats.cancelled += 1;
         Some(call)
@@ -130,44 +123,33 @@ impl Calls {
 
     /// Returns the oldest call in the queue.
     pub(super) fn first(&mut self) -> Option<(u64, &mut Call)> {
-        while self.waiting.get_mut(self.queue.front()?.1).is_none() {
-            self.queue.pop_front();
-        }
-        let (_, id) = *self.queue.front()?;
+        let (_, &id) = self.queue.first_key_value()?;
         Some((id, self.waiting.get_mut(id)?))
     }
 
     /// Removes the call that [`first`](Self::first) has returned from the queue.
     pub(super) fn pop_first(&mut self) {
-        self.queue.pop_front();
-    }
-
-    pub(super) fn mark_sent(&mut self, id: u64) {
-        if let Some(call) = self.waiting.get_mut(id) {
-            call.is_sent = true;
-        }
+        self.queue.pop_first();
     }
 
     /// Returns a call to the queue. Its request must not have run.
     pub(super) fn put_back(&mut self, id: u64) {
         let Some(call) = self.waiting.get_mut(id) else { return };
         call.place = None;
-        call.is_sent = false;
-        let at = self.queue.partition_point(|(number, _)| *number < call.number);
-        self.queue.insert(at, (call.number, id));
+        self.queue.insert(call.number, id);
     }
 
     /// Gives a call its outcome. Its place must be free.
     pub(super) fn end(&mut self, id: u64, outcome: Outcome) {
         if let Some(call) = self.waiting.complete(id) {
-            self.bytes -= call.body.len();
+            self.release(&call);
             self.settle(call, outcome);
         }
     }
 
     /// Ends all calls in the queue as not sent.
     pub(super) fn refuse_queue(&mut self, cause: &Cause) {
-        while let Some((_, id)) = self.queue.pop_front() {
+        while let Some((_, id)) = self.queue.pop_first() {
             self.end(id, Err(RequestError::NotSent(cause.clone())));
         }
     }
@@ -176,9 +158,10 @@ impl Calls {
     pub(super) fn expire(&mut self, until: Instant, cause: &Cause) {
         let expired: Vec<_> = self.waiting.expire(until).collect();
         for (_, call) in expired {
-            self.bytes -= call.body.len();
+            self.release(&call);
             self.abandoned.extend(call.place);
-            let error = if call.is_sent { RequestError::Unknown } else { RequestError::NotSent };
+            let is_sent = call.place.is_some();
+            let error = if is_sent { RequestError::Unknown } else { RequestError::NotSent };
             self.settle(call, Err(error(cause.clone())));
         }
     }
@@ -189,6 +172,12 @@ impl Calls {
 
     pub(super) const fn stats(&self) -> Stats {
         Stats { open: self.waiting.len() as u64, ..self.stats }
+    }
+
+    /// Frees the bytes of a call that has left the waiting list, and its entry in the queue.
+    fn release(&mut self, call: &Call) {
+        self.bytes -= call.body.len();
+        self.queue.remove(&call.number);
     }
 
     fn settle(&mut self, call: Call, outcome: Outcome) {
@@ -202,6 +191,3 @@ impl Calls {
         self.settled.push((call, outcome));
     }
 }
-
-/// Fewer ended calls are not worth a pass over the queue.
-const ENDED_MIN: usize = 32;

@@ -9,7 +9,7 @@ use futures::channel::oneshot;
 use parking_lot::Mutex;
 use quorate_core::{Instant, Runtime};
 
-use super::calls::{Call, Calls};
+use super::calls::{Calls, Outcome};
 use super::connection::Task;
 use super::{Cause, Config, Context, RequestError, Response, Stats};
 
@@ -101,10 +101,10 @@ impl Client {
 }
 
 impl Inner {
-    async fn call(&self, now: Instant, context: Context, body: Bytes) -> super::calls::Outcome {
+    async fn call(&self, now: Instant, context: Context, body: Bytes) -> Outcome {
         let (caller, outcome) = oneshot::channel();
         let (id, had_task) = self.shared.notify(|calls| {
-            let id = calls.begin(now, Call::new(body, context, caller));
+            let id = calls.begin(now, context, body, caller);
             (id, std::mem::replace(&mut calls.has_task, true))
         });
         let mut open = Open { shared: &self.shared, id };

@@ -6,7 +6,6 @@
 //!       +------ backoff -------------+-----------------+
 //! ```
 
-use std::future::poll_fn;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
@@ -17,7 +16,7 @@ use super::Cause;
 use super::client::Shared;
 use super::config::NO_NODE;
 use super::window::Window;
-use crate::alarm::{Alarm, poll_turns};
+use crate::alarm::{AT_ONCE, NEVER, take_turns};
 use crate::backoff::Backoff;
 use crate::frame::Greeting;
 use crate::socket::{self, End, Socket, report_begin};
@@ -26,24 +25,22 @@ use crate::socket::{self, End, Socket, report_begin};
 pub(super) struct Task<R: Runtime> {
     runtime: R,
     shared: Arc<Shared>,
-    attempt: Option<BoxFuture<'static, Opened<R>>>,
-    /// All connections but the last are closing.
-    connections: Vec<Connection<R>>,
-    /// Whether the last connection gets new calls.
-    is_connected: bool,
-    last_number: u64,
+    attempt: Option<BoxFuture<'static, Opened>>,
+    /// The connection that gets new calls.
+    current: Option<Connection>,
+    /// Earlier connections, which wait for their last answers.
+    closing: Vec<Connection>,
     backoff: Backoff,
     /// The time from which the next attempt is allowed.
     attempt_at: Instant,
     /// The outcome of calls until then. `None` after a goaway: calls wait for the attempt.
     failure: Option<Cause>,
-    alarm: Alarm,
 }
 
-type Opened<R> = Result<(Socket<<R as Runtime>::Stream>, Greeting), End>;
+type Opened = Result<(Socket, Greeting), End>;
 
-struct Connection<R: Runtime> {
-    socket: Socket<R::Stream>,
+struct Connection {
+    socket: Socket,
     window: Window,
     began_at: Instant,
     end: Option<End>,
@@ -58,87 +55,86 @@ impl<R: Runtime> Task<R> {
             runtime,
             shared,
             attempt: None,
-            connections: Vec::new(),
-            is_connected: false,
-            last_number: 0,
+            current: None,
+            closing: Vec::new(),
             attempt_at: Instant::default(),
             failure: None,
-            alarm: Alarm::default(),
         }
     }
 
     /// Runs until the client is dropped.
     pub(super) async fn run(mut self) {
-        poll_fn(|cx| poll_turns(cx, |cx| self.turn(cx))).await;
+        take_turns(&self.runtime.clone(), |cx| self.turn(cx)).await;
     }
 
-    /// Returns whether another turn may make progress.
-    fn turn(&mut self, cx: &mut Context<'_>) -> Result<bool, End> {
+    /// Returns the time of the next turn.
+    fn turn(&mut self, cx: &mut Context<'_>) -> Result<Instant, End> {
         // The task ends only here, where no write is half done.
         self.shared.with(|calls| {
             calls.waker = Some(cx.waker().clone());
             if calls.is_closed { Err(End::Stopped) } else { Ok(()) }
         })?;
-        let mut has_progress = self.poll_attempt(cx);
+        if let Some(Poll::Ready(opened)) = self.attempt.as_mut().map(|it| it.poll_unpin(cx)) {
+            self.handle_attempt(opened);
+        }
+        let mut has_progress = false;
         let now = self.runtime.now();
         // Reading comes first, so that no request is written to a connection known to be closed.
-        for connection in &mut self.connections {
+        for connection in self.closing.iter_mut().chain(&mut self.current) {
             has_progress |= connection.receive(cx, &self.shared, now);
         }
         let (has_more, mut deadline) = self.shared.with(|calls| {
             calls.expire(now, &Cause::Deadline);
             let mut has_more = false;
-            for Connection { socket, window, .. } in &mut self.connections {
+            for Connection { socket, window, .. } in
+                self.closing.iter_mut().chain(&mut self.current)
+            {
                 has_more |= window.fill(calls, &mut socket.out, now);
             }
             calls.abandoned.clear();
             (has_more, calls.poll_timeout().unwrap_or(NEVER))
         });
-        for connection in &mut self.connections {
+        for connection in self.closing.iter_mut().chain(&mut self.current) {
             connection.send(cx, &self.shared, now);
             has_progress |=
                 has_more && !connection.window.is_closing && !connection.socket.is_blocked;
             deadline = deadline.min(connection.socket.deadline());
         }
         self.remove_ended(now);
-        if !self.is_connected && self.attempt.is_none() {
+        if self.current.is_none() && self.attempt.is_none() {
             deadline = deadline.min(self.connect(now));
-            has_progress |= self.attempt.is_some();
         }
-        Ok(has_progress || deadline < NEVER && self.alarm.has_rung(cx, &self.runtime, deadline))
+        Ok(if has_progress { AT_ONCE } else { deadline })
     }
 
-    /// Begins an attempt if calls wait and it is due. Returns when to call this method again.
+    /// Begins an attempt if calls wait and it is due. Returns the time of the next turn.
     fn connect(&mut self, now: Instant) -> Instant {
         let failure = self.failure.as_ref().filter(|_| now < self.attempt_at);
         let has_calls = self.shared.with(|calls| {
             failure.inspect(|cause| calls.refuse_queue(cause));
             calls.first().is_some()
         });
-        if has_calls && self.attempt_at <= now {
+        if !has_calls {
+            NEVER
+        } else if now < self.attempt_at {
+            self.attempt_at
+        } else {
             self.attempt = Some(open(self.runtime.clone(), Arc::clone(&self.shared)).boxed());
-        } else if has_calls {
-            return self.attempt_at;
+            AT_ONCE
         }
-        NEVER
     }
 
-    /// Returns whether the attempt has ended.
-    fn poll_attempt(&mut self, cx: &mut Context<'_>) -> bool {
-        let Some(Poll::Ready(opened)) = self.attempt.as_mut().map(|it| it.poll_unpin(cx)) else {
-            return false;
-        };
+    fn handle_attempt(&mut self, opened: Opened) {
         self.attempt = None;
         let now = self.runtime.now();
         match opened {
             Ok((socket, server)) => {
                 report_begin(SIDE, &self.shared.address);
-                self.shared.with(|calls| calls.stats.connections += 1);
-                self.last_number += 1;
-                self.is_connected = true;
-                let window =
-                    Window::new(self.last_number, &server, self.shared.config.max_body_bytes);
-                self.connections.push(Connection { socket, window, began_at: now, end: None });
+                let window = self.shared.with(|calls| {
+                    calls.stats.connections += 1;
+                    Window::new(calls.stats.connections, &server, self.shared.config.max_body_bytes)
+                });
+                self.current = Some(Connection { socket, window, began_at: now, end: None });
             }
             Err(end) => {
                 self.count(&end);
@@ -148,16 +144,12 @@ impl<R: Runtime> Task<R> {
                 self.failure = Some(cause);
             }
         }
-        true
     }
 
     /// Plans the next attempt if the current connection is closing or has ended, and removes the
     /// connections that have ended.
     fn remove_ended(&mut self, now: Instant) {
-        let is_over = |it: &&Connection<R>| it.window.is_closing || it.end.is_some();
-        let last = self.connections.last().filter(is_over);
-        if let Some(last) = last.filter(|_| self.is_connected) {
-            self.is_connected = false;
+        if let Some(last) = self.current.take_if(|it| it.window.is_closing || it.end.is_some()) {
             self.failure = None;
             // A hello does not count: a server may crash at each request.
             if last.window.has_response {
@@ -166,15 +158,14 @@ impl<R: Runtime> Task<R> {
             } else {
                 self.attempt_at = last.began_at + self.backoff.next_wait();
             }
+            self.closing.push(last);
         }
-        let has_ended = |it: &mut Connection<R>| {
-            it.end.is_some() || (it.window.is_closing && it.window.is_empty())
-        };
-        let ended: Vec<_> = self.connections.extract_if(.., has_ended).collect();
+        let has_ended = |it: &mut Connection| it.end.is_some() || it.window.is_empty();
+        let ended: Vec<_> = self.closing.extract_if(.., has_ended).collect();
         for Connection { mut window, end, .. } in ended {
             let end = end.unwrap_or(End::Replaced);
             self.count(&end);
-            // A connection that was not closing was the last one.
+            // A connection that was not closing was the current one.
             let must_wait = !window.is_closing && now < self.attempt_at;
             self.shared.with(|calls| {
                 window.close(calls);
@@ -194,7 +185,7 @@ impl<R: Runtime> Task<R> {
     }
 }
 
-impl<R: Runtime> Connection<R> {
+impl Connection {
     /// Returns whether bytes have arrived.
     fn receive(&mut self, cx: &mut Context<'_>, shared: &Shared, now: Instant) -> bool {
         let mut receive = || {
@@ -225,7 +216,9 @@ impl<R: Runtime> Connection<R> {
 
 impl<R: Runtime> Drop for Task<R> {
     fn drop(&mut self) {
-        self.connections.iter().for_each(|_| End::Stopped.report(SIDE, &self.shared.address));
+        for _ in self.closing.iter().chain(&self.current) {
+            End::Stopped.report(SIDE, &self.shared.address);
+        }
         let waker = self.shared.with(|calls| {
             calls.expire(NEVER, &Cause::Disconnected);
             calls.abandoned.clear();
@@ -237,11 +230,10 @@ impl<R: Runtime> Drop for Task<R> {
     }
 }
 
-async fn open<R: Runtime>(runtime: R, shared: Arc<Shared>) -> Opened<R> {
+async fn open(runtime: impl Runtime, shared: Arc<Shared>) -> Opened {
     let opened = socket::dial(&runtime, &shared.address, &shared.config.client_settings()).await?;
     opened.1.hello.expect(NO_NODE)?;
     Ok(opened)
 }
 
-const NEVER: Instant = Instant::from_nanos(u64::MAX);
 const SIDE: &str = "client";

@@ -2,18 +2,19 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::future::poll_fn;
+use std::future::{pending, poll_fn};
 use std::net::SocketAddr;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Weak};
 use std::task::Poll;
 use std::time::Duration;
 
-use futures::future::{BoxFuture, FutureExt as _, select};
+use futures::future::{AbortHandle, BoxFuture, FutureExt as _, abortable, select};
 use futures::task::AtomicWaker;
 use parking_lot::Mutex;
 use quorate_core::Runtime;
 
+use super::running::Woken;
 use super::{Config, Request, Response, Stats, session};
 use crate::socket::{self, End};
 use crate::tcp::BindError;
@@ -31,7 +32,10 @@ use crate::tcp::BindError;
 pub struct Server {
     address: SocketAddr,
     shared: Arc<Shared>,
-    accepting: Accepting,
+    /// The future that owns the listener. A task polls it, but the server can drop it, so that the
+    /// port is free at once.
+    accepting: Weak<Mutex<BoxFuture<'static, ()>>>,
+    accepting_task: AbortHandle,
     sleep: Box<dyn Fn(Duration) -> BoxFuture<'static, ()> + Send + Sync>,
 }
 
@@ -42,7 +46,7 @@ pub(super) struct Shared {
     pub(super) is_closing: AtomicBool,
     pub(super) is_closed: AtomicBool,
     /// The tasks of the connections, by their numbers.
-    connections: Mutex<BTreeMap<u64, Arc<AtomicWaker>>>,
+    connections: Mutex<BTreeMap<u64, Arc<Woken>>>,
     /// Woken when a connection has ended.
     closer: AtomicWaker,
 }
@@ -58,16 +62,8 @@ pub(super) struct Load {
 /// The entry of one connection in the server. Dropping it makes room for another connection.
 pub(super) struct Entry {
     pub(super) server: Arc<Shared>,
-    pub(super) waker: Arc<AtomicWaker>,
+    pub(super) woken: Arc<Woken>,
     number: u64,
-}
-
-/// The future that owns the listener. A task polls it, but the server can drop it, so that the port
-/// is free at once. Both have a clone, and dropping either one drops the future.
-#[derive(Clone)]
-struct Accepting {
-    future: Arc<Mutex<Option<BoxFuture<'static, ()>>>>,
-    task: Arc<AtomicWaker>,
 }
 
 impl Server {
@@ -114,14 +110,15 @@ impl Server {
             closer: AtomicWaker::new(),
         });
         let future = accept(runtime.clone(), listener, Arc::clone(&shared)).boxed();
-        let accepting =
-            Accepting { future: Arc::new(Mutex::new(Some(future))), task: Arc::default() };
-        runtime.spawn(accepting.clone().run());
+        let future = Arc::new(Mutex::new(future));
+        let accepting = Arc::downgrade(&future);
+        let (task, accepting_task) = abortable(poll_fn(move |cx| future.lock().poll_unpin(cx)));
+        runtime.spawn(task.map(drop));
         let sleep = Box::new(move |duration| {
             let runtime = runtime.clone();
             async move { runtime.sleep_until(runtime.now() + duration).await }.boxed()
         });
-        Ok(Self { address, shared, accepting, sleep })
+        Ok(Self { address, shared, accepting, accepting_task, sleep })
     }
 
     /// Frees the port, lets running requests finish, and waits until all clients have left. After
@@ -130,8 +127,7 @@ impl Server {
     /// Clients send their further requests on a new connection, including those that this server
     /// has refused meanwhile. If another server has taken the address by then, no call fails.
     pub async fn close(self, within: Duration) {
-        self.accepting.stop();
-        self.shared.signal(&self.shared.is_closing);
+        self.stop(&self.shared.is_closing);
         let have_left = || {
             poll_fn(|cx| {
                 self.shared.closer.register(cx.waker());
@@ -140,7 +136,7 @@ impl Server {
             })
         };
         select(have_left(), (self.sleep)(within)).await;
-        self.shared.signal(&self.shared.is_closed);
+        self.stop(&self.shared.is_closed);
         have_left().await;
     }
 
@@ -155,6 +151,18 @@ impl Server {
     pub fn stats(&self) -> Stats {
         self.shared.load.lock().stats
     }
+
+    /// Frees the port, sets `flag`, and wakes all connections.
+    fn stop(&self, flag: &AtomicBool) {
+        if let Some(accepting) = self.accepting.upgrade() {
+            // The listener is dropped under the lock, so the port is free when `stop` returns.
+            *accepting.lock() = pending().boxed();
+        }
+        self.accepting_task.abort();
+        flag.store(true, Ordering::Release);
+        let connections: Vec<_> = self.shared.connections.lock().values().cloned().collect();
+        connections.iter().for_each(|woken| woken.task.wake());
+    }
 }
 
 impl Shared {
@@ -163,29 +171,6 @@ impl Shared {
         self.load.lock().stats.count_end(end);
         end.report(SIDE, &from);
     }
-
-    /// Sets `flag`, and wakes all connections.
-    fn signal(&self, flag: &AtomicBool) {
-        flag.store(true, Ordering::Release);
-        let tasks: Vec<_> = self.connections.lock().values().cloned().collect();
-        tasks.iter().for_each(|task| task.wake());
-    }
-}
-
-impl Accepting {
-    async fn run(self) {
-        let poll = poll_fn(|cx| {
-            self.task.register(cx.waker());
-            self.future.lock().as_mut().map_or(Poll::Ready(()), |future| future.poll_unpin(cx))
-        });
-        poll.await;
-    }
-
-    fn stop(&self) {
-        // The listener is dropped under the lock, so the port is free when `stop` returns.
-        *self.future.lock() = None;
-        self.task.wake();
-    }
 }
 
 async fn accept<R: Runtime>(runtime: R, listener: R::Listener, shared: Arc<Shared>) {
@@ -193,9 +178,8 @@ async fn accept<R: Runtime>(runtime: R, listener: R::Listener, shared: Arc<Share
     for number in 0.. {
         let (stream, from) = socket::accept(&runtime, &listener, min_backoff).await;
         if shared.connections.lock().len() < max_connections {
-            let waker = Arc::<AtomicWaker>::default();
-            shared.connections.lock().insert(number, Arc::clone(&waker));
-            let entry = Entry { server: Arc::clone(&shared), waker, number };
+            let entry = Entry { server: Arc::clone(&shared), woken: Arc::default(), number };
+            shared.connections.lock().insert(number, Arc::clone(&entry.woken));
             runtime.spawn(session::run(runtime.clone(), entry, stream, from));
         } else {
             shared.count(&End::TooMany(max_connections), from);
@@ -205,22 +189,14 @@ async fn accept<R: Runtime>(runtime: R, listener: R::Listener, shared: Arc<Share
 
 impl Drop for Entry {
     fn drop(&mut self) {
-        let waker = self.server.connections.lock().remove(&self.number);
-        drop(waker);
+        self.server.connections.lock().remove(&self.number);
         self.server.closer.wake();
-    }
-}
-
-impl Drop for Accepting {
-    fn drop(&mut self) {
-        self.stop();
     }
 }
 
 impl Drop for Server {
     fn drop(&mut self) {
-        self.accepting.stop();
-        self.shared.signal(&self.shared.is_closed);
+        self.stop(&self.shared.is_closed);
     }
 }
 

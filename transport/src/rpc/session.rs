@@ -15,12 +15,10 @@ use std::convert::Infallible;
 use std::future::poll_fn;
 use std::net::SocketAddr;
 use std::pin::pin;
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::task::{self, Poll};
 use std::time::Duration;
 
-use bytes::Bytes;
 use quorate_core::{Instant, Runtime};
 
 use super::config::{NO_NODE, max_body_bytes};
@@ -28,7 +26,7 @@ use super::error::{DRAINING, LATE, OVERLOADED};
 use super::running::Running;
 use super::server::{Entry, SIDE, Shared};
 use super::{Context, Request};
-use crate::alarm::{Alarm, poll_turns};
+use crate::alarm::{AT_ONCE, take_turns};
 use crate::frame::{Frame, FrameError, KIND_REQUEST};
 use crate::socket::{self, End, Socket, report_begin};
 
@@ -36,7 +34,7 @@ use crate::socket::{self, End, Socket, report_begin};
 pub(super) async fn run<R: Runtime>(runtime: R, entry: Entry, stream: R::Stream, from: SocketAddr) {
     let mut serving = pin!(serve(&runtime, &entry, stream, from));
     let until_closed = poll_fn(|cx| {
-        entry.waker.register(cx.waker());
+        entry.woken.task.register(cx.waker());
         let is_closed = entry.server.is_closed.load(Ordering::Acquire);
         if is_closed { Poll::Ready(Err(End::Stopped)) } else { serving.as_mut().poll(cx) }
     });
@@ -60,36 +58,32 @@ async fn serve<R: Runtime>(
     let mut session = Session {
         runtime,
         server,
-        certificate: socket.certificate(),
         socket,
         from,
         arrived: VecDeque::new(),
         cancelled: BTreeSet::new(),
-        running: Running::new(server, Arc::clone(&entry.waker), max_response_bytes),
+        running: Running::new(server, &entry.woken, max_response_bytes),
         has_sent_goaway: false,
-        alarm: Alarm::default(),
     };
-    Err(poll_fn(|cx| poll_turns(cx, |cx| session.turn(cx))).await)
+    Err(take_turns(runtime, |cx| session.turn(cx)).await)
 }
 
 struct Session<'a, R: Runtime> {
     runtime: &'a R,
     server: &'a Shared,
-    socket: Socket<R::Stream>,
+    socket: Socket,
     from: SocketAddr,
-    certificate: Option<Bytes>,
     /// The requests of the last read that have not started yet.
     arrived: VecDeque<(u64, Request)>,
     /// The ids in the cancels of the last read.
     cancelled: BTreeSet<u64>,
     running: Running<'a>,
     has_sent_goaway: bool,
-    alarm: Alarm,
 }
 
 impl<R: Runtime> Session<'_, R> {
-    /// Returns whether another turn may make progress.
-    fn turn(&mut self, cx: &mut task::Context<'_>) -> Result<bool, End> {
+    /// Returns the time of the next turn.
+    fn turn(&mut self, cx: &mut task::Context<'_>) -> Result<Instant, End> {
         let now = self.runtime.now();
         if !self.has_sent_goaway && self.server.is_closing.load(Ordering::Acquire) {
             // The client closes the connection, because only it knows that no request is under way.
@@ -97,10 +91,11 @@ impl<R: Runtime> Session<'_, R> {
                 .encode(&mut self.socket.out);
             self.has_sent_goaway = true;
         }
-        self.running.expire(now);
+        // The client has the same deadline, so late requests get no answer.
+        self.running.expire(now, |stats| &mut stats.late);
         if self.socket.is_idle(now) {
             self.arrived.shrink_to_fit();
-            self.running.shrink();
+            self.running.answers.shrink_to_fit();
         }
         // The socket comes before the services. On tokio, a busy service uses up the budget of
         // this task, and the socket then waits until the next poll.
@@ -117,12 +112,8 @@ impl<R: Runtime> Session<'_, R> {
         self.answer_and_start()?;
         let was_full = !self.socket.has_room();
         self.socket.write(cx, now)?;
-        if has_read || ((was_full || !can_read) && self.socket.has_room()) {
-            return Ok(true);
-        }
-        let deadline =
-            self.running.poll_timeout().into_iter().fold(self.socket.deadline(), Ord::min);
-        Ok(self.alarm.has_rung(cx, self.runtime, deadline))
+        let has_more = has_read || ((was_full || !can_read) && self.socket.has_room());
+        Ok(if has_more { AT_ONCE } else { self.socket.deadline().min(self.running.deadline()) })
     }
 
     fn handle_frame(&mut self, frame: Frame, arrived_at: Instant) {
@@ -130,7 +121,7 @@ impl<R: Runtime> Session<'_, R> {
             let until =
                 (0 < budget_ms).then(|| arrived_at + Duration::from_millis(budget_ms.into()));
             let context = Context { until, trace };
-            let certificate = self.certificate.clone();
+            let certificate = self.socket.certificate.clone();
             self.arrived.push_back((id, Request { body, context, from: self.from, certificate }));
         };
         match frame {
@@ -139,7 +130,9 @@ impl<R: Runtime> Session<'_, R> {
                 push(id, budget_ms, body, Some(trace));
             }
             Frame::Batch(all) => all.into_iter().for_each(|it| push(it.0, it.1, it.2, None)),
-            Frame::Cancel { id } if self.running.has(id) => self.running.cancel(id),
+            Frame::Cancel { id } if self.running.has(id) => {
+                self.running.abort(id, |stats| &mut stats.cancelled);
+            }
             Frame::Cancel { id } => _ = self.cancelled.insert(id),
             _ => {}
         }
@@ -168,13 +161,12 @@ impl<R: Runtime> Session<'_, R> {
         if self.running.has(id) || self.server.config.max_body_bytes < request.body.len() {
             return Err(FrameError::Body { kind: KIND_REQUEST });
         }
-        let now = self.runtime.now();
-        let is_late = request.context.until.is_some_and(|until| until <= now);
+        let is_late = request.context.until.is_some_and(|until| until <= self.runtime.now());
         let (reason, retry_after_ms) = if self.has_sent_goaway {
             (DRAINING, 0)
         } else if is_late {
             (LATE, 0)
-        } else if self.running.start(now, id, request) {
+        } else if self.running.start(id, request) {
             return Ok(());
         } else {
             (OVERLOADED, RETRY_AFTER_MS)

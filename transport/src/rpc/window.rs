@@ -15,7 +15,7 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use quorate_core::Instant;
 
-use super::calls::{Calls, Place};
+use super::calls::{Calls, Outcome, Place};
 use super::config::max_body_bytes;
 use super::error::{DRAINING, LATE, OVERLOADED};
 use super::{Cause, Reason, RequestError, Response};
@@ -27,9 +27,8 @@ pub(super) struct Window {
     pub(super) number: u64,
     /// The ids of the calls, by the ids of their requests.
     open: Pipeline<u64>,
-    batcher: Batcher<Outgoing>,
-    /// The requests of the present write.
-    encoded: Vec<Encoded>,
+    /// The ids of the requests of the present write, and the offsets of their frames in `out`.
+    encoded: Vec<(u64, usize)>,
     max_request_bytes: usize,
     max_response_bytes: usize,
     /// Whether the server wants no further requests on this connection.
@@ -39,18 +38,10 @@ pub(super) struct Window {
 
 /// A request on its way into a frame.
 struct Outgoing {
-    call: u64,
     id: u64,
     budget_ms: u32,
     trace: Option<TraceContext>,
     body: Bytes,
-}
-
-struct Encoded {
-    call: u64,
-    id: u64,
-    /// The offset of its frame in `out`.
-    offset: usize,
 }
 
 impl Window {
@@ -59,20 +50,11 @@ impl Window {
             0 => usize::MAX,
             bytes => bytes as usize,
         };
-        let max_request_bytes = max_body_bytes(server);
-        // Batches leave when they are full or flushed, so no time passes in the batcher.
-        let batches = BatchConfig {
-            max_bytes: BATCH_BYTES_MAX.min(max_request_bytes),
-            linger: Duration::MAX,
-            depth: usize::MAX,
-            ..BatchConfig::default()
-        };
         Self {
             number,
             open: Pipeline::new(server.max_requests as usize, window_bytes, Order::Any),
-            batcher: Batcher::new(batches),
             encoded: Vec::new(),
-            max_request_bytes,
+            max_request_bytes: max_body_bytes(server),
             max_response_bytes,
             is_closing: false,
             has_response: false,
@@ -91,6 +73,13 @@ impl Window {
         if self.is_closing || is_busy {
             return !self.is_closing;
         }
+        // Batches leave when they are full or flushed, so no time passes in the batcher.
+        let mut batcher = Batcher::new(BatchConfig {
+            max_bytes: BATCH_BYTES_MAX.min(self.max_request_bytes),
+            linger: Duration::MAX,
+            depth: usize::MAX,
+            ..BatchConfig::default()
+        });
         let mut bytes = 0;
         while bytes < FILL_BYTES
             && let Some(request) = self.admit(calls, now)
@@ -99,11 +88,11 @@ impl Window {
             bytes += size + request.trace.as_ref().map_or(0, |trace| trace.state().len());
             // A batch has no room for a trace, so such a request counts as too large for one.
             let size = if request.trace.is_some() { usize::MAX } else { size };
-            if let Some(batch) = self.batcher.push(now, request, size) {
+            if let Some(batch) = batcher.push(now, request, size) {
                 self.encode(batch, out);
             }
         }
-        while let Some(batch) = self.batcher.flush() {
+        while let Some(batch) = batcher.flush() {
             self.encode(batch, out);
         }
         FILL_BYTES <= bytes
@@ -112,12 +101,11 @@ impl Window {
     /// Notes that the socket has taken the first `taken` bytes of `out`, which has the rest.
     /// Removes the requests whose frames have not begun.
     pub(super) fn handle_write(&mut self, calls: &mut Calls, out: &mut BytesMut, taken: usize) {
-        for Encoded { call, id, offset } in self.encoded.drain(..).rev() {
-            if offset < taken {
-                calls.mark_sent(call);
-            } else {
+        for (id, offset) in self.encoded.drain(..).rev() {
+            if taken <= offset
+                && let Some(call) = self.open.take_back(id)
+            {
                 out.truncate(offset - taken);
-                self.open.take_back(id);
                 calls.put_back(call);
             }
         }
@@ -128,36 +116,21 @@ impl Window {
         calls: &mut Calls,
         frame: Frame,
     ) -> Result<(), FrameError> {
-        let (id, outcome) = match frame {
+        match frame {
             Frame::Response { body, .. } if self.max_response_bytes < body.len() => {
                 return Err(FrameError::Body { kind: KIND_RESPONSE });
             }
             Frame::Response { id, status, body } => {
                 self.has_response = true;
-                (id, Ok(Response { status, body }))
-            }
-            Frame::Failure { id, reason: DRAINING, .. } => {
-                self.is_closing = true;
-                if let Some(call) = self.finish(calls, id) {
-                    calls.put_back(call);
-                }
-                return Ok(());
+                self.finish(calls, id, Some(Ok(Response { status, body })));
             }
             Frame::Failure { id, reason, retry_after_ms } => {
-                (id, Err(error(reason, retry_after_ms)))
+                self.is_closing |= reason == DRAINING;
+                self.finish(calls, id, error(reason, retry_after_ms).map(Err));
             }
-            Frame::Goaway { .. } => {
-                self.is_closing = true;
-                return Ok(());
-            }
-            Frame::Credit { bytes, requests } => {
-                self.open.widen(requests as usize, bytes as usize);
-                return Ok(());
-            }
-            _ => return Ok(()),
-        };
-        if let Some(call) = self.finish(calls, id) {
-            calls.end(call, outcome);
+            Frame::Goaway { .. } => self.is_closing = true,
+            Frame::Credit { bytes, requests } => self.open.widen(requests as usize, bytes as usize),
+            _ => {}
         }
         Ok(())
     }
@@ -188,7 +161,7 @@ impl Window {
                     let trace = call.context.trace.clone().filter(TraceContext::is_valid);
                     let body = call.body.clone();
                     calls.pop_first();
-                    return Some(Outgoing { call: call_id, id, budget_ms, trace, body });
+                    return Some(Outgoing { id, budget_ms, trace, body });
                 }
             };
             calls.end(call_id, Err(RequestError::NotSent(cause)));
@@ -197,7 +170,7 @@ impl Window {
 
     fn encode(&mut self, batch: Vec<Outgoing>, out: &mut BytesMut) {
         let offset = out.len();
-        self.encoded.extend(batch.iter().map(|it| Encoded { call: it.call, id: it.id, offset }));
+        self.encoded.extend(batch.iter().map(|it| (it.id, offset)));
         let frame = match <[Outgoing; 1]>::try_from(batch) {
             Ok([Outgoing { id, budget_ms, trace: None, body, .. }]) => {
                 Frame::Request { id, budget_ms, body }
@@ -212,11 +185,13 @@ impl Window {
         frame.encode(out);
     }
 
-    /// Frees the place of an answered request, and returns its call.
-    fn finish(&mut self, calls: &mut Calls, id: u64) -> Option<u64> {
-        let call = self.open.remove(id);
-        calls.stats.late += u64::from(call.is_none());
-        call
+    /// Frees the place of an answered request. Without an outcome, its call returns to the queue.
+    fn finish(&mut self, calls: &mut Calls, id: u64, outcome: Option<Outcome>) {
+        match (self.open.remove(id), outcome) {
+            (Some(call), Some(outcome)) => calls.end(call, outcome),
+            (Some(call), None) => calls.put_back(call),
+            (None, _) => calls.stats.late += 1,
+        }
     }
 }
 
@@ -228,12 +203,14 @@ fn budget_ms(until: Option<Instant>, now: Instant) -> Option<u32> {
     (Duration::from_millis(1) <= left).then(|| u32::try_from(left.as_millis()).unwrap_or(NO_LIMIT))
 }
 
-fn error(reason: u8, retry_after_ms: u32) -> RequestError {
+/// Returns the error for a failure frame, or `None` if the request is to be sent again.
+fn error(reason: u8, retry_after_ms: u32) -> Option<RequestError> {
     let retry_after = (0 < retry_after_ms).then(|| Duration::from_millis(retry_after_ms.into()));
     match reason {
-        OVERLOADED => RequestError::Rejected { reason: Reason::Overloaded, retry_after },
-        LATE => RequestError::Rejected { reason: Reason::Late, retry_after },
-        _ => RequestError::Unknown(Cause::Failed),
+        DRAINING => None,
+        OVERLOADED => Some(RequestError::Rejected { reason: Reason::Overloaded, retry_after }),
+        LATE => Some(RequestError::Rejected { reason: Reason::Late, retry_after }),
+        _ => Some(RequestError::Unknown(Cause::Failed)),
     }
 }
 

@@ -1,5 +1,6 @@
-//! The runtime of smol.
+//! The runtime of smol, and its timer.
 
+use std::future::pending;
 use std::io;
 use std::net::SocketAddr;
 
@@ -8,7 +9,7 @@ use smol::net::{TcpListener, TcpStream};
 
 use super::CLOCK;
 use super::listener::Listener;
-use crate::timer::smol::sleep_until;
+use crate::timer::Clock;
 
 /// The global executor of smol.
 ///
@@ -18,13 +19,41 @@ use crate::timer::smol::sleep_until;
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Smol;
 
+/// A timer on smol. Its time starts when it is created.
+#[derive(Clone, Copy, Debug)]
+pub struct SmolTimer {
+    clock: Clock,
+}
+
+impl SmolTimer {
+    /// Makes a timer whose time starts now.
+    #[must_use]
+    #[expect(clippy::new_without_default, reason = "the time of its creation matters")]
+    pub fn new() -> Self {
+        Self { clock: Clock::start() }
+    }
+}
+
+impl Timer for SmolTimer {
+    fn now(&self) -> Instant {
+        self.clock.now()
+    }
+
+    async fn sleep_until(&self, at: Instant) {
+        match self.clock.to_std(at) {
+            Some(at) => _ = smol::Timer::at(at).await,
+            None => pending().await,
+        }
+    }
+}
+
 impl Timer for Smol {
     fn now(&self) -> Instant {
         CLOCK.now()
     }
 
-    fn sleep_until(&self, at: Instant) -> impl Future<Output = ()> + Send {
-        sleep_until(*CLOCK, at)
+    async fn sleep_until(&self, at: Instant) {
+        SmolTimer { clock: *CLOCK }.sleep_until(at).await;
     }
 }
 

@@ -1,5 +1,6 @@
-//! The runtime of tokio.
+//! The runtime of tokio, and its timer.
 
+use std::future::pending;
 use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;
@@ -12,7 +13,7 @@ use tokio::net::{TcpListener, TcpStream};
 
 use super::CLOCK;
 use super::listener::Listener;
-use crate::timer::tokio::sleep_until;
+use crate::timer::Clock;
 
 /// The current tokio runtime, which needs `net` and `time` enabled.
 ///
@@ -26,13 +27,47 @@ pub struct Tokio;
 #[expect(unnameable_types, reason = "users name it as `Runtime::Stream`")]
 pub struct Stream(TcpStream);
 
+/// A timer on tokio. Its time starts when it is created.
+///
+/// Its futures must be polled in a tokio runtime with time enabled.
+#[derive(Clone, Copy, Debug)]
+pub struct TokioTimer {
+    clock: Clock,
+}
+
+impl TokioTimer {
+    /// Makes a timer whose time starts now.
+    #[must_use]
+    #[expect(clippy::new_without_default, reason = "the time of its creation matters")]
+    pub fn new() -> Self {
+        Self { clock: Clock::start() }
+    }
+}
+
+impl Timer for TokioTimer {
+    fn now(&self) -> Instant {
+        self.clock.now()
+    }
+
+    async fn sleep_until(&self, at: Instant) {
+        // Tokio's `sleep_until` yields to the runtime even if the time has passed.
+        if at <= self.clock.now() {
+            return;
+        }
+        match self.clock.to_std(at) {
+            Some(at) => tokio::time::sleep_until(at.into()).await,
+            None => pending().await,
+        }
+    }
+}
+
 impl Timer for Tokio {
     fn now(&self) -> Instant {
         CLOCK.now()
     }
 
-    fn sleep_until(&self, at: Instant) -> impl Future<Output = ()> + Send {
-        sleep_until(*CLOCK, at)
+    async fn sleep_until(&self, at: Instant) {
+        TokioTimer { clock: *CLOCK }.sleep_until(at).await;
     }
 }
 

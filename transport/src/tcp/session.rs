@@ -1,144 +1,162 @@
-//! One connection: an exchange of hellos, then frames in both directions until it ends.
+//! The connections of a node: an exchange of hellos, then frames in both directions.
 
-use std::future::poll_fn;
-use std::net::SocketAddr;
+use std::fmt::Display;
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::FutureExt as _;
-use futures::channel::oneshot;
+use futures::stream::{FuturesUnordered, StreamExt as _};
+use futures::{FutureExt as _, TryFutureExt as _, select_biased};
 use quorate_core::{Instant, NodeId, Runtime};
 
-use super::peers::Peer;
-use super::stats::SIDE;
+use super::peer::Peer;
 use super::{Config, Shared, is_too_long};
-use crate::alarm::{Alarm, poll_turns, within};
+use crate::alarm::{AT_ONCE, take_turns, within};
 use crate::backoff::Backoff;
 use crate::frame::{Frame, Greeting, Hello, HelloError};
 use crate::socket::{self, End, Settings, Socket, report_begin};
 
-/// Dials `node`, and again whenever the connection ends, until the peer is removed.
-pub(super) async fn keep_dialing<R: Runtime>(
-    runtime: &R,
-    shared: &Shared,
-    node: NodeId,
-    peer: Arc<Peer>,
-) {
-    let config = &shared.config;
-    // Nodes that were started together must not dial a peer in step.
-    let seed = config.seed ^ config.node.0.rotate_left(32) ^ node.0;
-    let mut backoff = Backoff::new(config.min_backoff, config.max_backoff, seed);
-    loop {
-        if let Some(session) = dial(runtime, shared, node, &peer).await {
-            let began = runtime.now();
-            session.run().await;
-            if began + STABLE_AFTER <= runtime.now() {
+impl Shared {
+    /// Dials `node`, and again whenever the connection ends, until the peer is removed.
+    pub(super) async fn keep_dialing(
+        self: Arc<Self>,
+        runtime: impl Runtime,
+        node: NodeId,
+        peer: Arc<Peer>,
+    ) {
+        // Nodes that were started together must not dial a peer in step.
+        let seed = self.config.seed ^ self.config.node.0.rotate_left(32) ^ node.0;
+        let mut backoff = Backoff::new(self.config.min_backoff, self.config.max_backoff, seed);
+        loop {
+            if STABLE_AFTER <= self.dial(&runtime, node, &peer).await {
                 backoff.reset();
             }
-        }
-        match within(runtime, backoff.next_wait(), peer.moved.pop()).await {
-            Some(Some(())) => backoff.reset(),
-            Some(None) => return,
-            None => {}
+            match within(&runtime, backoff.next_wait(), peer.moved.pop()).await {
+                Some(Some(())) => backoff.reset(),
+                Some(None) => return,
+                None => {}
+            }
         }
     }
-}
 
-/// Runs an incoming connection until it ends.
-pub(super) async fn accept<R: Runtime>(
-    runtime: &R,
-    shared: &Shared,
-    stream: R::Stream,
-    from: SocketAddr,
-) {
-    let opened = async {
-        let (socket, greeting) =
-            socket::open(runtime, stream, None, &shared.config.settings(0)).await?;
-        let hello = greeting.hello;
+    /// Accepts connections and runs them. Never returns.
+    pub(super) async fn keep_accepting<R: Runtime>(&self, runtime: &R, listener: &R::Listener) {
+        let mut sessions = FuturesUnordered::new();
+        loop {
+            let mut next = pin!(socket::accept(runtime, listener, self.config.min_backoff).fuse());
+            let (stream, from) = loop {
+                select_biased! {
+                    () = sessions.select_next_some() => {}
+                    accepted = next => break accepted,
+                }
+            };
+            let refuse = move |end| self.count_end(&end, &from);
+            if sessions.len() < self.config.max_connections {
+                sessions.push(self.accept(runtime, stream).unwrap_or_else(refuse));
+            } else {
+                refuse(End::TooMany(self.config.max_connections));
+            }
+        }
+    }
+
+    /// Tries the addresses of a peer until it answers at one of them, and runs that connection.
+    /// Returns how long the connection has lasted, or 0 if there was none.
+    async fn dial(&self, runtime: &impl Runtime, node: NodeId, peer: &Peer) -> Duration {
+        self.stats.lock().dials += 1;
+        for address in peer.address().split(',') {
+            let epoch = self.epoch.fetch_add(1, Ordering::Relaxed).saturating_add(1);
+            let attempt = async {
+                let (socket, Greeting { hello, .. }) =
+                    socket::dial(runtime, address, &self.settings(epoch)).await?;
+                hello.expect(node)?;
+                let began = runtime.now();
+                self.run(runtime, peer, socket, Hello { epoch, ..hello }).await?;
+                Ok(runtime.now().saturating_duration_since(began))
+            };
+            match attempt.await {
+                Ok(duration) => return duration,
+                Err(end) => self.count_end(&end, &node),
+            }
+        }
+        Duration::ZERO
+    }
+
+    /// Runs an incoming connection until it ends. Fails if it is never established.
+    async fn accept<R: Runtime>(&self, runtime: &R, stream: R::Stream) -> Result<(), End> {
+        let (socket, Greeting { hello, .. }) =
+            socket::open(runtime, stream, None, &self.settings(0)).await?;
+        let peer = self.peers.read().get(&hello.node).cloned();
         // Peers with a greater id do not dial this node: it dials them.
-        let peer = shared.peers.get(hello.node).filter(|_| hello.node < shared.config.node);
+        let peer = peer.filter(|_| hello.node < self.config.node);
         let peer = peer.ok_or(HelloError::Node { found: hello.node })?;
-        socket.check_host(&peer.address())?;
-        Session::new(runtime, shared, peer, socket, hello)
-    };
-    match opened.await {
-        Ok(session) => session.run().await,
-        Err(end) => shared.count_end(&end, &from),
+        #[cfg(feature = "tls")]
+        if self.config.tls.is_some() {
+            crate::tls::check_host(socket.certificate.as_deref(), &peer.address())?;
+        }
+        self.run(runtime, &peer, socket, hello).await
     }
-}
 
-/// Tries the addresses of a peer, until it answers at one of them.
-async fn dial<'a, R: Runtime>(
-    runtime: &'a R,
-    shared: &'a Shared,
-    node: NodeId,
-    peer: &Arc<Peer>,
-) -> Option<Session<'a, R>> {
-    shared.stats.lock().dials += 1;
-    for address in peer.address().split(',') {
-        let epoch = shared.epoch.fetch_add(1, Ordering::Relaxed).saturating_add(1);
-        let opened = socket::dial(runtime, address, &shared.config.settings(epoch)).await;
-        let session = opened.and_then(|(socket, Greeting { hello, .. })| {
-            hello.expect(node)?;
-            Session::new(runtime, shared, Arc::clone(peer), socket, Hello { epoch, ..hello })
+    /// Exchanges frames until the connection ends. Fails if the peer has a newer connection.
+    async fn run(
+        &self,
+        runtime: &impl Runtime,
+        peer: &Peer,
+        socket: Socket,
+        hello: Hello,
+    ) -> Result<(), End> {
+        let Hello { node, epoch, .. } = hello;
+        let mut replaced = peer.take_over(epoch).ok_or(HelloError::Epoch { node })?;
+        self.stats.lock().sessions += 1;
+        report_begin(SIDE, &node);
+        let mut session = Session { shared: self, peer, socket, hello, held: None };
+        let turns = take_turns(runtime, |cx| {
+            if replaced.poll_unpin(cx).is_ready() {
+                return Err(End::Replaced);
+            }
+            let now = runtime.now();
+            let has_more = session.send(cx, now)?;
+            let has_read = session.receive(cx, now)?;
+            Ok(if has_more || has_read { AT_ONCE } else { session.socket.deadline() })
         });
-        match session {
-            Ok(session) => return Some(session),
-            Err(end) => shared.count_end(&end, &node),
+        self.count_end(&turns.await, &node);
+        Ok(())
+    }
+
+    /// Counts and reports the end of a connection.
+    fn count_end(&self, end: &End, peer: &dyn Display) {
+        end.report(SIDE, peer);
+        let mut stats = self.stats.lock();
+        stats.bad_frames += u64::from(end.is_bad_frame());
+        stats.refused += u64::from(end.is_refusal());
+    }
+
+    fn settings(&self, epoch: u64) -> Settings {
+        let Config { node, cluster, max_frame_bytes, .. } = self.config;
+        Settings {
+            greeting: Hello { node, cluster, epoch, max_frame_bytes }.into(),
+            handshake_timeout: self.config.handshake_timeout,
+            ping_interval: self.config.ping_interval,
+            #[cfg(feature = "tls")]
+            tls: self.config.tls.clone(),
         }
     }
-    None
 }
 
 /// An established connection.
-struct Session<'a, R: Runtime> {
-    runtime: &'a R,
+struct Session<'a> {
     shared: &'a Shared,
-    peer: Arc<Peer>,
-    socket: Socket<R::Stream>,
+    peer: &'a Peer,
+    socket: Socket,
     /// The hello of the peer, with the epoch that the dialer has sent.
     hello: Hello,
-    replaced: oneshot::Receiver<()>,
     /// A message for which the inbox has no room.
     held: Option<Bytes>,
-    alarm: Alarm,
 }
 
-impl<'a, R: Runtime> Session<'a, R> {
-    fn new(
-        runtime: &'a R,
-        shared: &'a Shared,
-        peer: Arc<Peer>,
-        socket: Socket<R::Stream>,
-        hello: Hello,
-    ) -> Result<Self, End> {
-        let replaced = peer.take_over(hello.epoch).ok_or(HelloError::Epoch { node: hello.node })?;
-        shared.stats.lock().sessions += 1;
-        report_begin(SIDE, &hello.node);
-        let alarm = Alarm::default();
-        Ok(Self { runtime, shared, peer, socket, hello, replaced, held: None, alarm })
-    }
-
-    async fn run(mut self) {
-        let end = poll_fn(|cx| poll_turns(cx, |cx| self.turn(cx))).await;
-        self.peer.release(self.hello.epoch);
-        self.shared.count_end(&end, &self.hello.node);
-    }
-
-    /// Returns whether another turn may make progress.
-    fn turn(&mut self, cx: &mut Context<'_>) -> Result<bool, End> {
-        if self.replaced.poll_unpin(cx).is_ready() {
-            return Err(End::Replaced);
-        }
-        let now = self.runtime.now();
-        let has_more = self.send(cx, now)?;
-        let has_read = self.receive(cx, now)?;
-        Ok(has_more || has_read || self.alarm.has_rung(cx, self.runtime, self.socket.deadline()))
-    }
-
+impl Session<'_> {
     /// Returns whether further frames can be written at once.
     fn send(&mut self, cx: &mut Context<'_>, now: Instant) -> Result<bool, End> {
         while self.socket.has_room()
@@ -182,18 +200,7 @@ impl<'a, R: Runtime> Session<'a, R> {
     }
 }
 
-impl Config {
-    fn settings(&self, epoch: u64) -> Settings {
-        let Self { node, cluster, max_frame_bytes, .. } = *self;
-        Settings {
-            greeting: Hello { node, cluster, epoch, max_frame_bytes }.into(),
-            handshake_timeout: self.handshake_timeout,
-            ping_interval: self.ping_interval,
-            #[cfg(feature = "tls")]
-            tls: self.tls.clone(),
-        }
-    }
-}
+const SIDE: &str = "node";
 
 /// A connection that lasts this long resets the time between dials.
 const STABLE_AFTER: Duration = Duration::from_secs(1);

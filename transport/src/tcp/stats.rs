@@ -1,10 +1,5 @@
 //! The counters of a transport.
 
-use std::fmt::Display;
-
-use super::Shared;
-use crate::socket::End;
-
 /// The counters of a [`Tcp`](super::Tcp) transport.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 #[non_exhaustive]
@@ -26,15 +21,3 @@ pub struct Stats {
     /// hello or a failure of TLS, or because there were too many.
     pub refused: u64,
 }
-
-impl Shared {
-    /// Counts and reports the end of a connection.
-    pub(super) fn count_end(&self, end: &End, peer: &dyn Display) {
-        end.report(SIDE, peer);
-        let mut stats = self.stats.lock();
-        stats.bad_frames += u64::from(end.is_bad_frame());
-        stats.refused += u64::from(end.is_refusal());
-    }
-}
-
-pub(super) const SIDE: &str = "node";

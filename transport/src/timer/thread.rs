@@ -1,8 +1,8 @@
 //! A timer that needs no runtime: one thread wakes all waiting futures.
 
 use std::collections::BTreeMap;
-use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::{Poll, Waker};
 use std::{io, thread};
 
@@ -32,13 +32,14 @@ struct Alarm {
 struct Shared {
     state: Mutex<State>,
     changed: Condvar,
+    /// The number of sleeps that have begun.
+    sleeps: AtomicU64,
 }
 
 #[derive(Debug, Default)]
 struct State {
     /// The wakers by time. The number distinguishes futures that wait for the same instant.
     sleepers: BTreeMap<(Instant, u64), Waker>,
-    last_number: u64,
     is_stopped: bool,
 }
 
@@ -86,15 +87,20 @@ impl Timer for ThreadTimer {
     }
 
     async fn sleep_until(&self, at: Instant) {
-        let mut sleeper = Sleeper { shared: &self.alarm.shared, key: None };
+        let shared = &*self.alarm.shared;
+        let sleeper = Sleeper { shared, key: (at, shared.sleeps.fetch_add(1, Ordering::Relaxed)) };
         let waiting = poll_fn(|cx| {
-            if at <= self.alarm.clock.now() {
+            if at <= self.now() {
                 return Poll::Ready(());
             }
-            sleeper.set(at, cx.waker().clone());
+            let mut state = shared.state.lock();
+            state.sleepers.insert(sleeper.key, cx.waker().clone());
+            if state.sleepers.keys().next() == Some(&sleeper.key) {
+                shared.changed.notify_one();
+            }
             Poll::Pending
         });
-        pin!(waiting).await;
+        waiting.await;
     }
 }
 
@@ -108,25 +114,11 @@ impl Drop for Alarm {
 /// The entry of a waiting future, which is removed when it is dropped.
 struct Sleeper<'a> {
     shared: &'a Shared,
-    key: Option<(Instant, u64)>,
-}
-
-impl Sleeper<'_> {
-    fn set(&mut self, at: Instant, waker: Waker) {
-        let mut state = self.shared.state.lock();
-        state.last_number += 1;
-        let key = *self.key.get_or_insert((at, state.last_number));
-        state.sleepers.insert(key, waker);
-        if state.sleepers.keys().next() == Some(&key) {
-            self.shared.changed.notify_one();
-        }
-    }
+    key: (Instant, u64),
 }
 
 impl Drop for Sleeper<'_> {
     fn drop(&mut self) {
-        if let Some(key) = self.key {
-            self.shared.state.lock().sleepers.remove(&key);
-        }
+        self.shared.state.lock().sleepers.remove(&self.key);
     }
 }
