@@ -402,5 +402,6 @@ const TRANSPORT_NOTES: &str = "
   tonic has a codec for raw bytes. The bare loop uses blocking sockets, and has no frames.
 - `transport`, smol: the server and the clients share the one thread of its global executor.
 - `transport`, waiting list: the time to complete a random entry of a full list, and to insert
-  another one. All entries have the same timeout, unless the row says otherwise.
+  another one. All entries have the same timeout, unless the row says otherwise. The ids to
+  complete are recorded beforehand, and 500,000 steps run before the time is taken.
 ";

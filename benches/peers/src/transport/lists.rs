@@ -24,11 +24,13 @@ pub fn rows(rounds: usize) -> Vec<Row> {
 
 /// Returns the nanoseconds for one completion and one insertion.
 pub fn ours(count: usize, is_mixed: bool) -> f64 {
-    let mut list = WaitingList::new(count);
     let now = Instant::default();
-    measure(count, is_mixed, |completed, within| {
-        black_box(completed.map(|id| list.complete(id).expect("it waits")));
-        list.insert(now, within, 7_u64).expect("there is room")
+    measure(count, is_mixed, || {
+        let mut list = WaitingList::new(count);
+        move |completed: Option<u64>, within| {
+            black_box(completed.map(|id| list.complete(id).expect("it waits")));
+            list.insert(now, within, 7_u64).expect("there is room")
+        }
     })
 }
 
@@ -37,38 +39,51 @@ fn theirs(count: usize, is_mixed: bool) -> f64 {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build();
     let runtime = runtime.expect("there is room for a runtime");
     let _guard = runtime.enter();
-    let mut queue = DelayQueue::new();
-    let mut values = HashMap::new();
-    let mut last_id = 0;
     let now = tokio::time::Instant::now();
-    measure(count, is_mixed, |completed, within| {
-        if let Some((key, value)) = completed.map(|id| values.remove(&id).expect("it waits")) {
-            black_box((queue.remove(&key), value));
+    measure(count, is_mixed, || {
+        let mut queue = DelayQueue::new();
+        let mut values = HashMap::new();
+        let mut last_id = 0;
+        move |completed: Option<u64>, within| {
+            if let Some((key, value)) = completed.map(|id| values.remove(&id).expect("it waits")) {
+                black_box((queue.remove(&key), value));
+            }
+            last_id += 1;
+            values.insert(last_id, (queue.insert_at(last_id, now + within), 7_u64));
+            last_id
         }
-        last_id += 1;
-        values.insert(last_id, (queue.insert_at(last_id, now + within), 7_u64));
-        last_id
     })
 }
 
-/// `replace` completes the entry with an id, inserts one with a timeout, and returns its id.
-fn measure(
-    count: usize,
-    is_mixed: bool,
-    mut replace: impl FnMut(Option<u64>, Duration) -> u64,
-) -> f64 {
+/// `new_list` returns a function that completes the entry with an id, inserts one with a timeout,
+/// and returns its id.
+///
+/// A first list records the steps, and a second one repeats them. Otherwise the time would include
+/// the cache misses of the table `ids`, while a real id arrives in a response. Only the last steps
+/// count, because a list takes new memory from the system until it has its final size.
+fn measure<L>(count: usize, is_mixed: bool, new_list: impl Fn() -> L) -> f64
+where
+    L: FnMut(Option<u64>, Duration) -> u64,
+{
     let mut random = SplitMix64::new(1);
-    let mut step = || {
+    let mut replace = new_list();
+    let mut ids = vec![None; count];
+    let mut steps = Vec::new();
+    for step in 0..count + 2 * STEPS as usize {
+        let index = if step < count { step } else { random.below(count as u64) as usize };
         let within = if is_mixed { 1000 + random.below(30_000) } else { 10_000 };
-        (random.below(count as u64) as usize, Duration::from_millis(within))
+        let within = Duration::from_millis(within);
+        steps.push((ids[index], within));
+        ids[index] = Some(replace(ids[index], within));
+    }
+    replace = new_list();
+    let mut steps = steps.into_iter();
+    let mut next_step = || {
+        let (completed, within) = steps.next().expect("there is one for each call");
+        black_box(replace(completed, within));
     };
-    let mut ids: Vec<u64> = (0..count).map(|_| replace(None, step().1)).collect();
-    let mut steps =
-        std::iter::repeat_with(step).take(STEPS as usize).collect::<Vec<_>>().into_iter();
-    time(STEPS, || {
-        let (index, within) = steps.next().expect("there is one for each call");
-        ids[index] = replace(Some(ids[index]), within);
-    })
+    (0..count + STEPS as usize).for_each(|_| next_step());
+    time(STEPS, next_step)
 }
 
 const STEPS: u32 = 500_000;
