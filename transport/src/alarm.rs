@@ -1,4 +1,4 @@
-//! Time limits for tasks that are written as poll loops.
+//! The poll loop of all connections, and time limits.
 
 use std::future::poll_fn;
 use std::pin::pin;
@@ -52,7 +52,10 @@ pub(crate) async fn within<T>(
     }
 }
 
+/// The time of the next turn of a task that can make progress.
 pub(crate) const AT_ONCE: Instant = Instant::from_nanos(0);
+
+/// Later than every deadline.
 pub(crate) const NEVER: Instant = Instant::from_nanos(u64::MAX);
 
 const TURNS_MAX: u32 = 8;

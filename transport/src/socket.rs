@@ -117,6 +117,7 @@ pub(crate) async fn open<R: Runtime>(
             socket.stream = Box::new(stream);
             socket.has_tls = true;
         }
+        // Only TLS needs the address.
         _ = dialed;
         Frame::Hello(own.encode()).encode(&mut socket.out);
         let first = poll_fn(|cx| socket.poll_first_frame(cx, runtime.now())).await?;

@@ -6,7 +6,7 @@
 //!             +----------+ no byte was taken, or a closing server has refused it
 //! ```
 
-use std::collections::BTreeMap;
+use std::collections::VecDeque;
 use std::task::Waker;
 
 use bytes::Bytes;
@@ -29,8 +29,8 @@ type Caller = oneshot::Sender<Outcome>;
 ///   has taken a byte of each call that has a place.
 pub(super) struct Calls {
     waiting: WaitingList<Call>,
-    /// The ids of the calls outside of windows, by their numbers.
-    queue: BTreeMap<u64, u64>,
+    /// The numbers and ids of the calls outside of windows, oldest first. Some may have ended.
+    queue: VecDeque<(u64, u64)>,
     /// The size of the bodies of all calls.
     bytes: usize,
     max_bytes: usize,
@@ -69,7 +69,7 @@ impl Calls {
     pub(super) fn new(config: &Config) -> Self {
         Self {
             waiting: WaitingList::new(config.max_calls),
-            queue: BTreeMap::new(),
+            queue: VecDeque::new(),
             bytes: 0,
             max_bytes: config.max_call_bytes,
             max_body_bytes: config.max_body_bytes.min(config.max_call_bytes),
@@ -108,14 +108,17 @@ impl Calls {
         let refuse = |(call, cause)| self.settle(call, Err(RequestError::NotSent(cause)));
         let id = inserted.map_err(refuse).ok()?;
         self.bytes += bytes;
-        self.queue.insert(self.last_number, id);
+        if 2 * self.waiting.len() + ENDED_MIN < self.queue.len() {
+            self.queue.retain(|(_, id)| self.waiting.get_mut(*id).is_some());
+        }
+        self.queue.push_back((self.last_number, id));
         Some(id)
     }
 
     /// Removes a call whose future was dropped.
     pub(super) fn cancel(&mut self, id: u64) -> Option<Call> {
         let call = self.waiting.complete(id)?;
-        self.release(&call);
+        self.bytes -= call.body.len();
         self.abandoned.extend(call.place);
         self.stats.cancelled += 1;
         Some(call)
@@ -123,33 +126,37 @@ impl Calls {
 
     /// Returns the oldest call in the queue.
     pub(super) fn first(&mut self) -> Option<(u64, &mut Call)> {
-        let (_, &id) = self.queue.first_key_value()?;
+        while self.waiting.get_mut(self.queue.front()?.1).is_none() {
+            self.queue.pop_front();
+        }
+        let (_, id) = *self.queue.front()?;
         Some((id, self.waiting.get_mut(id)?))
     }
 
     /// Removes the call that [`first`](Self::first) has returned from the queue.
     pub(super) fn pop_first(&mut self) {
-        self.queue.pop_first();
+        self.queue.pop_front();
     }
 
     /// Returns a call to the queue. Its request must not have run.
     pub(super) fn put_back(&mut self, id: u64) {
         let Some(call) = self.waiting.get_mut(id) else { return };
         call.place = None;
-        self.queue.insert(call.number, id);
+        let at = self.queue.partition_point(|(number, _)| *number < call.number);
+        self.queue.insert(at, (call.number, id));
     }
 
     /// Gives a call its outcome. Its place must be free.
     pub(super) fn end(&mut self, id: u64, outcome: Outcome) {
         if let Some(call) = self.waiting.complete(id) {
-            self.release(&call);
+            self.bytes -= call.body.len();
             self.settle(call, outcome);
         }
     }
 
     /// Ends all calls in the queue as not sent.
     pub(super) fn refuse_queue(&mut self, cause: &Cause) {
-        while let Some((_, id)) = self.queue.pop_first() {
+        while let Some((_, id)) = self.queue.pop_front() {
             self.end(id, Err(RequestError::NotSent(cause.clone())));
         }
     }
@@ -158,7 +165,7 @@ impl Calls {
     pub(super) fn expire(&mut self, until: Instant, cause: &Cause) {
         let expired: Vec<_> = self.waiting.expire(until).collect();
         for (_, call) in expired {
-            self.release(&call);
+            self.bytes -= call.body.len();
             self.abandoned.extend(call.place);
             let is_sent = call.place.is_some();
             let error = if is_sent { RequestError::Unknown } else { RequestError::NotSent };
@@ -174,12 +181,6 @@ impl Calls {
         Stats { open: self.waiting.len() as u64, ..self.stats }
     }
 
-    /// Frees the bytes of a call that has left the waiting list, and its entry in the queue.
-    fn release(&mut self, call: &Call) {
-        self.bytes -= call.body.len();
-        self.queue.remove(&call.number);
-    }
-
     fn settle(&mut self, call: Call, outcome: Outcome) {
         let counter = match outcome {
             Ok(_) => &mut self.stats.responses,
@@ -191,3 +192,6 @@ impl Calls {
         self.settled.push((call, outcome));
     }
 }
+
+/// Fewer ended calls are not worth a pass over the queue.
+const ENDED_MIN: usize = 32;
