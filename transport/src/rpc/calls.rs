@@ -1,10 +1,9 @@
 //! The calls of a client that have no outcome yet. This file performs no I/O.
 //!
 //! ```text
-//! begin --> queue --> a window of a connection --> is_sent --> end
-//!             ^          |                           |
-//!             +----------+ no byte was taken         | refused by a closing server
-//!             +--------------------------------------+
+//! begin --> queue --> a window of a connection --> end
+//!             ^          |
+//!             +----------+ no byte was taken, or a closing server has refused it
 //! ```
 
 use std::collections::VecDeque;
@@ -16,16 +15,18 @@ use quorate_core::Instant;
 
 use super::{Cause, Config, Context, RequestError, Response, Stats};
 use crate::WaitingList;
+use crate::alarm::NEVER;
 
 pub(super) type Outcome = Result<Response, RequestError>;
+type Caller = oneshot::Sender<Outcome>;
 
 /// The state that the callers share with the task of their client.
 ///
 /// # Invariants
 ///
 /// - Each call is in the queue or in one window.
-/// - Only the task gives outcomes to waiting calls. It does so between its writes, so `is_sent` is
-///   always up to date then.
+/// - Only the task gives outcomes to waiting calls. It does so between its writes, when a socket
+///   has taken a byte of each call that has a place.
 pub(super) struct Calls {
     waiting: WaitingList<Call>,
     /// The numbers and ids of the calls outside of windows, oldest first. Some may have ended.
@@ -50,10 +51,9 @@ pub(super) struct Calls {
 pub(super) struct Call {
     pub(super) body: Bytes,
     pub(super) context: Context,
-    pub(super) caller: oneshot::Sender<Outcome>,
+    pub(super) caller: Caller,
     pub(super) place: Option<Place>,
-    /// Whether a socket has taken a byte of its frame.
-    pub(super) is_sent: bool,
+    /// Ascends in the order in which the calls began.
     number: u64,
 }
 
@@ -63,16 +63,6 @@ pub(super) struct Place {
     pub(super) window: u64,
     /// The id in the frames of this connection.
     pub(super) request: u64,
-}
-
-impl Call {
-    pub(super) const fn new(
-        body: Bytes,
-        context: Context,
-        caller: oneshot::Sender<Outcome>,
-    ) -> Self {
-        Self { body, context, caller, place: None, is_sent: false, number: 0 }
-    }
 }
 
 impl Calls {
@@ -94,11 +84,17 @@ impl Calls {
     }
 
     /// Adds a call, and returns its id. Above a limit, settles the call and returns `None`.
-    pub(super) fn begin(&mut self, now: Instant, mut call: Call) -> Option<u64> {
-        let bytes = call.body.len();
-        let until = call.context.until.unwrap_or(Instant::from_nanos(u64::MAX));
+    pub(super) fn begin(
+        &mut self,
+        now: Instant,
+        context: Context,
+        body: Bytes,
+        caller: Caller,
+    ) -> Option<u64> {
+        let bytes = body.len();
+        let until = context.until.unwrap_or(NEVER);
         self.last_number += 1;
-        call.number = self.last_number;
+        let call = Call { body, context, caller, place: None, number: self.last_number };
         let inserted = if self.max_body_bytes < bytes {
             Err((call, Cause::TooLarge { bytes, max: self.max_body_bytes }))
         } else if until <= now {
@@ -142,17 +138,10 @@ impl Calls {
         self.queue.pop_front();
     }
 
-    pub(super) fn mark_sent(&mut self, id: u64) {
-        if let Some(call) = self.waiting.get_mut(id) {
-            call.is_sent = true;
-        }
-    }
-
     /// Returns a call to the queue. Its request must not have run.
     pub(super) fn put_back(&mut self, id: u64) {
         let Some(call) = self.waiting.get_mut(id) else { return };
         call.place = None;
-        call.is_sent = false;
         let at = self.queue.partition_point(|(number, _)| *number < call.number);
         self.queue.insert(at, (call.number, id));
     }
@@ -178,7 +167,8 @@ impl Calls {
         for (_, call) in expired {
             self.bytes -= call.body.len();
             self.abandoned.extend(call.place);
-            let error = if call.is_sent { RequestError::Unknown } else { RequestError::NotSent };
+            let is_sent = call.place.is_some();
+            let error = if is_sent { RequestError::Unknown } else { RequestError::NotSent };
             self.settle(call, Err(error(cause.clone())));
         }
     }
