@@ -343,6 +343,7 @@ const MEMBERSHIP_NOTES: &str = "
   and then pass them for 64 ms. An eviction is a healthy member that another healthy one reports as
   down. Even without Lifeguard, ours takes an unexpected report of death only as a suspicion.
 - `membership`, stale updates: the time to decode and to ignore one of 50 updates in a message.
+  Among 10,000 members, two reads that miss the cache take more than half of our time.
 - `membership`, keys: 100 members join with 10 keys each, and 15 keys change within 30 s. Both sides
   gossip every 300 ms. The traffic of chitchat also detects failures, so ours includes that of
   `Swim`, and the 24 bytes that `Cluster` adds to a message.
@@ -421,6 +422,8 @@ const TRANSPORT_NOTES: &str = "
   task, and each call has a deadline. 1,000 clients have a connection and one call each. Only our
   side computes checksums. tarpc uses bincode, `TCP_NODELAY` and limits above the number of calls.
   tonic has a codec for raw bytes. The bare loop uses blocking sockets, and has no frames.
+- `transport`, rows that miss their target: the bare loop needs no system call to wait for its
+  socket, which a runtime does. With 64 KiB, we also compute a checksum on each side.
 - `transport`, smol: the server and the clients share the one thread of its global executor.
 - `transport`, waiting list: the time to complete a random entry of a full list, and to insert
   another one. All entries have the same timeout, unless the row says otherwise. The ids to
