@@ -101,3 +101,26 @@ impl<T: PartialEq, V: PartialEq> PartialEq for Chain<T, V> {
 }
 
 impl<T: Eq, V: Eq> Eq for Chain<T, V> {}
+
+/// The live versions, as a sequence.
+#[cfg(feature = "serde")]
+impl<T: serde::Serialize, V: serde::Serialize> serde::Serialize for Chain<T, V> {
+    fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        self.live().serialize(serializer)
+    }
+}
+
+#[cfg(feature = "serde")]
+impl<'de, T, V> serde::Deserialize<'de> for Chain<T, V>
+where
+    T: serde::Deserialize<'de> + Ord,
+    V: serde::Deserialize<'de>,
+{
+    fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let versions = Vec::<(T, Option<V>)>::deserialize(deserializer)?;
+        if versions.is_empty() || !versions.is_sorted_by(|one, next| one.0 < next.0) {
+            return Err(serde::de::Error::custom("a key needs versions, in ascending order"));
+        }
+        Ok(Self { versions, start: 0 })
+    }
+}

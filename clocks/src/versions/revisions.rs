@@ -9,6 +9,8 @@
 //! put k=x     5      5.0 put k        create 5, mod 5, version 1
 //! ```
 
+mod batch;
+
 use std::borrow::Borrow;
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
@@ -18,8 +20,8 @@ use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use quorate_core::{DecodeError, Wire};
 use thiserror::Error;
 
+pub use self::batch::Batch;
 use super::chain::Chain;
-use crate::lamport::Exhausted;
 
 /// A map that keeps the past values of its keys, by revision.
 ///
@@ -43,6 +45,12 @@ use crate::lamport::Exhausted;
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 #[derive(Clone, Debug, Eq, PartialEq)]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
+#[cfg_attr(
+    feature = "serde",
+    serde(bound(deserialize = "K: serde::Deserialize<'de> + Ord,
+    V: serde::Deserialize<'de>"))
+)]
 pub struct RevisionStore<K, V> {
     chains: BTreeMap<K, Chain<Revision, Written<V>>>,
     /// The changes since `compacted`: revision, position in the batch, and key. Watchers read them,
@@ -58,6 +66,7 @@ pub struct RevisionStore<K, V> {
 pub struct Revision(pub u64);
 
 #[derive(Clone, Debug, Eq, PartialEq)]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
 struct Written<V> {
     value: V,
     create_revision: Revision,
@@ -90,14 +99,6 @@ pub struct Change<'a, K, V> {
     pub key: &'a K,
     /// The new value, or `None` if the key was deleted.
     pub entry: Option<RevisionEntry<'a, V>>,
-}
-
-/// Changes that are applied together by [`commit`](Self::commit). A dropped batch has no effect.
-#[derive(Debug)]
-#[must_use = "nothing is changed before `commit`"]
-pub struct Batch<'a, K, V> {
-    store: &'a mut RevisionStore<K, V>,
-    changes: Vec<(K, Option<V>)>,
 }
 
 /// Why a revision cannot be read.
@@ -154,7 +155,7 @@ pub struct Compaction {
 impl<K: Clone + Ord, V> RevisionStore<K, V> {
     /// Begins a batch of changes.
     pub const fn begin(&mut self) -> Batch<'_, K, V> {
-        Batch { store: self, changes: Vec::new() }
+        Batch::new(self)
     }
 
     /// Returns the value of a key at a revision. Takes O(log n) time, without allocation.
@@ -298,56 +299,6 @@ fn entry<V>(version: &(Revision, Option<Written<V>>)) -> Option<RevisionEntry<'_
     let mod_revision = *mod_revision;
     let version = *version;
     Some(RevisionEntry { value, create_revision, mod_revision, version })
-}
-
-impl<K: Clone + Ord, V> Batch<'_, K, V> {
-    /// Writes `value` to a key.
-    pub fn put(&mut self, key: K, value: V) {
-        self.changes.push((key, Some(value)));
-    }
-
-    /// Deletes a key. Has no effect if the key does not exist.
-    pub fn delete(&mut self, key: K) {
-        self.changes.push((key, None));
-    }
-
-    /// Applies the changes in order, and returns their revision. A batch without an effect makes no
-    /// new revision, and returns the last one.
-    ///
-    /// # Errors
-    ///
-    /// [`Exhausted`] after 2^64 - 1 revisions. The store is then unchanged.
-    pub fn commit(self) -> Result<Revision, Exhausted> {
-        let Self { store, changes } = self;
-        let revision = Revision(store.current.0.checked_add(1).ok_or(Exhausted)?);
-        let start = store.changes.len();
-        let mut sub = 0;
-        for (key, value) in changes {
-            if !store.apply(revision, &key, value) {
-                continue;
-            }
-            store.changes.push_back((revision, sub, key));
-            sub += 1;
-        }
-        if sub == 0 {
-            return Ok(store.current);
-        }
-        store.current = revision;
-        store.forget_repeats(start);
-        Ok(revision)
-    }
-}
-
-impl<K: Clone + Ord, V> RevisionStore<K, V> {
-    /// Drops all but the last change of each key, beginning at position `start`.
-    fn forget_repeats(&mut self, start: usize) {
-        let last: BTreeMap<K, u32> =
-            self.changes.range(start..).map(|(_, sub, key)| (key.clone(), *sub)).collect();
-        if last.len() < self.changes.len() - start {
-            let batch: Vec<_> = self.changes.drain(start..).collect();
-            self.changes.extend(batch.into_iter().filter(|(_, sub, key)| last[key] == *sub));
-        }
-    }
 }
 
 impl<K, V> Default for RevisionStore<K, V> {

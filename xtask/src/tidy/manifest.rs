@@ -102,7 +102,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "quorate-transport",
         ],
     ),
-    ("quorate-coordination", &["quorate-core", "quorate-consensus", "quorate-clocks"]),
+    ("quorate-coordination", &["quorate-core", "quorate", "quorate-clocks", "quorate-transport"]),
     ("quorate-crdt", &["quorate-core", "quorate-clocks"]),
     ("quorate-transactions", &["quorate-core", "quorate-clocks", "quorate-transport"]),
 ];

@@ -1,0 +1,94 @@
+//! The commands of a store, and their answers. They are stored, so their names never change.
+
+use std::fmt;
+use std::time::Duration;
+
+use bytes::Bytes;
+use quorate_clocks::Revision;
+use serde::{Deserialize, Serialize};
+
+use crate::Txn;
+
+/// A change of a [`Store`](crate::Store). Its answer is a `Result<Applied, Refused>`.
+#[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
+#[non_exhaustive]
+pub enum Command {
+    /// Runs a transaction.
+    Txn(Txn),
+    /// Drops history. The store also does this by itself, above 32 MiB.
+    Compact {
+        /// The oldest revision that stays readable. It must be after the present oldest one.
+        first: Revision,
+    },
+    /// Creates a lease, which ends unless it is renewed. The result is its [`Done::Lease`].
+    Grant {
+        /// The id. With `None` or 0, the store chooses one.
+        id: Option<LeaseId>,
+        /// The time for which the lease lasts without a renewal. Less than 1 s counts as 1 s.
+        ttl: Duration,
+        /// The name of a lock, and a value. The lease then gets the key `name/<id in hexadecimal>`
+        /// with that value, and so joins the queue of the lock.
+        entry: Option<(Bytes, Bytes)>,
+    },
+    /// Gives leases their whole ttl again. Each has a [`Done::Lease`] as its result.
+    Renew(Vec<LeaseId>),
+    /// Ends a lease, and deletes all its keys in one revision.
+    Revoke(LeaseId),
+    /// Takes up to a minute from each lease that still has the given number, which changes with
+    /// each renewal. Ends the leases that have no time left. Only the members write this command.
+    Expire(Vec<(LeaseId, u64)>),
+}
+
+/// The answer to a command.
+#[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
+#[non_exhaustive]
+pub struct Applied {
+    /// Whether the conditions of the transaction were true. For other commands, `true`.
+    pub succeeded: bool,
+    /// The newest revision after the command.
+    pub revision: Revision,
+    /// The result of each operation that has run, in order.
+    pub results: Vec<Done>,
+}
+
+/// The result of one operation.
+#[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
+#[non_exhaustive]
+pub enum Done {
+    /// The entries that a `get` has found, in the order of their keys.
+    Found(Vec<KeyValue>),
+    /// A key was written.
+    Put,
+    /// This many keys were deleted.
+    Deleted(usize),
+    /// The lease after the operation, or `None` if it has ended.
+    Lease(Option<LeaseId>),
+}
+
+/// A key with its value.
+#[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
+#[non_exhaustive]
+pub struct KeyValue {
+    /// The key.
+    pub key: Bytes,
+    /// The value.
+    pub value: Bytes,
+    /// The revision that has created the key. A write after a deletion creates it again.
+    pub create_revision: Revision,
+    /// The revision of this value.
+    pub mod_revision: Revision,
+    /// The number of writes since the key was created, from 1.
+    pub version: u64,
+    /// The lease with whose end the key is deleted.
+    pub lease: Option<LeaseId>,
+}
+
+/// Identifies a lease. It is never 0, and is printed in hexadecimal.
+#[derive(Clone, Copy, Debug, Deserialize, Eq, Hash, Ord, PartialEq, PartialOrd, Serialize)]
+pub struct LeaseId(pub u64);
+
+impl fmt::Display for LeaseId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:x}", self.0)
+    }
+}

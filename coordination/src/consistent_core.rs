@@ -1,0 +1,248 @@
+//! The handle of the member in this process.
+
+use std::convert::Infallible;
+use std::fmt;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::channel::{mpsc, oneshot};
+use futures::future::{FutureExt as _, Shared};
+use parking_lot::Mutex;
+use quorate::{Config, Node, StartError, WriteError};
+use quorate_clocks::Revision;
+use quorate_core::Timer;
+use quorate_transport::TokioTimer;
+
+use crate::keys::copy;
+use crate::store::TTL_MIN;
+use crate::task::{Request, Task};
+use crate::waiters::Waiters;
+use crate::{
+    Applied, Command, Done, Failed, KeyValue, Keys, Lease, Lock, Refused, Store, Txn, Watch,
+};
+
+/// The member of a small consistent store in this process. It is cheap to clone.
+///
+/// Dropping the last clone is like a crash: the locks of the process stay until their ttl has
+/// passed. Call [`stop`](Self::stop) to release them at once.
+///
+/// Each request can fail with the errors of [`Node`], for example without a majority.
+#[doc(alias("etcd", "ZooKeeper", "Chubby"))]
+#[derive(Clone)]
+pub struct ConsistentCore {
+    member: Arc<Member>,
+    ttl: Duration,
+}
+
+/// What the clones of a handle share. Locks, leases and watches do not keep it alive.
+pub(crate) struct Member {
+    node: Node<Store>,
+    waiters: Waiters,
+    /// Each request has a caller that waits for it, and the task limits the leases.
+    requests: mpsc::UnboundedSender<Request>,
+    stop: Mutex<Option<oneshot::Sender<()>>>,
+    /// Ends with the task.
+    ended: Shared<oneshot::Receiver<Infallible>>,
+}
+
+impl ConsistentCore {
+    /// Starts a node and the task for its leases on the present tokio runtime, as [`Node::start`]
+    /// does. Requests wait until a majority of the members runs.
+    ///
+    /// # Errors
+    ///
+    /// See [`StartError`].
+    pub async fn start(config: Config) -> Result<Self, StartError> {
+        let (core, task) = Self::over(Node::start(config).await?, TokioTimer::new());
+        tokio::spawn(task);
+        Ok(core)
+    }
+
+    /// Makes the member of `node`, on any runtime or in virtual time. The future is its task: poll
+    /// it until it ends. It renews the leases of this process, ends those of failed processes, and
+    /// wakes watches.
+    pub fn over(node: Node<Store>, timer: impl Timer) -> (Self, impl Future<Output = ()> + Send) {
+        let (requests, queue) = mpsc::unbounded();
+        let (stop_sender, stop) = oneshot::channel();
+        let (running, ended) = oneshot::channel();
+        let waiters = Waiters::default();
+        let member = Arc::new(Member {
+            node: node.clone(),
+            waiters: waiters.clone(),
+            requests,
+            stop: Mutex::new(Some(stop_sender)),
+            ended: ended.shared(),
+        });
+        let (stop, trusted) = (stop.shared(), Mutex::default());
+        let task = Task { node, timer, member: Arc::downgrade(&member), waiters, stop, trusted };
+        let run = async move {
+            task.run(queue).await;
+            drop(running);
+        };
+        (Self { member, ttl: TTL }, run)
+    }
+
+    /// Returns the node below this member: for its status, changes of the members, reads of any
+    /// age, and [`Command`]s.
+    #[must_use]
+    pub fn node(&self) -> &Node<Store> {
+        &self.member.node
+    }
+
+    /// Returns a handle whose locks and leases last for `ttl` without a renewal. Default: 10 s.
+    /// Less than 1 s counts as 1 s.
+    ///
+    /// The others wait that long for the locks of a process that has crashed. Below 5 s, a change
+    /// of the leader can cost a healthy process its locks.
+    #[must_use]
+    pub fn with_ttl(&self, ttl: Duration) -> Self {
+        Self { member: Arc::clone(&self.member), ttl: ttl.max(TTL_MIN) }
+    }
+
+    /// Returns the entry of `key`. Like [`list`](Self::list), it includes all writes that were
+    /// acknowledged before, at any member.
+    ///
+    /// # Errors
+    ///
+    /// [`Failed`] if the key is empty, or the node cannot read.
+    pub async fn get(&self, key: impl AsRef<[u8]>) -> Result<Option<KeyValue>, Failed> {
+        Ok(self.list(key).await?.pop())
+    }
+
+    /// Returns the entries of `keys`, in the order of their keys.
+    ///
+    /// # Errors
+    ///
+    /// [`Failed`] if `keys` is the empty key, or the node cannot read.
+    pub async fn list(&self, keys: impl Into<Keys>) -> Result<Vec<KeyValue>, Failed> {
+        let keys = keys.into();
+        Ok(self.node().read(move |store| store.list(&keys, store.revision())).await??)
+    }
+
+    /// Writes a key, and returns the revision of the write.
+    ///
+    /// # Errors
+    ///
+    /// [`Failed`] if the key is empty, the store is full, or the node cannot write.
+    pub async fn put(
+        &self,
+        key: impl AsRef<[u8]>,
+        value: impl AsRef<[u8]>,
+    ) -> Result<Revision, Failed> {
+        Ok(self.txn(Txn::new().put(key, value)).await?.revision)
+    }
+
+    /// Deletes `keys`, and returns how many of them existed.
+    ///
+    /// # Errors
+    ///
+    /// [`Failed`] if `keys` is the empty key, or the node cannot write.
+    pub async fn delete(&self, keys: impl Into<Keys>) -> Result<usize, Failed> {
+        let applied = self.txn(Txn::new().delete(keys)).await?;
+        Ok(if let [Done::Deleted(count)] = applied.results[..] { count } else { 0 })
+    }
+
+    /// Runs a transaction once, even if the leader changes meanwhile. A false condition is no
+    /// error: see [`Applied::succeeded`].
+    ///
+    /// # Errors
+    ///
+    /// [`Failed`] if the store refuses the transaction, or the node cannot write.
+    pub async fn txn(&self, txn: Txn) -> Result<Applied, Failed> {
+        Ok(self.node().write(Command::Txn(txn)).await??)
+    }
+
+    /// Watches `keys`. The first answer has their entries in the copy of this member, even if there
+    /// are none. Each further one has changes.
+    pub fn watch(&self, keys: impl Into<Keys>) -> Watch {
+        Watch::new(Arc::downgrade(&self.member), keys.into(), None)
+    }
+
+    /// Watches the changes of `keys` in the revision `first` and all later ones. It may be in the
+    /// future.
+    pub fn watch_from(&self, keys: impl Into<Keys>, first: Revision) -> Watch {
+        Watch::new(Arc::downgrade(&self.member), keys.into(), Some(first))
+    }
+
+    /// Waits until this caller holds the lock `name`. Callers get it in the order in which they
+    /// have asked, and a holder that asks again waits for itself. Dropping the future leaves the
+    /// queue.
+    ///
+    /// # Errors
+    ///
+    /// [`Failed`] if the name is empty, the store is full, or the node cannot write. The caller
+    /// does not hold the lock after any error.
+    #[doc(alias = "mutex")]
+    pub async fn lock(&self, name: impl AsRef<[u8]>) -> Result<Lock, Failed> {
+        self.campaign(name, "").await
+    }
+
+    /// Waits until this caller leads `election`. That is a [`lock`](Self::lock) whose key has a
+    /// `value`, such as the address of this process.
+    ///
+    /// # Errors
+    ///
+    /// Those of [`lock`](Self::lock).
+    #[doc(alias = "leader election")]
+    pub async fn campaign(
+        &self,
+        election: impl AsRef<[u8]>,
+        value: impl AsRef<[u8]>,
+    ) -> Result<Lock, Failed> {
+        self.request(Some((copy(election), copy(value)))).await
+    }
+
+    /// Returns the entry of the leader of `election`, or of the holder of that lock. Its value is
+    /// that of [`campaign`](Self::campaign), and its create revision is the token.
+    ///
+    /// # Errors
+    ///
+    /// [`Failed`] if the name is empty, or the node cannot read.
+    pub async fn leader(&self, election: impl AsRef<[u8]>) -> Result<Option<KeyValue>, Failed> {
+        let name = Some(copy(election)).filter(|name| !name.is_empty()).ok_or(Refused::EmptyKey)?;
+        Ok(self.node().read(move |store| store.holder(&name)).await?)
+    }
+
+    /// Returns a new lease, which this process keeps alive until it is dropped.
+    ///
+    /// # Errors
+    ///
+    /// [`Failed`] if the node cannot write, or the process has 65,536 leases and locks.
+    pub async fn lease(&self) -> Result<Lease, Failed> {
+        Ok(self.request(None).await?.lease)
+    }
+
+    /// Ends the locks and leases of this process, and then stops the node. `lost` ends for each of
+    /// them first. If they cannot be revoked within a second, they expire after their ttl.
+    pub async fn stop(&self) {
+        self.member.requests.close_channel();
+        let stop = self.member.stop.lock().take();
+        stop.into_iter().for_each(|stop| _ = stop.send(()));
+        _ = self.member.ended.clone().await;
+        self.node().stop().await;
+    }
+
+    async fn request(&self, entry: Option<(Bytes, Bytes)>) -> Result<Lock, Failed> {
+        let (caller, lock) = oneshot::channel();
+        // If the task has ended, the request is dropped with its sender.
+        _ = self.member.requests.unbounded_send(Request { ttl: self.ttl, entry, caller });
+        lock.await.map_err(|_| WriteError::Stopped)?
+    }
+}
+
+impl Member {
+    /// Returns the node and the waiters of `member`, unless its last handle was dropped.
+    pub(crate) fn parts(member: &Weak<Self>) -> Option<(Node<Store>, Waiters)> {
+        member.upgrade().map(|member| (member.node.clone(), member.waiters.clone()))
+    }
+}
+
+impl fmt::Debug for ConsistentCore {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("ConsistentCore").field("ttl", &self.ttl).finish_non_exhaustive()
+    }
+}
+
+/// The default ttl.
+const TTL: Duration = Duration::from_secs(10);

@@ -1,0 +1,73 @@
+//! The errors of requests.
+
+use bytes::Bytes;
+use quorate::{ReadError, WriteError};
+use quorate_clocks::Revision;
+use quorate_core::Certainty;
+use serde::{Deserialize, Serialize};
+use thiserror::Error;
+
+use crate::LeaseId;
+
+/// Why a request has failed. Only after [`WriteError::Unknown`] may it have been carried out.
+#[derive(Clone, Debug, Eq, Error, PartialEq)]
+#[non_exhaustive]
+pub enum Failed {
+    /// The store has refused the request.
+    #[error(transparent)]
+    Refused(#[from] Refused),
+    /// The node could not read.
+    #[error(transparent)]
+    Read(#[from] ReadError),
+    /// The node could not write.
+    #[error(transparent)]
+    Write(#[from] WriteError),
+}
+
+/// Why the store has refused a request. Nothing has changed.
+#[derive(Clone, Debug, Deserialize, Eq, Error, PartialEq, Serialize)]
+#[non_exhaustive]
+pub enum Refused {
+    /// A key, or the name of a lock, has no bytes.
+    #[error("a key needs at least one byte")]
+    EmptyKey,
+    /// A branch of a transaction puts this key twice, or both puts and deletes it.
+    #[error("a transaction writes the key \"{}\" twice: keep one write", .0.escape_ascii())]
+    Twice(Bytes),
+    /// The keys and values that a transaction reads are too long.
+    #[error("a transaction reads more than {max} bytes: use `list`")]
+    TooLarge {
+        /// The limit in bytes.
+        max: usize,
+    },
+    /// The history no longer has the revision. A reader of a watch begins a new `watch`.
+    #[error("the history begins at revision {first}: read the present entries again")]
+    Compacted {
+        /// The oldest revision that is kept.
+        first: Revision,
+    },
+    /// This copy of the store does not have the revision yet.
+    #[error("the newest revision is {last}: read that one, or wait")]
+    Future {
+        /// The newest revision.
+        last: Revision,
+    },
+    /// The lease has ended, or has never existed. If it was that of a lock, the lock is lost.
+    #[error("lease {0} has ended or is unknown: take a new one")]
+    NoLease(LeaseId),
+    /// A lease with this id exists.
+    #[error("lease {0} exists: take another id")]
+    LeaseExists(LeaseId),
+    /// The keys and values would exceed their limit. Deletions still work.
+    #[error("the store is limited to {max_bytes} bytes: delete keys")]
+    NoSpace {
+        /// The limit.
+        max_bytes: u64,
+    },
+}
+
+impl Certainty for Failed {
+    fn is_definite(&self) -> bool {
+        !matches!(self, Self::Write(error) if !error.is_definite())
+    }
+}

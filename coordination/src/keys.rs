@@ -1,0 +1,76 @@
+//! Ranges of keys.
+
+use std::ops::Bound;
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+use crate::Refused;
+
+/// One key, or a range of keys in the order of their bytes. Each `&str` or `&[u8]` converts to the
+/// first kind.
+#[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
+pub struct Keys {
+    first: Bytes,
+    /// The first key after the range, or `None` if the range has no end.
+    end: Option<Bytes>,
+}
+
+impl Keys {
+    /// Returns the keys that begin with `prefix`. With an empty prefix, these are all keys.
+    pub fn prefix(prefix: impl AsRef<[u8]>) -> Self {
+        let prefix = prefix.as_ref();
+        let last = prefix.iter().rposition(|byte| *byte < u8::MAX);
+        let end = last.map(|at| [&prefix[..at], &[prefix[at] + 1]].concat().into());
+        Self { first: copy(prefix), end }
+    }
+
+    /// Returns the keys from `first` on that are less than `end`. There may be none.
+    pub fn range(first: impl AsRef<[u8]>, end: impl AsRef<[u8]>) -> Self {
+        Self { first: copy(first), end: Some(copy(end)) }
+    }
+
+    /// Returns `first` and all greater keys.
+    pub fn since(first: impl AsRef<[u8]>) -> Self {
+        Self { first: copy(first), end: None }
+    }
+
+    /// Returns all keys.
+    #[must_use]
+    pub const fn all() -> Self {
+        Self { first: Bytes::new(), end: None }
+    }
+
+    /// Refuses the empty key. Ranges may begin with it.
+    pub(crate) fn check(&self) -> Result<(), Refused> {
+        let is_empty_key = self.first.is_empty() && self.end.as_deref() == Some(&[0]);
+        if is_empty_key { Err(Refused::EmptyKey) } else { Ok(()) }
+    }
+
+    /// Returns bounds whose end is never before their start, because maps panic at those.
+    pub(crate) fn bounds(&self) -> (Bound<&[u8]>, Bound<&[u8]>) {
+        let end = self.end.as_ref().map(|end| &end.max(&self.first)[..]);
+        (Bound::Included(&self.first[..]), end.map_or(Bound::Unbounded, Bound::Excluded))
+    }
+
+    pub(crate) fn contains(&self, key: &[u8]) -> bool {
+        &self.first[..] <= key && self.end.as_deref().is_none_or(|end| key < end)
+    }
+
+    /// Returns bytes with which all these keys begin.
+    pub(crate) fn stem(&self) -> Bytes {
+        let pairs = self.first.iter().zip(self.end.iter().flatten());
+        self.first.slice(..pairs.take_while(|(one, other)| one == other).count())
+    }
+}
+
+impl<K: AsRef<[u8]>> From<K> for Keys {
+    fn from(key: K) -> Self {
+        let end = Bytes::from([key.as_ref(), &[0]].concat());
+        Self { first: copy(key), end: Some(end) }
+    }
+}
+
+pub(crate) fn copy(bytes: impl AsRef<[u8]>) -> Bytes {
+    Bytes::copy_from_slice(bytes.as_ref())
+}

@@ -1,0 +1,115 @@
+//! The handles of leases and locks. The task of the process keeps them alive.
+
+use std::convert::Infallible;
+use std::fmt;
+use std::sync::Weak;
+
+use bytes::Bytes;
+use futures::channel::oneshot;
+use futures::future::Shared;
+use quorate::WriteError;
+use quorate_clocks::{Generation, Revision};
+
+use crate::consistent_core::Member;
+use crate::{Command, Failed, LeaseId, Refused, Txn};
+
+/// Keeps keys in the store for as long as this process runs. Dropping it revokes it, without
+/// waiting.
+#[must_use = "dropping a lease deletes its keys"]
+pub struct Lease {
+    pub(crate) id: LeaseId,
+    pub(crate) member: Weak<Member>,
+    /// Ends when the task no longer trusts the lease.
+    pub(crate) lost: Shared<oneshot::Receiver<Infallible>>,
+    /// Asks the task to revoke the lease, and to report the result. Dropping it asks, too.
+    pub(crate) release: oneshot::Sender<Revoked>,
+}
+
+/// Where the task reports the result of a revocation.
+pub(crate) type Revoked = oneshot::Sender<Result<(), Failed>>;
+
+/// A lock that this process has got. Dropping it unlocks, without waiting.
+///
+/// A process can lose its lock at any time, and a suspended one does not notice that. So guard each
+/// write: in the store by [`Txn::under`], and elsewhere by the [`token`](Self::token).
+#[derive(Debug)]
+#[must_use = "dropping a lock unlocks it"]
+pub struct Lock {
+    pub(crate) lease: Lease,
+    pub(crate) key: Bytes,
+    pub(crate) token: Generation,
+}
+
+impl Lease {
+    /// Returns the id, for [`Txn::put_leased`].
+    #[must_use]
+    pub const fn id(&self) -> LeaseId {
+        self.id
+    }
+
+    /// Writes a key that is deleted when this lease ends.
+    ///
+    /// # Errors
+    ///
+    /// [`Refused::NoLease`] if the lease has ended, and the errors of
+    /// [`ConsistentCore::put`](crate::ConsistentCore::put).
+    pub async fn put(
+        &self,
+        key: impl AsRef<[u8]>,
+        value: impl AsRef<[u8]>,
+    ) -> Result<Revision, Failed> {
+        let command = Command::Txn(Txn::new().put_leased(key, value, self.id));
+        let (node, _) = Member::parts(&self.member).ok_or(WriteError::Stopped)?;
+        Ok(node.write(command).await??.revision)
+    }
+
+    /// Waits until the lease has ended or may end soon: nine tenths of its ttl after the last
+    /// renewal that was answered, or when the member stops. The lease is then revoked.
+    pub async fn lost(&self) {
+        _ = self.lost.clone().await;
+    }
+
+    /// Ends the lease, and deletes its keys.
+    ///
+    /// # Errors
+    ///
+    /// [`Refused::NoLease`] if the lease was lost before. After [`Failed::Write`], the member goes
+    /// on trying.
+    pub async fn revoke(self) -> Result<(), Failed> {
+        let (sender, revoked) = oneshot::channel();
+        self.release.send(sender).map_err(|_| Refused::NoLease(self.id))?;
+        revoked.await.map_err(|_| WriteError::Unknown)?
+    }
+}
+
+impl Lock {
+    /// Returns the fencing token, which is greater than those of all earlier holders. Send it with
+    /// each request to other servers, which refuse outdated ones by a
+    /// [`GenerationClock`](quorate_clocks::GenerationClock).
+    #[must_use]
+    #[doc(alias = "fencing token")]
+    pub const fn token(&self) -> Generation {
+        self.token
+    }
+
+    /// Waits until the lock is lost. Unless this process is suspended, that is before another one
+    /// gets it. If a command deletes the key of the lock, it is as soon as this member knows.
+    pub async fn lost(&self) {
+        self.lease.lost().await;
+    }
+
+    /// Passes the lock to the next caller.
+    ///
+    /// # Errors
+    ///
+    /// Those of [`Lease::revoke`]: [`Refused::NoLease`] says that the lock was lost before.
+    pub async fn unlock(self) -> Result<(), Failed> {
+        self.lease.revoke().await
+    }
+}
+
+impl fmt::Debug for Lease {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Lease").field("id", &self.id).finish_non_exhaustive()
+    }
+}

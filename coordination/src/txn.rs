@@ -1,0 +1,224 @@
+//! Transactions: conditions, and the operations that run if they are true. They are stored, so the
+//! names of all fields and variants never change.
+
+use std::cmp::Ordering;
+use std::collections::BTreeSet;
+use std::ops::Not;
+
+use bytes::Bytes;
+use quorate_clocks::Revision;
+use serde::{Deserialize, Serialize};
+
+use crate::keys::copy;
+use crate::{KeyValue, Keys, LeaseId, Lock, Refused};
+
+/// Operations that run together, in one revision, if all conditions are true.
+///
+/// Conditions see the store before the transaction. An operation sees those before it.
+///
+/// # Examples
+///
+/// ```
+/// use std::cmp::Ordering::Equal;
+///
+/// use quorate_coordination::{Compare, Txn};
+///
+/// // Become the owner of a shard that has none, or learn who has it.
+/// let claim = Txn::new()
+///     .when(Compare::version("owners/7", Equal, 0))
+///     .put("owners/7", "n2")
+///     .otherwise(Txn::new().get("owners/7"));
+/// ```
+#[derive(Clone, Debug, Default, Deserialize, Eq, PartialEq, Serialize)]
+#[must_use = "a transaction does nothing before it is passed to `txn`"]
+pub struct Txn {
+    first: Branch,
+    otherwise: Vec<Branch>,
+}
+
+/// A condition on one key. For a missing key, the version, both revisions and the lease are 0.
+///
+/// Each constructor says how the key must compare with a given value. `!` gives the other cases:
+/// `!Compare::version("k", Equal, 0)` is "not equal", and so true if `k` exists.
+#[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
+pub struct Compare {
+    key: Bytes,
+    with: Operand,
+    /// Whether the condition is true if the key is less than the operand, equal, or greater.
+    accepts: (bool, bool, bool),
+}
+
+#[derive(Clone, Debug, Default, Deserialize, Eq, PartialEq, Serialize)]
+pub(crate) struct Branch {
+    pub(crate) when: Vec<Compare>,
+    pub(crate) then: Vec<Operation>,
+}
+
+#[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
+pub(crate) enum Operation {
+    Get(Keys),
+    Put { key: Bytes, value: Bytes, lease: Option<LeaseId> },
+    Delete(Keys),
+}
+
+#[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
+enum Operand {
+    Version(u64),
+    Created(Revision),
+    Modified(Revision),
+    Value(Bytes),
+    Lease(Option<LeaseId>),
+}
+
+impl Txn {
+    /// Makes a transaction without conditions and operations.
+    pub fn new() -> Self {
+        Self::default()
+    }
+
+    /// Makes a transaction that succeeds only while `lock` is held. The store decides this, so it
+    /// is also safe in a process that was suspended.
+    pub fn under(lock: &Lock) -> Self {
+        let created = Compare::created(&lock.key, Ordering::Equal, Revision(lock.token().0));
+        let leased = Compare::lease(&lock.key, Ordering::Equal, Some(lock.lease.id()));
+        Self::new().when(created).when(leased)
+    }
+
+    /// Adds a condition.
+    pub fn when(mut self, condition: Compare) -> Self {
+        self.first.when.push(condition);
+        self
+    }
+
+    /// Adds a read. All reads of a transaction together may return 1 MiB.
+    pub fn get(self, keys: impl Into<Keys>) -> Self {
+        self.then(Operation::Get(keys.into()))
+    }
+
+    /// Adds a write. If the key has a lease, it no longer has one.
+    pub fn put(self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> Self {
+        self.then(Operation::Put { key: copy(key), value: copy(value), lease: None })
+    }
+
+    /// Adds the write of a key that is deleted when `lease` ends.
+    pub fn put_leased(
+        self,
+        key: impl AsRef<[u8]>,
+        value: impl AsRef<[u8]>,
+        lease: LeaseId,
+    ) -> Self {
+        self.then(Operation::Put { key: copy(key), value: copy(value), lease: Some(lease) })
+    }
+
+    /// Adds a deletion.
+    pub fn delete(self, keys: impl Into<Keys>) -> Self {
+        self.then(Operation::Delete(keys.into()))
+    }
+
+    /// Runs `other` instead, with its own conditions, if a condition of this transaction is false.
+    /// The transaction has then not [`succeeded`](crate::Applied::succeeded).
+    pub fn otherwise(mut self, other: Self) -> Self {
+        self.otherwise.extend(other.into_branches());
+        self
+    }
+
+    pub(crate) fn into_branches(self) -> Vec<Branch> {
+        std::iter::once(self.first).chain(self.otherwise).collect()
+    }
+
+    fn then(mut self, operation: Operation) -> Self {
+        self.first.then.push(operation);
+        self
+    }
+}
+
+impl Compare {
+    /// Compares the number of writes since the key was created.
+    pub fn version(key: impl AsRef<[u8]>, is: Ordering, version: u64) -> Self {
+        Self::new(key, is, Operand::Version(version))
+    }
+
+    /// Compares the revision that has created the key.
+    pub fn created(key: impl AsRef<[u8]>, is: Ordering, revision: Revision) -> Self {
+        Self::new(key, is, Operand::Created(revision))
+    }
+
+    /// Compares the revision of the last write of the key.
+    pub fn modified(key: impl AsRef<[u8]>, is: Ordering, revision: Revision) -> Self {
+        Self::new(key, is, Operand::Modified(revision))
+    }
+
+    /// Compares the value. For a missing key, the condition is false, also after `!`.
+    pub fn value(key: impl AsRef<[u8]>, is: Ordering, value: impl AsRef<[u8]>) -> Self {
+        Self::new(key, is, Operand::Value(copy(value)))
+    }
+
+    /// Compares the lease of the key.
+    pub fn lease(key: impl AsRef<[u8]>, is: Ordering, lease: Option<LeaseId>) -> Self {
+        Self::new(key, is, Operand::Lease(lease))
+    }
+
+    fn new(key: impl AsRef<[u8]>, is: Ordering, with: Operand) -> Self {
+        Self { key: copy(key), with, accepts: (is.is_lt(), is.is_eq(), is.is_gt()) }
+    }
+
+    /// Returns whether the condition is true. `get` returns the entry of a key.
+    pub(crate) fn holds(&self, get: impl FnOnce(&[u8]) -> Option<KeyValue>) -> bool {
+        let entry = get(&self.key);
+        let number = |of: fn(&KeyValue) -> u64| entry.as_ref().map_or(0, of);
+        let ordering = match &self.with {
+            Operand::Version(version) => number(|it| it.version).cmp(version),
+            Operand::Created(revision) => number(|it| it.create_revision.0).cmp(&revision.0),
+            Operand::Modified(revision) => number(|it| it.mod_revision.0).cmp(&revision.0),
+            Operand::Lease(id) => number(|it| lease_number(it.lease)).cmp(&lease_number(*id)),
+            Operand::Value(value) => match &entry {
+                Some(entry) => entry.value.cmp(value),
+                None => return false,
+            },
+        };
+        match ordering {
+            Ordering::Less => self.accepts.0,
+            Ordering::Equal => self.accepts.1,
+            Ordering::Greater => self.accepts.2,
+        }
+    }
+}
+
+impl Not for Compare {
+    type Output = Self;
+
+    fn not(self) -> Self {
+        let (less, equal, greater) = self.accepts;
+        Self { accepts: (!less, !equal, !greater), ..self }
+    }
+}
+
+impl Branch {
+    /// Refuses empty keys, and keys that are written twice. Deletions may overlap.
+    pub(crate) fn check(&self) -> Result<(), Refused> {
+        if self.when.iter().any(|condition| condition.key.is_empty()) {
+            return Err(Refused::EmptyKey);
+        }
+        let mut written = BTreeSet::new();
+        for operation in &self.then {
+            match operation {
+                Operation::Get(keys) | Operation::Delete(keys) => keys.check()?,
+                Operation::Put { key, .. } if key.is_empty() => return Err(Refused::EmptyKey),
+                Operation::Put { key, .. } => {
+                    if let Some(key) = written.replace(key.clone()) {
+                        return Err(Refused::Twice(key));
+                    }
+                }
+            }
+        }
+        let deleted_too = self.then.iter().find_map(|operation| match operation {
+            Operation::Delete(keys) => written.range::<[u8], _>(keys.bounds()).next(),
+            _ => None,
+        });
+        deleted_too.map_or(Ok(()), |key| Err(Refused::Twice(key.clone())))
+    }
+}
+
+fn lease_number(lease: Option<LeaseId>) -> u64 {
+    lease.map_or(0, |id| id.0)
+}

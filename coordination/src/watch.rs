@@ -1,0 +1,151 @@
+//! Follows the changes of keys in the local copy of the store.
+//!
+//! Source: Joshi, "Patterns of Distributed Systems" (2023), State Watch.
+//!
+//! A watch is a position in the history. It has no queue, and sends no message.
+
+use std::fmt;
+use std::sync::Weak;
+
+use bytes::Bytes;
+use futures::stream::{self, BoxStream, StreamExt as _};
+use quorate::ReadError;
+use quorate_clocks::Revision;
+
+use crate::consistent_core::Member;
+use crate::waiters::{Waiter, Waiters};
+use crate::{Failed, KeyValue, Keys, Refused, Store};
+
+/// Returns each change of some keys once, in order. It also continues while there is no leader.
+#[must_use = "a watch does nothing before `next` is called"]
+pub struct Watch(BoxStream<'static, Result<Changes, Failed>>);
+
+/// The changes of up to 1,000 whole revisions.
+#[derive(Clone, Debug, Eq, PartialEq)]
+#[non_exhaustive]
+pub struct Changes {
+    /// The reader has all changes up to this revision. Pass the next one to
+    /// [`watch_from`](crate::ConsistentCore::watch_from) to continue, at any member.
+    pub revision: Revision,
+    /// The changes, oldest first.
+    pub changes: Vec<Change>,
+}
+
+/// The write or the deletion of a key.
+#[derive(Clone, Debug, Eq, PartialEq)]
+#[non_exhaustive]
+pub struct Change {
+    /// The revision of the change.
+    pub revision: Revision,
+    /// The key.
+    pub key: Bytes,
+    /// The new entry, or `None` if the key was deleted.
+    pub now: Option<KeyValue>,
+    /// The old entry, or `None` if the key is new to the reader.
+    pub before: Option<KeyValue>,
+}
+
+struct Position {
+    member: Weak<Member>,
+    keys: Keys,
+    /// The first revision that the reader lacks, or `None` if it lacks the present entries.
+    next: Option<Revision>,
+}
+
+impl Watch {
+    pub(crate) fn new(member: Weak<Member>, keys: Keys, next: Option<Revision>) -> Self {
+        // The stream keeps its progress when the future of `next` is dropped.
+        let step = |mut position: Position| async { Some((position.advance().await, position)) };
+        Self(stream::unfold(Position { member, keys, next }, step).boxed())
+    }
+
+    /// Waits for the next changes. The future may be dropped at any time without losing one.
+    ///
+    /// # Errors
+    ///
+    /// [`Refused::Compacted`] if the reader has fallen behind the history: make a new watch, which
+    /// begins with the present entries. [`ReadError::Stopped`] if the member has stopped.
+    #[expect(clippy::missing_panics_doc, reason = "the stream never ends")]
+    pub async fn next(&mut self) -> Result<Changes, Failed> {
+        self.0.next().await.expect("each step has a next one")
+    }
+}
+
+impl Position {
+    async fn advance(&mut self) -> Result<Changes, Failed> {
+        loop {
+            let (node, waiters) = Member::parts(&self.member).ok_or(ReadError::Stopped)?;
+            let (keys, next) = (self.keys.clone(), self.next);
+            let looked = node.wait_for(move |store| Some(look(store, &waiters, &keys, next))).await;
+            // A waiting watch does not keep the node running.
+            drop(node);
+            let (changes, waiter) = looked??;
+            self.next = next.max(Some(Revision(changes.revision.0 + 1)));
+            if next.is_none() || !changes.changes.is_empty() {
+                return Ok(changes);
+            }
+            if let Some(waiter) = waiter {
+                // Changes of other keys are skipped, so the watch does not fall behind the history.
+                self.next = self.next.max(Some(waiter.changed().await?));
+            }
+        }
+    }
+}
+
+/// Returns the next changes. If there are none up to the newest revision, also a waiter for them.
+fn look(
+    store: &Store,
+    waiters: &Waiters,
+    keys: &Keys,
+    next: Option<Revision>,
+) -> Result<(Changes, Option<Waiter>), Refused> {
+    let newest = store.revision();
+    let Some(first) = next else {
+        let change = |it: KeyValue| Change {
+            revision: it.mod_revision,
+            key: it.key.clone(),
+            now: Some(it),
+            before: None,
+        };
+        let mut changes: Vec<_> = store.list(keys, newest)?.into_iter().map(change).collect();
+        changes.sort_by_key(|change| change.revision);
+        return Ok((Changes { revision: newest, changes }, None));
+    };
+    // Another member may have told the caller a revision that this copy does not have yet.
+    let first = first.min(Revision(newest.0 + 1));
+    let revision = newest.min(Revision(first.0.saturating_add(REVISIONS_MAX - 1)));
+    let changes = store.changes_until(keys, first, revision)?;
+    let waiter = (changes.is_empty() && revision == newest).then(|| waiters.add(keys.clone()));
+    Ok((Changes { revision, changes }, waiter))
+}
+
+impl fmt::Debug for Watch {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Watch").finish_non_exhaustive()
+    }
+}
+
+/// One line for each change, or `nothing up to revision 7`.
+impl fmt::Display for Changes {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let [first, others @ ..] = &self.changes[..] else {
+            return write!(f, "nothing up to revision {}", self.revision);
+        };
+        first.fmt(f)?;
+        others.iter().try_for_each(|change| write!(f, "\n{change}"))
+    }
+}
+
+/// `6 put z=new`, or `5 delete b`.
+impl fmt::Display for Change {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (revision, key) = (self.revision, String::from_utf8_lossy(&self.key));
+        match &self.now {
+            Some(now) => write!(f, "{revision} put {key}={}", String::from_utf8_lossy(&now.value)),
+            None => write!(f, "{revision} delete {key}"),
+        }
+    }
+}
+
+/// The number of revisions in one answer.
+const REVISIONS_MAX: u64 = 1000;
