@@ -4,7 +4,7 @@ use std::fmt::Debug;
 
 use quorate_clocks::{
     CausalContext, Dot, DottedVersion, DvvSet, Generation, IntervalTreeClock, LamportTime, NodeId,
-    Revision, Stamp, Timestamp, VectorClock, VersionVector, Wall,
+    Revision, RevisionStore, Stamp, Timestamp, VectorClock, VersionVector, Wall,
 };
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -44,4 +44,25 @@ fn invalid_json_is_an_error() {
         assert!(serde_json::from_str::<DvvSet<String>>(text).is_err(), "{text}");
     }
     assert!(serde_json::from_str::<IntervalTreeClock>("[1,0,0,0]").is_err());
+}
+
+#[test]
+fn a_store_of_revisions_keeps_its_history_and_refuses_keys_without_versions() {
+    let mut store = RevisionStore::default();
+    for value in [Some(7_u8), Some(8), None] {
+        let mut batch = store.begin();
+        match value {
+            Some(value) => batch.put('k', value),
+            None => batch.delete('k'),
+        }
+        batch.commit().expect("there are few revisions");
+    }
+    store.compact(Revision(3)).expect("the revision exists");
+    let versions = r#"[[3,[8,2,2]],[4,null]]"#;
+    let rest = r#""changes":[[3,0,"k"],[4,0,"k"]],"current":4,"compacted":3"#;
+    let text = |versions: &str| format!(r#"{{"chains":{{"k":{versions}}},{rest}}}"#);
+    check(&store, &text(versions));
+    for invalid in ["[]", "[[4,null],[3,null]]"] {
+        assert!(serde_json::from_str::<RevisionStore<char, u8>>(&text(invalid)).is_err());
+    }
 }

@@ -2,7 +2,7 @@
 
 use std::convert::Infallible;
 use std::fmt;
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -25,7 +25,8 @@ use crate::{
 /// The member of a small consistent store in this process. It is cheap to clone.
 ///
 /// Dropping the last clone is like a crash: the locks of the process stay until their ttl has
-/// passed. Call [`stop`](Self::stop) to release them at once.
+/// passed, and the node runs until its open requests have ended, such as that of a [`Watch`] whose
+/// `next` was dropped. Call [`stop`](Self::stop) to end both at once.
 ///
 /// Each request can fail with the errors of [`Node`], for example without a majority.
 #[doc(alias("etcd", "ZooKeeper", "Chubby"))]
@@ -37,18 +38,21 @@ pub struct ConsistentCore {
 
 /// What the clones of a handle share. Locks, leases and watches do not keep it alive.
 pub(crate) struct Member {
-    node: Node<Store>,
-    waiters: Waiters,
+    pub(crate) node: Node<Store>,
+    pub(crate) waiters: Waiters,
     /// Each request has a caller that waits for it, and the task limits the leases.
     requests: mpsc::UnboundedSender<Request>,
     stop: Mutex<Option<oneshot::Sender<()>>>,
     /// Ends with the task.
-    ended: Shared<oneshot::Receiver<Infallible>>,
+    pub(crate) ended: Shared<oneshot::Receiver<Infallible>>,
 }
 
 impl ConsistentCore {
     /// Starts a node and the task for its leases on the present tokio runtime, as [`Node::start`]
     /// does. Requests wait until a majority of the members runs.
+    ///
+    /// Leases are renewed and ended by requests to this node. So do not lower its
+    /// `max_command_bytes`, and keep fewer requests open than its `max_requests`.
     ///
     /// # Errors
     ///
@@ -153,8 +157,8 @@ impl ConsistentCore {
         Ok(self.node().write(Command::Txn(txn)).await??)
     }
 
-    /// Watches `keys`. The first answer has their entries in the copy of this member, even if there
-    /// are none. Each further one has changes.
+    /// Watches `keys`. The first answer has their entries in the copy of this member at the first
+    /// `next`, even if there are none. Each further one has changes.
     pub fn watch(&self, keys: impl Into<Keys>) -> Watch {
         Watch::new(Arc::downgrade(&self.member), keys.into(), None)
     }
@@ -167,12 +171,16 @@ impl ConsistentCore {
 
     /// Waits until this caller holds the lock `name`. Callers get it in the order in which they
     /// have asked, and a holder that asks again waits for itself. Dropping the future leaves the
-    /// queue.
+    /// queue, and a caller whose lease ends while it waits goes to its end.
+    ///
+    /// Each caller has the key `name/<its lease>`. Lists and watches of that prefix show these keys,
+    /// and deleting one takes the lock away.
     ///
     /// # Errors
     ///
     /// [`Failed`] if the name is empty, the store is full, or the node cannot write. The caller
-    /// does not hold the lock after any error.
+    /// does not hold the lock after any error. An outage also ends the wait, so a standby calls this
+    /// in a loop.
     #[doc(alias = "mutex")]
     pub async fn lock(&self, name: impl AsRef<[u8]>) -> Result<Lock, Failed> {
         self.campaign(name, "").await
@@ -204,7 +212,7 @@ impl ConsistentCore {
         Ok(self.node().read(move |store| store.holder(&name)).await?)
     }
 
-    /// Returns a new lease, which this process keeps alive until it is dropped.
+    /// Returns a new lease, which this process renews until it is dropped or [lost](Lease::lost).
     ///
     /// # Errors
     ///
@@ -214,7 +222,7 @@ impl ConsistentCore {
     }
 
     /// Ends the locks and leases of this process, and then stops the node. `lost` ends for each of
-    /// them first. If they cannot be revoked within a second, they expire after their ttl.
+    /// them first. If they cannot be revoked within 2 s, they expire after their ttl.
     pub async fn stop(&self) {
         self.member.requests.close_channel();
         let stop = self.member.stop.lock().take();
@@ -228,13 +236,6 @@ impl ConsistentCore {
         // If the task has ended, the request is dropped with its sender.
         _ = self.member.requests.unbounded_send(Request { ttl: self.ttl, entry, caller });
         lock.await.map_err(|_| WriteError::Stopped)?
-    }
-}
-
-impl Member {
-    /// Returns the node and the waiters of `member`, unless its last handle was dropped.
-    pub(crate) fn parts(member: &Weak<Self>) -> Option<(Node<Store>, Waiters)> {
-        member.upgrade().map(|member| (member.node.clone(), member.waiters.clone()))
     }
 }
 

@@ -34,8 +34,8 @@ pub enum Refused {
     /// A branch of a transaction puts this key twice, or both puts and deletes it.
     #[error("a transaction writes the key \"{}\" twice: keep one write", .0.escape_ascii())]
     Twice(Bytes),
-    /// The keys and values that a transaction reads are too long.
-    #[error("a transaction reads more than {max} bytes: use `list`")]
+    /// The keys and values that a transaction reads are too long, or it has over 128 ranges.
+    #[error("a transaction reads over {max} bytes or has over 128 ranges: use `list`, or split it")]
     TooLarge {
         /// The limit in bytes.
         max: usize,

@@ -10,7 +10,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use quorate::Node;
+use quorate::{Node, ReadError};
 use quorate_core::{Instant, Timer};
 
 use crate::store::STEP;
@@ -27,6 +27,10 @@ pub(crate) async fn expire_leases(node: &Node<Store>, timer: &impl Timer) {
         let (earlier, asked_at) = (notes.clone(), timer.now());
         let read = move |store: &Store| (store.last_number(), due(store, &earlier, asked_at));
         let read = node.read_stale(AGE_MAX, read).await;
+        // A busy member is not cut off. If it stays busy, its notes get a gap.
+        if matches!(read, Err(ReadError::Full { .. })) {
+            continue;
+        }
         // The time is taken after the read, so that all noted renewals are older than it.
         let now = timer.now();
         // After an outage or a suspension, the holders get the whole ttl to renew their leases.

@@ -43,8 +43,12 @@ impl Keys {
 
     /// Refuses the empty key. Ranges may begin with it.
     pub(crate) fn check(&self) -> Result<(), Refused> {
-        let is_empty_key = self.first.is_empty() && self.end.as_deref() == Some(&[0]);
-        if is_empty_key { Err(Refused::EmptyKey) } else { Ok(()) }
+        if self.first.is_empty() && self.is_one() { Err(Refused::EmptyKey) } else { Ok(()) }
+    }
+
+    /// Returns whether this is a single key.
+    pub(crate) fn is_one(&self) -> bool {
+        self.end.as_ref().is_some_and(|end| end.strip_suffix(&[0]) == Some(&self.first))
     }
 
     /// Returns bounds whose end is never before their start, because maps panic at those.
@@ -68,6 +72,12 @@ impl<K: AsRef<[u8]>> From<K> for Keys {
     fn from(key: K) -> Self {
         let end = Bytes::from([key.as_ref(), &[0]].concat());
         Self { first: copy(key), end: Some(end) }
+    }
+}
+
+impl From<&Self> for Keys {
+    fn from(keys: &Self) -> Self {
+        keys.clone()
     }
 }
 

@@ -13,8 +13,8 @@ use quorate_clocks::{Generation, Revision};
 use crate::consistent_core::Member;
 use crate::{Command, Failed, LeaseId, Refused, Txn};
 
-/// Keeps keys in the store for as long as this process runs. Dropping it revokes it, without
-/// waiting.
+/// Keeps keys in the store while this process runs and reaches a majority. Dropping it revokes it,
+/// without waiting. After [`lost`](Self::lost), take a new lease and write the keys again.
 #[must_use = "dropping a lease deletes its keys"]
 pub struct Lease {
     pub(crate) id: LeaseId,
@@ -59,12 +59,13 @@ impl Lease {
         value: impl AsRef<[u8]>,
     ) -> Result<Revision, Failed> {
         let command = Command::Txn(Txn::new().put_leased(key, value, self.id));
-        let (node, _) = Member::parts(&self.member).ok_or(WriteError::Stopped)?;
+        let node = self.member.upgrade().ok_or(WriteError::Stopped)?.node.clone();
         Ok(node.write(command).await??.revision)
     }
 
     /// Waits until the lease has ended or may end soon: nine tenths of its ttl after the last
-    /// renewal that was answered, or when the member stops. The lease is then revoked.
+    /// renewal that was answered, or when the member stops. The lease is then revoked. If a command
+    /// revokes it, the next renewal notices that.
     pub async fn lost(&self) {
         _ = self.lost.clone().await;
     }

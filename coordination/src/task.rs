@@ -61,8 +61,8 @@ impl<T: Timer> Task<T> {
     /// Runs until the member stops or is dropped, or its node ends.
     pub(crate) async fn run(&self, requests: mpsc::UnboundedReceiver<Request>) {
         let waiters = self.waiters.clone();
-        let told = self.node.wait_for(move |store| {
-            waiters.tell(store);
+        let waking = self.node.wait_for(move |store| {
+            waiters.wake(store);
             None::<Infallible>
         });
         let ended = async {
@@ -71,7 +71,7 @@ impl<T: Timer> Task<T> {
             }
         };
         select_biased! {
-            _ = told.fuse() => {}
+            _ = waking.fuse() => {}
             () = ended.fuse() => {}
             // `stop` closes the requests, so this ends once all leases are revoked.
             () = requests.for_each_concurrent(None, |request| self.serve(request)).fuse() => {}
@@ -92,12 +92,19 @@ impl<T: Timer> Task<T> {
             let (id, (_exists, ended)) = (ticket.lease, oneshot::channel());
             self.trusted.lock().insert(id, Trust { ttl, sent_at, _exists });
             caller = Some(waiting);
+            let (release, mut released) = oneshot::channel();
             let revoked = select_biased! {
                 _ = self.stop.clone() => None,
                 _ = ended.fuse() => None,
                 () = self.distrust(id).fuse() => None,
-                revoked = self.hold(&ticket, entry.is_some(), &mut caller).fuse() => revoked,
+                _ = self.hold(&ticket, entry.is_some(), &mut caller, release).fuse() => None,
+                revoked = (&mut released).fuse() => revoked.ok(),
             };
+            // A holder that was suspended may have unlocked before this task noticed the loss.
+            released.close();
+            if let Ok(Some(late)) = released.try_recv() {
+                _ = late.send(Err(Refused::NoLease(id).into()));
+            }
             let trust = self.trusted.lock().remove(&id);
             drop(trust);
             let mut result = self.revoke(id).await;
@@ -128,33 +135,31 @@ impl<T: Timer> Task<T> {
     }
 
     /// Waits for the turn of `ticket`, and gives the lock to `caller`. Ends when the caller no
-    /// longer wants it, or the key is gone. The handle learns of its loss when this future ends.
+    /// longer waits, or the key is gone. The handle learns of its loss when this future ends.
     async fn hold(
         &self,
         ticket: &Ticket,
         is_lock: bool,
         caller: &mut Option<oneshot::Sender<Result<Lock, Failed>>>,
-    ) -> Option<Revoked> {
+        release: oneshot::Sender<Revoked>,
+    ) -> Option<()> {
         if is_lock {
             select_biased! {
                 () = caller.as_mut()?.cancellation().fuse() => return None,
                 is_first = self.wait_in_queue(ticket, true).fuse() => is_first.ok()?.then_some(())?,
             }
         }
-        // The process may have been suspended since its last look at the time.
+        // The process may have been suspended since it last read the time.
         self.trusted_until(ticket.lease).filter(|until| self.timer.now() < *until)?;
         let (_held, lost) = oneshot::channel();
-        let (release, released) = oneshot::channel();
         let (id, member) = (ticket.lease, self.member.clone());
         let lease = Lease { id, member, lost: lost.shared(), release };
         let (key, token) = (lock_key(&ticket.name, id), Generation(ticket.created.0));
         _ = caller.take()?.send(Ok(Lock { lease, key, token }));
-        let gone = async {
-            if is_lock { self.wait_in_queue(ticket, false).await } else { pending().await }
-        };
-        select_biased! {
-            revoked = released.fuse() => revoked.ok(),
-            _ = gone.fuse() => None,
+        if is_lock {
+            self.wait_in_queue(ticket, false).await.ok().map(drop)
+        } else {
+            pending().await
         }
     }
 
@@ -163,14 +168,14 @@ impl<T: Timer> Task<T> {
     async fn wait_in_queue(&self, ticket: &Ticket, until_first: bool) -> Result<bool, ReadError> {
         loop {
             let (waiters, ticket) = (self.waiters.clone(), ticket.clone());
-            let look = move |store: &Store| {
+            let place = move |store: &Store| {
                 let wait_for = |it: &Ticket| waiters.add(lock_key(&it.name, it.lease).into());
                 // Each caller waits only for the key before its own, so a release wakes one of
                 // them.
                 let ahead = store.ahead_of(&ticket).filter(|_| until_first).map(wait_for);
                 Some(store.is_queued(&ticket).then(|| (wait_for(&ticket), ahead)))
             };
-            match self.node.wait_for(look).await? {
+            match self.node.wait_for(place).await? {
                 None => return Ok(false),
                 Some((_, None)) if until_first => return Ok(true),
                 Some((own, None)) => _ = own.changed().await?,
@@ -237,7 +242,7 @@ impl<T> Drop for Task<T> {
 }
 
 /// How long a member that stops tries to revoke its leases: about one election.
-const STOP_TIMEOUT: Duration = Duration::from_secs(1);
+const STOP_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The pause after a failed write. It is shorter than a third of the shortest ttl.
 const PAUSE: Duration = Duration::from_millis(250);

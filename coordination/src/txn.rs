@@ -78,6 +78,9 @@ impl Txn {
 
     /// Makes a transaction that succeeds only while `lock` is held. The store decides this, so it
     /// is also safe in a process that was suspended.
+    ///
+    /// A lost lock is a false condition, and no error: check [`succeeded`](crate::Applied). The
+    /// transaction in [`otherwise`](Self::otherwise) then runs, so guard its writes by `under`, too.
     pub fn under(lock: &Lock) -> Self {
         let created = Compare::created(&lock.key, Ordering::Equal, Revision(lock.token().0));
         let leased = Compare::lease(&lock.key, Ordering::Equal, Some(lock.lease.id()));
@@ -90,7 +93,8 @@ impl Txn {
         self
     }
 
-    /// Adds a read. All reads of a transaction together may return 1 MiB.
+    /// Adds a read. All reads of a transaction together may return 1 MiB, where an entry counts as
+    /// at least 16 bytes. Up to 128 reads and deletions may be of ranges.
     pub fn get(self, keys: impl Into<Keys>) -> Self {
         self.then(Operation::Get(keys.into()))
     }

@@ -14,7 +14,7 @@ use quorate_clocks::Revision;
 
 use crate::{Keys, Store};
 
-/// The waiters of a process. Each is told once, and then looks at the store itself.
+/// The waiters of a process. Each is woken once, and then reads the store itself.
 #[derive(Clone, Default)]
 pub(crate) struct Waiters(Arc<Mutex<Index>>);
 
@@ -34,8 +34,8 @@ struct Index {
     /// The lengths of the stems in `waiting`, and some that are no longer there.
     lengths: BTreeSet<usize>,
     last_number: u64,
-    /// All waiters have been told of the changes up to this revision.
-    seen: Revision,
+    /// The waiters for all changes up to this revision have been woken.
+    revision: Revision,
     is_closed: bool,
 }
 
@@ -53,11 +53,11 @@ impl Waiters {
         Waiter { waiters: self.clone(), place, changed }
     }
 
-    /// Tells the waiters whose keys have changed since the last call.
-    pub(crate) fn tell(&self, store: &Store) {
+    /// Wakes the waiters whose keys have changed since the last call.
+    pub(crate) fn wake(&self, store: &Store) {
         // A waker may run any code, so wake after the lock is released.
-        let told = self.0.lock().take_changed(store);
-        told.into_iter().for_each(|(sender, revision)| _ = sender.send(revision));
+        let woken = self.0.lock().take_changed(store);
+        woken.into_iter().for_each(|(sender, revision)| _ = sender.send(revision));
     }
 
     /// Ends all present and later waits with an error.
@@ -72,27 +72,27 @@ impl Waiters {
 
 impl Index {
     fn take_changed(&mut self, store: &Store) -> Vec<(oneshot::Sender<Revision>, Revision)> {
-        let seen = std::mem::replace(&mut self.seen, store.revision());
+        let last = std::mem::replace(&mut self.revision, store.revision());
         if self.waiting.is_empty() {
             self.lengths.clear();
             return Vec::new();
         }
         // After a snapshot, the history may not tell which keys have changed.
-        let Some(changes) = store.keys_after(seen) else {
+        let Some(changes) = store.keys_after(last) else {
             let all = std::mem::take(&mut self.waiting).into_values();
-            return all.map(|(_, sender)| (sender, Revision(seen.0 + 1))).collect();
+            return all.map(|(_, sender)| (sender, Revision(last.0 + 1))).collect();
         };
-        let mut told = Vec::new();
+        let mut woken = Vec::new();
         for (revision, key) in changes {
             for stem in self.lengths.range(..=key.len()).map(|length| key.slice(..*length)) {
                 let near = self.waiting.range((stem.clone(), 0)..=(stem, u64::MAX));
                 let hit = near.filter(|(_, (keys, _))| keys.contains(key));
                 for place in Vec::from_iter(hit.map(|(place, _)| place.clone())) {
-                    told.extend(self.waiting.remove(&place).map(|(_, sender)| (sender, revision)));
+                    woken.extend(self.waiting.remove(&place).map(|(_, sender)| (sender, revision)));
                 }
             }
         }
-        told
+        woken
     }
 }
 

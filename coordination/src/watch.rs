@@ -9,6 +9,7 @@ use std::sync::Weak;
 
 use bytes::Bytes;
 use futures::stream::{self, BoxStream, StreamExt as _};
+use futures::{FutureExt as _, select_biased};
 use quorate::ReadError;
 use quorate_clocks::Revision;
 
@@ -20,7 +21,7 @@ use crate::{Failed, KeyValue, Keys, Refused, Store};
 #[must_use = "a watch does nothing before `next` is called"]
 pub struct Watch(BoxStream<'static, Result<Changes, Failed>>);
 
-/// The changes of up to 1,000 whole revisions.
+/// The changes of up to 1,000 whole revisions, or the entries with which a watch begins.
 #[derive(Clone, Debug, Eq, PartialEq)]
 #[non_exhaustive]
 pub struct Changes {
@@ -63,8 +64,8 @@ impl Watch {
     ///
     /// # Errors
     ///
-    /// [`Refused::Compacted`] if the reader has fallen behind the history: make a new watch, which
-    /// begins with the present entries. [`ReadError::Stopped`] if the member has stopped.
+    /// [`Refused::Compacted`] if the reader has fallen behind the history: forget its entries, and
+    /// make a new watch, which begins with the present ones. [`ReadError::Stopped`] if the member has stopped.
     #[expect(clippy::missing_panics_doc, reason = "the stream never ends")]
     pub async fn next(&mut self) -> Result<Changes, Failed> {
         self.0.next().await.expect("each step has a next one")
@@ -74,12 +75,19 @@ impl Watch {
 impl Position {
     async fn advance(&mut self) -> Result<Changes, Failed> {
         loop {
-            let (node, waiters) = Member::parts(&self.member).ok_or(ReadError::Stopped)?;
+            let member = self.member.upgrade().ok_or(ReadError::Stopped)?;
+            let (node, waiters) = (member.node.clone(), member.waiters.clone());
+            let mut ended = member.ended.clone();
+            drop(member);
             let (keys, next) = (self.keys.clone(), self.next);
-            let looked = node.wait_for(move |store| Some(look(store, &waiters, &keys, next))).await;
+            let read = move |store: &Store| Some(read_changes(store, &waiters, &keys, next));
+            let read = select_biased! {
+                _ = ended => Err(ReadError::Stopped),
+                read = node.wait_for(read).fuse() => read,
+            };
             // A waiting watch does not keep the node running.
             drop(node);
-            let (changes, waiter) = looked??;
+            let (changes, waiter) = read??;
             self.next = next.max(Some(Revision(changes.revision.0 + 1)));
             if next.is_none() || !changes.changes.is_empty() {
                 return Ok(changes);
@@ -93,7 +101,7 @@ impl Position {
 }
 
 /// Returns the next changes. If there are none up to the newest revision, also a waiter for them.
-fn look(
+fn read_changes(
     store: &Store,
     waiters: &Waiters,
     keys: &Keys,

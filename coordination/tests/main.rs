@@ -1,1 +1,13 @@
-//! x
+//! The tests of this crate. Run one module with `cargo test -p quorate-coordination MODULE::`.
+
+#![expect(clippy::unwrap_used, reason = "a panic in a function of a test fails that test")]
+
+mod cluster;
+mod conformance;
+mod leases;
+mod picture;
+mod properties;
+mod scripts;
+mod simulation;
+mod store;
+mod watches;

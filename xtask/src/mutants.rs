@@ -19,12 +19,13 @@ pub(crate) use list::findings;
 use workshop::{Verdict, Workshop};
 
 /// The values of the argument `family`.
-pub const NAMES: [&str; 14] = [
+pub const NAMES: [&str; 15] = [
     "node",
     "kv",
     "raft",
     "consensus",
     "clocks",
+    "coordination",
     "crdt",
     "membership",
     "partitioning",

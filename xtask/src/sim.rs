@@ -169,6 +169,13 @@ const FAMILIES: &[Family] = &[
         filter: "clocks_",
         seeds: 200,
     },
+    Family {
+        name: "coordination",
+        package: "quorate-coordination",
+        dir: "coordination",
+        filter: "",
+        seeds: 40,
+    },
     Family { name: "crdt", package: "quorate-crdt", dir: "crdt", filter: "", seeds: 50 },
     Family {
         name: "membership",

@@ -52,6 +52,7 @@ use super::chain::Chain;
     V: serde::Deserialize<'de>"))
 )]
 pub struct RevisionStore<K, V> {
+    // The names of these fields are in the snapshots of quorate-coordination, and never change.
     chains: BTreeMap<K, Chain<Revision, Written<V>>>,
     /// The changes since `compacted`: revision, position in the batch, and key. Watchers read them,
     /// and the collector finds garbage with them.
@@ -65,13 +66,10 @@ pub struct RevisionStore<K, V> {
 #[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
 pub struct Revision(pub u64);
 
+/// A value, its create revision and its version. It has no names, which a snapshot would repeat.
 #[derive(Clone, Debug, Eq, PartialEq)]
 #[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
-struct Written<V> {
-    value: V,
-    create_revision: Revision,
-    version: u64,
-}
+struct Written<V>(V, Revision, u64);
 
 /// A value with its revisions.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -282,8 +280,8 @@ impl<K: Clone + Ord, V> RevisionStore<K, V> {
             return false;
         }
         let (create_revision, version) =
-            before.map_or((revision, 1), |it| (it.create_revision, it.version + 1));
-        let written = value.map(|value| Written { value, create_revision, version });
+            before.map_or((revision, 1), |Written(_, created, version)| (*created, version + 1));
+        let written = value.map(|value| Written(value, create_revision, version));
         match self.chains.get_mut(key) {
             Some(chain) => chain.push(revision, written),
             None => _ = self.chains.insert(key.clone(), Chain::new(revision, written)),
@@ -294,7 +292,7 @@ impl<K: Clone + Ord, V> RevisionStore<K, V> {
 
 fn entry<V>(version: &(Revision, Option<Written<V>>)) -> Option<RevisionEntry<'_, V>> {
     let (mod_revision, written) = version;
-    let Written { value, create_revision, version } = written.as_ref()?;
+    let Written(value, create_revision, version) = written.as_ref()?;
     let create_revision = *create_revision;
     let mod_revision = *mod_revision;
     let version = *version;

@@ -79,9 +79,18 @@ proptest! {
                     Some(value) => batch.put(*key, *value),
                     None => batch.delete(*key),
                 }
+                prop_assert_eq!(batch.get(key).map(|entry| *entry.value), *value);
             }
+            let seen: Vec<_> = batch
+                .range(1..4_u8)
+                .map(|(key, it)| {
+                    (*key, (*it.value, it.create_revision.0, it.mod_revision.0, it.version))
+                })
+                .collect();
             let now = batch.commit().expect("there are few revisions");
             model.apply(&changes);
+            let state = model.states.last().expect("there is a first state").clone();
+            prop_assert_eq!(seen, Vec::from_iter(state.into_iter().filter(|it| 1 <= it.0)));
             prop_assert_eq!(now.0, model.current());
             if let Some(at) = compact {
                 let is_good = compacted < at && at <= model.current();

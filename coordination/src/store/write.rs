@@ -10,6 +10,13 @@ use crate::{Done, KeyValue, Refused};
 impl Store {
     /// Runs all of `operations`, or none.
     pub(super) fn write(&mut self, operations: Vec<Operation>) -> Result<Vec<Done>, Refused> {
+        let is_range = |it: &&Operation| match it {
+            Operation::Get(keys) | Operation::Delete(keys) => !keys.is_one(),
+            Operation::Put { .. } => false,
+        };
+        if RANGES_MAX < operations.iter().filter(is_range).count() {
+            return Err(Refused::TooLarge { max: READ_BYTES_MAX });
+        }
         let mut batch = self.keys.begin();
         // The entries that the operations remove, and the keys that they write, with their length.
         let (mut removed, mut written) = (Vec::new(), Vec::<(Bytes, u64, bool)>::new());
@@ -19,7 +26,7 @@ impl Store {
                 Operation::Get(keys) => {
                     let mut found = Vec::new();
                     for (key, entry) in batch.range::<[u8]>(keys.bounds()) {
-                        read_bytes += key.len() + entry.value.0.len();
+                        read_bytes += ENTRY_BYTES_MIN.max(key.len() + entry.value.0.len());
                         if READ_BYTES_MAX < read_bytes {
                             return Err(Refused::TooLarge { max: READ_BYTES_MAX });
                         }
@@ -90,6 +97,13 @@ const BYTES_MAX: u64 = 1 << 30;
 
 /// The length of the keys and values that one transaction returns.
 const READ_BYTES_MAX: usize = 1 << 20;
+
+/// What a shorter entry counts as. This limits the number of entries in an answer.
+const ENTRY_BYTES_MIN: usize = 16;
+
+/// The number of ranges that one transaction reads or deletes. Each of them may pass all deleted
+/// keys of the history, without returning one.
+const RANGES_MAX: usize = 128;
 
 /// The cost of all kept changes.
 const HISTORY_BYTES_MAX: u64 = 32 << 20;

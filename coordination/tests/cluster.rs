@@ -1,0 +1,168 @@
+//! Three processes in virtual time, which a test can suspend, cut off and crash.
+
+use std::cell::RefCell;
+use std::future::poll_fn;
+use std::pin::pin;
+use std::rc::Rc;
+use std::time::Duration;
+
+use futures::future::{FutureExt as _, LocalBoxFuture};
+use quorate::Node;
+use quorate_coordination::{Config, ConsistentCore, NodeId};
+use quorate_core::{SplitMix64, Timer as _};
+use quorate_raft_store::RaftStore;
+use quorate_sim::{Disk, Knobs, Network, VirtualTime};
+use quorate_wal::RecordStore;
+
+pub(crate) const SECOND: Duration = Duration::from_secs(1);
+
+/// The processes 0 to 2, whose nodes are n1 to n3.
+pub(crate) struct Cluster {
+    pub(crate) time: VirtualTime,
+    pub(crate) network: Network,
+    pub(crate) random: SplitMix64,
+    /// By how many parts in a billion a clock may be too fast or too slow.
+    max_drift: u64,
+    processes: [Process; 3],
+}
+
+#[derive(Default)]
+struct Process {
+    disk: Disk,
+    core: Option<ConsistentCore>,
+    /// The node, the task of the member, and the jobs of the test.
+    futures: Vec<LocalBoxFuture<'static, ()>>,
+    is_suspended: bool,
+    /// The future of the node, while only that is suspended.
+    suspended_node: Option<LocalBoxFuture<'static, ()>>,
+}
+
+/// The result of a job, once it has ended.
+pub(crate) type Slot<T> = Rc<RefCell<Option<T>>>;
+
+impl Cluster {
+    /// Starts a cluster without faults, and waits until all members know the leader.
+    pub(crate) fn new() -> Self {
+        let mut cluster = Self::with(1, &Knobs::calm(), 0);
+        cluster.wait(5 * SECOND);
+        cluster
+    }
+
+    pub(crate) fn with(seed: u64, knobs: &Knobs, max_drift: u64) -> Self {
+        let time = VirtualTime::new();
+        let network = Network::new(&time, 3, seed, knobs);
+        let random = SplitMix64::new(seed);
+        let mut cluster = Self { time, network, random, max_drift, processes: Default::default() };
+        (0..3).for_each(|process| cluster.start(process));
+        cluster
+    }
+
+    /// Starts a process with the data on its disk. One that runs crashes first.
+    pub(crate) fn start(&mut self, process: usize) {
+        self.crash(process);
+        let (id, seed) = (node(process), self.random.next_u64());
+        let drift = self.random.below(2 * self.max_drift + 1).wrapping_sub(self.max_drift);
+        let timer =
+            || self.time.timer_with_drift(Duration::from_secs(seed % 999), drift.cast_signed());
+        let mut log = quorate_wal::Config::default();
+        (log.seed, log.segment_bytes) = (Some(seed), 1 << 16);
+        let disk = self.processes[process].disk.clone();
+        let storage = RaftStore::inline(RecordStore::open_inline(disk, log).expect("it opens").0);
+        let config = Config::new(id, "", (1..=3).map(|id| (NodeId(id), id)));
+        let made = Node::over(config, seed, storage, self.network.join(id), timer());
+        let (node, running) = made.expect("the node starts");
+        let (core, task) = ConsistentCore::over(node, timer());
+        let running = running.map(|ended| ended.expect("no node fails")).boxed_local();
+        self.processes[process].core = Some(core);
+        self.processes[process].futures = vec![running, task.boxed_local()];
+    }
+
+    pub(crate) fn crash(&mut self, process: usize) {
+        let disk = std::mem::take(&mut self.processes[process]).disk;
+        disk.crash(self.random.next_u64());
+        self.processes[process].disk = disk;
+    }
+
+    pub(crate) fn set_suspended(&mut self, process: usize, is_suspended: bool) {
+        self.processes[process].is_suspended = is_suspended;
+    }
+
+    /// Suspends or resumes the node of a process, whose other tasks go on.
+    pub(crate) fn set_node_suspended(&mut self, process: usize, is_suspended: bool) {
+        let Process { futures, suspended_node, .. } = &mut self.processes[process];
+        match suspended_node.take() {
+            Some(node) => futures.insert(0, node),
+            None => *suspended_node = is_suspended.then(|| futures.remove(0)),
+        }
+    }
+
+    /// Cuts or restores all links of a process.
+    pub(crate) fn set_cut(&self, process: usize, is_cut: bool) {
+        let change = if is_cut { Network::cut } else { Network::mend };
+        for other in (0..3).filter(|other| *other != process) {
+            change(&self.network, node(process), node(other));
+            change(&self.network, node(other), node(process));
+        }
+    }
+
+    pub(crate) fn is_running(&self, process: usize) -> bool {
+        self.processes[process].core.is_some()
+    }
+
+    /// Takes the handle of the cluster, so that the caller has the last one.
+    pub(crate) fn take_core(&mut self, process: usize) -> ConsistentCore {
+        self.processes[process].core.take().expect("the process runs")
+    }
+
+    /// Starts `job` in a process. It is suspended and crashes with that process.
+    pub(crate) fn spawn<T: 'static>(
+        &mut self,
+        process: usize,
+        job: impl AsyncFnOnce(ConsistentCore) -> T + 'static,
+    ) -> Slot<T> {
+        let slot = Slot::default();
+        let (result, process) = (Rc::clone(&slot), &mut self.processes[process]);
+        let core = process.core.clone().expect("the process runs");
+        let run = async move { drop(result.replace(Some(job(core).await))) };
+        process.futures.push(run.boxed_local());
+        slot
+    }
+
+    /// Runs all processes until `job` has ended, which must take less than ten minutes.
+    pub(crate) fn call<T>(
+        &mut self,
+        process: usize,
+        job: impl AsyncFnOnce(ConsistentCore) -> T,
+    ) -> T {
+        let core = self.processes[process].core.clone().expect("the process runs");
+        self.within(600 * SECOND, job(core)).expect("the job ends")
+    }
+
+    pub(crate) fn wait(&mut self, time: Duration) {
+        self.within(time, std::future::pending::<()>());
+    }
+
+    /// Runs all processes until `future` has ended, or `time` has passed.
+    pub(crate) fn within<T>(
+        &mut self,
+        time: Duration,
+        future: impl Future<Output = T>,
+    ) -> Option<T> {
+        let timer = self.time.timer();
+        let mut future = pin!(future);
+        let mut ended = pin!(timer.sleep_until(timer.now() + time));
+        self.time.run(poll_fn(|cx| {
+            for process in self.processes.iter_mut().filter(|it| !it.is_suspended) {
+                process.futures.retain_mut(|future| future.poll_unpin(cx).is_pending());
+            }
+            match future.as_mut().poll(cx) {
+                std::task::Poll::Pending => ended.as_mut().poll(cx).map(|()| None),
+                ready => ready.map(Some),
+            }
+        }))
+    }
+}
+
+pub(crate) const fn node(process: usize) -> NodeId {
+    NodeId(process as u64 + 1)
+}
