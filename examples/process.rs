@@ -73,6 +73,19 @@ impl Process {
         self.child.kill()?;
         self.child.wait().map(drop)
     }
+
+    /// Sends a signal to the process: `STOP` suspends it, and `CONT` resumes it.
+    ///
+    /// # Errors
+    ///
+    /// If the system has no Unix shell, or no such signal.
+    pub fn signal(&self, name: &str) -> io::Result<()> {
+        let command = format!("kill -{name} {}", self.child.id());
+        match Command::new("sh").args(["-c", &command]).status() {
+            Ok(status) if status.success() => Ok(()),
+            _ => Err(io::Error::other(format!("`{command}` failed: it needs a Unix shell"))),
+        }
+    }
 }
 
 impl Drop for Process {
