@@ -173,14 +173,14 @@ impl ConsistentCore {
     /// have asked, and a holder that asks again waits for itself. Dropping the future leaves the
     /// queue, and a caller whose lease ends while it waits goes to its end.
     ///
-    /// Each caller has the key `name/<its lease>`. Lists and watches of that prefix show these keys,
-    /// and deleting one takes the lock away.
+    /// Each caller has the key `name/<its lease>`. Lists and watches of that prefix show these
+    /// keys, and deleting one takes the lock away.
     ///
     /// # Errors
     ///
     /// [`Failed`] if the name is empty, the store is full, or the node cannot write. The caller
-    /// does not hold the lock after any error. An outage also ends the wait, so a standby calls this
-    /// in a loop.
+    /// does not hold the lock after any error. An outage also ends the wait, so a standby calls
+    /// this in a loop.
     #[doc(alias = "mutex")]
     pub async fn lock(&self, name: impl AsRef<[u8]>) -> Result<Lock, Failed> {
         self.campaign(name, "").await

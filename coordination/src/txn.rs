@@ -80,7 +80,8 @@ impl Txn {
     /// is also safe in a process that was suspended.
     ///
     /// A lost lock is a false condition, and no error: check [`succeeded`](crate::Applied). The
-    /// transaction in [`otherwise`](Self::otherwise) then runs, so guard its writes by `under`, too.
+    /// transaction in [`otherwise`](Self::otherwise) then runs, so guard its writes by `under`,
+    /// too.
     pub fn under(lock: &Lock) -> Self {
         let created = Compare::created(&lock.key, Ordering::Equal, Revision(lock.token().0));
         let leased = Compare::lease(&lock.key, Ordering::Equal, Some(lock.lease.id()));

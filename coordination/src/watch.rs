@@ -65,7 +65,8 @@ impl Watch {
     /// # Errors
     ///
     /// [`Refused::Compacted`] if the reader has fallen behind the history: forget its entries, and
-    /// make a new watch, which begins with the present ones. [`ReadError::Stopped`] if the member has stopped.
+    /// make a new watch, which begins with the present ones. [`ReadError::Stopped`] if the member
+    /// has stopped.
     #[expect(clippy::missing_panics_doc, reason = "the stream never ends")]
     pub async fn next(&mut self) -> Result<Changes, Failed> {
         self.0.next().await.expect("each step has a next one")

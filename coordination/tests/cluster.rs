@@ -33,8 +33,6 @@ struct Process {
     /// The node, the task of the member, and the jobs of the test.
     futures: Vec<LocalBoxFuture<'static, ()>>,
     is_suspended: bool,
-    /// The future of the node, while only that is suspended.
-    suspended_node: Option<LocalBoxFuture<'static, ()>>,
 }
 
 /// The result of a job, once it has ended.
@@ -85,15 +83,6 @@ impl Cluster {
 
     pub(crate) fn set_suspended(&mut self, process: usize, is_suspended: bool) {
         self.processes[process].is_suspended = is_suspended;
-    }
-
-    /// Suspends or resumes the node of a process, whose other tasks go on.
-    pub(crate) fn set_node_suspended(&mut self, process: usize, is_suspended: bool) {
-        let Process { futures, suspended_node, .. } = &mut self.processes[process];
-        match suspended_node.take() {
-            Some(node) => futures.insert(0, node),
-            None => *suspended_node = is_suspended.then(|| futures.remove(0)),
-        }
     }
 
     /// Cuts or restores all links of a process.
@@ -157,7 +146,7 @@ impl Cluster {
             }
             match future.as_mut().poll(cx) {
                 std::task::Poll::Pending => ended.as_mut().poll(cx).map(|()| None),
-                ready => ready.map(Some),
+                std::task::Poll::Ready(output) => std::task::Poll::Ready(Some(output)),
             }
         }))
     }

@@ -1,12 +1,9 @@
 //! Counts commits and allocations.
 
-#[expect(dead_code, reason = "the other test program uses the rest")]
-mod cluster;
-
 use futures::future::join_all;
 use quorate_coordination::{Keys, Revision};
 
-use cluster::{Cluster, SECOND};
+use crate::cluster::{Cluster, SECOND};
 
 /// Returns the number of commits while `act` runs.
 fn commits(cluster: &mut Cluster, act: impl FnOnce(&mut Cluster)) -> u64 {

@@ -1,11 +1,14 @@
 //! The rules of leases, locks and elections, one by one.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::FutureExt as _;
+use parking_lot::Mutex;
 use quorate::WriteError;
-use quorate_coordination::{Command, Failed, Keys, LeaseId, Lock, Refused, Txn};
-use quorate_core::Certainty as _;
+use quorate_coordination::{Command, ConsistentCore, Failed, Keys, LeaseId, Lock, Refused, Txn};
+use quorate_core::{Certainty as _, Instant, Timer};
+use quorate_sim::VirtualTimer;
 
 use crate::cluster::{Cluster, SECOND, node};
 
@@ -44,9 +47,9 @@ fn keys_disappear_with_their_lease() {
             "stop" => cluster.call(1, async |core| core.stop().await),
             _ => {
                 if end == "crash" {
-                    cluster.crash(1)
+                    cluster.crash(1);
                 } else {
-                    drop(cluster.take_core(1))
+                    drop(cluster.take_core(1));
                 }
                 assert_eq!(cluster.within(SECOND, lease.lost()), Some(()));
                 cluster.wait(SECOND);
@@ -111,19 +114,36 @@ fn an_outage_ends_no_lease() {
     }
 }
 
+/// Returns an earlier time if it has one, as for a thread that is suspended after it has read that.
+struct LateTimer(VirtualTimer, Arc<Mutex<Option<Instant>>>);
+
+impl Timer for LateTimer {
+    fn now(&self) -> Instant {
+        self.1.lock().unwrap_or_else(|| self.0.now())
+    }
+
+    fn sleep_until(&self, at: Instant) -> impl Future<Output = ()> + Send {
+        self.0.sleep_until(at)
+    }
+}
+
 #[test]
 fn a_member_that_is_suspended_during_its_read_ends_no_lease_early() {
     let mut cluster = Cluster::new();
-    let reader = (leader(&mut cluster) + 1) % 3;
-    // The task asks once a second. Its node gets the question only after the grant.
-    cluster.set_node_suspended(reader, true);
+    let (earlier, began_at) = (Arc::default(), cluster.time.now());
+    let timer = LateTimer(cluster.time.timer(), Arc::clone(&earlier));
+    let node = cluster.call(1, async |core| core.node().clone());
+    let (_core, task) = ConsistentCore::over(node, timer);
+    let mut task = Box::pin(task);
+    cluster.within(SECOND / 2, &mut task);
     cluster.wait(3 * SECOND);
-    let grant = Command::Grant { id: None, ttl: 10 * SECOND, entry: Some(("k".into(), "".into())) };
-    let writer = (reader + 1) % 3;
-    cluster.call(writer, async |core| core.node().write(grant).await.unwrap().unwrap());
-    cluster.set_node_suspended(reader, false);
-    cluster.wait(10 * SECOND - SECOND / 10);
-    assert_eq!(count_keys(&mut cluster, writer), 1);
+    abandon_a_key(&mut cluster, 10 * SECOND);
+    cluster.wait(SECOND / 10);
+    *earlier.lock() = Some(began_at + SECOND);
+    (&mut task).now_or_never();
+    *earlier.lock() = None;
+    cluster.within(9 * SECOND + SECOND / 2, &mut task);
+    assert_eq!(count_keys(&mut cluster, 0), 1);
 }
 
 #[test]

@@ -4,6 +4,7 @@
 
 mod cluster;
 mod conformance;
+mod costs;
 mod leases;
 mod picture;
 mod properties;

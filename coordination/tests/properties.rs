@@ -95,7 +95,7 @@ impl Model {
             Step::Grant(id, _) if self.leases.contains_key(&id) => return None,
             Step::Grant(id, ttl) => _ = self.leases.insert(id, [ttl, ttl, number]),
             Step::Renew(id) => {
-                _ = self.leases.entry(id).and_modify(|it| *it = [it[0], it[0], number])
+                _ = self.leases.entry(id).and_modify(|it| *it = [it[0], it[0], number]);
             }
             Step::Revoke(id) => self.revoke(id)?,
             Step::Expire(id, behind) => match self.leases.get_mut(&id).filter(|_| behind == 0) {
@@ -198,7 +198,7 @@ fn step() -> impl Strategy<Value = Step> {
     let condition = (0..5u8, 0..5usize, any::<Ordering>(), any::<bool>(), 0..4u8);
     let branches = [vec(operation.clone(), 0..4), vec(operation, 0..3)];
     prop_oneof![
-        10 => (vec(condition, 0..3), branches).prop_map(|(when, branches)| Step::Txn(when, branches)),
+        10 => (vec(condition, 0..3), branches).prop_map(|(when, then)| Step::Txn(when, then)),
         1 => (0..15u64).prop_map(Step::Compact),
         3 => (1..3u64, 1..3u64).prop_map(|(id, minutes)| Step::Grant(id, minutes)),
         1 => (1..3u64).prop_map(Step::Renew),

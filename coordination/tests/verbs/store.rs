@@ -26,7 +26,7 @@ impl Runner for Story {
         arguments.reject_next()?;
         let lines = match words[..] {
             ["get", name] => {
-                let at = at.map_or(Ok(store.revision().0), str::parse)?;
+                let at = at.map_or_else(|| Ok(store.revision().0), str::parse)?;
                 store.list(&keys(name), Revision(at)).map(|found| entries(&found))
             }
             ["changes", first] => {
