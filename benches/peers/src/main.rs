@@ -3,13 +3,14 @@
 //!
 //! `cargo run --release --manifest-path benches/peers/Cargo.toml -- [family] [--quick] [--json]`
 //!
-//! A family is `clocks`, `consensus`, `crdt`, `membership`, `node`, `partitioning`, `resilience`,
-//! `sim`, `transport` or `wal`. `wal-appends`, `wal-reads`, `wal-waits` and `wal-losses` are parts
-//! of `wal`. In rows with a ratio below 1, the other library is better; these rows are kept. A run
-//! of a family without `--quick` writes its section of `RESULTS.md`.
+//! A family is `clocks`, `consensus`, `coordination`, `crdt`, `membership`, `node`, `partitioning`,
+//! `resilience`, `sim`, `transport` or `wal`. `wal-appends`, `wal-reads`, `wal-waits` and
+//! `wal-losses` are parts of `wal`. In rows with a ratio below 1, the other library is better;
+//! these rows are kept. A run of a family without `--quick` writes its section of `RESULTS.md`.
 
 mod clocks;
 mod consensus;
+mod coordination;
 mod crdt;
 mod membership;
 mod node;
@@ -35,6 +36,9 @@ fn main() -> io::Result<()> {
     if arguments.first().is_some_and(|it| it == "child") {
         return match &arguments[1..] {
             [name, arguments @ ..] if name == "etcd" => node::etcd::run(arguments),
+            [name, arguments @ ..] if name == "coordination" => {
+                coordination::member::run(arguments)
+            }
             arguments => wal::child::run(arguments),
         };
     }
@@ -69,9 +73,10 @@ fn main() -> io::Result<()> {
 /// Measures a family, or a part of one. The argument is `true` for a quick run.
 type Run = fn(bool) -> io::Result<Results>;
 
-const FAMILIES: [(&str, Run); 10] = [
+const FAMILIES: [(&str, Run); 11] = [
     ("clocks", clocks::run),
     ("consensus", consensus::run),
+    ("coordination", coordination::run),
     ("crdt", crdt::run),
     ("membership", membership::run),
     ("node", node::run),

@@ -3,7 +3,7 @@
 //! are one more process.
 
 mod build;
-mod cluster;
+pub mod cluster;
 pub mod etcd;
 
 use std::env;

@@ -221,6 +221,7 @@ fn section(family: &str, results: &Results) -> io::Result<String> {
     text.push_str(match family {
         "clocks" => CLOCKS_NOTES,
         "consensus" => CONSENSUS_NOTES,
+        "coordination" => COORDINATION_NOTES,
         "crdt" => CRDT_NOTES,
         "membership" => MEMBERSHIP_NOTES,
         "node" => NODE_NOTES,
@@ -306,6 +307,17 @@ const CONSENSUS_NOTES: &str = "
   heartbeats.
 - `consensus`, clients of openraft: the nodes of openraft call each other and pass values. Our nodes
   encode frames, and each command goes through the queue of the driver.
+";
+
+const COORDINATION_NOTES: &str = "
+- `coordination`: three processes on each side share one disk, with heartbeats every 100 ms and
+  elections after 1 to 2 s. Our callers run inside the members. Those of etcd, made with tonic, run
+  in a fourth process, and share a connection to each member. A single caller uses the leader, and
+  16 callers are spread over all members. A holder releases the lock at once. Values are the time
+  of the run, divided by the number of turns.
+- `coordination`, leases: each of our locks has its own lease, so a turn is two commits. The same
+  turn in etcd is `LeaseGrant`, `Lock`, `Unlock` and `LeaseRevoke`, which are four. A caller of etcd
+  can also keep one lease for all its turns, and then needs two commits. The note has that time.
 ";
 
 const CRDT_NOTES: &str = "

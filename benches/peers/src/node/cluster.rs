@@ -51,8 +51,7 @@ impl Load {
 impl<'a> Cluster<'a> {
     /// Starts three members, and waits until they accept writes.
     pub fn start(program: &'a Program) -> io::Result<Self> {
-        // Temporary files of the system may be in memory.
-        let folder = tempfile::tempdir_in(concat!(env!("CARGO_MANIFEST_DIR"), "/target"))?;
+        let folder = tempfile::tempdir_in(FOLDER)?;
         let addresses = free_addresses(6)?;
         let (peers, clients) = addresses.split_at(3);
         let mut cluster =
@@ -125,6 +124,11 @@ impl<'a> Cluster<'a> {
         Ok(start.elapsed())
     }
 
+    /// Returns the addresses for clients.
+    pub fn addresses(&self) -> &[String] {
+        &self.clients
+    }
+
     fn clients(&self, load: &Load) -> io::Result<Command> {
         let (clients, operations) = (load.clients.to_string(), load.operations.to_string());
         let endpoints = self.clients.join(",");
@@ -167,7 +171,7 @@ impl Drop for Cluster<'_> {
 }
 
 /// Returns addresses on this machine that were free a moment ago.
-fn free_addresses(count: usize) -> io::Result<Vec<String>> {
+pub fn free_addresses(count: usize) -> io::Result<Vec<String>> {
     let listen = |_| TcpListener::bind((Ipv4Addr::LOCALHOST, 0));
     let sockets = (0..count).map(listen).collect::<io::Result<Vec<_>>>()?;
     sockets.iter().map(|it| Ok(it.local_addr()?.to_string())).collect()
@@ -193,3 +197,6 @@ fn stat(process: &Child) -> io::Result<String> {
         .map(|it| it.1.to_owned())
         .ok_or_else(|| io::ErrorKind::InvalidData.into())
 }
+
+/// Contains the folders of the members. Temporary files of the system may be in memory.
+pub const FOLDER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/target");

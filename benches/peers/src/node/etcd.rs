@@ -147,7 +147,8 @@ pub fn leader(members: &[String]) -> io::Result<Option<usize>> {
     })
 }
 
-fn connect(member: &str) -> io::Result<Channel> {
+/// Returns a connection that is opened by its first call.
+pub fn connect(member: &str) -> io::Result<Channel> {
     let endpoint = Endpoint::from_shared(format!("http://{member}")).map_err(io::Error::other)?;
     Ok(endpoint.tcp_nodelay(true).connect_lazy())
 }
@@ -158,9 +159,19 @@ async fn call<Q: prost::Message + 'static, A: prost::Message + Default + 'static
     request: Q,
 ) -> io::Result<A> {
     grpc.ready().await.map_err(io::Error::other)?;
-    let path = PathAndQuery::from_static(path);
-    let answer = grpc.unary(tonic::Request::new(request), path, ProstCodec::default());
     // A member that has sent a request to a killed leader answers after 7 s.
-    let answer = timeout(Duration::from_millis(500), answer).await.map_err(io::Error::other)?;
+    let answer = call_patiently(grpc, path, request);
+    timeout(Duration::from_millis(500), answer).await.map_err(io::Error::other)?
+}
+
+/// Calls the method `path`, without a timeout.
+pub async fn call_patiently<Q: prost::Message + 'static, A: prost::Message + Default + 'static>(
+    grpc: &mut Grpc<Channel>,
+    path: &'static str,
+    request: Q,
+) -> io::Result<A> {
+    grpc.ready().await.map_err(io::Error::other)?;
+    let path = PathAndQuery::from_static(path);
+    let answer = grpc.unary(tonic::Request::new(request), path, ProstCodec::default()).await;
     Ok(answer.map_err(io::Error::other)?.into_inner())
 }
