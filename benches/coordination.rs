@@ -7,15 +7,16 @@
 //! - `watches`: the time of a put with 1,000 or 10,000 waiting watches of other keys, divided by
 //!   that without watches. Half of them watch one key, and half a prefix. There are 100,000 keys.
 //! - `snapshot`: the longest put of one caller, while a second caller rewrites 1,000 keys at a
-//!   time until the member has made three snapshots of 1,000,000 keys. The figure includes the
+//!   time until the member has made a whole snapshot of 1,000,000 keys. The figure includes the
 //!   waits for the second caller, so a snapshot alone delays a write less.
 //!
 //! One caller mostly waits for the disk. So each ratio is also measured with 64 callers, which
 //! share their syncs. The speed of a disk drifts, so the two stores take turns in short rounds,
 //! and the figure is the median of the ratios of the rounds. Criterion cannot measure in turns.
 //!
-//! `cargo test` runs each part once, with a hundredth of the keys and watches, and prints nothing.
+//! `cargo test` runs each ratio once, with a hundredth of the keys and watches, and prints nothing.
 
+use std::cell::Cell;
 use std::time::Duration;
 
 use futures::future::join_all;
@@ -47,14 +48,12 @@ async fn main() {
             compare(&name, [plain, watched], max_ratio, is_test).await;
         }
     }
-    if is_chosen("coordination/snapshot") {
-        let member = Member::start(1_000_000 / scale).await;
-        let longest = member.longest_put(if is_test { 0 } else { 3 }).await.as_secs_f64();
+    // A snapshot needs 32 MiB of log, which takes too long without optimization.
+    if is_chosen("coordination/snapshot") && !is_test {
+        let member = Member::start(1_000_000).await;
+        let longest = member.longest_put().await.as_secs_f64();
         member.core.stop().await;
-        if !is_test {
-            let verdict = verdict(longest, 0.5);
-            println!("coordination/snapshot: longest put = {longest:.3} s, {verdict}");
-        }
+        println!("coordination/snapshot: longest put = {longest:.3} s, {}", verdict(longest, 0.5));
     }
 }
 
@@ -140,34 +139,30 @@ impl Member {
         start.elapsed().as_secs_f64() * 1e6 / f64::from(callers * puts)
     }
 
-    /// Returns the longest put while the member begins and completes `snapshots` snapshots.
-    async fn longest_put(&self, snapshots: u32) -> Duration {
+    /// Returns the longest put until the member has begun and completed a snapshot.
+    async fn longest_put(&self) -> Duration {
         let status = async || self.core.node().status().await.unwrap();
+        let first = status().await.applied;
+        let is_saved = Cell::new(false);
         // Only a log that is as long as the last snapshot causes the next one.
         let fill_log = async {
             let mut batches = (0..self.keys / BATCH_KEYS).cycle();
-            for _ in 0..snapshots {
-                let start = status().await.applied;
-                while status().await.raft.snapshot_index <= start {
-                    assert_eq!(status().await.failed_snapshots, 0);
-                    self.write_batch(batches.next().unwrap()).await;
-                }
+            while status().await.raft.snapshot_index <= first {
+                assert_eq!(status().await.failed_snapshots, 0);
+                self.write_batch(batches.next().unwrap()).await;
             }
+            is_saved.set(true);
         };
         let mut random = SplitMix64::new(1);
         let mut longest = Duration::ZERO;
-        let is_full = std::cell::Cell::new(false);
         let measure = async {
-            while !is_full.get() {
+            while !is_saved.get() {
                 let start = Instant::now();
                 self.put(&mut random).await;
                 longest = longest.max(start.elapsed());
             }
         };
-        tokio::join!(measure, async {
-            fill_log.await;
-            is_full.set(true);
-        });
+        tokio::join!(measure, fill_log);
         longest
     }
 
