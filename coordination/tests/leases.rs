@@ -123,7 +123,7 @@ impl Timer for LateTimer {
     }
 
     fn sleep_until(&self, at: Instant) -> impl Future<Output = ()> + Send {
-        self.0.sleep_until(at)
+        self.0.sleep_until(self.0.now() + at.saturating_duration_since(self.now()))
     }
 }
 
