@@ -252,8 +252,17 @@ fn names(list: &str, version: &str) -> bool {
 }
 
 /// The crates with benchmarks.
-const BENCHES: [&str; 7] =
-    ["clocks", "consensus", "partitioning", "resilience", "sim", "transport", "wal"];
+const BENCHES: [&str; 9] = [
+    "clocks",
+    "consensus",
+    "coordination",
+    "partitioning",
+    "resilience",
+    "sim",
+    "transactions",
+    "transport",
+    "wal",
+];
 
 /// The dependency of the fuzz targets of the log, as in a manifest.
 const REACHED: &str = "quorate-wal = { path = \"../wal\" }";
