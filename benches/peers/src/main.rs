@@ -75,7 +75,7 @@ fn main() -> io::Result<()> {
 /// Measures a family, or a part of one. The argument is `true` for a quick run.
 type Run = fn(bool) -> io::Result<Results>;
 
-const FAMILIES: [(&str, Run); 11] = [
+const FAMILIES: [(&str, Run); 12] = [
     ("clocks", clocks::run),
     ("consensus", consensus::run),
     ("coordination", coordination::run),
