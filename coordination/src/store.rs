@@ -7,6 +7,7 @@ mod leases;
 mod write;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate::StateMachine;
@@ -29,7 +30,8 @@ use crate::{Applied, Change, Command, Done, KeyValue, Keys, LeaseId, Refused};
 /// - A key with a lease is among the keys of that lease, and in a queue if it is that of a lock.
 #[derive(Clone, Debug, Default, Deserialize, Eq, PartialEq, Serialize)]
 pub struct Store {
-    keys: RevisionStore<Bytes, Value>,
+    /// Requests wait while a snapshot clones this, so it has only a pointer to each value.
+    keys: RevisionStore<Bytes, Arc<Value>>,
     /// The length of the present keys and values.
     bytes: u64,
     /// The cost of each kept revision after the first of an empty store, oldest first, and their
@@ -179,10 +181,8 @@ impl StateMachine for Store {
     }
 }
 
-fn key_value(key: &Bytes, entry: RevisionEntry<'_, Value>) -> KeyValue {
-    let RevisionEntry {
-        value: Value(value, lease), create_revision, mod_revision, version, ..
-    } = entry;
-    let (key, value) = (key.clone(), value.clone());
-    KeyValue { key, value, create_revision, mod_revision, version, lease: *lease }
+fn key_value(key: &Bytes, entry: RevisionEntry<'_, Arc<Value>>) -> KeyValue {
+    let RevisionEntry { value, create_revision, mod_revision, version, .. } = entry;
+    let (key, Value(value, lease)) = (key.clone(), Value::clone(value));
+    KeyValue { key, value, create_revision, mod_revision, version, lease }
 }

@@ -8,32 +8,44 @@
 /// - The versions before `start` are dropped: their values are `None`. There are fewer of them than
 ///   live ones.
 #[derive(Clone, Debug)]
-pub(super) struct Chain<T, V> {
-    versions: Vec<(T, Option<V>)>,
-    /// The position of the first live version. Old versions are dropped without moving new ones.
-    start: usize,
+pub(super) enum Chain<T, V> {
+    /// Most keys have one version. Without an allocation for each, a store is cloned faster.
+    One((T, Option<V>)),
+    Many {
+        versions: Vec<(T, Option<V>)>,
+        /// The position of the first live version. Old ones are dropped without moving new ones.
+        start: usize,
+    },
 }
 
 impl<T: Copy + Ord, V> Chain<T, V> {
-    pub(super) fn new(at: T, value: Option<V>) -> Self {
-        Self { versions: vec![(at, value)], start: 0 }
+    pub(super) const fn new(at: T, value: Option<V>) -> Self {
+        Self::One((at, value))
     }
 
     /// Adds a version after the newest one, or replaces that one if it has the same time.
     pub(super) fn push(&mut self, at: T, value: Option<V>) {
-        if let Some(last) = self.versions.last_mut().filter(|last| last.0 == at) {
-            last.1 = value;
-            return;
+        match self {
+            Self::One(only) if only.0 == at => only.1 = value,
+            Self::One((first, old)) => {
+                *self = Self::Many { versions: vec![(*first, old.take()), (at, value)], start: 0 };
+            }
+            Self::Many { versions, .. } => {
+                if let Some(last) = versions.last_mut().filter(|last| last.0 == at) {
+                    last.1 = value;
+                    return;
+                }
+                // Grows by an eighth to save memory: there are many chains, and most are short.
+                if versions.len() == versions.capacity() {
+                    versions.reserve_exact((versions.len() / 8).max(1));
+                }
+                versions.push((at, value));
+            }
         }
-        // Grows by an eighth to save memory: there are many chains, and most are short.
-        if self.versions.len() == self.versions.capacity() {
-            self.versions.reserve_exact((self.versions.len() / 8).max(1));
-        }
-        self.versions.push((at, value));
     }
 
     pub(super) fn newest(&self) -> &(T, Option<V>) {
-        self.versions.last().expect("a chain has a version")
+        self.live().last().expect("a chain has a version")
     }
 
     /// Returns the newest version that is not after `at`.
@@ -59,22 +71,27 @@ impl<T: Copy + Ord, V> Chain<T, V> {
         let Some(newest) = end.checked_sub(1) else { return 0 };
         let (written, value) = &live[newest];
         let dropped = if value.is_none() && *written < mark { end } else { newest };
-        let start = self.start + dropped;
-        self.versions[self.start..start].iter_mut().for_each(|(_, value)| *value = None);
-        self.start = start;
-        // Amortized O(1): at least as many versions were dropped as are moved now.
-        if self.versions.len() <= 2 * self.start {
-            self.versions.drain(..self.start);
-            self.start = 0;
-            if self.versions.len() * 2 < self.versions.capacity() {
-                self.versions.shrink_to_fit();
+        match self {
+            Self::One(_) if dropped == 0 => {}
+            Self::One(_) => *self = Self::from(Vec::new()),
+            Self::Many { versions, start } => {
+                versions[*start..][..dropped].iter_mut().for_each(|(_, value)| *value = None);
+                *start += dropped;
+                // Amortized O(1): at least as many versions were dropped as are moved now.
+                if versions.len() <= 2 * *start {
+                    versions.drain(..*start);
+                    if versions.len() * 2 < versions.capacity() {
+                        versions.shrink_to_fit();
+                    }
+                    *self = Self::from(std::mem::take(versions));
+                }
             }
         }
         dropped
     }
 
-    pub(super) const fn is_empty(&self) -> bool {
-        self.versions.is_empty()
+    pub(super) fn is_empty(&self) -> bool {
+        self.live().is_empty()
     }
 
     /// Returns the smallest mark at which [`collect`](Self::collect) drops a version. `next`
@@ -90,7 +107,19 @@ impl<T: Copy + Ord, V> Chain<T, V> {
 
 impl<T, V> Chain<T, V> {
     fn live(&self) -> &[(T, Option<V>)] {
-        &self.versions[self.start..]
+        match self {
+            Self::One(only) => std::slice::from_ref(only),
+            Self::Many { versions, start } => &versions[*start..],
+        }
+    }
+}
+
+impl<T, V> From<Vec<(T, Option<V>)>> for Chain<T, V> {
+    fn from(versions: Vec<(T, Option<V>)>) -> Self {
+        match <[_; 1]>::try_from(versions) {
+            Ok([only]) => Self::One(only),
+            Err(versions) => Self::Many { versions, start: 0 },
+        }
     }
 }
 
@@ -121,6 +150,6 @@ where
         if versions.is_empty() || !versions.is_sorted_by(|one, next| one.0 < next.0) {
             return Err(serde::de::Error::custom("a key needs versions, in ascending order"));
         }
-        Ok(Self { versions, start: 0 })
+        Ok(Self::from(versions))
     }
 }

@@ -42,7 +42,7 @@ impl Store {
                     cost += length + CHANGE_BYTES;
                     removed.extend(batch.get(&key).map(|entry| key_value(&key, entry)));
                     written.push((key.clone(), length, lease.is_some()));
-                    batch.put(key, Value(value, lease));
+                    batch.put(key, Value(value, lease).into());
                     Done::Put
                 }
                 Operation::Delete(keys) => {
