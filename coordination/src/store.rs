@@ -3,6 +3,7 @@
 //! Source: Joshi, "Patterns of Distributed Systems" (2023), Consistent Core. Revisions and
 //! transactions follow etcd.
 
+mod key;
 mod leases;
 mod write;
 
@@ -14,8 +15,10 @@ use quorate::StateMachine;
 use quorate_clocks::{Revision, RevisionEntry, RevisionStore};
 use serde::{Deserialize, Serialize};
 
+use self::key::Key;
 use self::leases::Granted;
 pub(crate) use self::leases::{STEP, TTL_MIN, Ticket, lock_key};
+use crate::keys::copy;
 use crate::{Applied, Change, Command, Done, KeyValue, Keys, LeaseId, Refused};
 
 /// The state of each member. [`Node::read`](quorate::Node::read) and its relatives lend it to
@@ -30,8 +33,8 @@ use crate::{Applied, Change, Command, Done, KeyValue, Keys, LeaseId, Refused};
 /// - A key with a lease is among the keys of that lease, and in a queue if it is that of a lock.
 #[derive(Clone, Debug, Default, Deserialize, Eq, PartialEq, Serialize)]
 pub struct Store {
-    /// Requests wait while a snapshot clones this, so it has only a pointer to each value.
-    keys: RevisionStore<Bytes, Arc<Value>>,
+    /// Requests wait while a snapshot clones this, so it has only pointers to keys and values.
+    keys: RevisionStore<Key, Arc<Value>>,
     /// The length of the present keys and values.
     bytes: u64,
     /// The cost of each kept revision after the first of an empty store, oldest first, and their
@@ -110,12 +113,13 @@ impl Store {
         let first = first.max(Revision(1));
         self.check_kept(first)?;
         let changes = self.keys.changes(first).map_err(|_| self.future())?;
-        let changes =
-            changes.take_while(|it| it.revision <= last).filter(|it| keys.contains(it.key));
+        let changes = changes
+            .take_while(|it| it.revision <= last)
+            .filter(|it| keys.contains(it.key.as_ref()));
         let changes = changes.map(|quorate_clocks::Change { revision, key, entry, .. }| {
             let before = self.keys.get_at(key, Revision(revision.0 - 1)).ok().flatten();
             let [now, before] = [entry, before].map(|it| it.map(|entry| key_value(key, entry)));
-            Change { revision, key: key.clone(), now, before }
+            Change { revision, key: copy(key), now, before }
         });
         Ok(changes.collect())
     }
@@ -124,9 +128,9 @@ impl Store {
     pub(crate) fn keys_after(
         &self,
         revision: Revision,
-    ) -> Option<impl Iterator<Item = (Revision, &Bytes)>> {
+    ) -> Option<impl Iterator<Item = (Revision, &[u8])>> {
         let changes = self.keys.changes(Revision(revision.0 + 1)).ok()?;
-        Some(changes.map(|change| (change.revision, change.key)))
+        Some(changes.map(|change| (change.revision, change.key.as_ref())))
     }
 
     fn compact(&mut self, first: Revision) -> Result<(), Refused> {
@@ -181,8 +185,8 @@ impl StateMachine for Store {
     }
 }
 
-fn key_value(key: &Bytes, entry: RevisionEntry<'_, Arc<Value>>) -> KeyValue {
+fn key_value(key: impl AsRef<[u8]>, entry: RevisionEntry<'_, Arc<Value>>) -> KeyValue {
     let RevisionEntry { value, create_revision, mod_revision, version, .. } = entry;
-    let (key, Value(value, lease)) = (key.clone(), Value::clone(value));
+    let (key, Value(value, lease)) = (copy(key), Value::clone(value));
     KeyValue { key, value, create_revision, mod_revision, version, lease }
 }

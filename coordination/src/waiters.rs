@@ -12,6 +12,7 @@ use parking_lot::Mutex;
 use quorate::ReadError;
 use quorate_clocks::Revision;
 
+use crate::keys::copy;
 use crate::{Keys, Store};
 
 /// The waiters of a process. Each is woken once, and then reads the store itself.
@@ -84,7 +85,7 @@ impl Index {
         };
         let mut woken = Vec::new();
         for (revision, key) in changes {
-            for stem in self.lengths.range(..=key.len()).map(|length| key.slice(..*length)) {
+            for stem in self.lengths.range(..=key.len()).map(|length| copy(&key[..*length])) {
                 let near = self.waiting.range((stem.clone(), 0)..=(stem, u64::MAX));
                 let hit = near.filter(|(_, (keys, _))| keys.contains(key));
                 for place in Vec::from_iter(hit.map(|(place, _)| place.clone())) {

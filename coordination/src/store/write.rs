@@ -26,7 +26,7 @@ impl Store {
                 Operation::Get(keys) => {
                     let mut found = Vec::new();
                     for (key, entry) in batch.range::<[u8]>(keys.bounds()) {
-                        read_bytes += ENTRY_BYTES_MIN.max(key.len() + entry.value.0.len());
+                        read_bytes += ENTRY_BYTES_MIN.max(key.as_ref().len() + entry.value.0.len());
                         if READ_BYTES_MAX < read_bytes {
                             return Err(Refused::TooLarge { max: READ_BYTES_MAX });
                         }
@@ -40,9 +40,9 @@ impl Store {
                     }
                     let length = (key.len() + value.len()) as u64;
                     cost += length + CHANGE_BYTES;
-                    removed.extend(batch.get(&key).map(|entry| key_value(&key, entry)));
+                    removed.extend(batch.get(&key[..]).map(|entry| key_value(&key, entry)));
                     written.push((key.clone(), length, lease.is_some()));
-                    batch.put(key, Value(value, lease).into());
+                    batch.put(key.into(), Value(value, lease).into());
                     Done::Put
                 }
                 Operation::Delete(keys) => {
@@ -51,7 +51,7 @@ impl Store {
                     removed.extend(entries.map(|(key, entry)| key_value(key, entry)));
                     for KeyValue { key, .. } in &removed[first..] {
                         cost += key.len() as u64 + CHANGE_BYTES;
-                        batch.delete(key.clone());
+                        batch.delete(key.clone().into());
                     }
                     Done::Deleted(removed.len() - first)
                 }
