@@ -1,5 +1,6 @@
 //! The limits of a store, and its commands for leases.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -104,4 +105,18 @@ fn a_prefix_may_end_with_the_greatest_byte() {
     keys.iter().for_each(|key| _ = run(&mut store, Txn::new().put(key, "")));
     let count = |prefix: &[u8]| store.list(&Keys::prefix(prefix), store.revision()).unwrap().len();
     assert_eq!([count(b"a\xff"), count(b"\xff"), count(b"")], [2, 1, 4]);
+}
+
+/// Short and long keys have different forms in memory.
+#[test]
+fn keys_of_any_length_keep_their_bytes_and_their_order() {
+    let with_ends = |length| [0, 1, u8::MAX].map(|last| [vec![0; length], vec![last]].concat());
+    let keys: BTreeSet<_> = (0..40).flat_map(with_ends).collect();
+    let mut store = Store::default();
+    keys.iter().for_each(|key| _ = run(&mut store, Txn::new().put(key, key)).unwrap());
+    let entries = store.list(&Keys::all(), store.revision()).unwrap();
+    assert!(entries.iter().map(|entry| &entry.key).eq(&keys));
+    assert!(keys.iter().all(|key| store.get(key).unwrap().value == key));
+    let stored = rmp_serde::to_vec_named(&store).unwrap();
+    assert!(rmp_serde::from_slice::<Store>(&stored).unwrap() == store);
 }
