@@ -355,7 +355,7 @@ const MEMBERSHIP_NOTES: &str = "
   and then pass them for 64 ms. An eviction is a healthy member that another healthy one reports as
   down. Even without Lifeguard, ours takes an unexpected report of death only as a suspicion.
 - `membership`, stale updates: the time to decode and to ignore one of 50 updates in a message.
-  Among 10,000 members, two reads that miss the cache take more than half of our time.
+  Among 10,000 members, two reads that miss the cache take about half of our time.
 - `membership`, keys: 100 members join with 10 keys each, and 15 keys change within 30 s. Both sides
   gossip every 300 ms. The traffic of chitchat also detects failures, so ours includes that of
   `Swim`, and the 24 bytes that `Cluster` adds to a message.

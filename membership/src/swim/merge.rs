@@ -19,6 +19,8 @@ pub(super) enum Source {
 }
 
 impl Swim {
+    /// Inlined, because most updates are stale and end after one comparison.
+    #[inline(always)]
     pub(super) fn merge(&mut self, update: &mut Update<'_>, from: NodeId, source: Source) {
         let Update { node, accuser, .. } = *update;
         let held = self.table.get(node);

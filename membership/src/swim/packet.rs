@@ -24,7 +24,7 @@ use quorate_core::{DecodeError, NodeId, Wire, varint};
 use super::probe::Ping;
 use super::table::GROUPS;
 use super::update::{Update, take_varint};
-use crate::config::NODE_MAX;
+use crate::config::{NODE_MAX, check_address};
 use crate::message::COUNTER_MAX;
 use crate::{Member, State};
 
@@ -132,7 +132,8 @@ impl Wire for Packet {
         };
         let updates_at = bytes.len() - input.len();
         while !input.is_empty() {
-            Update::take(input)?;
+            let Update { address, .. } = Update::take(input)?;
+            check_address(address).map_err(|_| DecodeError::Mismatch { field: "address" })?;
         }
         bytes.advance(updates_at);
         Ok(Self { generation, incarnation, digest, body, updates: std::mem::take(bytes) })

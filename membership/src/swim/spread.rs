@@ -3,7 +3,7 @@
 //! A member has at most one pending update, which is only a number of remaining transmissions. The
 //! record is encoded when it is sent. Updates that were sent least often go first.
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 
 use super::packet::{Body, Packet};
 use super::update::Update;
@@ -15,7 +15,7 @@ use crate::{Instant, Member, Message, NodeId, State};
 /// A packet that is being filled with updates.
 pub(super) struct Draft {
     pub(super) packet: Packet,
-    updates: Vec<u8>,
+    updates: BytesMut,
     max_update_bytes: usize,
 }
 
@@ -84,7 +84,7 @@ impl Swim {
         let digest = self.digest();
         let packet = Packet { generation, incarnation, digest, body, updates: Bytes::new() };
         let max_update_bytes = self.config.max_packet_bytes - packet.message_bytes();
-        let mut draft = Draft { packet, updates: Vec::new(), max_update_bytes };
+        let mut draft = Draft { packet, updates: BytesMut::new(), max_update_bytes };
         for member in first.iter().filter_map(|node| self.table.get(*node)) {
             self.add(&mut draft, member);
         }

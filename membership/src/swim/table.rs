@@ -114,6 +114,7 @@ impl Table {
         self.get(node)
     }
 
+    #[inline]
     pub(super) fn get(&self, node: NodeId) -> Option<&Member> {
         Some(&self.groups[group_of(node)][*self.places.get(&node)?])
     }

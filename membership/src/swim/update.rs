@@ -12,10 +12,10 @@ use std::cmp::Ordering;
 use std::fmt;
 use std::net::{IpAddr, SocketAddr};
 
-use bytes::{Buf as _, Bytes};
-use quorate_core::{DecodeError, NodeId};
+use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
+use quorate_core::{DecodeError, NodeId, varint};
 
-use crate::config::{METADATA_BYTES_MAX, NODE_MAX, check_address};
+use crate::config::{METADATA_BYTES_MAX, NODE_MAX};
 use crate::message::COUNTER_MAX;
 use crate::{Member, State};
 
@@ -42,7 +42,7 @@ impl<'a> Update<'a> {
     #[inline(always)]
     pub(super) fn take(input: &mut &'a [u8]) -> Result<Self, DecodeError> {
         let node = NodeId(take_varint("node", NODE_MAX, input)?);
-        let generation = take_varint("generation", COUNTER_MAX, input)?;
+        let generation = take_generation(input)?;
         let incarnation = take_varint("incarnation", COUNTER_MAX, input)?;
         let flags = input.try_get_u8()?;
         let state = match flags & !(IPV6 | ACCUSER | METADATA) {
@@ -52,54 +52,49 @@ impl<'a> Update<'a> {
             3 => State::Left,
             _ => return Err(DecodeError::UnknownKind { field: "flags", found: flags }),
         };
-        let accuser = match flags & ACCUSER {
-            0 => None,
-            _ => Some(NodeId(take_varint("accuser", NODE_MAX, input)?)),
-        };
+        let accuser = (flags & ACCUSER != 0).then(|| take_varint("accuser", NODE_MAX, input));
+        let accuser = accuser.transpose()?.map(NodeId);
         let ip = match flags & IPV6 {
             0 => IpAddr::V4(input.try_get_u32()?.into()),
             _ => IpAddr::V6(input.try_get_u128()?.into()),
         };
         let address = SocketAddr::new(ip, input.try_get_u16_le()?);
-        check_address(address).map_err(|_| DecodeError::Mismatch { field: "address" })?;
-        let needed = match flags & METADATA {
-            0 => 0,
-            _ => match usize::from(input.try_get_u16_le()?) {
-                length @ 1..=METADATA_BYTES_MAX => length,
-                found => Err(DecodeError::OutOfRange { field: "length", found: found as u64 })?,
-            },
-        };
+        let needed = if flags & METADATA == 0 { 0 } else { input.try_get_u16_le()?.into() };
+        if flags & METADATA != 0 && !(1..=METADATA_BYTES_MAX).contains(&needed) {
+            return Err(DecodeError::OutOfRange { field: "length", found: needed as u64 });
+        }
         let found = input.len();
         let metadata = input.split_off(..needed).ok_or(DecodeError::Truncated { needed, found })?;
         Ok(Self { node, address, metadata, state, generation, incarnation, accuser })
     }
 
-    pub(super) fn put(&self, out: &mut Vec<u8>) {
+    pub(super) fn put(&self, out: &mut BytesMut) {
         for number in [self.node.0, self.generation, self.incarnation] {
-            put_varint(number, out);
+            varint::put(number, out);
         }
         let flag = |flag, is_set| if is_set { flag } else { 0 };
-        out.push(
+        out.put_u8(
             self.state as u8
                 | flag(IPV6, self.address.is_ipv6())
                 | flag(ACCUSER, self.accuser.is_some())
                 | flag(METADATA, !self.metadata.is_empty()),
         );
         if let Some(accuser) = self.accuser {
-            put_varint(accuser.0, out);
+            varint::put(accuser.0, out);
         }
         match self.address.ip() {
-            IpAddr::V4(ip) => out.extend(ip.octets()),
-            IpAddr::V6(ip) => out.extend(ip.octets()),
+            IpAddr::V4(ip) => out.put_slice(&ip.octets()),
+            IpAddr::V6(ip) => out.put_slice(&ip.octets()),
         }
-        out.extend(self.address.port().to_le_bytes());
+        out.put_u16_le(self.address.port());
         if !self.metadata.is_empty() {
-            out.extend(u16::try_from(self.metadata.len()).expect("at most 512").to_le_bytes());
-            out.extend(self.metadata);
+            out.put_u16_le(u16::try_from(self.metadata.len()).expect("at most 512"));
+            out.put_slice(self.metadata);
         }
     }
 
     /// Orders two records of one node. The order is total, so all members keep the same record.
+    #[inline(always)]
     pub(super) fn compare(&self, held: &Member) -> Ordering {
         (self.generation, self.incarnation, self.state)
             .cmp(&(held.generation, held.incarnation, held.state))
@@ -120,6 +115,18 @@ impl fmt::Display for Update<'_> {
         write!(f, "{node} {} {generation}.{incarnation}", format!("{state:?}").to_lowercase())?;
         self.accuser.map_or(Ok(()), |accuser| write!(f, " by {accuser}"))
     }
+}
+
+/// Reads the varint of a generation. Those of `Cluster` are times and have six bytes, which take a
+/// third of the instructions if they are read as one word.
+#[inline(always)]
+fn take_generation(input: &mut &[u8]) -> Result<u64, DecodeError> {
+    let word = input.first_chunk().map_or(0, |bytes| u64::from_le_bytes(*bytes));
+    if word & 0x8080_8080_8080 != 0x80_8080_8080 || word & 0x7f00_0000_0000 == 0 {
+        return take_varint("generation", COUNTER_MAX, input);
+    }
+    input.advance(6);
+    Ok((0..6).map(|at| word >> at & 0x7f << (7 * at)).sum())
 }
 
 /// Reads a number up to `max` as `quorate_core::varint::take` does, but from borrowed bytes.
@@ -143,14 +150,6 @@ pub(super) fn take_varint(
         }
     }
     Err(DecodeError::OutOfRange { field, found })
-}
-
-fn put_varint(mut number: u64, out: &mut Vec<u8>) {
-    while 0x80 <= number {
-        out.push(0x80 | number.to_le_bytes()[0]);
-        number >>= 7;
-    }
-    out.push(number.to_le_bytes()[0]);
 }
 
 const IPV6: u8 = 1 << 2;

@@ -5,8 +5,8 @@ mod formulas;
 
 use std::time::Duration;
 
-use bytes::Bytes;
-use quorate_core::{Instant, NodeId, Output, Wire as _};
+use bytes::{Bytes, BytesMut};
+use quorate_core::{Instant, NodeId, Output, Wire as _, varint};
 use quorate_membership::{Cause, Change, Config, Event, Message};
 
 use super::{Outcome, check_table, compare, items};
@@ -106,6 +106,19 @@ fn messages_of_version_1_keep_their_meaning() {
     }
 }
 
+#[test]
+fn a_generation_of_any_length_is_read_exactly() {
+    let of_bits =
+        |bits: u32| [1 << (bits - 1), (1 << bits) - 1, 0x5a3c_96e1_0f78_b4d2 >> (63 - bits)];
+    for generation in (1..=63).flat_map(of_bits) {
+        let mut input = BytesMut::from(with_header(4, "07"));
+        varint::put(generation, &mut input);
+        input.extend(bytes("03 00 7f000001 591b"));
+        let message = Message::decode(&mut input.freeze()).unwrap();
+        assert_eq!(message.to_string(), format!("Updates [n7 alive {generation}.3]"));
+    }
+}
+
 /// The digest and the group were computed from the description in `table.rs`, without this crate.
 #[test]
 fn a_sync_of_version_1_keeps_its_hashes() {
@@ -132,9 +145,11 @@ fn invalid_messages_are_refused() {
         (with_header(5, "00 00"), "the next field needs 512 bytes"),
         (with_header(4, "ffffffffffffffffff01"), "node is out of range"),
         (with_header(4, "07 80808080808080808001"), "generation is out of range"),
+        (with_header(4, "07 818181818100 03 00 7f000001 591b"), "generation is out of range"),
         (with_header(4, "07 05 80808080808080808001"), "incarnation is out of range"),
         (with_header(4, "07 05 03 20"), "unknown flags: 32"),
         (with_header(4, "07 05 03 00 00000000 591b"), "invalid address"),
+        (with_header(4, "07 05 03 10 7f000001 591b 0000"), "length is out of range: 0"),
         (with_header(4, "07 05 03 10 7f000001 591b 0102"), "length is out of range: 513"),
         (with_header(4, "07 05 03 10 7f000001 591b 0002"), "the next field needs 512 bytes"),
     ];
