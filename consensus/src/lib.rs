@@ -1,10 +1,11 @@
 #![doc = include_str!("../README.md")]
 //!
 //! Start with [`raft::Raft`]. A driver uses [`Proposals`] to find the caller that waits for an
-//! entry.
+//! entry. For one value without a log, start with [`paxos::Register`].
 
 mod entry;
 mod membership;
+pub mod paxos;
 mod proposals;
 mod quorum;
 pub mod raft;

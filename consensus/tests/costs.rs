@@ -9,6 +9,9 @@ use quorate_consensus::raft::{Config, Delivery, Message, Output, Raft};
 use quorate_consensus::{Instant, Membership, NodeId, Payload, Protocol as _};
 use quorate_core::Wire as _;
 
+#[path = "costs/paxos.rs"]
+mod paxos;
+
 /// A cluster of three nodes, led by the first. Messages arrive and writes are durable at once.
 struct Trio {
     nodes: Vec<Raft>,

@@ -11,6 +11,7 @@ use quorate_core::{FetchId, Instant, NodeId, Protocol, WriteId};
 
 #[path = "../../sim/tests/exhaustive/adapter.rs"]
 mod adapter;
+mod paxos;
 
 use adapter::{Limits, Scope, explore};
 

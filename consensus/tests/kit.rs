@@ -5,6 +5,7 @@ use quorate_sim::Mistake;
 use quorate_sim::kit::replicated_log::{self, InWorld};
 
 mod log;
+mod paxos;
 mod register;
 
 #[test]

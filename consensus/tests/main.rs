@@ -4,6 +4,7 @@
 mod conformance;
 mod exhaustive;
 mod kit;
+mod paxos;
 mod properties;
 mod restarts;
 mod scripts;

@@ -6,6 +6,7 @@
 use quorate_consensus::raft::Raft;
 use quorate_sim::{Mistake, Records, World, check_seeds};
 
+mod paxos;
 #[path = "simulation/raft.rs"]
 pub(crate) mod raft;
 
@@ -101,6 +102,27 @@ fn raft_keeps_its_laws_while_applications_fall_behind() {
     check_seeds(env!("CARGO_PKG_NAME"), name, 0..HUNTS, |seed| {
         raft::hunts::slow_applications::<Memory>(seed).map(World::into_trace)
     });
+}
+
+#[test]
+fn paxos_keeps_its_laws() {
+    paxos::majorities("paxos_keeps_its_laws").run();
+}
+
+#[test]
+fn paxos_keeps_its_laws_with_small_write_quorums() {
+    paxos::small_writes("paxos_keeps_its_laws_with_small_write_quorums").run();
+}
+
+#[test]
+fn paxos_keeps_its_laws_in_a_grid() {
+    paxos::grid("paxos_keeps_its_laws_in_a_grid").run();
+}
+
+#[test]
+fn paxos_keeps_its_laws_under_any_schedule() {
+    let name = "paxos_keeps_its_laws_under_any_schedule";
+    check_seeds(env!("CARGO_PKG_NAME"), name, 0..300, crate::paxos::schedule::run);
 }
 
 #[test]

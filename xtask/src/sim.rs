@@ -221,6 +221,13 @@ const FAMILIES: &[Family] = &[
         filter: "kv_nodes",
         seeds: 10,
     },
+    Family {
+        name: "paxos",
+        package: "quorate-consensus",
+        dir: "consensus",
+        filter: "paxos_keeps_its_laws",
+        seeds: 200,
+    },
 ];
 
 #[cfg(test)]

@@ -11,6 +11,7 @@ mod ours;
 mod quorum;
 mod raft;
 mod raft_io;
+mod register;
 
 use std::io;
 use std::time::Instant;
@@ -76,6 +77,7 @@ pub fn run(is_quick: bool) -> io::Result<Results> {
         }
     }
     rows.extend(read(rounds));
+    rows.extend(register::rows(rounds));
     rows.extend(clients::rows(rounds));
     rows.extend(quorum::rows(rounds));
     rows.push(idle::row(if is_quick { 1000 } else { 10_000 }));

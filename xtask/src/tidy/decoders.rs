@@ -54,6 +54,7 @@ const TARGETS: &[(&str, &str)] = &[
     ("clocks/src/vector.rs", "clocks_forms"),
     ("clocks/src/versions/revisions.rs", "clocks_forms"),
     ("consensus/src/membership.rs", "raft_record"),
+    ("consensus/src/paxos/message.rs", "paxos_register"),
     ("consensus/src/raft/message/wire.rs", "raft_message"),
     ("consensus/src/raft/record.rs", "raft_record"),
     ("core/src/wire.rs", "core_forms"),

@@ -1,0 +1,119 @@
+//! The settings of a register, and the check of its quorums.
+
+use std::time::Duration;
+
+use quorate_core::NodeId;
+use thiserror::Error;
+
+use super::{Voters, members};
+use crate::Quorum;
+
+/// The settings of one node of a [`Register`](super::Register). They may differ from node to node,
+/// and from run to run.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+#[non_exhaustive]
+pub struct Config {
+    /// The id of this node. A node that has lost its disk keeps its id.
+    pub id: NodeId,
+    /// The time after which a request ends as [`Failed::Unknown`](super::Failed::Unknown). Shorter
+    /// times leave more outcomes unknown. Default: 10 s.
+    pub timeout: Duration,
+    /// The time after which an unanswered message is first repeated. It doubles with each repeat,
+    /// up to `max_pause`. Times below a round trip with a sync cause needless messages. Default:
+    /// 100 ms.
+    pub repeat_after: Duration,
+    /// The shortest pause after a round that lost against another node. Pauses are random, and
+    /// double with each lost round. With times below that of a round, two writers interrupt each
+    /// other more often. Default: 10 ms.
+    pub min_pause: Duration,
+    /// The longest pause, and the longest time between repeats. Default: 1 s.
+    pub max_pause: Duration,
+    /// The largest value that a command of this node may write. Each round sends and stores the
+    /// whole value, so the transport and the storage must take it. Default: 1 MiB.
+    pub max_value_bytes: usize,
+    /// The most requests that wait for a reply. Each one holds its value. Default: 1,024.
+    pub max_requests: usize,
+    /// The most outputs that wait for the driver or the disk. At this limit, messages are dropped
+    /// and counted; their senders repeat them. Each output may hold a value. Default: 2,048.
+    pub max_outputs: usize,
+}
+
+/// Why a [`Register`](super::Register) cannot start. Nothing was written.
+#[derive(Clone, Debug, Eq, Error, PartialEq)]
+#[non_exhaustive]
+#[expect(missing_docs, reason = "the variants describe their fields")]
+pub enum ConfigError {
+    /// The quorum system has no `voters`, or more than 16.
+    #[error("a register needs 1 to {VOTERS_MAX} voters, found {voters}")]
+    Voters { voters: usize },
+    /// The `id` of this node is not among the `voters`.
+    #[error("{id} is not one of the {voters} voters")]
+    NotAVoter { id: NodeId, voters: usize },
+    /// The voters `write` are a write quorum, and the other ones, `read`, are a read quorum. A read
+    /// could miss a write.
+    #[error("the write quorum {write:?} and the read quorum {read:?} have no common voter")]
+    Disjoint { write: Vec<NodeId>, read: Vec<NodeId> },
+    /// One `voter` of several `voters` is a quorum. The register would not survive the loss of its
+    /// disk.
+    #[error("{voter} alone is a quorum of {voters} voters")]
+    SingleVoter { voter: NodeId, voters: usize },
+    /// The records are of a register that has another number of `voters`, or they lack the first
+    /// needed one. The voters of a register cannot change. After a damage, start without records.
+    #[error("the records are not the whole state of a register with {voters} voters")]
+    Records { voters: usize },
+    /// The settings or the quorum system break the `rule`.
+    #[error("the configuration breaks the rule: {rule}")]
+    Invalid { rule: &'static str },
+}
+
+impl Config {
+    /// Returns the default settings for the node `id`.
+    #[must_use]
+    pub const fn new(id: NodeId) -> Self {
+        Self {
+            id,
+            timeout: Duration::from_secs(10),
+            repeat_after: Duration::from_millis(100),
+            min_pause: Duration::from_millis(10),
+            max_pause: Duration::from_secs(1),
+            max_value_bytes: 1 << 20,
+            max_requests: 1024,
+            max_outputs: 2048,
+        }
+    }
+
+    /// Checks the settings and every set of voters. Returns the position of this node among them.
+    pub(super) fn check(&self, quorum: &impl Quorum) -> Result<usize, ConfigError> {
+        let ids = quorum.voters();
+        let voters = ids.len();
+        if !(1..=VOTERS_MAX).contains(&voters) {
+            return Err(ConfigError::Voters { voters });
+        }
+        let all = Voters::MAX >> (VOTERS_MAX - voters);
+        let reads = |set| quorum.is_read_quorum(&members(quorum, set));
+        let writes = |set| quorum.is_write_quorum(&members(quorum, set));
+        let shortest = self.timeout.min(self.repeat_after).min(self.min_pause);
+        let rules = [
+            (!shortest.is_zero(), "no time is 0"),
+            (self.min_pause.max(self.repeat_after) <= self.max_pause, "max_pause is the longest"),
+            ((1..self.max_outputs).contains(&self.max_requests), "0 < max_requests < max_outputs"),
+            (ids.is_sorted_by(|a, b| a < b), "the voters are sorted, without repeats"),
+            (reads(all) && writes(all), "all voters are a quorum"),
+        ];
+        if let Some(&(_, rule)) = rules.iter().find(|(holds, _)| !holds) {
+            return Err(ConfigError::Invalid { rule });
+        }
+        if let Some(set) = (0..=all).find(|set| writes(*set) && reads(!set)) {
+            let (write, read) = ids.iter().partition(|id| members(quorum, set)(**id));
+            return Err(ConfigError::Disjoint { write, read });
+        }
+        if let Some(at) = (0..voters).find(|at| 1 < voters && (reads(1 << at) || writes(1 << at))) {
+            return Err(ConfigError::SingleVoter { voter: ids[at], voters });
+        }
+        let id = self.id;
+        ids.iter().position(|it| *it == id).ok_or(ConfigError::NotAVoter { id, voters })
+    }
+}
+
+/// The most voters. The check of the quorums tries 2^16 sets of them.
+pub(super) const VOTERS_MAX: usize = Voters::BITS as usize;

@@ -1,0 +1,173 @@
+//! Short runs in which a seed chooses every step: any message, write or deadline may come next.
+//!
+//! A simulated world has delays from a distribution, and loses few disks. These runs keep messages
+//! across several restarts, and lose any disks but the last one. The register may then stop, but it
+//! must never give a wrong answer.
+
+use std::collections::BTreeMap;
+
+use quorate_consensus::{Instant, NodeId};
+use quorate_core::{RequestId, SplitMix64};
+use quorate_sim::history::{Call, History};
+
+use super::cluster::Cluster;
+use super::model::{Answer, Operation, judge};
+use super::shape::Shape;
+
+struct Run {
+    cluster: Cluster,
+    random: SplitMix64,
+    history: History<Operation, Answer>,
+    /// The requests without a reply, each with the version that it expects.
+    open: BTreeMap<(NodeId, RequestId), (Call, u64)>,
+    /// The greatest version in a reply.
+    seen: u64,
+    steps: u64,
+}
+
+/// Makes several runs, and returns their numbers of operations.
+pub(crate) fn run(seed: u64) -> Result<String, String> {
+    let mut random = SplitMix64::new(seed);
+    let counts: Result<Vec<_>, _> = (0..RUNS).map(|_| run_once(random.next_u64())).collect();
+    Ok(format!("{:?}", counts?))
+}
+
+fn run_once(seed: u64) -> Result<usize, String> {
+    let mut random = SplitMix64::new(seed);
+    let shape = match random.below(10) {
+        0 => Shape::sizes(4, 2, 3),
+        1 => Shape::sizes(4, 3, 2),
+        2 => Shape::majority(2),
+        3 | 4 => Shape::majority(5),
+        _ => Shape::majority(3),
+    };
+    let mut cluster = Cluster::new(shape, seed >> 1, |_| {});
+    if 0 < random.below(8) {
+        cluster.settle();
+    }
+    cluster.nodes.iter_mut().for_each(|node| node.is_manual = random.below(2) == 0);
+    // Each run has its own mix of steps.
+    let weights = [(60, 60), (10, 30), (2, 10), (2, 10), (0, 8), (0, 8), (0, 4), (0, 4), (0, 6)];
+    let weights = weights.map(|(least, spread)| least + random.below(2) * random.below(spread));
+    let mut run =
+        Run { cluster, random, history: History::new(), open: BTreeMap::new(), seen: 0, steps: 0 };
+    for _ in 0..STEPS {
+        let mut drawn = run.random.below(weights.iter().sum());
+        let kind = weights.iter().position(|weight| {
+            let is_drawn = drawn < *weight;
+            drawn = drawn.saturating_sub(*weight);
+            is_drawn
+        });
+        run.step(kind.expect("the number is below the sum"))?;
+    }
+    run.finish()?;
+    judge(&run.history).map_err(|why| format!("not linearizable: {why}"))?;
+    Ok(run.history.spans().len())
+}
+
+impl Run {
+    fn step(&mut self, kind: usize) -> Result<(), String> {
+        let mut id = NodeId(1 + self.random.below(self.cluster.nodes.len() as u64));
+        let count = self.cluster.network.len();
+        match kind {
+            0 | 4 | 5 | 8 if count == 0 => {}
+            0 | 4 | 5 | 8 => {
+                // A held message is rarely chosen, so it arrives much later.
+                let takes_held = self.random.below(12) == 0;
+                let start = usize::try_from(self.random.below(count as u64)).expect("it is small");
+                let mut order = (start..count).chain(0..start);
+                let Some(at) = order.find(|at| self.cluster.network[*at].is_held == takes_held)
+                else {
+                    return Ok(());
+                };
+                let mail = self.cluster.network[at].clone();
+                self.cluster.network[at].is_held = true;
+                // 0 delivers the message, 4 loses it, 5 delivers a copy, and 8 only delays it.
+                if matches!(kind, 0 | 4) {
+                    self.cluster.network.swap_remove(at);
+                }
+                if matches!(kind, 0 | 5) {
+                    id = mail.to;
+                    self.cluster.receive(mail);
+                }
+            }
+            1 => self.cluster.persist(id, if self.random.below(2) == 0 { 1 } else { usize::MAX }),
+            2 => _ = self.cluster.timeout(id),
+            3 if self.open.len() < OPEN_MAX => {
+                let value = self.steps;
+                let choices = [Operation::Read, Operation::Write(value), Operation::Swap(value)];
+                let operation = choices[usize::from(self.random.next_u64().to_le_bytes()[0] % 3)];
+                self.submit(id, operation);
+            }
+            6 => self.restart(id, false),
+            7 => self.restart(id, true),
+            _ => {}
+        }
+        self.cluster.process(id);
+        self.collect(id)
+    }
+
+    /// Ends the faults, and reads at each node, so that a lost write shows.
+    fn finish(&mut self) -> Result<(), String> {
+        for id in self.cluster.ids() {
+            self.cluster.node(id).is_manual = false;
+            self.cluster.persist(id, usize::MAX);
+        }
+        self.cluster.network.iter_mut().for_each(|mail| mail.is_held = false);
+        self.cluster.settle();
+        for id in self.cluster.ids() {
+            self.submit(id, Operation::Read);
+            for _ in 0..3 {
+                self.cluster.settle();
+                self.cluster.ids().into_iter().try_for_each(|id| self.collect(id))?;
+                self.cluster.timeout(id);
+            }
+        }
+        Ok(())
+    }
+
+    fn submit(&mut self, id: NodeId, operation: Operation) {
+        let now = self.cluster.node(id).now;
+        let request = operation.submit(self.cluster.core(id), now, self.seen);
+        let process = self.history.start();
+        let at = self.tick();
+        let call = self.history.invoke(process, at, operation);
+        self.open.insert((id, request.expect("few requests wait")), (call, self.seen));
+    }
+
+    fn restart(&mut self, id: NodeId, wipes: bool) {
+        self.open.retain(|(node, _), _| *node != id);
+        let mut others = self.cluster.nodes.iter().filter(|node| node.config.id != id);
+        // Most runs should go on, so a second disk is rarely lost before the first is replaced.
+        let may_wipe = if self.random.below(4) == 0 {
+            others.any(|node| !node.durable.is_empty())
+        } else {
+            others.all(|node| !node.durable.is_empty())
+        };
+        if wipes && may_wipe { self.cluster.wipe(id) } else { self.cluster.restart(id) }
+    }
+
+    fn collect(&mut self, id: NodeId) -> Result<(), String> {
+        for reply in std::mem::take(&mut self.cluster.node(id).replies) {
+            let open = self.open.remove(&(id, reply.request));
+            let (call, expected) = open.ok_or_else(|| format!("{id} repeats {reply:?}"))?;
+            if let Some(answer) = Answer::of(&reply.outcome, expected) {
+                self.seen = self.seen.max(answer.version);
+                let at = self.tick();
+                drop(self.history.ok(call, at, answer));
+            }
+        }
+        Ok(())
+    }
+
+    const fn tick(&mut self) -> Instant {
+        self.steps += 1;
+        Instant::from_nanos(self.steps)
+    }
+}
+
+const RUNS: usize = 8;
+const STEPS: usize = 600;
+
+/// The most requests without a reply. More make the check of the history slow.
+const OPEN_MAX: usize = 4;
