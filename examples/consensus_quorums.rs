@@ -103,7 +103,8 @@ fn survives<Q: Quorum + Clone>(
         |id: &NodeId| Ok((*id, Register::new(Config::new(*id), quorum.clone(), [], id.0, NOW)?));
     let mut nodes = quorum.voters().iter().map(start).collect::<Result<Vec<_>, _>>()?;
     settle(&mut nodes);
-    nodes[0].1.write(NOW, "old".into()).expect("no request waits");
+    // The last writer has promises for its next round, so it could go on without a read quorum.
+    nodes[5].1.write(NOW, "old".into()).expect("no request waits");
     settle(&mut nodes);
     nodes.retain(|(id, _)| !fails(*id));
     nodes[0].1.compare_and_set(NOW, Version(1), "new".into()).expect("no request waits");

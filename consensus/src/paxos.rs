@@ -1,7 +1,7 @@
 //! Paxos for one value: a register that every node reads and changes, without a leader and without
 //! a log.
 //!
-//! Source: Lamport, "Paxos Made Simple" (2001), section 2; Rystsov, "`CASPaxos`: Replicated State
+//! Source: Lamport, "Paxos Made Simple" (2001); Rystsov, "`CASPaxos`: Replicated State
 //! Machines without logs" (2018), for changes of the value and for skipping `Prepare`.
 //!
 //! ```text

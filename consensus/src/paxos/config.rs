@@ -29,7 +29,8 @@ pub struct Config {
     /// The longest pause, and the longest time between repeats. Default: 1 s.
     pub max_pause: Duration,
     /// The largest value that a command of this node may write. Each round sends and stores the
-    /// whole value, so the transport and the storage must take it. Default: 1 MiB.
+    /// whole value, so the transport and the storage must take it. Values of other nodes are not
+    /// checked. Default: 1 MiB.
     pub max_value_bytes: usize,
     /// The most requests that wait for a reply. Each one holds its value. Default: 1,024.
     pub max_requests: usize,

@@ -1,8 +1,5 @@
 //! How a node without records becomes a voter: in a new register, or after the loss of its disk.
 //!
-//! Source: Michael, Ports, Sharma and Szekeres, "Recovering Shared Objects Without Stable Storage"
-//! (DISC 2017), for the danger of answers that were given before another node lost its state.
-//!
 //! ```text
 //!       no voter is Founded       all are Founding         all are Founded
 //! Empty ------------------> Founding ------------> Founded ------------+--> Voting
@@ -43,10 +40,8 @@ impl<Q: Quorum> Register<Q> {
         // A lost write quorum may have had the only copies of a value, and a lost read quorum the
         // only promises for an `Accept` that is still in transit.
         let too_many_are_lost = self.has_write_quorum(empty) || self.has_read_quorum(empty);
-        match self.acceptor.stage {
-            Stage::Empty if self.newest.stage < Stage::Founded => {
-                self.acceptor.stage = Stage::Founding
-            }
+        let stage = match self.acceptor.stage {
+            Stage::Empty if self.newest.stage < Stage::Founded => Stage::Founding,
             Stage::Empty if empty & !known != 0 => {
                 self.begin_meeting(known | empty);
                 return self.ask_all();
@@ -57,16 +52,13 @@ impl<Q: Quorum> Register<Q> {
                 self.deadline = self.now + self.config.max_pause;
                 return;
             }
-            Stage::Empty if self.newest.stage == Stage::Founded => {
-                self.acceptor.stage = Stage::Founded
-            }
-            Stage::Founding => self.acceptor.stage = Stage::Founded,
-            _ => {
-                let stage =
-                    if self.newest.proposal.is_some() { Stage::Adopted } else { Stage::Voting };
-                self.acceptor = Acceptor { stage, ..self.newest.clone() };
-            }
-        }
+            Stage::Empty if self.newest.stage == Stage::Founded => Stage::Founded,
+            Stage::Founding => Stage::Founded,
+            _ if self.newest.proposal.is_some() => Stage::Adopted,
+            _ => Stage::Voting,
+        };
+        let learned = if stage < Stage::Adopted { &self.acceptor } else { &self.newest };
+        self.acceptor = Acceptor { stage, ..learned.clone() };
         self.persist_acceptor();
         self.phase = Phase::Idle;
     }

@@ -47,6 +47,7 @@ impl<Q: Quorum> Register<Q> {
     pub(super) fn advance(&mut self) {
         loop {
             let answered = self.answered;
+            let ballot = self.question.sender.promised;
             let is_complete = answered.count_ones() as usize == self.quorum.voters().len();
             let is_durable = self.outputs.is_durable(self.own_write);
             let has_both = |set| self.has_write_quorum(set) && self.has_read_quorum(set);
@@ -68,12 +69,8 @@ impl<Q: Quorum> Register<Q> {
                     self.finish();
                 }
                 Phase::Reading { agreed, .. } if !may_agree(agreed) => self.begin_round(),
-                Phase::Preparing if self.question.sender.promised < self.acceptor.promised => {
-                    self.pause()
-                }
-                Phase::Preparing if self.has_read_quorum(answered) => {
-                    self.propose(self.question.sender.promised)
-                }
+                Phase::Preparing if ballot < self.acceptor.promised => self.pause(),
+                Phase::Preparing if self.has_read_quorum(answered) => self.propose(ballot),
                 Phase::Accepting if is_durable && self.has_write_quorum(answered) => {
                     // Requests that arrived after the proposal have no outcome yet.
                     while let Some(request) = self.requests.front_mut()
@@ -184,13 +181,12 @@ impl<Q: Quorum> Register<Q> {
     /// Begins a read or a round for the waiting requests.
     fn serve(&mut self) {
         let has_writes = self.requests.iter().any(|request| request.value.is_some());
+        // After a lost round, the voters would disagree, and the node would forget the winner.
         if has_writes || 0 < self.failures || self.acceptor.stage == Stage::Adopted {
             return self.begin_round();
         }
-        self.begin(
-            Phase::Reading { last: self.last_request, agreed: 1 << self.position },
-            Kind::Read,
-        );
+        let agreed = 1 << self.position;
+        self.begin(Phase::Reading { last: self.last_request, agreed }, Kind::Read);
         self.ask_all();
     }
 

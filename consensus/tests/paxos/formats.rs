@@ -6,14 +6,14 @@ use quorate_core::{DecodeError, Wire};
 
 /// Returns the bytes of hexadecimal `text`, which may have spaces.
 fn bytes(text: &str) -> Bytes {
-    let digits: Vec<u8> = text.bytes().filter(u8::is_ascii_hexdigit).collect();
-    let byte = |pair| u8::from_str_radix(std::str::from_utf8(pair).unwrap(), 16).unwrap();
-    digits.chunks(2).map(byte).collect()
+    let digits = text.replace(' ', "");
+    let byte = |at| u8::from_str_radix(&digits[at..at + 2], 16).expect("the text is hexadecimal");
+    (0..digits.len()).step_by(2).map(byte).collect()
 }
 
 fn check<T: Wire + ToString>(stored: &Bytes, text: &str) {
     let mut input = stored.clone();
-    let value = T::decode(&mut input).unwrap();
+    let value = T::decode(&mut input).expect(text);
     assert_eq!((value.to_string().as_str(), input.len()), (text, 0));
     let mut encoded = BytesMut::new();
     value.encode(&mut encoded);

@@ -154,7 +154,7 @@ fn another_version_is_definite_and_only_a_timeout_is_not() {
 fn with_an_accept() -> (Cluster, Message) {
     let mut cluster = three();
     cluster.write(N1, "x");
-    cluster.core(N1).write(START, "y".into()).unwrap();
+    cluster.core(N1).write(START, "y".into()).expect("no request waits");
     cluster.process(N1);
     let accept = cluster.network[0].message.clone();
     (cluster, accept)
@@ -165,7 +165,7 @@ fn changed(message: &Message, changes: &[(usize, &[u8])]) -> Message {
     let mut bytes = BytesMut::new();
     message.encode(&mut bytes);
     changes.iter().for_each(|(at, new)| bytes[*at..][..new.len()].copy_from_slice(new));
-    Message::decode(&mut bytes.freeze()).unwrap()
+    Message::decode(&mut bytes.freeze()).expect("the changes keep the format")
 }
 
 #[test]

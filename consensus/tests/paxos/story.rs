@@ -11,7 +11,7 @@
 //! | `partition n1,n2 n3`, `heal` | `stabilize` loses all messages between the groups |
 //! | `timeout n1`, `advance 10 n1` | moves the clock to the next deadline, or by seconds |
 //! | `disk n1 manual`, `disk n1 auto`, `persist n1` | manual writes wait for `persist` |
-//! | `crash n1`, `restart n1`, `wipe n1` | pending writes are lost; `wipe` restarts without records |
+//! | `crash n1`, `restart n1`, `wipe n1` | pending writes are lost; `wipe` loses all records |
 //! | `show all`, `show replies` | chooses the outputs that are printed |
 
 use std::error::Error;
@@ -84,7 +84,7 @@ impl Story {
                 };
             }
             ["process", ref ids @ ..] => {
-                named(cluster, ids)?.into_iter().for_each(|id| cluster.process(id))
+                named(cluster, ids)?.into_iter().for_each(|id| cluster.process(id));
             }
             ["stabilize", ref ids @ ..] => {
                 let joins =
@@ -108,7 +108,7 @@ impl Story {
                 cluster.advance(node(id)?, at);
             }
             ["disk", id, mode @ ("manual" | "auto")] => {
-                cluster.node(node(id)?).is_manual = mode == "manual"
+                cluster.node(node(id)?).is_manual = mode == "manual";
             }
             ["persist", id] => cluster.persist(node(id)?, usize::MAX),
             ["crash", id] => cluster.crash(node(id)?),

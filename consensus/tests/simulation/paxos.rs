@@ -9,8 +9,8 @@ use quorate_consensus::paxos::{Config, Message, Record, Register};
 use quorate_consensus::{FetchId, Instant, NodeId, Protocol, WriteId};
 use quorate_core::{Output, OutputOf, Reply, RequestId, SplitMix64, Storage as _};
 use quorate_sim::{
-    Boot, Done, Family, Faults, Invoked, Knobs, Node, OpId, Plan, Records, Refused, Suite, System,
-    World,
+    Boot, Done, Family, FaultKind, Faults, Invoked, Knobs, Node, OpId, Plan, Records, Refused,
+    Suite, System, World,
 };
 
 use crate::paxos::cluster::Outcome;
@@ -53,6 +53,7 @@ pub(super) fn grid(name: &'static str) -> Suite<Registers> {
 fn suite(name: &'static str, shape: fn(usize) -> Shape) -> Suite<Registers> {
     Suite::new(name, Registers(shape))
         .faults(Faults::all().with(Family::Wipe))
+        .adjust(limit_wipes)
         .clients(4)
         .operations(60)
         .seeds(0..SEEDS)
@@ -64,6 +65,18 @@ fn suite(name: &'static str, shape: fn(usize) -> Shape) -> Suite<Registers> {
         // A node that does not vote yet needs all others.
         .impaired(|world, id| !world.node(id).is_some_and(|node| node.core.votes))
         .judge(("linearizable", judge))
+}
+
+/// Moves all losses of disks to as many nodes as may be down: to one node of three, and to two of
+/// five. A plan does not know when a disk is replaced, and more lost disks would stop the register.
+fn limit_wipes(plan: &mut Plan) {
+    let nodes = plan.nodes as u64;
+    let victims = plan.max_down.max(1) as u64;
+    for fault in &mut plan.faults {
+        if let FaultKind::Wipe { node } = &mut fault.kind {
+            node.0 = 1 + (plan.seed % nodes + node.0 % victims) % nodes;
+        }
+    }
 }
 
 impl System for Registers {
