@@ -199,9 +199,7 @@ impl<Q: Quorum> Register<Q> {
             self.newest = self.acceptor.clone();
             return self.propose(promised);
         }
-        // The rounds of a busy writer grow while this node prepares, so repeated losers skip some.
-        let step = 1 << self.failures.saturating_sub(1).min(DOUBLINGS_MAX);
-        let round = promised.max(self.newest.promised).round.saturating_add(step);
+        let round = promised.max(self.newest.promised).round.saturating_add(1);
         self.promise(Ballot { round, node: id });
         self.begin(Phase::Preparing, Kind::Prepare);
         self.ask_all();

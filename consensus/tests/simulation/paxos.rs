@@ -9,8 +9,8 @@ use quorate_consensus::paxos::{Config, Message, Record, Register};
 use quorate_consensus::{FetchId, Instant, NodeId, Protocol, WriteId};
 use quorate_core::{Output, OutputOf, Reply, RequestId, SplitMix64, Storage as _};
 use quorate_sim::{
-    Boot, Done, Family, FaultKind, Faults, Invoked, Knobs, Node, OpId, Plan, Records, Refused,
-    Suite, System, World,
+    Boot, Done, Family, FaultKind, Faults, Invoked, Knobs, Law, Node, Nodes, OpId, Plan, Records,
+    Refused, Suite, System, World,
 };
 
 use crate::paxos::cluster::Outcome;
@@ -25,6 +25,8 @@ pub(super) struct Core {
     register: Register<Shape>,
     /// Whether the node has written the record with which it votes.
     votes: bool,
+    /// Whether the node has copied a value from the others in this run.
+    has_adopted: bool,
 }
 
 #[derive(Clone)]
@@ -64,6 +66,8 @@ fn suite(name: &'static str, shape: fn(usize) -> Shape) -> Suite<Registers> {
         })
         // A node that does not vote yet needs all others.
         .impaired(|world, id| !world.node(id).is_some_and(|node| node.core.votes))
+        .law(ValidMessages::default())
+        .must_see(["adopted", "crash", "partition"])
         .judge(("linearizable", judge))
 }
 
@@ -100,7 +104,8 @@ impl System for Registers {
         let votes = records.iter().any(is_of_a_voter);
         let shape = self.0(boot.ids().len());
         let register = Register::new(config, shape, records, boot.seed(), boot.now());
-        Ok((Core { register: register.map_err(Refused::new)?, votes }, storage))
+        let register = register.map_err(Refused::new)?;
+        Ok((Core { register, votes, has_adopted: false }, storage))
     }
 
     fn invoke(
@@ -132,6 +137,30 @@ impl System for Registers {
     }
 }
 
+/// No message of a correct node counts as invalid.
+#[derive(Clone, Default)]
+struct ValidMessages {
+    saw_adoption: bool,
+}
+
+impl Law<Registers> for ValidMessages {
+    fn name(&self) -> &'static str {
+        "valid messages"
+    }
+
+    fn check(&mut self, _: &Nodes<Registers>, changed: &Node<Registers>) -> Result<(), String> {
+        self.saw_adoption |= changed.core.has_adopted;
+        match changed.core.register.stats().invalid {
+            0 => Ok(()),
+            count => Err(format!("{} has counted {count} invalid messages", changed.id)),
+        }
+    }
+
+    fn seen(&self) -> Vec<&'static str> {
+        self.saw_adoption.then_some("adopted").into_iter().collect()
+    }
+}
+
 fn is_of_a_voter(record: &Record) -> bool {
     !record.to_string().starts_with("Found")
 }
@@ -146,7 +175,6 @@ impl Protocol for Core {
 
     fn handle_message(&mut self, now: Instant, from: NodeId, message: Message) {
         self.register.handle_message(now, from, message);
-        assert_eq!(self.register.stats().invalid, 0, "a message of {from} counts as invalid");
     }
 
     fn handle_persisted(&mut self, now: Instant, write: WriteId) {
@@ -167,6 +195,7 @@ impl Protocol for Core {
         Some(match self.register.poll_output()? {
             Output::Send { to, message } => Output::Send { to, message },
             Output::Persist { write, record } => {
+                self.has_adopted |= !self.votes && record.to_string().starts_with("Adopted");
                 self.votes = self.votes || is_of_a_voter(&record);
                 Output::Persist { write, record }
             }
@@ -203,4 +232,5 @@ fn no_writer_starves_while_all_nodes_write_without_a_break() {
     }
 }
 
-const SEEDS: u64 = 40;
+/// A suite checks `must_see` from 50 seeds on.
+const SEEDS: u64 = 60;
