@@ -21,6 +21,10 @@
 //! - If that node has lost its disk too, it has stopped counting. The quorum that it counted has a
 //!   voter with records, unless the empty voters contain a quorum. But this voter may have answered
 //!   before it joined that quorum, so all voters are asked again after an empty one is found.
+//!
+//! The repeated question also keeps disks that were lost one after the other from looking like a
+//! new register. If each of them is empty at both times, the node becomes `Founding`, and copies
+//! the proposal of the others before it votes.
 
 use super::acceptor::{Acceptor, Stage};
 use super::message::Kind;
@@ -41,11 +45,11 @@ impl<Q: Quorum> Register<Q> {
         // only promises for an `Accept` that is still in transit.
         let too_many_are_lost = self.has_write_quorum(empty) || self.has_read_quorum(empty);
         let stage = match self.acceptor.stage {
-            Stage::Empty if self.newest.stage < Stage::Founded => Stage::Founding,
             Stage::Empty if empty & !known != 0 => {
                 self.begin_meeting(known | empty);
                 return self.ask_all();
             }
+            Stage::Empty if self.newest.stage < Stage::Founded => Stage::Founding,
             Stage::Empty if too_many_are_lost => {
                 // The node asks again at the deadline, because one of the disks may return.
                 self.begin_meeting(known);

@@ -6,6 +6,7 @@
 
 use std::collections::BTreeMap;
 
+use quorate_consensus::paxos::Record;
 use quorate_consensus::{Instant, NodeId};
 use quorate_core::{RequestId, SplitMix64};
 use quorate_sim::history::{Call, History};
@@ -140,7 +141,9 @@ impl Run {
         let mut others = self.cluster.nodes.iter().filter(|node| node.config.id != id);
         // Most runs should go on, so a second disk is rarely lost before the first is replaced.
         let may_wipe = if self.random.below(4) == 0 {
-            others.any(|node| !node.durable.is_empty())
+            // A disk with only this record does not show that the register exists.
+            let is_founding = |record: &Record| record.to_string().starts_with("Founding");
+            others.any(|node| !node.durable.iter().all(is_founding))
         } else {
             others.all(|node| !node.durable.is_empty())
         };
