@@ -30,7 +30,7 @@
 //!
 //! The submodules of `raft` implement elections, replication, heartbeats (`beat`), commits, reads,
 //! snapshots, changes of members, transfers of leadership, recovery of damaged logs, failing disks
-//! and the compaction of records (`needed`).
+//! and the compaction of records (`needed`). `prepare` has the elections of Multi-Paxos.
 //!
 //! Proposals are not forwarded to the leader, and repeated proposals are not recognized.
 
@@ -44,6 +44,7 @@ mod members;
 mod message;
 mod needed;
 mod output;
+mod prepare;
 mod progress;
 mod propose;
 mod read;
@@ -65,6 +66,7 @@ use disk::Disk;
 use log::Log;
 use members::Memberships;
 use needed::Needed;
+use prepare::Prepare;
 use progress::Progress;
 use read::Reads;
 use rounds::{Freshness, Rounds};
@@ -201,6 +203,10 @@ struct Campaign {
     votes: BTreeMap<NodeId, bool>,
     /// The write of its own vote, which counts once it is durable.
     own_vote: Option<WriteId>,
+    /// Whether a quorum answered its previous pre-vote, and no node has won an election since.
+    was_refused: bool,
+    /// Set if it collects promises instead of votes.
+    prepare: Option<Box<Prepare>>,
 }
 
 /// The state of a leader.
@@ -241,6 +247,8 @@ struct Unpersisted {
 enum Requester {
     /// A follower of this node, which led in `term`.
     Peer { node: NodeId, term: Term, snapshot: Option<(LogId, u64)> },
+    /// The candidate that this node voted for in `term`. It pulls the entries after `previous`.
+    Candidate { term: Term, previous: LogId },
     /// The application.
     Application { snapshot: Option<(LogId, u64)> },
 }
@@ -314,6 +322,10 @@ impl Raft {
             Body::TimeoutNow => self.handle_timeout_now(from),
             Body::LogLost { from: lost } => self.handle_log_lost(from, lost),
             Body::Refill { to } => self.handle_refill(from, to),
+            Body::Prepare => self.handle_prepare(from),
+            Body::Promise { last } => self.handle_promise(from, last),
+            Body::Pull { after } => self.handle_pull(from, after),
+            Body::Pulled { previous, entries } => self.handle_pulled(from, previous, entries),
         }
     }
 
@@ -333,6 +345,7 @@ impl Raft {
         let is_from_candidate_or_leader = matches!(
             body,
             Body::VoteRequest { .. }
+                | Body::Prepare
                 | Body::Beat { .. }
                 | Body::Append { .. }
                 | Body::Install { .. }
@@ -359,7 +372,7 @@ impl Protocol for Raft {
             self.stats.dropped_over_limit += 1;
         } else if term < self.hard_state.term {
             self.reply_to_stale(from, &body);
-        } else if matches!(body, Body::VoteRequest { kind, .. } if self.ignores(from, kind)) {
+        } else if self.ignores_campaign(from, &body) {
             self.stats.ignored_candidates += 1;
         } else {
             if is_later {
@@ -396,6 +409,9 @@ impl Protocol for Raft {
             .unwrap_or_else(|| panic!("fetch {fetch} was never requested, or was answered already"))
         {
             Requester::Application { snapshot } => self.handle_fetched_deliveries(snapshot, answer),
+            Requester::Candidate { term, previous } => {
+                self.handle_fetched_pull(term, previous, answer);
+            }
             Requester::Peer { term, .. } if term != self.hard_state.term => {}
             Requester::Peer { node, snapshot: Some(requested), .. } => {
                 self.handle_fetched_piece(node, requested, answer);
@@ -416,7 +432,7 @@ impl Protocol for Raft {
             State::Follower | State::Campaign(_) if self.election_at <= self.now => {
                 self.start_campaign();
             }
-            State::Follower | State::Campaign(_) => {}
+            State::Follower | State::Campaign(_) => self.repeat_requests(),
         }
     }
 
@@ -450,7 +466,10 @@ impl Protocol for Raft {
                 let lost_at = self.quorum_lost_at(lead);
                 Some(lost_at.map_or(lead.heartbeat_at, |at| at.min(lead.heartbeat_at)))
             }
-            State::Follower | State::Campaign(_) => self.may_lead().then_some(self.election_at),
+            State::Follower | State::Campaign(_) => {
+                let at = self.repeat_at().map_or(self.election_at, |at| at.min(self.election_at));
+                self.may_lead().then_some(at)
+            }
         };
         let transfer = self.transfer.map(|transfer| transfer.ends_at);
         [role, transfer, self.fetch_again_at, self.reads.expire_at()].into_iter().flatten().min()

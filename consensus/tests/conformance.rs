@@ -259,6 +259,25 @@ fn the_encoding_of_messages_and_records_never_changes() {
     }
 }
 
+/// These bytes are released: a change needs a new version of the format.
+#[test]
+fn the_encoding_of_paxos_elections_never_changes() {
+    let id = LogId { index: Index(3), term: Term(2) };
+    let data = Entry { index: Index(4), term: Term(2), payload: Payload::Data("hi".into()) };
+    let pulled = |entries| Body::Pulled { previous: id, entries };
+    let bodies = [
+        (Body::Prepare, "0e 0000 5"),
+        (Body::Promise { last: id }, "0f 0000 5 3 2"),
+        (Body::Pull { after: id }, "10 0000 5 3 2"),
+        (pulled(vec![data]), "11 0000 5 3 2 01000000 2 01 02000000 6869"),
+        (pulled(Vec::new()), "11 0000 5 3 2 00000000"),
+    ];
+    for (body, expect) in bodies {
+        let message = Message { term: Term(5), body };
+        assert_eq!(message.hex(), hex(expect), "{message}");
+    }
+}
+
 /// Returns the hex digits of version 1 and `text`. A single digit in `text` stands for a `u64`.
 fn hex(text: &str) -> String {
     let word = |word: &str| match word.len() {

@@ -13,6 +13,11 @@ fn raft_is_a_replicated_log() {
 }
 
 #[test]
+fn raft_with_paxos_elections_is_a_replicated_log() {
+    replicated_log::check(log::multi_paxos).expect_passed();
+}
+
+#[test]
 fn the_kit_detects_mistakes_of_a_driver() {
     let mistakes = [
         (Mistake::Hasty, "what_is_applied_is_not_forgotten"),

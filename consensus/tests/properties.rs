@@ -120,6 +120,12 @@ fn no_messages_make_a_node_panic() {
     (0..HOSTILE_SEEDS).for_each(hostile::run);
 }
 
+#[test]
+fn no_messages_make_a_node_with_paxos_elections_panic() {
+    let pulls: u32 = (0..HOSTILE_SEEDS).map(hostile::run_paxos_elections).sum();
+    assert!(300 <= pulls, "only {pulls} requests for entries were sent");
+}
+
 const HOSTILE_SEEDS: u64 = 1500;
 
 fn round_trip<W: Wire>(value: &W, rest: &[u8]) -> Result<W, DecodeError> {
@@ -178,6 +184,12 @@ fn message() -> impl Strategy<Value = Message> {
                 entries,
             })
         });
+    let pulled = log_id()
+        .prop_filter("there is an index after `previous`", |id| id.index.0 < u64::MAX)
+        .prop_flat_map(|previous| {
+            entries(previous.index.0 + 1)
+                .prop_map(move |entries| Body::Pulled { previous, entries })
+        });
     let kind = prop_oneof![Just(VoteKind::PreVote), Just(VoteKind::Vote), Just(VoteKind::Forced),];
     let request = || {
         let numbers = (number(), number());
@@ -213,6 +225,10 @@ fn message() -> impl Strategy<Value = Message> {
         Just(Body::TimeoutNow),
         index().prop_map(|from| Body::LogLost { from }),
         index().prop_map(|to| Body::Refill { to }),
+        Just(Body::Prepare),
+        log_id().prop_map(|last| Body::Promise { last }),
+        log_id().prop_map(|after| Body::Pull { after }),
+        pulled,
     ];
     let term = prop_oneof![9 => 0..6_u64, 1 => Just(u64::MAX)];
     (term, body).prop_map(|(term, body)| Message { term: Term(term), body })

@@ -104,6 +104,37 @@ fn raft_keeps_its_laws_while_applications_fall_behind() {
 }
 
 #[test]
+fn raft_keeps_its_laws_and_commits_across_a_bridge() {
+    let name = "raft_keeps_its_laws_and_commits_across_a_bridge";
+    check_seeds(env!("CARGO_PKG_NAME"), name, 0..SEEDS, |seed| {
+        raft::bridges::lasting::<Memory>(seed, true).map(World::into_trace)
+    });
+}
+
+#[test]
+fn without_paxos_elections_commits_across_a_bridge_end() {
+    let violation = (0..SEEDS).find_map(|seed| raft::bridges::lasting::<Memory>(seed, false).err());
+    let violation = violation.expect("the bridge falls behind in some run").to_string();
+    assert!(violation.contains("is acknowledged across the bridge"), "{violation}");
+}
+
+#[test]
+fn raft_keeps_its_laws_while_candidates_take_newer_logs() {
+    let name = "raft_keeps_its_laws_while_candidates_take_newer_logs";
+    check_seeds(env!("CARGO_PKG_NAME"), name, 0..SEEDS, |seed| {
+        raft::bridges::interrupted::<Memory>(seed).map(World::into_trace)
+    });
+}
+
+#[test]
+fn candidates_take_newer_logs_in_the_simulation() {
+    let has_pull = |seed| {
+        raft::bridges::interrupted::<Memory>(seed).is_ok_and(|world| world.seen().contains(&"pull"))
+    };
+    assert!((0..SEEDS).any(has_pull));
+}
+
+#[test]
 fn every_mistake_of_a_driver_is_caught() {
     for mistake in [Mistake::Hasty, Mistake::ForgetsDeadlines, Mistake::ReordersDeliveries] {
         let caught = raft::suite::<Memory>("mistake").mistake(mistake).count_caught(0..SEEDS);

@@ -161,6 +161,7 @@ fn set(config: &mut Config, key: &str, value: &str) -> Parsed<()> {
         "read_timeout" => config.read_timeout = duration(value)?,
         "priority" => config.priority = number(value)?,
         "pre_vote" => config.pre_vote = number(value)?,
+        "paxos_elections" => config.paxos_elections = number(value)?,
         "check_quorum" => config.check_quorum = number(value)?,
         "announce_commits" => config.announce_commits = number(value)?,
         "lease_reads" => config.lease_reads = number(value)?,

@@ -40,6 +40,18 @@ pub struct Config {
     /// Whether a node asks if it would win an election before it begins one. Default: yes. Without
     /// this, a node that was isolated deposes the leader when it returns.
     pub pre_vote: bool,
+    /// Whether a node that reaches a quorum may lead although its log is behind, as in Multi-Paxos.
+    /// Default: no. Without this, a network that fails in part has no leader if only such nodes
+    /// reach a quorum.
+    ///
+    /// The node waits one more election timeout, so that a node with a newer log leads if one can.
+    /// It then takes the newest log among its voters. That fails if the entries that it lacks were
+    /// compacted, or if only a witness has them.
+    ///
+    /// All nodes need the same value: a node without the option ignores such a candidate. With the
+    /// option, campaigns begin with a pre-vote even if `pre_vote` is off.
+    #[doc(alias = "Multi-Paxos")]
+    pub paxos_elections: bool,
     /// Whether a leader steps down if no quorum answers it. Default: yes. Without this, its clients
     /// wait until it hears of another leader.
     pub check_quorum: bool,
@@ -152,6 +164,7 @@ impl Config {
             announce_commits: false,
             priority: u8::MAX,
             pre_vote: true,
+            paxos_elections: false,
             check_quorum: true,
             lease_reads: false,
             max_clock_drift_ppm: 50_000,

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use quorate_core::{Instant, NodeId, WriteId};
 
+use super::prepare::Prepare;
 use super::progress::Progress;
 use super::rounds::Rounds;
 use super::{Body, Campaign, Event, HardState, Lead, Raft, Record, State, VoteKind};
@@ -49,7 +50,7 @@ impl Raft {
             return;
         }
         self.stats.campaigns += 1;
-        if !self.config.pre_vote {
+        if !self.config.pre_vote && !self.config.paxos_elections {
             self.start_election(VoteKind::Vote);
             return;
         }
@@ -58,6 +59,8 @@ impl Raft {
             kind: VoteKind::PreVote,
             votes: BTreeMap::from([(self.config.id, true)]),
             own_vote: None,
+            was_refused: self.has_pre_vote_answers(),
+            prepare: None,
         }));
         self.request_votes(VoteKind::PreVote);
         self.count_votes();
@@ -118,9 +121,21 @@ impl Raft {
         }
     }
 
+    /// Returns whether `body` belongs to a campaign in which this node takes no part.
+    pub(super) fn ignores_campaign(&self, from: NodeId, body: &Body) -> bool {
+        match body {
+            Body::VoteRequest { kind, .. } => self.ignores(from, *kind),
+            Body::Prepare if self.ignores(from, VoteKind::Vote) => true,
+            Body::Prepare | Body::Promise { .. } | Body::Pull { .. } | Body::Pulled { .. } => {
+                !self.config.paxos_elections
+            }
+            _ => false,
+        }
+    }
+
     /// Returns whether the vote request of `candidate` is ignored. A candidate must not depose a
     /// working leader with its later term, and a node that lost acknowledged entries must not vote.
-    pub(super) fn ignores(&self, candidate: NodeId, kind: VoteKind) -> bool {
+    fn ignores(&self, candidate: NodeId, kind: VoteKind) -> bool {
         if self.hard_state.is_log_lost {
             return true;
         }
@@ -200,13 +215,30 @@ impl Raft {
         self.election_at = self.now + timeout.start + priority_delay + extra;
     }
 
-    /// Starts an election in the next term.
-    pub(super) fn start_election(&mut self, kind: VoteKind) {
-        let Some(term) = self.hard_state.term.0.checked_add(1) else { return };
+    /// Enters the next term, and votes for this node. Returns `false` if there is no next term.
+    pub(super) fn become_candidate(
+        &mut self,
+        kind: VoteKind,
+        prepare: Option<Box<Prepare>>,
+    ) -> bool {
+        let Some(term) = self.hard_state.term.0.checked_add(1) else { return false };
         self.enter_term(Term(term), Some(self.config.id));
         self.draw_election_at();
-        let own_vote = Some(self.hard_state_write);
-        self.set_state(State::Campaign(Campaign { kind, votes: BTreeMap::new(), own_vote }));
+        self.set_state(State::Campaign(Campaign {
+            kind,
+            votes: BTreeMap::new(),
+            own_vote: Some(self.hard_state_write),
+            was_refused: false,
+            prepare,
+        }));
+        true
+    }
+
+    /// Starts an election in the next term.
+    pub(super) fn start_election(&mut self, kind: VoteKind) {
+        if !self.become_candidate(kind, None) {
+            return;
+        }
         self.request_votes(kind);
     }
 
@@ -219,10 +251,20 @@ impl Raft {
 
     fn count_votes(&mut self) {
         let State::Campaign(campaign) = &self.state else { return };
+        if campaign.prepare.is_some() {
+            self.count_promises();
+            return;
+        }
         let is_pre_vote = campaign.kind == VoteKind::PreVote;
         match self.memberships.tally(&|node| campaign.votes.get(&node).copied()) {
             Tally::Won if is_pre_vote => self.start_election(VoteKind::Vote),
             Tally::Won => self.lead_term(),
+            // After the first refusal, nodes with newer logs have an election timeout to win.
+            Tally::Lost | Tally::Pending if is_pre_vote && self.config.paxos_elections => {
+                if campaign.was_refused && self.has_pre_vote_answers() {
+                    self.start_prepare();
+                }
+            }
             Tally::Lost => self.follow(None),
             Tally::Pending => {}
         }
@@ -230,7 +272,7 @@ impl Raft {
 
     /// Makes this node the leader, and appends a blank entry, because only an entry of its own term
     /// may be committed by counting replicas.
-    fn lead_term(&mut self) {
+    pub(super) fn lead_term(&mut self) {
         let id = self.config.id;
         let now = self.now;
         let next_index = self.log.last_index().next();

@@ -5,6 +5,7 @@
 //! leader     Append --------->  AppendReply   leader  Install -------->  InstallReply, AppendReply
 //! follower   ReadRequest ---->  ReadReply     leader  TimeoutNow ----->  VoteRequest, forced
 //! follower   LogLost -------->  Refill
+//! candidate  Prepare -------->  Promise       candidate  Pull -------->  Pulled
 //! ```
 //!
 //! The binary format is documented in `message/wire.rs`.
@@ -133,6 +134,28 @@ pub enum Body {
         /// The last entry of the leader's log.
         to: Index,
     },
+    /// Requests a vote, however old the log of the candidate is. Sent only with
+    /// [`paxos_elections`](super::Config::paxos_elections). A voter that refuses does not answer.
+    Prepare,
+    /// Answers a [`Prepare`](Self::Prepare) with a vote. It counts once the log of the candidate is
+    /// at least as new as that of the voter.
+    Promise {
+        /// The last entry of the voter's log.
+        last: LogId,
+    },
+    /// Asks a voter that has promised for entries of its log.
+    Pull {
+        /// The last entry of the candidate's log that may be in both logs.
+        after: LogId,
+    },
+    /// Answers a [`Pull`](Self::Pull).
+    Pulled {
+        /// The last entry of the voter's log that may be in both logs.
+        previous: LogId,
+        /// The entries, from `previous.index + 1` on. Empty if the voter no longer has the entries
+        /// that the candidate lacks.
+        entries: Vec<Entry>,
+    },
 }
 
 /// The kind of vote that a candidate requests.
@@ -199,6 +222,10 @@ impl Body {
             Self::TimeoutNow => "TimeoutNow",
             Self::LogLost { .. } => "LogLost",
             Self::Refill { .. } => "Refill",
+            Self::Prepare => "Prepare",
+            Self::Promise { .. } => "Promise",
+            Self::Pull { .. } => "Pull",
+            Self::Pulled { .. } => "Pulled",
         }
     }
 }
@@ -245,9 +272,15 @@ impl fmt::Display for Body {
                 write!(f, " {request} index={index}")
             }
             Self::ReadReply { request, index: None } => write!(f, " {request} refused"),
-            Self::TimeoutNow => Ok(()),
+            Self::TimeoutNow | Self::Prepare => Ok(()),
             Self::LogLost { from } => write!(f, " from={from}"),
             Self::Refill { to } => write!(f, " to={to}"),
+            Self::Promise { last } => write!(f, " last={last}"),
+            Self::Pull { after } => write!(f, " after={after}"),
+            Self::Pulled { previous, entries } => {
+                write!(f, " previous={previous} ")?;
+                write_entries(entries, f)
+            }
         }
     }
 }

@@ -60,7 +60,7 @@ impl Raft {
     }
 
     /// Writes the entries that are not in the log yet. Returns `false` if they cannot be written.
-    fn write_new(&mut self, mut entries: Vec<Entry>) -> bool {
+    pub(super) fn write_new(&mut self, mut entries: Vec<Entry>) -> bool {
         let last_index = self.log.last_index();
         let is_known = |entry: &Entry| {
             entry.index <= last_index && self.log.term_at(entry.index) == Some(entry.term)
@@ -305,7 +305,7 @@ fn append(
 }
 
 /// Returns whether `entries` can follow `previous` in a log of a leader in `term`.
-fn follows(previous: LogId, entries: &[Entry], term: Term) -> bool {
+pub(super) fn follows(previous: LogId, entries: &[Entry], term: Term) -> bool {
     let mut last = previous;
     entries.iter().all(|entry| {
         let is_next = last.index.0.checked_add(1) == Some(entry.index.0);

@@ -94,8 +94,8 @@ pub enum PeerState {
 pub struct Stats {
     /// Messages of an older term, and late replies.
     pub ignored_stale: u64,
-    /// Vote requests that were ignored because a leader is working, or because this node must not
-    /// vote.
+    /// Messages of campaigns that were ignored because a leader is working, because this node must
+    /// not vote, or because it lacks [`paxos_elections`](super::Config::paxos_elections).
     pub ignored_candidates: u64,
     /// Messages from nodes that are not members.
     pub ignored_strangers: u64,

@@ -17,20 +17,30 @@ pub(crate) fn cluster(conditions: &Conditions) -> InWorld<Numbers> {
     InWorld::of(world(conditions))
 }
 
+/// Like [`cluster`], with `paxos_elections`.
+pub(crate) fn multi_paxos(conditions: &Conditions) -> InWorld<Numbers> {
+    InWorld::of(world_with(conditions, true))
+}
+
 /// Makes a world with these conditions. With odd seeds, each message has one entry, disks are slow,
 /// and timeouts are as short as the delay of messages.
 pub(crate) fn world(conditions: &Conditions) -> World<Numbers> {
+    world_with(conditions, false)
+}
+
+fn world_with(conditions: &Conditions, has_paxos_elections: bool) -> World<Numbers> {
     let is_hard = !conditions.seed.is_multiple_of(2);
     let sync = Duration::from_millis(if is_hard { 10 } else { 1 });
     let mut plan = conditions.plan();
     plan.knobs.sync_latency = Delay::exponential(Duration::ZERO, sync);
-    World::new(Numbers { is_hard }, plan).without_story()
+    World::new(Numbers { is_hard, has_paxos_elections }, plan).without_story()
 }
 
 /// Raft with numbers as entries.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Numbers {
     is_hard: bool,
+    has_paxos_elections: bool,
 }
 
 /// The operation of clients. There are none, because the kit makes the proposals.
@@ -52,6 +62,7 @@ impl System for Numbers {
         let timeout = Duration::from_millis(if self.is_hard { 50 } else { 150 });
         config.election_timeout = timeout..2 * timeout;
         config.heartbeat_interval = timeout / 4;
+        config.paxos_elections = self.has_paxos_elections;
         if self.is_hard {
             config.max_append_bytes = 1;
         }

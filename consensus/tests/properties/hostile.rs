@@ -24,11 +24,25 @@ struct Victim {
     fetches: Vec<(FetchId, Query)>,
     last_write: Option<WriteId>,
     last_delivered: Index,
+    /// Whether most messages are those of `paxos_elections`.
+    has_paxos_elections: bool,
+    /// The number of `Pull` messages that the node has sent.
+    pulls: u32,
 }
 
 /// Runs one seed. Panics if the node does, or if a delivery leaves a gap.
 pub(crate) fn run(seed: u64) {
+    play(seed, false);
+}
+
+/// Like [`run`], with `paxos_elections`. Returns how often the node asked for entries.
+pub(crate) fn run_paxos_elections(seed: u64) -> u32 {
+    play(seed, true)
+}
+
+fn play(seed: u64, has_paxos_elections: bool) -> u32 {
     let mut config = Config::new(NodeId(1));
+    config.paxos_elections = has_paxos_elections;
     if seed.is_multiple_of(2) {
         config.cached_bytes = 0;
         config.trailing_entries = 0;
@@ -46,11 +60,14 @@ pub(crate) fn run(seed: u64) {
         fetches: Vec::new(),
         last_write: None,
         last_delivered: Index::ZERO,
+        has_paxos_elections,
+        pulls: 0,
     };
     for _ in 0..STEPS {
         victim.step();
         victim.drain();
     }
+    victim.pulls
 }
 
 impl Victim {
@@ -133,6 +150,9 @@ impl Victim {
                     );
                     self.last_delivered = meta.last.index;
                 }
+                Output::Send { message: Message { body: Body::Pull { .. }, .. }, .. } => {
+                    self.pulls += 1;
+                }
                 Output::Deliver(_) | Output::Send { .. } | Output::Event(_) => {}
             }
         }
@@ -146,6 +166,11 @@ impl Victim {
             1 => now.saturating_sub(1),
             _ => now,
         };
+        // Frequent messages of leaders would end every campaign before its second pre-vote.
+        if self.has_paxos_elections && self.random.below(16) != 0 {
+            let term = if self.random.below(4) == 0 { term } else { now };
+            return Message { term: Term(term), body: self.paxos_body(term) };
+        }
         let body = match self.random.below(16) {
             0 => {
                 let kinds = [VoteKind::PreVote, VoteKind::Vote, VoteKind::Forced];
@@ -183,6 +208,19 @@ impl Victim {
         Message { term: Term(term), body }
     }
 
+    fn paxos_body(&mut self, term: u64) -> Body {
+        match self.random.below(8) {
+            0 => Body::Prepare,
+            1 => Body::Pull { after: self.log_id(term) },
+            2 | 3 => Body::Promise { last: self.log_id(term) },
+            4 | 5 => Body::Vote { is_pre_vote: true, granted: false },
+            _ => {
+                let (previous, entries) = self.entries(term);
+                Body::Pulled { previous, entries }
+            }
+        }
+    }
+
     fn request(&mut self) -> ReadRequest {
         ReadRequest { incarnation: self.random.below(2), counter: self.number() }
     }
@@ -198,6 +236,14 @@ impl Victim {
     }
 
     fn append(&mut self, term: u64) -> Body {
+        let (previous, entries) = self.entries(term);
+        let round = self.number();
+        let commit_index = Index(self.number());
+        Body::Append { round, previous, commit_index, entries }
+    }
+
+    /// Returns an entry, and entries that follow it.
+    fn entries(&mut self, term: u64) -> (LogId, Vec<Entry>) {
         let mut previous = self.log_id(term);
         if self.coin() {
             let index = Index(self.random.below(6));
@@ -214,9 +260,7 @@ impl Victim {
                 if is_change { Payload::Membership(members.into()) } else { Payload::Blank };
             entries.push(Entry { index: last.index, term, payload });
         }
-        let round = self.number();
-        let commit_index = Index(self.number());
-        Body::Append { round, previous, commit_index, entries }
+        (previous, entries)
     }
 
     fn log_id(&mut self, term: u64) -> LogId {

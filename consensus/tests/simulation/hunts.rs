@@ -12,7 +12,7 @@ use quorate_sim::{Delay, FaultKind, Node, Plan, Ratio, Violation, ViolationKind,
 use super::{Cluster, Operation, Power, RaftLaws, RaftStorage};
 
 /// The world after a run, or the law that was broken.
-type Played<S> = Result<World<Cluster<S>>, Violation>;
+pub(super) type Played<S> = Result<World<Cluster<S>>, Violation>;
 
 /// Crashes each new leader soon, and restarts only as many nodes as a quorum needs. This leads to
 /// the situation in figure 8 of the paper: entries of old terms are on a majority, but may still be
@@ -314,21 +314,21 @@ pub(crate) fn slow_applications<S: RaftStorage>(seed: u64) -> Played<S> {
     Ok(world)
 }
 
-fn acknowledged<S: RaftStorage>(world: &World<Cluster<S>>) -> Index {
+pub(super) fn acknowledged<S: RaftStorage>(world: &World<Cluster<S>>) -> Index {
     world.law::<RaftLaws>().map_or(Index::ZERO, RaftLaws::acknowledged)
 }
 
-fn leading<S: RaftStorage>(world: &World<Cluster<S>>) -> Vec<NodeId> {
+pub(super) fn leading<S: RaftStorage>(world: &World<Cluster<S>>) -> Vec<NodeId> {
     let leads = |node: &&Node<Cluster<S>>| node.core.status().role == Role::Leader;
     world.nodes().iter().filter(leads).map(|node| node.id).collect()
 }
 
-fn propose<S: RaftStorage>(node: &mut Node<Cluster<S>>) {
+pub(super) fn propose<S: RaftStorage>(node: &mut Node<Cluster<S>>) {
     _ = node.core.propose(node.now(), Bytes::from_static(b"x"));
 }
 
 /// Makes a learner a voter, or a voter a learner if more than three voters are left.
-fn change<S: RaftStorage>(node: &mut Node<Cluster<S>>, changed: NodeId) {
+pub(super) fn change<S: RaftStorage>(node: &mut Node<Cluster<S>>, changed: NodeId) {
     let voters = &node.core.membership().voters;
     let is_spare = voters.contains(&changed) && 3 < voters.len();
     let change = if is_spare { Change::Demote(changed) } else { Change::Promote(changed) };

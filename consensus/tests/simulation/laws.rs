@@ -178,6 +178,9 @@ impl RaftLaws {
                 return Err(format!("{} has {id} after another entry", status.id));
             }
             terms.push(term);
+            if status.role == Role::Candidate {
+                self.seen.insert("pull");
+            }
         }
         Ok(())
     }

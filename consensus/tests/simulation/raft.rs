@@ -1,6 +1,7 @@
 //! A simulated cluster of Raft nodes, with clients that propose and read.
 
 mod application;
+pub(crate) mod bridges;
 mod clients;
 #[path = "../../../examples/held.rs"]
 pub(crate) mod held;
@@ -134,6 +135,8 @@ fn agree<S: RaftStorage>(world: &World<Cluster<S>>) -> Result<(), String> {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Cluster<S> {
     power: Power,
+    /// `None` if it depends on the seed.
+    has_paxos_elections: Option<bool>,
     storage: PhantomData<fn() -> S>,
 }
 
@@ -149,6 +152,8 @@ enum Power {
     Hunted,
     /// Like [`Power::Hunted`], with a low limit for writes that are not durable.
     Cramped,
+    /// No entry that a candidate may lack is compacted.
+    Bridged,
 }
 
 /// Opens the storage of a simulated node.
@@ -198,7 +203,12 @@ impl Operation {
 
 impl<S: RaftStorage> Cluster<S> {
     const fn new(power: Power) -> Self {
-        Self { power, storage: PhantomData }
+        Self { power, has_paxos_elections: None, storage: PhantomData }
+    }
+
+    const fn with_paxos_elections(mut self, is_on: bool) -> Self {
+        self.has_paxos_elections = Some(is_on);
+        self
     }
 
     /// Returns the founding members. In clusters whose members change, the last of five nodes waits
@@ -230,11 +240,14 @@ impl<S: RaftStorage> Cluster<S> {
     fn config(&self, boot: &Boot<'_, Raft>) -> Config {
         let mut config = Config::new(boot.id());
         config.lease_reads = boot.tuning_number().is_multiple_of(3) || self.power == Power::Hunted;
+        config.paxos_elections =
+            self.has_paxos_elections.unwrap_or(boot.tuning_number() & PAXOS_ELECTIONS_BIT != 0);
         if let Some(random) = boot.tuning() {
             tighten(&mut config, random);
         }
         match self.power {
             Power::Good | Power::Churning | Power::Witnessed => {}
+            Power::Bridged => config.trailing_entries = u64::MAX,
             Power::Shaky => {
                 config.max_append_bytes = 1;
                 let start = Duration::from_millis(20 << (boot.tuning_number() % 4));
@@ -433,6 +446,9 @@ impl fmt::Display for At {
 /// The situations that must occur in the runs of every suite.
 const SEEN: [&str; 8] =
     ["done", "lost", "read", "leader", "truncation", "crash", "loss", "snapshot"];
+
+/// The bit of the tuning number that turns `paxos_elections` on. Lower bits decide other settings.
+const PAXOS_ELECTIONS_BIT: u64 = 1 << 16;
 
 /// The duration of the faults.
 const FAULTY: Duration = Duration::from_secs(20);

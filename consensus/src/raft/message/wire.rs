@@ -23,6 +23,10 @@
 //!   11  TimeoutNow      nothing
 //!   12  LogLost         from
 //!   13  Refill          to
+//!   14  Prepare         nothing
+//!   15  Promise         last index, last term
+//!   16  Pull            after index, after term
+//!   17  Pulled          previous index, previous term, count u32, entries
 //!
 //! meta                  last index, last term, writer, length u32 of the membership, membership
 //! ```
@@ -37,7 +41,7 @@ use quorate_core::{DecodeError, NodeId, Wire, take_bytes};
 
 use super::{Appended, Body, Message, ReadRequest, SnapshotMeta, VoteKind};
 use crate::entry::{decode_entries, encode_entries, encoded_bytes};
-use crate::{Index, LogId, Membership, Term};
+use crate::{Entry, Index, LogId, Membership, Term};
 
 impl Wire for Message {
     fn encode(&self, out: &mut BytesMut) {
@@ -91,12 +95,18 @@ impl Body {
             Self::TimeoutNow => (TIMEOUT_NOW, 0),
             Self::LogLost { .. } => (LOG_LOST, 0),
             Self::Refill { .. } => (REFILL, 0),
+            Self::Prepare => (PREPARE, 0),
+            Self::Promise { .. } => (PROMISE, 0),
+            Self::Pull { .. } => (PULL, 0),
+            Self::Pulled { .. } => (PULLED, 0),
         }
     }
 
     fn encoded_bytes_max(&self) -> usize {
         match self {
-            Self::Append { entries, .. } => 32 + encoded_bytes(entries),
+            Self::Append { entries, .. } | Self::Pulled { entries, .. } => {
+                32 + encoded_bytes(entries)
+            }
             Self::Install { data, .. } => 128 + data.len(),
             _ => 40,
         }
@@ -105,8 +115,10 @@ impl Body {
     fn encode(&self, out: &mut BytesMut) {
         let mut put = |numbers: &[u64]| numbers.iter().for_each(|it| out.put_u64_le(*it));
         match self {
-            Self::VoteRequest { last, .. } => put(&[last.index.0, last.term.0]),
-            Self::Vote { .. } | Self::TimeoutNow => {}
+            Self::VoteRequest { last, .. }
+            | Self::Promise { last }
+            | Self::Pull { after: last } => put(&[last.index.0, last.term.0]),
+            Self::Vote { .. } | Self::TimeoutNow | Self::Prepare => {}
             Self::Beat { round, commit_index, match_index, echo, confirmed } => {
                 put(&[*round, commit_index.0, match_index.0, *echo, *confirmed]);
             }
@@ -135,6 +147,10 @@ impl Body {
                 put(&[request.incarnation, request.counter, index.map_or(0, |index| index.0)]);
             }
             Self::LogLost { from: index } | Self::Refill { to: index } => put(&[index.0]),
+            Self::Pulled { previous, entries } => {
+                put(&[previous.index.0, previous.term.0]);
+                encode_entries(entries, out);
+            }
         }
     }
 
@@ -186,6 +202,13 @@ impl Body {
             TIMEOUT_NOW => Self::TimeoutNow,
             LOG_LOST => Self::LogLost { from: take_index(input)? },
             REFILL => Self::Refill { to: take_index(input)? },
+            PREPARE => Self::Prepare,
+            PROMISE => Self::Promise { last: take_log_id(input)? },
+            PULL => Self::Pull { after: take_log_id(input)? },
+            PULLED => {
+                let previous = take_log_id(input)?;
+                Self::Pulled { previous, entries: take_entries(previous, input)? }
+            }
             found => return Err(DecodeError::UnknownKind { field: "kind", found }),
         })
     }
@@ -194,10 +217,7 @@ impl Body {
         let round = input.try_get_u64_le()?;
         let previous = take_log_id(input)?;
         let commit_index = take_index(input)?;
-        let Some(first) = previous.index.0.checked_add(1) else {
-            return Err(DecodeError::OutOfRange { field: "index", found: previous.index.0 });
-        };
-        let entries = decode_entries(Index(first), input)?;
+        let entries = take_entries(previous, input)?;
         Ok(Self::Append { round, previous, commit_index, entries })
     }
 
@@ -242,6 +262,13 @@ fn take_log_id(input: &mut Bytes) -> Result<LogId, DecodeError> {
     Ok(LogId { term: Term(input.try_get_u64_le()?), index })
 }
 
+fn take_entries(previous: LogId, input: &mut Bytes) -> Result<Vec<Entry>, DecodeError> {
+    let Some(first) = previous.index.0.checked_add(1) else {
+        return Err(DecodeError::OutOfRange { field: "index", found: previous.index.0 });
+    };
+    decode_entries(Index(first), input)
+}
+
 fn take_request(input: &mut Bytes) -> Result<ReadRequest, DecodeError> {
     Ok(ReadRequest { incarnation: input.try_get_u64_le()?, counter: input.try_get_u64_le()? })
 }
@@ -262,6 +289,10 @@ const READ_REPLY: u8 = 10;
 const TIMEOUT_NOW: u8 = 11;
 const LOG_LOST: u8 = 12;
 const REFILL: u8 = 13;
+const PREPARE: u8 = 14;
+const PROMISE: u8 = 15;
+const PULL: u8 = 16;
+const PULLED: u8 = 17;
 
 const FLAG_FIRST: u16 = 1;
 const FLAG_SECOND: u16 = 2;

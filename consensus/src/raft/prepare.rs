@@ -1,0 +1,299 @@
+//! Elections by the rule of Paxos: a candidate whose log is behind takes a newer one from a voter.
+//!
+//! Source: Howard and Mortier, "Paxos vs Raft: Have we reached consensus on distributed consensus?"
+//! (2020).
+//!
+//! ```text
+//! candidate, log ends at 4@2                              voter, log ends at 6@3
+//!   pre-vote: a quorum answers, but refuses
+//!   one election timeout later: the same
+//!   enters term 4    Prepare --------------------------->   votes for the candidate
+//!                    <----------------- Promise last=6@3    once the vote is durable
+//!                    Pull after=4@2 -------------------->
+//!   replaces 4@2     <-- Pulled previous=3@1 [4@3 .. 6@3]
+//!   leads
+//! ```
+//!
+//! A promise is a vote with a condition: it counts once the log of the candidate is at least as new
+//! as that of the voter. The candidate counts by the membership in the log that it has by then. It
+//! therefore wins only where a candidate of Raft with the same log would win.
+//!
+//! The candidate may stop or crash after any part of the newer log. It cuts its own log only at an
+//! entry that the newer log lacks, and no such entry is committed, now or later.
+//!
+//! Snapshots are not pulled. A candidate that needs one does not lead.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use quorate_core::{Instant, NodeId};
+
+use super::replication::follows;
+use super::{Answer, Body, Campaign, HardState, Raft, Requester, State, VoteKind};
+use crate::{Entry, LogId, Tally, Term};
+
+/// The state of a candidate that has sent [`Body::Prepare`].
+#[derive(Clone, Debug, PartialEq)]
+pub(super) struct Prepare {
+    /// The nodes that were asked. Each is a voter in a membership that the log has or had.
+    voters: BTreeMap<NodeId, Voter>,
+    /// The last request for entries.
+    pull: Option<Pull>,
+    /// When the last request was sent.
+    asked_at: Instant,
+    /// The time after which unanswered requests are repeated. It doubles with each repetition, or
+    /// repeated answers would fill a slow link.
+    patience: Duration,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+struct Voter {
+    /// The end of its log, once it has promised.
+    last: Option<LogId>,
+    /// Whether it may have the entries that the candidate lacks, with their payloads.
+    is_source: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+struct Pull {
+    source: NodeId,
+    /// The last entry that may be in both logs.
+    after: LogId,
+}
+
+impl Raft {
+    /// Returns whether this node is a pre-candidate that a quorum has answered, with yes or no.
+    /// Voters that have a leader do not answer.
+    pub(super) fn has_pre_vote_answers(&self) -> bool {
+        let State::Campaign(Campaign { kind: VoteKind::PreVote, votes, .. }) = &self.state else {
+            return false;
+        };
+        self.memberships.tally(&|node| votes.get(&node).map(|_| true)) == Tally::Won
+    }
+
+    /// Starts an election in the next term, in which voters do not compare logs.
+    pub(super) fn start_prepare(&mut self) {
+        let patience = self.config.heartbeat_interval;
+        let prepare = Prepare { voters: BTreeMap::new(), pull: None, asked_at: self.now, patience };
+        if self.become_candidate(VoteKind::Vote, Some(Box::new(prepare))) {
+            self.ask_new_voters();
+        }
+    }
+
+    pub(super) fn handle_prepare(&mut self, from: NodeId) {
+        if self.hard_state.vote.is_some_and(|vote| vote != from) || !self.may_help_candidate() {
+            self.stats.ignored_candidates += 1;
+            return;
+        }
+        if self.hard_state.vote.is_none() {
+            self.set_hard_state(HardState { vote: Some(from), ..self.hard_state });
+            self.draw_election_at();
+        }
+        self.send_when_durable(from, Body::Promise { last: self.log.last() });
+    }
+
+    pub(super) fn handle_promise(&mut self, from: NodeId, last: LogId) {
+        let term = self.hard_state.term;
+        match self.prepare_mut().map(|prepare| prepare.voters.get_mut(&from)) {
+            Some(Some(voter)) if last.term < term => {
+                voter.last = Some(last);
+                self.count_promises();
+            }
+            Some(_) => self.stats.ignored_nonsense += 1,
+            None => self.stats.ignored_stale += 1,
+        }
+    }
+
+    /// Sends the candidate the entries after the last one that may be in both logs.
+    pub(super) fn handle_pull(&mut self, from: NodeId, after: LogId) {
+        if self.hard_state.vote != Some(from) || !self.may_help_candidate() {
+            self.stats.ignored_candidates += 1;
+            return;
+        }
+        let previous = self.log.last_at_or_before(after);
+        let last = self.log.last_index();
+        let is_compacted = after.index < previous.index || after.term < previous.term;
+        if is_compacted || previous.index == last {
+            self.send(from, Body::Pulled { previous, entries: Vec::new() });
+            return;
+        }
+        let first = previous.index.next();
+        let max_bytes = self.config.max_append_bytes;
+        let is_for_candidate = |it: &Requester| matches!(it, Requester::Candidate { .. });
+        if let Some(entries) = self.log.cached(first, last, max_bytes) {
+            self.send(from, Body::Pulled { previous, entries });
+        } else if self.fetches.values().any(is_for_candidate) {
+            // Repeated requests must not pile up in front of a slow disk.
+            self.stats.dropped_over_limit += 1;
+        } else {
+            let fetch = self.outputs.fetch(self.log.query(first, last, max_bytes));
+            let term = self.hard_state.term;
+            self.fetches.insert(fetch, Requester::Candidate { term, previous });
+        }
+    }
+
+    /// Sends the entries that storage returned for the candidate of `term`, if the log still has
+    /// them after `previous`.
+    pub(super) fn handle_fetched_pull(&mut self, term: Term, previous: LogId, answer: Answer) {
+        let Some(candidate) = self.hard_state.vote.filter(|_| term == self.hard_state.term) else {
+            return;
+        };
+        let has_previous = self.log.term_at(previous.index) == Some(previous.term);
+        let entries = match answer {
+            Answer::Entries(entries)
+                if has_previous && self.log.holds(previous.index.next(), &entries) =>
+            {
+                entries
+            }
+            Answer::Gone => Vec::new(),
+            Answer::Entries(_) | Answer::Snapshot { .. } | Answer::Unavailable => {
+                self.stats.ignored_answers += 1;
+                return;
+            }
+        };
+        self.send(candidate, Body::Pulled { previous, entries });
+    }
+
+    pub(super) fn handle_pulled(&mut self, from: NodeId, previous: LogId, entries: Vec<Entry>) {
+        let pull = self.prepare().and_then(|prepare| prepare.pull);
+        let Some(Pull { after, .. }) = pull.filter(|pull| pull.source == from) else {
+            self.stats.ignored_stale += 1;
+            return;
+        };
+        // This term has no leader yet, so it has no entries.
+        if !follows(previous, &entries, Term(self.hard_state.term.0 - 1)) {
+            self.stats.ignored_nonsense += 1;
+            return;
+        }
+        if entries.is_empty() {
+            if let Some(voter) = self.prepare_mut().and_then(|it| it.voters.get_mut(&from)) {
+                voter.is_source = false;
+            }
+            self.count_promises();
+            return;
+        }
+        let next = self.take_pulled(after, previous, entries);
+        // An answer that arrives twice must not cause two requests.
+        if next != after {
+            self.draw_election_at();
+            self.ask_new_voters();
+            self.count_promises();
+            if self.prepare().is_some_and(|prepare| prepare.pull == pull) {
+                self.send_pull(Pull { source: from, after: next });
+            }
+        }
+    }
+
+    /// Leads if a quorum has promised whose logs are not newer than that of this node. Otherwise
+    /// turns to the voter with the newest log.
+    pub(super) fn count_promises(&mut self) {
+        let State::Campaign(Campaign { prepare: Some(prepare), own_vote: None, .. }) = &self.state
+        else {
+            return;
+        };
+        let own_last = self.log.last();
+        let vote = |node| {
+            let last = prepare.voters.get(&node).and_then(|voter| voter.last);
+            Some(node == self.config.id || last.is_some_and(|last| last <= own_last))
+        };
+        let source = prepare.best_source(own_last);
+        if !self.may_lead() {
+            self.follow(None);
+        } else if self.memberships.tally(&vote) == Tally::Won {
+            self.lead_term();
+        } else if source != prepare.pull.map(|pull| pull.source) {
+            self.turn_to(source);
+        }
+    }
+
+    /// Returns when this candidate repeats its requests.
+    pub(super) fn repeat_at(&self) -> Option<Instant> {
+        self.prepare().map(|prepare| prepare.asked_at + prepare.patience)
+    }
+
+    /// Repeats the unanswered requests of a candidate, if that is due.
+    pub(super) fn repeat_requests(&mut self) {
+        let now = self.now;
+        let is_due = self.repeat_at().is_some_and(|at| at <= now);
+        let Some(prepare) = self.prepare_mut().filter(|_| is_due) else { return };
+        prepare.asked_at = now;
+        prepare.patience = prepare.patience.saturating_mul(2);
+        let pull = prepare.pull;
+        let silent = prepare.voters.iter().filter(|(_, voter)| voter.last.is_none());
+        for node in silent.map(|(node, _)| *node).collect::<Vec<_>>() {
+            self.send(node, Body::Prepare);
+        }
+        if let Some(Pull { source, after }) = pull {
+            self.send(source, Body::Pull { after });
+        }
+    }
+
+    /// Returns whether this node may promise, or send entries to a candidate. An entry of the
+    /// current term shows that the election is over.
+    fn may_help_candidate(&self) -> bool {
+        !self.hard_state.is_log_lost && self.log.last().term < self.hard_state.term
+    }
+
+    /// Writes `entries` if the log has `previous`. Returns the last entry that may now be in both
+    /// logs, which was `after` before.
+    fn take_pulled(&mut self, after: LogId, previous: LogId, entries: Vec<Entry>) -> LogId {
+        if self.log.term_at(previous.index) != Some(previous.term) {
+            return self.log.last_at_or_before(previous).min(after);
+        }
+        let before = self.log.last();
+        self.write_new(entries);
+        if self.log.last() == before { after } else { self.log.last() }
+    }
+
+    /// Sends `Prepare` to the voters of the current membership that were not asked yet.
+    fn ask_new_voters(&mut self) {
+        for node in self.other_voters() {
+            // A later membership may no longer name the witness, so its role is recorded now.
+            let is_source = !self.memberships.current().witnesses.contains(&node);
+            if let Some(prepare) = self.prepare_mut().filter(|it| !it.voters.contains_key(&node)) {
+                prepare.voters.insert(node, Voter { last: None, is_source });
+                self.send(node, Body::Prepare);
+            }
+        }
+    }
+
+    /// Begins to pull from `source`. Without one, only further promises can win the election.
+    fn turn_to(&mut self, source: Option<NodeId>) {
+        if let Some(source) = source {
+            self.send_pull(Pull { source, after: self.log.last() });
+        } else if let Some(prepare) = self.prepare_mut() {
+            prepare.pull = None;
+        }
+    }
+
+    fn send_pull(&mut self, pull: Pull) {
+        let now = self.now;
+        let patience = self.config.heartbeat_interval;
+        let Some(prepare) = self.prepare_mut() else { return };
+        prepare.pull = Some(pull);
+        prepare.asked_at = now;
+        prepare.patience = patience;
+        self.send(pull.source, Body::Pull { after: pull.after });
+    }
+
+    fn prepare(&self) -> Option<&Prepare> {
+        let State::Campaign(campaign) = &self.state else { return None };
+        campaign.prepare.as_deref()
+    }
+
+    fn prepare_mut(&mut self) -> Option<&mut Prepare> {
+        let State::Campaign(campaign) = &mut self.state else { return None };
+        campaign.prepare.as_deref_mut()
+    }
+}
+
+impl Prepare {
+    /// Returns the voter with the newest log that can be pulled, if that is newer than `own_last`.
+    /// Of equal logs, the one that is being pulled is preferred.
+    fn best_source(&self, own_last: LogId) -> Option<NodeId> {
+        let is_current = |node| self.pull.is_some_and(|pull| pull.source == node);
+        // `None < Some`, so voters that have not promised are left out.
+        let newer = self.voters.iter().filter(|(_, it)| it.is_source && Some(own_last) < it.last);
+        newer.max_by_key(|(node, voter)| (voter.last, is_current(**node))).map(|(node, _)| *node)
+    }
+}
