@@ -5,7 +5,7 @@ use std::time::Duration;
 use quorate_consensus::raft::Role;
 use quorate_consensus::{Index, NodeId};
 use quorate_core::SplitMix64;
-use quorate_sim::{Delay, FaultKind, Plan, Ratio, Violation, ViolationKind, World};
+use quorate_sim::{Delay, Draw, FaultKind, Plan, Ratio, Violation, ViolationKind, World};
 
 use super::hunts::{Played, acknowledged, change, leading, propose};
 use super::{Cluster, Operation, Power, RaftLaws, RaftStorage};
@@ -18,7 +18,7 @@ pub(crate) fn lasting<S: RaftStorage>(seed: u64, has_paxos_elections: bool) -> P
     plan.knobs.loss = Ratio::percent(2);
     let cluster = Cluster::<S>::new(Power::Bridged).with_paxos_elections(has_paxos_elections);
     let world = World::new(cluster, plan).with_law(RaftLaws::default());
-    let mut world = world.with_workload(Operation::draw);
+    let mut world = world.with_workload(write_or_read);
     let bridge = NodeId(1);
     for node in (2..=4).map(NodeId) {
         let kind = FaultKind::Bridge { node: bridge, half: vec![node] };
@@ -53,7 +53,7 @@ pub(crate) fn interrupted<S: RaftStorage>(seed: u64) -> Played<S> {
     plan.knobs.think = Duration::from_millis(40);
     plan.knobs.loss = Ratio::percent(5);
     let world = World::new(cluster, plan).with_law(RaftLaws::default());
-    let mut world = world.with_workload(Operation::draw);
+    let mut world = world.with_workload(write_or_read);
     let mut random = SplitMix64::new(seed);
     for _ in 0..ROUNDS {
         let bridge = draw_node(&mut random);
@@ -108,6 +108,15 @@ fn busy(seed: u64) -> Plan {
     plan.knobs.client_timeout = Duration::from_millis(200);
     plan.knobs.sync_latency = Delay::exponential(Duration::ZERO, Duration::from_millis(4));
     plan
+}
+
+/// Returns a proposal, or sometimes a read by lease. [`Operation::draw`] leaves proposals out of
+/// some runs.
+fn write_or_read(draw: &mut Draw) -> Operation {
+    match draw.below(4) {
+        0 => Operation::Read { by_lease: true },
+        _ => Operation::propose(draw.id()),
+    }
 }
 
 /// Leaves only the links between `bridge` and the nodes that do not lead.
