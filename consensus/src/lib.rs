@@ -15,5 +15,5 @@ pub use entry::{Entry, Index, LogId, Payload, Term};
 pub use membership::{Membership, Rule};
 pub use proposals::{Outcome, Proposals, TooMany};
 pub use quorate_core::{self, FetchId, Instant, NodeId, Protocol, WriteId};
-pub use quorum::{Flexible, Joint, Majority, Quorum, QuorumError, Tally};
+pub use quorum::{Flexible, Joint, Majority, Quorum, QuorumError, Tally, Zoned};
 pub use update_queue::{SendError, UpdateQueue, UpdateSender};

@@ -12,6 +12,7 @@
 mod flexible;
 mod joint;
 mod majority;
+mod zoned;
 
 use quorate_core::NodeId;
 use thiserror::Error;
@@ -21,6 +22,8 @@ use crate::Index;
 pub use flexible::Flexible;
 pub use joint::Joint;
 pub use majority::Majority;
+pub(crate) use zoned::Spread;
+pub use zoned::Zoned;
 
 /// A quorum system: every write quorum and every read quorum share a voter.
 ///
@@ -104,6 +107,15 @@ pub enum QuorumError {
     /// Two read quorums may have no common voter. A term could then have two leaders.
     #[error("two read quorums may be disjoint, and could elect two leaders in one term")]
     ReadsApart,
+    /// The voters are in fewer zones than a commit needs. Add a voter in another zone, or lower
+    /// the number. Witnesses and voters without a zone count for no zone.
+    #[error("min_zones is {min_zones}, but the number of zones with voters is {zones}")]
+    TooFewZones {
+        /// The number of zones that have voters.
+        zones: usize,
+        /// The number of zones that a commit needs.
+        min_zones: usize,
+    },
 }
 
 /// Returns the `count`-th greatest index that `voters` have reached. Allocates nothing for up to 16

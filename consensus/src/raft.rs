@@ -30,7 +30,8 @@
 //!
 //! The submodules of `raft` implement elections, replication, heartbeats (`beat`), commits, reads,
 //! snapshots, changes of members, transfers of leadership, recovery of damaged logs, failing disks
-//! and the compaction of records (`needed`). `prepare` has the elections of Multi-Paxos.
+//! and the compaction of records (`needed`). `prepare` has the elections of Multi-Paxos, and
+//! `zones` the commits in several zones.
 //!
 //! Proposals are not forwarded to the leader, and repeated proposals are not recognized.
 
@@ -56,6 +57,7 @@ mod rounds;
 mod snapshot;
 mod status;
 mod transfer;
+mod zones;
 
 use std::collections::{BTreeMap, VecDeque};
 

@@ -9,3 +9,4 @@ mod restarts;
 mod scripts;
 mod simulation;
 mod update_queue;
+mod zones;

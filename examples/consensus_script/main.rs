@@ -10,7 +10,7 @@
 //! `transfer`, `unreachable`, `change`, `leave`, `hold_deliveries`, `resume_deliveries`, `process`,
 //! `persist`, `deliver`, `drop`, `hold`, `release`, `stabilize`, `advance`, `timeout`, `partition`,
 //! `isolate`, `heal`, `crash`, `restart`, `damage`, `fill`, `free`, `answer`, `snapshot`,
-//! `compact`, `forget`, `state`, `reads`, `log`, `progress`. The scripts in
+//! `compact`, `forget`, `set_zones`, `state`, `reads`, `log`, `progress`. The scripts in
 //! `consensus/tests/scripts` have examples of all.
 
 mod change;

@@ -10,7 +10,7 @@ use quorate_consensus::{Instant, Membership, NodeId, Protocol as _};
 use quorate_core::{FetchId, Wire as _};
 
 use super::node::{Mail, Node};
-use super::words::{Words, duration, index, node_id, node_ids};
+use super::words::{Words, duration, index, node_id, node_ids, zones};
 use super::{change, tables};
 
 /// The output of a command, or the reason why it failed.
@@ -98,6 +98,12 @@ impl Story {
             "change" => {
                 let change = change::parse(words, raft.membership())?;
                 return Ok(format!("at {}\n", raft.change_membership(now, change)?));
+            }
+            "set_zones" => {
+                let named = words.key("zones").map(|text| zones(&text)).transpose()?;
+                let named = named.unwrap_or_else(|| node.config.zones.clone());
+                let min_zones = words.key("min_zones").ok_or("expected min_zones=2 or the like")?;
+                raft.set_zones(now, named, min_zones.parse()?)?;
             }
             "leave" => return Ok(format!("at {}\n", raft.leave_joint(now)?)),
             verb => return Err(format!("there is no command {verb}").into()),

@@ -1,7 +1,7 @@
 //! Parses a line of a script: a verb, followed by nodes, other words and `key=value` pairs.
 
 use std::cell::RefCell;
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::error::Error;
 use std::str::FromStr;
 use std::time::Duration;
@@ -179,6 +179,8 @@ fn set(config: &mut Config, key: &str, value: &str) -> Parsed<()> {
         "trailing_entries" => config.trailing_entries = number(value)?,
         "snapshot_chunk_bytes" => config.snapshot_chunk_bytes = number(value)?,
         "promote_max_lag" => config.promote_max_lag = number(value)?,
+        "zones" => config.zones = zones(value)?,
+        "min_zones" => config.min_zones = number(value)?,
         _ => return Err(format!("the configuration has no {key}").into()),
     }
     Ok(())
@@ -200,6 +202,15 @@ pub(super) fn node_id(text: impl AsRef<str>) -> Parsed<NodeId> {
 
 pub(super) fn node_ids(text: impl AsRef<str>) -> Parsed<Vec<NodeId>> {
     text.as_ref().split(',').map(node_id).collect()
+}
+
+/// Parses `n1,n2|n3`: the nodes of each zone.
+pub(super) fn zones(text: &str) -> Parsed<BTreeMap<NodeId, u32>> {
+    let mut zones = BTreeMap::new();
+    for (zone, nodes) in (1..).zip(text.split('|')) {
+        zones.extend(node_ids(nodes)?.into_iter().map(|node| (node, zone)));
+    }
+    Ok(zones)
 }
 
 /// Parses `150ms`, `2s` or `10us`.

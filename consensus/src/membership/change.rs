@@ -112,7 +112,8 @@ pub enum ChangeError {
         /// The greatest number of members.
         max: usize,
     },
-    /// The [`Rule`] of the cluster does not fit its new voters.
+    /// The [`Rule`] of the cluster does not fit its new voters, or they are in fewer than
+    /// [`min_zones`](crate::raft::Config::min_zones) zones.
     #[error(transparent)]
     Quorum(#[from] QuorumError),
 }

@@ -31,7 +31,8 @@ impl Raft {
         self.are_deliveries_held = false;
     }
 
-    /// Commits the entries that are durable on a quorum. Has an effect only in a leader.
+    /// Commits the entries that are durable on a quorum, and in enough zones. Has an effect only in
+    /// a leader.
     pub(super) fn commit(&mut self) {
         let State::Lead(lead) = &self.state else { return };
         if self.commit_index == self.log.last_index() {
@@ -39,10 +40,11 @@ impl Raft {
         }
         let own_index = self.log.durable_index();
         let id = self.config.id;
-        let index = self.memberships.committed(&|node| {
+        let reached = |node| {
             let matched = lead.peers.get(&node).map_or(Index::ZERO, |peer| peer.match_index);
             if node == id { own_index } else { matched }
-        });
+        };
+        let index = self.limit_to_zones(self.memberships.committed(&reached), &reached);
         let is_of_this_term = self.log.term_at(index) == Some(self.hard_state.term);
         if is_of_this_term && self.commit_index < index {
             self.commit_to(index);

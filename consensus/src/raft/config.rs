@@ -1,5 +1,6 @@
 //! The configuration of a node.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
 
@@ -105,6 +106,16 @@ pub struct Config {
     pub snapshot_chunk_bytes: usize,
     /// The number of entries that a node may lack when it becomes a voter. Default: 1024.
     pub promote_max_lag: u64,
+    /// The zone of each node, such as its data center. Default: empty. Witnesses, learners and
+    /// voters that are missing here count for no zone.
+    pub zones: BTreeMap<NodeId, u32>,
+    /// The number of [`zones`](Self::zones) that must have an entry, besides a quorum, before it is
+    /// committed. Default: 1, with which zones have no effect. With 2, committed entries survive
+    /// the loss of a zone, and each commit waits for a round trip to another zone.
+    ///
+    /// While too few zones answer, proposals wait until [`set_zones`](super::Raft::set_zones)
+    /// lowers the number. Elections need no zones. All nodes should have the same values.
+    pub min_zones: usize,
 }
 
 /// Why a [`Config`] or the founding members are invalid.
@@ -151,6 +162,10 @@ pub enum ConfigError {
     /// The founding members cannot form a quorum.
     #[error("the founding members cannot form a quorum")]
     Quorum(#[from] QuorumError),
+    /// [`Config::min_zones`] is above the number of zones, so no entry could be committed. The
+    /// numbers are in a [`QuorumError::TooFewZones`].
+    #[error(transparent)]
+    Zones(QuorumError),
 }
 
 impl Config {
@@ -182,6 +197,8 @@ impl Config {
             trailing_entries: 10_000,
             snapshot_chunk_bytes: 256 << 10,
             promote_max_lag: 1024,
+            zones: BTreeMap::new(),
+            min_zones: 1,
         }
     }
 
@@ -200,6 +217,7 @@ impl Config {
             ("max_outputs", self.max_outputs == 0),
             ("snapshot_after_bytes", self.snapshot_after_bytes == 0),
             ("snapshot_chunk_bytes", self.snapshot_chunk_bytes == 0),
+            ("min_zones", self.min_zones == 0),
         ];
         if let Some((field, _)) = limits.into_iter().find(|(_, is_zero)| *is_zero) {
             return Err(ConfigError::Zero { field });
@@ -219,7 +237,7 @@ impl Config {
                 heartbeat_interval: self.heartbeat_interval,
             });
         }
-        Ok(())
+        self.spread().check(self.zones.keys().copied()).map_err(ConfigError::Zones)
     }
 
     /// Returns the longest real time that may have passed while this node's clock advanced by

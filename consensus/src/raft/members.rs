@@ -128,6 +128,7 @@ impl Raft {
             return Err(ChangeError::InFlight { since: self.memberships.index() });
         }
         let after = change.apply(before)?;
+        self.config.check_zones(&after)?;
         let new = after.voters.difference(&before.voters);
         let lag = new.map(|node| self.lag_of(*node)).max().unwrap_or(0);
         if self.config.promote_max_lag < lag {
@@ -150,6 +151,7 @@ impl Raft {
             return Err(ChangeError::Unchanged);
         }
         let settled = current.settled();
+        self.config.check_zones(&settled)?;
         Ok(self.append_membership(settled))
     }
 

@@ -121,6 +121,7 @@ impl Raft {
         config.check()?;
         if !membership.is_empty() {
             membership.electorate()?;
+            config.check_zones(&membership).map_err(ConfigError::Zones)?;
             if !membership.contains(config.id) {
                 return Err(ConfigError::NotAMember { id: config.id });
             }

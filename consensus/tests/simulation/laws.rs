@@ -8,7 +8,7 @@ use quorate_consensus::{Entry, Index, LogId, NodeId, Payload, Term};
 use quorate_sim::{Law, Node, Nodes, OpId, Reply};
 
 use super::application::{Application, digest, state_of};
-use super::{At, Cluster, Operation, RaftStorage, offset};
+use super::{At, Cluster, Operation, RaftStorage, offset, zone_of};
 
 /// The global state of the cluster, which no single node knows.
 #[derive(Clone, Debug, Default)]
@@ -31,6 +31,10 @@ pub(crate) struct RaftLaws {
     acknowledged: Index,
     /// For each read, the greatest index that any client knew of when it began.
     known: BTreeMap<OpId, Index>,
+    /// The entries that were durable in each zone, with their payloads.
+    stored: BTreeSet<(LogId, u32)>,
+    /// The number of committed entries whose zones were checked.
+    checked_for_zones: usize,
     seen: BTreeSet<&'static str>,
 }
 
@@ -48,6 +52,10 @@ struct LastLog {
     start: Index,
     terms: Vec<Term>,
     commit_index: Index,
+    /// The zone that the log counts for. `None` in a witness, and if commits need no zones.
+    zone: Option<u32>,
+    /// The last entry that was added to `stored`.
+    last_stored: Index,
 }
 
 impl RaftLaws {
@@ -209,6 +217,49 @@ impl RaftLaws {
         Ok(())
     }
 
+    /// Records that the log of `node`, as of the last check, is durable up to `last`.
+    fn note_stored(&mut self, node: NodeId, last: Index) {
+        let log = self.logs.entry(node).or_default();
+        let Some(zone) = log.zone else { return };
+        let skipped = usize::try_from(log.start.distance_to(log.last_stored)).unwrap_or(usize::MAX);
+        let first = log.start.max(log.last_stored).next();
+        log.last_stored = log.last_stored.min(last);
+        for (index, &term) in (first.0..=last.0).map(Index).zip(log.terms.iter().skip(skipped)) {
+            self.stored.insert((LogId { term, index }, zone));
+            log.last_stored = index;
+        }
+    }
+
+    /// Records the whole last log of a crashed node. The node may have acknowledged any part of it
+    /// after the last check.
+    fn note_crash(&mut self, node: NodeId) {
+        self.note_stored(node, Index(u64::MAX));
+        self.logs.entry(node).or_default().last_stored = Index::ZERO;
+    }
+
+    /// An entry is durable in `min_zones` zones before it is committed.
+    fn check_zones<S: RaftStorage>(
+        &mut self,
+        nodes: &Nodes<Cluster<S>>,
+        min_zones: usize,
+    ) -> Result<(), String> {
+        while let Some(&Committed { term, .. }) = self.committed.get(self.checked_for_zones) {
+            self.checked_for_zones += 1;
+            let id = LogId { term, index: Index(self.checked_for_zones as u64) };
+            let count = |laws: &Self| laws.stored.range((id, 0)..=(id, u32::MAX)).count();
+            if count(self) < min_zones {
+                let is_down = |id: &&NodeId| nodes.iter().all(|node| node.id != **id);
+                nodes.ids().iter().filter(is_down).for_each(|node| self.note_crash(*node));
+            }
+            let zones = count(self);
+            if zones < min_zones {
+                return Err(format!("{id} is committed in {zones} of {min_zones} zones"));
+            }
+            self.seen.insert("zones");
+        }
+        Ok(())
+    }
+
     /// A snapshot has the state and the members as of its last entry.
     fn check_snapshot(&mut self, meta: &SnapshotMeta, state: &[u8]) -> Result<(), String> {
         self.seen.insert("snapshot");
@@ -247,6 +298,7 @@ impl<S: RaftStorage> Law<Cluster<S>> for RaftLaws {
     }
 
     fn booted(&mut self, node: &Node<Cluster<S>>) {
+        self.note_crash(node.id);
         self.logs.entry(node.id).or_default().commit_index = Index::ZERO;
     }
 
@@ -327,7 +379,11 @@ impl<S: RaftStorage> Law<Cluster<S>> for RaftLaws {
         Ok(())
     }
 
-    fn check(&mut self, _: &Nodes<Cluster<S>>, changed: &Node<Cluster<S>>) -> Result<(), String> {
+    fn check(
+        &mut self,
+        nodes: &Nodes<Cluster<S>>,
+        changed: &Node<Cluster<S>>,
+    ) -> Result<(), String> {
         let status = changed.core.status();
         let membership = changed.core.membership();
         if membership.is_joint() {
@@ -336,8 +392,16 @@ impl<S: RaftStorage> Law<Cluster<S>> for RaftLaws {
         if !membership.learners.is_empty() {
             self.seen.insert("learner");
         }
+        let has_zones = 1 < status.min_zones;
+        let counts = has_zones && !membership.witnesses.contains(&status.id);
+        self.logs.entry(status.id).or_default().zone = counts.then_some(zone_of(status.id));
+        // Entries may become durable and be compacted in one event, so this uses the previous log.
+        self.note_stored(status.id, status.durable_index);
         self.check_log(&changed.core, &status)?;
         self.check_commit(&changed.core, &status)?;
+        if has_zones {
+            self.check_zones(nodes, status.min_zones)?;
+        }
         self.check_leader(&changed.core, &status)
     }
 

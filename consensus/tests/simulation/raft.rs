@@ -237,11 +237,22 @@ impl<S: RaftStorage> Cluster<S> {
         entries.get(at).map(|entry| entry.index)
     }
 
+    /// Returns whether commits need both zones. They never do where writes must continue although
+    /// any minority has failed.
+    fn has_zones(&self, boot: &Boot<'_, Raft>) -> bool {
+        !matches!(self.power, Power::Shaky | Power::Cramped)
+            && boot.tuning_number() & ZONES_BIT != 0
+    }
+
     fn config(&self, boot: &Boot<'_, Raft>) -> Config {
         let mut config = Config::new(boot.id());
         config.lease_reads = boot.tuning_number().is_multiple_of(3) || self.power == Power::Hunted;
         config.paxos_elections =
             self.has_paxos_elections.unwrap_or(boot.tuning_number() & PAXOS_ELECTIONS_BIT != 0);
+        if self.has_zones(boot) {
+            config.zones = boot.ids().iter().map(|id| (*id, zone_of(*id))).collect();
+            config.min_zones = 2;
+        }
         if let Some(random) = boot.tuning() {
             tighten(&mut config, random);
         }
@@ -423,6 +434,11 @@ impl<S: RaftStorage> System for Cluster<S> {
     }
 }
 
+/// Returns the zone of a node. Nodes with odd ids are a majority of three, five or seven.
+const fn zone_of(id: NodeId) -> u32 {
+    (id.0 % 2) as u32
+}
+
 fn offset(index: Index) -> usize {
     usize::try_from(index.0 - 1).expect("a log fits memory")
 }
@@ -449,6 +465,9 @@ const SEEN: [&str; 8] =
 
 /// The bit of the tuning number that turns `paxos_elections` on. Lower bits decide other settings.
 const PAXOS_ELECTIONS_BIT: u64 = 1 << 16;
+
+/// The bit of the tuning number that turns zones on.
+const ZONES_BIT: u64 = 1 << 17;
 
 /// The duration of the faults.
 const FAULTY: Duration = Duration::from_secs(20);

@@ -1,0 +1,120 @@
+//! Quorums whose writes reach several zones, such as data centers.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use quorate_core::NodeId;
+
+use super::{Quorum, QuorumError};
+use crate::Index;
+
+/// The quorums of another system, where a write quorum also needs voters in `min_zones` zones.
+///
+/// With two zones, a committed entry survives the loss of one. Read quorums do not change, so they
+/// still share a voter with every write quorum.
+///
+/// ```
+/// use quorate_consensus::{Index, Majority, NodeId, Quorum as _, Zoned};
+///
+/// // n1 and n2 are in zone 1, and n3 is in zone 2.
+/// let zones = [(NodeId(1), 1), (NodeId(2), 1), (NodeId(3), 2)];
+/// let voters = Zoned::new(Majority::new((1..=3).map(NodeId))?, zones, 2)?;
+/// // A majority has entry 9, but zone 2 has only entry 3.
+/// let reached = |node| Index(if node == NodeId(3) { 3 } else { 9 });
+/// assert_eq!(voters.committed(&reached), Index(3));
+/// # Ok::<(), quorate_consensus::QuorumError>(())
+/// ```
+///
+/// # Invariants
+///
+/// - If `1 < min_zones`, the voters of `inner` are in at least `min_zones` zones.
+#[doc(alias = "data centers")]
+#[derive(Clone, Debug, Eq, PartialEq)]
+pub struct Zoned<Q> {
+    inner: Q,
+    zones: BTreeMap<NodeId, u32>,
+    min_zones: usize,
+}
+
+impl<Q: Quorum> Zoned<Q> {
+    /// Makes a quorum system from `inner`. `zones` has the zone of each voter; a voter without one
+    /// counts for no zone. If `min_zones` is 0 or 1, the quorums are those of `inner`.
+    ///
+    /// # Errors
+    ///
+    /// [`QuorumError::TooFewZones`] if the voters are in fewer than `min_zones` zones.
+    pub fn new(
+        inner: Q,
+        zones: impl IntoIterator<Item = (NodeId, u32)>,
+        min_zones: usize,
+    ) -> Result<Self, QuorumError> {
+        let zoned = Self { inner, zones: zones.into_iter().collect(), min_zones };
+        zoned.spread().check(zoned.voters().iter().copied())?;
+        Ok(zoned)
+    }
+
+    const fn spread(&self) -> Spread<'_> {
+        Spread { zones: &self.zones, min_zones: self.min_zones }
+    }
+}
+
+impl<Q: Quorum> Quorum for Zoned<Q> {
+    fn voters(&self) -> &[NodeId] {
+        self.inner.voters()
+    }
+
+    fn is_write_quorum(&self, has: &dyn Fn(NodeId) -> bool) -> bool {
+        let present = self.voters().iter().copied().filter(|voter| has(*voter));
+        self.inner.is_write_quorum(has) && self.spread().check(present).is_ok()
+    }
+
+    fn is_read_quorum(&self, has: &dyn Fn(NodeId) -> bool) -> bool {
+        self.inner.is_read_quorum(has)
+    }
+
+    fn reads_meet(&self) -> bool {
+        self.inner.reads_meet()
+    }
+
+    fn committed(&self, reached: &dyn Fn(NodeId) -> Index) -> Index {
+        self.spread().limit(self.inner.committed(reached), self.voters().iter().copied(), reached)
+    }
+}
+
+/// The rule that nodes are in at least `min_zones` zones. Any nodes are in one zone, even if they
+/// have none in `zones`.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Spread<'a> {
+    pub(crate) zones: &'a BTreeMap<NodeId, u32>,
+    pub(crate) min_zones: usize,
+}
+
+impl Spread<'_> {
+    /// Checks that `nodes` are in enough zones.
+    pub(crate) fn check(self, nodes: impl Iterator<Item = NodeId>) -> Result<(), QuorumError> {
+        let min_zones = self.min_zones;
+        let zones = nodes.filter_map(|node| self.zones.get(&node)).collect::<BTreeSet<_>>().len();
+        let is_enough = min_zones <= zones.max(1);
+        if is_enough { Ok(()) } else { Err(QuorumError::TooFewZones { zones, min_zones }) }
+    }
+
+    /// Returns the greatest index up to `index` that `nodes` in enough zones have reached.
+    pub(crate) fn limit(
+        self,
+        index: Index,
+        nodes: impl Iterator<Item = NodeId>,
+        reached: &dyn Fn(NodeId) -> Index,
+    ) -> Index {
+        if self.min_zones <= 1 {
+            return index;
+        }
+        let mut by_zone = BTreeMap::new();
+        for node in nodes {
+            let Some(zone) = self.zones.get(&node) else { continue };
+            let best = by_zone.entry(zone).or_insert(Index::ZERO);
+            *best = reached(node).max(*best);
+        }
+        let mut indexes: Vec<Index> = by_zone.into_values().collect();
+        indexes.sort_unstable_by(|a, b| b.cmp(a));
+        indexes.get(self.min_zones - 1).map_or(Index::ZERO, |spread| index.min(*spread))
+    }
+}

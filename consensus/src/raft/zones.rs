@@ -1,0 +1,70 @@
+//! Commits in several zones, such as data centers.
+//!
+//! ```text
+//! zone 1   n1  has 9     a majority has 7, but only zone 1 has entries after 3:
+//!          n2  has 7     with `min_zones` = 2, the commit index is 3
+//! zone 2   n3  has 3
+//! ```
+//!
+//! Zones only delay commits. Elections, rounds and leases use the quorums of the membership, so a
+//! cluster keeps its leader and its reads while a zone is gone.
+
+use std::collections::BTreeMap;
+
+use quorate_core::{Instant, NodeId};
+
+use super::{Config, ConfigError, Raft};
+use crate::quorum::Spread;
+use crate::{Index, Membership, QuorumError};
+
+impl Raft {
+    /// Replaces [`Config::zones`] and [`Config::min_zones`]. Use it to lower the number while a
+    /// zone is lost, and to name the zone of a new node before it becomes a voter. Entries that
+    /// waited only for a zone are committed at once.
+    ///
+    /// Call it at every node, because the next leader uses its own values. They are not stored: a
+    /// restart uses its `Config`. After the number was raised, earlier entries are in that many
+    /// zones once a later entry is committed.
+    ///
+    /// # Errors
+    ///
+    /// [`ConfigError::Zero`] if `min_zones` is 0, and [`ConfigError::Zones`] if `zones` has fewer
+    /// zones. A leader counts only the zones of its voters; other nodes may not know the present
+    /// voters. Nothing is then changed.
+    pub fn set_zones(
+        &mut self,
+        now: Instant,
+        zones: BTreeMap<NodeId, u32>,
+        min_zones: usize,
+    ) -> Result<(), ConfigError> {
+        self.observe(now);
+        let config = Config { zones, min_zones, ..self.config.clone() };
+        config.check()?;
+        if self.lead().is_some() {
+            config.check_zones(self.memberships.current()).map_err(ConfigError::Zones)?;
+        }
+        self.config = config;
+        self.commit();
+        Ok(())
+    }
+
+    /// Returns the greatest index up to `index` that voters in enough zones have reached. In a joint
+    /// state, the old voters count too.
+    pub(super) fn limit_to_zones(&self, index: Index, reached: &dyn Fn(NodeId) -> Index) -> Index {
+        let current = self.memberships.current();
+        let voters = current.voters.iter().chain(&current.outgoing).copied();
+        let with_payloads = voters.filter(|node| !current.witnesses.contains(node));
+        self.config.spread().limit(index, with_payloads, reached)
+    }
+}
+
+impl Config {
+    /// Checks that `membership` can commit entries, also after a joint state.
+    pub(super) fn check_zones(&self, membership: &Membership) -> Result<(), QuorumError> {
+        self.spread().check(membership.voters.difference(&membership.witnesses).copied())
+    }
+
+    pub(super) const fn spread(&self) -> Spread<'_> {
+        Spread { zones: &self.zones, min_zones: self.min_zones }
+    }
+}
