@@ -60,7 +60,7 @@ fn run(cluster: Cluster, picture: &Path) -> Result<Option<Duration>, Box<dyn Err
     Ok(has_committed.then_some(elapsed))
 }
 
-/// Commits a write without n1, and then leaves only the links of n1. Returns the index of the write.
+/// Commits a write without n1, and then leaves only the links of n1. Returns its index.
 fn break_network(world: &mut World<Cluster>) -> Result<Index, Box<dyn Error>> {
     let leader = NodeId(2);
     world.isolate(NodeId(1));

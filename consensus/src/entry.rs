@@ -106,12 +106,14 @@ impl Entry {
 
     /// Returns the size that counts towards limits: the payload, and 32 bytes for the entry itself.
     #[must_use]
+    #[inline]
     pub fn cost_bytes(&self) -> usize {
         ENTRY_COST_BYTES + self.payload_bytes()
     }
 
     /// Returns the size of the payload in bytes.
     #[must_use]
+    #[inline]
     pub fn payload_bytes(&self) -> usize {
         match &self.payload {
             Payload::Data(data) => data.len(),

@@ -240,6 +240,7 @@ impl Membership {
     }
 
     /// Returns the encoded size in bytes.
+    #[cold]
     pub(crate) fn wire_bytes(&self) -> usize {
         6 + self.lists().iter().map(|nodes| 2 + 8 * nodes.len()).sum::<usize>()
     }

@@ -121,6 +121,12 @@ pub enum QuorumError {
 /// Returns the `count`-th greatest index that `voters` have reached. Allocates nothing for up to 16
 /// voters.
 fn reached_by(count: usize, voters: &[NodeId], reached: &dyn Fn(NodeId) -> Index) -> Index {
+    if let (2, &[first, second, third]) = (count, voters) {
+        // The median, without sorting: most clusters have three voters.
+        let first = reached(first);
+        let second = reached(second);
+        return reached(third).clamp(first.min(second), first.max(second));
+    }
     let mut few = [Index::ZERO; FEW];
     let mut many = Vec::new();
     let indexes = if voters.len() <= FEW {

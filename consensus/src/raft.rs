@@ -65,6 +65,7 @@ use quorate_core::{FetchId, Instant, NodeId, Outputs, Protocol, SplitMix64, Writ
 
 use crate::{Index, LogId, Term};
 use disk::Disk;
+use election::Timeouts;
 use log::Log;
 use members::Memberships;
 use needed::Needed;
@@ -154,6 +155,7 @@ pub struct Raft {
     refill_to: Option<Index>,
     /// When this node campaigns, unless a leader contacts it first.
     election_at: Instant,
+    election_timeouts: Timeouts,
     memberships: Memberships,
     log: Log,
     /// The first entry that was not handed to storage yet; 0 if there is none.
@@ -193,7 +195,7 @@ pub struct Raft {
 #[derive(Clone, Debug, PartialEq)]
 enum State {
     Follower,
-    Campaign(Campaign),
+    Campaign(Box<Campaign>),
     Lead(Box<Lead>),
 }
 
@@ -208,7 +210,7 @@ struct Campaign {
     /// Whether a quorum answered its previous pre-vote, and no node has won an election since.
     was_refused: bool,
     /// Set if it collects promises instead of votes.
-    prepare: Option<Box<Prepare>>,
+    prepare: Option<Prepare>,
 }
 
 /// The state of a leader.
@@ -217,6 +219,8 @@ struct Lead {
     /// The index of its blank entry, which is the first entry of its term.
     first_index: Index,
     peers: BTreeMap<NodeId, Progress>,
+    /// Whether the last flush left entries unsent. Only then does an acknowledgement need a flush.
+    has_backlog: bool,
     rounds: Rounds,
     /// The read requests of followers that the next round will answer.
     read_requests: BTreeMap<NodeId, ReadRequest>,
@@ -333,6 +337,7 @@ impl Raft {
 
     /// Persists the new entries as one record, and sends one append to each follower and the
     /// waiting read requests.
+    #[inline(never)]
     fn flush(&mut self) {
         self.is_flush_due = false;
         self.persist_new_entries();
@@ -454,12 +459,12 @@ impl Protocol for Raft {
         if self.has_undelivered() && !self.outputs.is_ready() {
             self.deliver_next();
         }
-        let output = self.outputs.poll()?;
-        self.disk.handle_output(self.now, &output);
-        if let Output::Deliver(delivery) = &output {
-            self.handle_delivered(delivery);
+        let output = self.outputs.peek()?;
+        self.disk.handle_output(self.now, output);
+        if let Output::Deliver(delivery) = output {
+            self.last_delivered = commit::last_in(delivery).unwrap_or(self.last_delivered);
         }
-        Some(output)
+        self.outputs.poll()
     }
 
     fn poll_timeout(&self) -> Option<Instant> {

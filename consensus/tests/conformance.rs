@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use quorate_consensus::raft::{
     Appended, Body, Config, ConfigError, HardState, Message, Output, Raft, ReadRequest, Record,
-    Recovered, RestoreError, Role, SnapshotMeta, VoteKind,
+    Recovered, RestoreError, Role, SnapshotMeta, Stats, VoteKind,
 };
 use quorate_consensus::{
     Entry, Index, Instant, Joint, LogId, Majority, Membership, NodeId, Payload, Protocol as _,
@@ -134,6 +134,58 @@ fn a_leader_counts_replicas_only_for_entries_of_its_term() -> Result<(), AnyErro
         replies(&mut raft, NodeId(2), Message { term: Term(3), body });
         assert_eq!(raft.status().commit_index, Index(committed), "matched to {matched}");
     }
+    Ok(())
+}
+
+#[test]
+fn a_node_without_paxos_elections_ignores_and_counts_their_messages() -> Result<(), AnyError> {
+    let mut raft = restore([])?;
+    let id = LogId::default();
+    let pulled = Body::Pulled { previous: id, entries: vec![entry(1, 1)] };
+    for body in [Body::Prepare, Body::Promise { last: id }, Body::Pull { after: id }, pulled] {
+        assert_eq!(replies(&mut raft, NodeId(2), Message { term: Term(2), body }), []);
+    }
+    assert_eq!(raft.status().term, Term(0));
+    assert_eq!(raft.stats().ignored_candidates, 4);
+    Ok(())
+}
+
+#[test]
+fn a_candidate_ignores_and_counts_invalid_promises_and_entries() -> Result<(), AnyError> {
+    let mut config = Config::new(NodeId(3));
+    config.paxos_elections = true;
+    let now = Instant::default();
+    let mut raft = Raft::new(config, Membership::of((1..=3).map(NodeId)), 1, now)?;
+    let refusal = Message { term: Term(1), body: Body::Vote { is_pre_vote: true, granted: false } };
+    // The first refusal only tells the term.
+    for _ in 0..3 {
+        raft.campaign(now);
+        replies(&mut raft, NodeId(2), refusal.clone());
+    }
+    let term = Term(2);
+    let promise = |index, term| Body::Promise { last: entry(index, term).id() };
+    let pulled = |entry| Body::Pulled { previous: LogId::default(), entries: vec![entry] };
+    let sent = replies(&mut raft, NodeId(2), Message { term, body: promise(1, 1) });
+    assert_eq!(sent, [Body::Pull { after: LogId::default() }]);
+
+    let cases = [
+        (4, promise(0, 0), "a promise of a node that was not asked"),
+        (1, promise(1, 2), "a promise of a log with the term of the candidate"),
+        (1, pulled(entry(1, 1)), "entries from a node that was not asked for them"),
+        (2, pulled(entry(2, 1)), "entries after a gap"),
+        (2, pulled(entry(1, 2)), "entries with the term of the candidate"),
+        (2, Body::Pull { after: LogId::default() }, "a request of another candidate"),
+    ];
+    let ignored = |it: Stats| it.ignored_nonsense + it.ignored_stale + it.ignored_candidates;
+    for (from, body, case) in cases {
+        let before = raft.clone();
+        raft.handle_message(now, NodeId(from), Message { term, body });
+        assert_eq!(drain(&mut raft), [], "{case}");
+        assert_eq!(raft.status(), before.status(), "{case}");
+        assert_eq!(ignored(raft.stats()), ignored(before.stats()) + 1, "{case}");
+    }
+    replies(&mut raft, NodeId(2), Message { term, body: pulled(entry(1, 1)) });
+    assert_eq!(raft.status().role, Role::Leader);
     Ok(())
 }
 

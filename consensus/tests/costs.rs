@@ -112,6 +112,17 @@ fn many_entries_at_once_share_their_allocations() {
     assert!(counted.count_total < 6_400, "{counted:?}");
 }
 
+/// There are three records, three deliveries and two appends. Followers write the vectors that they
+/// receive.
+#[test]
+fn a_single_entry_costs_six_allocations() {
+    let mut trio = Trio::elect();
+    let payloads = [Bytes::from_static(&[7; 128])];
+    (0..1_000).for_each(|_| trio.commit(&payloads));
+    let counted = allocation_counter::measure(|| (0..100).for_each(|_| trio.commit(&payloads)));
+    assert!(counted.count_total <= 600, "{counted:?}");
+}
+
 #[test]
 fn no_payload_is_copied() {
     let mut trio = Trio::elect();

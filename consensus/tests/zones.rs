@@ -48,7 +48,8 @@ proptest! {
         let is_spread = |index| min_zones <= 1 || min_zones <= zones_with(index);
         let made = Zoned::new(majority.clone(), zones.clone(), min_zones);
         if !is_spread(0) {
-            prop_assert_eq!(made, Err(QuorumError::TooFewZones { zones: zones_with(0), min_zones }));
+            let zones = zones_with(0);
+            prop_assert_eq!(made, Err(QuorumError::TooFewZones { zones, min_zones }));
             return Ok(());
         }
         let zoned = made?;

@@ -7,6 +7,7 @@
 
 use quorate_core::Instant;
 
+use super::log::Batch;
 use super::{Answer, Delivery, Raft, Requester, State};
 use crate::{Entry, Index};
 
@@ -47,9 +48,9 @@ impl Raft {
         let index = self.limit_to_zones(self.memberships.committed(&reached), &reached);
         let is_of_this_term = self.log.term_at(index) == Some(self.hard_state.term);
         if is_of_this_term && self.commit_index < index {
-            self.commit_to(index);
             // Reads that wait for the first commit of the term can continue.
-            self.is_flush_due = true;
+            self.is_flush_due |= self.commit_index < lead.first_index || lead.has_backlog;
+            self.commit_to(index);
             if self.config.announce_commits && index == self.log.last_index() {
                 self.start_round();
             }
@@ -89,14 +90,15 @@ impl Raft {
     }
 
     /// Delivers the next entries from memory, or fetches them from storage.
+    #[inline(never)]
     pub(super) fn deliver_next(&mut self) {
         let from = self.last_queued.next();
         let last = self.commit_index;
         let max_bytes = self.config.max_append_bytes;
         if from <= self.log.start().index {
             self.fetch_snapshot_for_application();
-        } else if let Some(entries) = self.log.cached(from, last, max_bytes) {
-            self.deliver(entries);
+        } else if let Some(batch) = self.log.cached(from, last, max_bytes) {
+            self.deliver(batch);
         } else {
             self.is_fetching_deliveries = true;
             let fetch = self.outputs.fetch(self.log.query(from, last, max_bytes));
@@ -114,10 +116,11 @@ impl Raft {
             return; // They are fetched again later.
         }
         match (answer, snapshot) {
-            (Answer::Entries(entries), None)
+            (Answer::Entries(mut entries), None)
                 if self.log.holds(self.last_queued.next(), &entries) =>
             {
-                self.deliver(entries);
+                entries.retain(|entry| entry.index <= self.commit_index);
+                self.deliver(Batch::new(entries));
             }
             (Answer::Snapshot { data, last }, Some(requested)) => {
                 self.deliver_snapshot(requested, data, last);
@@ -129,30 +132,25 @@ impl Raft {
         }
     }
 
-    /// Records that the driver has taken `delivery`. Before that, the application cannot make a
-    /// snapshot with these entries.
-    pub(super) fn handle_delivered(&mut self, delivery: &Delivery) {
-        let last = match delivery {
-            Delivery::Committed(entries) => entries.last().map(|entry| entry.index),
-            Delivery::Snapshot { meta, last: true, .. } => Some(meta.last.index),
-            Delivery::Snapshot { .. } | Delivery::Read { .. } | Delivery::Transferred { .. } => {
-                None
-            }
-        };
-        self.last_delivered = last.unwrap_or(self.last_delivered);
-    }
-
-    fn deliver(&mut self, mut entries: Vec<Entry>) {
-        entries.retain(|entry| entry.index <= self.commit_index);
+    fn deliver(&mut self, Batch { entries, bytes }: Batch) {
         let Some(last) = entries.last().map(|entry| entry.index) else { return };
-        let bytes = entries.iter().map(Entry::cost_bytes).sum();
         if let State::Lead(lead) = &mut self.state {
-            let own = entries.iter().filter(|entry| lead.first_index <= entry.index);
-            lead.uncommitted_bytes -= own.map(Entry::cost_bytes).sum::<usize>();
+            let inherited = entries.iter().take_while(|entry| entry.index < lead.first_index);
+            lead.uncommitted_bytes -= bytes - inherited.map(Entry::cost_bytes).sum::<usize>();
         }
         self.last_queued = last;
         self.outputs.deliver(Delivery::Committed(entries));
         self.answer_reads();
         self.count_for_snapshot(bytes);
+    }
+}
+
+/// Returns the last entry that the application has after `delivery`, if that changes. The
+/// application can make a snapshot with this entry once the driver has taken the delivery.
+pub(super) fn last_in(delivery: &Delivery) -> Option<Index> {
+    match delivery {
+        Delivery::Committed(entries) => entries.last().map(|entry| entry.index),
+        Delivery::Snapshot { meta, last: true, .. } => Some(meta.last.index),
+        Delivery::Snapshot { .. } | Delivery::Read { .. } | Delivery::Transferred { .. } => None,
     }
 }

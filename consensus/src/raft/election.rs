@@ -5,6 +5,7 @@
 //! quorum: thesis, section 6.2.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::time::Duration;
 
 use quorate_core::{Instant, NodeId, WriteId};
@@ -12,8 +13,27 @@ use quorate_core::{Instant, NodeId, WriteId};
 use super::prepare::Prepare;
 use super::progress::Progress;
 use super::rounds::Rounds;
-use super::{Body, Campaign, Event, HardState, Lead, Raft, Record, State, VoteKind};
+use super::{Body, Campaign, Config, Event, HardState, Lead, Raft, Record, State, VoteKind};
 use crate::{Index, LogId, Payload, Tally, Term};
+
+/// The range of the election timeouts of this node, including the delay for its priority. Each
+/// message of a leader draws from it.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(super) struct Timeouts {
+    min_nanos: u64,
+    /// At least 1, because a valid range is not empty.
+    width_nanos: u64,
+}
+
+impl Timeouts {
+    pub(super) fn new(config: &Config) -> Self {
+        let nanos = |time: Duration| u64::try_from(time.as_nanos()).unwrap_or(u64::MAX);
+        let Range { start, end } = config.election_timeout;
+        let priority_delay = start.saturating_mul(u32::from(u8::MAX - config.priority)) / 255;
+        let min_nanos = nanos(start.saturating_add(priority_delay));
+        Self { min_nanos, width_nanos: nanos(end.saturating_sub(start)) }
+    }
+}
 
 impl Raft {
     /// Makes this node campaign now. Has no effect if the node leads already or may not lead.
@@ -55,13 +75,13 @@ impl Raft {
             return;
         }
         self.set_leader(None);
-        self.set_state(State::Campaign(Campaign {
+        self.set_state(State::Campaign(Box::new(Campaign {
             kind: VoteKind::PreVote,
             votes: BTreeMap::from([(self.config.id, true)]),
             own_vote: None,
             was_refused: self.has_pre_vote_answers(),
             prepare: None,
-        }));
+        })));
         self.request_votes(VoteKind::PreVote);
         self.count_votes();
     }
@@ -207,30 +227,23 @@ impl Raft {
     }
 
     pub(super) fn draw_election_at(&mut self) {
-        let timeout = &self.config.election_timeout;
-        let width = (timeout.end - timeout.start).as_nanos();
-        let width = u64::try_from(width).unwrap_or(u64::MAX);
-        let extra = Duration::from_nanos(self.random.below(width.max(1)));
-        let priority_delay = timeout.start * u32::from(u8::MAX - self.config.priority) / 255;
-        self.election_at = self.now + timeout.start + priority_delay + extra;
+        let Timeouts { min_nanos, width_nanos } = self.election_timeouts;
+        let nanos = min_nanos.saturating_add(self.random.below(width_nanos));
+        self.election_at = Instant::from_nanos(self.now.as_nanos().saturating_add(nanos));
     }
 
     /// Enters the next term, and votes for this node. Returns `false` if there is no next term.
-    pub(super) fn become_candidate(
-        &mut self,
-        kind: VoteKind,
-        prepare: Option<Box<Prepare>>,
-    ) -> bool {
+    pub(super) fn become_candidate(&mut self, kind: VoteKind, prepare: Option<Prepare>) -> bool {
         let Some(term) = self.hard_state.term.0.checked_add(1) else { return false };
         self.enter_term(Term(term), Some(self.config.id));
         self.draw_election_at();
-        self.set_state(State::Campaign(Campaign {
+        self.set_state(State::Campaign(Box::new(Campaign {
             kind,
             votes: BTreeMap::new(),
             own_vote: Some(self.hard_state_write),
             was_refused: false,
             prepare,
-        }));
+        })));
         true
     }
 
@@ -284,6 +297,7 @@ impl Raft {
         let lead = Lead {
             first_index: next_index,
             peers: peers.collect(),
+            has_backlog: false,
             rounds: Rounds::new(now),
             read_requests: BTreeMap::new(),
             lease_round: 1,

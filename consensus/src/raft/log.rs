@@ -9,6 +9,7 @@
 //! ```
 
 use std::collections::VecDeque;
+use std::ops::Range;
 
 use super::Query;
 use crate::{Entry, Index, LogId, Term};
@@ -31,6 +32,21 @@ pub(super) struct Log {
     cached: VecDeque<Entry>,
     /// The size of `cached`.
     cached_bytes: usize,
+}
+
+/// Consecutive entries, with their size, so that it is added up only once.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(super) struct Batch {
+    pub(super) entries: Vec<Entry>,
+    /// The sum of [`Entry::cost_bytes`].
+    pub(super) bytes: usize,
+}
+
+impl Batch {
+    pub(super) fn new(entries: Vec<Entry>) -> Self {
+        let bytes = entries.iter().map(Entry::cost_bytes).sum();
+        Self { entries, bytes }
+    }
 }
 
 impl Log {
@@ -79,10 +95,10 @@ impl Log {
         self.start.term == Term(0) && Index::ZERO < self.start.index
     }
 
+    #[inline]
     fn forget_first(&mut self) {
-        if let Some(entry) = self.cached.pop_front() {
-            self.cached_bytes -= entry.cost_bytes();
-        }
+        self.cached_bytes -= self.cached.front().map_or(0, Entry::cost_bytes);
+        self.cached.pop_front();
     }
 
     /// Returns the last entry that was dropped.
@@ -91,16 +107,37 @@ impl Log {
     }
 
     /// Appends an entry.
+    #[inline]
     pub(super) fn push(&mut self, entry: Entry) {
-        assert!(entry.index == self.last_index.next(), "{entry} after {}", self.last_index);
-        let last_term = self.last().term;
-        assert!(last_term <= entry.term, "{entry} after term {last_term}");
-        if last_term < entry.term {
-            self.terms.push((entry.index, entry.term));
-        }
-        self.last_index = entry.index;
+        self.advance(entry.id());
         self.cached_bytes += entry.cost_bytes();
         self.cached.push_back(entry);
+    }
+
+    /// Appends copies of the entries of `batch`.
+    pub(super) fn extend(&mut self, batch: &Batch) {
+        for entry in &batch.entries {
+            self.advance(entry.id());
+            self.cached.push_back(entry.clone());
+        }
+        self.cached_bytes += batch.bytes;
+    }
+
+    /// Makes `id` the last entry.
+    #[inline]
+    fn advance(&mut self, id: LogId) {
+        let last = self.last();
+        if id.term != last.term || id.index != last.index.next() {
+            self.begin_term(id);
+        }
+        self.last_index = id.index;
+    }
+
+    #[cold]
+    fn begin_term(&mut self, first: LogId) {
+        let last = self.last();
+        assert!(first.index == last.index.next() && last.term < first.term, "{first} after {last}");
+        self.terms.push((first.index, first.term));
     }
 
     /// Removes `from` and all later entries.
@@ -150,6 +187,9 @@ impl Log {
         if self.last_index < index || index < self.start.index {
             return None;
         }
+        if let Some(&(_, term)) = self.terms.last().filter(|(first, _)| *first <= index) {
+            return Some(term);
+        }
         let run = self.terms.partition_point(|(first, _)| *first <= index);
         Some(run.checked_sub(1).map_or(Term(0), |run| self.terms[run].1))
     }
@@ -171,7 +211,7 @@ impl Log {
 
     /// Returns the entries `from..=last`, limited to `max_bytes` but at least one. Returns `None`
     /// if the first one is not cached.
-    pub(super) fn cached(&self, from: Index, last: Index, max_bytes: usize) -> Option<Vec<Entry>> {
+    pub(super) fn cached(&self, from: Index, last: Index, max_bytes: usize) -> Option<Batch> {
         let first = self.first_cached();
         let last = last.min(self.last_index);
         if from < first || last < from {
@@ -179,17 +219,24 @@ impl Log {
         }
         let offset =
             |index| usize::try_from(first.distance_to(index)).expect("the value fits into memory");
-        let range = offset(from)..offset(last) + 1;
-        let mut left = max_bytes;
-        let fits = |entry: &&Entry| {
-            let rest = left.checked_sub(entry.cost_bytes());
-            left = rest.unwrap_or(0);
-            rest.is_some()
-        };
-        let count = self.cached.range(range.clone()).take_while(fits).count().max(1);
+        let start = offset(from);
+        if from == last {
+            return Some(Batch::new(vec![self.cached[start].clone()]));
+        }
         // Count first: the vector is then allocated once, with the right capacity.
-        let entries = self.cached.range(range.start..range.start + count).cloned().collect();
-        Some(entries)
+        let mut end = start;
+        let mut bytes = 0;
+        'count: for slice in self.slices(start..offset(last) + 1) {
+            for entry in slice {
+                let sum = bytes + entry.cost_bytes();
+                if max_bytes < sum && start < end {
+                    break 'count;
+                }
+                bytes = sum;
+                end += 1;
+            }
+        }
+        Some(Batch { entries: self.slices(start..end).concat(), bytes })
     }
 
     /// Returns the query for the entries `from..=last`, of which the first is not cached. Cached
@@ -205,6 +252,15 @@ impl Log {
             && entries.iter().zip(indexes).all(|(entry, index)| {
                 entry.index == index && self.term_at(index) == Some(entry.term)
             })
+    }
+
+    /// Returns a range of `cached`, which may wrap around the end of its buffer. Slices are
+    /// cheaper to walk and to copy than the iterator of the queue.
+    fn slices(&self, Range { start, end }: Range<usize>) -> [&[Entry]; 2] {
+        let (front, back) = self.cached.as_slices();
+        let split = front.len();
+        let in_back = start.saturating_sub(split)..end.saturating_sub(split);
+        [&front[start.min(split)..end.min(split)], &back[in_back]]
     }
 
     fn first_cached(&self) -> Index {
@@ -277,6 +333,27 @@ mod tests {
     }
 
     #[test]
+    fn a_batch_has_its_entries_and_their_size_wherever_the_cache_wraps_around() {
+        let entry = |index: u8| {
+            let payload = Payload::Data(vec![0; usize::from(index % 7)].into());
+            Entry { index: Index(index.into()), term: Term(1), payload }
+        };
+        let mut log = Log::default();
+        for last in 1..40_u8 {
+            log.push(entry(last));
+            log.handle_durable(log.last_index());
+            log.evict(200);
+            for from in last.saturating_sub(4).max(1)..=last {
+                let cached = |max_bytes| log.cached(Index(from.into()), Index(99), max_bytes);
+                for end in from..=last {
+                    let expect = Batch::new((from..=end).map(entry).collect());
+                    assert_eq!(cached(expect.bytes), Some(expect), "{from} to {end} of {last}");
+                }
+            }
+        }
+    }
+
+    #[test]
     fn only_durable_entries_are_evicted() {
         let mut log = Log::default();
         for index in 1..=4 {
@@ -287,7 +364,7 @@ mod tests {
         log.evict(0);
         assert_eq!(log.first_cached(), Index(3));
         let count = |from, last, max_bytes| {
-            log.cached(Index(from), Index(last), max_bytes).map(|entries| entries.len())
+            log.cached(Index(from), Index(last), max_bytes).map(|batch| batch.entries.len())
         };
         assert_eq!(count(2, 4, 1000), None);
         assert_eq!(count(3, 4, 0), Some(1));

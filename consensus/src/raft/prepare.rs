@@ -28,6 +28,7 @@ use std::time::Duration;
 
 use quorate_core::{Instant, NodeId};
 
+use super::log::Batch;
 use super::replication::follows;
 use super::{Answer, Body, Campaign, HardState, Raft, Requester, State, VoteKind};
 use crate::{Entry, LogId, Tally, Term};
@@ -65,17 +66,16 @@ impl Raft {
     /// Returns whether this node is a pre-candidate that a quorum has answered, with yes or no.
     /// Voters that have a leader do not answer.
     pub(super) fn has_pre_vote_answers(&self) -> bool {
-        let State::Campaign(Campaign { kind: VoteKind::PreVote, votes, .. }) = &self.state else {
-            return false;
-        };
-        self.memberships.tally(&|node| votes.get(&node).map(|_| true)) == Tally::Won
+        let State::Campaign(campaign) = &self.state else { return false };
+        let answer = |node| campaign.votes.get(&node).map(|_| true);
+        campaign.kind == VoteKind::PreVote && self.memberships.tally(&answer) == Tally::Won
     }
 
     /// Starts an election in the next term, in which voters do not compare logs.
     pub(super) fn start_prepare(&mut self) {
         let patience = self.config.heartbeat_interval;
         let prepare = Prepare { voters: BTreeMap::new(), pull: None, asked_at: self.now, patience };
-        if self.become_candidate(VoteKind::Vote, Some(Box::new(prepare))) {
+        if self.become_candidate(VoteKind::Vote, Some(prepare)) {
             self.ask_new_voters();
         }
     }
@@ -120,7 +120,7 @@ impl Raft {
         let first = previous.index.next();
         let max_bytes = self.config.max_append_bytes;
         let is_for_candidate = |it: &Requester| matches!(it, Requester::Candidate { .. });
-        if let Some(entries) = self.log.cached(first, last, max_bytes) {
+        if let Some(Batch { entries, .. }) = self.log.cached(first, last, max_bytes) {
             self.send(from, Body::Pulled { previous, entries });
         } else if self.fetches.values().any(is_for_candidate) {
             // Repeated requests must not pile up in front of a slow disk.
@@ -187,10 +187,8 @@ impl Raft {
     /// Leads if a quorum has promised whose logs are not newer than that of this node. Otherwise
     /// turns to the voter with the newest log.
     pub(super) fn count_promises(&mut self) {
-        let State::Campaign(Campaign { prepare: Some(prepare), own_vote: None, .. }) = &self.state
-        else {
-            return;
-        };
+        let State::Campaign(campaign) = &self.state else { return };
+        let Campaign { prepare: Some(prepare), own_vote: None, .. } = &**campaign else { return };
         let own_last = self.log.last();
         let vote = |node| {
             let last = prepare.voters.get(&node).and_then(|voter| voter.last);
@@ -278,12 +276,12 @@ impl Raft {
 
     fn prepare(&self) -> Option<&Prepare> {
         let State::Campaign(campaign) = &self.state else { return None };
-        campaign.prepare.as_deref()
+        campaign.prepare.as_ref()
     }
 
     fn prepare_mut(&mut self) -> Option<&mut Prepare> {
         let State::Campaign(campaign) = &mut self.state else { return None };
-        campaign.prepare.as_deref_mut()
+        campaign.prepare.as_mut()
     }
 }
 

@@ -8,10 +8,10 @@ use std::sync::Arc;
 
 use quorate_core::{NodeId, WriteId};
 
-use super::log::Log;
+use super::log::{Batch, Log};
 use super::progress::Progress;
 use super::{Answer, Appended, Body, Message, Raft, Record, Requester, State, Unpersisted};
-use crate::{Entry, Index, LogId, Payload, Term};
+use crate::{Entry, Index, LogId, Membership, Payload, Term};
 
 impl Raft {
     pub(super) fn handle_append(
@@ -66,7 +66,9 @@ impl Raft {
             entry.index <= last_index && self.log.term_at(entry.index) == Some(entry.term)
         };
         let known = entries.iter().take_while(|entry| is_known(entry)).count();
-        entries.drain(..known);
+        if 0 < known {
+            entries.drain(..known);
+        }
         let Some(first) = entries.first().map(|entry| entry.index) else { return true };
         if first <= self.commit_index {
             // Another entry is committed at this index, so the message is from a faulty leader.
@@ -78,17 +80,12 @@ impl Raft {
             return false;
         }
         self.truncate_suffix(first);
-        self.persist(entries.clone());
-        for entry in entries {
-            let membership = match &entry.payload {
-                Payload::Membership(membership) => Some(Arc::clone(membership)),
-                Payload::Data(_) | Payload::Blank => None,
-            };
-            let index = entry.index;
-            self.log.push(entry);
-            if let Some(membership) = membership {
-                self.take_membership(index, membership);
-            }
+        let batch = Batch::new(entries);
+        self.log.extend(&batch);
+        let memberships = memberships_in(&batch.entries);
+        self.persist(batch);
+        for (index, membership) in memberships {
+            self.take_membership(index, membership);
         }
         true
     }
@@ -106,7 +103,7 @@ impl Raft {
             Appended::Matched(_) if !is_expected => self.stats.ignored_stale += 1,
             Appended::Matched(index) if index <= last_index => {
                 peer.handle_matched(index, start);
-                self.is_flush_due = true;
+                self.is_flush_due |= self.lead().is_some_and(|lead| lead.has_backlog);
                 self.confirm_rounds();
                 self.commit();
                 self.promote();
@@ -144,9 +141,11 @@ impl Raft {
             return;
         }
         let max_bytes = self.config.max_append_bytes;
-        while let Some(entries) = self.log.cached(from, self.log.last_index(), max_bytes) {
-            from = Index(from.0 + entries.len() as u64);
-            self.persist(entries);
+        while from <= self.log.last_index()
+            && let Some(batch) = self.log.cached(from, self.log.last_index(), max_bytes)
+        {
+            from = Index(from.0 + batch.entries.len() as u64);
+            self.persist(batch);
         }
     }
 
@@ -158,8 +157,10 @@ impl Raft {
         };
         let round = lead.rounds.newest();
         let mut lacks_the_start = Vec::new();
+        lead.has_backlog = false;
         for (&node, peer) in &mut lead.peers {
             if peer.next_index <= log.start().index {
+                lead.has_backlog = true;
                 lacks_the_start.push(node);
                 continue;
             }
@@ -170,12 +171,12 @@ impl Raft {
                 let last = log.last_index();
                 // A follower that may have restarted gets an empty append even if it lacks nothing,
                 // because it does not know the commit index.
-                let entries = if last < from {
-                    Some(Vec::new())
+                let batch = if last < from {
+                    Some(Batch::default())
                 } else {
                     log.cached(from, last, config.max_append_bytes)
                 };
-                let Some(entries) = entries else {
+                let Some(batch) = batch else {
                     if !peer.is_fetching {
                         peer.is_fetching = true;
                         let fetch = outputs.fetch(log.query(from, last, config.max_append_bytes));
@@ -183,9 +184,10 @@ impl Raft {
                     }
                     break;
                 };
-                let body = append(peer, log, round, self.commit_index, entries);
+                let body = append(peer, log, round, self.commit_index, batch);
                 outputs.send(node, Message { term, body });
             }
+            lead.has_backlog |= peer.next_index <= log.last_index();
         }
         lacks_the_start.into_iter().for_each(|node| self.fetch_snapshot_for_peer(node));
     }
@@ -204,7 +206,7 @@ impl Raft {
                 if log.start().index < peer.next_index && log.holds(peer.next_index, &entries) =>
             {
                 if peer.is_ready(config) {
-                    let body = append(peer, log, round, self.commit_index, entries);
+                    let body = append(peer, log, round, self.commit_index, Batch::new(entries));
                     outputs.send(node, Message { term, body });
                 }
                 self.is_flush_due = true;
@@ -254,9 +256,8 @@ impl Raft {
         Some(peer)
     }
 
-    fn persist(&mut self, entries: Vec<Entry>) {
+    fn persist(&mut self, Batch { entries, bytes }: Batch) {
         let Some(last) = entries.last().map(|entry| entry.index) else { return };
-        let bytes = entries.iter().map(Entry::cost_bytes).sum();
         let write = self.outputs.persist(Record::Entries(entries));
         self.note_unpersisted(write, last, bytes);
     }
@@ -284,23 +285,36 @@ impl Raft {
     }
 }
 
-/// Makes an append with `entries`, and records in `peer` that it was sent.
+/// Returns the memberships in `entries`, with their indexes.
+fn memberships_in(entries: &[Entry]) -> Vec<(Index, Arc<Membership>)> {
+    let mut found = Vec::new();
+    for entry in entries {
+        if let Payload::Membership(membership) = &entry.payload {
+            found.push((entry.index, Arc::clone(membership)));
+        }
+    }
+    found
+}
+
+/// Makes an append with `batch`, and records in `peer` that it was sent.
 fn append(
     peer: &mut Progress,
     log: &Log,
     round: u64,
     commit_index: Index,
-    mut entries: Vec<Entry>,
+    mut batch: Batch,
 ) -> Body {
     if peer.is_witness {
-        for entry in entries.iter_mut().filter(|it| matches!(it.payload, Payload::Data(_))) {
+        for entry in batch.entries.iter_mut().filter(|it| matches!(it.payload, Payload::Data(_))) {
+            batch.bytes -= entry.payload_bytes();
             entry.payload = Payload::Blank;
         }
     }
+    let Batch { entries, bytes } = batch;
     let index = peer.next_index.previous();
     let term = log.term_at(index).expect("the entry before `next_index` is in the log");
     let last = entries.last().map_or(index, |last| last.index);
-    peer.handle_sent(last, entries.iter().map(Entry::cost_bytes).sum());
+    peer.handle_sent(last, bytes);
     Body::Append { round, previous: LogId { term, index }, commit_index, entries }
 }
 

@@ -8,6 +8,7 @@ use quorate_core::{Instant, Outputs, SplitMix64, WriteId};
 use thiserror::Error;
 
 use super::disk::Disk;
+use super::election::Timeouts;
 use super::log::Log;
 use super::members::Memberships;
 use super::needed::Needed;
@@ -225,6 +226,7 @@ impl Raft {
         let needed = Needed::after(log.last_index());
         let mut snapshots = Snapshots::new(snapshot, unfinished, config.snapshot_after_bytes);
         snapshots.entry_bytes = entry_bytes;
+        let election_timeouts = Timeouts::new(&config);
         let mut raft = Self {
             config,
             random: SplitMix64::new(seed),
@@ -238,6 +240,7 @@ impl Raft {
             received: Index::ZERO,
             refill_to: None,
             election_at: now,
+            election_timeouts,
             memberships,
             log,
             unsaved_from: Index::ZERO,

@@ -76,8 +76,8 @@ pub(super) struct Snapshots {
     pub(super) newest: SnapshotMeta,
     /// The write of its last piece.
     write: WriteId,
-    /// The snapshot that is being written.
-    unfinished: Option<Unfinished>,
+    /// The snapshot that is being written. Boxed because it is large and rare.
+    unfinished: Option<Box<Unfinished>>,
     /// The offset up to which `newest` was delivered to the application.
     handed_offset: u64,
     /// The size of the entries that were delivered since `newest`.
@@ -104,11 +104,8 @@ impl Snapshots {
         unfinished: Option<(SnapshotMeta, u64)>,
         due_bytes: usize,
     ) -> Self {
-        let unfinished = unfinished.map(|(meta, next_offset)| Unfinished {
-            meta,
-            next_offset,
-            is_own: false,
-            is_of_this_run: false,
+        let unfinished = unfinished.map(|(meta, next_offset)| {
+            Box::new(Unfinished { meta, next_offset, is_own: false, is_of_this_run: false })
         });
         let write = WriteId::default();
         Self { newest, write, unfinished, handed_offset: 0, entry_bytes: 0, due_bytes }
@@ -116,8 +113,8 @@ impl Snapshots {
 }
 
 impl Unfinished {
-    const fn new(meta: SnapshotMeta, is_own: bool) -> Self {
-        Self { meta, next_offset: 0, is_own, is_of_this_run: true }
+    fn new(meta: SnapshotMeta, is_own: bool) -> Box<Self> {
+        Box::new(Self { meta, next_offset: 0, is_own, is_of_this_run: true })
     }
 }
 
@@ -193,7 +190,7 @@ impl Raft {
         let write = self.outputs.persist(Record::SnapshotChunk { meta, offset, data, last });
         self.note_unpersisted(write, Index::ZERO, bytes);
         if last && let Some(unfinished) = self.snapshots.unfinished.take() {
-            let Unfinished { meta, is_of_this_run, .. } = unfinished;
+            let Unfinished { meta, is_of_this_run, .. } = *unfinished;
             let due_bytes = self.config.snapshot_after_bytes;
             self.snapshots = Snapshots { write, ..Snapshots::new(meta, None, due_bytes) };
             self.restart_log();

@@ -4,7 +4,7 @@ use std::fmt;
 
 use quorate_core::NodeId;
 
-use super::{Campaign, Raft, State, VoteKind};
+use super::{Raft, State, VoteKind};
 use crate::{Index, Term};
 
 /// The role of a node.
@@ -167,7 +167,9 @@ impl Raft {
     pub(super) const fn role(&self) -> Role {
         match &self.state {
             State::Follower => Role::Follower,
-            State::Campaign(Campaign { kind: VoteKind::PreVote, .. }) => Role::PreCandidate,
+            State::Campaign(campaign) if matches!(campaign.kind, VoteKind::PreVote) => {
+                Role::PreCandidate
+            }
             State::Campaign(_) => Role::Candidate,
             State::Lead(_) => Role::Leader,
         }

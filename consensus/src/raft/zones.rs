@@ -48,8 +48,8 @@ impl Raft {
         Ok(())
     }
 
-    /// Returns the greatest index up to `index` that voters in enough zones have reached. In a joint
-    /// state, the old voters count too.
+    /// Returns the greatest index up to `index` that voters in enough zones have reached. In a
+    /// joint state, the old voters count too.
     pub(super) fn limit_to_zones(&self, index: Index, reached: &dyn Fn(NodeId) -> Index) -> Index {
         let current = self.memberships.current();
         let voters = current.voters.iter().chain(&current.outgoing).copied();
