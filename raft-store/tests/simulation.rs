@@ -79,6 +79,17 @@ fn kv_nodes_keep_the_laws_of_raft_while_leaders_are_hunted() {
 }
 
 #[test]
+fn kv_nodes_keep_the_laws_of_raft_across_bridges() {
+    let name = "kv_nodes_keep_the_laws_of_raft_across_bridges";
+    let lasting = |seed| raft::bridges::lasting::<Node>(seed, true);
+    for run in [lasting, raft::bridges::interrupted] {
+        check_seeds(env!("CARGO_PKG_NAME"), name, 0..HUNTED_SEEDS, |seed| {
+            run(seed).map(World::into_trace)
+        });
+    }
+}
+
+#[test]
 fn a_hasty_driver_is_detected() {
     let caught = raft::shaky::<Node>("hasty").mistake(Mistake::Hasty).count_caught(0..SEEDS);
     println!("Hasty: {caught}");

@@ -247,8 +247,8 @@ impl<S: RaftStorage> Cluster<S> {
     fn config(&self, boot: &Boot<'_, Raft>) -> Config {
         let mut config = Config::new(boot.id());
         config.lease_reads = boot.tuning_number().is_multiple_of(3) || self.power == Power::Hunted;
-        config.paxos_elections =
-            self.has_paxos_elections.unwrap_or(boot.tuning_number() & PAXOS_ELECTIONS_BIT != 0);
+        let is_drawn = boot.tuning_number() & PAXOS_ELECTIONS_BIT != 0;
+        config.paxos_elections = self.has_paxos_elections.unwrap_or(is_drawn);
         if self.has_zones(boot) {
             config.zones = boot.ids().iter().map(|id| (*id, zone_of(*id))).collect();
             config.min_zones = 2;
