@@ -22,8 +22,8 @@ use crate::Index;
 pub use flexible::Flexible;
 pub use joint::Joint;
 pub use majority::Majority;
-pub(crate) use zoned::Spread;
 pub use zoned::Zoned;
+pub(crate) use zoned::check_spread;
 
 /// A quorum system: every write quorum and every read quorum share a voter.
 ///

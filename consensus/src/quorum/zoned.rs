@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use quorate_core::NodeId;
 
 use super::{Quorum, QuorumError};
-use crate::Index;
 
 /// The quorums of another system, where a write quorum also needs voters in `min_zones` zones.
 ///
@@ -47,13 +46,9 @@ impl<Q: Quorum> Zoned<Q> {
         zones: impl IntoIterator<Item = (NodeId, u32)>,
         min_zones: usize,
     ) -> Result<Self, QuorumError> {
-        let zoned = Self { inner, zones: zones.into_iter().collect(), min_zones };
-        zoned.spread().check(zoned.voters().iter().copied())?;
-        Ok(zoned)
-    }
-
-    const fn spread(&self) -> Spread<'_> {
-        Spread { zones: &self.zones, min_zones: self.min_zones }
+        let zones = zones.into_iter().collect();
+        check_spread(inner.voters().iter().copied(), &zones, min_zones)?;
+        Ok(Self { inner, zones, min_zones })
     }
 }
 
@@ -64,7 +59,8 @@ impl<Q: Quorum> Quorum for Zoned<Q> {
 
     fn is_write_quorum(&self, has: &dyn Fn(NodeId) -> bool) -> bool {
         let present = self.voters().iter().copied().filter(|voter| has(*voter));
-        self.inner.is_write_quorum(has) && self.spread().check(present).is_ok()
+        self.inner.is_write_quorum(has)
+            && check_spread(present, &self.zones, self.min_zones).is_ok()
     }
 
     fn is_read_quorum(&self, has: &dyn Fn(NodeId) -> bool) -> bool {
@@ -74,47 +70,16 @@ impl<Q: Quorum> Quorum for Zoned<Q> {
     fn reads_meet(&self) -> bool {
         self.inner.reads_meet()
     }
-
-    fn committed(&self, reached: &dyn Fn(NodeId) -> Index) -> Index {
-        self.spread().limit(self.inner.committed(reached), self.voters().iter().copied(), reached)
-    }
 }
 
-/// The rule that nodes are in at least `min_zones` zones. Any nodes are in one zone, even if they
+/// Checks that `nodes` are in at least `min_zones` zones. Any nodes are in one zone, even if they
 /// have none in `zones`.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Spread<'a> {
-    pub(crate) zones: &'a BTreeMap<NodeId, u32>,
-    pub(crate) min_zones: usize,
-}
-
-impl Spread<'_> {
-    /// Checks that `nodes` are in enough zones.
-    pub(crate) fn check(self, nodes: impl Iterator<Item = NodeId>) -> Result<(), QuorumError> {
-        let min_zones = self.min_zones;
-        let zones = nodes.filter_map(|node| self.zones.get(&node)).collect::<BTreeSet<_>>().len();
-        let is_enough = min_zones <= zones.max(1);
-        if is_enough { Ok(()) } else { Err(QuorumError::TooFewZones { zones, min_zones }) }
-    }
-
-    /// Returns the greatest index up to `index` that `nodes` in enough zones have reached.
-    pub(crate) fn limit(
-        self,
-        index: Index,
-        nodes: impl Iterator<Item = NodeId>,
-        reached: &dyn Fn(NodeId) -> Index,
-    ) -> Index {
-        if self.min_zones <= 1 {
-            return index;
-        }
-        let mut by_zone = BTreeMap::new();
-        for node in nodes {
-            let Some(zone) = self.zones.get(&node) else { continue };
-            let best = by_zone.entry(zone).or_insert(Index::ZERO);
-            *best = reached(node).max(*best);
-        }
-        let mut indexes: Vec<Index> = by_zone.into_values().collect();
-        indexes.sort_unstable_by(|a, b| b.cmp(a));
-        indexes.get(self.min_zones - 1).map_or(Index::ZERO, |spread| index.min(*spread))
-    }
+pub(crate) fn check_spread(
+    nodes: impl Iterator<Item = NodeId>,
+    zones: &BTreeMap<NodeId, u32>,
+    min_zones: usize,
+) -> Result<(), QuorumError> {
+    let zones = nodes.filter_map(|node| zones.get(&node)).collect::<BTreeSet<_>>().len();
+    let is_enough = min_zones <= zones.max(1);
+    if is_enough { Ok(()) } else { Err(QuorumError::TooFewZones { zones, min_zones }) }
 }

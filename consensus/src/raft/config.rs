@@ -8,6 +8,7 @@ use quorate_core::NodeId;
 use thiserror::Error;
 
 use crate::QuorumError;
+use crate::quorum::check_spread;
 
 /// The configuration of a [`Raft`](super::Raft) node. Make it with [`Config::new`], and change
 /// single fields.
@@ -237,7 +238,8 @@ impl Config {
                 heartbeat_interval: self.heartbeat_interval,
             });
         }
-        self.spread().check(self.zones.keys().copied()).map_err(ConfigError::Zones)
+        let nodes = self.zones.keys().copied();
+        check_spread(nodes, &self.zones, self.min_zones).map_err(ConfigError::Zones)
     }
 
     /// Returns the longest real time that may have passed while this node's clock advanced by

@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 use quorate_core::{Instant, NodeId};
 
 use super::{Config, ConfigError, Raft};
-use crate::quorum::Spread;
+use crate::quorum::check_spread;
 use crate::{Index, Membership, QuorumError};
 
 impl Raft {
@@ -51,20 +51,28 @@ impl Raft {
     /// Returns the greatest index up to `index` that voters in enough zones have reached. In a
     /// joint state, the old voters count too.
     pub(super) fn limit_to_zones(&self, index: Index, reached: &dyn Fn(NodeId) -> Index) -> Index {
+        let Config { zones, min_zones, .. } = &self.config;
+        if *min_zones <= 1 {
+            return index;
+        }
         let current = self.memberships.current();
         let voters = current.voters.iter().chain(&current.outgoing).copied();
-        let with_payloads = voters.filter(|node| !current.witnesses.contains(node));
-        self.config.spread().limit(index, with_payloads, reached)
+        let mut by_zone = BTreeMap::new();
+        for node in voters.filter(|node| !current.witnesses.contains(node)) {
+            let Some(zone) = zones.get(&node) else { continue };
+            let best = by_zone.entry(zone).or_insert(Index::ZERO);
+            *best = reached(node).max(*best);
+        }
+        let mut indexes: Vec<Index> = by_zone.into_values().collect();
+        indexes.sort_unstable_by(|a, b| b.cmp(a));
+        indexes.get(min_zones - 1).map_or(Index::ZERO, |spread| index.min(*spread))
     }
 }
 
 impl Config {
     /// Checks that `membership` can commit entries, also after a joint state.
     pub(super) fn check_zones(&self, membership: &Membership) -> Result<(), QuorumError> {
-        self.spread().check(membership.voters.difference(&membership.witnesses).copied())
-    }
-
-    pub(super) const fn spread(&self) -> Spread<'_> {
-        Spread { zones: &self.zones, min_zones: self.min_zones }
+        let with_payloads = membership.voters.difference(&membership.witnesses).copied();
+        check_spread(with_payloads, &self.zones, self.min_zones)
     }
 }
