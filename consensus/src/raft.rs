@@ -254,7 +254,7 @@ enum Requester {
     /// A follower of this node, which led in `term`.
     Peer { node: NodeId, term: Term, snapshot: Option<(LogId, u64)> },
     /// The candidate that this node voted for in `term`. It pulls the entries after `previous`.
-    Candidate { term: Term, previous: LogId },
+    Candidate { node: NodeId, term: Term, previous: LogId },
     /// The application.
     Application { snapshot: Option<(LogId, u64)> },
 }
@@ -416,8 +416,9 @@ impl Protocol for Raft {
             .unwrap_or_else(|| panic!("fetch {fetch} was never requested, or was answered already"))
         {
             Requester::Application { snapshot } => self.handle_fetched_deliveries(snapshot, answer),
-            Requester::Candidate { term, previous } => {
-                self.handle_fetched_pull(term, previous, answer);
+            Requester::Candidate { term, .. } if term != self.hard_state.term => {}
+            Requester::Candidate { node, previous, .. } => {
+                self.handle_fetched_pull(node, previous, answer);
             }
             Requester::Peer { term, .. } if term != self.hard_state.term => {}
             Requester::Peer { node, snapshot: Some(requested), .. } => {

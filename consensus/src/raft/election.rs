@@ -249,10 +249,9 @@ impl Raft {
 
     /// Starts an election in the next term.
     pub(super) fn start_election(&mut self, kind: VoteKind) {
-        if !self.become_candidate(kind, None) {
-            return;
+        if self.become_candidate(kind, None) {
+            self.request_votes(kind);
         }
-        self.request_votes(kind);
     }
 
     fn request_votes(&mut self, kind: VoteKind) {
@@ -264,12 +263,9 @@ impl Raft {
 
     fn count_votes(&mut self) {
         let State::Campaign(campaign) = &self.state else { return };
-        if campaign.prepare.is_some() {
-            self.count_promises();
-            return;
-        }
         let is_pre_vote = campaign.kind == VoteKind::PreVote;
         match self.memberships.tally(&|node| campaign.votes.get(&node).copied()) {
+            _ if campaign.prepare.is_some() => self.count_promises(),
             Tally::Won if is_pre_vote => self.start_election(VoteKind::Vote),
             Tally::Won => self.lead_term(),
             // After the first refusal, nodes with newer logs have an election timeout to win.

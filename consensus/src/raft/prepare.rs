@@ -75,9 +75,8 @@ impl Raft {
     pub(super) fn start_prepare(&mut self) {
         let patience = self.config.heartbeat_interval;
         let prepare = Prepare { voters: BTreeMap::new(), pull: None, asked_at: self.now, patience };
-        if self.become_candidate(VoteKind::Vote, Some(prepare)) {
-            self.ask_new_voters();
-        }
+        self.become_candidate(VoteKind::Vote, Some(prepare));
+        self.ask_new_voters();
     }
 
     pub(super) fn handle_prepare(&mut self, from: NodeId) {
@@ -113,14 +112,12 @@ impl Raft {
         let previous = self.log.last_at_or_before(after);
         let last = self.log.last_index();
         let is_compacted = after.index < previous.index || after.term < previous.term;
-        if is_compacted || previous.index == last {
-            self.send(from, Body::Pulled { previous, entries: Vec::new() });
-            return;
-        }
         let first = previous.index.next();
         let max_bytes = self.config.max_append_bytes;
         let is_for_candidate = |it: &Requester| matches!(it, Requester::Candidate { .. });
-        if let Some(Batch { entries, .. }) = self.log.cached(first, last, max_bytes) {
+        if is_compacted || previous.index == last {
+            self.send(from, Body::Pulled { previous, entries: Vec::new() });
+        } else if let Some(Batch { entries, .. }) = self.log.cached(first, last, max_bytes) {
             self.send(from, Body::Pulled { previous, entries });
         } else if self.fetches.values().any(is_for_candidate) {
             // Repeated requests must not pile up in front of a slow disk.
@@ -128,30 +125,24 @@ impl Raft {
         } else {
             let fetch = self.outputs.fetch(self.log.query(first, last, max_bytes));
             let term = self.hard_state.term;
-            self.fetches.insert(fetch, Requester::Candidate { term, previous });
+            self.fetches.insert(fetch, Requester::Candidate { node: from, term, previous });
         }
     }
 
-    /// Sends the entries that storage returned for the candidate of `term`, if the log still has
-    /// them after `previous`.
-    pub(super) fn handle_fetched_pull(&mut self, term: Term, previous: LogId, answer: Answer) {
-        let Some(candidate) = self.hard_state.vote.filter(|_| term == self.hard_state.term) else {
-            return;
-        };
+    /// Sends the candidate `node` the entries that storage returned, if the log still has them
+    /// after `previous`.
+    pub(super) fn handle_fetched_pull(&mut self, node: NodeId, previous: LogId, answer: Answer) {
         let has_previous = self.log.term_at(previous.index) == Some(previous.term);
-        let entries = match answer {
-            Answer::Entries(entries)
-                if has_previous && self.log.holds(previous.index.next(), &entries) =>
-            {
-                entries
+        let first = previous.index.next();
+        match answer {
+            Answer::Entries(entries) if has_previous && self.log.holds(first, &entries) => {
+                self.send(node, Body::Pulled { previous, entries });
             }
-            Answer::Gone => Vec::new(),
+            Answer::Gone => self.send(node, Body::Pulled { previous, entries: Vec::new() }),
             Answer::Entries(_) | Answer::Snapshot { .. } | Answer::Unavailable => {
                 self.stats.ignored_answers += 1;
-                return;
             }
-        };
-        self.send(candidate, Body::Pulled { previous, entries });
+        }
     }
 
     pub(super) fn handle_pulled(&mut self, from: NodeId, previous: LogId, entries: Vec<Entry>) {
@@ -179,7 +170,7 @@ impl Raft {
             self.ask_new_voters();
             self.count_promises();
             if self.prepare().is_some_and(|prepare| prepare.pull == pull) {
-                self.send_pull(Pull { source: from, after: next });
+                self.set_pull(Some(Pull { source: from, after: next }));
             }
         }
     }
@@ -200,7 +191,7 @@ impl Raft {
         } else if self.memberships.tally(&vote) == Tally::Won {
             self.lead_term();
         } else if source != prepare.pull.map(|pull| pull.source) {
-            self.turn_to(source);
+            self.set_pull(source.map(|source| Pull { source, after: own_last }));
         }
     }
 
@@ -255,23 +246,17 @@ impl Raft {
         }
     }
 
-    /// Begins to pull from `source`. Without one, only further promises can win the election.
-    fn turn_to(&mut self, source: Option<NodeId>) {
-        if let Some(source) = source {
-            self.send_pull(Pull { source, after: self.log.last() });
-        } else if let Some(prepare) = self.prepare_mut() {
-            prepare.pull = None;
-        }
-    }
-
-    fn send_pull(&mut self, pull: Pull) {
+    /// Sends `pull`, which replaces the last request for entries. With `None`, only further
+    /// promises can win the election.
+    fn set_pull(&mut self, pull: Option<Pull>) {
         let now = self.now;
         let patience = self.config.heartbeat_interval;
         let Some(prepare) = self.prepare_mut() else { return };
-        prepare.pull = Some(pull);
+        prepare.pull = pull;
+        let Some(Pull { source, after }) = pull else { return };
         prepare.asked_at = now;
         prepare.patience = patience;
-        self.send(pull.source, Body::Pull { after: pull.after });
+        self.send(source, Body::Pull { after });
     }
 
     fn prepare(&self) -> Option<&Prepare> {
