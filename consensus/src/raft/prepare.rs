@@ -19,7 +19,12 @@
 //! therefore wins only where a candidate of Raft with the same log would win.
 //!
 //! The candidate may stop or crash after any part of the newer log. It cuts its own log only at an
-//! entry that the newer log lacks, and no such entry is committed, now or later.
+//! entry that the newer log lacks. No commit depends on that copy: a leader counts replicas only of
+//! entries of its own term, and once a quorum has such an entry, every newer log has it too.
+//!
+//! A newer log may still lack an entry that was committed together with a later one (Raft,
+//! Figure 8). If the candidate knows of that commit, it does not use this log. Otherwise it cuts
+//! the entry. In both cases, every quorum has a voter with an even newer log, which has the entry.
 //!
 //! Snapshots are not pulled. A candidate that needs one does not lead.
 
@@ -156,7 +161,10 @@ impl Raft {
             self.stats.ignored_nonsense += 1;
             return;
         }
-        if entries.is_empty() {
+        // If the source had all committed entries, `previous` would be the last one or a later one.
+        let lacks_committed = previous.index < self.commit_index
+            || Some(previous.term) < self.log.term_at(self.commit_index);
+        if entries.is_empty() || lacks_committed {
             if let Some(voter) = self.prepare_mut().and_then(|it| it.voters.get_mut(&from)) {
                 voter.is_source = false;
             }
