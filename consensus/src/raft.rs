@@ -30,7 +30,8 @@
 //!
 //! The submodules of `raft` implement elections, replication, heartbeats (`beat`), commits, reads,
 //! snapshots, changes of members, transfers of leadership, recovery of damaged logs, failing disks
-//! and the compaction of records (`needed`).
+//! and the compaction of records (`needed`). `prepare` has the elections of Multi-Paxos, and
+//! `zones` the commits in several zones.
 //!
 //! Proposals are not forwarded to the leader, and repeated proposals are not recognized.
 
@@ -44,6 +45,7 @@ mod members;
 mod message;
 mod needed;
 mod output;
+mod prepare;
 mod progress;
 mod propose;
 mod read;
@@ -55,6 +57,7 @@ mod rounds;
 mod snapshot;
 mod status;
 mod transfer;
+mod zones;
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -62,9 +65,11 @@ use quorate_core::{FetchId, Instant, NodeId, Outputs, Protocol, SplitMix64, Writ
 
 use crate::{Index, LogId, Term};
 use disk::Disk;
+use election::Timeouts;
 use log::Log;
 use members::Memberships;
 use needed::Needed;
+use prepare::Prepare;
 use progress::Progress;
 use read::Reads;
 use rounds::{Freshness, Rounds};
@@ -150,6 +155,7 @@ pub struct Raft {
     refill_to: Option<Index>,
     /// When this node campaigns, unless a leader contacts it first.
     election_at: Instant,
+    election_timeouts: Timeouts,
     memberships: Memberships,
     log: Log,
     /// The first entry that was not handed to storage yet; 0 if there is none.
@@ -189,7 +195,7 @@ pub struct Raft {
 #[derive(Clone, Debug, PartialEq)]
 enum State {
     Follower,
-    Campaign(Campaign),
+    Campaign(Box<Campaign>),
     Lead(Box<Lead>),
 }
 
@@ -201,6 +207,10 @@ struct Campaign {
     votes: BTreeMap<NodeId, bool>,
     /// The write of its own vote, which counts once it is durable.
     own_vote: Option<WriteId>,
+    /// Whether a quorum answered its previous pre-vote, and no node has won an election since.
+    was_refused: bool,
+    /// Set if it collects promises instead of votes.
+    prepare: Option<Prepare>,
 }
 
 /// The state of a leader.
@@ -209,6 +219,8 @@ struct Lead {
     /// The index of its blank entry, which is the first entry of its term.
     first_index: Index,
     peers: BTreeMap<NodeId, Progress>,
+    /// Whether the last flush left entries unsent. Only then does an acknowledgement need a flush.
+    has_backlog: bool,
     rounds: Rounds,
     /// The read requests of followers that the next round will answer.
     read_requests: BTreeMap<NodeId, ReadRequest>,
@@ -241,6 +253,8 @@ struct Unpersisted {
 enum Requester {
     /// A follower of this node, which led in `term`.
     Peer { node: NodeId, term: Term, snapshot: Option<(LogId, u64)> },
+    /// The candidate that this node voted for in `term`. It pulls the entries after `previous`.
+    Candidate { node: NodeId, term: Term, previous: LogId },
     /// The application.
     Application { snapshot: Option<(LogId, u64)> },
 }
@@ -314,11 +328,16 @@ impl Raft {
             Body::TimeoutNow => self.handle_timeout_now(from),
             Body::LogLost { from: lost } => self.handle_log_lost(from, lost),
             Body::Refill { to } => self.handle_refill(from, to),
+            Body::Prepare => self.handle_prepare(from),
+            Body::Promise { last } => self.handle_promise(from, last),
+            Body::Pull { after } => self.handle_pull(from, after),
+            Body::Pulled { previous, entries } => self.handle_pulled(from, previous, entries),
         }
     }
 
     /// Persists the new entries as one record, and sends one append to each follower and the
     /// waiting read requests.
+    #[inline(never)]
     fn flush(&mut self) {
         self.is_flush_due = false;
         self.persist_new_entries();
@@ -333,6 +352,7 @@ impl Raft {
         let is_from_candidate_or_leader = matches!(
             body,
             Body::VoteRequest { .. }
+                | Body::Prepare
                 | Body::Beat { .. }
                 | Body::Append { .. }
                 | Body::Install { .. }
@@ -359,7 +379,7 @@ impl Protocol for Raft {
             self.stats.dropped_over_limit += 1;
         } else if term < self.hard_state.term {
             self.reply_to_stale(from, &body);
-        } else if matches!(body, Body::VoteRequest { kind, .. } if self.ignores(from, kind)) {
+        } else if self.ignores_campaign(from, &body) {
             self.stats.ignored_candidates += 1;
         } else {
             if is_later {
@@ -396,6 +416,10 @@ impl Protocol for Raft {
             .unwrap_or_else(|| panic!("fetch {fetch} was never requested, or was answered already"))
         {
             Requester::Application { snapshot } => self.handle_fetched_deliveries(snapshot, answer),
+            Requester::Candidate { term, .. } if term != self.hard_state.term => {}
+            Requester::Candidate { node, previous, .. } => {
+                self.handle_fetched_pull(node, previous, answer);
+            }
             Requester::Peer { term, .. } if term != self.hard_state.term => {}
             Requester::Peer { node, snapshot: Some(requested), .. } => {
                 self.handle_fetched_piece(node, requested, answer);
@@ -416,7 +440,7 @@ impl Protocol for Raft {
             State::Follower | State::Campaign(_) if self.election_at <= self.now => {
                 self.start_campaign();
             }
-            State::Follower | State::Campaign(_) => {}
+            State::Follower | State::Campaign(_) => self.repeat_requests(),
         }
     }
 
@@ -436,12 +460,12 @@ impl Protocol for Raft {
         if self.has_undelivered() && !self.outputs.is_ready() {
             self.deliver_next();
         }
-        let output = self.outputs.poll()?;
-        self.disk.handle_output(self.now, &output);
-        if let Output::Deliver(delivery) = &output {
-            self.handle_delivered(delivery);
+        let output = self.outputs.peek()?;
+        self.disk.handle_output(self.now, output);
+        if let Output::Deliver(delivery) = output {
+            self.last_delivered = commit::last_in(delivery).unwrap_or(self.last_delivered);
         }
-        Some(output)
+        self.outputs.poll()
     }
 
     fn poll_timeout(&self) -> Option<Instant> {
@@ -450,7 +474,10 @@ impl Protocol for Raft {
                 let lost_at = self.quorum_lost_at(lead);
                 Some(lost_at.map_or(lead.heartbeat_at, |at| at.min(lead.heartbeat_at)))
             }
-            State::Follower | State::Campaign(_) => self.may_lead().then_some(self.election_at),
+            State::Follower | State::Campaign(_) => {
+                let at = self.repeat_at().map_or(self.election_at, |at| at.min(self.election_at));
+                self.may_lead().then_some(at)
+            }
         };
         let transfer = self.transfer.map(|transfer| transfer.ends_at);
         [role, transfer, self.fetch_again_at, self.reads.expire_at()].into_iter().flatten().min()

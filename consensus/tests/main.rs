@@ -10,3 +10,4 @@ mod restarts;
 mod scripts;
 mod simulation;
 mod update_queue;
+mod zones;

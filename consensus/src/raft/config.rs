@@ -1,5 +1,6 @@
 //! The configuration of a node.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
 
@@ -7,6 +8,7 @@ use quorate_core::NodeId;
 use thiserror::Error;
 
 use crate::QuorumError;
+use crate::quorum::check_spread;
 
 /// The configuration of a [`Raft`](super::Raft) node. Make it with [`Config::new`], and change
 /// single fields.
@@ -40,6 +42,18 @@ pub struct Config {
     /// Whether a node asks if it would win an election before it begins one. Default: yes. Without
     /// this, a node that was isolated deposes the leader when it returns.
     pub pre_vote: bool,
+    /// Whether a node that reaches a quorum may lead although its log is behind, as in Multi-Paxos.
+    /// Default: no. Without this, a network that fails in part has no leader if only such nodes
+    /// reach a quorum.
+    ///
+    /// The node waits one more election timeout, so that a node with a newer log leads if one can.
+    /// It then takes the newest log among its voters. That fails if the entries that it lacks were
+    /// compacted, or if only a witness has them.
+    ///
+    /// All nodes need the same value: a node without the option ignores such a candidate. With the
+    /// option, campaigns begin with a pre-vote even if `pre_vote` is off.
+    #[doc(alias = "Multi-Paxos")]
+    pub paxos_elections: bool,
     /// Whether a leader steps down if no quorum answers it. Default: yes. Without this, its clients
     /// wait until it hears of another leader.
     pub check_quorum: bool,
@@ -93,6 +107,16 @@ pub struct Config {
     pub snapshot_chunk_bytes: usize,
     /// The number of entries that a node may lack when it becomes a voter. Default: 1024.
     pub promote_max_lag: u64,
+    /// The zone of each node, such as its data center. Default: empty. Witnesses, learners and
+    /// voters that are missing here count for no zone.
+    pub zones: BTreeMap<NodeId, u32>,
+    /// The number of [`zones`](Self::zones) that must have an entry, besides a quorum, before it is
+    /// committed. Default: 1, with which zones have no effect. With 2, committed entries survive
+    /// the loss of a zone, and each commit waits for a round trip to another zone.
+    ///
+    /// While too few zones answer, proposals wait until [`set_zones`](super::Raft::set_zones)
+    /// lowers the number. Elections need no zones. All nodes should have the same values.
+    pub min_zones: usize,
 }
 
 /// Why a [`Config`] or the founding members are invalid.
@@ -139,6 +163,10 @@ pub enum ConfigError {
     /// The founding members cannot form a quorum.
     #[error("the founding members cannot form a quorum")]
     Quorum(#[from] QuorumError),
+    /// [`Config::min_zones`] is above the number of zones, so no entry could be committed. The
+    /// numbers are in a [`QuorumError::TooFewZones`].
+    #[error(transparent)]
+    Zones(QuorumError),
 }
 
 impl Config {
@@ -152,6 +180,7 @@ impl Config {
             announce_commits: false,
             priority: u8::MAX,
             pre_vote: true,
+            paxos_elections: false,
             check_quorum: true,
             lease_reads: false,
             max_clock_drift_ppm: 50_000,
@@ -169,6 +198,8 @@ impl Config {
             trailing_entries: 10_000,
             snapshot_chunk_bytes: 256 << 10,
             promote_max_lag: 1024,
+            zones: BTreeMap::new(),
+            min_zones: 1,
         }
     }
 
@@ -187,6 +218,7 @@ impl Config {
             ("max_outputs", self.max_outputs == 0),
             ("snapshot_after_bytes", self.snapshot_after_bytes == 0),
             ("snapshot_chunk_bytes", self.snapshot_chunk_bytes == 0),
+            ("min_zones", self.min_zones == 0),
         ];
         if let Some((field, _)) = limits.into_iter().find(|(_, is_zero)| *is_zero) {
             return Err(ConfigError::Zero { field });
@@ -206,7 +238,8 @@ impl Config {
                 heartbeat_interval: self.heartbeat_interval,
             });
         }
-        Ok(())
+        let nodes = self.zones.keys().copied();
+        check_spread(nodes, &self.zones, self.min_zones).map_err(ConfigError::Zones)
     }
 
     /// Returns the longest real time that may have passed while this node's clock advanced by

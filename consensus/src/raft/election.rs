@@ -5,14 +5,35 @@
 //! quorum: thesis, section 6.2.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::time::Duration;
 
 use quorate_core::{Instant, NodeId, WriteId};
 
+use super::prepare::Prepare;
 use super::progress::Progress;
 use super::rounds::Rounds;
-use super::{Body, Campaign, Event, HardState, Lead, Raft, Record, State, VoteKind};
+use super::{Body, Campaign, Config, Event, HardState, Lead, Raft, Record, State, VoteKind};
 use crate::{Index, LogId, Payload, Tally, Term};
+
+/// The range of the election timeouts of this node, including the delay for its priority. Each
+/// message of a leader draws from it.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(super) struct Timeouts {
+    min_nanos: u64,
+    /// At least 1, because a valid range is not empty.
+    width_nanos: u64,
+}
+
+impl Timeouts {
+    pub(super) fn new(config: &Config) -> Self {
+        let nanos = |time: Duration| u64::try_from(time.as_nanos()).unwrap_or(u64::MAX);
+        let Range { start, end } = config.election_timeout;
+        let priority_delay = start.saturating_mul(u32::from(u8::MAX - config.priority)) / 255;
+        let min_nanos = nanos(start.saturating_add(priority_delay));
+        Self { min_nanos, width_nanos: nanos(end.saturating_sub(start)) }
+    }
+}
 
 impl Raft {
     /// Makes this node campaign now. Has no effect if the node leads already or may not lead.
@@ -49,16 +70,18 @@ impl Raft {
             return;
         }
         self.stats.campaigns += 1;
-        if !self.config.pre_vote {
+        if !self.config.pre_vote && !self.config.paxos_elections {
             self.start_election(VoteKind::Vote);
             return;
         }
         self.set_leader(None);
-        self.set_state(State::Campaign(Campaign {
+        self.set_state(State::Campaign(Box::new(Campaign {
             kind: VoteKind::PreVote,
             votes: BTreeMap::from([(self.config.id, true)]),
             own_vote: None,
-        }));
+            was_refused: self.has_pre_vote_answers(),
+            prepare: None,
+        })));
         self.request_votes(VoteKind::PreVote);
         self.count_votes();
     }
@@ -118,9 +141,21 @@ impl Raft {
         }
     }
 
+    /// Returns whether `body` belongs to a campaign in which this node takes no part.
+    pub(super) fn ignores_campaign(&self, from: NodeId, body: &Body) -> bool {
+        match body {
+            Body::VoteRequest { kind, .. } => self.ignores(from, *kind),
+            Body::Prepare if self.ignores(from, VoteKind::Vote) => true,
+            Body::Prepare | Body::Promise { .. } | Body::Pull { .. } | Body::Pulled { .. } => {
+                !self.config.paxos_elections
+            }
+            _ => false,
+        }
+    }
+
     /// Returns whether the vote request of `candidate` is ignored. A candidate must not depose a
     /// working leader with its later term, and a node that lost acknowledged entries must not vote.
-    pub(super) fn ignores(&self, candidate: NodeId, kind: VoteKind) -> bool {
+    fn ignores(&self, candidate: NodeId, kind: VoteKind) -> bool {
         if self.hard_state.is_log_lost {
             return true;
         }
@@ -192,22 +227,31 @@ impl Raft {
     }
 
     pub(super) fn draw_election_at(&mut self) {
-        let timeout = &self.config.election_timeout;
-        let width = (timeout.end - timeout.start).as_nanos();
-        let width = u64::try_from(width).unwrap_or(u64::MAX);
-        let extra = Duration::from_nanos(self.random.below(width.max(1)));
-        let priority_delay = timeout.start * u32::from(u8::MAX - self.config.priority) / 255;
-        self.election_at = self.now + timeout.start + priority_delay + extra;
+        let Timeouts { min_nanos, width_nanos } = self.election_timeouts;
+        let nanos = min_nanos.saturating_add(self.random.below(width_nanos));
+        self.election_at = Instant::from_nanos(self.now.as_nanos().saturating_add(nanos));
+    }
+
+    /// Enters the next term, and votes for this node. Returns `false` if there is no next term.
+    pub(super) fn become_candidate(&mut self, kind: VoteKind, prepare: Option<Prepare>) -> bool {
+        let Some(term) = self.hard_state.term.0.checked_add(1) else { return false };
+        self.enter_term(Term(term), Some(self.config.id));
+        self.draw_election_at();
+        self.set_state(State::Campaign(Box::new(Campaign {
+            kind,
+            votes: BTreeMap::new(),
+            own_vote: Some(self.hard_state_write),
+            was_refused: false,
+            prepare,
+        })));
+        true
     }
 
     /// Starts an election in the next term.
     pub(super) fn start_election(&mut self, kind: VoteKind) {
-        let Some(term) = self.hard_state.term.0.checked_add(1) else { return };
-        self.enter_term(Term(term), Some(self.config.id));
-        self.draw_election_at();
-        let own_vote = Some(self.hard_state_write);
-        self.set_state(State::Campaign(Campaign { kind, votes: BTreeMap::new(), own_vote }));
-        self.request_votes(kind);
+        if self.become_candidate(kind, None) {
+            self.request_votes(kind);
+        }
     }
 
     fn request_votes(&mut self, kind: VoteKind) {
@@ -221,8 +265,15 @@ impl Raft {
         let State::Campaign(campaign) = &self.state else { return };
         let is_pre_vote = campaign.kind == VoteKind::PreVote;
         match self.memberships.tally(&|node| campaign.votes.get(&node).copied()) {
+            _ if campaign.prepare.is_some() => self.count_promises(),
             Tally::Won if is_pre_vote => self.start_election(VoteKind::Vote),
             Tally::Won => self.lead_term(),
+            // After the first refusal, nodes with newer logs have an election timeout to win.
+            Tally::Lost | Tally::Pending if is_pre_vote && self.config.paxos_elections => {
+                if campaign.was_refused && self.has_pre_vote_answers() {
+                    self.start_prepare();
+                }
+            }
             Tally::Lost => self.follow(None),
             Tally::Pending => {}
         }
@@ -230,7 +281,7 @@ impl Raft {
 
     /// Makes this node the leader, and appends a blank entry, because only an entry of its own term
     /// may be committed by counting replicas.
-    fn lead_term(&mut self) {
+    pub(super) fn lead_term(&mut self) {
         let id = self.config.id;
         let now = self.now;
         let next_index = self.log.last_index().next();
@@ -242,6 +293,7 @@ impl Raft {
         let lead = Lead {
             first_index: next_index,
             peers: peers.collect(),
+            has_backlog: false,
             rounds: Rounds::new(now),
             read_requests: BTreeMap::new(),
             lease_round: 1,

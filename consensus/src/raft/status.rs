@@ -4,7 +4,7 @@ use std::fmt;
 
 use quorate_core::NodeId;
 
-use super::{Campaign, Raft, State, VoteKind};
+use super::{Raft, State, VoteKind};
 use crate::{Index, Term};
 
 /// The role of a node.
@@ -51,6 +51,8 @@ pub struct Status {
     /// Whether the node lost entries that it had acknowledged. It does not vote until they are
     /// restored.
     pub is_log_lost: bool,
+    /// The number of zones that a commit needs while this node leads. See [`Raft::set_zones`].
+    pub min_zones: usize,
 }
 
 /// The replication from a leader to another member.
@@ -94,8 +96,8 @@ pub enum PeerState {
 pub struct Stats {
     /// Messages of an older term, and late replies.
     pub ignored_stale: u64,
-    /// Vote requests that were ignored because a leader is working, or because this node must not
-    /// vote.
+    /// Messages of campaigns that were ignored because a leader is working, because this node must
+    /// not vote, or because it lacks [`paxos_elections`](super::Config::paxos_elections).
     pub ignored_candidates: u64,
     /// Messages from nodes that are not members.
     pub ignored_strangers: u64,
@@ -126,6 +128,7 @@ impl Raft {
             start_index: self.log.start().index,
             snapshot_index: self.snapshots.newest.last.index,
             is_log_lost: self.hard_state.is_log_lost,
+            min_zones: self.config.min_zones,
         }
     }
 
@@ -164,7 +167,9 @@ impl Raft {
     pub(super) const fn role(&self) -> Role {
         match &self.state {
             State::Follower => Role::Follower,
-            State::Campaign(Campaign { kind: VoteKind::PreVote, .. }) => Role::PreCandidate,
+            State::Campaign(campaign) if matches!(campaign.kind, VoteKind::PreVote) => {
+                Role::PreCandidate
+            }
             State::Campaign(_) => Role::Candidate,
             State::Lead(_) => Role::Leader,
         }
