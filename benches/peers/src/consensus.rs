@@ -51,14 +51,14 @@ struct Peer {
 
 const PEERS: [Peer; 4] = [
     Peer { name: "ours", version: "", elect: boxed::<ours::Nodes>, targets: [1.0, 1.0] },
-    Peer { name: "raft", version: "0.7.0", elect: boxed::<raft::Nodes>, targets: [4.0, 2.0] },
+    Peer { name: "raft", version: "0.7.0", elect: boxed::<raft::Nodes>, targets: [3.0, 2.0] },
     Peer {
         name: "omnipaxos",
         version: "0.2.4",
         elect: boxed::<omnipaxos::Nodes>,
-        targets: [2.0, 1.5],
+        targets: [1.2, 1.2],
     },
-    Peer { name: "raft-io", version: "1.0.0", elect: boxed::<raft_io::Nodes>, targets: [2.0, 1.5] },
+    Peer { name: "raft-io", version: "1.0.0", elect: boxed::<raft_io::Nodes>, targets: [2.0, 1.0] },
 ];
 
 fn boxed<C: Cluster + 'static>(depth: usize, bytes: usize) -> Box<dyn Cluster> {

@@ -300,12 +300,15 @@ const CONSENSUS_NOTES: &str = "
 - `consensus`: three nodes run in one thread. Messages are passed by value and not encoded. Each
   payload has its own buffer, which is allocated during the measurement for all libraries. Each peer
   uses the cheapest log that its interface allows.
-- `consensus`, rows that miss their target: our core clones an entry for each record, message and
-  delivery, because their receivers own them. Each clone updates an atomic reference count. With one
-  entry at a time, the remaining cost is that of a round. raft-io and omnipaxos do less in a round:
-  they do not hold back messages until data is durable, and they have no limits. Our idle groups
-  send as many messages as those of `raft`, four for each heartbeat, and save only the ticks between
-  heartbeats.
+- `consensus`, register: the peer is our own Raft with one entry at a time. The register has no log,
+  and shares one copy of its value among all records and messages.
+- `consensus`, rows that miss their target: records, appends and deliveries each own a `Vec<Entry>`,
+  and these types are released. Three nodes therefore clone an entry eight times, and each clone
+  updates an atomic reference count. With the allocations, that is most of our time at depth 64.
+  With one entry at a time, the remaining cost is that of a round. raft-io and omnipaxos do less in
+  a round: they do not hold back messages until data is durable, and they have no limits. Our idle
+  groups send as many messages as those of `raft`, four for each heartbeat, and save only the ticks
+  between heartbeats. Durable commits wait for the same syncs on both sides.
 - `consensus`, clients of openraft: the nodes of openraft call each other and pass values. Our nodes
   encode frames, and each command goes through the queue of the driver.
 ";
