@@ -91,6 +91,8 @@ pub struct Register<Q = Majority> {
     failures: u32,
     /// The voters that have accepted the last proposal of this node, and promised its next round.
     promised_next: Voters,
+    /// The greatest round and version that the node takes from a message.
+    max_number: u64,
     outputs: Outputs<OutputOf<Register>>,
     random: SplitMix64,
     stats: Stats,
@@ -102,7 +104,8 @@ pub struct Register<Q = Majority> {
 #[non_exhaustive]
 pub struct Stats {
     /// Messages that no correct voter sends: from a node that is no voter, with the ballot of
-    /// another node, for another number of voters, or with a round or a version above 2^62.
+    /// another node, for another number of voters, or with an absurd round or version. Numbers
+    /// above 2^40 are absurd at first, and each such message raises this limit by 2^40.
     pub invalid: u64,
     /// Messages with an older ballot, answers that are no longer needed, and questions to a node
     /// that does not vote yet. They are part of normal operation.
@@ -159,6 +162,7 @@ impl<Q: Quorum> Register<Q> {
             repeats: 0,
             failures: 0,
             promised_next: 0,
+            max_number: NUMBER_STEP,
             outputs: Outputs::default(),
             random,
             stats: Stats::default(),
@@ -256,6 +260,12 @@ impl<Q: Quorum> Protocol for Register<Q> {
             self.stats.invalid += 1;
             return;
         };
+        if self.max_number < message.greatest_number() {
+            // With a fixed limit, one forged number just below it would stop the register.
+            self.max_number = NUMBER_MAX.min(self.max_number + NUMBER_STEP);
+            self.stats.invalid += 1;
+            return;
+        }
         let is_used = match message.kind {
             Kind::Meet | Kind::Read | Kind::Prepare | Kind::Accept => {
                 !self.reserve_output() || self.handle_question(position, message)
@@ -314,3 +324,10 @@ fn members(quorum: &impl Quorum, set: Voters) -> impl Fn(NodeId) -> bool {
     let voters = quorum.voters();
     move |node| voters.iter().position(|it| *it == node).is_some_and(|at| set >> at & 1 == 1)
 }
+
+/// The step of `max_number`. Correct nodes need years for this many rounds, and then lose one
+/// message. Using up all numbers takes 2^22 forged messages.
+const NUMBER_STEP: u64 = 1 << 40;
+
+/// The end of `max_number`. It keeps rounds and versions far from an overflow.
+const NUMBER_MAX: u64 = 1 << 62;

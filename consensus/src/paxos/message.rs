@@ -68,11 +68,15 @@ impl Message {
             Kind::Accept => accepted.node == from.0 && 0 < accepted.round && proposal.is_some(),
             _ => true,
         };
-        let is_sound = |it: &Arc<Proposal>| {
-            it.state.version.0 <= NUMBER_MAX && it.batches.iter().all(|it| *it <= accepted.round)
-        };
-        let has_ballots = accepted <= promised && promised.round <= NUMBER_MAX;
-        fits_kind && has_ballots && self.sender.is_for(voters) && proposal.iter().all(is_sound)
+        let is_sound = |it: &Arc<Proposal>| it.batches.iter().all(|it| *it <= accepted.round);
+        let fits_voters = self.sender.is_for(voters);
+        fits_kind && fits_voters && accepted <= promised && proposal.iter().all(is_sound)
+    }
+
+    /// Returns the greatest round or version in a valid message.
+    pub(super) fn greatest_number(&self) -> u64 {
+        let version = self.sender.proposal.as_ref().map_or(0, |it| it.state.version.0);
+        version.max(self.sender.promised.round)
     }
 }
 
@@ -161,6 +165,3 @@ const KINDS: [Kind; 9] = {
 /// The stages by their numbers in the flags.
 const STAGES: [Stage; 5] =
     [Stage::Empty, Stage::Founding, Stage::Founded, Stage::Adopted, Stage::Voting];
-
-/// The greatest round and version in a message. A greater one could use up the numbers.
-const NUMBER_MAX: u64 = 1 << 62;

@@ -199,6 +199,28 @@ fn invalid_messages_are_ignored_and_counted() {
 }
 
 #[test]
+fn one_forged_message_does_not_use_up_the_rounds_or_the_versions() {
+    for number in [1_u64 << 40, (1 << 40) + 1, (1 << 62) - 1, 1 << 62] {
+        let bytes = &number.to_le_bytes();
+        let prepare: &[(usize, &[u8])] = &[(1, &[5]), (4, bytes)];
+        for (what, changes) in [("round", prepare), ("version", &[(61, bytes)])] {
+            let (mut cluster, accept) = with_an_accept();
+            cluster.core(N2).handle_message(START, N1, changed(&accept, changes));
+            cluster.settle();
+            for id in [N2, N3, N1] {
+                cluster.node(id).replies.clear();
+                let mut outcome = cluster.write(id, "z");
+                while outcome.is_none() && cluster.timeout(id) {
+                    cluster.settle();
+                    outcome = cluster.node(id).replies.pop().map(|reply| reply.outcome);
+                }
+                assert!(matches!(outcome, Some(Ok(_))), "{what} {number}, {id}: {outcome:?}");
+            }
+        }
+    }
+}
+
+#[test]
 fn an_older_ballot_is_refused_and_counted() {
     let (mut cluster, accept) = with_an_accept();
     cluster.settle();
