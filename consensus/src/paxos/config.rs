@@ -18,16 +18,6 @@ pub struct Config {
     /// The time after which a request ends as [`Failed::Unknown`](super::Failed::Unknown). Shorter
     /// times leave more outcomes unknown. Default: 10 s.
     pub timeout: Duration,
-    /// The time after which an unanswered message is first repeated. It doubles with each repeat,
-    /// up to `max_pause`. Times below a round trip with a sync cause needless messages. Default:
-    /// 100 ms.
-    pub repeat_after: Duration,
-    /// The shortest pause after a round that lost against another node. Pauses are random, and
-    /// double with each lost round. With times below that of a round, two writers interrupt each
-    /// other more often. Default: 10 ms.
-    pub min_pause: Duration,
-    /// The longest pause, and the longest time between repeats. Default: 1 s.
-    pub max_pause: Duration,
     /// The largest value that a command of this node may write. Each round sends and stores the
     /// whole value, so the transport and the storage must take it. Values of other nodes are not
     /// checked. Default: 1 MiB.
@@ -74,9 +64,6 @@ impl Config {
         Self {
             id,
             timeout: Duration::from_secs(10),
-            repeat_after: Duration::from_millis(100),
-            min_pause: Duration::from_millis(10),
-            max_pause: Duration::from_secs(1),
             max_value_bytes: 1 << 20,
             max_requests: 1024,
             max_outputs: 2048,
@@ -93,10 +80,8 @@ impl Config {
         let all = Voters::MAX >> (VOTERS_MAX - voters);
         let reads = |set| quorum.is_read_quorum(&members(quorum, set));
         let writes = |set| quorum.is_write_quorum(&members(quorum, set));
-        let shortest = self.timeout.min(self.repeat_after).min(self.min_pause);
         let rules = [
-            (!shortest.is_zero(), "no time is 0"),
-            (self.min_pause.max(self.repeat_after) <= self.max_pause, "max_pause is the longest"),
+            (!self.timeout.is_zero(), "0 < timeout"),
             ((1..self.max_outputs).contains(&self.max_requests), "0 < max_requests < max_outputs"),
             (ids.is_sorted_by(|a, b| a < b), "the voters are sorted, without repeats"),
             (reads(all) && writes(all), "all voters are a quorum"),

@@ -28,7 +28,7 @@
 
 use super::acceptor::{Acceptor, Stage};
 use super::message::Kind;
-use super::proposer::Phase;
+use super::proposer::{PAUSE_MAX, Phase};
 use super::{Register, Voters};
 use crate::Quorum;
 
@@ -53,7 +53,7 @@ impl<Q: Quorum> Register<Q> {
             Stage::Empty if too_many_are_lost => {
                 // The node asks again at the deadline, because one of the disks may return.
                 self.begin_meeting(known);
-                self.deadline = self.now + self.config.max_pause;
+                self.deadline = self.now + PAUSE_MAX;
                 return;
             }
             Stage::Empty if self.newest.stage == Stage::Founded => Stage::Founded,

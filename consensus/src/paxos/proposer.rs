@@ -130,7 +130,7 @@ impl<Q: Quorum> Register<Q> {
             Phase::Reading { agreed, .. } if agreed != self.answered => self.begin_round(),
             _ => {
                 self.repeats = self.repeats.saturating_add(1);
-                self.deadline = self.now + self.doubled(self.config.repeat_after, self.repeats);
+                self.deadline = self.now + doubled(REPEAT_AFTER, self.repeats);
                 self.ask_all();
             }
         }
@@ -144,7 +144,7 @@ impl<Q: Quorum> Register<Q> {
         self.answered = 1 << self.position;
         self.newest = self.acceptor.clone();
         self.own_write = self.pending_writes.back().copied().unwrap_or_default();
-        self.deadline = self.now + self.config.repeat_after;
+        self.deadline = self.now + REPEAT_AFTER;
         self.repeats = 0;
     }
 
@@ -230,18 +230,24 @@ impl<Q: Quorum> Register<Q> {
     /// Gives up the round for a random time, so that the node with the greater ballot can finish.
     fn pause(&mut self) {
         self.failures = self.failures.saturating_add(1);
-        let half = self.doubled(self.config.min_pause, self.failures) / 2;
-        let spread = self.random.below(u64::try_from(half.as_nanos() + 1).unwrap_or(u64::MAX));
+        let half = doubled(PAUSE_MIN, self.failures) / 2;
+        let spread = self.random.below(u64::from(half.subsec_nanos()) + 1);
         self.deadline = self.now + half + Duration::from_nanos(spread);
         self.phase = Phase::Pausing;
         self.promised_next = 0;
     }
-
-    /// Returns `time`, doubled `count` times, but at most `max_pause`.
-    fn doubled(&self, time: Duration, count: u32) -> Duration {
-        time.saturating_mul(1 << count.min(DOUBLINGS_MAX)).min(self.config.max_pause)
-    }
 }
 
-/// A microsecond that is doubled this often is a second.
-const DOUBLINGS_MAX: u32 = 20;
+/// Returns `time`, doubled `count` times, but at most `PAUSE_MAX`.
+fn doubled(time: Duration, count: u32) -> Duration {
+    time.saturating_mul(2_u32.saturating_pow(count)).min(PAUSE_MAX)
+}
+
+/// The time until the first repeat of a question: more than a usual round trip with a sync.
+const REPEAT_AFTER: Duration = Duration::from_millis(100);
+
+/// The shortest pause after a lost round: about the time that the winner needs to finish.
+const PAUSE_MIN: Duration = Duration::from_millis(10);
+
+/// The longest pause, and the longest time between repeats. The default timeout has ten of them.
+pub(super) const PAUSE_MAX: Duration = Duration::from_secs(1);

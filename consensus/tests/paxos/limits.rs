@@ -66,12 +66,8 @@ fn safe_quorum_systems_work() {
 
 #[test]
 fn settings_that_cannot_work_are_refused() {
-    let changes: [fn(&mut Config); 7] = [
+    let changes: [fn(&mut Config); 3] = [
         |config| config.timeout = Duration::ZERO,
-        |config| config.repeat_after = Duration::ZERO,
-        |config| config.min_pause = Duration::ZERO,
-        |config| config.min_pause = Duration::from_secs(2),
-        |config| config.repeat_after = Duration::from_secs(2),
         |config| config.max_requests = 0,
         |config| config.max_outputs = config.max_requests,
     ];
@@ -85,11 +81,8 @@ fn settings_that_cannot_work_are_refused() {
 
 #[test]
 fn the_longest_times_do_not_overflow() {
-    let mut cluster = Cluster::founded(Shape::majority(3), |config| {
-        (config.timeout, config.repeat_after) = (Duration::MAX, Duration::MAX);
-        (config.min_pause, config.max_pause) = (Duration::MAX, Duration::MAX);
-    });
-    cluster.core(N1).write(START, "x".into()).unwrap();
+    let mut cluster = Cluster::founded(Shape::majority(3), |config| config.timeout = Duration::MAX);
+    cluster.core(N1).write(Instant::from_nanos(u64::MAX - 1), "x".into()).unwrap();
     assert_eq!(cluster.write(N2, "y"), Some(Ok(state(1, "y"))));
     assert_eq!(cluster.core(N1).poll_timeout(), Some(Instant::from_nanos(u64::MAX)));
 }

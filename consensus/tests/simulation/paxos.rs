@@ -96,8 +96,6 @@ impl System for Registers {
         let mut config = Config::new(boot.id());
         if let Some(mut random) = boot.tuning() {
             config.timeout = Duration::from_millis(500 + random.below(5_000));
-            config.repeat_after = Duration::from_millis(5 + random.below(200));
-            config.min_pause = Duration::from_millis(1 + random.below(20));
             config.max_requests = if random.below(2) == 0 { 1 } else { 3 };
             config.max_outputs = if random.below(2) == 0 { 8 } else { 64 };
         }
