@@ -97,6 +97,7 @@ impl<Q: Quorum> Register<Q> {
         }
         let is_newer = self.newest.accepted < sender.accepted;
         let is_usable = !is_newer || sender.is_whole();
+        let has_same_ballot = sender.promised == self.question.sender.promised;
         match (&mut self.phase, kind) {
             _ if number != self.question.number => return false,
             (Phase::Meeting { empty, .. }, Kind::Met)
@@ -108,7 +109,7 @@ impl<Q: Quorum> Register<Q> {
             (Phase::Reading { agreed, .. }, Kind::Report) => {
                 *agreed |= if sender.has_accepted(self.newest.accepted) { voter } else { 0 };
             }
-            (Phase::Preparing, Kind::Promise) if is_usable => {}
+            (Phase::Preparing, Kind::Promise) if is_usable && has_same_ballot => {}
             (Phase::Accepting, Kind::Accepted) => {}
             (Phase::Preparing | Phase::Accepting, Kind::Refused) => self.pause(),
             _ => return false,

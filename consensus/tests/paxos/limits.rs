@@ -227,7 +227,7 @@ fn an_older_ballot_is_refused_and_counted() {
 }
 
 #[test]
-fn a_promise_that_lacks_its_newer_value_does_not_count() {
+fn a_promise_without_its_newer_value_or_for_another_ballot_does_not_count() {
     let mut cluster = three();
     cluster.crash(N1);
     cluster.write(N2, "x");
@@ -244,6 +244,9 @@ fn a_promise_that_lacks_its_newer_value_does_not_count() {
     let mut without: Bytes = [&bytes[..36], &[0], &bytes[bytes.len() - 8..]].concat().into();
     let register = cluster.core(N1);
     register.handle_message(START, N2, Message::decode(&mut without).unwrap());
+    assert_eq!(register.poll_output(), None);
+    // A proposal with a batch from round 49 would make every `Accept` of n1 invalid.
+    register.handle_message(START, N2, changed(&promise, &[(4, &[50]), (20, &[49]), (37, &[49])]));
     assert_eq!(register.poll_output(), None);
     register.handle_message(START, N2, promise);
     cluster.settle();
