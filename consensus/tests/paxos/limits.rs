@@ -66,12 +66,8 @@ fn safe_quorum_systems_work() {
 
 #[test]
 fn settings_that_cannot_work_are_refused() {
-    let changes: [fn(&mut Config); 7] = [
+    let changes: [fn(&mut Config); 3] = [
         |config| config.timeout = Duration::ZERO,
-        |config| config.repeat_after = Duration::ZERO,
-        |config| config.min_pause = Duration::ZERO,
-        |config| config.min_pause = Duration::from_secs(2),
-        |config| config.repeat_after = Duration::from_secs(2),
         |config| config.max_requests = 0,
         |config| config.max_outputs = config.max_requests,
     ];
@@ -85,11 +81,8 @@ fn settings_that_cannot_work_are_refused() {
 
 #[test]
 fn the_longest_times_do_not_overflow() {
-    let mut cluster = Cluster::founded(Shape::majority(3), |config| {
-        (config.timeout, config.repeat_after) = (Duration::MAX, Duration::MAX);
-        (config.min_pause, config.max_pause) = (Duration::MAX, Duration::MAX);
-    });
-    cluster.core(N1).write(START, "x".into()).unwrap();
+    let mut cluster = Cluster::founded(Shape::majority(3), |config| config.timeout = Duration::MAX);
+    cluster.core(N1).write(Instant::from_nanos(u64::MAX - 1), "x".into()).unwrap();
     assert_eq!(cluster.write(N2, "y"), Some(Ok(state(1, "y"))));
     assert_eq!(cluster.core(N1).poll_timeout(), Some(Instant::from_nanos(u64::MAX)));
 }
@@ -199,6 +192,28 @@ fn invalid_messages_are_ignored_and_counted() {
 }
 
 #[test]
+fn one_forged_message_does_not_use_up_the_rounds_or_the_versions() {
+    for number in [1_u64 << 40, (1 << 40) + 1, (1 << 62) - 1, 1 << 62] {
+        let bytes = &number.to_le_bytes();
+        let prepare: &[(usize, &[u8])] = &[(1, &[5]), (4, bytes)];
+        for (what, changes) in [("round", prepare), ("version", &[(61, bytes)])] {
+            let (mut cluster, accept) = with_an_accept();
+            cluster.core(N2).handle_message(START, N1, changed(&accept, changes));
+            cluster.settle();
+            for id in [N2, N3, N1] {
+                cluster.node(id).replies.clear();
+                let mut outcome = cluster.write(id, "z");
+                while outcome.is_none() && cluster.timeout(id) {
+                    cluster.settle();
+                    outcome = cluster.node(id).replies.pop().map(|reply| reply.outcome);
+                }
+                assert!(matches!(outcome, Some(Ok(_))), "{what} {number}, {id}: {outcome:?}");
+            }
+        }
+    }
+}
+
+#[test]
 fn an_older_ballot_is_refused_and_counted() {
     let (mut cluster, accept) = with_an_accept();
     cluster.settle();
@@ -212,7 +227,7 @@ fn an_older_ballot_is_refused_and_counted() {
 }
 
 #[test]
-fn a_promise_that_lacks_its_newer_value_does_not_count() {
+fn a_promise_without_its_newer_value_or_for_another_ballot_does_not_count() {
     let mut cluster = three();
     cluster.crash(N1);
     cluster.write(N2, "x");
@@ -229,6 +244,9 @@ fn a_promise_that_lacks_its_newer_value_does_not_count() {
     let mut without: Bytes = [&bytes[..36], &[0], &bytes[bytes.len() - 8..]].concat().into();
     let register = cluster.core(N1);
     register.handle_message(START, N2, Message::decode(&mut without).unwrap());
+    assert_eq!(register.poll_output(), None);
+    // A proposal with a batch from round 49 would make every `Accept` of n1 invalid.
+    register.handle_message(START, N2, changed(&promise, &[(4, &[50]), (20, &[49]), (37, &[49])]));
     assert_eq!(register.poll_output(), None);
     register.handle_message(START, N2, promise);
     cluster.settle();
