@@ -22,7 +22,7 @@
 //! round, as a write does.
 //!
 //! The module has no log, and its voters never change. For a sequence of values, use Multi-Paxos:
-//! Raft with `raft::Config::paxos_elections`.
+//! Raft with [`paxos_elections`](crate::raft::Config::paxos_elections).
 
 mod acceptor;
 mod config;
