@@ -16,7 +16,7 @@ use quorate_core::Output;
 use crate::paxos::cluster::Cluster;
 use crate::paxos::shape::Shape;
 
-/// What the nodes may do. Nodes are named by their positions, from 0.
+/// The steps that the nodes may take. Nodes are named by their positions, from 0.
 #[derive(Clone, Copy, Debug)]
 struct Scope {
     /// The version that both writes expect.
