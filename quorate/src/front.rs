@@ -220,6 +220,7 @@ fn encode<S: StateMachine>(replicated: &Replicated<S>) -> Option<Bytes> {
 
 fn handle<S: StateMachine>(relay: &mut Relay, now: Instant, report: Report<S>) {
     match report {
+        Report::Answers(answers) => drop(answers),
         Report::Members(request, members) => relay.want(now, request, members),
         Report::Confirmed(read) => relay.handle_confirmed(now, read),
         Report::Snapshot(at, replicated) => relay.save_snapshot(now, at, encode(&replicated)),

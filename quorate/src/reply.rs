@@ -5,9 +5,10 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use futures::channel::oneshot;
 
-/// Answers a caller. If it is dropped, the caller learns that there is no answer.
+/// Answers a caller when it is dropped. Without an answer, the caller learns that there is none.
 pub(crate) struct Reply<T> {
     sender: Option<oneshot::Sender<T>>,
+    answer: Option<T>,
     /// The number of open requests, unless this one no longer counts.
     open: Option<Arc<AtomicUsize>>,
 }
@@ -18,12 +19,10 @@ impl<T> Reply<T> {
         open: &Arc<AtomicUsize>,
         limit: usize,
     ) -> Option<(Self, oneshot::Receiver<T>)> {
-        if limit <= open.fetch_add(1, Ordering::Relaxed) {
-            open.fetch_sub(1, Ordering::Relaxed);
-            return None;
-        }
+        let is_full = limit <= open.fetch_add(1, Ordering::Relaxed);
         let (sender, receiver) = oneshot::channel();
-        Some((Self { sender: Some(sender), open: Some(Arc::clone(open)) }, receiver))
+        let reply = Self { sender: Some(sender), answer: None, open: Some(Arc::clone(open)) };
+        (!is_full).then_some((reply, receiver))
     }
 
     /// Makes room for another request, because this one may wait for long.
@@ -38,19 +37,24 @@ impl<T> Reply<T> {
         self.sender.as_ref().is_none_or(oneshot::Sender::is_canceled)
     }
 
-    pub(crate) fn send(mut self, answer: T) {
-        let sender = self.sender.take();
-        // The caller may open the next request at once.
-        drop(self);
-        if let Some(sender) = sender {
-            // The caller may have dropped its future.
-            _ = sender.send(answer);
-        }
+    /// Sets the answer, which the caller gets when the result is dropped.
+    pub(crate) fn with(mut self, answer: T) -> Self {
+        self.answer = Some(answer);
+        self
+    }
+
+    pub(crate) fn send(self, answer: T) {
+        drop(self.with(answer));
     }
 }
 
 impl<T> Drop for Reply<T> {
     fn drop(&mut self) {
+        // The caller may open the next request at once.
         self.stop_counting();
+        if let Some((sender, answer)) = self.sender.take().zip(self.answer.take()) {
+            // The caller may have dropped its future.
+            _ = sender.send(answer);
+        }
     }
 }

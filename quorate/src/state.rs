@@ -51,6 +51,9 @@ pub(crate) enum Caller<A> {
     Members(Reply<Result<(), WriteError>>),
 }
 
+/// The callers get these answers when they are dropped.
+type Answers<S> = Vec<Reply<Result<<S as StateMachine>::Answer, WriteError>>>;
+
 /// Reads the state, and answers the caller.
 pub(crate) type ReadCall<S> = Box<dyn FnOnce(Result<&S, ReadError>) + Send>;
 
@@ -59,7 +62,10 @@ pub(crate) type ReadCall<S> = Box<dyn FnOnce(Result<&S, ReadError>) + Send>;
 pub(crate) type Watch<S> = Box<dyn FnMut(Option<&S>) -> bool + Send>;
 
 /// A message from the state to the core.
-pub(crate) enum Report<S> {
+pub(crate) enum Report<S: StateMachine> {
+    /// The answers to the writes of one delivery. Callers that are woken together, on the thread of
+    /// the driver, write their next commands together too, and share a sync.
+    Answers(Answers<S>),
     /// The wanted members, and the request that has asked for one.
     Members(Option<(Request, Member)>, Vec<Member>),
     /// The state contains everything that was committed before this read.
@@ -115,8 +121,12 @@ impl<S: StateMachine> State<S> {
         let mut reports = Vec::new();
         match delivery {
             Delivery::Committed(entries) => {
+                let mut answers = Vec::new();
                 for entry in entries {
-                    reports.extend(self.apply(entry)?);
+                    reports.extend(self.apply(entry, &mut answers)?);
+                }
+                if !answers.is_empty() {
+                    reports.push(Report::Answers(answers));
                 }
                 self.progress.store(self.applied.0, Ordering::Relaxed);
                 self.look();
@@ -158,7 +168,11 @@ impl<S: StateMachine> State<S> {
         Ok(reports)
     }
 
-    fn apply(&mut self, entry: Entry) -> Result<Option<Report<S>>, StopError> {
+    fn apply(
+        &mut self,
+        entry: Entry,
+        answers: &mut Answers<S>,
+    ) -> Result<Option<Report<S>>, StopError> {
         let Entry { index, payload, .. } = entry;
         let Payload::Data(data) = payload else {
             self.applied = index;
@@ -184,7 +198,7 @@ impl<S: StateMachine> State<S> {
             Effect::Answer(request, outcome) => {
                 match (self.callers.remove(&request), outcome) {
                     (Some(Caller::Write(caller)), Outcome::Answer(answer)) => {
-                        caller.send(Ok(answer));
+                        answers.push(caller.with(Ok(answer)));
                     }
                     (Some(Caller::Write(caller)), Outcome::Unknown) => {
                         caller.send(Err(WriteError::Unknown));

@@ -7,7 +7,7 @@ use std::thread;
 use std::time::Duration;
 
 use futures::FutureExt as _;
-use futures::future::join_all;
+use futures::future::{join_all, try_join_all};
 use quorate::{Config, Node, NodeId, ReadError, StateMachine, StopError, WriteError};
 use serde::{Deserialize, Serialize};
 
@@ -48,6 +48,34 @@ async fn a_panic_in_apply_stops_the_node_until_the_program_is_corrected() {
         assert!(message.contains("divide by zero"), "{message}");
     }
     assert_eq!(place.start::<Corrected>().await.write(100).await, Ok(10));
+}
+
+#[tokio::test]
+async fn a_write_before_a_panic_in_the_same_batch_gets_its_answer() {
+    let place = Place::new();
+    let node = place.start::<Faulty>().await;
+    let answers = futures::join!(node.write(50), node.write(0), node.write(25));
+    assert_eq!(answers, (Ok(2), Err(WriteError::Unknown), Err(WriteError::Unknown)));
+}
+
+#[tokio::test]
+async fn callers_that_are_answered_together_share_their_next_sync() {
+    let place = Place::new();
+    let node = place.start::<Corrected>().await;
+    assert_eq!(node.write(100).await, Ok(1));
+    let before = node.status().await.expect("it runs").syncs;
+    let callers = (0..16).map(|_| {
+        let node = node.clone();
+        tokio::spawn(async move {
+            for _ in 0..100 {
+                node.write(100).await.expect("the node leads");
+            }
+        })
+    });
+    try_join_all(callers).await.expect("no caller panics");
+    let syncs = node.status().await.expect("it runs").syncs - before;
+    // The node also writes the identity of its cluster.
+    assert!((100..=102).contains(&syncs), "{syncs}");
 }
 
 #[derive(Deserialize, Serialize)]
