@@ -136,6 +136,14 @@ fn candidates_take_newer_logs_in_the_simulation() {
 }
 
 #[test]
+fn raft_keeps_its_laws_while_zones_are_lost_and_replaced() {
+    let name = "raft_keeps_its_laws_while_zones_are_lost_and_replaced";
+    check_seeds(env!("CARGO_PKG_NAME"), name, 0..SEEDS, |seed| {
+        raft::zones::lost_and_replaced::<Memory>(seed).map(World::into_trace)
+    });
+}
+
+#[test]
 fn paxos_keeps_its_laws() {
     paxos::majorities("paxos_keeps_its_laws").run();
 }

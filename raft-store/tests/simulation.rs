@@ -90,6 +90,14 @@ fn kv_nodes_keep_the_laws_of_raft_across_bridges() {
 }
 
 #[test]
+fn kv_nodes_keep_the_laws_of_raft_while_zones_are_lost() {
+    let name = "kv_nodes_keep_the_laws_of_raft_while_zones_are_lost";
+    check_seeds(env!("CARGO_PKG_NAME"), name, 0..HUNTED_SEEDS, |seed| {
+        raft::zones::lost_and_replaced::<Node>(seed).map(World::into_trace)
+    });
+}
+
+#[test]
 fn a_hasty_driver_is_detected() {
     let caught = raft::shaky::<Node>("hasty").mistake(Mistake::Hasty).count_caught(0..SEEDS);
     println!("Hasty: {caught}");

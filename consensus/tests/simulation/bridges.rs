@@ -14,7 +14,7 @@ use super::{Cluster, Operation, Power, RaftLaws, RaftStorage};
 /// and again. Its disk is slow, so it loses entries that the others have. After each restart,
 /// clients must get new entries committed.
 pub(crate) fn lasting<S: RaftStorage>(seed: u64, has_paxos_elections: bool) -> Played<S> {
-    let mut plan = busy(seed);
+    let mut plan = busy(5, seed);
     plan.knobs.loss = Ratio::percent(2);
     let cluster = Cluster::<S>::new(Power::Bridged).with_paxos_elections(has_paxos_elections);
     let world = World::new(cluster, plan).with_law(RaftLaws::default());
@@ -49,7 +49,7 @@ pub(crate) fn interrupted<S: RaftStorage>(seed: u64) -> Played<S> {
         _ => Power::Good,
     };
     let cluster = Cluster::<S>::new(power).with_paxos_elections(true);
-    let mut plan = busy(seed);
+    let mut plan = busy(5, seed);
     plan.knobs.think = Duration::from_millis(40);
     plan.knobs.loss = Ratio::percent(5);
     let world = World::new(cluster, plan).with_law(RaftLaws::default());
@@ -97,12 +97,12 @@ pub(crate) fn interrupted<S: RaftStorage>(seed: u64) -> Played<S> {
     Ok(world)
 }
 
-/// Returns a plan for five nodes with slow disks, whose clients never stop.
-fn busy(seed: u64) -> Plan {
-    let mut plan = Plan::calm(5).with_seed(seed);
+/// Returns a plan for `nodes` with slow disks, whose clients never stop.
+pub(super) fn busy(nodes: usize, seed: u64) -> Plan {
+    let mut plan = Plan::calm(nodes).with_seed(seed);
     plan.clients = 4;
     plan.operations = u64::MAX;
-    plan.max_down = 5;
+    plan.max_down = nodes;
     plan.knobs.is_tuned = true;
     plan.knobs.think = Duration::from_millis(5);
     plan.knobs.client_timeout = Duration::from_millis(200);
@@ -112,7 +112,7 @@ fn busy(seed: u64) -> Plan {
 
 /// Returns a proposal, or sometimes a read by lease. [`Operation::draw`] leaves proposals out of
 /// some runs.
-fn write_or_read(draw: &mut Draw) -> Operation {
+pub(super) fn write_or_read(draw: &mut Draw) -> Operation {
     match draw.below(4) {
         0 => Operation::Read { by_lease: true },
         _ => Operation::propose(draw.id()),
@@ -132,7 +132,7 @@ fn leave_only<S: RaftStorage>(world: &mut World<Cluster<S>>, bridge: NodeId) {
 }
 
 /// Runs until `is_reached` returns `true`, but at most for `limit`. Returns whether it did.
-fn wait_for<S: RaftStorage>(
+pub(super) fn wait_for<S: RaftStorage>(
     world: &mut World<Cluster<S>>,
     limit: Duration,
     is_reached: impl Fn(&World<Cluster<S>>) -> bool,
@@ -145,7 +145,7 @@ fn wait_for<S: RaftStorage>(
 }
 
 /// Returns the greatest index in the log of any running node.
-fn last_index<S: RaftStorage>(world: &World<Cluster<S>>) -> Index {
+pub(super) fn last_index<S: RaftStorage>(world: &World<Cluster<S>>) -> Index {
     world.nodes().iter().map(|node| node.core.status().last_index).max().unwrap_or_default()
 }
 

@@ -56,12 +56,20 @@ struct LastLog {
     zone: Option<u32>,
     /// The last entry that was added to `stored`.
     last_stored: Index,
+    /// The number that `set_zones` has received in this run of the node.
+    min_zones: Option<usize>,
 }
 
 impl RaftLaws {
     /// Returns the greatest index that a client knows of.
     pub(crate) fn acknowledged(&self) -> Index {
         self.acknowledged
+    }
+
+    /// Announces a call of `set_zones` at `node`. The law then demands this number, whatever the
+    /// node reports.
+    pub(super) fn expect_min_zones(&mut self, node: NodeId, min_zones: usize) {
+        self.logs.entry(node).or_default().min_zones = Some(min_zones);
     }
 
     /// State machine safety: no two applications receive different entries at the same index.
@@ -237,7 +245,8 @@ impl RaftLaws {
         self.logs.entry(node).or_default().last_stored = Index::ZERO;
     }
 
-    /// An entry is durable in `min_zones` zones before it is committed.
+    /// An entry is durable in `min_zones` zones before it is committed. The number is that of the
+    /// first node that reports the commit.
     fn check_zones<S: RaftStorage>(
         &mut self,
         nodes: &Nodes<Cluster<S>>,
@@ -299,7 +308,9 @@ impl<S: RaftStorage> Law<Cluster<S>> for RaftLaws {
 
     fn booted(&mut self, node: &Node<Cluster<S>>) {
         self.note_crash(node.id);
-        self.logs.entry(node.id).or_default().commit_index = Index::ZERO;
+        let log = self.logs.entry(node.id).or_default();
+        log.commit_index = Index::ZERO;
+        log.min_zones = None;
     }
 
     fn invoked(&mut self, id: OpId, operation: &Operation) {
@@ -392,15 +403,17 @@ impl<S: RaftStorage> Law<Cluster<S>> for RaftLaws {
         if !membership.learners.is_empty() {
             self.seen.insert("learner");
         }
-        let has_zones = 1 < status.min_zones;
+        let log = self.logs.entry(status.id).or_default();
+        let has_zones = 1 < status.min_zones || log.min_zones.is_some();
+        let min_zones = log.min_zones.unwrap_or(status.min_zones);
         let counts = has_zones && !membership.witnesses.contains(&status.id);
-        self.logs.entry(status.id).or_default().zone = counts.then_some(zone_of(status.id));
+        log.zone = counts.then_some(zone_of(status.id));
         // Entries may become durable and be compacted in one event, so this uses the previous log.
         self.note_stored(status.id, status.durable_index);
         self.check_log(&changed.core, &status)?;
         self.check_commit(&changed.core, &status)?;
         if has_zones {
-            self.check_zones(nodes, status.min_zones)?;
+            self.check_zones(nodes, min_zones)?;
         }
         self.check_leader(&changed.core, &status)
     }

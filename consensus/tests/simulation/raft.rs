@@ -7,6 +7,7 @@ mod clients;
 pub(crate) mod held;
 pub(crate) mod hunts;
 mod laws;
+pub(crate) mod zones;
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -46,7 +47,7 @@ pub(crate) fn suite<S: RaftStorage>(name: &'static str) -> Suite<Cluster<S>> {
         .judge(Linearizable::whole(OneLog))
         .converges(WITHIN, agree)
         .must_see(SEEN)
-        .must_see(["refused read", "log lost", "log refilled"])
+        .must_see(["refused read", "log lost", "log refilled", "zones"])
 }
 
 /// Like [`suite`], but members are added and removed. After the faults, all necessary nodes run.
@@ -154,6 +155,8 @@ enum Power {
     Cramped,
     /// No entry that a candidate may lack is compacted.
     Bridged,
+    /// Commits need both zones. The last node waits to be added, and no `Config` names its zone.
+    Zoned,
 }
 
 /// Opens the storage of a simulated node.
@@ -212,9 +215,10 @@ impl<S: RaftStorage> Cluster<S> {
     }
 
     /// Returns the founding members. In clusters whose members change, the last of five nodes waits
-    /// to be added.
+    /// to be added. So does the last node of a [`Power::Zoned`] cluster.
     fn founders(&self, boot: &Boot<'_, Raft>) -> Membership {
-        let waits = boot.ids().len() == 5 && self.power == Power::Churning;
+        let is_churning = boot.ids().len() == 5 && self.power == Power::Churning;
+        let waits = is_churning || self.power == Power::Zoned;
         let count = boot.ids().len() - usize::from(waits);
         let mut founders = Membership::of(boot.ids()[..count].iter().copied());
         if self.power == Power::Witnessed {
@@ -259,6 +263,10 @@ impl<S: RaftStorage> Cluster<S> {
         match self.power {
             Power::Good | Power::Churning | Power::Witnessed => {}
             Power::Bridged => config.trailing_entries = u64::MAX,
+            Power::Zoned => {
+                config.zones = self.founders(boot).nodes().map(|id| (id, zone_of(id))).collect();
+                config.min_zones = 2;
+            }
             Power::Shaky => {
                 config.max_append_bytes = 1;
                 let start = Duration::from_millis(20 << (boot.tuning_number() % 4));
