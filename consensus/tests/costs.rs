@@ -115,8 +115,8 @@ fn many_entries_at_once_share_their_allocations() {
     assert!(counted.count_total < 6_400, "{counted:?}");
 }
 
-/// There are three records, three deliveries and two appends. Followers write the vectors that they
-/// receive.
+/// The vectors are those of the leader's record, two appends and three deliveries. Followers write
+/// the vectors that they receive.
 #[test]
 fn a_single_entry_costs_six_allocations() {
     let mut trio = Trio::elect();

@@ -8,7 +8,7 @@ use quorate_consensus::raft::{
     Change, Config, ConfigError, Delivery, HardState, Output, Raft, Record, Recovered, Role,
 };
 use quorate_consensus::{
-    Entry, Index, Instant, LogId, Majority, Membership, NodeId, Payload, Protocol as _,
+    Entry, Flexible, Index, Instant, LogId, Majority, Membership, NodeId, Payload, Protocol as _,
     Quorum as _, QuorumError, Rule, Term, Zoned,
 };
 use quorate_core::SplitMix64;
@@ -77,6 +77,16 @@ fn raft_accepts_quorum_sizes_only_if_read_quorums_meet() {
         assert_eq!(found(voters, read, write), None, "{voters} voters");
     }
     assert_eq!(found(4, 2, 3), Some(ConfigError::Quorum(QuorumError::ReadsApart)));
+}
+
+#[test]
+fn zones_do_not_change_whether_read_quorums_meet() -> Result<(), AnyError> {
+    let zones = by_node(&[1, 1, 2, 2]);
+    for (read, reads_meet) in [(2, false), (3, true)] {
+        let inner = Flexible::new(zones.keys().copied(), read, 3)?;
+        assert_eq!(Zoned::new(inner, zones.clone(), 2)?.reads_meet(), reads_meet, "{read} read");
+    }
+    Ok(())
 }
 
 #[test]

@@ -65,17 +65,26 @@ fn safe_quorum_systems_work() {
 }
 
 #[test]
+fn a_register_with_zones_answers_a_write_only_once_both_zones_have_it() {
+    for (down, expected) in [(N2, Some(Ok(state(1, "x")))), (N3, None)] {
+        let mut cluster = Cluster::founded(Shape::zoned(), |_| {});
+        cluster.crash(down);
+        assert_eq!(cluster.write(N1, "x"), expected, "without {down}");
+    }
+}
+
+#[test]
 fn settings_that_cannot_work_are_refused() {
-    let changes: [fn(&mut Config); 3] = [
-        |config| config.timeout = Duration::ZERO,
-        |config| config.max_requests = 0,
-        |config| config.max_outputs = config.max_requests,
+    type Change = fn(&mut Config);
+    let rows: [(Change, &str); 3] = [
+        (|config| config.timeout = Duration::ZERO, "0 < timeout"),
+        (|config| config.max_requests = 0, "0 < max_requests < max_outputs"),
+        (|config| config.max_outputs = config.max_requests, "0 < max_requests < max_outputs"),
     ];
-    for change in changes {
+    for (change, rule) in rows {
         let mut config = Config::new(N1);
         change(&mut config);
-        let started = start(config, Shape::majority(3), &[]);
-        assert!(matches!(started, Err(ConfigError::Invalid { .. })), "{config:?}");
+        assert_eq!(start(config, Shape::majority(3), &[]), Err(ConfigError::Invalid { rule }));
     }
 }
 
@@ -153,7 +162,7 @@ fn with_an_accept() -> (Cluster, Message) {
     (cluster, accept)
 }
 
-/// Returns `message` with the bytes at some offsets replaced by numbers.
+/// Returns `message` with other bytes at some offsets.
 fn changed(message: &Message, changes: &[(usize, &[u8])]) -> Message {
     let mut bytes = BytesMut::new();
     message.encode(&mut bytes);

@@ -26,6 +26,20 @@ struct Run {
     steps: u64,
 }
 
+#[derive(Clone, Copy, PartialEq)]
+enum Step {
+    Deliver,
+    Persist,
+    Timeout,
+    Request,
+    Lose,
+    /// Delivers a message, and keeps a copy in transit.
+    Duplicate,
+    Restart,
+    Wipe,
+    Delay,
+}
+
 /// Makes several runs, and returns their numbers of operations.
 pub(crate) fn run(seed: u64) -> Result<String, String> {
     let mut random = SplitMix64::new(seed);
@@ -48,18 +62,16 @@ fn run_once(seed: u64) -> Result<usize, String> {
     }
     cluster.nodes.iter_mut().for_each(|node| node.is_manual = random.below(2) == 0);
     // Each run has its own mix of steps.
-    let weights = [(60, 60), (10, 30), (2, 10), (2, 10), (0, 8), (0, 8), (0, 4), (0, 4), (0, 6)];
-    let weights = weights.map(|(least, spread)| least + random.below(2) * random.below(spread));
+    let mut mix = Vec::new();
+    for (step, least, spread) in WEIGHTS {
+        let weight = least + random.below(2) * random.below(spread);
+        mix.extend((0..weight).map(|_| step));
+    }
     let mut run =
         Run { cluster, random, history: History::new(), open: BTreeMap::new(), seen: 0, steps: 0 };
     for _ in 0..STEPS {
-        let mut drawn = run.random.below(weights.iter().sum());
-        let kind = weights.iter().position(|weight| {
-            let is_drawn = drawn < *weight;
-            drawn = drawn.saturating_sub(*weight);
-            is_drawn
-        });
-        run.step(kind.expect("the number is below the sum"))?;
+        let drawn = run.draw_below(mix.len());
+        run.step(mix[drawn])?;
     }
     run.finish()?;
     judge(&run.history).map_err(|why| format!("not linearizable: {why}"))?;
@@ -67,15 +79,15 @@ fn run_once(seed: u64) -> Result<usize, String> {
 }
 
 impl Run {
-    fn step(&mut self, kind: usize) -> Result<(), String> {
+    fn step(&mut self, step: Step) -> Result<(), String> {
         let mut id = NodeId(1 + self.random.below(self.cluster.nodes.len() as u64));
         let count = self.cluster.network.len();
-        match kind {
-            0 | 4 | 5 | 8 if count == 0 => {}
-            0 | 4 | 5 | 8 => {
+        match step {
+            Step::Deliver | Step::Lose | Step::Duplicate | Step::Delay if count == 0 => {}
+            Step::Deliver | Step::Lose | Step::Duplicate | Step::Delay => {
                 // A held message is rarely chosen, so it arrives much later.
                 let takes_held = self.random.below(12) == 0;
-                let start = usize::try_from(self.random.below(count as u64)).expect("it is small");
+                let start = self.draw_below(count);
                 let mut order = (start..count).chain(0..start);
                 let Some(at) = order.find(|at| self.cluster.network[*at].is_held == takes_held)
                 else {
@@ -83,26 +95,27 @@ impl Run {
                 };
                 let mail = self.cluster.network[at].clone();
                 self.cluster.network[at].is_held = true;
-                // 0 delivers the message, 4 loses it, 5 delivers a copy, and 8 only delays it.
-                if matches!(kind, 0 | 4) {
+                if matches!(step, Step::Deliver | Step::Lose) {
                     self.cluster.network.swap_remove(at);
                 }
-                if matches!(kind, 0 | 5) {
+                if matches!(step, Step::Deliver | Step::Duplicate) {
                     id = mail.to;
                     self.cluster.receive(mail);
                 }
             }
-            1 => self.cluster.persist(id, if self.random.below(2) == 0 { 1 } else { usize::MAX }),
-            2 => _ = self.cluster.timeout(id),
-            3 if self.open.len() < OPEN_MAX => {
+            Step::Persist => {
+                let writes = if self.random.below(2) == 0 { 1 } else { usize::MAX };
+                self.cluster.persist(id, writes);
+            }
+            Step::Timeout => _ = self.cluster.timeout(id),
+            Step::Request if OPEN_MAX <= self.open.len() => {}
+            Step::Request => {
                 let value = self.steps;
                 let choices = [Operation::Read, Operation::Write(value), Operation::Swap(value)];
                 let operation = choices[usize::from(self.random.next_u64().to_le_bytes()[0] % 3)];
                 self.submit(id, operation);
             }
-            6 => self.restart(id, false),
-            7 => self.restart(id, true),
-            _ => {}
+            Step::Restart | Step::Wipe => self.restart(id, step == Step::Wipe),
         }
         self.cluster.process(id);
         self.collect(id)
@@ -163,14 +176,32 @@ impl Run {
         Ok(())
     }
 
+    fn draw_below(&mut self, end: usize) -> usize {
+        usize::try_from(self.random.below(end as u64)).expect("the number is below a `usize`")
+    }
+
     const fn tick(&mut self) -> Instant {
         self.steps += 1;
         Instant::from_nanos(self.steps)
     }
 }
 
+/// The runs of a seed, and the steps of a run.
 const RUNS: usize = 8;
 const STEPS: usize = 600;
+
+/// Each step with its least weight, and the end of the range that half of the runs add to it.
+const WEIGHTS: [(Step, u64, u64); 9] = [
+    (Step::Deliver, 60, 60),
+    (Step::Persist, 10, 30),
+    (Step::Timeout, 2, 10),
+    (Step::Request, 2, 10),
+    (Step::Lose, 0, 8),
+    (Step::Duplicate, 0, 8),
+    (Step::Restart, 0, 4),
+    (Step::Wipe, 0, 4),
+    (Step::Delay, 0, 6),
+];
 
 /// The most requests without a reply. More make the check of the history slow.
 const OPEN_MAX: usize = 4;

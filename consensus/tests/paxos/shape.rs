@@ -1,6 +1,6 @@
 //! Quorum systems for registers, also wrong ones.
 
-use quorate_consensus::{NodeId, Quorum};
+use quorate_consensus::{Majority, NodeId, Quorum, Zoned};
 
 /// A quorum system that checks nothing.
 #[derive(Clone, Debug, PartialEq)]
@@ -9,7 +9,7 @@ pub(crate) struct Shape {
     rule: Rule,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq)]
 enum Rule {
     Sizes {
         read: usize,
@@ -17,6 +17,7 @@ enum Rule {
     },
     /// Two rows of three voters. A row writes, and a column reads.
     Grid,
+    Zoned(Zoned<Majority>),
 }
 
 impl Shape {
@@ -40,6 +41,15 @@ impl Shape {
         Self { voters: (1..=6).map(NodeId).collect(), rule: Rule::Grid }
     }
 
+    /// Returns a majority of n1 and n2 in one zone and n3 in another, whose writes need both zones.
+    pub(crate) fn zoned() -> Self {
+        let voters: Vec<NodeId> = (1..=3).map(NodeId).collect();
+        let majority = Majority::new(voters.clone()).expect("there are voters");
+        let zones = voters.iter().copied().zip([1, 1, 2]);
+        let zoned = Zoned::new(majority, zones, 2).expect("there are two zones");
+        Self { voters, rule: Rule::Zoned(zoned) }
+    }
+
     fn count(&self, has: &dyn Fn(NodeId) -> bool) -> usize {
         self.voters.iter().filter(|voter| has(**voter)).count()
     }
@@ -54,6 +64,7 @@ impl Quorum for Shape {
         match self.rule {
             Rule::Sizes { write, .. } => write <= self.count(has),
             Rule::Grid => self.voters.chunks(3).any(|row| row.iter().all(|voter| has(*voter))),
+            Rule::Zoned(ref zoned) => zoned.is_write_quorum(has),
         }
     }
 
@@ -61,10 +72,15 @@ impl Quorum for Shape {
         match self.rule {
             Rule::Sizes { read, .. } => read <= self.count(has),
             Rule::Grid => (1..=3).any(|top| has(NodeId(top)) && has(NodeId(top + 3))),
+            Rule::Zoned(ref zoned) => zoned.is_read_quorum(has),
         }
     }
 
     fn reads_meet(&self) -> bool {
-        matches!(self.rule, Rule::Sizes { read, .. } if self.voters.len() < 2 * read)
+        match self.rule {
+            Rule::Sizes { read, .. } => self.voters.len() < 2 * read,
+            Rule::Grid => false,
+            Rule::Zoned(ref zoned) => zoned.reads_meet(),
+        }
     }
 }
