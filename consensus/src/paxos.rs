@@ -121,6 +121,8 @@ impl<Q: Quorum> Register<Q> {
     /// All nodes need the same `quorum`, in every run. `seed` must differ from run to run: the node
     /// recognizes answers to a former run by random numbers. Never start a node from a backup of
     /// its records, because it would break the promises that it made since. Start it without any.
+    /// The records name neither their node nor the voters, so the caller must check that they are
+    /// those of this node.
     ///
     /// # Errors
     ///
@@ -256,7 +258,7 @@ impl<Q: Quorum> Protocol for Register<Q> {
         self.now = self.now.max(now);
         let voters = self.quorum.voters();
         let is_valid = from != self.config.id && message.is_valid(from, voters.len());
-        let Some(position) = voters.iter().position(|it| is_valid && *it == from) else {
+        let Some(position) = voters.binary_search(&from).ok().filter(|_| is_valid) else {
             self.stats.invalid += 1;
             return;
         };

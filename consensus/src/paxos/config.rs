@@ -49,8 +49,9 @@ pub enum ConfigError {
     #[error("{voter} alone is a quorum of {voters} voters")]
     SingleVoter { voter: NodeId, voters: usize },
     /// The records are of a register that has another number of `voters`, or they lack the first
-    /// needed one. The voters of a register cannot change. After a damage, start without records.
-    #[error("the records are not the whole state of a register with {voters} voters")]
+    /// needed one. The voters of a register cannot change. Pass the original voters; if the
+    /// records are damaged, start without any.
+    #[error("the records are incomplete, or were not written with {voters} voters")]
     Records { voters: usize },
     /// The settings or the quorum system break the `rule`.
     #[error("the configuration breaks the rule: {rule}")]

@@ -32,6 +32,8 @@ pub enum Failed {
     /// write may have happened, or may still happen, at most once. A later request to the same
     /// `Register` settles this: once it has another outcome, the write cannot happen any more. A
     /// read has changed nothing.
+    ///
+    /// A node without records needs all voters, not only a quorum.
     #[error("no quorum answered in time: the outcome is unknown")]
     Unknown,
 }
