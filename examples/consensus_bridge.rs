@@ -17,18 +17,22 @@ use std::time::Duration;
 
 use quorate_consensus::raft::{Answer, Config, Delivery, Raft, Role};
 use quorate_consensus::{Index, Membership, NodeId};
+use quorate_kv::print_line;
 use quorate_sim::{Badge, Boot, Done, Invoked, Node, OpId, Plan, Records, Refused, System, World};
 
 fn main() -> Result<(), Box<dyn Error>> {
+    if 1 < std::env::args_os().len() {
+        return Err("this example takes no arguments".into());
+    }
     let folder = tempfile::Builder::new().prefix("consensus_bridge").tempdir()?.keep();
     let raft_picture = folder.join("raft.svg");
     let paxos_picture = folder.join("paxos_elections.svg");
     let raft = run(Cluster { paxos_elections: false }, &raft_picture)?;
     let paxos = run(Cluster { paxos_elections: true }, &paxos_picture)?;
 
-    println!("{:<22}{:<32}picture", "elections", "after the network broke");
-    println!("{:<22}{:<32}{}", "Raft", describe(raft), raft_picture.display());
-    println!("{:<22}{:<32}{}", "paxos_elections", describe(paxos), paxos_picture.display());
+    print_line(format_args!("{:<22}{:<32}picture", "elections", "after the network broke"));
+    print_row("Raft", raft, &raft_picture);
+    print_row("paxos_elections", paxos, &paxos_picture);
     assert_eq!(raft, None);
     assert!(paxos.is_some());
     Ok(())
@@ -78,11 +82,12 @@ fn break_network(world: &mut World<Cluster>) -> Result<Index, Box<dyn Error>> {
     Ok(written)
 }
 
-fn describe(first_commit: Option<Duration>) -> String {
-    match first_commit {
+fn print_row(elections: &str, first_commit: Option<Duration>, picture: &Path) {
+    let outcome = match first_commit {
         Some(time) => format!("first commit after {:.1} s", time.as_secs_f64()),
         None => format!("no leader in {} s", LIMIT.as_secs()),
-    }
+    };
+    print_line(format_args!("{elections:<22}{outcome:<32}{}", picture.display()));
 }
 
 /// Raft nodes without clients, which never restart.

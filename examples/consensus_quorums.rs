@@ -66,6 +66,9 @@ impl Quorum for Weighted {
 }
 
 fn main() -> Result<(), Box<dyn Error>> {
+    if 1 < std::env::args_os().len() {
+        return Err("this example takes no arguments".into());
+    }
     let voters: Vec<NodeId> = (1..=6).map(NodeId).collect();
     let weighted =
         |needed| Weighted { voters: voters.clone(), votes: vec![3, 2, 1, 1, 1, 1], needed };
@@ -108,7 +111,10 @@ fn survives<Q: Quorum + Clone>(
     settle(&mut nodes);
     nodes.retain(|(id, _)| !fails(*id));
     nodes[0].1.compare_and_set(NOW, Version(1), "new".into()).expect("no request waits");
-    Ok(settle(&mut nodes).is_some())
+    let has_survived = settle(&mut nodes).is_some();
+    let runs = |node| !fails(node);
+    assert_eq!(has_survived, quorum.is_read_quorum(&runs) && quorum.is_write_quorum(&runs));
+    Ok(has_survived)
 }
 
 /// Delivers messages among `nodes` until there are none. Returns the last successful reply.

@@ -2,7 +2,7 @@
 //!
 //! Five clients compete for the job with a compare-and-set. The client at n2 is early, so it wins.
 //! Its node is then killed, and starts again with an empty folder. All clients ask again, and get
-//! the same owner.
+//! the same owner. `open_log` has the checks that a folder needs.
 //!
 //! Run with `cargo run --release --example consensus_register`.
 
@@ -12,7 +12,7 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
-use quorate_consensus::paxos::{Config, Failed, Register, State, Version};
+use quorate_consensus::paxos::{Config, Failed, Record, Register, State, Version};
 use quorate_consensus::{Majority, NodeId};
 use quorate_core::{Storage as _, Timer as _};
 use quorate_examples::process::{Process, follow_parent};
@@ -20,16 +20,18 @@ use quorate_kv::ports::Ports;
 use quorate_kv::print_line;
 use quorate_transport::tcp::{self, Tcp};
 use quorate_transport::{Callers, Handle, Host, Tokio, TokioTimer, drive};
-use quorate_wal::RecordStore;
+use quorate_wal::{RecordStore, Recovery};
 use serde::{Deserialize, Serialize};
 
 type Result<T = (), E = Box<dyn std::error::Error>> = std::result::Result<T, E>;
 
 fn main() -> Result {
-    let arguments: Vec<String> = std::env::args().skip(1).collect();
+    let arguments: Vec<_> = std::env::args_os().skip(1).collect();
     match &arguments[..] {
         [] => demo(),
-        [role, options] if role == "node" => node(serde_json::from_str(options)?),
+        [role, options] if role == "node" => {
+            node(serde_json::from_slice(options.as_encoded_bytes())?)
+        }
         _ => Err("this example takes no arguments".into()),
     }
 }
@@ -51,12 +53,12 @@ async fn node(options: Options) -> Result {
     let mut peers: BTreeMap<_, _> = (1..).map(NodeId).zip(options.addresses).collect();
     let address = peers.remove(&me).ok_or("the node has no address")?;
     let tcp = Tcp::start(Tokio, tcp::Config::new(me, address, peers, options.epoch))?;
-    let (log, _) = RecordStore::open(options.folder, quorate_wal::Config::default())?;
+    let log = open_log(&options.folder, me)?;
     let timer = TokioTimer::new();
 
     let records: Vec<_> = log.replay().collect::<Result<_, _>>()?;
     println!("records {}", records.len());
-    let voters = Majority::new([1, 2, 3].map(NodeId))?;
+    let voters = Majority::new(VOTERS.map(NodeId))?;
     // The seed must differ from run to run, as the epoch does.
     let register = Register::new(Config::new(me), voters, records, options.epoch, timer.now())?;
     let (host, handle) = Host::new(register, Callers::default(), 100);
@@ -64,6 +66,22 @@ async fn node(options: Options) -> Result {
     let runtime = tokio::runtime::Handle::current();
     follow_parent(move |client| _ = runtime.spawn(claim(handle.clone(), me, client)));
     Ok(drive(host, tcp, log, timer).await?)
+}
+
+/// Opens the log of `me`, or creates it. Refuses a log that may lack a promise of this node.
+fn open_log(folder: &Path, me: NodeId) -> Result<RecordStore<Record>> {
+    // The records name neither their node nor the voters, so the state of the log does.
+    let label = Bytes::from(format!("{me} of the voters {VOTERS:?}"));
+    let mut config = quorate_wal::Config::default();
+    config.initial_state = label.clone();
+    // A damaged last record looks like a torn one, which the default would cut off.
+    config.recovery = Recovery::Strict;
+    let (log, _) = RecordStore::open(folder, config)?;
+    let found = log.wal().state();
+    if found != label {
+        return Err(format!("the folder belongs to {}", found.escape_ascii()).into());
+    }
+    Ok(log)
 }
 
 /// Tries to make `me` the owner of the job, and prints the answer for `client`.
@@ -93,9 +111,13 @@ fn demo() -> Result {
     let mut before = ask(&mut nodes, &CLIENTS[..1])?;
     before.extend(ask(&mut nodes, &CLIENTS[1..])?);
 
-    print_line(format_args!("n2 is killed, and its folder is deleted"));
+    print_line("n2 is killed");
     nodes[1].kill()?;
-    fs::remove_dir_all(folder.path().join("n2"))?;
+    let lost = folder.path().join("n2");
+    let error = open_log(&lost, NodeId(1)).err().ok_or("n1 must refuse the folder of n2")?;
+    print_line(format_args!("n1 would refuse the folder of n2: {error}"));
+    print_line("the folder of n2 is deleted");
+    fs::remove_dir_all(lost)?;
     nodes[1] = start(2, 4)?;
     let after = ask(&mut nodes, &CLIENTS)?;
 
@@ -146,6 +168,9 @@ fn ask(nodes: &mut [Process], clients: &[(&str, usize)]) -> Result<Vec<Answer>> 
     }
     Ok(answers)
 }
+
+/// The ids of the nodes.
+const VOTERS: [u64; 3] = [1, 2, 3];
 
 /// The name of each client, and its node.
 const CLIENTS: [(&str, usize); 5] = [("a", 2), ("b", 1), ("c", 3), ("d", 1), ("e", 3)];
