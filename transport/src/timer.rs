@@ -25,6 +25,7 @@ impl Clock {
     }
 
     /// Returns `at` as a time of the standard library, or `None` if that cannot represent it.
+    #[cfg(any(feature = "smol", feature = "tokio"))]
     pub(crate) fn to_std(self, at: Instant) -> Option<time::Instant> {
         self.origin.checked_add(at.saturating_duration_since(Instant::default()))
     }
