@@ -6,8 +6,7 @@
 //!             +----------+ no byte was taken, or a closing server has refused it
 //! ```
 
-use std::collections::VecDeque;
-use std::task::Waker;
+use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use futures::channel::oneshot;
@@ -18,7 +17,6 @@ use crate::WaitingList;
 use crate::alarm::NEVER;
 
 pub(super) type Outcome = Result<Response, RequestError>;
-type Caller = oneshot::Sender<Outcome>;
 
 /// The state that the callers share with the task of their client.
 ///
@@ -29,12 +27,10 @@ type Caller = oneshot::Sender<Outcome>;
 ///   has taken a byte of each call that has a place.
 pub(super) struct Calls {
     waiting: WaitingList<Call>,
-    /// The numbers and ids of the calls outside of windows, oldest first. Some may have ended.
-    queue: VecDeque<(u64, u64)>,
+    /// The ids of the calls outside of windows, by their numbers.
+    queue: BTreeMap<u64, u64>,
     /// The size of the bodies of all calls.
     bytes: usize,
-    max_bytes: usize,
-    max_body_bytes: usize,
     last_number: u64,
     /// The places of calls that ended without an answer. The task frees them.
     pub(super) abandoned: Vec<Place>,
@@ -42,8 +38,6 @@ pub(super) struct Calls {
     pub(super) settled: Vec<(Call, Outcome)>,
     pub(super) stats: Stats,
     pub(super) has_task: bool,
-    /// Wakes the task. `None` if it was woken already.
-    pub(super) waker: Option<Waker>,
     /// Whether the last clone of the client was dropped.
     pub(super) is_closed: bool,
 }
@@ -51,10 +45,10 @@ pub(super) struct Calls {
 pub(super) struct Call {
     pub(super) body: Bytes,
     pub(super) context: Context,
-    pub(super) caller: Caller,
+    pub(super) caller: oneshot::Sender<Outcome>,
     pub(super) place: Option<Place>,
-    /// Ascends in the order in which the calls began.
-    number: u64,
+    /// Ascends in the order in which the calls began. `Calls::begin` sets it.
+    pub(super) number: u64,
 }
 
 /// The place of a call in the window of a connection.
@@ -66,40 +60,32 @@ pub(super) struct Place {
 }
 
 impl Calls {
-    pub(super) fn new(config: &Config) -> Self {
+    pub(super) fn new(max_calls: usize) -> Self {
         Self {
-            waiting: WaitingList::new(config.max_calls),
-            queue: VecDeque::new(),
+            waiting: WaitingList::new(max_calls),
+            queue: BTreeMap::new(),
             bytes: 0,
-            max_bytes: config.max_call_bytes,
-            max_body_bytes: config.max_body_bytes.min(config.max_call_bytes),
             last_number: 0,
             abandoned: Vec::new(),
             settled: Vec::new(),
             stats: Stats::default(),
             has_task: false,
-            waker: None,
             is_closed: false,
         }
     }
 
     /// Adds a call, and returns its id. Above a limit, settles the call and returns `None`.
-    pub(super) fn begin(
-        &mut self,
-        now: Instant,
-        context: Context,
-        body: Bytes,
-        caller: Caller,
-    ) -> Option<u64> {
-        let bytes = body.len();
-        let until = context.until.unwrap_or(NEVER);
+    pub(super) fn begin(&mut self, config: &Config, now: Instant, mut call: Call) -> Option<u64> {
+        let bytes = call.body.len();
+        let max = config.max_body_bytes.min(config.max_call_bytes);
+        let until = call.context.until.unwrap_or(NEVER);
         self.last_number += 1;
-        let call = Call { body, context, caller, place: None, number: self.last_number };
-        let inserted = if self.max_body_bytes < bytes {
-            Err((call, Cause::TooLarge { bytes, max: self.max_body_bytes }))
+        call.number = self.last_number;
+        let inserted = if max < bytes {
+            Err((call, Cause::TooLarge { bytes, max }))
         } else if until <= now {
             Err((call, Cause::Deadline))
-        } else if self.max_bytes - self.bytes < bytes {
+        } else if config.max_call_bytes - self.bytes < bytes {
             Err((call, Cause::Full))
         } else {
             let within = until.saturating_duration_since(now);
@@ -108,17 +94,14 @@ impl Calls {
         let refuse = |(call, cause)| self.settle(call, Err(RequestError::NotSent(cause)));
         let id = inserted.map_err(refuse).ok()?;
         self.bytes += bytes;
-        if 2 * self.waiting.len() + ENDED_MIN < self.queue.len() {
-            self.queue.retain(|(_, id)| self.waiting.get_mut(*id).is_some());
-        }
-        self.queue.push_back((self.last_number, id));
+        self.queue.insert(self.last_number, id);
         Some(id)
     }
 
     /// Removes a call whose future was dropped.
     pub(super) fn cancel(&mut self, id: u64) -> Option<Call> {
         let call = self.waiting.complete(id)?;
-        self.bytes -= call.body.len();
+        self.release(&call);
         self.abandoned.extend(call.place);
         self.stats.cancelled += 1;
         Some(call)
@@ -126,37 +109,33 @@ impl Calls {
 
     /// Returns the oldest call in the queue.
     pub(super) fn first(&mut self) -> Option<(u64, &mut Call)> {
-        while self.waiting.get_mut(self.queue.front()?.1).is_none() {
-            self.queue.pop_front();
-        }
-        let (_, id) = *self.queue.front()?;
+        let id = *self.queue.values().next()?;
         Some((id, self.waiting.get_mut(id)?))
     }
 
     /// Removes the call that [`first`](Self::first) has returned from the queue.
     pub(super) fn pop_first(&mut self) {
-        self.queue.pop_front();
+        self.queue.pop_first();
     }
 
     /// Returns a call to the queue. Its request must not have run.
     pub(super) fn put_back(&mut self, id: u64) {
         let Some(call) = self.waiting.get_mut(id) else { return };
         call.place = None;
-        let at = self.queue.partition_point(|(number, _)| *number < call.number);
-        self.queue.insert(at, (call.number, id));
+        self.queue.insert(call.number, id);
     }
 
     /// Gives a call its outcome. Its place must be free.
     pub(super) fn end(&mut self, id: u64, outcome: Outcome) {
         if let Some(call) = self.waiting.complete(id) {
-            self.bytes -= call.body.len();
+            self.release(&call);
             self.settle(call, outcome);
         }
     }
 
     /// Ends all calls in the queue as not sent.
     pub(super) fn refuse_queue(&mut self, cause: &Cause) {
-        while let Some((_, id)) = self.queue.pop_front() {
+        while let Some((_, id)) = self.queue.pop_first() {
             self.end(id, Err(RequestError::NotSent(cause.clone())));
         }
     }
@@ -165,7 +144,7 @@ impl Calls {
     pub(super) fn expire(&mut self, until: Instant, cause: &Cause) {
         let expired: Vec<_> = self.waiting.expire(until).collect();
         for (_, call) in expired {
-            self.bytes -= call.body.len();
+            self.release(&call);
             self.abandoned.extend(call.place);
             let is_sent = call.place.is_some();
             let error = if is_sent { RequestError::Unknown } else { RequestError::NotSent };
@@ -181,6 +160,12 @@ impl Calls {
         Stats { open: self.waiting.len() as u64, ..self.stats }
     }
 
+    /// Frees the bytes of a call that has left the waiting list, and removes it from the queue.
+    fn release(&mut self, call: &Call) {
+        self.bytes -= call.body.len();
+        self.queue.remove(&call.number);
+    }
+
     fn settle(&mut self, call: Call, outcome: Outcome) {
         let counter = match outcome {
             Ok(_) => &mut self.stats.responses,
@@ -192,6 +177,3 @@ impl Calls {
         self.settled.push((call, outcome));
     }
 }
-
-/// Fewer ended calls are not worth a pass over the queue.
-const ENDED_MIN: usize = 32;

@@ -6,10 +6,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::channel::oneshot;
+use futures::task::AtomicWaker;
 use parking_lot::Mutex;
 use quorate_core::{Instant, Runtime};
 
-use super::calls::{Calls, Outcome};
+use super::calls::{Call, Calls, Outcome};
 use super::connection::Task;
 use super::{Cause, Config, Context, RequestError, Response, Stats};
 
@@ -42,6 +43,7 @@ pub(super) struct Shared {
     pub(super) address: String,
     pub(super) config: Config,
     calls: Mutex<Calls>,
+    pub(super) task: AtomicWaker,
 }
 
 impl Client {
@@ -54,8 +56,9 @@ impl Client {
     /// Like [`new`](Self::new), with other limits, another cluster, or TLS.
     pub fn with_config(runtime: impl Runtime, address: impl ToString, config: Config) -> Self {
         let config = config.clamped();
-        let calls = Mutex::new(Calls::new(&config));
-        let shared = Arc::new(Shared { address: address.to_string(), config, calls });
+        let calls = Mutex::new(Calls::new(config.max_calls));
+        let task = AtomicWaker::new();
+        let shared = Arc::new(Shared { address: address.to_string(), config, calls, task });
         let clock = runtime.clone();
         let now = Box::new(move || clock.now());
         let spawn = Box::new(move |shared| runtime.spawn(Task::new(runtime.clone(), shared).run()));
@@ -103,8 +106,9 @@ impl Client {
 impl Inner {
     async fn call(&self, now: Instant, context: Context, body: Bytes) -> Outcome {
         let (caller, outcome) = oneshot::channel();
+        let call = Call { body, context, caller, place: None, number: 0 };
         let (id, had_task) = self.shared.notify(|calls| {
-            let id = calls.begin(now, context, body, caller);
+            let id = calls.begin(&self.shared.config, now, call);
             (id, std::mem::replace(&mut calls.has_task, true))
         });
         let mut open = Open { shared: &self.shared, id };
@@ -135,10 +139,8 @@ impl Shared {
 
     /// Runs `work` with the lock, and then wakes the task.
     fn notify<T>(&self, work: impl FnOnce(&mut Calls) -> T) -> T {
-        let (result, task) = self.with(|calls| (work(calls), calls.waker.take()));
-        if let Some(task) = task {
-            task.wake();
-        }
+        let result = self.with(work);
+        self.task.wake();
         result
     }
 }

@@ -69,11 +69,11 @@ impl<R: Runtime> Task<R> {
 
     /// Returns the time of the next turn.
     fn turn(&mut self, cx: &mut Context<'_>) -> Result<Instant, End> {
+        self.shared.task.register(cx.waker());
         // The task ends only here, where no write is half done.
-        self.shared.with(|calls| {
-            calls.waker = Some(cx.waker().clone());
-            if calls.is_closed { Err(End::Stopped) } else { Ok(()) }
-        })?;
+        if self.shared.with(|calls| calls.is_closed) {
+            return Err(End::Stopped);
+        }
         if let Some(Poll::Ready(opened)) = self.attempt.as_mut().map(|it| it.poll_unpin(cx)) {
             self.handle_attempt(opened);
         }
@@ -81,24 +81,17 @@ impl<R: Runtime> Task<R> {
         let now = self.runtime.now();
         // Reading comes first, so that no request is written to a connection known to be closed.
         for connection in self.closing.iter_mut().chain(&mut self.current) {
-            has_progress |= connection.receive(cx, &self.shared, now);
-        }
-        let (has_more, mut deadline) = self.shared.with(|calls| {
-            calls.expire(now, &Cause::Deadline);
-            let mut has_more = false;
-            for Connection { socket, window, .. } in
-                self.closing.iter_mut().chain(&mut self.current)
-            {
-                has_more |= window.fill(calls, &mut socket.out, now);
+            match connection.receive(cx, &self.shared, now) {
+                Ok(has_read) => has_progress |= has_read,
+                Err(end) => connection.end = Some(end),
             }
-            calls.abandoned.clear();
-            (has_more, calls.poll_timeout().unwrap_or(NEVER))
+        }
+        let mut deadline = self.shared.with(|calls| {
+            calls.expire(now, &Cause::Deadline);
+            calls.poll_timeout().unwrap_or(NEVER)
         });
         for connection in self.closing.iter_mut().chain(&mut self.current) {
-            connection.send(cx, &self.shared, now);
-            has_progress |=
-                has_more && !connection.window.is_closing && !connection.socket.is_blocked;
-            deadline = deadline.min(connection.socket.deadline());
+            deadline = deadline.min(connection.send(cx, &self.shared, now));
         }
         self.remove_ended(now);
         if self.current.is_none() && self.attempt.is_none() {
@@ -187,30 +180,32 @@ impl<R: Runtime> Task<R> {
 
 impl Connection {
     /// Returns whether bytes have arrived.
-    fn receive(&mut self, cx: &mut Context<'_>, shared: &Shared, now: Instant) -> bool {
-        let mut receive = || {
-            let has_read = self.socket.read(cx, now)?;
-            // Frames may have arrived with the hello.
-            shared.with(|calls| {
-                while let Some((frame, _)) = self.socket.take_frame()? {
-                    self.window.handle_frame(calls, frame)?;
-                }
-                Ok(has_read)
-            })
-        };
-        receive().unwrap_or_else(|end| {
-            self.end = Some(end);
-            false
+    fn receive(
+        &mut self,
+        cx: &mut Context<'_>,
+        shared: &Shared,
+        now: Instant,
+    ) -> Result<bool, End> {
+        let has_read = self.socket.read(cx, now)?;
+        // Frames may have arrived with the hello.
+        shared.with(|calls| {
+            while let Some((frame, _)) = self.socket.take_frame()? {
+                self.window.handle_frame(calls, frame)?;
+            }
+            Ok(has_read)
         })
     }
 
-    fn send(&mut self, cx: &mut Context<'_>, shared: &Shared, now: Instant) {
+    /// Returns the time of the next turn.
+    fn send(&mut self, cx: &mut Context<'_>, shared: &Shared, now: Instant) -> Instant {
+        let has_more = shared.with(|calls| self.window.fill(calls, &mut self.socket.out, now));
         let waiting = self.socket.out.len();
         if self.end.is_none() {
             self.end = self.socket.write(cx, now).err();
         }
         let taken = waiting.saturating_sub(self.socket.out.len());
         shared.with(|calls| self.window.handle_write(calls, &mut self.socket.out, taken));
+        if has_more && !self.socket.is_blocked { AT_ONCE } else { self.socket.deadline() }
     }
 }
 
@@ -219,14 +214,13 @@ impl<R: Runtime> Drop for Task<R> {
         for _ in self.closing.iter().chain(&self.current) {
             End::Stopped.report(SIDE, &self.shared.address);
         }
-        let waker = self.shared.with(|calls| {
+        // The waker would keep the memory of this task for as long as the client exists.
+        self.shared.task.take();
+        self.shared.with(|calls| {
             calls.expire(NEVER, &Cause::Disconnected);
             calls.abandoned.clear();
             calls.has_task = false;
-            calls.waker.take()
         });
-        // Dropping a waker may run any code, so it happens without the lock.
-        drop(waker);
     }
 }
 

@@ -13,7 +13,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
-use futures::future::{BoxFuture, FutureExt as _};
+use futures::future::{BoxFuture, FutureExt as _, pending};
 use futures::task::{ArcWake, AtomicWaker, waker};
 use parking_lot::Mutex;
 use quorate_core::Instant;
@@ -24,12 +24,12 @@ use super::{Request, Response, Stats};
 use crate::alarm::NEVER;
 use crate::frame::Frame;
 
+#[derive(Default)]
 pub(super) struct Running<'a> {
-    server: &'a Shared,
-    requests: BTreeMap<u64, Run>,
+    requests: BTreeMap<u64, Run<'a>>,
     /// The deadline and the id of each request.
     deadlines: BTreeSet<(Instant, u64)>,
-    woken: &'a Arc<Woken>,
+    woken: Arc<Woken>,
     /// Responses and failures, in the order in which they are to be sent.
     pub(super) answers: VecDeque<Frame>,
     max_response_bytes: usize,
@@ -37,16 +37,20 @@ pub(super) struct Running<'a> {
 
 /// The task of a connection, and the ids of the requests that it has to poll.
 #[derive(Default)]
-pub(super) struct Woken {
-    pub(super) task: AtomicWaker,
+struct Woken {
+    task: AtomicWaker,
     ids: Mutex<BTreeSet<u64>>,
 }
 
-struct Run {
+/// A request with a place in the server. Dropping it frees the place.
+struct Run<'a> {
+    server: &'a Shared,
     future: BoxFuture<'static, Response>,
     waker: Waker,
     bytes: usize,
     until: Instant,
+    /// Counts the request when it is dropped.
+    counter: Counter,
 }
 
 /// The waker of one request.
@@ -59,33 +63,27 @@ struct Signal {
 type Counter = fn(&mut Stats) -> &mut u64;
 
 impl<'a> Running<'a> {
-    pub(super) fn new(
-        server: &'a Shared,
-        woken: &'a Arc<Woken>,
-        max_response_bytes: usize,
-    ) -> Self {
-        Self {
-            server,
-            requests: BTreeMap::new(),
-            deadlines: BTreeSet::new(),
-            woken,
-            answers: VecDeque::new(),
-            max_response_bytes,
-        }
+    pub(super) fn new(max_response_bytes: usize) -> Self {
+        Self { max_response_bytes, ..Self::default() }
     }
 
     /// Starts the service. Returns `false` if the server is at its limits.
-    pub(super) fn start(&mut self, id: u64, request: Request) -> bool {
+    pub(super) fn start(&mut self, server: &'a Shared, id: u64, request: Request) -> bool {
         let bytes = request.body.len();
-        if !self.reserve(bytes) {
+        let mut load = server.load.lock();
+        let is_full = server.config.max_requests as u64 <= load.stats.open;
+        if is_full || server.config.max_request_bytes - load.bytes < bytes {
             return false;
         }
+        load.stats.open += 1;
+        load.bytes += bytes;
+        drop(load);
         let until = request.context.until.unwrap_or(NEVER);
         // A panic of the service before it returns a future counts as one in the first poll.
-        let future = catch_unwind(AssertUnwindSafe(|| (self.server.service)(request)));
+        let future = catch_unwind(AssertUnwindSafe(|| (server.service)(request)));
         let future = future.unwrap_or_else(|panic| async { resume_unwind(panic) }.boxed());
-        let waker = waker(Arc::new(Signal { id, woken: Arc::clone(self.woken) }));
-        let mut run = Run { future, waker, bytes, until };
+        let waker = waker(Arc::new(Signal { id, woken: Arc::clone(&self.woken) }));
+        let mut run = Run { server, future, waker, bytes, until, counter: |it| &mut it.unknown };
         if let Poll::Ready(response) = run.poll() {
             self.answer(id, run, response);
         } else {
@@ -104,13 +102,14 @@ impl<'a> Running<'a> {
 
     /// Drops a request without an answer.
     pub(super) fn abort(&mut self, id: u64, counter: Counter) {
-        if let Some(run) = self.remove(id) {
-            self.release(run, counter);
+        if let Some(mut run) = self.remove(id) {
+            run.counter = counter;
         }
     }
 
     /// Polls each request that was woken, once.
-    pub(super) fn poll_woken(&mut self) {
+    pub(super) fn poll_woken(&mut self, cx: &Context<'_>) {
+        self.woken.task.register(cx.waker());
         let ids = std::mem::take(&mut *self.woken.ids.lock());
         for id in ids {
             if let Some(Poll::Ready(response)) = self.requests.get_mut(&id).map(Run::poll)
@@ -130,50 +129,24 @@ impl<'a> Running<'a> {
         self.deadlines.first().map_or(NEVER, |(at, _)| *at)
     }
 
-    fn answer(&mut self, id: u64, run: Run, response: Option<Response>) {
-        match response.filter(|response| response.body.len() <= self.max_response_bytes) {
-            Some(Response { status, body }) => {
-                self.release(run, |stats| &mut stats.responses);
-                self.answers.push_back(Frame::Response { id, status, body });
-            }
-            None => {
-                self.release(run, |stats| &mut stats.unknown);
-                self.answers.push_back(Frame::Failure { id, reason: FAILED, retry_after_ms: 0 });
-            }
+    fn answer(&mut self, id: u64, mut run: Run<'_>, response: Option<Response>) {
+        let response = response.filter(|response| response.body.len() <= self.max_response_bytes);
+        if let Some(Response { status, body }) = response {
+            run.counter = |stats| &mut stats.responses;
+            self.answers.push_back(Frame::Response { id, status, body });
+        } else {
+            self.answers.push_back(Frame::Failure { id, reason: FAILED, retry_after_ms: 0 });
         }
     }
 
-    fn remove(&mut self, id: u64) -> Option<Run> {
+    fn remove(&mut self, id: u64) -> Option<Run<'a>> {
         let run = self.requests.remove(&id)?;
         self.deadlines.remove(&(run.until, id));
         Some(run)
     }
-
-    fn reserve(&self, bytes: usize) -> bool {
-        let config = &self.server.config;
-        let mut load = self.server.load.lock();
-        let has_room = load.stats.open < config.max_requests as u64
-            && bytes <= config.max_request_bytes - load.bytes;
-        if has_room {
-            load.stats.open += 1;
-            load.bytes += bytes;
-        }
-        has_room
-    }
-
-    /// Drops the future of a request, and then frees its place in the server.
-    fn release(&self, run: Run, counter: Counter) {
-        let Run { future, bytes, .. } = run;
-        // A panic in a destructor of the service must not end the other requests.
-        _ = catch_unwind(AssertUnwindSafe(|| drop(future)));
-        let mut load = self.server.load.lock();
-        load.stats.open -= 1;
-        load.bytes -= bytes;
-        *counter(&mut load.stats) += 1;
-    }
 }
 
-impl Run {
+impl Run<'_> {
     /// Returns `Ready(None)` if the service has panicked.
     fn poll(&mut self) -> Poll<Option<Response>> {
         let poll = || self.future.poll_unpin(&mut Context::from_waker(&self.waker));
@@ -188,8 +161,14 @@ impl ArcWake for Signal {
     }
 }
 
-impl Drop for Running<'_> {
+impl Drop for Run<'_> {
+    /// Drops the future, and then frees its place in the server.
     fn drop(&mut self) {
-        self.expire(NEVER, |stats| &mut stats.unknown);
+        // A panic in a destructor of the service must not end the other requests.
+        _ = catch_unwind(AssertUnwindSafe(|| self.future = pending().boxed()));
+        let mut load = self.server.load.lock();
+        load.stats.open -= 1;
+        load.bytes -= self.bytes;
+        *(self.counter)(&mut load.stats) += 1;
     }
 }

@@ -1,20 +1,16 @@
 //! The server: its listener, and the state that its connections share.
 
-use std::collections::BTreeMap;
 use std::fmt;
 use std::future::{pending, poll_fn};
 use std::net::SocketAddr;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
-use std::task::Poll;
 use std::time::Duration;
 
-use futures::future::{AbortHandle, BoxFuture, FutureExt as _, abortable, select};
-use futures::task::AtomicWaker;
+use futures::channel::oneshot::{self, Receiver, Sender};
+use futures::future::{self, BoxFuture, FutureExt as _, select};
 use parking_lot::Mutex;
 use quorate_core::Runtime;
 
-use super::running::Woken;
 use super::{Config, Request, Response, Stats, session};
 use crate::socket::{self, End};
 use crate::tcp::BindError;
@@ -35,7 +31,12 @@ pub struct Server {
     /// The future that owns the listener. A task polls it, but the server can drop it, so that the
     /// port is free at once.
     accepting: Weak<Mutex<BoxFuture<'static, ()>>>,
-    accepting_task: AbortHandle,
+    /// Dropping this sender completes `Shared::closing`.
+    listening: Option<Sender<()>>,
+    /// Dropping this sender completes `Shared::closed`.
+    alive: Option<Sender<()>>,
+    /// Completes when the listener and all connections have dropped their [`Ticket`].
+    have_left: Receiver<()>,
     sleep: Box<dyn Fn(Duration) -> BoxFuture<'static, ()> + Send + Sync>,
 }
 
@@ -43,12 +44,10 @@ pub(super) struct Shared {
     pub(super) config: Config,
     pub(super) service: Box<dyn Fn(Request) -> BoxFuture<'static, Response> + Send + Sync>,
     pub(super) load: Mutex<Load>,
-    pub(super) is_closing: AtomicBool,
-    pub(super) is_closed: AtomicBool,
-    /// The tasks of the connections, by their numbers.
-    connections: Mutex<BTreeMap<u64, Arc<Woken>>>,
-    /// Woken when a connection has ended.
-    closer: AtomicWaker,
+    /// Completes when the listener is dropped.
+    pub(super) closing: future::Shared<Receiver<()>>,
+    /// Completes when the connections must end at once.
+    pub(super) closed: future::Shared<Receiver<()>>,
 }
 
 /// The requests of all connections.
@@ -59,12 +58,8 @@ pub(super) struct Load {
     pub(super) bytes: usize,
 }
 
-/// The entry of one connection in the server. Dropping it makes room for another connection.
-pub(super) struct Entry {
-    pub(super) server: Arc<Shared>,
-    pub(super) woken: Arc<Woken>,
-    number: u64,
-}
+/// The listener and each connection hold a clone, so the number of clones counts the connections.
+pub(super) type Ticket = Arc<Sender<()>>;
 
 impl Server {
     /// Listens at `address`, and answers each request with `service`. Port 0 takes a free port.
@@ -100,25 +95,27 @@ impl Server {
     {
         let (listener, address) =
             runtime.listen(address).map_err(|source| BindError { listen: address, source })?;
+        let (listening, closing) = oneshot::channel();
+        let (alive, closed) = oneshot::channel();
+        let (ticket, have_left) = oneshot::channel();
         let shared = Arc::new(Shared {
             config: config.clamped(),
             service: Box::new(move |request| service(request).map(Into::into).boxed()),
             load: Mutex::default(),
-            is_closing: AtomicBool::new(false),
-            is_closed: AtomicBool::new(false),
-            connections: Mutex::default(),
-            closer: AtomicWaker::new(),
+            closing: closing.shared(),
+            closed: closed.shared(),
         });
-        let future = accept(runtime.clone(), listener, Arc::clone(&shared)).boxed();
-        let future = Arc::new(Mutex::new(future));
+        let future = accept(runtime.clone(), listener, Arc::clone(&shared), ticket.into());
+        let future = Arc::new(Mutex::new(future.boxed()));
         let accepting = Arc::downgrade(&future);
-        let (task, accepting_task) = abortable(poll_fn(move |cx| future.lock().poll_unpin(cx)));
-        runtime.spawn(task.map(drop));
+        let task = poll_fn(move |cx| future.lock().poll_unpin(cx));
+        runtime.spawn(select(shared.closing.clone(), task).map(drop));
         let sleep = Box::new(move |duration| {
             let runtime = runtime.clone();
             async move { runtime.sleep_until(runtime.now() + duration).await }.boxed()
         });
-        Ok(Self { address, shared, accepting, accepting_task, sleep })
+        let listening = Some(listening);
+        Ok(Self { address, shared, accepting, listening, alive: Some(alive), have_left, sleep })
     }
 
     /// Frees the port, lets running requests finish, and waits until all clients have left. After
@@ -126,18 +123,11 @@ impl Server {
     ///
     /// Clients send their further requests on a new connection, including those that this server
     /// has refused meanwhile. If another server has taken the address by then, no call fails.
-    pub async fn close(self, within: Duration) {
-        self.stop(&self.shared.is_closing);
-        let have_left = || {
-            poll_fn(|cx| {
-                self.shared.closer.register(cx.waker());
-                let is_empty = self.shared.connections.lock().is_empty();
-                if is_empty { Poll::Ready(()) } else { Poll::Pending }
-            })
-        };
-        select(have_left(), (self.sleep)(within)).await;
-        self.stop(&self.shared.is_closed);
-        have_left().await;
+    pub async fn close(mut self, within: Duration) {
+        self.stop_listening();
+        select(&mut self.have_left, (self.sleep)(within)).await;
+        self.alive = None;
+        _ = (&mut self.have_left).await;
     }
 
     /// Returns the address at which the server listens, with the port that was taken for port 0.
@@ -152,16 +142,13 @@ impl Server {
         self.shared.load.lock().stats
     }
 
-    /// Frees the port, sets `flag`, and wakes all connections.
-    fn stop(&self, flag: &AtomicBool) {
+    /// Frees the port, and completes `Shared::closing`.
+    fn stop_listening(&mut self) {
         if let Some(accepting) = self.accepting.upgrade() {
-            // The listener is dropped under the lock, so the port is free when `stop` returns.
+            // The listener is dropped under the lock, so the port is free when this returns.
             *accepting.lock() = pending().boxed();
         }
-        self.accepting_task.abort();
-        flag.store(true, Ordering::Release);
-        let connections: Vec<_> = self.shared.connections.lock().values().cloned().collect();
-        connections.iter().for_each(|woken| woken.task.wake());
+        self.listening = None;
     }
 }
 
@@ -173,30 +160,24 @@ impl Shared {
     }
 }
 
-async fn accept<R: Runtime>(runtime: R, listener: R::Listener, shared: Arc<Shared>) {
+async fn accept<R: Runtime>(runtime: R, socket: R::Listener, shared: Arc<Shared>, ticket: Ticket) {
     let Config { max_connections, min_backoff, .. } = shared.config;
-    for number in 0.. {
-        let (stream, from) = socket::accept(&runtime, &listener, min_backoff).await;
-        if shared.connections.lock().len() < max_connections {
-            let entry = Entry { server: Arc::clone(&shared), woken: Arc::default(), number };
-            shared.connections.lock().insert(number, Arc::clone(&entry.woken));
-            runtime.spawn(session::run(runtime.clone(), entry, stream, from));
+    loop {
+        let (stream, from) = socket::accept(&runtime, &socket, min_backoff).await;
+        if Arc::strong_count(&ticket) <= max_connections {
+            let server = Arc::clone(&shared);
+            runtime.spawn(session::run(runtime.clone(), server, stream, from, Arc::clone(&ticket)));
         } else {
             shared.count(&End::TooMany(max_connections), from);
         }
     }
 }
 
-impl Drop for Entry {
-    fn drop(&mut self) {
-        self.server.connections.lock().remove(&self.number);
-        self.server.closer.wake();
-    }
-}
-
 impl Drop for Server {
     fn drop(&mut self) {
-        self.stop(&self.shared.is_closed);
+        // In this order, the connections end without a goaway.
+        self.alive = None;
+        self.stop_listening();
     }
 }
 

@@ -12,43 +12,46 @@
 
 use std::collections::{BTreeSet, VecDeque};
 use std::convert::Infallible;
-use std::future::poll_fn;
 use std::net::SocketAddr;
 use std::pin::pin;
-use std::sync::atomic::Ordering;
-use std::task::{self, Poll};
+use std::sync::Arc;
+use std::task;
 use std::time::Duration;
 
+use futures::future::{Either, FutureExt as _, select};
 use quorate_core::{Instant, Runtime};
 
 use super::config::{NO_NODE, max_body_bytes};
 use super::error::{DRAINING, LATE, OVERLOADED};
 use super::running::Running;
-use super::server::{Entry, SIDE, Shared};
+use super::server::{SIDE, Shared, Ticket};
 use super::{Context, Request};
 use crate::alarm::{AT_ONCE, take_turns};
 use crate::frame::{Frame, FrameError, KIND_REQUEST};
 use crate::socket::{self, End, Socket, report_begin};
 
 /// Runs a connection until it ends, or until the server is closed.
-pub(super) async fn run<R: Runtime>(runtime: R, entry: Entry, stream: R::Stream, from: SocketAddr) {
-    let mut serving = pin!(serve(&runtime, &entry, stream, from));
-    let until_closed = poll_fn(|cx| {
-        entry.woken.task.register(cx.waker());
-        let is_closed = entry.server.is_closed.load(Ordering::Acquire);
-        if is_closed { Poll::Ready(Err(End::Stopped)) } else { serving.as_mut().poll(cx) }
-    });
-    let Err(end) = until_closed.await;
-    entry.server.count(&end, from);
+pub(super) async fn run<R: Runtime>(
+    runtime: R,
+    server: Arc<Shared>,
+    stream: R::Stream,
+    from: SocketAddr,
+    _ticket: Ticket,
+) {
+    // The wait for `closing` wakes this task for its goaway.
+    let closed = server.closing.clone().then(|_| server.closed.clone());
+    match select(closed, pin!(serve(&runtime, &server, stream, from))).await {
+        Either::Left(_) => server.count(&End::Stopped, from),
+        Either::Right((Err(end), _)) => server.count(&end, from),
+    }
 }
 
 async fn serve<R: Runtime>(
     runtime: &R,
-    entry: &Entry,
+    server: &Shared,
     stream: R::Stream,
     from: SocketAddr,
 ) -> Result<Infallible, End> {
-    let server = &*entry.server;
     let settings = server.config.server_settings();
     let (socket, client) = socket::open(runtime, stream, None, &settings).await?;
     client.hello.expect(NO_NODE)?;
@@ -62,7 +65,7 @@ async fn serve<R: Runtime>(
         from,
         arrived: VecDeque::new(),
         cancelled: BTreeSet::new(),
-        running: Running::new(server, &entry.woken, max_response_bytes),
+        running: Running::new(max_response_bytes),
         has_sent_goaway: false,
     };
     Err(take_turns(runtime, |cx| session.turn(cx)).await)
@@ -85,7 +88,7 @@ impl<R: Runtime> Session<'_, R> {
     /// Returns the time of the next turn.
     fn turn(&mut self, cx: &mut task::Context<'_>) -> Result<Instant, End> {
         let now = self.runtime.now();
-        if !self.has_sent_goaway && self.server.is_closing.load(Ordering::Acquire) {
+        if !self.has_sent_goaway && self.server.closing.peek().is_some() {
             // The client closes the connection, because only it knows that no request is under way.
             Frame::Goaway { reason: DRAINING, epoch: 0, text: String::new() }
                 .encode(&mut self.socket.out);
@@ -108,7 +111,7 @@ impl<R: Runtime> Session<'_, R> {
         while let Some((frame, arrived_at)) = self.socket.take_frame()? {
             self.handle_frame(frame, arrived_at);
         }
-        self.running.poll_woken();
+        self.running.poll_woken(cx);
         self.answer_and_start()?;
         let was_full = !self.socket.has_room();
         self.socket.write(cx, now)?;
@@ -166,7 +169,7 @@ impl<R: Runtime> Session<'_, R> {
             (DRAINING, 0)
         } else if is_late {
             (LATE, 0)
-        } else if self.running.start(id, request) {
+        } else if self.running.start(self.server, id, request) {
             return Ok(());
         } else {
             (OVERLOADED, RETRY_AFTER_MS)

@@ -65,7 +65,7 @@ impl Window {
     /// whether further requests may follow once the socket has taken `out`.
     pub(super) fn fill(&mut self, calls: &mut Calls, out: &mut BytesMut, now: Instant) -> bool {
         let is_busy = !out.is_empty();
-        for place in calls.abandoned.iter().filter(|place| place.window == self.number) {
+        for place in calls.abandoned.extract_if(.., |place| place.window == self.number) {
             if self.open.remove(place.request).is_some() {
                 Frame::Cancel { id: place.request }.encode(out);
             }
@@ -140,6 +140,7 @@ impl Window {
         for call in self.open.remove_from(0) {
             calls.end(call, Err(RequestError::Unknown(Cause::Disconnected)));
         }
+        calls.abandoned.retain(|place| place.window != self.number);
     }
 
     pub(super) fn is_empty(&self) -> bool {
