@@ -13,11 +13,10 @@
 
 use std::pin::pin;
 use std::sync::Arc;
-use std::task::Poll;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use futures::future::{Fuse, FusedFuture as _, FutureExt as _, pending, poll_fn};
+use futures::future::{Fuse, FusedFuture as _, FutureExt as _, OptionFuture, lazy};
 use futures::select_biased;
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use quorate_core::{
@@ -30,41 +29,34 @@ use crate::host::Command;
 
 /// The receiver of a core's deliveries. It runs in the driver's task, so it must not block. `()`
 /// ignores all deliveries.
+#[expect(unused_variables, reason = "the names of the arguments are documentation")]
 pub trait Application<P: Protocol>: Send {
     /// Handles the next delivery. Deliveries arrive in the order of the core.
     fn deliver(&mut self, delivery: P::Delivery);
 
     /// Handles an event. The default ignores it.
-    fn event(&mut self, event: P::Event) {
-        _ = event;
-    }
+    fn event(&mut self, event: P::Event) {}
 
     /// Handles the next delivery, and may call commands of the core at once. For example, it may
     /// answer a vote or take a snapshot. The driver calls this method, whose default calls
     /// [`deliver`](Self::deliver).
     fn deliver_to(&mut self, core: &mut P, now: Instant, delivery: P::Delivery) {
-        _ = (core, now);
         self.deliver(delivery);
     }
 
     /// Handles an event, and may call commands of the core at once. The driver calls this method,
     /// whose default calls [`event`](Self::event).
     fn event_to(&mut self, core: &mut P, now: Instant, event: P::Event) {
-        _ = (core, now);
         self.event(event);
     }
 
     /// Handles the report that the disk has become full, or has room again. While it is full, the
     /// records of the core wait in memory. The core gets the same report by
     /// [`Protocol::handle_storage_full`].
-    fn storage_full(&mut self, is_full: bool) {
-        _ = is_full;
-    }
+    fn storage_full(&mut self, is_full: bool) {}
 
     /// Handles the report that a frame from `from` was dropped because it is not a valid message.
-    fn undecodable(&mut self, from: NodeId) {
-        _ = from;
-    }
+    fn undecodable(&mut self, from: NodeId) {}
 }
 
 impl<P: Protocol> Application<P> for () {
@@ -143,7 +135,7 @@ where
         let mut command = pin!(commands.pop().fuse());
         let mut received = pin!(transport.recv().fuse());
         let deadline = [host.core.poll_timeout(), unsynced.retry_at].into_iter().flatten().min();
-        let mut expired = pin!(sleep_until(&timer, deadline).fuse());
+        let mut expired = pin!(OptionFuture::from(deadline.map(|at| timer.sleep_until(at).fuse())));
         select_biased! {
             synced = sync => {
                 obsolete.synced = synced.as_ref().ok().copied();
@@ -158,7 +150,7 @@ where
                 let Ok((from, frame)) = frame else { return Ok(()) };
                 host.handle_frame(timer.now(), from, frame);
             }
-            () = expired => {}
+            _ = expired => {}
         }
         host.handle_waiting(&transport, &timer);
         host.core.handle_timeout(timer.now());
@@ -242,13 +234,6 @@ impl Obsolete {
     }
 }
 
-async fn sleep_until(timer: &impl Timer, deadline: Option<Instant>) {
-    match deadline {
-        Some(at) => timer.sleep_until(at).await,
-        None => pending().await,
-    }
-}
-
 impl<P: Protocol<Message: Wire>, A: Application<P>> Host<P, A> {
     /// Handles the commands and frames that are waiting already, up to a limit for each, so that
     /// their records share a sync.
@@ -276,15 +261,8 @@ impl<P: Protocol<Message: Wire>, A: Application<P>> Host<P, A> {
 }
 
 pub(crate) async fn yield_now() {
-    let mut has_yielded = false;
-    poll_fn(|cx| {
-        if std::mem::replace(&mut has_yielded, true) {
-            return Poll::Ready(());
-        }
-        cx.waker().wake_by_ref();
-        Poll::Pending
-    })
-    .await;
+    lazy(|cx| cx.waker().wake_by_ref()).await;
+    futures::pending!();
 }
 
 /// The number of rounds after which a busy driver yields to other futures.
