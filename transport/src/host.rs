@@ -9,7 +9,7 @@ use futures::channel::oneshot;
 use quorate_core::{Certainty, Instant, Protocol};
 use thiserror::Error;
 
-use crate::queue::{Limits, PushError, Queue};
+use crate::queue::{PushError, Queue};
 
 /// A core, its application, and the commands that wait for both. [`drive`](crate::drive) runs it.
 pub struct Host<P, A> {
@@ -24,7 +24,6 @@ pub struct Host<P, A> {
 #[doc(alias = "singular update queue")]
 pub struct Handle<P, A> {
     commands: Arc<Queue<Command<P, A>>>,
-    max_commands: usize,
 }
 
 /// A command to a core and its application.
@@ -63,9 +62,8 @@ impl<P: Protocol, A> Host<P, A> {
     /// 0, one does.
     #[must_use]
     pub fn new(core: P, application: A, max_commands: usize) -> (Self, Handle<P, A>) {
-        let limits = Limits { max_items: max_commands, max_bytes: usize::MAX };
-        let commands = Arc::new(Queue::new(limits));
-        let handle = Handle { commands: Arc::clone(&commands), max_commands };
+        let commands = Arc::new(Queue::new(max_commands, usize::MAX));
+        let handle = Handle { commands: Arc::clone(&commands) };
         (Self { core, application, commands }, handle)
     }
 }
@@ -90,7 +88,7 @@ impl<P, A> Handle<P, A> {
         });
         match self.commands.try_push(command, 0) {
             Ok(()) => Ok(Call { answer }),
-            Err(PushError::Full(_)) => Err(CommandError::Full { limit: self.max_commands }),
+            Err(PushError::Full(_)) => Err(CommandError::Full { limit: self.commands.max_items }),
             Err(PushError::Closed(_)) => Err(CommandError::Closed),
         }
     }
@@ -113,22 +111,22 @@ impl<P, A> Drop for Host<P, A> {
 
 impl<P, A> Clone for Handle<P, A> {
     fn clone(&self) -> Self {
-        Self { commands: Arc::clone(&self.commands), max_commands: self.max_commands }
+        Self { commands: Arc::clone(&self.commands) }
     }
 }
 
 impl<P: fmt::Debug, A: fmt::Debug> fmt::Debug for Host<P, A> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { core, application, .. } = self;
         f.debug_struct("Host")
-            .field("core", core)
-            .field("application", application)
+            .field("core", &self.core)
+            .field("application", &self.application)
             .finish_non_exhaustive()
     }
 }
 
 impl<P, A> fmt::Debug for Handle<P, A> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Handle").field("max_commands", &self.max_commands).finish_non_exhaustive()
+        let max_commands = &self.commands.max_items;
+        f.debug_struct("Handle").field("max_commands", max_commands).finish_non_exhaustive()
     }
 }

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use quorate_core::{Closed, NodeId, Transport};
 
-use crate::queue::{Limits, Queue};
+use crate::queue::Queue;
 
 /// A network in memory, which connects all nodes that join it.
 ///
@@ -17,13 +17,8 @@ use crate::queue::{Limits, Queue};
 /// virtual time, use quorate-sim.
 #[derive(Clone, Debug, Default)]
 pub struct Network {
-    state: Arc<Mutex<State>>,
-}
-
-#[derive(Debug, Default)]
-struct State {
-    inboxes: BTreeMap<NodeId, Inbox>,
-    cut: BTreeSet<(NodeId, NodeId)>,
+    inboxes: Arc<Mutex<BTreeMap<NodeId, Inbox>>>,
+    cut: Arc<Mutex<BTreeSet<(NodeId, NodeId)>>>,
 }
 
 type Inbox = Arc<Queue<(NodeId, Bytes)>>;
@@ -46,8 +41,8 @@ impl Network {
     /// Adds `node`. If the node is in the network already, its previous transport is closed.
     #[must_use]
     pub fn join(&self, node: NodeId) -> Memory {
-        let inbox = Arc::new(Queue::new(INBOX));
-        if let Some(before) = self.state.lock().inboxes.insert(node, Arc::clone(&inbox)) {
+        let inbox = Arc::new(Queue::new(INBOX_FRAMES_MAX, INBOX_BYTES_MAX));
+        if let Some(before) = self.inboxes.lock().insert(node, Arc::clone(&inbox)) {
             before.close();
         }
         Memory { node, network: self.clone(), inbox }
@@ -55,21 +50,20 @@ impl Network {
 
     /// Drops all further frames from `from` to `to`.
     pub fn cut(&self, from: NodeId, to: NodeId) {
-        self.state.lock().cut.insert((from, to));
+        self.cut.lock().insert((from, to));
     }
 
     /// Restores all links.
     pub fn heal(&self) {
-        self.state.lock().cut.clear();
+        self.cut.lock().clear();
     }
 }
 
 impl Transport for Memory {
     async fn send(&self, to: NodeId, frame: Bytes) {
-        let state = self.network.state.lock();
-        let inbox = state.inboxes.get(&to).filter(|_| !state.cut.contains(&(self.node, to)));
-        if let Some(inbox) = inbox.map(Arc::clone) {
-            drop(state);
+        let is_cut = self.network.cut.lock().contains(&(self.node, to));
+        let inbox = self.network.inboxes.lock().get(&to).cloned();
+        if let Some(inbox) = inbox.filter(|_| !is_cut) {
             let bytes = frame.len();
             inbox.push_dropping_oldest((self.node, frame), bytes);
         }
@@ -82,12 +76,13 @@ impl Transport for Memory {
 
 impl Drop for Memory {
     fn drop(&mut self) {
-        let mut state = self.network.state.lock();
-        if state.inboxes.get(&self.node).is_some_and(|inbox| Arc::ptr_eq(inbox, &self.inbox)) {
-            state.inboxes.remove(&self.node);
+        let mut inboxes = self.network.inboxes.lock();
+        if inboxes.get(&self.node).is_some_and(|inbox| Arc::ptr_eq(inbox, &self.inbox)) {
+            inboxes.remove(&self.node);
         }
     }
 }
 
 /// The limits for the waiting frames of one node.
-const INBOX: Limits = Limits { max_items: 65_536, max_bytes: 64 << 20 };
+const INBOX_FRAMES_MAX: usize = 65_536;
+const INBOX_BYTES_MAX: usize = 64 << 20;

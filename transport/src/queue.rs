@@ -1,27 +1,23 @@
 //! A queue between tasks, with limits in items and in bytes.
 
 use std::collections::VecDeque;
+use std::future::poll_fn;
 use std::task::{Context, Poll, Waker};
 
-use futures::future::poll_fn;
 use parking_lot::Mutex;
 
 /// A queue with many producers and one consumer. Once closed, it stays closed.
+///
+/// An empty queue accepts one item of any size.
 #[derive(Debug)]
 pub(crate) struct Queue<T> {
-    state: Mutex<State<T>>,
-}
-
-/// The limits of a queue. An empty queue accepts one item of any size.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Limits {
     pub(crate) max_items: usize,
-    pub(crate) max_bytes: usize,
+    max_bytes: usize,
+    state: Mutex<State<T>>,
 }
 
 #[derive(Debug)]
 struct State<T> {
-    limits: Limits,
     items: VecDeque<(T, usize)>,
     bytes: usize,
     is_closed: bool,
@@ -37,21 +33,15 @@ pub(crate) enum PushError<T> {
 }
 
 impl<T> Queue<T> {
-    pub(crate) fn new(limits: Limits) -> Self {
-        let state = State {
-            limits,
-            items: VecDeque::new(),
-            bytes: 0,
-            is_closed: false,
-            consumer: None,
-            producers: Vec::new(),
-        };
-        Self { state: Mutex::new(state) }
+    pub(crate) fn new(max_items: usize, max_bytes: usize) -> Self {
+        let items = VecDeque::new();
+        let state = State { items, bytes: 0, is_closed: false, consumer: None, producers: vec![] };
+        Self { max_items, max_bytes, state: Mutex::new(state) }
     }
 
     /// Adds an item if there is room.
     pub(crate) fn try_push(&self, item: T, bytes: usize) -> Result<(), PushError<T>> {
-        self.with(|state| state.try_push(item, bytes))
+        self.with(|state| self.push(state, item, bytes))
     }
 
     /// Adds an item, after dropping the oldest ones that leave no room for it. Returns the number
@@ -59,10 +49,10 @@ impl<T> Queue<T> {
     pub(crate) fn push_dropping_oldest(&self, item: T, bytes: usize) -> u64 {
         self.with(|state| {
             let mut dropped = 0;
-            while state.is_full(bytes) && state.pop().is_some() {
+            while self.is_full(state, bytes) && state.pop().is_some() {
                 dropped += 1;
             }
-            dropped + u64::from(state.try_push(item, bytes).is_err())
+            dropped + u64::from(self.push(state, item, bytes).is_err())
         })
     }
 
@@ -70,7 +60,7 @@ impl<T> Queue<T> {
     /// room. If the queue is closed, the item is dropped.
     pub(crate) fn push_or_wait(&self, cx: &Context<'_>, item: T, bytes: usize) -> Option<T> {
         self.with(|state| {
-            let Err(PushError::Full(item)) = state.try_push(item, bytes) else { return None };
+            let Err(PushError::Full(item)) = self.push(state, item, bytes) else { return None };
             // Several producers may share a task, and each may be polled many times.
             if !state.producers.iter().any(|it| it.will_wake(cx.waker())) {
                 state.producers.push(cx.waker().clone());
@@ -125,30 +115,30 @@ impl<T> Queue<T> {
         consumer.into_iter().chain(producers).for_each(Waker::wake);
         result
     }
-}
 
-impl<T> State<T> {
-    fn try_push(&mut self, item: T, bytes: usize) -> Result<(), PushError<T>> {
-        if self.is_closed {
+    fn push(&self, state: &mut State<T>, item: T, bytes: usize) -> Result<(), PushError<T>> {
+        if state.is_closed {
             return Err(PushError::Closed(item));
         }
-        if self.is_full(bytes) {
+        if self.is_full(state, bytes) {
             return Err(PushError::Full(item));
         }
-        self.items.push_back((item, bytes));
-        self.bytes += bytes;
+        state.items.push_back((item, bytes));
+        state.bytes += bytes;
         Ok(())
     }
 
+    fn is_full(&self, state: &State<T>, bytes: usize) -> bool {
+        let is_over = self.max_bytes < state.bytes.saturating_add(bytes);
+        !state.items.is_empty() && (self.max_items <= state.items.len() || is_over)
+    }
+}
+
+impl<T> State<T> {
     fn pop(&mut self) -> Option<T> {
         let (item, bytes) = self.items.pop_front()?;
         self.bytes -= bytes;
         Some(item)
-    }
-
-    fn is_full(&self, bytes: usize) -> bool {
-        let is_over = self.limits.max_bytes < self.bytes.saturating_add(bytes);
-        !self.items.is_empty() && (self.limits.max_items <= self.items.len() || is_over)
     }
 }
 
@@ -160,7 +150,7 @@ mod tests {
 
     #[test]
     fn limits_apply_to_items_and_bytes() {
-        let queue = Queue::new(Limits { max_items: 2, max_bytes: 10 });
+        let queue = Queue::new(2, 10);
         assert!(queue.try_push(1, 20).is_ok(), "an empty queue accepts any item");
         assert!(matches!(queue.try_push(2, 1), Err(PushError::Full(2))));
         assert_eq!(queue.push_dropping_oldest(3, 5), 1);
@@ -171,7 +161,7 @@ mod tests {
 
     #[test]
     fn a_producer_that_is_polled_again_registers_one_waker() {
-        let queue = Queue::new(Limits { max_items: 1, max_bytes: 10 });
+        let queue = Queue::new(1, 10);
         assert!(queue.try_push(1, 1).is_ok());
         // A clone of the waker, because `will_wake` need not recognize the static one.
         let waker = Waker::noop().clone();
@@ -186,7 +176,7 @@ mod tests {
 
     #[test]
     fn closing_a_queue_ends_all_waits() {
-        let queue = Queue::new(Limits { max_items: 2, max_bytes: 10 });
+        let queue = Queue::new(2, 10);
         assert!(queue.try_push(1, 1).is_ok());
         queue.close();
         assert_eq!(block_on(queue.pop()), None);

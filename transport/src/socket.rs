@@ -22,7 +22,7 @@ use std::time::Duration;
 
 use bytes::{Buf as _, Bytes, BytesMut};
 use futures::io::{AsyncRead, AsyncWrite};
-use quorate_core::{Instant, Runtime};
+use quorate_core::{Instant, NodeId, Runtime};
 
 use crate::alarm::within;
 use crate::driver::yield_now;
@@ -31,9 +31,10 @@ use crate::frame::{Decoder, Frame, Greeting, HelloError};
 pub(crate) use end::{End, report_begin};
 
 /// The settings of one side of a connection.
-#[derive(Clone, Debug)]
 pub(crate) struct Settings {
     pub(crate) greeting: Greeting,
+    /// The node that the peer must be, if it is known beforehand.
+    pub(crate) peer: Option<NodeId>,
     pub(crate) handshake_timeout: Duration,
     pub(crate) ping_interval: Duration,
     #[cfg(feature = "tls")]
@@ -43,13 +44,10 @@ pub(crate) struct Settings {
 /// An open connection.
 pub(crate) struct Socket {
     stream: Box<dyn Stream>,
-    has_tls: bool,
     /// With TLS, the verified certificate of the peer.
     pub(crate) certificate: Option<Bytes>,
     /// The frames that the stream has not taken yet.
     pub(crate) out: BytesMut,
-    /// Whether the stream may hold bytes back, as TLS does.
-    needs_flush: bool,
     decoder: Decoder,
     /// The time of the last read.
     read_at: Instant,
@@ -59,7 +57,7 @@ pub(crate) struct Socket {
     silent_at: Instant,
     /// When the stream last took bytes, or began to refuse them.
     wrote_at: Instant,
-    /// Whether the stream has refused bytes in the last write.
+    /// Whether the stream has refused bytes in the last write, or holds some back, as TLS does.
     pub(crate) is_blocked: bool,
     ping_interval: Duration,
     handshake_timeout: Duration,
@@ -91,7 +89,7 @@ pub(crate) async fn accept<R: Runtime>(
 pub(crate) async fn dial<R: Runtime>(
     runtime: &R,
     address: &str,
-    settings: &Settings,
+    settings: Settings,
 ) -> Result<(Socket, Greeting), End> {
     let stream = within(runtime, settings.handshake_timeout, runtime.connect(address)).await;
     let stream = stream.ok_or_else(|| io::Error::from(io::ErrorKind::TimedOut))??;
@@ -104,18 +102,17 @@ pub(crate) async fn open<R: Runtime>(
     runtime: &R,
     stream: R::Stream,
     dialed: Option<&str>,
-    settings: &Settings,
+    settings: Settings,
 ) -> Result<(Socket, Greeting), End> {
     let own = settings.greeting;
     let handshakes = async {
-        let mut socket = Socket::new(Box::new(stream), settings, runtime.now());
+        let mut socket = Socket::new(Box::new(stream), &settings, runtime.now());
         #[cfg(feature = "tls")]
         if let Some(tls) = &settings.tls {
             // The state of the handshake is large, and plain connections need no room for it.
             let stream = Box::pin(tls.handshake(socket.stream, dialed)).await?;
             socket.certificate = crate::tls::certificate(&stream);
             socket.stream = Box::new(stream);
-            socket.has_tls = true;
         }
         // Only TLS needs the address.
         _ = dialed;
@@ -132,6 +129,9 @@ pub(crate) async fn open<R: Runtime>(
     if found != expected {
         return Err(HelloError::Cluster { found, expected }.into());
     }
+    if settings.peer.is_some_and(|peer| peer != greeting.hello.node) {
+        return Err(HelloError::Node { found: greeting.hello.node }.into());
+    }
     socket.decoder.set_max_frame_bytes(own.hello.max_frame_bytes);
     // The peer may start to send pings a round trip after this side started to wait.
     socket.silent_at = runtime.now() + socket.round_trip_timeout();
@@ -142,10 +142,8 @@ impl Socket {
     fn new(stream: Box<dyn Stream>, settings: &Settings, now: Instant) -> Self {
         Self {
             stream,
-            has_tls: false,
             certificate: None,
             out: BytesMut::new(),
-            needs_flush: false,
             decoder: Decoder::new(HELLO_FRAME_BYTES_MAX),
             read_at: now,
             frame_began_at: now,
@@ -203,22 +201,21 @@ impl Socket {
         self.silent_at = now + self.ping_interval.saturating_mul(SILENT_INTERVALS_MAX);
     }
 
-    /// Writes as much of `out` as the stream takes, or a ping if one is due. Even after an error,
-    /// no byte that is left in `out` has been sent.
-    pub(crate) fn write(&mut self, cx: &mut Context<'_>, now: Instant) -> Result<(), End> {
+    /// Writes as much of `out` as the stream takes, or a ping if one is due. Returns whether `out`
+    /// was full and has room again. Even after an error, no byte that is left in `out` has been sent.
+    pub(crate) fn write(&mut self, cx: &mut Context<'_>, now: Instant) -> Result<bool, End> {
         if self.is_idle(now) {
             // The buffers keep their memory only while the connection is busy.
             self.out = BytesMut::new();
             self.decoder.renew_buffer();
             Frame::Ping { id: 0 }.encode(&mut self.out);
-        } else if self.out.is_empty() && !self.needs_flush {
-            self.is_blocked = false;
-            return Ok(());
+        } else if self.out.is_empty() && !self.is_blocked {
+            return Ok(false);
         }
         let waiting = self.out.len();
         let was_blocked = self.is_blocked;
         self.is_blocked = self.poll_write(cx)?.is_pending();
-        if self.out.len() < waiting || !was_blocked || !self.is_blocked {
+        if self.out.len() < waiting || !was_blocked {
             self.wrote_at = now;
         }
         // The limit applies to each write, not to all of them, because a slow link is not a broken
@@ -226,12 +223,12 @@ impl Socket {
         if self.is_blocked && self.wrote_at + self.round_trip_timeout() <= now {
             return Err(End::Silence);
         }
-        Ok(())
+        Ok(WRITE_BYTES <= waiting && self.has_room())
     }
 
     /// Returns whether the next write is a ping.
     pub(crate) fn is_idle(&self, now: Instant) -> bool {
-        self.out.is_empty() && !self.needs_flush && self.wrote_at + self.ping_interval <= now
+        self.out.is_empty() && !self.is_blocked && self.wrote_at + self.ping_interval <= now
     }
 
     /// Returns whether `out` has room for further frames. With more bytes, copying them would delay
@@ -249,20 +246,16 @@ impl Socket {
     fn poll_write(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         while !self.out.is_empty() {
             let written = futures::ready!(Pin::new(&mut self.stream).poll_write(cx, &self.out));
-            if written.is_err() && self.has_tls {
+            if written.is_err() && self.certificate.is_some() {
                 // TLS may have sent a part of `out` before the error, and does not report how much.
                 self.out.clear();
             }
-            let count = written?;
-            if count == 0 {
-                return Poll::Ready(Err(io::ErrorKind::WriteZero.into()));
+            match written? {
+                0 => return Poll::Ready(Err(io::ErrorKind::WriteZero.into())),
+                count => self.out.advance(count),
             }
-            self.out.advance(count);
-            self.needs_flush = true;
         }
-        futures::ready!(Pin::new(&mut self.stream).poll_flush(cx))?;
-        self.needs_flush = false;
-        Poll::Ready(Ok(()))
+        Pin::new(&mut self.stream).poll_flush(cx)
     }
 
     /// Sends the hello in `out`, and then waits for that of the peer.

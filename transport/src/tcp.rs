@@ -26,14 +26,14 @@ use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::channel::{mpsc, oneshot};
+use futures::channel::mpsc::{self, UnboundedSender};
 use futures::future::{FutureExt as _, select};
 use futures::stream::StreamExt as _;
 use parking_lot::{Mutex, RwLock};
 use quorate_core::{Closed, NodeId, Runtime, Transport};
 use thiserror::Error;
 
-use crate::queue::{Limits, Queue};
+use crate::queue::Queue;
 use peer::Peer;
 
 pub use stats::Stats;
@@ -136,8 +136,8 @@ pub struct BindError {
 #[derive(Clone, Debug)]
 pub struct Tcp {
     shared: Arc<Shared>,
-    /// Dropping the sender ends the task of [`Tcp::start`].
-    alive: Arc<Mutex<Option<oneshot::Sender<()>>>>,
+    /// The task of [`Tcp::start`] ends when this channel is closed, or has no sender.
+    alive: UnboundedSender<()>,
 }
 
 /// The state that all sockets of a node share.
@@ -148,7 +148,7 @@ struct Shared {
     inbox: Queue<(NodeId, Bytes)>,
     peers: RwLock<BTreeMap<NodeId, Arc<Peer>>>,
     /// Passes each new peer that this node dials to the future of its sockets.
-    to_dial: mpsc::UnboundedSender<(NodeId, Arc<Peer>)>,
+    to_dial: UnboundedSender<Arc<Peer>>,
     stats: Mutex<Stats>,
     /// The epoch of the last dial.
     epoch: AtomicU64,
@@ -164,7 +164,7 @@ struct Shared {
 /// [`BindError`] if the address is in use, or does not belong to this machine.
 #[cfg(feature = "tokio")]
 pub fn tcp(config: Config) -> Result<(Tcp, impl Future<Output = ()> + Send), BindError> {
-    Tcp::listen(crate::Tokio, config)
+    Tcp::listen(crate::Tokio, config, mpsc::unbounded().0)
 }
 
 impl Tcp {
@@ -175,36 +175,34 @@ impl Tcp {
     ///
     /// [`BindError`] if the address is in use, or does not belong to this machine.
     pub fn start(runtime: impl Runtime, config: Config) -> Result<Self, BindError> {
-        let (tcp, running) = Self::listen(runtime.clone(), config)?;
-        let (alive, dropped) = oneshot::channel();
-        *tcp.alive.lock() = Some(alive);
-        runtime.spawn(select(dropped, running.boxed()).map(drop));
+        let (alive, ended) = mpsc::unbounded();
+        let (tcp, running) = Self::listen(runtime.clone(), config, alive)?;
+        runtime.spawn(select(ended.into_future(), running.boxed()).map(drop));
         Ok(tcp)
     }
 
     fn listen<R: Runtime>(
         runtime: R,
         config: Config,
+        alive: UnboundedSender<()>,
     ) -> Result<(Self, impl Future<Output = ()> + Send), BindError> {
         let listen = config.listen;
         let (listener, local_address) =
             runtime.listen(listen).map_err(|source| BindError { listen, source })?;
-        let inbox =
-            Limits { max_items: config.max_received_frames, max_bytes: config.max_received_bytes };
         let (to_dial, dialed) = mpsc::unbounded();
         let shared = Arc::new(Shared {
             local_address,
-            inbox: Queue::new(inbox),
+            inbox: Queue::new(config.max_received_frames, config.max_received_bytes),
             peers: RwLock::default(),
             to_dial,
             stats: Mutex::default(),
             epoch: AtomicU64::new(config.epoch),
             config,
         });
-        let tcp = Self { shared: Arc::clone(&shared), alive: Arc::default() };
+        let tcp = Self { shared: Arc::clone(&shared), alive };
         shared.config.peers.iter().for_each(|(node, address)| tcp.set_peer(*node, address));
         let running = async move {
-            let dial = |(node, peer)| Arc::clone(&shared).keep_dialing(runtime.clone(), node, peer);
+            let dial = |peer| Arc::clone(&shared).keep_dialing(runtime.clone(), peer);
             let accepting = shared.keep_accepting(&runtime, &listener);
             futures::join!(dialed.for_each_concurrent(None, dial), accepting);
         };
@@ -237,11 +235,11 @@ impl Tcp {
         if let Some(peer) = peers.get(&node) {
             peer.set_address(address);
         } else if node != config.node {
-            let peer = Arc::new(Peer::new(address, config));
+            let peer = Arc::new(Peer::new(node, address, config));
             peers.insert(node, Arc::clone(&peer));
             if config.node < node {
                 // The receiver is gone if the sockets of this node are closed.
-                _ = self.shared.to_dial.unbounded_send((node, peer));
+                _ = self.shared.to_dial.unbounded_send(peer);
             }
         }
     }
@@ -256,9 +254,7 @@ impl Tcp {
     /// Closes the transport: [`recv`](Transport::recv) returns [`Closed`].
     pub fn close(&self) {
         self.shared.inbox.close();
-        let alive = self.alive.lock().take();
-        // Dropping the sender wakes a task, so it must happen without the lock.
-        drop(alive);
+        self.alive.close_channel();
     }
 }
 

@@ -88,7 +88,7 @@ impl Hello {
     /// Encodes the body of the frame.
     #[must_use]
     pub fn encode(&self) -> Bytes {
-        Greeting::from(*self).encode()
+        self.with_limits(0, 0).encode()
     }
 
     /// Decodes the body of the frame.
@@ -101,9 +101,9 @@ impl Hello {
         Greeting::decode(body).map(|greeting| greeting.hello)
     }
 
-    /// Checks that the sender is `node`.
-    pub(crate) fn expect(&self, node: NodeId) -> Result<(), HelloError> {
-        if self.node == node { Ok(()) } else { Err(HelloError::Node { found: self.node }) }
+    /// Adds the limits for requests. A side that accepts none has the limits 0.
+    pub(crate) const fn with_limits(self, max_requests: u32, window_bytes: u32) -> Greeting {
+        Greeting { hello: self, max_requests, window_bytes }
     }
 }
 
@@ -142,13 +142,6 @@ impl Greeting {
             max_frame_bytes: body.get_u32_le(),
         };
         Ok(Self { hello, max_requests: body.get_u32_le(), window_bytes: body.get_u32_le() })
-    }
-}
-
-impl From<Hello> for Greeting {
-    /// Makes the greeting of a side that accepts no requests.
-    fn from(hello: Hello) -> Self {
-        Self { hello, max_requests: 0, window_bytes: 0 }
     }
 }
 

@@ -140,8 +140,8 @@ impl Calls {
         }
     }
 
-    /// Ends the calls whose deadline is `until` or earlier.
-    pub(super) fn expire(&mut self, until: Instant, cause: &Cause) {
+    /// Ends the calls whose deadline is `until` or earlier. Returns the next deadline.
+    pub(super) fn expire(&mut self, until: Instant, cause: &Cause) -> Instant {
         let expired: Vec<_> = self.waiting.expire(until).collect();
         for (_, call) in expired {
             self.release(&call);
@@ -150,10 +150,7 @@ impl Calls {
             let error = if is_sent { RequestError::Unknown } else { RequestError::NotSent };
             self.settle(call, Err(error(cause.clone())));
         }
-    }
-
-    pub(super) fn poll_timeout(&self) -> Option<Instant> {
-        self.waiting.poll_timeout()
+        self.waiting.poll_timeout().unwrap_or(NEVER)
     }
 
     pub(super) const fn stats(&self) -> Stats {

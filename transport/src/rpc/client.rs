@@ -61,7 +61,7 @@ impl Client {
         let shared = Arc::new(Shared { address: address.to_string(), config, calls, task });
         let clock = runtime.clone();
         let now = Box::new(move || clock.now());
-        let spawn = Box::new(move |shared| runtime.spawn(Task::new(runtime.clone(), shared).run()));
+        let spawn = Box::new(move |shared| Task::spawn(&runtime, shared));
         Self { inner: Arc::new(Inner { shared, now, spawn }) }
     }
 

@@ -56,23 +56,19 @@ impl Config {
         self
     }
 
-    pub(super) fn client_settings(&self) -> Settings {
+    /// Returns the settings of a side that announces these limits. Those of a client are 0.
+    pub(super) fn settings(&self, max_requests: usize, window_bytes: usize) -> Settings {
+        let announced = |limit| u32::try_from(limit).unwrap_or(u32::MAX);
         let max_frame_bytes = announced(self.max_body_bytes + FRAME_RESERVE_BYTES);
+        let hello = Hello { node: NO_NODE, cluster: self.cluster, epoch: 0, max_frame_bytes };
         Settings {
-            greeting: Hello { node: NO_NODE, cluster: self.cluster, epoch: 0, max_frame_bytes }
-                .into(),
+            greeting: hello.with_limits(announced(max_requests), announced(window_bytes)),
+            peer: Some(NO_NODE),
             handshake_timeout: self.handshake_timeout,
             ping_interval: self.ping_interval,
             #[cfg(feature = "tls")]
             tls: self.tls.clone(),
         }
-    }
-
-    pub(super) fn server_settings(&self) -> Settings {
-        let mut settings = self.client_settings();
-        settings.greeting.max_requests = announced(self.max_requests);
-        settings.greeting.window_bytes = announced(self.max_request_bytes);
-        settings
     }
 }
 
@@ -101,12 +97,8 @@ pub(super) const fn max_body_bytes(greeting: &Greeting) -> usize {
     (greeting.hello.max_frame_bytes as usize).saturating_sub(FRAME_RESERVE_BYTES)
 }
 
-fn announced(limit: usize) -> u32 {
-    u32::try_from(limit).unwrap_or(u32::MAX)
-}
-
 /// The node in the hellos of clients and servers.
-pub(super) const NO_NODE: NodeId = NodeId(u64::MAX);
+const NO_NODE: NodeId = NodeId(u64::MAX);
 
 /// The room in a frame for its header and the longest trace. This is a part of the format.
 const FRAME_RESERVE_BYTES: usize = 17 << 10;

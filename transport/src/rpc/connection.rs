@@ -9,12 +9,11 @@
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
-use futures::future::{BoxFuture, FutureExt as _};
+use futures::future::FutureExt as _;
 use quorate_core::{Instant, Runtime};
 
 use super::Cause;
 use super::client::Shared;
-use super::config::NO_NODE;
 use super::window::Window;
 use crate::alarm::{AT_ONCE, NEVER, take_turns};
 use crate::backoff::Backoff;
@@ -25,195 +24,154 @@ use crate::socket::{self, End, Socket, report_begin};
 pub(super) struct Task<R: Runtime> {
     runtime: R,
     shared: Arc<Shared>,
-    attempt: Option<BoxFuture<'static, Opened>>,
-    /// The connection that gets new calls.
-    current: Option<Connection>,
     /// Earlier connections, which wait for their last answers.
     closing: Vec<Connection>,
-    backoff: Backoff,
-    /// The time from which the next attempt is allowed.
-    attempt_at: Instant,
-    /// The outcome of calls until then. `None` after a goaway: calls wait for the attempt.
-    failure: Option<Cause>,
 }
 
-type Opened = Result<(Socket, Greeting), End>;
-
 struct Connection {
+    shared: Arc<Shared>,
     socket: Socket,
     window: Window,
-    began_at: Instant,
-    end: Option<End>,
+    has_ended: bool,
 }
 
 impl<R: Runtime> Task<R> {
-    pub(super) fn new(runtime: R, shared: Arc<Shared>) -> Self {
+    pub(super) fn spawn(runtime: &R, shared: Arc<Shared>) {
+        runtime.spawn(Self { runtime: runtime.clone(), shared, closing: vec![] }.run().map(drop));
+    }
+
+    /// Returns `None` when the client is dropped.
+    async fn run(mut self) -> Option<()> {
+        let runtime = self.runtime.clone();
+        let shared = Arc::clone(&self.shared);
+        let Shared { address, config, .. } = &*shared;
         // Clients that have lost the same server must not dial it in step.
-        let seed = runtime.now().as_nanos() ^ u64::from(crc32fast::hash(shared.address.as_bytes()));
-        Self {
-            backoff: Backoff::new(shared.config.min_backoff, shared.config.max_backoff, seed),
-            runtime,
-            shared,
-            attempt: None,
-            current: None,
-            closing: Vec::new(),
-            attempt_at: Instant::default(),
-            failure: None,
-        }
-    }
-
-    /// Runs until the client is dropped.
-    pub(super) async fn run(mut self) {
-        take_turns(&self.runtime.clone(), |cx| self.turn(cx)).await;
-    }
-
-    /// Returns the time of the next turn.
-    fn turn(&mut self, cx: &mut Context<'_>) -> Result<Instant, End> {
-        self.shared.task.register(cx.waker());
-        // The task ends only here, where no write is half done.
-        if self.shared.with(|calls| calls.is_closed) {
-            return Err(End::Stopped);
-        }
-        if let Some(Poll::Ready(opened)) = self.attempt.as_mut().map(|it| it.poll_unpin(cx)) {
-            self.handle_attempt(opened);
-        }
-        let mut has_progress = false;
-        let now = self.runtime.now();
-        // Reading comes first, so that no request is written to a connection known to be closed.
-        for connection in self.closing.iter_mut().chain(&mut self.current) {
-            match connection.receive(cx, &self.shared, now) {
-                Ok(has_read) => has_progress |= has_read,
-                Err(end) => connection.end = Some(end),
-            }
-        }
-        let mut deadline = self.shared.with(|calls| {
-            calls.expire(now, &Cause::Deadline);
-            calls.poll_timeout().unwrap_or(NEVER)
-        });
-        for connection in self.closing.iter_mut().chain(&mut self.current) {
-            deadline = deadline.min(connection.send(cx, &self.shared, now));
-        }
-        self.remove_ended(now);
-        if self.current.is_none() && self.attempt.is_none() {
-            deadline = deadline.min(self.connect(now));
-        }
-        Ok(if has_progress { AT_ONCE } else { deadline })
-    }
-
-    /// Begins an attempt if calls wait and it is due. Returns the time of the next turn.
-    fn connect(&mut self, now: Instant) -> Instant {
-        let failure = self.failure.as_ref().filter(|_| now < self.attempt_at);
-        let has_calls = self.shared.with(|calls| {
-            failure.inspect(|cause| calls.refuse_queue(cause));
-            calls.first().is_some()
-        });
-        if !has_calls {
-            NEVER
-        } else if now < self.attempt_at {
-            self.attempt_at
-        } else {
-            self.attempt = Some(open(self.runtime.clone(), Arc::clone(&self.shared)).boxed());
-            AT_ONCE
-        }
-    }
-
-    fn handle_attempt(&mut self, opened: Opened) {
-        self.attempt = None;
-        let now = self.runtime.now();
-        match opened {
-            Ok((socket, server)) => {
-                report_begin(SIDE, &self.shared.address);
-                let window = self.shared.with(|calls| {
-                    calls.stats.connections += 1;
-                    Window::new(calls.stats.connections, &server, self.shared.config.max_body_bytes)
-                });
-                self.current = Some(Connection { socket, window, began_at: now, end: None });
-            }
-            Err(end) => {
-                self.count(&end);
-                let cause = Cause::Unreachable(Arc::new(end.into()));
-                self.shared.with(|calls| calls.refuse_queue(&cause));
-                self.attempt_at = now + self.backoff.next_wait();
-                self.failure = Some(cause);
-            }
-        }
-    }
-
-    /// Plans the next attempt if the current connection is closing or has ended, and removes the
-    /// connections that have ended.
-    fn remove_ended(&mut self, now: Instant) {
-        if let Some(last) = self.current.take_if(|it| it.window.is_closing || it.end.is_some()) {
-            self.failure = None;
-            // A hello does not count: a server may crash at each request.
-            if last.window.has_response {
-                self.backoff.reset();
-                self.attempt_at = now;
-            } else {
-                self.attempt_at = last.began_at + self.backoff.next_wait();
-            }
-            self.closing.push(last);
-        }
-        let has_ended = |it: &mut Connection| it.end.is_some() || it.window.is_empty();
-        let ended: Vec<_> = self.closing.extract_if(.., has_ended).collect();
-        for Connection { mut window, end, .. } in ended {
-            let end = end.unwrap_or(End::Replaced);
-            self.count(&end);
-            // A connection that was not closing was the current one.
-            let must_wait = !window.is_closing && now < self.attempt_at;
-            self.shared.with(|calls| {
-                window.close(calls);
-                if must_wait {
-                    calls.refuse_queue(&Cause::Disconnected);
-                }
+        let seed = runtime.now().as_nanos() ^ u64::from(crc32fast::hash(address.as_bytes()));
+        let mut backoff = Backoff::new(config.min_backoff, config.max_backoff, seed);
+        loop {
+            let has_calls = || shared.with(|calls| calls.first().is_some());
+            self.repeat(|_, _| if has_calls() { Err(()) } else { Ok(NEVER) }).await?;
+            let mut attempt = socket::dial(&runtime, address, config.settings(0, 0)).boxed();
+            let attempt = self.repeat(move |cx, _| match attempt.poll_unpin(cx) {
+                Poll::Ready(opened) => Err(opened),
+                Poll::Pending => Ok(NEVER),
             });
-            if must_wait {
-                self.failure = Some(Cause::Unreachable(Arc::new(end.into())));
-            }
+            let opened = attempt.await?;
+            let mut attempt_at = runtime.now() + backoff.next_wait();
+            // The outcome of calls until the next attempt. After a goaway, calls wait for it.
+            let failure = match opened {
+                Ok((socket, server)) => {
+                    let mut connection = Connection::new(&shared, socket, &server);
+                    let until_goaway = self.repeat(|cx, now| {
+                        let next = connection.turn(cx, now)?;
+                        if connection.window.is_closing { Err(End::Replaced) } else { Ok(next) }
+                    });
+                    let end = until_goaway.await?;
+                    // A hello does not count: a server may crash at each request.
+                    if connection.window.has_response {
+                        backoff.reset();
+                        attempt_at = AT_ONCE;
+                    }
+                    let end = Some(end).filter(|_| !connection.window.is_closing);
+                    if end.is_some() && runtime.now() < attempt_at {
+                        shared.with(|calls| calls.refuse_queue(&Cause::Disconnected));
+                    }
+                    self.closing.extend(Some(connection).filter(|it| !it.has_ended));
+                    end.map(|end| Cause::Unreachable(Arc::new(end.into())))
+                }
+                Err(end) => {
+                    count(&shared, &end);
+                    let cause = Cause::Unreachable(Arc::new(end.into()));
+                    shared.with(|calls| calls.refuse_queue(&cause));
+                    Some(cause)
+                }
+            };
+            let pause = self.repeat(|_, now| {
+                if attempt_at <= now {
+                    return Err(());
+                }
+                failure.iter().for_each(|cause| shared.with(|calls| calls.refuse_queue(cause)));
+                Ok(attempt_at)
+            });
+            pause.await?;
         }
     }
 
-    fn count(&self, end: &End) {
-        self.shared.with(|calls| calls.stats.count_end(end));
-        end.report(SIDE, &self.shared.address);
+    /// Calls `turn` as [`take_turns`] does. Meanwhile, serves the closing connections and ends the
+    /// calls that expire. Returns `None` when the client is dropped.
+    async fn repeat<E>(
+        &mut self,
+        mut turn: impl FnMut(&mut Context<'_>, Instant) -> Result<Instant, E>,
+    ) -> Option<E> {
+        let turns = take_turns(&self.runtime, |cx| {
+            self.shared.task.register(cx.waker());
+            let now = self.runtime.now();
+            let closing = self.closing.iter_mut().filter_map(|it| it.turn(cx, now).ok()).min();
+            self.closing.retain(|connection| !connection.has_ended);
+            let next = turn(cx, now).map_err(Some)?.min(closing.unwrap_or(NEVER));
+            // The task ends only here, where no write is half done.
+            self.shared.with(|calls| {
+                let expires_at = calls.expire(now, &Cause::Deadline);
+                if calls.is_closed { Err(None) } else { Ok(next.min(expires_at)) }
+            })
+        });
+        turns.await
     }
 }
 
 impl Connection {
-    /// Returns whether bytes have arrived.
-    fn receive(
-        &mut self,
-        cx: &mut Context<'_>,
-        shared: &Shared,
-        now: Instant,
-    ) -> Result<bool, End> {
-        let has_read = self.socket.read(cx, now)?;
-        // Frames may have arrived with the hello.
-        shared.with(|calls| {
-            while let Some((frame, _)) = self.socket.take_frame()? {
-                self.window.handle_frame(calls, frame)?;
-            }
-            Ok(has_read)
+    fn new(shared: &Arc<Shared>, socket: Socket, server: &Greeting) -> Self {
+        report_begin(SIDE, &shared.address);
+        let window = shared.with(|calls| {
+            calls.stats.connections += 1;
+            Window::new(calls.stats.connections, server, shared.config.max_body_bytes)
+        });
+        Self { shared: Arc::clone(shared), socket, window, has_ended: false }
+    }
+
+    /// Returns the time of the next turn. After an error, all requests have an outcome.
+    fn turn(&mut self, cx: &mut Context<'_>, now: Instant) -> Result<Instant, End> {
+        self.exchange(cx, now).inspect_err(|end| {
+            self.has_ended = true;
+            count(&self.shared, end);
+            self.shared.with(|calls| self.window.close(calls));
         })
     }
 
-    /// Returns the time of the next turn.
-    fn send(&mut self, cx: &mut Context<'_>, shared: &Shared, now: Instant) -> Instant {
-        let has_more = shared.with(|calls| self.window.fill(calls, &mut self.socket.out, now));
-        let waiting = self.socket.out.len();
-        if self.end.is_none() {
-            self.end = self.socket.write(cx, now).err();
+    fn exchange(&mut self, cx: &mut Context<'_>, now: Instant) -> Result<Instant, End> {
+        let Self { shared, socket, window, .. } = self;
+        // Reading comes first, so that no request is written to a connection known to be closed.
+        let has_read = socket.read(cx, now)?;
+        let has_more = shared.with(|calls| {
+            // Frames may have arrived with the hello.
+            while let Some((frame, _)) = socket.take_frame()? {
+                window.handle_frame(calls, frame)?;
+            }
+            calls.expire(now, &Cause::Deadline);
+            Ok::<_, End>(window.fill(calls, &mut socket.out, now))
+        })?;
+        let waiting = socket.out.len();
+        let written = socket.write(cx, now);
+        let taken = waiting.saturating_sub(socket.out.len());
+        shared.with(|calls| window.handle_write(calls, &mut socket.out, taken));
+        written?;
+        if window.is_closing && window.open.is_empty() {
+            return Err(End::Replaced);
         }
-        let taken = waiting.saturating_sub(self.socket.out.len());
-        shared.with(|calls| self.window.handle_write(calls, &mut self.socket.out, taken));
-        if has_more && !self.socket.is_blocked { AT_ONCE } else { self.socket.deadline() }
+        Ok(if has_read || (has_more && !socket.is_blocked) { AT_ONCE } else { socket.deadline() })
+    }
+}
+
+impl Drop for Connection {
+    fn drop(&mut self) {
+        if !self.has_ended {
+            End::Stopped.report(SIDE, &self.shared.address);
+        }
     }
 }
 
 impl<R: Runtime> Drop for Task<R> {
     fn drop(&mut self) {
-        for _ in self.closing.iter().chain(&self.current) {
-            End::Stopped.report(SIDE, &self.shared.address);
-        }
         // The waker would keep the memory of this task for as long as the client exists.
         self.shared.task.take();
         self.shared.with(|calls| {
@@ -224,10 +182,10 @@ impl<R: Runtime> Drop for Task<R> {
     }
 }
 
-async fn open(runtime: impl Runtime, shared: Arc<Shared>) -> Opened {
-    let opened = socket::dial(&runtime, &shared.address, &shared.config.client_settings()).await?;
-    opened.1.hello.expect(NO_NODE)?;
-    Ok(opened)
+/// Counts and reports the end of a connection.
+fn count(shared: &Shared, end: &End) {
+    shared.with(|calls| calls.stats.count_end(end));
+    end.report(SIDE, &shared.address);
 }
 
 const SIDE: &str = "client";

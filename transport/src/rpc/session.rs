@@ -21,7 +21,7 @@ use std::time::Duration;
 use futures::future::{Either, FutureExt as _, select};
 use quorate_core::{Instant, Runtime};
 
-use super::config::{NO_NODE, max_body_bytes};
+use super::config::max_body_bytes;
 use super::error::{DRAINING, LATE, OVERLOADED};
 use super::running::Running;
 use super::server::{SIDE, Shared, Ticket};
@@ -52,9 +52,9 @@ async fn serve<R: Runtime>(
     stream: R::Stream,
     from: SocketAddr,
 ) -> Result<Infallible, End> {
-    let settings = server.config.server_settings();
-    let (socket, client) = socket::open(runtime, stream, None, &settings).await?;
-    client.hello.expect(NO_NODE)?;
+    let settings =
+        server.config.settings(server.config.max_requests, server.config.max_request_bytes);
+    let (socket, client) = socket::open(runtime, stream, None, settings).await?;
     server.load.lock().stats.connections += 1;
     report_begin(SIDE, &from);
     let max_response_bytes = max_body_bytes(&client).min(server.config.max_body_bytes);
@@ -113,9 +113,8 @@ impl<R: Runtime> Session<'_, R> {
         }
         self.running.poll_woken(cx);
         self.answer_and_start()?;
-        let was_full = !self.socket.has_room();
-        self.socket.write(cx, now)?;
-        let has_more = has_read || ((was_full || !can_read) && self.socket.has_room());
+        let has_new_room = self.socket.write(cx, now)?;
+        let has_more = has_read || has_new_room || (!can_read && self.socket.has_room());
         Ok(if has_more { AT_ONCE } else { self.socket.deadline().min(self.running.deadline()) })
     }
 

@@ -26,7 +26,7 @@ use crate::{BatchConfig, Batcher, Order, Pipeline, TraceContext};
 pub(super) struct Window {
     pub(super) number: u64,
     /// The ids of the calls, by the ids of their requests.
-    open: Pipeline<u64>,
+    pub(super) open: Pipeline<u64>,
     /// The ids of the requests of the present write, and the offsets of their frames in `out`.
     encoded: Vec<(u64, usize)>,
     max_request_bytes: usize,
@@ -141,10 +141,6 @@ impl Window {
             calls.end(call, Err(RequestError::Unknown(Cause::Disconnected)));
         }
         calls.abandoned.retain(|place| place.window != self.number);
-    }
-
-    pub(super) fn is_empty(&self) -> bool {
-        self.open.is_empty()
     }
 
     /// Moves the oldest call of the queue into the window, if there is room.

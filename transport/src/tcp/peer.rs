@@ -3,12 +3,14 @@
 use bytes::Bytes;
 use futures::channel::oneshot;
 use parking_lot::Mutex;
+use quorate_core::NodeId;
 
 use super::Config;
-use crate::queue::{Limits, Queue};
+use crate::queue::Queue;
 
 #[derive(Debug)]
 pub(super) struct Peer {
+    pub(super) node: NodeId,
     address: Mutex<String>,
     /// Has an item if the address has changed. Closed when the peer is removed.
     pub(super) moved: Queue<()>,
@@ -26,13 +28,12 @@ struct ActiveConnection {
 }
 
 impl Peer {
-    pub(super) fn new(address: String, config: &Config) -> Self {
-        let outbox =
-            Limits { max_items: config.max_queued_frames, max_bytes: config.max_queued_bytes };
+    pub(super) fn new(node: NodeId, address: String, config: &Config) -> Self {
         Self {
+            node,
             address: Mutex::new(address),
-            moved: Queue::new(Limits { max_items: 1, max_bytes: 0 }),
-            outbox: Queue::new(outbox),
+            moved: Queue::new(1, 0),
+            outbox: Queue::new(config.max_queued_frames, config.max_queued_bytes),
             active: Mutex::default(),
         }
     }

@@ -20,18 +20,13 @@ use crate::frame::{Frame, Greeting, Hello, HelloError};
 use crate::socket::{self, End, Settings, Socket, report_begin};
 
 impl Shared {
-    /// Dials `node`, and again whenever the connection ends, until the peer is removed.
-    pub(super) async fn keep_dialing(
-        self: Arc<Self>,
-        runtime: impl Runtime,
-        node: NodeId,
-        peer: Arc<Peer>,
-    ) {
+    /// Dials `peer`, and again whenever the connection ends, until the peer is removed.
+    pub(super) async fn keep_dialing(self: Arc<Self>, runtime: impl Runtime, peer: Arc<Peer>) {
         // Nodes that were started together must not dial a peer in step.
-        let seed = self.config.seed ^ self.config.node.0.rotate_left(32) ^ node.0;
+        let seed = self.config.seed ^ self.config.node.0.rotate_left(32) ^ peer.node.0;
         let mut backoff = Backoff::new(self.config.min_backoff, self.config.max_backoff, seed);
         loop {
-            if STABLE_AFTER <= self.dial(&runtime, node, &peer).await {
+            if STABLE_AFTER <= self.dial(&runtime, &peer).await {
                 backoff.reset();
             }
             match within(&runtime, backoff.next_wait(), peer.moved.pop()).await {
@@ -64,21 +59,21 @@ impl Shared {
 
     /// Tries the addresses of a peer until it answers at one of them, and runs that connection.
     /// Returns how long the connection has lasted, or 0 if there was none.
-    async fn dial(&self, runtime: &impl Runtime, node: NodeId, peer: &Peer) -> Duration {
+    async fn dial(&self, runtime: &impl Runtime, peer: &Peer) -> Duration {
         self.stats.lock().dials += 1;
         for address in peer.address().split(',') {
             let epoch = self.epoch.fetch_add(1, Ordering::Relaxed).saturating_add(1);
+            let settings = self.settings(epoch, Some(peer.node));
             let attempt = async {
                 let (socket, Greeting { hello, .. }) =
-                    socket::dial(runtime, address, &self.settings(epoch)).await?;
-                hello.expect(node)?;
+                    socket::dial(runtime, address, settings).await?;
                 let began = runtime.now();
                 self.run(runtime, peer, socket, Hello { epoch, ..hello }).await?;
                 Ok(runtime.now().saturating_duration_since(began))
             };
             match attempt.await {
                 Ok(duration) => return duration,
-                Err(end) => self.count_end(&end, &node),
+                Err(end) => self.count_end(&end, &peer.node),
             }
         }
         Duration::ZERO
@@ -86,8 +81,9 @@ impl Shared {
 
     /// Runs an incoming connection until it ends. Fails if it is never established.
     async fn accept<R: Runtime>(&self, runtime: &R, stream: R::Stream) -> Result<(), End> {
+        let settings = self.settings(0, None);
         let (socket, Greeting { hello, .. }) =
-            socket::open(runtime, stream, None, &self.settings(0)).await?;
+            socket::open(runtime, stream, None, settings).await?;
         let peer = self.peers.read().get(&hello.node).cloned();
         // Peers with a greater id do not dial this node: it dials them.
         let peer = peer.filter(|_| hello.node < self.config.node);
@@ -133,10 +129,11 @@ impl Shared {
         stats.refused += u64::from(end.is_refusal());
     }
 
-    fn settings(&self, epoch: u64) -> Settings {
+    fn settings(&self, epoch: u64, peer: Option<NodeId>) -> Settings {
         let Config { node, cluster, max_frame_bytes, .. } = self.config;
         Settings {
-            greeting: Hello { node, cluster, epoch, max_frame_bytes }.into(),
+            greeting: Hello { node, cluster, epoch, max_frame_bytes }.with_limits(0, 0),
+            peer,
             handshake_timeout: self.config.handshake_timeout,
             ping_interval: self.config.ping_interval,
             #[cfg(feature = "tls")]
@@ -170,9 +167,7 @@ impl Session<'_> {
                 self.shared.stats.lock().sent += 1;
             }
         }
-        let was_full = !self.socket.has_room();
-        self.socket.write(cx, now)?;
-        Ok(was_full && self.socket.has_room())
+        self.socket.write(cx, now)
     }
 
     /// Returns whether bytes have arrived.
