@@ -49,6 +49,8 @@ pub(crate) struct Socket {
     /// The frames that the stream has not taken yet.
     pub(crate) out: BytesMut,
     decoder: Decoder,
+    /// The next frame probably has the size of the last one. It then needs one read and one copy.
+    last_frame_bytes: usize,
     /// The time of the last read.
     read_at: Instant,
     /// The time at which the next frame began to arrive.
@@ -145,6 +147,7 @@ impl Socket {
             certificate: None,
             out: BytesMut::new(),
             decoder: Decoder::new(HELLO_FRAME_BYTES_MAX),
+            last_frame_bytes: 0,
             read_at: now,
             frame_began_at: now,
             silent_at: now,
@@ -155,33 +158,34 @@ impl Socket {
         }
     }
 
-    /// Reads once, and returns whether bytes have arrived. Take all frames before the next read.
+    /// Reads once, unless a complete frame waits. Returns `false` if there are no new bytes; the
+    /// stream then wakes the task when there are.
     pub(crate) fn read(&mut self, cx: &mut Context<'_>, now: Instant) -> Result<bool, End> {
-        // Bodies share their buffer. Reads are long only within a large frame, so that a small body
-        // which a service keeps holds little memory.
         let buffered = self.decoder.buffer().len();
         let missing = self.decoder.needed_bytes()?.saturating_sub(buffered);
+        if missing == 0 {
+            return Ok(true);
+        }
+        // Bodies share their buffer. Reads are long only for a large frame, so that a small body
+        // which a service keeps holds little memory.
+        let expected = if buffered == 0 { self.last_frame_bytes } else { missing };
+        let length = expected.clamp(SHORT_READ_BYTES, LONG_READ_BYTES);
         let mut scratch = SCRATCH.take();
         scratch.resize(LONG_READ_BYTES, 0);
-        let into = &mut scratch[..missing.clamp(SHORT_READ_BYTES, LONG_READ_BYTES)];
-        let polled = Pin::new(&mut self.stream).poll_read(cx, into);
+        let polled = Pin::new(&mut self.stream).poll_read(cx, &mut scratch[..length]);
         if let Poll::Ready(Ok(count @ 1..)) = polled {
             if buffered == 0 {
                 self.frame_began_at = now;
             }
-            self.decoder.buffer().extend_from_slice(&into[..count]);
+            self.decoder.buffer().extend_from_slice(&scratch[..count]);
             self.read_at = now;
             self.reset_silence(now);
         }
         SCRATCH.set(scratch);
-        match polled {
-            Poll::Ready(Ok(1..)) => Ok(true),
-            Poll::Ready(Ok(0)) => {
-                Err(self.decoder.finish().map_or_else(End::from, |()| End::Closed))
-            }
-            Poll::Ready(Err(error)) => Err(error.into()),
+        match polled? {
+            Poll::Ready(0) => Err(self.decoder.finish().map_or_else(End::from, |()| End::Closed)),
             Poll::Pending if self.silent_at <= now => Err(End::Silence),
-            Poll::Pending => Ok(false),
+            polled => Ok(polled.is_ready()),
         }
     }
 
@@ -189,6 +193,7 @@ impl Socket {
     pub(crate) fn take_frame(&mut self) -> Result<Option<(Frame, Instant)>, End> {
         let frame_bytes = self.decoder.needed_bytes()?;
         let Some(frame) = self.decoder.take_frame()? else { return Ok(None) };
+        self.last_frame_bytes = frame_bytes.min(SHARED_BYTES_MAX);
         if SHARED_BYTES_MAX < frame_bytes {
             self.decoder.renew_buffer();
         }

@@ -158,7 +158,9 @@ impl Connection {
         if window.is_closing && window.open.is_empty() {
             return Err(End::Replaced);
         }
-        Ok(if has_read || (has_more && !socket.is_blocked) { AT_ONCE } else { socket.deadline() })
+        // One more read costs less than one more turn, and usually finds nothing.
+        let has_more = (has_read && socket.read(cx, now)?) || (has_more && !socket.is_blocked);
+        Ok(if has_more { AT_ONCE } else { socket.deadline() })
     }
 }
 

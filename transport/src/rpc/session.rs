@@ -104,7 +104,7 @@ impl<R: Runtime> Session<'_, R> {
         // this task, and the socket then waits until the next poll.
         self.socket.write(cx, now)?;
         let can_read = self.socket.has_room() && self.arrived.is_empty();
-        let has_read = can_read && self.socket.read(cx, now)?;
+        let is_drained = can_read && !self.socket.read(cx, now)?;
         if !can_read {
             self.socket.reset_silence(now);
         }
@@ -114,7 +114,10 @@ impl<R: Runtime> Session<'_, R> {
         self.running.poll_woken(cx);
         self.answer_and_start()?;
         let has_new_room = self.socket.write(cx, now)?;
-        let has_more = has_read || has_new_room || (!can_read && self.socket.has_room());
+        // One more read costs less than one more turn, and usually finds nothing. If `out` had room
+        // before the write, `arrived` is empty.
+        let must_read = !is_drained && self.socket.has_room();
+        let has_more = has_new_room || (must_read && self.socket.read(cx, self.runtime.now())?);
         Ok(if has_more { AT_ONCE } else { self.socket.deadline().min(self.running.deadline()) })
     }
 
