@@ -35,7 +35,7 @@ pub struct Pipeline<T> {
     items: BTreeMap<u64, Item<T>>,
     bytes: usize,
     max_items: usize,
-    max_bytes: usize,
+    pub(crate) max_bytes: usize,
     order: Order,
     last_id: u64,
 }
@@ -129,10 +129,6 @@ impl<T> Pipeline<T> {
     pub(crate) const fn widen(&mut self, items: usize, bytes: usize) {
         self.max_items = self.max_items.saturating_add(items);
         self.max_bytes = self.max_bytes.saturating_add(bytes);
-    }
-
-    pub(crate) const fn max_bytes(&self) -> usize {
-        self.max_bytes
     }
 
     pub(crate) fn is_empty(&self) -> bool {

@@ -26,7 +26,7 @@ use quorate_core::{Instant, NodeId, Runtime};
 
 use crate::alarm::within;
 use crate::driver::yield_now;
-use crate::frame::{Decoder, Frame, Greeting, HelloError};
+use crate::frame::{Decoder, Frame, Greeting, Hello, HelloError};
 
 pub(crate) use end::{End, report_begin};
 
@@ -41,10 +41,13 @@ pub(crate) struct Settings {
     pub(crate) tls: Option<crate::Tls>,
 }
 
+/// A connection after its handshakes, and the greeting of its peer.
+type Opened = Result<(Socket, Greeting), End>;
+
 /// An open connection.
 pub(crate) struct Socket {
     stream: Box<dyn Stream>,
-    /// With TLS, the verified certificate of the peer.
+    /// With TLS, the verified certificate of the peer. A side that has dialed always gets one.
     pub(crate) certificate: Option<Bytes>,
     /// The frames that the stream has not taken yet.
     pub(crate) out: BytesMut,
@@ -88,11 +91,7 @@ pub(crate) async fn accept<R: Runtime>(
 }
 
 /// Connects to `address`, and runs the handshakes. Each of the two has the same time limit.
-pub(crate) async fn dial<R: Runtime>(
-    runtime: &R,
-    address: &str,
-    settings: Settings,
-) -> Result<(Socket, Greeting), End> {
+pub(crate) async fn dial(runtime: &impl Runtime, address: &str, settings: Settings) -> Opened {
     let stream = within(runtime, settings.handshake_timeout, runtime.connect(address)).await;
     let stream = stream.ok_or_else(|| io::Error::from(io::ErrorKind::TimedOut))??;
     open(runtime, stream, Some(address), settings).await
@@ -105,7 +104,7 @@ pub(crate) async fn open<R: Runtime>(
     stream: R::Stream,
     dialed: Option<&str>,
     settings: Settings,
-) -> Result<(Socket, Greeting), End> {
+) -> Opened {
     let own = settings.greeting;
     let handshakes = async {
         let mut socket = Socket::new(Box::new(stream), &settings, runtime.now());
@@ -126,13 +125,12 @@ pub(crate) async fn open<R: Runtime>(
     let (mut socket, first) = opened.ok_or(End::NoHello)??;
     let Frame::Hello(body) = first else { return Err(HelloError::NotHello.into()) };
     let greeting = Greeting::decode(body)?;
-    let found = greeting.hello.cluster;
-    let expected = own.hello.cluster;
-    if found != expected {
-        return Err(HelloError::Cluster { found, expected }.into());
+    let Hello { node, cluster, .. } = greeting.hello;
+    if cluster != own.hello.cluster {
+        return Err(HelloError::Cluster { found: cluster, expected: own.hello.cluster }.into());
     }
-    if settings.peer.is_some_and(|peer| peer != greeting.hello.node) {
-        return Err(HelloError::Node { found: greeting.hello.node }.into());
+    if settings.peer.is_some_and(|peer| peer != node) {
+        return Err(HelloError::Node { found: node }.into());
     }
     socket.decoder.set_max_frame_bytes(own.hello.max_frame_bytes);
     // The peer may start to send pings a round trip after this side started to wait.
@@ -207,7 +205,8 @@ impl Socket {
     }
 
     /// Writes as much of `out` as the stream takes, or a ping if one is due. Returns whether `out`
-    /// was full and has room again. Even after an error, no byte that is left in `out` has been sent.
+    /// was full and has room again. Even after an error, no byte that is left in `out` has been
+    /// sent.
     pub(crate) fn write(&mut self, cx: &mut Context<'_>, now: Instant) -> Result<bool, End> {
         if self.is_idle(now) {
             // The buffers keep their memory only while the connection is busy.

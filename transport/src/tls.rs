@@ -29,11 +29,7 @@ pub struct Tls {
     sides: Arc<Mutex<Sides>>,
 }
 
-#[derive(Clone)]
-struct Sides {
-    client: Arc<ClientConfig>,
-    server: Arc<ServerConfig>,
-}
+type Sides = (TlsConnector, TlsAcceptor);
 
 /// Why PEM texts cannot be used. Each variant names the argument to correct.
 #[derive(Debug, Error)]
@@ -102,7 +98,7 @@ impl Tls {
     }
 
     fn new(client: Arc<ClientConfig>, server: Arc<ServerConfig>) -> Self {
-        Self { sides: Arc::new(Mutex::new(Sides { client, server })) }
+        Self { sides: Arc::new(Mutex::new((client.into(), server.into()))) }
     }
 
     /// Replaces the certificates of this value and its clones. New connections use those of `with`,
@@ -117,12 +113,10 @@ impl Tls {
         plain: S,
         dialed: Option<&str>,
     ) -> io::Result<TlsStream<S>> {
-        let Sides { client, server } = self.sides.lock().clone();
+        let (connector, acceptor) = self.sides.lock().clone();
         Ok(match dialed {
-            Some(address) => {
-                TlsConnector::from(client).connect(host(address)?, plain).await?.into()
-            }
-            None => TlsAcceptor::from(server).accept(plain).await?.into(),
+            Some(address) => connector.connect(host(address)?, plain).await?.into(),
+            None => acceptor.accept(plain).await?.into(),
         })
     }
 }
@@ -156,11 +150,8 @@ fn invalid(error: impl Into<Box<dyn Error + Send + Sync>>) -> io::Error {
 
 fn certificates(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, Box<dyn Error + Send + Sync>> {
     let all = CertificateDer::pem_slice_iter(&clean(pem)).collect::<Result<Vec<_>, _>>()?;
-    if all.is_empty() {
-        Err("there is no line `-----BEGIN CERTIFICATE-----`".into())
-    } else {
-        Ok(all)
-    }
+    all.first().ok_or("there is no line `-----BEGIN CERTIFICATE-----`")?;
+    Ok(all)
 }
 
 /// Removes byte-order marks, which joined files also have in the middle, and blanks around lines.

@@ -44,16 +44,11 @@ impl TraceContext {
     /// Returns `None` unless there is exactly one `traceparent`, and it is valid. An invalid
     /// `tracestate` is dropped. Of a valid one, the first 32 members are kept.
     pub fn from_headers<'a>(headers: impl Iterator<Item = (&'a str, &'a str)>) -> Option<Self> {
-        let mut parents = Vec::new();
-        let mut states = Vec::new();
-        for (name, value) in headers {
-            if name.eq_ignore_ascii_case(PARENT) {
-                parents.push(value);
-            } else if name.eq_ignore_ascii_case(STATE) {
-                states.push(value);
-            }
-        }
-        let [parent] = parents[..] else { return None };
+        let headers: Vec<_> = headers.collect();
+        let values = |name| -> Vec<&str> {
+            headers.iter().filter(|it| it.0.eq_ignore_ascii_case(name)).map(|it| it.1).collect()
+        };
+        let [parent] = values(PARENT)[..] else { return None };
         let mut fields = parent.trim_matches(BLANKS).split('-');
         let [version] = from_hex(fields.next()?)?;
         let trace_id = from_hex(fields.next()?)?;
@@ -63,7 +58,7 @@ impl TraceContext {
         if version == 0xff || (version == 0 && fields.next().is_some()) {
             return None;
         }
-        Self::new(trace_id, span_id, flags, &states.join(","))
+        Self::new(trace_id, span_id, flags, &values(STATE).join(","))
     }
 
     /// Returns `None` if an id is zero. Drops an invalid `state`.

@@ -60,7 +60,13 @@ impl Decoder {
     pub fn next_frame(&mut self) -> Result<Option<Frame>, FrameError> {
         let frame = self.take_frame()?;
         if frame.is_none() {
-            self.make_room(self.needed_bytes()? - self.buffer.len());
+            // Make room for this frame and for those that may follow. Otherwise, a full buffer
+            // would grow by a few bytes for each read.
+            let missing = self.needed_bytes()? - self.buffer.len();
+            let usual = READ_BYTES.min(self.max_frame_bytes as usize);
+            if self.buffer.capacity() - self.buffer.len() < missing.max(usual / 4) {
+                self.buffer.reserve(missing.max(usual));
+            }
         }
         Ok(frame)
     }
@@ -87,21 +93,11 @@ impl Decoder {
             return Ok(LENGTH_AND_CRC_BYTES);
         };
         let length = head.get_u32_le();
-        if length < FRAME_BYTES_MIN || self.max_frame_bytes < length {
-            let min = FRAME_BYTES_MIN;
-            let max = self.max_frame_bytes;
-            return Err(FrameError::Length { found: length, min, max });
+        let max = self.max_frame_bytes;
+        if length < FRAME_BYTES_MIN || max < length {
+            return Err(FrameError::Length { found: length, min: FRAME_BYTES_MIN, max });
         }
         Ok(LENGTH_AND_CRC_BYTES.saturating_add(length as usize))
-    }
-
-    /// Makes room for `bytes`, and for the frames that may follow. Otherwise, a full buffer would
-    /// grow by a few bytes for each read.
-    fn make_room(&mut self, bytes: usize) {
-        let usual = READ_BYTES.min(self.max_frame_bytes as usize);
-        if self.buffer.capacity() - self.buffer.len() < bytes.max(usual / 4) {
-            self.buffer.reserve(bytes.max(usual));
-        }
     }
 
     /// Checks that the stream did not end within a frame.

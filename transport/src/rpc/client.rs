@@ -79,7 +79,7 @@ impl Client {
         within: Duration,
     ) -> Result<Response, RequestError> {
         let now = (self.inner.now)();
-        self.inner.call(now, now.checked_add(within).into(), body.into()).await
+        self.call_at(now, now.checked_add(within).into(), body.into()).await
     }
 
     /// Like [`call`](Self::call), with the deadline and the trace of `context`. Without a deadline,
@@ -93,7 +93,7 @@ impl Client {
         context: &Context,
         body: impl Into<Bytes>,
     ) -> Result<Response, RequestError> {
-        self.inner.call((self.inner.now)(), context.clone(), body.into()).await
+        self.call_at((self.inner.now)(), context.clone(), body.into()).await
     }
 
     /// Returns the counters of calls and connections, for all clones together.
@@ -101,19 +101,18 @@ impl Client {
     pub fn stats(&self) -> Stats {
         self.inner.shared.calls.lock().stats()
     }
-}
 
-impl Inner {
-    async fn call(&self, now: Instant, context: Context, body: Bytes) -> Outcome {
+    async fn call_at(&self, now: Instant, context: Context, body: Bytes) -> Outcome {
+        let Inner { shared, spawn, .. } = &*self.inner;
         let (caller, outcome) = oneshot::channel();
         let call = Call { body, context, caller, place: None, number: 0 };
-        let (id, had_task) = self.shared.notify(|calls| {
-            let id = calls.begin(&self.shared.config, now, call);
+        let (id, had_task) = shared.notify(|calls| {
+            let id = calls.begin(&shared.config, now, call);
             (id, std::mem::replace(&mut calls.has_task, true))
         });
-        let mut open = Open { shared: &self.shared, id };
+        let mut open = Open { shared, id };
         if !had_task {
-            (self.spawn)(Arc::clone(&self.shared));
+            spawn(Arc::clone(shared));
         }
         let outcome = outcome.await;
         open.id = None;

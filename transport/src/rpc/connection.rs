@@ -7,9 +7,9 @@
 //! ```
 
 use std::sync::Arc;
-use std::task::{Context, Poll};
+use std::task::Context;
 
-use futures::future::FutureExt as _;
+use futures::{FutureExt as _, select_biased};
 use quorate_core::{Instant, Runtime};
 
 use super::Cause;
@@ -51,12 +51,11 @@ impl<R: Runtime> Task<R> {
         loop {
             let has_calls = || shared.with(|calls| calls.first().is_some());
             self.repeat(|_, _| if has_calls() { Err(()) } else { Ok(NEVER) }).await?;
-            let mut attempt = socket::dial(&runtime, address, config.settings(0, 0)).boxed();
-            let attempt = self.repeat(move |cx, _| match attempt.poll_unpin(cx) {
-                Poll::Ready(opened) => Err(opened),
-                Poll::Pending => Ok(NEVER),
-            });
-            let opened = attempt.await?;
+            let mut attempt = socket::dial(&runtime, address, config.settings(0, 0)).boxed().fuse();
+            let opened = select_biased! {
+                opened = attempt => opened,
+                _ = self.repeat::<()>(|_, _| Ok(NEVER)).fuse() => return None,
+            };
             let mut attempt_at = runtime.now() + backoff.next_wait();
             // The outcome of calls until the next attempt. After a goaway, calls wait for it.
             let failure = match opened {
@@ -72,11 +71,11 @@ impl<R: Runtime> Task<R> {
                         backoff.reset();
                         attempt_at = AT_ONCE;
                     }
-                    let end = Some(end).filter(|_| !connection.window.is_closing);
+                    let end = (!connection.window.is_closing).then_some(end);
                     if end.is_some() && runtime.now() < attempt_at {
                         shared.with(|calls| calls.refuse_queue(&Cause::Disconnected));
                     }
-                    self.closing.extend(Some(connection).filter(|it| !it.has_ended));
+                    self.closing.extend((!connection.has_ended).then_some(connection));
                     end.map(|end| Cause::Unreachable(Arc::new(end.into())))
                 }
                 Err(end) => {
@@ -97,23 +96,23 @@ impl<R: Runtime> Task<R> {
         }
     }
 
-    /// Calls `turn` as [`take_turns`] does. Meanwhile, serves the closing connections and ends the
-    /// calls that expire. Returns `None` when the client is dropped.
+    /// Calls `turn` until it returns `Err`, as [`take_turns`] does. Meanwhile, serves the closing
+    /// connections and ends the calls that expire. Returns `None` when the client is dropped.
     async fn repeat<E>(
         &mut self,
         mut turn: impl FnMut(&mut Context<'_>, Instant) -> Result<Instant, E>,
     ) -> Option<E> {
         let turns = take_turns(&self.runtime, |cx| {
             self.shared.task.register(cx.waker());
+            // The task ends only here, where no write is half done.
+            if self.shared.with(|calls| calls.is_closed) {
+                return Err(None);
+            }
             let now = self.runtime.now();
             let closing = self.closing.iter_mut().filter_map(|it| it.turn(cx, now).ok()).min();
             self.closing.retain(|connection| !connection.has_ended);
             let next = turn(cx, now).map_err(Some)?.min(closing.unwrap_or(NEVER));
-            // The task ends only here, where no write is half done.
-            self.shared.with(|calls| {
-                let expires_at = calls.expire(now, &Cause::Deadline);
-                if calls.is_closed { Err(None) } else { Ok(next.min(expires_at)) }
-            })
+            Ok(next.min(self.shared.with(|calls| calls.expire(now, &Cause::Deadline))))
         });
         turns.await
     }

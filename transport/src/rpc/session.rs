@@ -38,37 +38,30 @@ pub(super) async fn run<R: Runtime>(
     from: SocketAddr,
     _ticket: Ticket,
 ) {
+    let serve = async {
+        let config = &server.config;
+        let settings = config.settings(config.max_requests, config.max_request_bytes);
+        let (socket, client) = socket::open(&runtime, stream, None, settings).await?;
+        server.load.lock().stats.connections += 1;
+        report_begin(SIDE, &from);
+        let mut session = Session {
+            runtime: &runtime,
+            server: &server,
+            socket,
+            from,
+            arrived: VecDeque::new(),
+            cancelled: BTreeSet::new(),
+            running: Running::new(max_body_bytes(&client).min(config.max_body_bytes)),
+            has_sent_goaway: false,
+        };
+        Err::<Infallible, _>(take_turns(&runtime, |cx| session.turn(cx)).await)
+    };
     // The wait for `closing` wakes this task for its goaway.
     let closed = server.closing.clone().then(|_| server.closed.clone());
-    match select(closed, pin!(serve(&runtime, &server, stream, from))).await {
+    match select(closed, pin!(serve)).await {
         Either::Left(_) => server.count(&End::Stopped, from),
         Either::Right((Err(end), _)) => server.count(&end, from),
     }
-}
-
-async fn serve<R: Runtime>(
-    runtime: &R,
-    server: &Shared,
-    stream: R::Stream,
-    from: SocketAddr,
-) -> Result<Infallible, End> {
-    let settings =
-        server.config.settings(server.config.max_requests, server.config.max_request_bytes);
-    let (socket, client) = socket::open(runtime, stream, None, settings).await?;
-    server.load.lock().stats.connections += 1;
-    report_begin(SIDE, &from);
-    let max_response_bytes = max_body_bytes(&client).min(server.config.max_body_bytes);
-    let mut session = Session {
-        runtime,
-        server,
-        socket,
-        from,
-        arrived: VecDeque::new(),
-        cancelled: BTreeSet::new(),
-        running: Running::new(max_response_bytes),
-        has_sent_goaway: false,
-    };
-    Err(take_turns(runtime, |cx| session.turn(cx)).await)
 }
 
 struct Session<'a, R: Runtime> {

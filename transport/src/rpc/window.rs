@@ -10,6 +10,7 @@
 //! begun stays in `out`. So no budget ages there, and a call that ends in the queue never leaves.
 //! With TLS, bytes count as taken when rustls has accepted them.
 
+use std::num::NonZero;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
@@ -46,10 +47,8 @@ struct Outgoing {
 
 impl Window {
     pub(super) fn new(number: u64, server: &Greeting, max_response_bytes: usize) -> Self {
-        let window_bytes = match server.window_bytes {
-            0 => usize::MAX,
-            bytes => bytes as usize,
-        };
+        let window_bytes =
+            NonZero::new(server.window_bytes as usize).map_or(usize::MAX, NonZero::get);
         Self {
             number,
             open: Pipeline::new(server.max_requests as usize, window_bytes, Order::Any),
@@ -148,7 +147,7 @@ impl Window {
         loop {
             let (call_id, call) = calls.first()?;
             let bytes = call.body.len();
-            let max = self.max_request_bytes.min(self.open.max_bytes());
+            let max = self.max_request_bytes.min(self.open.max_bytes);
             let cause = match budget_ms(call.context.until, now) {
                 _ if max < bytes => Cause::TooLarge { bytes, max },
                 None => Cause::Deadline,
@@ -169,12 +168,10 @@ impl Window {
         let offset = out.len();
         self.encoded.extend(batch.iter().map(|it| (it.id, offset)));
         let frame = match <[Outgoing; 1]>::try_from(batch) {
-            Ok([Outgoing { id, budget_ms, trace: None, body, .. }]) => {
-                Frame::Request { id, budget_ms, body }
-            }
-            Ok([Outgoing { id, budget_ms, trace: Some(trace), body, .. }]) => {
-                Frame::TracedRequest { id, budget_ms, trace, body }
-            }
+            Ok([Outgoing { id, budget_ms, trace, body }]) => match trace {
+                Some(trace) => Frame::TracedRequest { id, budget_ms, trace, body },
+                None => Frame::Request { id, budget_ms, body },
+            },
             Err(all) => {
                 Frame::Batch(all.into_iter().map(|it| (it.id, it.budget_ms, it.body)).collect())
             }

@@ -80,7 +80,9 @@ impl Runtime for Tokio {
     }
 
     async fn connect(&self, address: &str) -> io::Result<Stream> {
-        Stream::new(TcpStream::connect(address).await?)
+        let socket = TcpStream::connect(address).await?;
+        socket.set_nodelay(true)?;
+        Ok(Stream(socket))
     }
 
     fn listen(&self, address: SocketAddr) -> io::Result<(Self::Listener, SocketAddr)> {
@@ -89,14 +91,8 @@ impl Runtime for Tokio {
 
     async fn accept(&self, listener: &Self::Listener) -> io::Result<(Stream, SocketAddr)> {
         let (socket, from) = listener.socket.accept().await?;
-        Ok((Stream::new(socket)?, from))
-    }
-}
-
-impl Stream {
-    fn new(socket: TcpStream) -> io::Result<Self> {
         socket.set_nodelay(true)?;
-        Ok(Self(socket))
+        Ok((Stream(socket), from))
     }
 }
 
