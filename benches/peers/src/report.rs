@@ -437,8 +437,9 @@ const TRANSPORT_NOTES: &str = "
   task, and each call has a deadline. 1,000 clients have a connection and one call each. Only our
   side computes checksums. tarpc uses bincode, `TCP_NODELAY` and limits above the number of calls.
   tonic has a codec for raw bytes. The bare loop uses blocking sockets, and has no frames.
-- `transport`, rows that miss their target: the bare loop needs no system call to wait for its
-  socket, which a runtime does. With 64 KiB, we also compute a checksum on each side.
+- `transport`, rows near their target or beyond it: the bare loop needs no system call to wait for
+  its socket, which a runtime does. The state of 1,000 connections does not fit a cache of 1 MiB.
+  These ratios differ by up to a quarter between runs on a shared machine.
 - `transport`, smol: the server and the clients share the one thread of its global executor.
 - `transport`, waiting list: the time to complete a random entry of a full list, and to insert
   another one. All entries have the same timeout, unless the row says otherwise. The ids to
