@@ -22,35 +22,38 @@ use std::time::Duration;
 
 use bytes::{Buf as _, Bytes, BytesMut};
 use futures::io::{AsyncRead, AsyncWrite};
-use quorate_core::{Instant, Runtime};
+use quorate_core::{Instant, NodeId, Runtime};
 
 use crate::alarm::within;
 use crate::driver::yield_now;
-use crate::frame::{Decoder, Frame, Greeting, HelloError};
+use crate::frame::{Decoder, Frame, Greeting, Hello, HelloError};
 
 pub(crate) use end::{End, report_begin};
 
 /// The settings of one side of a connection.
-#[derive(Clone, Debug)]
 pub(crate) struct Settings {
     pub(crate) greeting: Greeting,
+    /// The node that the peer must be, if it is known beforehand.
+    pub(crate) peer: Option<NodeId>,
     pub(crate) handshake_timeout: Duration,
     pub(crate) ping_interval: Duration,
     #[cfg(feature = "tls")]
     pub(crate) tls: Option<crate::Tls>,
 }
 
+/// A connection after its handshakes, and the greeting of its peer.
+type Opened = Result<(Socket, Greeting), End>;
+
 /// An open connection.
 pub(crate) struct Socket {
     stream: Box<dyn Stream>,
-    has_tls: bool,
-    /// With TLS, the verified certificate of the peer.
+    /// With TLS, the verified certificate of the peer. A side that has dialed always gets one.
     pub(crate) certificate: Option<Bytes>,
     /// The frames that the stream has not taken yet.
     pub(crate) out: BytesMut,
-    /// Whether the stream may hold bytes back, as TLS does.
-    needs_flush: bool,
     decoder: Decoder,
+    /// The next frame probably has the size of the last one. It then needs one read and one copy.
+    last_frame_bytes: usize,
     /// The time of the last read.
     read_at: Instant,
     /// The time at which the next frame began to arrive.
@@ -59,7 +62,7 @@ pub(crate) struct Socket {
     silent_at: Instant,
     /// When the stream last took bytes, or began to refuse them.
     wrote_at: Instant,
-    /// Whether the stream has refused bytes in the last write.
+    /// Whether the stream has refused bytes in the last write, or holds some back, as TLS does.
     pub(crate) is_blocked: bool,
     ping_interval: Duration,
     handshake_timeout: Duration,
@@ -88,11 +91,7 @@ pub(crate) async fn accept<R: Runtime>(
 }
 
 /// Connects to `address`, and runs the handshakes. Each of the two has the same time limit.
-pub(crate) async fn dial<R: Runtime>(
-    runtime: &R,
-    address: &str,
-    settings: &Settings,
-) -> Result<(Socket, Greeting), End> {
+pub(crate) async fn dial(runtime: &impl Runtime, address: &str, settings: Settings) -> Opened {
     let stream = within(runtime, settings.handshake_timeout, runtime.connect(address)).await;
     let stream = stream.ok_or_else(|| io::Error::from(io::ErrorKind::TimedOut))??;
     open(runtime, stream, Some(address), settings).await
@@ -104,18 +103,17 @@ pub(crate) async fn open<R: Runtime>(
     runtime: &R,
     stream: R::Stream,
     dialed: Option<&str>,
-    settings: &Settings,
-) -> Result<(Socket, Greeting), End> {
+    settings: Settings,
+) -> Opened {
     let own = settings.greeting;
     let handshakes = async {
-        let mut socket = Socket::new(Box::new(stream), settings, runtime.now());
+        let mut socket = Socket::new(Box::new(stream), &settings, runtime.now());
         #[cfg(feature = "tls")]
         if let Some(tls) = &settings.tls {
             // The state of the handshake is large, and plain connections need no room for it.
             let stream = Box::pin(tls.handshake(socket.stream, dialed)).await?;
             socket.certificate = crate::tls::certificate(&stream);
             socket.stream = Box::new(stream);
-            socket.has_tls = true;
         }
         // Only TLS needs the address.
         _ = dialed;
@@ -127,10 +125,12 @@ pub(crate) async fn open<R: Runtime>(
     let (mut socket, first) = opened.ok_or(End::NoHello)??;
     let Frame::Hello(body) = first else { return Err(HelloError::NotHello.into()) };
     let greeting = Greeting::decode(body)?;
-    let found = greeting.hello.cluster;
-    let expected = own.hello.cluster;
-    if found != expected {
-        return Err(HelloError::Cluster { found, expected }.into());
+    let Hello { node, cluster, .. } = greeting.hello;
+    if cluster != own.hello.cluster {
+        return Err(HelloError::Cluster { found: cluster, expected: own.hello.cluster }.into());
+    }
+    if settings.peer.is_some_and(|peer| peer != node) {
+        return Err(HelloError::Node { found: node }.into());
     }
     socket.decoder.set_max_frame_bytes(own.hello.max_frame_bytes);
     // The peer may start to send pings a round trip after this side started to wait.
@@ -142,11 +142,10 @@ impl Socket {
     fn new(stream: Box<dyn Stream>, settings: &Settings, now: Instant) -> Self {
         Self {
             stream,
-            has_tls: false,
             certificate: None,
             out: BytesMut::new(),
-            needs_flush: false,
             decoder: Decoder::new(HELLO_FRAME_BYTES_MAX),
+            last_frame_bytes: 0,
             read_at: now,
             frame_began_at: now,
             silent_at: now,
@@ -157,33 +156,34 @@ impl Socket {
         }
     }
 
-    /// Reads once, and returns whether bytes have arrived. Take all frames before the next read.
+    /// Reads once, unless a complete frame waits. Returns `false` if there are no new bytes; the
+    /// stream then wakes the task when there are.
     pub(crate) fn read(&mut self, cx: &mut Context<'_>, now: Instant) -> Result<bool, End> {
-        // Bodies share their buffer. Reads are long only within a large frame, so that a small body
-        // which a service keeps holds little memory.
         let buffered = self.decoder.buffer().len();
         let missing = self.decoder.needed_bytes()?.saturating_sub(buffered);
+        if missing == 0 {
+            return Ok(true);
+        }
+        // Bodies share their buffer. Reads are long only for a large frame, so that a small body
+        // which a service keeps holds little memory.
+        let expected = if buffered == 0 { self.last_frame_bytes } else { missing };
+        let length = expected.clamp(SHORT_READ_BYTES, LONG_READ_BYTES);
         let mut scratch = SCRATCH.take();
         scratch.resize(LONG_READ_BYTES, 0);
-        let into = &mut scratch[..missing.clamp(SHORT_READ_BYTES, LONG_READ_BYTES)];
-        let polled = Pin::new(&mut self.stream).poll_read(cx, into);
+        let polled = Pin::new(&mut self.stream).poll_read(cx, &mut scratch[..length]);
         if let Poll::Ready(Ok(count @ 1..)) = polled {
             if buffered == 0 {
                 self.frame_began_at = now;
             }
-            self.decoder.buffer().extend_from_slice(&into[..count]);
+            self.decoder.buffer().extend_from_slice(&scratch[..count]);
             self.read_at = now;
             self.reset_silence(now);
         }
         SCRATCH.set(scratch);
-        match polled {
-            Poll::Ready(Ok(1..)) => Ok(true),
-            Poll::Ready(Ok(0)) => {
-                Err(self.decoder.finish().map_or_else(End::from, |()| End::Closed))
-            }
-            Poll::Ready(Err(error)) => Err(error.into()),
+        match polled? {
+            Poll::Ready(0) => Err(self.decoder.finish().map_or_else(End::from, |()| End::Closed)),
             Poll::Pending if self.silent_at <= now => Err(End::Silence),
-            Poll::Pending => Ok(false),
+            polled => Ok(polled.is_ready()),
         }
     }
 
@@ -191,6 +191,7 @@ impl Socket {
     pub(crate) fn take_frame(&mut self) -> Result<Option<(Frame, Instant)>, End> {
         let frame_bytes = self.decoder.needed_bytes()?;
         let Some(frame) = self.decoder.take_frame()? else { return Ok(None) };
+        self.last_frame_bytes = frame_bytes.min(SHARED_BYTES_MAX);
         if SHARED_BYTES_MAX < frame_bytes {
             self.decoder.renew_buffer();
         }
@@ -203,22 +204,22 @@ impl Socket {
         self.silent_at = now + self.ping_interval.saturating_mul(SILENT_INTERVALS_MAX);
     }
 
-    /// Writes as much of `out` as the stream takes, or a ping if one is due. Even after an error,
-    /// no byte that is left in `out` has been sent.
-    pub(crate) fn write(&mut self, cx: &mut Context<'_>, now: Instant) -> Result<(), End> {
+    /// Writes as much of `out` as the stream takes, or a ping if one is due. Returns whether `out`
+    /// was full and has room again. Even after an error, no byte that is left in `out` has been
+    /// sent.
+    pub(crate) fn write(&mut self, cx: &mut Context<'_>, now: Instant) -> Result<bool, End> {
         if self.is_idle(now) {
             // The buffers keep their memory only while the connection is busy.
             self.out = BytesMut::new();
             self.decoder.renew_buffer();
             Frame::Ping { id: 0 }.encode(&mut self.out);
-        } else if self.out.is_empty() && !self.needs_flush {
-            self.is_blocked = false;
-            return Ok(());
+        } else if self.out.is_empty() && !self.is_blocked {
+            return Ok(false);
         }
         let waiting = self.out.len();
         let was_blocked = self.is_blocked;
         self.is_blocked = self.poll_write(cx)?.is_pending();
-        if self.out.len() < waiting || !was_blocked || !self.is_blocked {
+        if self.out.len() < waiting || !was_blocked {
             self.wrote_at = now;
         }
         // The limit applies to each write, not to all of them, because a slow link is not a broken
@@ -226,12 +227,12 @@ impl Socket {
         if self.is_blocked && self.wrote_at + self.round_trip_timeout() <= now {
             return Err(End::Silence);
         }
-        Ok(())
+        Ok(WRITE_BYTES <= waiting && self.has_room())
     }
 
     /// Returns whether the next write is a ping.
     pub(crate) fn is_idle(&self, now: Instant) -> bool {
-        self.out.is_empty() && !self.needs_flush && self.wrote_at + self.ping_interval <= now
+        self.out.is_empty() && !self.is_blocked && self.wrote_at + self.ping_interval <= now
     }
 
     /// Returns whether `out` has room for further frames. With more bytes, copying them would delay
@@ -249,20 +250,16 @@ impl Socket {
     fn poll_write(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         while !self.out.is_empty() {
             let written = futures::ready!(Pin::new(&mut self.stream).poll_write(cx, &self.out));
-            if written.is_err() && self.has_tls {
+            if written.is_err() && self.certificate.is_some() {
                 // TLS may have sent a part of `out` before the error, and does not report how much.
                 self.out.clear();
             }
-            let count = written?;
-            if count == 0 {
-                return Poll::Ready(Err(io::ErrorKind::WriteZero.into()));
+            match written? {
+                0 => return Poll::Ready(Err(io::ErrorKind::WriteZero.into())),
+                count => self.out.advance(count),
             }
-            self.out.advance(count);
-            self.needs_flush = true;
         }
-        futures::ready!(Pin::new(&mut self.stream).poll_flush(cx))?;
-        self.needs_flush = false;
-        Poll::Ready(Ok(()))
+        Pin::new(&mut self.stream).poll_flush(cx)
     }
 
     /// Sends the hello in `out`, and then waits for that of the peer.

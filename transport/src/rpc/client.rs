@@ -6,10 +6,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::channel::oneshot;
+use futures::task::AtomicWaker;
 use parking_lot::Mutex;
 use quorate_core::{Instant, Runtime};
 
-use super::calls::{Calls, Outcome};
+use super::calls::{Call, Calls, Outcome};
 use super::connection::Task;
 use super::{Cause, Config, Context, RequestError, Response, Stats};
 
@@ -42,6 +43,7 @@ pub(super) struct Shared {
     pub(super) address: String,
     pub(super) config: Config,
     calls: Mutex<Calls>,
+    pub(super) task: AtomicWaker,
 }
 
 impl Client {
@@ -54,11 +56,12 @@ impl Client {
     /// Like [`new`](Self::new), with other limits, another cluster, or TLS.
     pub fn with_config(runtime: impl Runtime, address: impl ToString, config: Config) -> Self {
         let config = config.clamped();
-        let calls = Mutex::new(Calls::new(&config));
-        let shared = Arc::new(Shared { address: address.to_string(), config, calls });
+        let calls = Mutex::new(Calls::new(config.max_calls));
+        let task = AtomicWaker::new();
+        let shared = Arc::new(Shared { address: address.to_string(), config, calls, task });
         let clock = runtime.clone();
         let now = Box::new(move || clock.now());
-        let spawn = Box::new(move |shared| runtime.spawn(Task::new(runtime.clone(), shared).run()));
+        let spawn = Box::new(move |shared| Task::spawn(&runtime, shared));
         Self { inner: Arc::new(Inner { shared, now, spawn }) }
     }
 
@@ -76,7 +79,7 @@ impl Client {
         within: Duration,
     ) -> Result<Response, RequestError> {
         let now = (self.inner.now)();
-        self.inner.call(now, now.checked_add(within).into(), body.into()).await
+        self.call_at(now, now.checked_add(within).into(), body.into()).await
     }
 
     /// Like [`call`](Self::call), with the deadline and the trace of `context`. Without a deadline,
@@ -90,7 +93,7 @@ impl Client {
         context: &Context,
         body: impl Into<Bytes>,
     ) -> Result<Response, RequestError> {
-        self.inner.call((self.inner.now)(), context.clone(), body.into()).await
+        self.call_at((self.inner.now)(), context.clone(), body.into()).await
     }
 
     /// Returns the counters of calls and connections, for all clones together.
@@ -98,18 +101,18 @@ impl Client {
     pub fn stats(&self) -> Stats {
         self.inner.shared.calls.lock().stats()
     }
-}
 
-impl Inner {
-    async fn call(&self, now: Instant, context: Context, body: Bytes) -> Outcome {
+    async fn call_at(&self, now: Instant, context: Context, body: Bytes) -> Outcome {
+        let Inner { shared, spawn, .. } = &*self.inner;
         let (caller, outcome) = oneshot::channel();
-        let (id, had_task) = self.shared.notify(|calls| {
-            let id = calls.begin(now, context, body, caller);
+        let call = Call { body, context, caller, place: None, number: 0 };
+        let (id, had_task) = shared.notify(|calls| {
+            let id = calls.begin(&shared.config, now, call);
             (id, std::mem::replace(&mut calls.has_task, true))
         });
-        let mut open = Open { shared: &self.shared, id };
+        let mut open = Open { shared, id };
         if !had_task {
-            (self.spawn)(Arc::clone(&self.shared));
+            spawn(Arc::clone(shared));
         }
         let outcome = outcome.await;
         open.id = None;
@@ -135,10 +138,8 @@ impl Shared {
 
     /// Runs `work` with the lock, and then wakes the task.
     fn notify<T>(&self, work: impl FnOnce(&mut Calls) -> T) -> T {
-        let (result, task) = self.with(|calls| (work(calls), calls.waker.take()));
-        if let Some(task) = task {
-            task.wake();
-        }
+        let result = self.with(work);
+        self.task.wake();
         result
     }
 }

@@ -10,6 +10,7 @@
 //! begun stays in `out`. So no budget ages there, and a call that ends in the queue never leaves.
 //! With TLS, bytes count as taken when rustls has accepted them.
 
+use std::num::NonZero;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
@@ -26,7 +27,7 @@ use crate::{BatchConfig, Batcher, Order, Pipeline, TraceContext};
 pub(super) struct Window {
     pub(super) number: u64,
     /// The ids of the calls, by the ids of their requests.
-    open: Pipeline<u64>,
+    pub(super) open: Pipeline<u64>,
     /// The ids of the requests of the present write, and the offsets of their frames in `out`.
     encoded: Vec<(u64, usize)>,
     max_request_bytes: usize,
@@ -46,10 +47,8 @@ struct Outgoing {
 
 impl Window {
     pub(super) fn new(number: u64, server: &Greeting, max_response_bytes: usize) -> Self {
-        let window_bytes = match server.window_bytes {
-            0 => usize::MAX,
-            bytes => bytes as usize,
-        };
+        let window_bytes =
+            NonZero::new(server.window_bytes as usize).map_or(usize::MAX, NonZero::get);
         Self {
             number,
             open: Pipeline::new(server.max_requests as usize, window_bytes, Order::Any),
@@ -65,7 +64,7 @@ impl Window {
     /// whether further requests may follow once the socket has taken `out`.
     pub(super) fn fill(&mut self, calls: &mut Calls, out: &mut BytesMut, now: Instant) -> bool {
         let is_busy = !out.is_empty();
-        for place in calls.abandoned.iter().filter(|place| place.window == self.number) {
+        for place in calls.abandoned.extract_if(.., |place| place.window == self.number) {
             if self.open.remove(place.request).is_some() {
                 Frame::Cancel { id: place.request }.encode(out);
             }
@@ -140,10 +139,7 @@ impl Window {
         for call in self.open.remove_from(0) {
             calls.end(call, Err(RequestError::Unknown(Cause::Disconnected)));
         }
-    }
-
-    pub(super) fn is_empty(&self) -> bool {
-        self.open.is_empty()
+        calls.abandoned.retain(|place| place.window != self.number);
     }
 
     /// Moves the oldest call of the queue into the window, if there is room.
@@ -151,7 +147,7 @@ impl Window {
         loop {
             let (call_id, call) = calls.first()?;
             let bytes = call.body.len();
-            let max = self.max_request_bytes.min(self.open.max_bytes());
+            let max = self.max_request_bytes.min(self.open.max_bytes);
             let cause = match budget_ms(call.context.until, now) {
                 _ if max < bytes => Cause::TooLarge { bytes, max },
                 None => Cause::Deadline,
@@ -172,12 +168,10 @@ impl Window {
         let offset = out.len();
         self.encoded.extend(batch.iter().map(|it| (it.id, offset)));
         let frame = match <[Outgoing; 1]>::try_from(batch) {
-            Ok([Outgoing { id, budget_ms, trace: None, body, .. }]) => {
-                Frame::Request { id, budget_ms, body }
-            }
-            Ok([Outgoing { id, budget_ms, trace: Some(trace), body, .. }]) => {
-                Frame::TracedRequest { id, budget_ms, trace, body }
-            }
+            Ok([Outgoing { id, budget_ms, trace, body }]) => match trace {
+                Some(trace) => Frame::TracedRequest { id, budget_ms, trace, body },
+                None => Frame::Request { id, budget_ms, body },
+            },
             Err(all) => {
                 Frame::Batch(all.into_iter().map(|it| (it.id, it.budget_ms, it.body)).collect())
             }
