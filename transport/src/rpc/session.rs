@@ -19,6 +19,7 @@ use std::task;
 use std::time::Duration;
 
 use futures::future::{Either, FutureExt as _, select};
+use futures::stream::{FuturesUnordered, StreamExt as _};
 use quorate_core::{Instant, Runtime};
 
 use super::config::max_body_bytes;
@@ -58,6 +59,8 @@ pub(super) async fn run<R: Runtime>(
     };
     // The wait for `closing` wakes this task for its goaway.
     let closed = server.closing.clone().then(|_| server.closed.clone());
+    // A set polls it only after a wake. Each poll takes a lock that all connections share.
+    let closed = FuturesUnordered::from_iter([closed]).into_future();
     match select(closed, pin!(serve)).await {
         Either::Left(_) => server.count(&End::Stopped, from),
         Either::Right((Err(end), _)) => server.count(&end, from),
