@@ -102,7 +102,9 @@ async fn an_old_program_stops_at_the_first_entry_of_a_newer_one() {
     let node = place.start::<New>().await;
     assert_eq!(node.write(AddTimes { number: 2, times: Some(5) }).await, Ok(11));
     node.stop().await;
-    let error = place.start::<Old>().await.stopped().await.expect_err("it ignores a field");
+    let old = place.start::<Old>().await;
+    assert_eq!(old.read(|sum| sum.0).await, Err(ReadError::Stopped));
+    let error = old.stopped().await.expect_err("it ignores a field");
     let StopError::Unreadable { reason, .. } = error else { panic!("{error}") };
     assert!(reason.contains("times"), "{reason}");
     assert_eq!(place.start::<New>().await.read(|sum| sum.0).await, Ok(11));
