@@ -41,6 +41,14 @@ fn raft_keeps_its_laws_while_members_change() {
     raft::churn::<Memory>("raft_keeps_its_laws_while_members_change").seeds(0..SEEDS).run();
 }
 
+/// A follower replaces its last entry, and crashes in the same event. The new entry survives.
+#[test]
+fn an_entry_that_survives_a_crash_counts_for_its_zone() {
+    let suite = raft::churn::<Memory>("an_entry_that_survives_a_crash_counts_for_its_zone");
+    let violation = suite.play(suite.plan(1_798_273_222_453)).err();
+    assert!(violation.is_none(), "{violation:?}");
+}
+
 #[test]
 fn raft_keeps_its_laws_while_power_fails() {
     raft::shaky::<Memory>("raft_keeps_its_laws_while_power_fails").seeds(0..SEEDS).run();

@@ -165,7 +165,7 @@ impl RaftLaws {
 
     /// Log matching: equal entries have equal predecessors.
     fn check_log(&mut self, raft: &Raft, status: &Status) -> Result<(), String> {
-        let LastLog { start, terms, .. } = self.logs.entry(status.id).or_default();
+        let LastLog { start, terms, last_stored, .. } = self.logs.entry(status.id).or_default();
         if *start != status.start_index {
             let dropped = start.distance_to(status.start_index);
             let dropped = if *start < status.start_index { dropped } else { u64::MAX };
@@ -186,6 +186,8 @@ impl RaftLaws {
             kept -= 1;
         }
         terms.truncate(kept);
+        // A node may replace entries and crash in one event. Its restart then shows them first.
+        *last_stored = at(kept).min(*last_stored);
         for index in (at(kept).0 + 1..=status.last_index.0).map(Index) {
             let term = raft.term_at(index).ok_or("a log has a hole")?;
             let past = raft.term_at(index.previous()).ok_or("a log has a hole")?;
