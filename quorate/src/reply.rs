@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use futures::channel::oneshot;
 
-/// Answers a caller when it is dropped. Without an answer, the caller learns that there is none.
+/// Dropping a reply sends its answer. If no answer is set, the caller learns that there is none.
 pub(crate) struct Reply<T> {
     sender: Option<oneshot::Sender<T>>,
     answer: Option<T>,
@@ -22,6 +22,7 @@ impl<T> Reply<T> {
         let is_full = limit <= open.fetch_add(1, Ordering::Relaxed);
         let (sender, receiver) = oneshot::channel();
         let reply = Self { sender: Some(sender), answer: None, open: Some(Arc::clone(open)) };
+        // A refused reply is dropped here, which lowers the count again.
         (!is_full).then_some((reply, receiver))
     }
 
@@ -37,7 +38,7 @@ impl<T> Reply<T> {
         self.sender.as_ref().is_none_or(oneshot::Sender::is_canceled)
     }
 
-    /// Sets the answer, which the caller gets when the result is dropped.
+    /// Sets the answer without sending it. Dropping the returned reply sends it.
     pub(crate) fn with(mut self, answer: T) -> Self {
         self.answer = Some(answer);
         self

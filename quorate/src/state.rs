@@ -51,7 +51,7 @@ pub(crate) enum Caller<A> {
     Members(Reply<Result<(), WriteError>>),
 }
 
-/// The callers get these answers when they are dropped.
+/// Dropping this list sends the answers, also if a later entry has failed.
 type Answers<S> = Vec<Reply<Result<<S as StateMachine>::Answer, WriteError>>>;
 
 /// Reads the state, and answers the caller.

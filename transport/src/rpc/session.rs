@@ -59,7 +59,7 @@ pub(super) async fn run<R: Runtime>(
     };
     // The wait for `closing` wakes this task for its goaway.
     let closed = server.closing.clone().then(|_| server.closed.clone());
-    // A set polls it only after a wake. Each poll takes a lock that all connections share.
+    // Each poll of `closed` takes a lock of the server. The set polls only after a wake.
     let closed = FuturesUnordered::from_iter([closed]).into_future();
     match select(closed, pin!(serve)).await {
         Either::Left(_) => server.count(&End::Stopped, from),
