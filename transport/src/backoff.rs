@@ -8,7 +8,6 @@ use quorate_core::SplitMix64;
 
 /// Decorrelated jitter. It prevents nodes that have lost the same peer from dialing it at the same
 /// times.
-#[derive(Debug)]
 pub(crate) struct Backoff {
     min: u64,
     max: u64,

@@ -12,6 +12,7 @@ use thiserror::Error;
 use crate::queue::{PushError, Queue};
 
 /// A core, its application, and the commands that wait for both. [`drive`](crate::drive) runs it.
+#[derive(Debug)]
 pub struct Host<P, A> {
     pub(crate) core: P,
     pub(crate) application: A,
@@ -112,15 +113,6 @@ impl<P, A> Drop for Host<P, A> {
 impl<P, A> Clone for Handle<P, A> {
     fn clone(&self) -> Self {
         Self { commands: Arc::clone(&self.commands) }
-    }
-}
-
-impl<P: fmt::Debug, A: fmt::Debug> fmt::Debug for Host<P, A> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Host")
-            .field("core", &self.core)
-            .field("application", &self.application)
-            .finish_non_exhaustive()
     }
 }
 

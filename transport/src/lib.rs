@@ -7,6 +7,7 @@ mod alarm;
 mod backoff;
 mod batch;
 mod callers;
+mod clock;
 mod driver;
 mod frame;
 mod host;
@@ -18,7 +19,7 @@ pub mod rpc;
 mod runtime;
 mod socket;
 pub mod tcp;
-mod timer;
+mod thread_timer;
 #[cfg(feature = "tls")]
 mod tls;
 mod trace;
@@ -36,7 +37,7 @@ pub use quorate_core::{self, Closed, Instant, NodeId, Protocol, Runtime, Timer, 
 pub use runtime::smol::{Smol, SmolTimer};
 #[cfg(feature = "tokio")]
 pub use runtime::tokio::{Tokio, TokioTimer};
-pub use timer::ThreadTimer;
+pub use thread_timer::ThreadTimer;
 #[cfg(feature = "tls")]
 pub use tls::{Tls, TlsError};
 pub use trace::TraceContext;

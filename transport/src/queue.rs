@@ -1,6 +1,7 @@
 //! A queue between tasks, with limits in items and in bytes.
 
 use std::collections::VecDeque;
+use std::fmt;
 use std::future::poll_fn;
 use std::task::{Context, Poll, Waker};
 
@@ -9,14 +10,12 @@ use parking_lot::Mutex;
 /// A queue with many producers and one consumer. Once closed, it stays closed.
 ///
 /// An empty queue accepts one item of any size.
-#[derive(Debug)]
 pub(crate) struct Queue<T> {
     pub(crate) max_items: usize,
     max_bytes: usize,
     state: Mutex<State<T>>,
 }
 
-#[derive(Debug)]
 struct State<T> {
     items: VecDeque<(T, usize)>,
     bytes: usize,
@@ -26,7 +25,6 @@ struct State<T> {
 }
 
 /// Why an item was not added. The error returns the item.
-#[derive(Debug)]
 pub(crate) enum PushError<T> {
     Full(T),
     Closed(T),
@@ -139,6 +137,13 @@ impl<T> State<T> {
         let (item, bytes) = self.items.pop_front()?;
         self.bytes -= bytes;
         Some(item)
+    }
+}
+
+/// Leaves out the items, which may be many, or closures.
+impl<T> fmt::Debug for Queue<T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Queue").field("max_items", &self.max_items).finish_non_exhaustive()
     }
 }
 

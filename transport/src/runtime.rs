@@ -9,7 +9,7 @@ mod listener;
 
 use std::sync::LazyLock;
 
-use crate::timer::Clock;
+use crate::clock::Clock;
 
 /// Both runtimes have this clock, so that a deadline of one is valid on the other.
 static CLOCK: LazyLock<Clock> = LazyLock::new(Clock::start);

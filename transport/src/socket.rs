@@ -46,7 +46,7 @@ type Opened = Result<(Socket, Greeting), End>;
 
 /// An open connection.
 pub(crate) struct Socket {
-    stream: Box<dyn Stream>,
+    stream: Stream,
     /// With TLS, the verified certificate of the peer. A side that has dialed always gets one.
     pub(crate) certificate: Option<Bytes>,
     /// The frames that the stream has not taken yet.
@@ -69,9 +69,11 @@ pub(crate) struct Socket {
 }
 
 /// The byte stream of a runtime, or TLS above it.
-trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
+pub(crate) type Stream = Box<dyn ReadWrite>;
 
-impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
+pub(crate) trait ReadWrite: AsyncRead + AsyncWrite + Send + Unpin {}
+
+impl<S: AsyncRead + AsyncWrite + Send + Unpin> ReadWrite for S {}
 
 /// Waits for the next connection. After an error, waits for `pause`: the process may have no free
 /// file descriptor.
@@ -111,9 +113,8 @@ pub(crate) async fn open<R: Runtime>(
         #[cfg(feature = "tls")]
         if let Some(tls) = &settings.tls {
             // The state of the handshake is large, and plain connections need no room for it.
-            let stream = Box::pin(tls.handshake(socket.stream, dialed)).await?;
-            socket.certificate = crate::tls::certificate(&stream);
-            socket.stream = Box::new(stream);
+            let handshake = Box::pin(tls.handshake(socket.stream, dialed));
+            (socket.stream, socket.certificate) = handshake.await?;
         }
         // Only TLS needs the address.
         _ = dialed;
@@ -139,7 +140,7 @@ pub(crate) async fn open<R: Runtime>(
 }
 
 impl Socket {
-    fn new(stream: Box<dyn Stream>, settings: &Settings, now: Instant) -> Self {
+    fn new(stream: Stream, settings: &Settings, now: Instant) -> Self {
         Self {
             stream,
             certificate: None,

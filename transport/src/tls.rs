@@ -9,7 +9,6 @@ use std::sync::Arc;
 use std::{fmt, io};
 
 use bytes::Bytes;
-use futures::io::{AsyncRead, AsyncWrite};
 use futures_rustls::pki_types::pem::PemObject as _;
 use futures_rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use futures_rustls::rustls::client::verify_server_name;
@@ -19,6 +18,8 @@ use futures_rustls::rustls::{self, ClientConfig, RootCertStore, ServerConfig};
 use futures_rustls::{TlsAcceptor, TlsConnector, TlsStream};
 use parking_lot::Mutex;
 use thiserror::Error;
+
+use crate::socket::Stream;
 
 /// The certificates of one process, for the field `tls` of [`rpc::Config`](crate::rpc::Config) and
 /// [`tcp::Config`](crate::tcp::Config).
@@ -108,23 +109,20 @@ impl Tls {
         *self.sides.lock() = sides;
     }
 
-    pub(crate) async fn handshake<S: AsyncRead + AsyncWrite + Unpin>(
-        &self,
-        plain: S,
-        dialed: Option<&str>,
-    ) -> io::Result<TlsStream<S>> {
+    /// Returns the encrypted stream, and the certificate of the peer.
+    pub(crate) async fn handshake(&self, plain: Stream, dialed: Option<&str>) -> Handshake {
         let (connector, acceptor) = self.sides.lock().clone();
-        Ok(match dialed {
+        let stream: TlsStream<_> = match dialed {
             Some(address) => connector.connect(host(address)?, plain).await?.into(),
             None => acceptor.accept(plain).await?.into(),
-        })
+        };
+        let chain = stream.get_ref().1.peer_certificates().unwrap_or_default();
+        let certificate = chain.first().map(|der| Bytes::copy_from_slice(der));
+        Ok((Box::new(stream), certificate))
     }
 }
 
-/// Returns the certificate of the peer.
-pub(crate) fn certificate<S>(stream: &TlsStream<S>) -> Option<Bytes> {
-    Some(Bytes::copy_from_slice(stream.get_ref().1.peer_certificates()?.first()?))
-}
+type Handshake = io::Result<(Stream, Option<Bytes>)>;
 
 /// Checks that `certificate` is valid for the host of one of `addresses`, which are separated by
 /// commas.

@@ -46,7 +46,8 @@ use quorate_core::Instant;
 #[doc(alias = "request waiting list")]
 #[derive(Clone, Debug)]
 pub struct WaitingList<T> {
-    slots: Vec<Slot<T>>,
+    /// Each value with its id.
+    slots: Vec<Option<(u64, T)>>,
     /// The ids for the next values of the empty slots.
     free: Vec<u64>,
     max: usize,
@@ -54,13 +55,6 @@ pub struct WaitingList<T> {
     in_order: VecDeque<Deadline>,
     others: BinaryHeap<Reverse<Deadline>>,
     inserted: u64,
-}
-
-#[derive(Clone, Debug)]
-struct Slot<T> {
-    /// The id of the value, or of the next one if the slot is empty.
-    id: u64,
-    value: Option<T>,
 }
 
 /// The order of the fields is the order of expiry.
@@ -96,10 +90,10 @@ impl<T> WaitingList<T> {
         }
         let id = self.free.pop().unwrap_or_else(|| {
             let id = GENERATION | self.slots.len() as u64;
-            self.slots.push(Slot { id, value: None });
+            self.slots.push(None);
             id
         });
-        self.slots[slot_of(id)].value = Some(value);
+        self.slots[slot_of(id)] = Some((id, value));
         self.inserted += 1;
         let deadline = Deadline { at: now + within, number: self.inserted, id };
         if self.in_order.back().is_none_or(|last| last.at <= deadline.at) {
@@ -113,11 +107,9 @@ impl<T> WaitingList<T> {
     /// Removes and returns the value of `id`. Returns `None` if the value has expired or was
     /// completed before, or if the id is unknown.
     pub fn complete(&mut self, id: u64) -> Option<T> {
-        let slot = self.slots.get_mut(slot_of(id)).filter(|slot| slot.id == id)?;
-        let value = slot.value.take()?;
+        let (_, value) = self.slots.get_mut(slot_of(id))?.take_if(|(held, _)| *held == id)?;
         // Generation 0 is left out, so that no id is 0.
-        slot.id = id.checked_add(GENERATION).unwrap_or(id % GENERATION + GENERATION);
-        self.free.push(slot.id);
+        self.free.push(id.checked_add(GENERATION).unwrap_or(id % GENERATION + GENERATION));
         self.drop_completed_deadlines();
         Some(value)
     }
@@ -138,7 +130,8 @@ impl<T> WaitingList<T> {
     }
 
     pub(crate) fn get_mut(&mut self, id: u64) -> Option<&mut T> {
-        self.slots.get_mut(slot_of(id)).filter(|slot| slot.id == id)?.value.as_mut()
+        let (held, value) = self.slots.get_mut(slot_of(id))?.as_mut()?;
+        (*held == id).then_some(value)
     }
 
     pub(crate) const fn len(&self) -> usize {
@@ -153,7 +146,7 @@ impl<T> WaitingList<T> {
     fn drop_completed_deadlines(&mut self) {
         let waiting = self.len();
         let Self { slots, in_order, others, .. } = self;
-        let waits = |deadline: &Deadline| slots[slot_of(deadline.id)].id == deadline.id;
+        let waits = |it: &Deadline| matches!(slots[slot_of(it.id)], Some((id, _)) if id == it.id);
         if 2 * waiting + COMPLETED_MIN < in_order.len() + others.len() {
             in_order.retain(waits);
             others.retain(|it| waits(&it.0));

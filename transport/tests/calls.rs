@@ -128,6 +128,7 @@ on_every_runtime! {
     cases::a_port_in_use_is_named
     cases::a_call_without_a_server_is_not_sent
     cases::a_dropped_server_leaves_running_requests_unknown
+    cases::a_close_that_is_dropped_or_out_of_time_ends_all_requests
     cases::a_long_body_is_not_sent
     cases::a_failed_service_affects_no_other_request
     cases::calls_above_the_limits_wait_or_are_refused

@@ -1,12 +1,36 @@
 //! Runs the test kits of `quorate-sim` against the timers and transports of this crate.
 
-use quorate_core::NodeId;
+use std::sync::Arc;
+use std::task::Context;
+use std::time::Duration;
+
+use futures::FutureExt as _;
+use futures::task::{ArcWake, waker_ref};
+use quorate_core::{NodeId, Timer as _};
 use quorate_sim::kit;
 use quorate_transport::{Network, ThreadTimer};
 
 #[test]
 fn the_thread_timer_passes_the_test_kit() {
     kit::timer::check(|| ThreadTimer::start().expect("a thread can be started")).expect_passed();
+}
+
+/// A driver begins a sleep in each round, and drops most of them.
+#[test]
+fn a_thread_timer_keeps_no_waker_of_a_dropped_sleep() {
+    struct Task;
+    impl ArcWake for Task {
+        fn wake_by_ref(_: &Arc<Self>) {}
+    }
+    let timer = ThreadTimer::start().expect("a thread can be started");
+    let task = Arc::new(Task);
+    let mut sleep = timer.sleep_until(timer.now() + Duration::from_secs(3600)).boxed();
+    for _ in 0..2 {
+        assert!(sleep.poll_unpin(&mut Context::from_waker(&waker_ref(&task))).is_pending());
+        assert_eq!(Arc::strong_count(&task), 2, "the timer has one waker for the sleep");
+    }
+    drop(sleep);
+    assert_eq!(Arc::strong_count(&task), 1);
 }
 
 #[test]

@@ -9,6 +9,7 @@ use futures::channel::oneshot;
 use futures::task::AtomicWaker;
 use parking_lot::Mutex;
 use quorate_core::{Instant, Runtime};
+use scopeguard::{ScopeGuard, guard};
 
 use super::calls::{Call, Calls, Outcome};
 use super::connection::Task;
@@ -110,12 +111,13 @@ impl Client {
             let id = calls.begin(&shared.config, now, call);
             (id, std::mem::replace(&mut calls.has_task, true))
         });
-        let mut open = Open { shared, id };
+        // Dropping this future cancels the call.
+        let open = id.map(|id| guard(id, |id| _ = shared.notify(|calls| calls.cancel(id))));
         if !had_task {
             spawn(Arc::clone(shared));
         }
         let outcome = outcome.await;
-        open.id = None;
+        open.map(ScopeGuard::into_inner);
         // The sender is dropped without an outcome only if another waker has panicked.
         outcome.unwrap_or(Err(RequestError::Unknown(Cause::Disconnected)))
     }
@@ -141,20 +143,6 @@ impl Shared {
         let result = self.with(work);
         self.task.wake();
         result
-    }
-}
-
-/// Cancels a call when its future is dropped.
-struct Open<'a> {
-    shared: &'a Shared,
-    id: Option<u64>,
-}
-
-impl Drop for Open<'_> {
-    fn drop(&mut self) {
-        if let Some(id) = self.id {
-            self.shared.notify(|calls| calls.cancel(id));
-        }
     }
 }
 

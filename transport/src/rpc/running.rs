@@ -83,20 +83,14 @@ impl<'a> Running<'a> {
         let future = catch_unwind(AssertUnwindSafe(|| (server.service)(request)));
         let future = future.unwrap_or_else(|panic| async { resume_unwind(panic) }.boxed());
         let waker = waker(Arc::new(Signal { id, woken: Arc::clone(&self.woken) }));
-        let mut run = Run { server, future, waker, bytes, until, counter: |it| &mut it.unknown };
-        if let Poll::Ready(response) = run.poll() {
-            self.answer(id, run, response);
-        } else {
-            self.deadlines.insert((until, id));
-            self.requests.insert(id, run);
-        }
+        self.poll(id, Run { server, future, waker, bytes, until, counter: |it| &mut it.unknown });
         true
     }
 
-    /// Drops the requests whose deadline is `until` or earlier, without an answer.
-    pub(super) fn expire(&mut self, until: Instant, counter: Counter) {
-        while let Some(&(_, id)) = self.deadlines.first().filter(|(at, _)| *at <= until) {
-            self.abort(id, counter);
+    /// Drops the requests whose deadline has passed, without an answer.
+    pub(super) fn expire(&mut self, now: Instant) {
+        while let Some(&(_, id)) = self.deadlines.first().filter(|(at, _)| *at <= now) {
+            self.abort(id, |stats| &mut stats.late);
         }
     }
 
@@ -112,10 +106,8 @@ impl<'a> Running<'a> {
         self.woken.task.register(cx.waker());
         let ids = std::mem::take(&mut *self.woken.ids.lock());
         for id in ids {
-            if let Some(Poll::Ready(response)) = self.requests.get_mut(&id).map(Run::poll)
-                && let Some(run) = self.remove(id)
-            {
-                self.answer(id, run, response);
+            if let Some(run) = self.remove(id) {
+                self.poll(id, run);
             }
         }
     }
@@ -129,13 +121,20 @@ impl<'a> Running<'a> {
         self.deadlines.first().map_or(NEVER, |(at, _)| *at)
     }
 
-    fn answer(&mut self, id: u64, mut run: Run<'_>, response: Option<Response>) {
-        let response = response.filter(|response| response.body.len() <= self.max_response_bytes);
-        if let Some(Response { status, body }) = response {
-            run.counter = |stats| &mut stats.responses;
-            self.answers.push_back(Frame::Response { id, status, body });
-        } else {
-            self.answers.push_back(Frame::Failure { id, reason: FAILED, retry_after_ms: 0 });
+    /// Polls a request. Keeps it if it is pending, and otherwise queues its answer.
+    fn poll(&mut self, id: u64, mut run: Run<'a>) {
+        let poll = || run.future.poll_unpin(&mut Context::from_waker(&run.waker));
+        match catch_unwind(AssertUnwindSafe(poll)) {
+            Ok(Poll::Pending) => {
+                self.deadlines.insert((run.until, id));
+                self.requests.insert(id, run);
+            }
+            Ok(Poll::Ready(Response { status, body })) if body.len() <= self.max_response_bytes => {
+                run.counter = |stats| &mut stats.responses;
+                self.answers.push_back(Frame::Response { id, status, body });
+            }
+            // The service has panicked, or its response is too long.
+            _ => self.answers.push_back(Frame::Failure { id, reason: FAILED, retry_after_ms: 0 }),
         }
     }
 
@@ -143,14 +142,6 @@ impl<'a> Running<'a> {
         let run = self.requests.remove(&id)?;
         self.deadlines.remove(&(run.until, id));
         Some(run)
-    }
-}
-
-impl Run<'_> {
-    /// Returns `Ready(None)` if the service has panicked.
-    fn poll(&mut self) -> Poll<Option<Response>> {
-        let poll = || self.future.poll_unpin(&mut Context::from_waker(&self.waker));
-        catch_unwind(AssertUnwindSafe(poll)).map_or(Poll::Ready(None), |polled| polled.map(Some))
     }
 }
 

@@ -28,27 +28,27 @@ use crate::tcp::BindError;
 pub struct Server {
     address: SocketAddr,
     shared: Arc<Shared>,
-    /// The future that owns the listener. A task polls it, but the server can drop it, so that the
-    /// port is free at once.
-    accepting: Weak<Mutex<BoxFuture<'static, ()>>>,
-    /// Dropping this sender completes `Shared::closing`.
-    listening: Option<Sender<()>>,
-    /// Dropping this sender completes `Shared::closed`.
-    alive: Option<Sender<()>>,
+    accepting: Accepting,
+    /// Completes `Shared::closing`, with a message or when it is dropped.
+    closing: Sender<Grace>,
     /// Completes when the listener and all connections have dropped their [`Ticket`].
     have_left: Receiver<()>,
-    sleep: Box<dyn Fn(Duration) -> BoxFuture<'static, ()> + Send + Sync>,
 }
+
+/// The future that owns the listener. A task polls it, but the server drops it, so that the port is
+/// free at once.
+struct Accepting(Weak<Mutex<BoxFuture<'static, ()>>>);
 
 pub(super) struct Shared {
     pub(super) config: Config,
     pub(super) service: Box<dyn Fn(Request) -> BoxFuture<'static, Response> + Send + Sync>,
     pub(super) load: Mutex<Load>,
-    /// Completes when the listener is dropped.
-    pub(super) closing: future::Shared<Receiver<()>>,
-    /// Completes when the connections must end at once.
-    pub(super) closed: future::Shared<Receiver<()>>,
+    /// Completes with `Ok` when the server begins to close, and with `Err` when it is dropped.
+    pub(super) closing: future::Shared<Receiver<Grace>>,
 }
+
+/// The time that is left for the connections of a closing server, and a future that ends it early.
+type Grace = (Duration, future::Shared<Receiver<()>>);
 
 /// The requests of all connections.
 #[derive(Default)]
@@ -68,14 +68,11 @@ impl Server {
     /// # Errors
     ///
     /// [`BindError`] if the address is in use, or does not belong to this machine.
-    pub fn start<F>(
+    pub fn start<F: Future<Output: Into<Response>> + Send + 'static>(
         runtime: impl Runtime,
         address: SocketAddr,
         service: impl Fn(Request) -> F + Send + Sync + 'static,
-    ) -> Result<Self, BindError>
-    where
-        F: Future<Output: Into<Response>> + Send + 'static,
-    {
+    ) -> Result<Self, BindError> {
         Self::with_config(runtime, address, service, Config::default())
     }
 
@@ -84,50 +81,42 @@ impl Server {
     /// # Errors
     ///
     /// [`BindError`] if the address is in use, or does not belong to this machine.
-    pub fn with_config<F>(
+    pub fn with_config<F: Future<Output: Into<Response>> + Send + 'static>(
         runtime: impl Runtime,
         address: SocketAddr,
         service: impl Fn(Request) -> F + Send + Sync + 'static,
         config: Config,
-    ) -> Result<Self, BindError>
-    where
-        F: Future<Output: Into<Response>> + Send + 'static,
-    {
+    ) -> Result<Self, BindError> {
         let (listener, address) =
             runtime.listen(address).map_err(|source| BindError { listen: address, source })?;
-        let (listening, closing) = oneshot::channel();
-        let (alive, closed) = oneshot::channel();
+        let (closing, closed) = oneshot::channel();
         let (ticket, have_left) = oneshot::channel();
         let shared = Arc::new(Shared {
             config: config.clamped(),
             service: Box::new(move |request| service(request).map(Into::into).boxed()),
             load: Mutex::default(),
-            closing: closing.shared(),
-            closed: closed.shared(),
+            closing: closed.shared(),
         });
         let future = accept(runtime.clone(), listener, Arc::clone(&shared), ticket.into());
         let future = Arc::new(Mutex::new(future.boxed()));
-        let accepting = Arc::downgrade(&future);
+        let accepting = Accepting(Arc::downgrade(&future));
         let task = poll_fn(move |cx| future.lock().poll_unpin(cx));
         runtime.spawn(select(shared.closing.clone(), task).map(drop));
-        let sleep = Box::new(move |duration| {
-            let runtime = runtime.clone();
-            async move { runtime.sleep_until(runtime.now() + duration).await }.boxed()
-        });
-        let listening = Some(listening);
-        Ok(Self { address, shared, accepting, listening, alive: Some(alive), have_left, sleep })
+        Ok(Self { address, shared, accepting, closing, have_left })
     }
 
     /// Frees the port, lets running requests finish, and waits until all clients have left. After
-    /// `within`, closes the remaining connections and drops their requests.
+    /// `within`, or when this future is dropped, closes the remaining connections and drops their
+    /// requests.
     ///
     /// Clients send their further requests on a new connection, including those that this server
     /// has refused meanwhile. If another server has taken the address by then, no call fails.
-    pub async fn close(mut self, within: Duration) {
-        self.stop_listening();
-        select(&mut self.have_left, (self.sleep)(within)).await;
-        self.alive = None;
-        _ = (&mut self.have_left).await;
+    pub async fn close(self, within: Duration) {
+        drop(self.accepting);
+        // Dropping this future closes the connections at once, as dropping the server does.
+        let (_waiting, dropped) = oneshot::channel();
+        _ = self.closing.send((within, dropped.shared()));
+        _ = self.have_left.await;
     }
 
     /// Returns the address at which the server listens, with the port that was taken for port 0.
@@ -140,15 +129,6 @@ impl Server {
     #[must_use]
     pub fn stats(&self) -> Stats {
         self.shared.load.lock().stats
-    }
-
-    /// Frees the port, and completes `Shared::closing`.
-    fn stop_listening(&mut self) {
-        if let Some(accepting) = self.accepting.upgrade() {
-            // The listener is dropped under the lock, so the port is free when this returns.
-            *accepting.lock() = pending().boxed();
-        }
-        self.listening = None;
     }
 }
 
@@ -173,11 +153,12 @@ async fn accept<R: Runtime>(runtime: R, socket: R::Listener, shared: Arc<Shared>
     }
 }
 
-impl Drop for Server {
+impl Drop for Accepting {
     fn drop(&mut self) {
-        // In this order, the connections end without a goaway.
-        self.alive = None;
-        self.stop_listening();
+        if let Some(future) = self.0.upgrade() {
+            // The listener is dropped under the lock, so the port is free when this returns.
+            *future.lock() = pending().boxed();
+        }
     }
 }
 

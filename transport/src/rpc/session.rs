@@ -18,7 +18,7 @@ use std::sync::Arc;
 use std::task;
 use std::time::Duration;
 
-use futures::future::{Either, FutureExt as _, select};
+use futures::future::{Either, FutureExt as _, TryFutureExt as _, select};
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use quorate_core::{Instant, Runtime};
 
@@ -27,7 +27,7 @@ use super::error::{DRAINING, LATE, OVERLOADED};
 use super::running::Running;
 use super::server::{SIDE, Shared, Ticket};
 use super::{Context, Request};
-use crate::alarm::{AT_ONCE, take_turns};
+use crate::alarm::{AT_ONCE, take_turns, within};
 use crate::frame::{Frame, FrameError, KIND_REQUEST};
 use crate::socket::{self, End, Socket, report_begin};
 
@@ -57,8 +57,9 @@ pub(super) async fn run<R: Runtime>(
         };
         Err::<Infallible, _>(take_turns(&runtime, |cx| session.turn(cx)).await)
     };
-    // The wait for `closing` wakes this task for its goaway.
-    let closed = server.closing.clone().then(|_| server.closed.clone());
+    // The wait for `closing` also wakes this task for its goaway.
+    let closed =
+        server.closing.clone().and_then(|(limit, end)| within(&runtime, limit, end).map(Ok));
     // Each poll of `closed` takes a lock of the server. The set polls only after a wake.
     let closed = FuturesUnordered::from_iter([closed]).into_future();
     match select(closed, pin!(serve)).await {
@@ -84,14 +85,14 @@ impl<R: Runtime> Session<'_, R> {
     /// Returns the time of the next turn.
     fn turn(&mut self, cx: &mut task::Context<'_>) -> Result<Instant, End> {
         let now = self.runtime.now();
-        if !self.has_sent_goaway && self.server.closing.peek().is_some() {
+        if !self.has_sent_goaway && self.server.closing.peek().is_some_and(Result::is_ok) {
             // The client closes the connection, because only it knows that no request is under way.
             Frame::Goaway { reason: DRAINING, epoch: 0, text: String::new() }
                 .encode(&mut self.socket.out);
             self.has_sent_goaway = true;
         }
         // The client has the same deadline, so late requests get no answer.
-        self.running.expire(now, |stats| &mut stats.late);
+        self.running.expire(now);
         if self.socket.is_idle(now) {
             self.arrived.shrink_to_fit();
             self.running.answers.shrink_to_fit();

@@ -1,6 +1,5 @@
 //! The runtime of smol, and its timer.
 
-use std::future::pending;
 use std::io;
 use std::net::SocketAddr;
 
@@ -9,7 +8,7 @@ use smol::net::{TcpListener, TcpStream};
 
 use super::CLOCK;
 use super::listener::Listener;
-use crate::timer::Clock;
+use crate::clock::Clock;
 
 /// The global executor of smol.
 ///
@@ -40,10 +39,7 @@ impl Timer for SmolTimer {
     }
 
     async fn sleep_until(&self, at: Instant) {
-        match self.clock.to_std(at) {
-            Some(at) => _ = smol::Timer::at(at).await,
-            None => pending().await,
-        }
+        smol::Timer::at(self.clock.to_std(at)).await;
     }
 }
 

@@ -1,6 +1,5 @@
 //! The runtime of tokio, and its timer.
 
-use std::future::pending;
 use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;
@@ -13,7 +12,7 @@ use tokio::net::{TcpListener, TcpStream};
 
 use super::CLOCK;
 use super::listener::Listener;
-use crate::timer::Clock;
+use crate::clock::Clock;
 
 /// The current tokio runtime, which needs `net` and `time` enabled.
 ///
@@ -51,12 +50,8 @@ impl Timer for TokioTimer {
 
     async fn sleep_until(&self, at: Instant) {
         // Tokio's `sleep_until` yields to the runtime even if the time has passed.
-        if at <= self.clock.now() {
-            return;
-        }
-        match self.clock.to_std(at) {
-            Some(at) => tokio::time::sleep_until(at.into()).await,
-            None => pending().await,
+        if self.clock.now() < at {
+            tokio::time::sleep_until(self.clock.to_std(at).into()).await;
         }
     }
 }

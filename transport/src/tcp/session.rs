@@ -68,7 +68,8 @@ impl Shared {
                 let (socket, Greeting { hello, .. }) =
                     socket::dial(runtime, address, settings).await?;
                 let began = runtime.now();
-                self.run(runtime, peer, socket, Hello { epoch, ..hello }).await?;
+                let hello = Hello { epoch, ..hello };
+                Session { shared: self, peer, socket, hello, held: None }.run(runtime).await?;
                 Ok(runtime.now().saturating_duration_since(began))
             };
             match attempt.await {
@@ -92,33 +93,7 @@ impl Shared {
         if self.config.tls.is_some() {
             crate::tls::check_host(socket.certificate.as_deref(), &peer.address())?;
         }
-        self.run(runtime, &peer, socket, hello).await
-    }
-
-    /// Exchanges frames until the connection ends. Fails if the peer has a newer connection.
-    async fn run(
-        &self,
-        runtime: &impl Runtime,
-        peer: &Peer,
-        socket: Socket,
-        hello: Hello,
-    ) -> Result<(), End> {
-        let Hello { node, epoch, .. } = hello;
-        let mut replaced = peer.take_over(epoch).ok_or(HelloError::Epoch { node })?;
-        self.stats.lock().sessions += 1;
-        report_begin(SIDE, &node);
-        let mut session = Session { shared: self, peer, socket, hello, held: None };
-        let turns = take_turns(runtime, |cx| {
-            if replaced.poll_unpin(cx).is_ready() {
-                return Err(End::Replaced);
-            }
-            let now = runtime.now();
-            let has_more = session.send(cx, now)?;
-            let has_read = session.receive(cx, now)?;
-            Ok(if has_more || has_read { AT_ONCE } else { session.socket.deadline() })
-        });
-        self.count_end(&turns.await, &node);
-        Ok(())
+        Session { shared: self, peer: &peer, socket, hello, held: None }.run(runtime).await
     }
 
     /// Counts and reports the end of a connection.
@@ -154,6 +129,27 @@ struct Session<'a> {
 }
 
 impl Session<'_> {
+    /// Exchanges frames until the connection ends. Fails if the peer has a newer connection.
+    async fn run(mut self, runtime: &impl Runtime) -> Result<(), End> {
+        let Self { shared, hello: Hello { node, epoch, .. }, .. } = self;
+        let mut replaced = self.peer.take_over(epoch).ok_or(HelloError::Epoch { node })?;
+        shared.stats.lock().sessions += 1;
+        report_begin(SIDE, &node);
+        // Closing the transport drops this future.
+        let mut end = scopeguard::guard(End::Stopped, |end| shared.count_end(&end, &node));
+        let turns = take_turns(runtime, |cx| {
+            if replaced.poll_unpin(cx).is_ready() {
+                return Err(End::Replaced);
+            }
+            let now = runtime.now();
+            let has_more = self.send(cx, now)?;
+            let has_read = self.receive(cx, now)?;
+            Ok(if has_more || has_read { AT_ONCE } else { self.socket.deadline() })
+        });
+        *end = turns.await;
+        Ok(())
+    }
+
     /// Returns whether further frames can be written at once.
     fn send(&mut self, cx: &mut Context<'_>, now: Instant) -> Result<bool, End> {
         while self.socket.has_room()

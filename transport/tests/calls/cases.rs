@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::future::{FusedFuture as _, FutureExt as _, join, join_all, select};
+use futures::future::{Either, FusedFuture as _, FutureExt as _, join, join_all, select};
 use parking_lot::Mutex;
 use quorate_core::Runtime;
 use quorate_transport::rpc::RequestError::{NotSent, Rejected, Unknown};
@@ -86,6 +86,32 @@ pub(super) async fn a_dropped_server_leaves_running_requests_unknown<R: Runtime>
     answers(&client).await;
 }
 
+/// The request never ends, and neither the call nor the first `close` has a time limit.
+pub(super) async fn a_close_that_is_dropped_or_out_of_time_ends_all_requests<R: Runtime>(
+    place: Place<R>,
+) {
+    for within in [Duration::MAX, Duration::from_millis(20)] {
+        let server = place.server(echo);
+        let client = place.client(server.address());
+        let close = async {
+            place.eventually("the request runs", || server.stats().open == 1).await;
+            let mut closing = pin!(server.close(within));
+            if within == Duration::MAX {
+                select(&mut closing, pin!(place.sleep(50))).await;
+                assert_eq!(client.stats().open, 1, "the request continues while the server closes");
+            } else {
+                closing.await;
+            }
+        };
+        let ended = join(client.call("", Duration::MAX), close);
+        let Either::Left(((outcome, ()), _)) = select(pin!(ended), pin!(place.sleep(20_000))).await
+        else {
+            panic!("the connection stays open after a close within {within:?}");
+        };
+        assert!(matches!(outcome, Err(Unknown(Cause::Disconnected))), "{outcome:?}");
+    }
+}
+
 pub(super) async fn a_long_body_is_not_sent<R: Runtime>(place: Place<R>) {
     let limited = place.with(|it| it.max_body_bytes = 100);
     // The longest possible trace does not count as a part of the body.
@@ -158,7 +184,7 @@ pub(super) async fn calls_above_the_limits_wait_or_are_refused<R: Runtime>(place
             );
             assert_eq!((first.stats().open, server.stats().rejected), (3, 1));
         };
-        assert!(matches!(select(waiting, pin!(others)).await, futures::future::Either::Right(_)));
+        assert!(matches!(select(waiting, pin!(others)).await, Either::Right(_)));
     }
 }
 

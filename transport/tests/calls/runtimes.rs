@@ -245,10 +245,14 @@ fn tracing_has_an_event_for_each_connection() {
         nodes[0].set_peer(NodeId(2), nodes[1].local_address());
         nodes[1].set_peer(NodeId(1), nodes[0].local_address());
         place.sleep(100).await;
-        nodes[0].remove_peer(NodeId(2));
+        nodes[0].close();
         place.sleep(100).await;
     });
-    for line in ["began \"node\" n2", "ended \"node\" n1 the peer has closed the connection"] {
+    for line in [
+        "began \"node\" n2",
+        "ended \"node\" n2 this side has closed the connection",
+        "ended \"node\" n1 the peer has closed the connection",
+    ] {
         assert!(lines.lock().contains(&format!("DEBUG connection {line}")), "{lines:?}");
     }
 }

@@ -1,12 +1,8 @@
-//! The clock of all timers, and the timer that needs no runtime.
-
-mod thread;
+//! The clock of all timers.
 
 use std::time;
 
 use quorate_core::Instant;
-
-pub use thread::ThreadTimer;
 
 /// A monotonic clock that starts at 0 when it is created.
 #[derive(Clone, Copy, Debug)]
@@ -24,9 +20,11 @@ impl Clock {
         Instant::default() + self.origin.elapsed()
     }
 
-    /// Returns `at` as a time of the standard library, or `None` if that cannot represent it.
+    /// Returns `at` as a time of the standard library, at most a century after the origin.
     #[cfg(any(feature = "smol", feature = "tokio"))]
-    pub(crate) fn to_std(self, at: Instant) -> Option<time::Instant> {
-        self.origin.checked_add(at.saturating_duration_since(Instant::default()))
+    pub(crate) fn to_std(self, at: Instant) -> time::Instant {
+        // Some systems cannot represent the 584 years of an `Instant`. No process runs for 100.
+        const CENTURY_NANOS: u64 = 100 * 365 * 86_400 * 1_000_000_000;
+        self.origin + time::Duration::from_nanos(at.as_nanos().min(CENTURY_NANOS))
     }
 }

@@ -9,9 +9,9 @@ use std::{io, thread};
 use parking_lot::Mutex;
 use quorate_core::{Instant, Timer};
 
-use super::Clock;
 use crate::WaitingList;
 use crate::alarm::NEVER;
+use crate::clock::Clock;
 
 /// A timer with its own thread, which ends when the last clone is dropped.
 ///
@@ -49,16 +49,17 @@ impl Timer for ThreadTimer {
     }
 
     async fn sleep_until(&self, at: Instant) {
-        let mut sleeper = Sleeper { sleepers: &self.sleepers, id: 0 };
+        // Dropping this future removes its entry. No entry has the id 0.
+        let mut id = scopeguard::guard(0, |id| _ = self.sleepers.lock().complete(id));
         let waiting = poll_fn(|cx| {
             let now = self.now();
             if at <= now {
                 return Poll::Ready(());
             }
             let mut sleepers = self.sleepers.lock();
-            sleepers.complete(sleeper.id);
-            let id = sleepers.insert(now, at.saturating_duration_since(now), cx.waker().clone());
-            sleeper.id = id.expect("the list has room for 2^32 sleepers");
+            sleepers.complete(*id);
+            let entry = sleepers.insert(now, at.saturating_duration_since(now), cx.waker().clone());
+            *id = entry.expect("the list has room for 2^32 sleepers");
             if sleepers.poll_timeout() == Some(at) {
                 // If the channel is full, the thread will look at the list anyway.
                 _ = self.changed.try_send(());
@@ -79,18 +80,5 @@ fn wake_sleepers(clock: Clock, sleepers: &Sleepers, changes: &Receiver<()>) {
         if changes.recv_timeout(wait) == Err(RecvTimeoutError::Disconnected) {
             return;
         }
-    }
-}
-
-/// The entry of a waiting future, which is removed when it is dropped.
-struct Sleeper<'a> {
-    sleepers: &'a Sleepers,
-    /// 0 until the future waits: no value of a list has this id.
-    id: u64,
-}
-
-impl Drop for Sleeper<'_> {
-    fn drop(&mut self) {
-        self.sleepers.lock().complete(self.id);
     }
 }
