@@ -47,18 +47,6 @@ impl Frame {
     }
 }
 
-pub(super) fn failure(id: u64, mut body: &[u8]) -> Option<Frame> {
-    let reason = body.try_get_u8().ok()?;
-    let retry_after_ms = body.try_get_u32_le().ok()?;
-    body.is_empty().then_some(Frame::Failure { id, reason, retry_after_ms })
-}
-
-pub(super) fn credit(mut body: &[u8]) -> Option<Frame> {
-    let bytes = body.try_get_u32_le().ok()?;
-    let requests = body.try_get_u32_le().ok()?;
-    body.is_empty().then_some(Frame::Credit { bytes, requests })
-}
-
 pub(super) fn goaway(mut body: &[u8]) -> Option<Frame> {
     let reason = body.try_get_u8().ok()?;
     let epoch = body.try_get_u64_le().ok()?;
