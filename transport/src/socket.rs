@@ -65,7 +65,9 @@ pub(crate) struct Socket {
     /// Whether the stream has refused bytes in the last write, or holds some back, as TLS does.
     pub(crate) is_blocked: bool,
     ping_interval: Duration,
-    handshake_timeout: Duration,
+    /// The time limit for an operation that needs a round trip, which takes at most as long as a
+    /// handshake may.
+    round_trip_timeout: Duration,
 }
 
 /// The byte stream of a runtime, or TLS above it.
@@ -135,12 +137,14 @@ pub(crate) async fn open<R: Runtime>(
     }
     socket.decoder.set_max_frame_bytes(own.hello.max_frame_bytes);
     // The peer may start to send pings a round trip after this side started to wait.
-    socket.silent_at = runtime.now() + socket.round_trip_timeout();
+    socket.silent_at = runtime.now() + socket.round_trip_timeout;
     Ok((socket, greeting))
 }
 
 impl Socket {
     fn new(stream: Stream, settings: &Settings, now: Instant) -> Self {
+        let ping_interval = settings.ping_interval.max(INTERVAL_MIN);
+        let silence = ping_interval.saturating_mul(SILENT_INTERVALS_MAX);
         Self {
             stream,
             certificate: None,
@@ -152,8 +156,8 @@ impl Socket {
             silent_at: now,
             wrote_at: now,
             is_blocked: false,
-            ping_interval: settings.ping_interval.max(INTERVAL_MIN),
-            handshake_timeout: settings.handshake_timeout,
+            ping_interval,
+            round_trip_timeout: silence.saturating_add(settings.handshake_timeout),
         }
     }
 
@@ -225,7 +229,7 @@ impl Socket {
         }
         // The limit applies to each write, not to all of them, because a slow link is not a broken
         // one. The socket has room again only after the peer has confirmed earlier data.
-        if self.is_blocked && self.wrote_at + self.round_trip_timeout() <= now {
+        if self.is_blocked && self.wrote_at + self.round_trip_timeout <= now {
             return Err(End::Silence);
         }
         Ok(WRITE_BYTES <= waiting && self.has_room())
@@ -244,7 +248,7 @@ impl Socket {
 
     /// Returns when to read and write again, even if the stream has not woken the task.
     pub(crate) fn deadline(&self) -> Instant {
-        let patience = if self.is_blocked { self.round_trip_timeout() } else { self.ping_interval };
+        let patience = if self.is_blocked { self.round_trip_timeout } else { self.ping_interval };
         self.silent_at.min(self.wrote_at + patience)
     }
 
@@ -276,13 +280,6 @@ impl Socket {
                 return Poll::Pending;
             }
         }
-    }
-
-    /// Returns the time limit for an operation that needs a round trip, which takes at most as long
-    /// as a handshake may.
-    const fn round_trip_timeout(&self) -> Duration {
-        let silence = self.ping_interval.saturating_mul(SILENT_INTERVALS_MAX);
-        silence.saturating_add(self.handshake_timeout)
     }
 }
 
