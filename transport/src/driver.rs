@@ -25,7 +25,6 @@ use quorate_core::{
 use thiserror::Error;
 
 use crate::Host;
-use crate::host::Command;
 
 /// The receiver of a core's deliveries. It runs in the driver's task, so it must not block. `()`
 /// ignores all deliveries.
@@ -145,7 +144,7 @@ where
             (fetch, answer) = fetches.select_next_some() => {
                 host.core.handle_fetched(timer.now(), fetch, answer?);
             }
-            command = command => command.into_iter().for_each(|it| host.run(it, timer.now())),
+            command = command => command.into_iter().for_each(|it| it(&mut host, timer.now())),
             frame = received => {
                 let Ok((from, frame)) = frame else { return Ok(()) };
                 host.handle_frame(timer.now(), from, frame);
@@ -240,16 +239,12 @@ impl<P: Protocol<Message: Wire>, A: Application<P>> Host<P, A> {
     fn handle_waiting(&mut self, transport: &impl Transport, timer: &impl Timer) {
         let commands = Arc::clone(&self.commands);
         for command in std::iter::from_fn(|| commands.try_pop()).take(BURST) {
-            self.run(command, timer.now());
+            command(self, timer.now());
         }
         let more = || transport.recv().now_or_never().and_then(Result::ok);
         for (from, frame) in std::iter::from_fn(more).take(BURST) {
             self.handle_frame(timer.now(), from, frame);
         }
-    }
-
-    fn run(&mut self, command: Command<P, A>, now: Instant) {
-        command(&mut self.core, &mut self.application, now);
     }
 
     fn handle_frame(&mut self, now: Instant, from: NodeId, mut frame: Bytes) {

@@ -28,7 +28,7 @@ pub struct Handle<P, A> {
 }
 
 /// A command to a core and its application.
-pub(crate) type Command<P, A> = Box<dyn FnOnce(&mut P, &mut A, Instant) + Send>;
+pub(crate) type Command<P, A> = Box<dyn FnOnce(&mut Host<P, A>, Instant) + Send>;
 
 /// A future with the result of a command.
 #[derive(Debug)]
@@ -83,9 +83,9 @@ impl<P, A> Handle<P, A> {
         command: impl FnOnce(&mut P, &mut A, Instant) -> R + Send + 'static,
     ) -> Result<Call<R>, CommandError> {
         let (sender, answer) = oneshot::channel();
-        let command: Command<P, A> = Box::new(move |core, application, now| {
+        let command: Command<P, A> = Box::new(move |host, now| {
             // The caller may have dropped the `Call`.
-            _ = sender.send(command(core, application, now));
+            _ = sender.send(command(&mut host.core, &mut host.application, now));
         });
         match self.commands.try_push(command, 0) {
             Ok(()) => Ok(Call { answer }),
