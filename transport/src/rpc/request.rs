@@ -63,26 +63,15 @@ impl From<(u16, Bytes)> for Response {
     }
 }
 
-impl From<Bytes> for Response {
-    fn from(body: Bytes) -> Self {
-        Self { status: 0, body }
-    }
+/// One implementation for all `T: Into<Bytes>` would conflict with that for a status and a body.
+macro_rules! response_from {
+    ($($body:ty),*) => {$(
+        impl From<$body> for Response {
+            fn from(body: $body) -> Self {
+                Self { status: 0, body: body.into() }
+            }
+        }
+    )*};
 }
 
-impl From<Vec<u8>> for Response {
-    fn from(body: Vec<u8>) -> Self {
-        Bytes::from(body).into()
-    }
-}
-
-impl From<String> for Response {
-    fn from(body: String) -> Self {
-        Bytes::from(body).into()
-    }
-}
-
-impl From<&'static str> for Response {
-    fn from(body: &'static str) -> Self {
-        Bytes::from(body).into()
-    }
-}
+response_from!(Bytes, Vec<u8>, String, &'static str);
