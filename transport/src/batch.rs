@@ -39,10 +39,11 @@ use quorate_core::Instant;
 #[derive(Clone, Debug)]
 pub struct Batcher<T> {
     config: BatchConfig,
-    full: VecDeque<Vec<T>>,
-    open: Vec<T>,
-    open_bytes: usize,
-    /// The time of the first item of the open batch.
+    /// The waiting batches, none of them empty. Only the last one can be open.
+    batches: VecDeque<Vec<T>>,
+    /// The size of the last batch.
+    last_bytes: usize,
+    /// The time of the first item of the last batch.
     opened_at: Instant,
     under_way: usize,
 }
@@ -69,9 +70,8 @@ impl<T> Batcher<T> {
     pub fn new(config: BatchConfig) -> Self {
         Self {
             config,
-            full: VecDeque::new(),
-            open: Vec::new(),
-            open_bytes: 0,
+            batches: VecDeque::new(),
+            last_bytes: 0,
             opened_at: Instant::default(),
             under_way: 0,
         }
@@ -79,18 +79,15 @@ impl<T> Batcher<T> {
 
     /// Adds `item`, whose size is `bytes`. Returns the batch to send now, if there is one.
     #[must_use = "the items of the batch are lost unless it is sent"]
+    #[expect(clippy::missing_panics_doc, reason = "the queue is not empty at the `expect`")]
     pub fn push(&mut self, now: Instant, item: T, bytes: usize) -> Option<Vec<T>> {
-        if self.config.max_bytes < self.open_bytes.saturating_add(bytes) {
-            self.close();
-        }
-        if self.open.is_empty() {
+        if !self.has_room(bytes) {
+            self.batches.push_back(Vec::new());
+            self.last_bytes = 0;
             self.opened_at = now;
         }
-        self.open.push(item);
-        self.open_bytes = self.open_bytes.saturating_add(bytes);
-        if self.config.max_items <= self.open.len() || self.config.max_bytes < bytes {
-            self.close();
-        }
+        self.batches.back_mut().expect("a batch has room or was added").push(item);
+        self.last_bytes = self.last_bytes.saturating_add(bytes);
         self.handle_timeout(now)
     }
 
@@ -105,10 +102,7 @@ impl<T> Batcher<T> {
     /// under way, like any other.
     #[must_use = "the items of the batch are lost unless it is sent"]
     pub fn flush(&mut self) -> Option<Vec<T>> {
-        if self.full.is_empty() {
-            self.close();
-        }
-        let batch = self.full.pop_front()?;
+        let batch = self.batches.pop_front()?;
         self.under_way = self.under_way.saturating_add(1);
         Some(batch)
     }
@@ -124,20 +118,16 @@ impl<T> Batcher<T> {
     /// waits, or if the items wait for [`finished`](Self::finished).
     #[must_use]
     pub fn poll_timeout(&self) -> Option<Instant> {
-        if self.config.depth.max(1) <= self.under_way {
-            None
-        } else if self.full.is_empty() {
-            self.open.first().map(|_| self.opened_at + self.config.linger)
-        } else {
-            Some(self.opened_at)
-        }
+        let can_send = !self.batches.is_empty() && self.under_way < self.config.depth.max(1);
+        let is_first_open = self.batches.len() == 1 && self.has_room(0);
+        let linger = if is_first_open { self.config.linger } else { Duration::ZERO };
+        can_send.then(|| self.opened_at + linger)
     }
 
-    fn close(&mut self) {
-        if !self.open.is_empty() {
-            self.full.push_back(std::mem::take(&mut self.open));
-            self.open_bytes = 0;
-        }
+    /// Returns whether there is a last batch, and an item of `bytes` can join it.
+    fn has_room(&self, bytes: usize) -> bool {
+        let fits = self.last_bytes.saturating_add(bytes) <= self.config.max_bytes;
+        fits && self.batches.back().is_some_and(|last| last.len() < self.config.max_items)
     }
 }
 
