@@ -23,7 +23,7 @@ impl Clock {
     /// Returns `at` as a time of the standard library, at most a century after the origin.
     #[cfg(any(feature = "smol", feature = "tokio"))]
     pub(crate) fn to_std(self, at: Instant) -> time::Instant {
-        // Some systems cannot represent the 584 years of an `Instant`. No process runs for 100.
+        // Some systems cannot represent all 584 years of an `Instant`.
         const CENTURY_NANOS: u64 = 100 * 365 * 86_400 * 1_000_000_000;
         self.origin + time::Duration::from_nanos(at.as_nanos().min(CENTURY_NANOS))
     }

@@ -140,7 +140,7 @@ impl<T> State<T> {
     }
 }
 
-/// Leaves out the items, which may be many, or closures.
+/// Does not show the items: there may be thousands, and commands cannot be shown.
 impl<T> fmt::Debug for Queue<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Queue").field("max_items", &self.max_items).finish_non_exhaustive()

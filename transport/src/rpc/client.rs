@@ -117,6 +117,7 @@ impl Client {
             spawn(Arc::clone(shared));
         }
         let outcome = outcome.await;
+        // The call has ended, so there is nothing to cancel.
         open.map(ScopeGuard::into_inner);
         // The sender is dropped without an outcome only if another waker has panicked.
         outcome.unwrap_or(Err(RequestError::Unknown(Cause::Disconnected)))

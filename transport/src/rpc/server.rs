@@ -9,7 +9,7 @@ use std::time::Duration;
 use futures::channel::oneshot::{self, Receiver, Sender};
 use futures::future::{self, BoxFuture, FutureExt as _, select};
 use parking_lot::Mutex;
-use quorate_core::Runtime;
+use quorate_core::{Instant, Runtime};
 
 use super::{Config, Request, Response, Stats, session};
 use crate::socket::{self, End};
@@ -28,11 +28,13 @@ use crate::tcp::BindError;
 pub struct Server {
     address: SocketAddr,
     shared: Arc<Shared>,
+    /// Dropped before `closing`, which lets the task drop the listener on another thread.
     accepting: Accepting,
     /// Completes `Shared::closing`, with a message or when it is dropped.
     closing: Sender<Grace>,
     /// Completes when the listener and all connections have dropped their [`Ticket`].
     have_left: Receiver<()>,
+    now: Box<dyn Fn() -> Instant + Send + Sync>,
 }
 
 /// The future that owns the listener. A task polls it, but the server drops it, so that the port is
@@ -47,8 +49,9 @@ pub(super) struct Shared {
     pub(super) closing: future::Shared<Receiver<Grace>>,
 }
 
-/// The time that is left for the connections of a closing server, and a future that ends it early.
-type Grace = (Duration, future::Shared<Receiver<()>>);
+/// The deadline for the connections of a closing server, and a future that completes if the future
+/// of `close` is dropped before.
+type Grace = (Instant, future::Shared<Receiver<()>>);
 
 /// The requests of all connections.
 #[derive(Default)]
@@ -102,7 +105,8 @@ impl Server {
         let accepting = Accepting(Arc::downgrade(&future));
         let task = poll_fn(move |cx| future.lock().poll_unpin(cx));
         runtime.spawn(select(shared.closing.clone(), task).map(drop));
-        Ok(Self { address, shared, accepting, closing, have_left })
+        let now = Box::new(move || runtime.now());
+        Ok(Self { address, shared, accepting, closing, have_left, now })
     }
 
     /// Frees the port, lets running requests finish, and waits until all clients have left. After
@@ -115,7 +119,7 @@ impl Server {
         drop(self.accepting);
         // Dropping this future closes the connections at once, as dropping the server does.
         let (_waiting, dropped) = oneshot::channel();
-        _ = self.closing.send((within, dropped.shared()));
+        _ = self.closing.send(((self.now)() + within, dropped.shared()));
         _ = self.have_left.await;
     }
 

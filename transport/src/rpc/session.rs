@@ -27,7 +27,7 @@ use super::error::{DRAINING, LATE, OVERLOADED};
 use super::running::Running;
 use super::server::{SIDE, Shared, Ticket};
 use super::{Context, Request};
-use crate::alarm::{AT_ONCE, take_turns, within};
+use crate::alarm::{AT_ONCE, take_turns};
 use crate::frame::{Frame, FrameError, KIND_REQUEST};
 use crate::socket::{self, End, Socket, report_begin};
 
@@ -58,8 +58,8 @@ pub(super) async fn run<R: Runtime>(
         Err::<Infallible, _>(take_turns(&runtime, |cx| session.turn(cx)).await)
     };
     // The wait for `closing` also wakes this task for its goaway.
-    let closed =
-        server.closing.clone().and_then(|(limit, end)| within(&runtime, limit, end).map(Ok));
+    let grace = |(until, dropped)| select(dropped, runtime.sleep_until(until).boxed()).map(Ok);
+    let closed = server.closing.clone().and_then(grace);
     // Each poll of `closed` takes a lock of the server. The set polls only after a wake.
     let closed = FuturesUnordered::from_iter([closed]).into_future();
     match select(closed, pin!(serve)).await {

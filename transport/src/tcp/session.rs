@@ -135,7 +135,7 @@ impl Session<'_> {
         let mut replaced = self.peer.take_over(epoch).ok_or(HelloError::Epoch { node })?;
         shared.stats.lock().sessions += 1;
         report_begin(SIDE, &node);
-        // Closing the transport drops this future.
+        // The connection also ends if this future is dropped.
         let mut end = scopeguard::guard(End::Stopped, |end| shared.count_end(&end, &node));
         let turns = take_turns(runtime, |cx| {
             if replaced.poll_unpin(cx).is_ready() {

@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
+use std::time::Duration;
 
 use futures::future::{BoxFuture, Either, FutureExt as _, join};
 use futures::{AsyncRead, AsyncWrite};
@@ -33,6 +34,8 @@ struct State {
     writable_bytes: Option<usize>,
     /// The next write drops this future, as another thread could, and takes no byte.
     dropped_in_write: Option<BoxFuture<'static, ()>>,
+    /// The time that has passed while no task could run.
+    blocked_nanos: u64,
 }
 
 struct Dialed(ByteStream, Arc<Mutex<State>>);
@@ -79,11 +82,12 @@ impl AsyncWrite for Dialed {
 
 impl Timer for Changing {
     fn now(&self) -> Instant {
-        self.inner.now()
+        self.inner.now() + Duration::from_nanos(self.state.lock().blocked_nanos)
     }
 
     fn sleep_until(&self, at: Instant) -> impl Future<Output = ()> + Send {
-        self.inner.sleep_until(at)
+        let nanos = at.as_nanos().saturating_sub(self.state.lock().blocked_nanos);
+        self.inner.sleep_until(Instant::from_nanos(nanos))
     }
 }
 
@@ -316,6 +320,27 @@ fn a_call_that_is_dropped_during_its_write_does_not_cancel_the_next_one() {
         answers(&client).await;
         let stats = server.stats();
         assert_eq!((client.stats().cancelled, stats.cancelled, stats.responses), (1, 0, 2));
+    });
+}
+
+#[test]
+fn the_time_of_a_close_counts_while_a_connection_is_blocked() {
+    simulate(async |place| {
+        let place = changing(place);
+        let server = place.server(echo);
+        place.runtime.state.lock().address = server.address().to_string();
+        let client = place.client(server.address());
+        let close = async {
+            place.eventually("the request runs", || server.stats().open == 1).await;
+            let began = place.runtime.now();
+            let mut closing = server.close(Duration::from_millis(500)).boxed();
+            assert!(futures::poll!(&mut closing).is_pending());
+            place.runtime.state.lock().blocked_nanos = 400_000_000;
+            closing.await;
+            place.runtime.now().saturating_duration_since(began)
+        };
+        let (_, took) = join(client.call("", PATIENCE), close).await;
+        assert_eq!(took, Duration::from_millis(500));
     });
 }
 
