@@ -280,11 +280,15 @@ fn heartbeats_continue_while_a_disk_stalls_on_smol() {
 fn obsolete_records_are_compacted_without_blocking_the_driver() -> io::Result<()> {
     let pair = Pair::start(&on_threads()?, [Disk::Works, Disk::Works]);
     let last = 5000;
-    for _ in 0..last {
+    for number in 1..=last {
         pair.submit("hello");
+        // A courier repeats all pending data with each beat. Thousands would keep it busy until the
+        // driver compacts because of their age.
+        if number % 50 == 0 {
+            pair.wait(1, &Report::Delivered(number));
+            pair.wait(0, &Report::Delivered(number));
+        }
     }
-    pair.wait(1, &Report::Delivered(last));
-    pair.wait(0, &Report::Delivered(last));
     assert_eq!(pair.submit("last"), last + 1);
     pair.wait(1, &Report::Delivered(last + 1));
     let compactions = pair.shelves[0].compactions();
