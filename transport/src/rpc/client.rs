@@ -35,7 +35,8 @@ pub struct Client {
 
 /// The part that only the clones of the client own, and not its task.
 struct Inner {
-    shared: Arc<Shared>,
+    /// Ends the task when it is dropped.
+    shared: ScopeGuard<Arc<Shared>, fn(Arc<Shared>)>,
     now: Box<dyn Fn() -> Instant + Send + Sync>,
     spawn: Box<dyn Fn(Arc<Shared>) + Send + Sync>,
 }
@@ -63,7 +64,8 @@ impl Client {
         let clock = runtime.clone();
         let now = Box::new(move || clock.now());
         let spawn = Box::new(move |shared| Task::spawn(&runtime, shared));
-        Self { inner: Arc::new(Inner { shared, now, spawn }) }
+        let close: fn(Arc<Shared>) = |shared| shared.notify(|calls| calls.is_closed = true);
+        Self { inner: Arc::new(Inner { shared: guard(shared, close), now, spawn }) }
     }
 
     /// Sends `body`, and waits at most `within` for the response. The server gets the remaining
@@ -144,12 +146,6 @@ impl Shared {
         let result = self.with(work);
         self.task.wake();
         result
-    }
-}
-
-impl Drop for Inner {
-    fn drop(&mut self) {
-        self.shared.notify(|calls| calls.is_closed = true);
     }
 }
 
