@@ -83,22 +83,28 @@ impl<'a> Running<'a> {
         let future = catch_unwind(AssertUnwindSafe(|| (server.service)(request)));
         let future = future.unwrap_or_else(|panic| async { resume_unwind(panic) }.boxed());
         let waker = waker(Arc::new(Signal { id, woken: Arc::clone(&self.woken) }));
-        self.poll(id, Run { server, future, waker, bytes, until, counter: |it| &mut it.unknown });
+        let mut run = Run { server, future, waker, bytes, until, counter: |it| &mut it.unknown };
+        if let Some(answer) = run.poll(id, self.max_response_bytes) {
+            self.answers.push_back(answer);
+        } else {
+            self.deadlines.insert((until, id));
+            self.requests.insert(id, run);
+        }
         true
     }
 
     /// Drops the requests whose deadline has passed, without an answer.
     pub(super) fn expire(&mut self, now: Instant) {
         while let Some(&(_, id)) = self.deadlines.first().filter(|(at, _)| *at <= now) {
-            self.abort(id, |stats| &mut stats.late);
+            self.end(id, |stats| &mut stats.late);
         }
     }
 
-    /// Drops a request without an answer.
-    pub(super) fn abort(&mut self, id: u64, counter: Counter) {
-        if let Some(mut run) = self.remove(id) {
-            run.counter = counter;
-        }
+    /// Drops a request, and counts it.
+    pub(super) fn end(&mut self, id: u64, counter: Counter) {
+        let Some(mut run) = self.requests.remove(&id) else { return };
+        self.deadlines.remove(&(run.until, id));
+        run.counter = counter;
     }
 
     /// Polls each request that was woken, once.
@@ -106,9 +112,11 @@ impl<'a> Running<'a> {
         self.woken.task.register(cx.waker());
         let ids = std::mem::take(&mut *self.woken.ids.lock());
         for id in ids {
-            if let Some(run) = self.remove(id) {
-                self.poll(id, run);
-            }
+            let Some(run) = self.requests.get_mut(&id) else { continue };
+            let Some(answer) = run.poll(id, self.max_response_bytes) else { continue };
+            let counter = run.counter;
+            self.end(id, counter);
+            self.answers.push_back(answer);
         }
     }
 
@@ -120,28 +128,21 @@ impl<'a> Running<'a> {
     pub(super) fn deadline(&self) -> Instant {
         self.deadlines.first().map_or(NEVER, |(at, _)| *at)
     }
+}
 
-    /// Polls a request. Keeps it if it is pending, and otherwise queues its answer.
-    fn poll(&mut self, id: u64, mut run: Run<'a>) {
-        let poll = || run.future.poll_unpin(&mut Context::from_waker(&run.waker));
+impl Run<'_> {
+    /// Polls the service. Returns the answer to the request `id` once the service has ended.
+    fn poll(&mut self, id: u64, max_response_bytes: usize) -> Option<Frame> {
+        let poll = || self.future.poll_unpin(&mut Context::from_waker(&self.waker));
         match catch_unwind(AssertUnwindSafe(poll)) {
-            Ok(Poll::Pending) => {
-                self.deadlines.insert((run.until, id));
-                self.requests.insert(id, run);
-            }
-            Ok(Poll::Ready(Response { status, body })) if body.len() <= self.max_response_bytes => {
-                run.counter = |stats| &mut stats.responses;
-                self.answers.push_back(Frame::Response { id, status, body });
+            Ok(Poll::Pending) => None,
+            Ok(Poll::Ready(Response { status, body })) if body.len() <= max_response_bytes => {
+                self.counter = |stats| &mut stats.responses;
+                Some(Frame::Response { id, status, body })
             }
             // The service has panicked, or its response is too long.
-            _ => self.answers.push_back(Frame::Failure { id, reason: FAILED, retry_after_ms: 0 }),
+            _ => Some(Frame::Failure { id, reason: FAILED, retry_after_ms: 0 }),
         }
-    }
-
-    fn remove(&mut self, id: u64) -> Option<Run<'a>> {
-        let run = self.requests.remove(&id)?;
-        self.deadlines.remove(&(run.until, id));
-        Some(run)
     }
 }
 

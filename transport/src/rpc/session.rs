@@ -133,7 +133,7 @@ impl<R: Runtime> Session<'_, R> {
             }
             Frame::Batch(all) => all.into_iter().for_each(|it| push(it.0, it.1, it.2, None)),
             Frame::Cancel { id } if self.running.has(id) => {
-                self.running.abort(id, |stats| &mut stats.cancelled);
+                self.running.end(id, |stats| &mut stats.cancelled);
             }
             Frame::Cancel { id } => _ = self.cancelled.insert(id),
             _ => {}
