@@ -436,10 +436,13 @@ const TRANSPORT_NOTES: &str = "
   the clients each have a tokio runtime with one thread, on its own processor. Each caller is a
   task, and each call has a deadline. 1,000 clients have a connection and one call each. Only our
   side computes checksums. tarpc uses bincode, `TCP_NODELAY` and limits above the number of calls.
-  tonic has a codec for raw bytes. The bare loop uses blocking sockets, and has no frames.
-- `transport`, rows near their target or beyond it: the bare loop needs no system call to wait for
-  its socket, which a runtime does. The state of 1,000 connections does not fit a cache of 1 MiB.
-  These ratios differ by up to a quarter between runs on a shared machine.
+  tonic has a codec for raw bytes. The bare loops have no frames and no deadlines; that of std uses
+  blocking sockets.
+- `transport`, rows near their target or beyond it: the loop of std needs no system call to wait for
+  its socket, which tokio does. The loop of tokio shows that cost, and the rest is ours. All sides
+  wait for a sleeping thread to wake, so the ratio is lowest on machines that do this fast.
+  The state of 1,000 connections does not fit the cache of one processor. These ratios differ by up
+  to a quarter between runs on a shared machine.
 - `transport`, smol: the server and the clients share the one thread of its global executor.
 - `transport`, waiting list: the time to complete a random entry of a full list, and to insert
   another one. All entries have the same timeout, unless the row says otherwise. The ids to

@@ -11,10 +11,10 @@ use std::io;
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-use crate::report::{Family, Results, growth, in_turns, median, peer, short};
+use crate::report::{Family, Peer, Results, growth, in_turns, median, peer, short};
 use calls::{Load, bare, on_smol, on_tokio};
 use grpc::Tonic;
-use sides::{Ours, Tarpc};
+use sides::{BareTokio, Ours, Tarpc};
 
 /// Runs all rows.
 pub fn run(is_quick: bool) -> io::Result<Results> {
@@ -27,10 +27,18 @@ pub fn run(is_quick: bool) -> io::Result<Results> {
         FAMILY.row(name, peer("tarpc", "0.38.0", target), rounds, ours, || on_tokio::<Tarpc>(load))
     };
     let bare_socket = peer("a bare loop", "of std", 0.75);
+    let bare_tokio = Peer { name: "a bare loop", version: "of tokio", target: None };
     let tonic = peer("tonic", "0.14", 3.0);
     let mut rows = vec![
         tarpc(ONE.0, ONE.1, 1.0),
         FAMILY.row(ONE.0, bare_socket, rounds, || on_tokio::<Ours>(ONE.1), || bare(ONE.1)),
+        FAMILY.row(
+            ONE.0,
+            bare_tokio,
+            rounds,
+            || on_tokio::<Ours>(ONE.1),
+            || on_tokio::<BareTokio>(ONE.1),
+        ),
         tarpc(SOME.0, SOME.1, 1.2),
         tarpc(MANY.0, MANY.1, 1.3),
         FAMILY.row(

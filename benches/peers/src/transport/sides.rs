@@ -1,6 +1,7 @@
-//! Our client and server, and those of tarpc.
+//! Our client and server, those of tarpc, and bare sockets of tokio.
 
 use std::net::SocketAddr;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::StreamExt as _;
@@ -10,7 +11,9 @@ use quorate_transport::rpc::{Client, Request, Server};
 use tarpc::server::{BaseChannel, Channel as _};
 use tarpc::tokio_serde::formats::Bincode;
 use tarpc::{context, serde_transport};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::Mutex;
 
 use super::calls::{ANY_PORT, Side, WITHIN};
 
@@ -79,6 +82,45 @@ impl Side for Tarpc {
     /// The default deadline of tarpc is that of our calls.
     async fn echo(&mut self, body: Bytes) -> Bytes {
         self.0.echo(context::current(), body).await.expect("the server runs")
+    }
+}
+
+/// Writes and reads a body without frames or deadlines. It shows what tokio itself costs.
+#[derive(Clone)]
+pub struct BareTokio(Arc<Mutex<(TcpStream, Vec<u8>)>>);
+
+impl Side for BareTokio {
+    async fn serve(address: oneshot::Sender<SocketAddr>) {
+        let listener = TcpListener::bind(ANY_PORT).await.expect("a port is free");
+        _ = address.send(listener.local_addr().expect("it is bound"));
+        while let Ok((mut socket, _)) = listener.accept().await {
+            socket.set_nodelay(true).expect("the socket is open");
+            tokio::spawn(async move {
+                let mut bytes = [0; 128];
+                while let Ok(count @ 1..) = socket.read(&mut bytes).await {
+                    socket.write_all(&bytes[..count]).await.expect("the client waits");
+                }
+            });
+        }
+    }
+
+    async fn connect(address: SocketAddr) -> Self {
+        let socket = TcpStream::connect(address).await.expect("the server listens");
+        socket.set_nodelay(true).expect("the socket is open");
+        Self(Arc::new(Mutex::new((socket, Vec::new()))))
+    }
+
+    async fn echo(&mut self, body: Bytes) -> Bytes {
+        let (socket, answer) = &mut *self.0.lock().await;
+        socket.write_all(&body).await.expect("the server runs");
+        // After a read that fills its buffer, tokio needs another system call before it waits.
+        answer.resize(body.len() + 1, 0);
+        let mut missing = body.len();
+        while 0 < missing {
+            let count = socket.read(answer).await.ok().filter(|count| 0 < *count);
+            missing -= count.expect("the server runs");
+        }
+        body
     }
 }
 
