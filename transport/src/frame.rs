@@ -244,8 +244,10 @@ impl Frame {
                 return Err(FrameError::NoStatus { found: bytes.len() });
             }
             KIND_RESPONSE => Some(Self::Response { id, status: bytes.get_u16_le(), body: bytes }),
-            KIND_FAILURE => <[u8; 5]>::try_from(&*bytes).ok().map(|[reason, retry_after @ ..]| {
-                Self::Failure { id, reason, retry_after_ms: u32::from_le_bytes(retry_after) }
+            KIND_FAILURE => (bytes.len() == FAILURE_BYTES).then(|| Self::Failure {
+                id,
+                reason: bytes.get_u8(),
+                retry_after_ms: bytes.get_u32_le(),
             }),
             KIND_CANCEL => bytes.is_empty().then_some(Self::Cancel { id }),
             KIND_CREDIT => (bytes.len() == CREDIT_BYTES)
@@ -282,6 +284,7 @@ const FLAG_TRACE: u16 = 1;
 
 const LENGTH_AND_CRC_BYTES: usize = 8;
 const STATUS_BYTES: usize = 2;
+const FAILURE_BYTES: usize = 5;
 const CREDIT_BYTES: usize = 8;
 /// The length field of a frame without a body.
 pub(crate) const FRAME_BYTES_MIN: u32 = 16;

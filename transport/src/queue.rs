@@ -140,7 +140,7 @@ impl<T> State<T> {
     }
 }
 
-/// Does not show the items: there may be thousands, and commands cannot be shown.
+/// The output leaves out the items. A queue may hold thousands, and commands are not `Debug`.
 impl<T> fmt::Debug for Queue<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Queue").field("max_items", &self.max_items).finish_non_exhaustive()

@@ -65,8 +65,8 @@ pub(crate) struct Socket {
     /// Whether the stream has refused bytes in the last write, or holds some back, as TLS does.
     pub(crate) is_blocked: bool,
     ping_interval: Duration,
-    /// The time limit for an operation that needs a round trip, which takes at most as long as a
-    /// handshake may.
+    /// The time limit for an operation that needs a round trip: the allowed silence, plus
+    /// `handshake_timeout` for the round trip.
     round_trip_timeout: Duration,
 }
 

@@ -282,8 +282,8 @@ fn obsolete_records_are_compacted_without_blocking_the_driver() -> io::Result<()
     let last = 5000;
     for number in 1..=last {
         pair.submit("hello");
-        // A courier repeats all pending data with each beat. Thousands would keep it busy until the
-        // driver compacts because of their age.
+        // A courier repeats all pending data with each beat. A large backlog would slow the test
+        // down, and the driver would compact after its time limit instead of after 4,096 records.
         if number % 50 == 0 {
             pair.wait(1, &Report::Delivered(number));
             pair.wait(0, &Report::Delivered(number));

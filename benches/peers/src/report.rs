@@ -439,10 +439,10 @@ const TRANSPORT_NOTES: &str = "
   tonic has a codec for raw bytes. The bare loops have no frames and no deadlines; that of std uses
   blocking sockets.
 - `transport`, rows near their target or beyond it: the loop of std needs no system call to wait for
-  its socket, which tokio does. The loop of tokio shows that cost, and the rest is ours. All sides
-  wait for a sleeping thread to wake, so the ratio is lowest on machines that do this fast.
-  The state of 1,000 connections does not fit the cache of one processor. These ratios differ by up
-  to a quarter between runs on a shared machine.
+  its socket, but tokio does. The loop of tokio shows that cost; the rest is the cost of our code.
+  Every side waits for a sleeping thread to wake, so the ratio is lowest where threads wake fast.
+  The state of 1,000 connections does not fit the cache of one processor. On a shared machine, that
+  growth differs by up to half between runs.
 - `transport`, smol: the server and the clients share the one thread of its global executor.
 - `transport`, waiting list: the time to complete a random entry of a full list, and to insert
   another one. All entries have the same timeout, unless the row says otherwise. The ids to

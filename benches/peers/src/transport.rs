@@ -22,34 +22,20 @@ pub fn run(is_quick: bool) -> io::Result<Results> {
     let maximum = getrlimit(Resource::Nofile).maximum;
     setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum })?;
     let rounds = if is_quick { 3 } else { 11 };
-    let tarpc = |name: &str, load: Load, target| {
-        let ours = || on_tokio::<Ours>(load);
-        FAMILY.row(name, peer("tarpc", "0.38.0", target), rounds, ours, || on_tokio::<Tarpc>(load))
+    let against = |(name, load): (&str, Load), peer, theirs: fn(Load) -> f64| {
+        FAMILY.row(name, peer, rounds, || on_tokio::<Ours>(load), || theirs(load))
     };
-    let bare_socket = peer("a bare loop", "of std", 0.75);
+    let tarpc = |row, target| against(row, peer("tarpc", "0.38.0", target), on_tokio::<Tarpc>);
     let bare_tokio = Peer { name: "a bare loop", version: "of tokio", target: None };
-    let tonic = peer("tonic", "0.14", 3.0);
     let mut rows = vec![
-        tarpc(ONE.0, ONE.1, 1.0),
-        FAMILY.row(ONE.0, bare_socket, rounds, || on_tokio::<Ours>(ONE.1), || bare(ONE.1)),
-        FAMILY.row(
-            ONE.0,
-            bare_tokio,
-            rounds,
-            || on_tokio::<Ours>(ONE.1),
-            || on_tokio::<BareTokio>(ONE.1),
-        ),
-        tarpc(SOME.0, SOME.1, 1.2),
-        tarpc(MANY.0, MANY.1, 1.3),
-        FAMILY.row(
-            MANY.0,
-            tonic,
-            rounds,
-            || on_tokio::<Ours>(MANY.1),
-            || on_tokio::<Tonic>(MANY.1),
-        ),
-        tarpc(LARGE.0, LARGE.1, 1.0),
-        tarpc(CLIENTS.0, CLIENTS.1, 1.0),
+        tarpc(ONE, 1.0),
+        against(ONE, peer("a bare loop", "of std", 0.75), bare),
+        against(ONE, bare_tokio, on_tokio::<BareTokio>),
+        tarpc(SOME, 1.2),
+        tarpc(MANY, 1.3),
+        against(MANY, peer("tonic", "0.14", 3.0), on_tokio::<Tonic>),
+        tarpc(LARGE, 1.0),
+        tarpc(CLIENTS, 1.0),
     ];
     rows.extend(lists::rows(rounds));
 

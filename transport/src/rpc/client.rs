@@ -35,7 +35,7 @@ pub struct Client {
 
 /// The part that only the clones of the client own, and not its task.
 struct Inner {
-    /// Ends the task when it is dropped.
+    /// Dropping this guard ends the task.
     shared: ScopeGuard<Arc<Shared>, fn(Arc<Shared>)>,
     now: Box<dyn Fn() -> Instant + Send + Sync>,
     spawn: Box<dyn Fn(Arc<Shared>) + Send + Sync>,

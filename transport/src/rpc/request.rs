@@ -63,7 +63,7 @@ impl From<(u16, Bytes)> for Response {
     }
 }
 
-/// One implementation for all `T: Into<Bytes>` would conflict with that for a status and a body.
+/// A blanket implementation for `T: Into<Bytes>` would conflict with the one for `(u16, Bytes)`.
 macro_rules! response_from {
     ($($body:ty),*) => {$(
         impl From<$body> for Response {

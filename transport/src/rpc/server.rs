@@ -28,9 +28,10 @@ use crate::tcp::BindError;
 pub struct Server {
     address: SocketAddr,
     shared: Arc<Shared>,
-    /// Dropped before `closing`, which lets the task drop the listener on another thread.
+    /// This field must be dropped before `closing`. Otherwise the task may still be dropping the
+    /// listener on another thread, and the port is not free at once.
     accepting: Accepting,
-    /// Completes `Shared::closing`, with a message or when it is dropped.
+    /// Sending on this channel, or dropping it, completes `Shared::closing`.
     closing: Sender<Grace>,
     /// Completes when the listener and all connections have dropped their [`Ticket`].
     have_left: Receiver<()>,
@@ -45,12 +46,12 @@ pub(super) struct Shared {
     pub(super) config: Config,
     pub(super) service: Box<dyn Fn(Request) -> BoxFuture<'static, Response> + Send + Sync>,
     pub(super) load: Mutex<Load>,
-    /// Completes with `Ok` when the server begins to close, and with `Err` when it is dropped.
+    /// Completes with `Ok` when the server begins to close, and with `Err` if it is dropped.
     pub(super) closing: future::Shared<Receiver<Grace>>,
 }
 
-/// The deadline for the connections of a closing server, and a future that completes if the future
-/// of `close` is dropped before.
+/// The deadline for the connections of a closing server, and a signal that ends them earlier. The
+/// signal completes when the caller drops the future of `close`.
 type Grace = (Instant, future::Shared<Receiver<()>>);
 
 /// The requests of all connections.
@@ -92,13 +93,13 @@ impl Server {
     ) -> Result<Self, BindError> {
         let (listener, address) =
             runtime.listen(address).map_err(|source| BindError { listen: address, source })?;
-        let (closing, closed) = oneshot::channel();
+        let (closing, receiver) = oneshot::channel();
         let (ticket, have_left) = oneshot::channel();
         let shared = Arc::new(Shared {
             config: config.clamped(),
             service: Box::new(move |request| service(request).map(Into::into).boxed()),
             load: Mutex::default(),
-            closing: closed.shared(),
+            closing: receiver.shared(),
         });
         let future = accept(runtime.clone(), listener, Arc::clone(&shared), ticket.into());
         let future = Arc::new(Mutex::new(future.boxed()));

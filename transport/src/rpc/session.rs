@@ -60,7 +60,7 @@ pub(super) async fn run<R: Runtime>(
     // The wait for `closing` also wakes this task for its goaway.
     let grace = |(until, dropped)| select(dropped, runtime.sleep_until(until).boxed()).map(Ok);
     let closed = server.closing.clone().and_then(grace);
-    // Each poll of `closed` takes a lock of the server. The set polls only after a wake.
+    // Each poll of `closed` locks the server. `FuturesUnordered` polls it only after a wake.
     let closed = FuturesUnordered::from_iter([closed]).into_future();
     match select(closed, pin!(serve)).await {
         Either::Left(_) => server.count(&End::Stopped, from),

@@ -85,7 +85,7 @@ impl Side for Tarpc {
     }
 }
 
-/// Writes and reads a body without frames or deadlines. It shows what tokio itself costs.
+/// Writes and reads a body without frames or deadlines. This side shows the cost of tokio itself.
 #[derive(Clone)]
 pub struct BareTokio(Arc<Mutex<(TcpStream, Vec<u8>)>>);
 
