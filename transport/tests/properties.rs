@@ -137,3 +137,23 @@ fn frame() -> impl Strategy<Value = Frame> {
         ),
     ]
 }
+
+#[test]
+fn a_body_of_a_fixed_size_is_refused_with_one_byte_more_or_less() {
+    let failure = Frame::Failure { id: 1, reason: 1, retry_after_ms: 100 };
+    for (kind, frame) in [(5, failure), (7, Frame::Credit { bytes: 10, requests: 2 })] {
+        let mut valid = BytesMut::new();
+        frame.encode(&mut valid);
+        for size in [valid.len() - 1, valid.len() + 1] {
+            let mut bytes = valid.clone();
+            bytes.resize(size, 0);
+            let length = u32::try_from(size - 8).expect("the frame is short").to_le_bytes();
+            let crc = crc32fast::hash(&[&length, &bytes[8..]].concat());
+            bytes[..4].copy_from_slice(&length);
+            bytes[4..8].copy_from_slice(&crc.to_le_bytes());
+            let mut decoder = Decoder::new(1024);
+            decoder.buffer().extend_from_slice(&bytes);
+            assert_eq!(decoder.next_frame(), Err(FrameError::Body { kind }), "{size} bytes");
+        }
+    }
+}
