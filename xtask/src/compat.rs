@@ -1,50 +1,48 @@
-//! Checks that programs which were written for the released crates still build.
+//! Checks that programs, directories and running clusters of the releases work with today's code.
+
+mod build;
+mod cluster;
+mod directories;
+mod load;
+mod program;
+mod upgrade;
 
 use std::fs;
 use std::path::Path;
 
+use self::build::Builder;
+use self::program::Program;
 use crate::changes::Changes;
 use crate::metadata::Metadata;
-use crate::shell::{self, git};
-use crate::tree::Tree;
 
-/// Builds the examples and benchmarks of the released version with the current crates, in a copy of
-/// the workspace in `target/compat`.
+/// Compiles the examples and benchmarks of each release against the current crates, opens
+/// directories that the released programs have written, and upgrades running clusters.
+///
+/// The released programs stay in `target/compat`. After a failure, `target/compat/clusters` has the
+/// directories and the output of the nodes.
 ///
 /// # Errors
 ///
-/// If they do not build, or git does not have the released commit.
+/// If a check fails, or git does not have a released commit.
 pub fn run(root: &Path) -> Result<(), String> {
-    let place = Metadata::read(root)?.target_directory.join("compat");
-    let copy = place.join("copy");
-    let tree = Tree::read(root).map_err(|error| format!("the sources are unreadable: {error}"))?;
-    let fail = |error| format!("{}: {error}", copy.display());
-    tree.copy_to(root, &copy).map_err(fail)?;
-    for folder in PROGRAMS {
-        let new = copy.join(folder);
-        fs::remove_dir_all(&new).map_err(fail)?;
+    let target = Metadata::read(root)?.target_directory;
+    let builder = Builder { root, target: &target };
+    for release in [FIRST, SECOND] {
+        builder.check_programs_of(release)?;
+        println!("compat: the examples and benchmarks of {release} compile");
     }
-    let released =
-        git(root, &["ls-tree", "-r", "--name-only", RELEASED, "--", "examples", "benches"]);
-    let released = released.ok_or_else(|| format!("git does not know {RELEASED}"))?;
-    for path in released.lines().filter(|path| !path.starts_with("benches/peers/")) {
-        let text = git(root, &["show", &format!("{RELEASED}:{path}")]).unwrap_or_default();
-        let to = copy.join(path);
-        fs::create_dir_all(to.parent().unwrap_or(&copy)).map_err(fail)?;
-        fs::write(to, text).map_err(fail)?;
+
+    let first = builder.released(FIRST, &["kv"])?;
+    let second = builder.released(SECOND, &["kv", "member"])?;
+    let today = builder.today(&["kv", "member", "linearizable"])?;
+    let clusters = target.join("compat/clusters");
+    remove_directory(&clusters)?;
+    directories::check(&clusters, &Program::kv(&first), &Program::kv(&today))?;
+    for program in [Program::kv, Program::member] {
+        directories::check(&clusters, &program(&second), &program(&today))?;
+        upgrade::check(&clusters, &program(&second), &program(&today))?;
     }
-    let manifest = tree.text("Cargo.toml").unwrap_or_default();
-    let members = manifest.replace("\"examples/kv\", \"examples/node_http\", ", "");
-    fs::write(copy.join("Cargo.toml"), members).map_err(fail)?;
-    let mut command = shell::cargo(&copy);
-    command.args(["check", "--examples", "--benches"]);
-    command.args(["-p", "quorate-examples", "-p", "quorate-benches"]);
-    command.env("CARGO_TARGET_DIR", place.join("target"));
-    match command.status() {
-        Ok(status) if status.success() => Ok(()),
-        Ok(_) => Err(format!("programs that build against {RELEASED} no longer do")),
-        Err(error) => Err(format!("cargo cannot be started: {error}")),
-    }
+    remove_directory(&clusters)
 }
 
 /// Returns whether a line of code has changed in a published crate. A line does not show whether it
@@ -59,8 +57,16 @@ pub(crate) fn is_concerned(root: &Path, changes: &Changes) -> bool {
     })
 }
 
-/// The first released commit. Programs for this and later versions must continue to build.
-const RELEASED: &str = "2aad4e2";
+/// Removes a directory with its contents, if it exists.
+fn remove_directory(path: &Path) -> Result<(), String> {
+    if path.exists() {
+        fs::remove_dir_all(path).map_err(|error| format!("{}: {error}", path.display()))?;
+    }
+    Ok(())
+}
 
-/// The folders with programs that use the crates as their users do.
-const PROGRAMS: [&str; 2] = ["examples", "benches"];
+/// The first release. Its clusters are stopped for an upgrade.
+const FIRST: &str = "2aad4e2";
+
+/// The second release. Its clusters are upgraded one node at a time.
+const SECOND: &str = "6f20824";

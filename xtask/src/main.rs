@@ -89,7 +89,7 @@ enum Command {
         #[arg(long, value_name = "M")]
         minutes: Option<u64>,
     },
-    /// Builds the examples and benchmarks of the released version with the current crates.
+    /// Checks the current crates with the programs, directories and running clusters of releases.
     Compat,
     /// Uses the committed crates without a checkout: the program of the README, `kv`, and packages.
     Outside,

@@ -1,0 +1,96 @@
+//! Starts `kv` and `member`, and sends them requests.
+
+use std::fmt;
+use std::io::{self, Read as _, Write as _};
+use std::net::TcpStream;
+use std::path::PathBuf;
+use std::process::{Command, Stdio};
+use std::time::Duration;
+
+use super::build::Build;
+
+/// One version of a replicated program.
+pub(super) struct Program<'a> {
+    pub(super) kind: Kind,
+    build: &'a Build,
+}
+
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(super) enum Kind {
+    /// The example `kv`.
+    Kv,
+    /// `xtask/compat/member.rs`, a member of a `ConsistentCore`.
+    Member,
+}
+
+impl<'a> Program<'a> {
+    pub(super) const fn kv(build: &'a Build) -> Self {
+        Self { kind: Kind::Kv, build }
+    }
+
+    pub(super) const fn member(build: &'a Build) -> Self {
+        Self { kind: Kind::Member, build }
+    }
+
+    /// Returns the beginning of the command that runs a node until its standard input ends.
+    pub(super) fn node(&self) -> Command {
+        match self.kind {
+            Kind::Kv => {
+                let mut command = Command::new(self.build.executable("kv"));
+                command.args(["node", "--until-input-ends"]);
+                command
+            }
+            Kind::Member => Command::new(self.build.executable("member")),
+        }
+    }
+
+    /// Sends a request, such as `put key value`, and returns the answer. `kv` accepts a list of
+    /// endpoints.
+    pub(super) fn request(&self, endpoint: &str, words: &[&str]) -> Result<String, String> {
+        let answer = match self.kind {
+            Kind::Kv => self.run_client(endpoint, words),
+            Kind::Member => ask_member(endpoint, words).map_err(|error| error.to_string()),
+        };
+        answer.map_err(|why| format!("`{}` at {endpoint}: {why}", words.join(" ")))
+    }
+
+    /// Returns the path of another executable of the same version.
+    pub(super) fn sibling(&self, name: &str) -> PathBuf {
+        self.build.executable(name)
+    }
+
+    fn run_client(&self, endpoints: &str, words: &[&str]) -> Result<String, String> {
+        let mut command = Command::new(self.build.executable("kv"));
+        command.args(words).args(["--endpoints", endpoints]).stdin(Stdio::null());
+        let output = command.output().map_err(|error| error.to_string())?;
+        if output.status.success() {
+            Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned())
+        } else {
+            Err(String::from_utf8_lossy(&output.stderr).trim().to_owned())
+        }
+    }
+}
+
+impl fmt::Display for Program<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.kind {
+            Kind::Kv => write!(f, "kv of {}", self.build.version),
+            Kind::Member => write!(f, "ConsistentCore of {}", self.build.version),
+        }
+    }
+}
+
+fn ask_member(endpoint: &str, words: &[&str]) -> io::Result<String> {
+    let mut stream = TcpStream::connect(endpoint)?;
+    stream.set_read_timeout(Some(ANSWER_TIMEOUT))?;
+    stream.write_all(format!("{}\n", words.join(" ")).as_bytes())?;
+    let mut answer = String::new();
+    stream.read_to_string(&mut answer)?;
+    match answer.strip_prefix("ok ") {
+        Some(result) => Ok(result.to_owned()),
+        None => Err(io::Error::other(answer)),
+    }
+}
+
+/// Longer than the request timeout of a node, and than the ttl of a lock.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
