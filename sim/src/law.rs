@@ -3,8 +3,10 @@
 use std::any::Any;
 use std::fmt;
 
+use quorate_core::NodeId;
+
 use crate::client::{OpId, Reply};
-use crate::system::{DeliveryOf, EventOf, Node, Nodes, System};
+use crate::system::{DeliveryOf, EventOf, MessageOf, Node, Nodes, System};
 
 /// A safety property of a system, with the state that is needed to check it.
 ///
@@ -40,6 +42,21 @@ pub trait Law<S: System>: Any {
         outcome: &Reply<S::Return>,
     ) -> Result<(), String> {
         _ = (id, operation, outcome);
+        Ok(())
+    }
+
+    /// Called for each message that `node` sends, before the link decides about it.
+    ///
+    /// # Errors
+    ///
+    /// How the message breaks the law.
+    fn sent(
+        &mut self,
+        node: &Node<S>,
+        to: NodeId,
+        message: &MessageOf<S::Core>,
+    ) -> Result<(), String> {
+        _ = (node, to, message);
         Ok(())
     }
 

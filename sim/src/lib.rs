@@ -1,5 +1,7 @@
 #![doc = include_str!("../README.md")]
 
+mod bandwidth;
+mod byte_limit;
 mod client;
 mod clock;
 mod damage;
@@ -26,6 +28,8 @@ mod trace;
 mod violation;
 mod world;
 
+pub use bandwidth::Bandwidth;
+pub use byte_limit::ByteLimit;
 pub use client::{Done, Draw, Invoked, OpId, Reply};
 pub use clock::{Clock, Wander};
 pub use damage::damage;

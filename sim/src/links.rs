@@ -7,6 +7,7 @@
 //!                                   in both directions are lost, and each end notices it later
 //! ```
 
+use crate::bandwidth::{Bandwidth, Throttle};
 use crate::decision::{Delay, Ratio, scale};
 use crate::plan::Knobs;
 use crate::stream::{Purpose, Stream};
@@ -71,6 +72,8 @@ struct Link {
     broken_until: u64,
     /// The extra delay of this link.
     extra: u64,
+    /// Set if the link has a bandwidth of its own, instead of the rate of the knobs.
+    throttle: Option<Box<Throttle>>,
 }
 
 /// The arrival of a piece of a byte stream.
@@ -103,10 +106,12 @@ impl Link {
 
     /// Transmits `bytes` bytes. Returns the time at which they arrive, if no earlier message delays
     /// them.
-    fn reaches(&mut self, knobs: LinkKnobs, now: u64, bytes: impl FnOnce() -> u64) -> u64 {
+    fn reaches(&mut self, knobs: LinkKnobs, now: u64, bytes: u64) -> u64 {
         let mut at = now;
-        if let Some(rate) = knobs.rate {
-            let time = bytes().saturating_mul(1_000_000_000) / rate.max(1);
+        if let Some(throttle) = &mut self.throttle {
+            at = throttle.transmit(now, bytes);
+        } else if let Some(rate) = knobs.rate {
+            let time = bytes.saturating_mul(1_000_000_000) / rate.max(1);
             self.free_at = self.free_at.max(now).saturating_add(time);
             at = self.free_at;
         }
@@ -132,6 +137,7 @@ impl Links {
                 connection: 0,
                 broken_until: 0,
                 extra: if extra == 0 { 0 } else { scale(stream.number(Purpose::Extra), extra) },
+                throttle: None,
             }
         };
         let knobs = LinkKnobs::new(knobs);
@@ -161,6 +167,11 @@ impl Links {
             return Fate::Lost { why: "reset" };
         }
         if knobs.queue.is_some_and(|most| most <= link.under_way) {
+            return Fate::Lost { why: "queue" };
+        }
+        // Encoding a message only to measure it would slow down all other runs.
+        let bytes = if link.throttle.is_some() || knobs.rate.is_some() { bytes() } else { 0 };
+        if link.throttle.as_mut().is_some_and(|throttle| !throttle.has_room(now, bytes)) {
             return Fate::Lost { why: "queue" };
         }
         if link.hits(knobs.loss, Purpose::Loss) {
@@ -198,7 +209,7 @@ impl Links {
         if 0 < link.cuts || link.hits(knobs.loss, Purpose::Loss) {
             return None;
         }
-        let at = link.reaches(knobs, now, || bytes).max(link.last_arrival);
+        let at = link.reaches(knobs, now, bytes).max(link.last_arrival);
         link.last_arrival = at;
         Some(Carried { at, damage: link.damage(knobs.corrupt) })
     }
@@ -241,11 +252,26 @@ impl Links {
             let time = delay.draw(link.stream.number(Purpose::Reset));
             link.connection = link.connection.wrapping_add(1);
             link.broken_until = link.broken_until.max(now.saturating_add(time));
+            if let Some(throttle) = &mut link.throttle {
+                // The queued messages are lost, so they delay nothing on the next connection.
+                **throttle = Throttle::new(throttle.bandwidth);
+                link.last_arrival = now;
+            }
         }
     }
 
-    pub(crate) fn clog(&mut self, from: usize, to: usize, until: u64) {
+    pub(crate) fn throttle(&mut self, from: usize, to: usize, bandwidth: Bandwidth) {
+        match &mut self.links[from * self.nodes + to].throttle {
+            Some(throttle) => throttle.bandwidth = bandwidth,
+            none => *none = Some(Box::new(Throttle::new(bandwidth))),
+        }
+    }
+
+    pub(crate) fn clog(&mut self, now: u64, from: usize, to: usize, until: u64) {
         let link = &mut self.links[from * self.nodes + to];
+        if let Some(throttle) = &mut link.throttle {
+            throttle.stall(now, until.saturating_sub(link.clogged_until.max(now)));
+        }
         link.clogged_until = link.clogged_until.max(until);
     }
 

@@ -24,6 +24,7 @@ pub use self::bytes::ByteStream;
 use self::bytes::Connection;
 use self::runtime::Process;
 pub use self::runtime::VirtualRuntime;
+use crate::bandwidth::Bandwidth;
 use crate::decision::nanos;
 use crate::links::{Fate, Links};
 use crate::plan::Knobs;
@@ -74,6 +75,8 @@ struct State {
     connections: Vec<Weak<Mutex<Connection>>>,
     made: u64,
     stats: NetworkStats,
+    /// The size of the frames that were sent, at `from * nodes + to`.
+    sent_bytes: Vec<u64>,
 }
 
 /// The frames that wait for a node.
@@ -125,6 +128,7 @@ impl Network {
             connections: Vec::new(),
             made: 0,
             stats: NetworkStats::default(),
+            sent_bytes: vec![0; nodes * nodes],
         };
         let state = Mutex::new(state);
         let processes = std::iter::repeat_with(Mutex::default).take(nodes).collect();
@@ -180,12 +184,23 @@ impl Network {
         self.shared.state.lock().links.calm(&vec![true; self.shared.nodes]);
     }
 
-    /// Holds back all frames from `from` to `to` for `duration`.
-    pub fn clog(&self, from: NodeId, to: NodeId, duration: Duration) {
-        let until = self.shared.time.elapsed().saturating_add(nanos(duration));
+    /// Sets the bandwidth of the link from `from` to `to`, for frames and byte streams.
+    ///
+    /// The bandwidth is no fault: it replaces [`Knobs::rate`] for this link, and stays after
+    /// [`heal`](Self::heal) and [`calm`](Self::calm). A further call changes it for later frames.
+    pub fn throttle(&self, from: NodeId, to: NodeId, bandwidth: Bandwidth) {
         let from = self.index(from);
         let to = self.index(to);
-        self.shared.state.lock().links.clog(from, to, until);
+        self.shared.state.lock().links.throttle(from, to, bandwidth);
+    }
+
+    /// Holds back all frames from `from` to `to` for `duration`.
+    pub fn clog(&self, from: NodeId, to: NodeId, duration: Duration) {
+        let now = self.shared.time.elapsed();
+        let until = now.saturating_add(nanos(duration));
+        let from = self.index(from);
+        let to = self.index(to);
+        self.shared.state.lock().links.clog(now, from, to, until);
     }
 
     /// Breaks all connections between two nodes. Frames in transit between them are lost, and each
@@ -211,6 +226,13 @@ impl Network {
         self.shared.state.lock().stats
     }
 
+    /// Returns the size of all frames that `from` has sent to `to`, including the lost ones.
+    #[must_use]
+    pub fn sent_bytes(&self, from: NodeId, to: NodeId) -> u64 {
+        let link = self.index(from) * self.shared.nodes + self.index(to);
+        self.shared.state.lock().sent_bytes[link]
+    }
+
     fn index(&self, node: NodeId) -> usize {
         self.find(node).unwrap_or_else(|| panic!("this network has no node {node}"))
     }
@@ -224,6 +246,7 @@ impl Network {
         let mut state = self.shared.state.lock();
         state.stats.sent += 1;
         let bytes = frame.len() as u64;
+        state.sent_bytes[from * self.shared.nodes + to] += bytes;
         let fate = state.links.send(self.shared.time.elapsed(), from, to, || bytes);
         match fate {
             Fate::Arrives { at, again, damage, connection } => {

@@ -93,7 +93,8 @@ pub trait System: Sized + Sync + 'static {
         Badge::default()
     }
 
-    /// Returns the length of a message in bytes, which matters on links with a limited rate. The
+    /// Returns the length of a message in bytes, which matters on slow links: see
+    /// [`Knobs::rate`](crate::Knobs::rate) and [`World::throttle`](crate::World::throttle). The
     /// default is 64.
     fn bytes(&self, message: &MessageOf<Self::Core>) -> u64 {
         _ = message;

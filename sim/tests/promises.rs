@@ -10,7 +10,7 @@ use std::time::Duration;
 use quorate_core::NodeId;
 use quorate_sim::{Delay, FaultKind, Plan, PlanError, Ratio, Setting, Suite, ViolationKind, World};
 
-mod pulse;
+pub(crate) mod pulse;
 
 use pulse::{Flaw, Pulse, Pulses};
 

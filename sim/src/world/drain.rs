@@ -225,7 +225,15 @@ impl<S: System> World<S> {
 
     fn perform_output(&mut self, node: usize, output: OutputOf<S::Core>) -> Result<(), Broken> {
         match output {
-            Output::Send { to, message } => self.send(node, to, message),
+            Output::Send { to, message } => {
+                let Some(live) = &self.nodes.slots[node] else { return Ok(()) };
+                let verdict = self.laws.iter_mut().try_for_each(|law| {
+                    law.sent(live, to, &message).map_err(|why| Broken::law(law.name(), why))
+                });
+                // The trace must show the message that has broken a law.
+                self.send(node, to, message);
+                verdict?;
+            }
             Output::Persist { write, record } => {
                 self.note(Kind::Output, node, || TraceEvent::Persist {
                     write,

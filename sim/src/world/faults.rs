@@ -84,7 +84,9 @@ impl<S: System> World<S> {
                 self.sites[node].wipe();
             }
             FaultKind::Pause { node } => self.pause_node(self.at(*node)),
-            FaultKind::Clog { from, to } => self.links.clog(self.at(*from), self.at(*to), until),
+            FaultKind::Clog { from, to } => {
+                self.links.clog(self.now, self.at(*from), self.at(*to), until);
+            }
             FaultKind::Reset { from, to } => {
                 self.links.reset(self.now, self.at(*from), self.at(*to));
             }

@@ -6,6 +6,7 @@ use quorate_core::NodeId;
 
 use super::site::Event;
 use super::{Kind, World};
+use crate::bandwidth::Bandwidth;
 use crate::clock::Clock;
 use crate::disk::Disk;
 use crate::plan::{Fault, FaultKind, Knobs};
@@ -118,6 +119,22 @@ impl<S: System> World<S> {
         let target = self.at(to);
         self.links.cut(from, target);
         self.note(Kind::Fault, from, || TraceEvent::Note(format!("is not heard any more by {to}")));
+    }
+
+    /// Sets the bandwidth of the link from one node to another, in this direction only. Messages
+    /// have the size that [`System::bytes`] returns.
+    ///
+    /// The bandwidth is no fault: it replaces [`Knobs::rate`] for this link, and stays when the
+    /// world is healed. A further call changes it for later messages.
+    ///
+    /// # Panics
+    ///
+    /// If one of the nodes does not exist.
+    pub fn throttle(&mut self, from: NodeId, to: NodeId, bandwidth: Bandwidth) {
+        let from = self.at(from);
+        let target = self.at(to);
+        self.links.throttle(from, target, bandwidth);
+        self.note(Kind::Fault, from, || TraceEvent::Note(format!("has a slow link to {to}")));
     }
 
     /// Cuts all links of a node in both directions, until [`heal`](Self::heal).

@@ -38,7 +38,7 @@ pub(crate) struct Pulse {
 }
 
 #[derive(Clone, Debug)]
-pub(crate) struct Beat(u64);
+pub(crate) struct Beat(pub(crate) u64);
 
 impl Pulse {
     pub(crate) fn received(node: &Node<Pulses>) -> u64 {
