@@ -41,7 +41,7 @@ use thiserror::Error;
 use crate::TraceContext;
 
 pub use decoder::Decoder;
-pub(crate) use hello::Greeting;
+pub(crate) use hello::{Greeting, HELLO_BYTES};
 pub use hello::{Hello, HelloError};
 
 /// A frame in a byte stream.

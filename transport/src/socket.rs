@@ -26,13 +26,15 @@ use quorate_core::{Instant, NodeId, Runtime};
 
 use crate::alarm::within;
 use crate::driver::yield_now;
-use crate::frame::{Decoder, Frame, Greeting, Hello, HelloError};
+use crate::frame::{Decoder, Frame, Greeting, HELLO_BYTES, Hello, HelloError};
 
 pub(crate) use end::{End, report_begin};
 
 /// The settings of one side of a connection.
 pub(crate) struct Settings {
     pub(crate) greeting: Greeting,
+    /// The bytes that follow the greeting in the hello.
+    pub(crate) hello_rest: Bytes,
     /// The node that the peer must be, if it is known beforehand.
     pub(crate) peer: Option<NodeId>,
     pub(crate) handshake_timeout: Duration,
@@ -49,6 +51,8 @@ pub(crate) struct Socket {
     stream: Stream,
     /// With TLS, the verified certificate of the peer. A side that has dialed always gets one.
     pub(crate) certificate: Option<Bytes>,
+    /// The bytes that follow the greeting in the hello of the peer.
+    pub(crate) hello_rest: Bytes,
     /// The frames that the stream has not taken yet.
     pub(crate) out: BytesMut,
     decoder: Decoder,
@@ -120,14 +124,17 @@ pub(crate) async fn open<R: Runtime>(
         }
         // Only TLS needs the address.
         _ = dialed;
-        Frame::Hello(own.encode()).encode(&mut socket.out);
+        let hello = [own.encode(), settings.hello_rest.clone()].concat();
+        Frame::Hello(hello.into()).encode(&mut socket.out);
         let first = poll_fn(|cx| socket.poll_first_frame(cx, runtime.now())).await?;
         Ok::<_, End>((socket, first))
     };
     let opened = within(runtime, settings.handshake_timeout, handshakes).await;
     let (mut socket, first) = opened.ok_or(End::NoHello)??;
     let Frame::Hello(body) = first else { return Err(HelloError::NotHello.into()) };
-    let greeting = Greeting::decode(body)?;
+    let greeting = Greeting::decode(body.clone())?;
+    // A slice would keep the buffer of the decoder in memory.
+    socket.hello_rest = Bytes::copy_from_slice(&body[HELLO_BYTES..]);
     let Hello { node, cluster, .. } = greeting.hello;
     if cluster != own.hello.cluster {
         return Err(HelloError::Cluster { found: cluster, expected: own.hello.cluster }.into());
@@ -148,6 +155,7 @@ impl Socket {
         Self {
             stream,
             certificate: None,
+            hello_rest: Bytes::new(),
             out: BytesMut::new(),
             decoder: Decoder::new(HELLO_FRAME_BYTES_MAX),
             last_frame_bytes: 0,

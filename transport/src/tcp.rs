@@ -8,12 +8,16 @@
 //!   dialer: connect, exchange hellos, exchange frames; after a failure: wait, dial again
 //! ```
 //!
+//! With a [`Gate`], both nodes dial, and the application decides which connections are used.
+//!
 //! The time between dials has "decorrelated jitter". It is drawn between the shortest time and
 //! three times the last one, and starts again at the shortest after a stable connection.
 //!
 //! Source: Joshi, "Patterns of Distributed Systems" (2023), "Single-Socket Channel". Jitter:
 //! Brooker, "Exponential Backoff and Jitter" (2015).
 
+mod dial;
+mod gate;
 mod peer;
 mod session;
 mod stats;
@@ -22,7 +26,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -36,6 +40,7 @@ use thiserror::Error;
 use crate::queue::Queue;
 use peer::Peer;
 
+pub use gate::Gate;
 pub use stats::Stats;
 
 /// The configuration of the transport. Make it with [`Config::new`], and change single fields.
@@ -152,6 +157,27 @@ struct Shared {
     stats: Mutex<Stats>,
     /// The epoch of the last dial.
     epoch: AtomicU64,
+    gate: Option<Arc<dyn Gate>>,
+    /// The number of calls of [`Tcp::reconnect`].
+    round: AtomicU64,
+}
+
+impl Shared {
+    /// Returns the peer `node`. An unknown one is added without an address.
+    fn peer_or_insert(&self, node: NodeId) -> Arc<Peer> {
+        let mut peers = self.peers.write();
+        Arc::clone(peers.entry(node).or_insert_with(|| self.start_peer(node, String::new())))
+    }
+
+    /// Makes a peer, and starts its dials.
+    fn start_peer(&self, node: NodeId, address: String) -> Arc<Peer> {
+        let peer = Arc::new(Peer::new(node, address, &self.config));
+        if self.gate.is_some() || self.config.node < node {
+            // The receiver is gone if the sockets of this node are closed.
+            _ = self.to_dial.unbounded_send(Arc::clone(&peer));
+        }
+        peer
+    }
 }
 
 /// Starts to listen. Returns the transport, and a future that runs its sockets. Poll that future
@@ -164,7 +190,20 @@ struct Shared {
 /// [`BindError`] if the address is in use, or does not belong to this machine.
 #[cfg(feature = "tokio")]
 pub fn tcp(config: Config) -> Result<(Tcp, impl Future<Output = ()> + Send), BindError> {
-    Tcp::listen(crate::Tokio, config, mpsc::unbounded().0)
+    Tcp::listen(crate::Tokio, config, None, mpsc::unbounded().0)
+}
+
+/// Like `tcp`, on any runtime, and with a [`Gate`] that decides which connections are used.
+///
+/// # Errors
+///
+/// [`BindError`] if the address is in use, or does not belong to this machine.
+pub fn gated<R: Runtime>(
+    runtime: R,
+    config: Config,
+    gate: Arc<dyn Gate>,
+) -> Result<(Tcp, impl Future<Output = ()> + Send), BindError> {
+    Tcp::listen(runtime, config, Some(gate), mpsc::unbounded().0)
 }
 
 impl Tcp {
@@ -176,7 +215,7 @@ impl Tcp {
     /// [`BindError`] if the address is in use, or does not belong to this machine.
     pub fn start(runtime: impl Runtime, config: Config) -> Result<Self, BindError> {
         let (alive, ended) = mpsc::unbounded();
-        let (tcp, running) = Self::listen(runtime.clone(), config, alive)?;
+        let (tcp, running) = Self::listen(runtime.clone(), config, None, alive)?;
         runtime.spawn(select(ended.into_future(), running.boxed()).map(drop));
         Ok(tcp)
     }
@@ -184,6 +223,7 @@ impl Tcp {
     fn listen<R: Runtime>(
         runtime: R,
         config: Config,
+        gate: Option<Arc<dyn Gate>>,
         alive: UnboundedSender<()>,
     ) -> Result<(Self, impl Future<Output = ()> + Send), BindError> {
         let listen = config.listen;
@@ -197,6 +237,8 @@ impl Tcp {
             to_dial,
             stats: Mutex::default(),
             epoch: AtomicU64::new(config.epoch),
+            gate,
+            round: AtomicU64::new(0),
             config,
         });
         let tcp = Self { shared: Arc::clone(&shared), alive };
@@ -228,19 +270,23 @@ impl Tcp {
     /// Names are resolved at every attempt to connect. An address that is wrong, or has no port,
     /// therefore looks like a peer that is down. An open connection continues, and the next one
     /// goes to the new address. Several addresses, separated by commas, are tried in turn.
+    /// A peer with an empty address is not dialed.
     pub fn set_peer(&self, node: NodeId, address: impl ToString) {
-        let config = &self.shared.config;
         let address = address.to_string();
         let mut peers = self.shared.peers.write();
         if let Some(peer) = peers.get(&node) {
             peer.set_address(address);
-        } else if node != config.node {
-            let peer = Arc::new(Peer::new(node, address, config));
-            peers.insert(node, Arc::clone(&peer));
-            if config.node < node {
-                // The receiver is gone if the sockets of this node are closed.
-                _ = self.shared.to_dial.unbounded_send(peer);
-            }
+        } else if node != self.shared.config.node {
+            peers.insert(node, self.shared.start_peer(node, address));
+        }
+    }
+
+    /// Closes all connections, and makes them again. Frames that wait for a peer stay.
+    pub fn reconnect(&self) {
+        self.shared.round.fetch_add(1, Ordering::SeqCst);
+        let peers: Vec<Arc<Peer>> = self.shared.peers.read().values().cloned().collect();
+        for peer in peers {
+            peer.disconnect();
         }
     }
 

@@ -7,6 +7,8 @@ mod calls;
 mod conformance;
 mod courier;
 mod driver;
+#[cfg(feature = "tokio")]
+mod gate;
 mod kit;
 #[cfg(feature = "tokio")]
 #[path = "../../examples/kv/ports.rs"]

@@ -15,6 +15,8 @@
 //!     44      8  features         0
 //! ```
 //!
+//! Further bytes may follow: see `tcp/gate.rs`.
+//!
 //! Clients and servers of `rpc` have the node `u64::MAX`. Their `max_frame_bytes` is 17 KiB more
 //! than the longest body that they accept, which leaves room for any trace.
 
@@ -146,4 +148,4 @@ impl Greeting {
 }
 
 const MAGIC: &[u8] = b"QRT1";
-const HELLO_BYTES: usize = 52;
+pub(crate) const HELLO_BYTES: usize = 52;

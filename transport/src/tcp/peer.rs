@@ -11,9 +11,10 @@ use crate::queue::Queue;
 #[derive(Debug)]
 pub(super) struct Peer {
     pub(super) node: NodeId,
+    /// Empty if this node does not dial the peer.
     address: Mutex<String>,
-    /// Has an item if the address has changed. Closed when the peer is removed.
-    pub(super) moved: Queue<()>,
+    /// Has an item if the next dial must not wait. Closed when the peer is reredial.
+    pub(super) redial: Queue<()>,
     pub(super) outbox: Queue<Bytes>,
     /// The newest connection, which may have ended.
     active: Mutex<Option<ActiveConnection>>,
@@ -21,10 +22,33 @@ pub(super) struct Peer {
 
 #[derive(Debug)]
 struct ActiveConnection {
-    /// The epoch that the dialer sent.
-    epoch: u64,
+    origin: Origin,
     /// Ends the connection when it is dropped. Canceled once the connection has ended.
     end: oneshot::Sender<()>,
+}
+
+/// The facts that decide which of two connections with one peer stays.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Origin {
+    /// The start of the peer, if both nodes have gates.
+    pub(super) start: Option<u64>,
+    pub(super) dialer: NodeId,
+    /// The epoch that the dialer sent.
+    pub(super) epoch: u64,
+}
+
+impl Origin {
+    /// Returns whether a connection of this origin stays when one of `other` arrives.
+    fn outranks(self, other: Self) -> bool {
+        if self.start != other.start {
+            // `None < Some`: a peer without a gate never replaces one that has shown credentials.
+            self.start > other.start
+        } else if self.dialer == other.dialer {
+            self.epoch > other.epoch
+        } else {
+            self.dialer < other.dialer
+        }
+    }
 }
 
 impl Peer {
@@ -32,7 +56,7 @@ impl Peer {
         Self {
             node,
             address: Mutex::new(address),
-            moved: Queue::new(1, 0),
+            redial: Queue::new(1, 0),
             outbox: Queue::new(config.max_queued_frames, config.max_queued_bytes),
             active: Mutex::default(),
         }
@@ -46,26 +70,36 @@ impl Peer {
         let mut current = self.address.lock();
         if *current != address {
             *current = address;
-            _ = self.moved.try_push((), 0);
+            _ = self.redial.try_push((), 0);
         }
     }
 
-    /// Makes the connection of `epoch` the active one, and ends the previous one. Returns a future
-    /// that is ready once this connection is replaced itself, or `None` if the active one is newer.
-    pub(super) fn take_over(&self, epoch: u64) -> Option<oneshot::Receiver<()>> {
+    pub(super) fn is_connected(&self) -> bool {
+        self.active.lock().as_ref().is_some_and(|it| !it.end.is_canceled())
+    }
+
+    /// Makes a connection the active one, and ends the previous one. Returns a future that is ready
+    /// once this connection is replaced itself, or `None` if the active one stays.
+    pub(super) fn take_over(&self, origin: Origin) -> Option<oneshot::Receiver<()>> {
         let mut active = self.active.lock();
-        if active.as_ref().is_some_and(|it| !it.end.is_canceled() && epoch < it.epoch) {
+        if active.as_ref().is_some_and(|it| !it.end.is_canceled() && it.origin.outranks(origin)) {
             return None;
         }
         let (end, replaced) = oneshot::channel();
-        *active = Some(ActiveConnection { epoch, end });
+        *active = Some(ActiveConnection { origin, end });
         Some(replaced)
     }
 
     /// Ends the connection and the dials.
     pub(super) fn close(&self) {
         self.outbox.close();
-        self.moved.close();
+        self.redial.close();
+        self.disconnect();
+    }
+
+    /// Ends the connection, and dials again without a wait.
+    pub(super) fn disconnect(&self) {
+        _ = self.redial.try_push((), 0);
         let active = self.active.lock().take();
         // Dropping the sender wakes the connection, so it must happen without the lock.
         drop(active);

@@ -1,0 +1,189 @@
+//! How the connections of a node begin: dials, incoming connections, and the checks of hellos.
+
+use std::fmt::Display;
+use std::pin::pin;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use futures::stream::{FuturesUnordered, StreamExt as _};
+use futures::{FutureExt as _, TryFutureExt as _, select_biased};
+use quorate_core::{NodeId, Runtime};
+
+use super::gate::Extension;
+use super::peer::{Origin, Peer};
+use super::session::{SIDE, Session};
+use super::{Config, Shared};
+use crate::alarm::within;
+use crate::backoff::Backoff;
+use crate::frame::{Greeting, Hello, HelloError};
+use crate::socket::{self, End, Settings, Socket};
+
+impl Shared {
+    /// Dials `peer` whenever it has no connection, until the peer is removed.
+    pub(super) async fn keep_dialing(self: Arc<Self>, runtime: impl Runtime, peer: Arc<Peer>) {
+        // Nodes that were started together must not dial a peer in step.
+        let seed = self.config.seed ^ self.config.node.0.rotate_left(32) ^ peer.node.0;
+        let mut backoff = Backoff::new(self.config.min_backoff, self.config.max_backoff, seed);
+        loop {
+            if !peer.is_connected() && self.dial(&runtime, &peer).await >= STABLE_AFTER {
+                backoff.reset();
+            }
+            match within(&runtime, backoff.next_wait(), peer.redial.pop()).await {
+                Some(Some(())) => backoff.reset(),
+                Some(None) => return,
+                None => {}
+            }
+        }
+    }
+
+    /// Accepts connections and runs them. Never returns.
+    pub(super) async fn keep_accepting<R: Runtime>(&self, runtime: &R, listener: &R::Listener) {
+        let mut sessions = FuturesUnordered::new();
+        loop {
+            let mut next = pin!(socket::accept(runtime, listener, self.config.min_backoff).fuse());
+            let (stream, from) = loop {
+                select_biased! {
+                    () = sessions.select_next_some() => {}
+                    accepted = next => break accepted,
+                }
+            };
+            let refuse = move |end| self.count_end(&end, &from);
+            if sessions.len() < self.config.max_connections {
+                sessions.push(self.accept(runtime, stream).unwrap_or_else(refuse));
+            } else {
+                refuse(End::TooMany(self.config.max_connections));
+            }
+        }
+    }
+
+    /// Tries the addresses of a peer until it answers at one of them, and runs that connection.
+    /// Returns how long the connection has lasted, or 0 if there was none.
+    async fn dial(&self, runtime: &impl Runtime, peer: &Peer) -> Duration {
+        let addresses = peer.address();
+        if addresses.is_empty() {
+            return Duration::ZERO;
+        }
+        self.stats.lock().dials += 1;
+        for address in addresses.split(',') {
+            match self.dial_address(runtime, peer, address).await {
+                Ok(duration) => return duration,
+                Err(end) => self.count_end(&end, &peer.node),
+            }
+        }
+        Duration::ZERO
+    }
+
+    async fn dial_address(
+        &self,
+        runtime: &impl Runtime,
+        peer: &Peer,
+        address: &str,
+    ) -> Result<Duration, End> {
+        let round = self.round.load(Ordering::SeqCst);
+        let epoch = self.epoch.fetch_add(1, Ordering::Relaxed).saturating_add(1);
+        let opened = socket::dial(runtime, address, self.settings(epoch, Some(peer.node))).await;
+        let (socket, Greeting { hello, .. }) =
+            opened.inspect_err(|end| self.report_failed_dial(peer.node, address, end))?;
+        let start = self.admit(&socket, hello.node, true)?;
+        let origin = Origin { start, dialer: self.config.node, epoch };
+        let began = runtime.now();
+        Session::new(self, peer, socket, hello).run(runtime, origin, round).await?;
+        Ok(runtime.now().saturating_duration_since(began))
+    }
+
+    fn report_failed_dial(&self, peer: NodeId, address: &str, end: &End) {
+        let Some(gate) = &self.gate else { return };
+        if let End::Hello(HelloError::Node { found }) = end {
+            gate.dial_failed(peer, address, &format_args!("{found} listens at this address"));
+        } else {
+            gate.dial_failed(peer, address, end);
+        }
+    }
+
+    /// Runs an incoming connection until it ends. Fails if it is never established.
+    async fn accept<R: Runtime>(&self, runtime: &R, stream: R::Stream) -> Result<(), End> {
+        let round = self.round.load(Ordering::SeqCst);
+        let (socket, Greeting { hello, .. }) =
+            socket::open(runtime, stream, None, self.settings(0, None)).await?;
+        let start = self.admit(&socket, hello.node, false)?;
+        let peer = match start {
+            Some(_) => Some(self.peer_or_insert(hello.node)),
+            None => self.peers.read().get(&hello.node).cloned(),
+        };
+        let peer = peer.ok_or(HelloError::Node { found: hello.node })?;
+        let origin = Origin { start, dialer: hello.node, epoch: hello.epoch };
+        let ended = Session::new(self, &peer, socket, hello).run(runtime, origin, round).await;
+        self.forget_if_unused(&peer);
+        ended
+    }
+
+    /// Checks whether this node may use a connection with `node`. Returns the start of the peer if
+    /// both nodes have gates.
+    fn admit(&self, socket: &Socket, node: NodeId, is_dialed: bool) -> Result<Option<u64>, End> {
+        let own = self.config.node;
+        let extension =
+            Extension::decode(socket.hello_rest.clone()).filter(|_| self.gate.is_some());
+        let is_misdirected = !is_dialed && extension.as_ref().is_some_and(|it| it.acceptor != own);
+        if node == own || is_misdirected {
+            return Err(HelloError::Node { found: node }.into());
+        }
+        #[cfg(feature = "tls")]
+        if self.config.tls.is_some() && !is_dialed {
+            let address = self.peers.read().get(&node).map(|peer| peer.address());
+            let address = address.ok_or(HelloError::Node { found: node })?;
+            crate::tls::check_host(socket.certificate.as_deref(), &address)?;
+        }
+        let start = extension.as_ref().map(|it| it.start);
+        let credentials = extension.map(|it| it.credentials);
+        let is_admitted =
+            self.gate.as_ref().is_none_or(|gate| gate.admits(node, credentials, is_dialed));
+        // Without gates on both sides, only the lower id dials.
+        let is_right_dialer = start.is_some() || is_dialed == (own < node);
+        if is_admitted && is_right_dialer {
+            Ok(start)
+        } else {
+            Err(HelloError::Node { found: node }.into())
+        }
+    }
+
+    /// Removes a peer that is only known from its connection, which has ended.
+    fn forget_if_unused(&self, peer: &Arc<Peer>) {
+        let mut peers = self.peers.write();
+        let is_listed = peers.get(&peer.node).is_some_and(|it| Arc::ptr_eq(it, peer));
+        if is_listed && peer.address().is_empty() && !peer.is_connected() {
+            peers.remove(&peer.node);
+            drop(peers);
+            peer.close();
+        }
+    }
+
+    /// Counts and reports the end of a connection.
+    pub(super) fn count_end(&self, end: &End, peer: &dyn Display) {
+        end.report(SIDE, peer);
+        let mut stats = self.stats.lock();
+        stats.bad_frames += u64::from(end.is_bad_frame());
+        stats.refused += u64::from(end.is_refusal());
+    }
+
+    /// Returns the settings for a dial to `peer`, or for an incoming connection.
+    fn settings(&self, epoch: u64, peer: Option<NodeId>) -> Settings {
+        let Config { node, cluster, max_frame_bytes, epoch: start, .. } = self.config;
+        let extension = self.gate.as_ref().map(|gate| {
+            let acceptor = peer.unwrap_or(node);
+            Extension { start, acceptor, credentials: gate.credentials() }.encode()
+        });
+        Settings {
+            greeting: Hello { node, cluster, epoch, max_frame_bytes }.with_limits(0, 0),
+            hello_rest: extension.unwrap_or_default(),
+            peer,
+            handshake_timeout: self.config.handshake_timeout,
+            ping_interval: self.config.ping_interval,
+            #[cfg(feature = "tls")]
+            tls: self.config.tls.clone(),
+        }
+    }
+}
+
+/// A connection that lasts this long resets the time between dials.
+const STABLE_AFTER: Duration = Duration::from_secs(1);
