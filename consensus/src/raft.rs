@@ -39,6 +39,7 @@ mod beat;
 mod commit;
 mod config;
 mod disk;
+mod doubt;
 mod election;
 mod log;
 mod members;
@@ -65,6 +66,7 @@ use quorate_core::{FetchId, Instant, NodeId, Outputs, Protocol, SplitMix64, Writ
 
 use crate::{Index, LogId, Term};
 use disk::Disk;
+use doubt::Doubt;
 use election::Timeouts;
 use log::Log;
 use members::Memberships;
@@ -153,6 +155,7 @@ pub struct Raft {
     received: Index,
     /// If this node lost entries: the index that its log must reach before it votes again.
     refill_to: Option<Index>,
+    doubt: Option<Doubt>,
     /// When this node campaigns, unless a leader contacts it first.
     election_at: Instant,
     election_timeouts: Timeouts,
@@ -375,6 +378,8 @@ impl Protocol for Raft {
         let is_later = self.hard_state.term < term;
         if from == self.config.id || (is_later && self.is_outsider(from, &body)) {
             self.stats.ignored_strangers += 1;
+        } else if self.doubt == Some(Doubt::Asking) {
+            self.stats.ignored_stale += 1;
         } else if self.config.max_outputs <= self.outputs.len() {
             self.stats.dropped_over_limit += 1;
         } else if term < self.hard_state.term {
@@ -404,6 +409,7 @@ impl Protocol for Raft {
         }
         self.count_own_vote(write);
         self.commit();
+        self.check_floor();
         self.end_quarantine();
         self.log.evict(self.config.cached_bytes);
     }

@@ -144,8 +144,10 @@ impl Raft {
     /// Returns whether `body` belongs to a campaign in which this node takes no part.
     pub(super) fn ignores_campaign(&self, from: NodeId, body: &Body) -> bool {
         match body {
-            Body::VoteRequest { kind, .. } => self.ignores(from, *kind),
-            Body::Prepare if self.ignores(from, VoteKind::Vote) => true,
+            Body::VoteRequest { last, kind } => {
+                self.is_below_floor(*last) || self.ignores(from, *kind)
+            }
+            Body::Prepare if self.doubt.is_some() || self.ignores(from, VoteKind::Vote) => true,
             Body::Prepare | Body::Promise { .. } | Body::Pull { .. } | Body::Pulled { .. } => {
                 !self.config.paxos_elections
             }

@@ -282,7 +282,7 @@ impl Raft {
         let replaced = self.memberships.replaced(self.commit_index);
         let mut memberships = replaced.into_iter().chain([self.memberships.current()]);
         let id = self.config.id;
-        let is_able = !self.hard_state.is_log_lost && self.can_write();
+        let is_able = !self.may_lack_entries() && self.can_write();
         is_able && memberships.any(|it| it.may_lead(id))
     }
 

@@ -228,7 +228,7 @@ impl Raft {
     /// Returns whether this node may promise, or send entries to a candidate. An entry of the
     /// current term shows that the election is over.
     fn may_help_candidate(&self) -> bool {
-        !self.hard_state.is_log_lost && self.log.last().term < self.hard_state.term
+        !self.may_lack_entries() && self.log.last().term < self.hard_state.term
     }
 
     /// Writes `entries` if the log has `previous`. Returns the last entry that may now be in both

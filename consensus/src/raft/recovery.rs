@@ -21,7 +21,7 @@ impl Raft {
     /// that the leader believes to be durable here.
     pub(super) fn report_loss(&mut self, leader: NodeId, believed: Index) {
         let is_wrong = self.log.last_index() < believed;
-        if self.hard_state.is_log_lost && (self.refill_to.is_none() || is_wrong) {
+        if self.may_lack_entries() && (self.refill_to.is_none() || is_wrong) {
             let from = self.log.durable_index().next();
             self.send(leader, Body::LogLost { from });
         }
@@ -36,7 +36,7 @@ impl Raft {
     }
 
     pub(super) fn handle_refill(&mut self, from: NodeId, to: Index) {
-        if self.leader == Some(from) && self.hard_state.is_log_lost {
+        if self.leader == Some(from) && self.may_lack_entries() {
             self.refill_to.get_or_insert(to);
             self.end_quarantine();
         } else {
@@ -46,11 +46,12 @@ impl Raft {
 
     /// Allows this node to vote again if all entries that it had acknowledged are restored.
     pub(super) fn end_quarantine(&mut self) {
-        let Some(to) = self.refill_to else { return };
+        let Some(to) = self.refill_to.filter(|_| self.may_lack_entries()) else { return };
         let is_back = to <= self.log.durable_index() && to <= self.received;
         let term = self.hard_state.term;
         if is_back && self.log.term_at(self.commit_index) == Some(term) {
             self.refill_to = None;
+            self.doubt = None;
             self.set_hard_state(HardState { is_log_lost: false, ..self.hard_state });
             self.outputs.event(Event::LogRefilled);
         }

@@ -119,22 +119,7 @@ impl Raft {
         seed: u64,
         now: Instant,
     ) -> Result<Self, ConfigError> {
-        config.check()?;
-        if !membership.is_empty() {
-            membership.electorate()?;
-            config.check_zones(&membership).map_err(ConfigError::Zones)?;
-            if !membership.contains(config.id) {
-                return Err(ConfigError::NotAMember { id: config.id });
-            }
-        }
-        let fold = Fold::new(Arc::new(membership));
-        let meta = fold.snapshot.clone();
-        let mut raft = Self::start(config, fold, seed, now);
-        if !meta.membership.is_empty() {
-            // This is the first record, so a founder with any record knows the founding members.
-            let data = Bytes::new();
-            raft.outputs.persist(Record::SnapshotChunk { meta, offset: 0, data, last: true });
-        }
+        let mut raft = Self::found(config, membership, seed, now)?;
         raft.begin();
         Ok(raft)
     }
@@ -156,7 +141,8 @@ impl Raft {
         seed: u64,
         now: Instant,
     ) -> Result<Self, ConfigError> {
-        let mut raft = Self::new(config, membership, seed, now)?;
+        // The first hard state reports the loss. After a crash, an earlier one would allow votes.
+        let mut raft = Self::found(config, membership, seed, now)?;
         let vote = Some(raft.config.id);
         // Peers must not take answers to an earlier run for answers to this one.
         let incarnation = raft.random.next_u64() >> 1;
@@ -220,6 +206,32 @@ impl Raft {
         Ok(raft)
     }
 
+    /// Makes a node without a hard state, and persists its first members.
+    fn found(
+        config: Config,
+        membership: Membership,
+        seed: u64,
+        now: Instant,
+    ) -> Result<Self, ConfigError> {
+        config.check()?;
+        if !membership.is_empty() {
+            membership.electorate()?;
+            config.check_zones(&membership).map_err(ConfigError::Zones)?;
+            if !membership.contains(config.id) {
+                return Err(ConfigError::NotAMember { id: config.id });
+            }
+        }
+        let fold = Fold::new(Arc::new(membership));
+        let meta = fold.snapshot.clone();
+        let mut raft = Self::start(config, fold, seed, now);
+        if !meta.membership.is_empty() {
+            // This is the first record, so a founder with any record knows the founding members.
+            let data = Bytes::new();
+            raft.outputs.persist(Record::SnapshotChunk { meta, offset: 0, data, last: true });
+        }
+        Ok(raft)
+    }
+
     fn start(config: Config, fold: Fold, seed: u64, now: Instant) -> Self {
         let Fold { hard_state, log, memberships, snapshot, unfinished, entry_bytes, .. } = fold;
         let commit_index = snapshot.last.index;
@@ -239,6 +251,7 @@ impl Raft {
             last_contact: None,
             received: Index::ZERO,
             refill_to: None,
+            doubt: None,
             election_at: now,
             election_timeouts,
             memberships,

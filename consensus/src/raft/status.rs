@@ -51,6 +51,8 @@ pub struct Status {
     /// Whether the node lost entries that it had acknowledged. It does not vote until they are
     /// restored.
     pub is_log_lost: bool,
+    /// Whether the node may have lost its last records. See [`Raft::doubt`].
+    pub is_in_doubt: bool,
     /// The number of zones that a commit needs while this node leads. See [`Raft::set_zones`].
     pub min_zones: usize,
 }
@@ -128,6 +130,7 @@ impl Raft {
             start_index: self.log.start().index,
             snapshot_index: self.snapshots.newest.last.index,
             is_log_lost: self.hard_state.is_log_lost,
+            is_in_doubt: self.doubt.is_some(),
             min_zones: self.config.min_zones,
         }
     }
