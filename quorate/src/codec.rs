@@ -1,129 +1,82 @@
 //! Users' values as bytes: MessagePack with the names of the fields.
+//!
+//! Serde does not promise that a value reads back from a format. So a writer decodes what it has
+//! encoded, compares the [`fingerprint`]s, and takes the first [`Form`] that passes.
+//!
+//! ```text
+//! stored value = [0xc1, form] MessagePack
+//! ```
+//!
+//! The prefix is optional, and the first release cannot read it. A value has it if its form needs
+//! it, or if serde may skip a part of it unnoticed: readers then look for lost parts.
 
-use std::cell::Cell;
-use std::io::Write;
+#![cfg_attr(not(test), expect(unused_imports, reason = "the callers follow"))]
 
-use bytes::Bytes;
-use rmp_serde::config::BytesMode;
-use rmp_serde::{Deserializer, Serializer};
-use serde::de::{DeserializeOwned, IgnoredAny};
-use serde::{Deserialize as _, Serialize};
-use thiserror::Error;
+mod byte;
+mod check;
+mod compound;
+mod decode;
+mod digest;
+mod empty;
+mod encode;
+mod encoder;
+mod error;
+mod form;
+mod loss;
+mod outline;
+mod output;
+mod parts;
+mod reader;
+mod strict;
+#[cfg(test)]
+mod tests;
 
-use crate::strict::{Seen, Strict};
+use serde::Serialize;
 
-/// Why a value cannot be read.
-#[derive(Debug, Error)]
-pub(crate) enum DecodeError {
-    #[error(transparent)]
-    Invalid(#[from] rmp_serde::decode::Error),
-    /// Serde would ignore this field, and the value would lose it when it is written again.
-    #[error("the field `{0}` is unknown")]
-    UnknownField(String),
-    #[error("the value is followed by other bytes")]
-    Rest,
+pub(crate) use self::decode::{decode_answer, decode_command, decode_state, try_command};
+pub(crate) use self::encode::{encode_answer, encode_command, encode_state};
+use self::encoder::Limits;
+pub(crate) use self::error::{DecodeError, EncodeError};
+pub(crate) use self::form::{Form, Prefixes};
+
+/// Returns a hash of the calls that `value` makes to a serializer, which is equal on all platforms.
+///
+/// The order of maps and sequences does not count, and `Some(None)` counts as `None`. Returns
+/// `None` if the value cannot be serialized, or if two fingerprints of it differ.
+pub(crate) fn fingerprint<T: Serialize>(value: &T) -> Option<u64> {
+    let first = encoder::hash(value, UNLIMITED, None).ok()?;
+    let second = encoder::hash(value, UNLIMITED, None).ok()?;
+    (first == second).then_some(first)
 }
 
-thread_local! {
-    /// Values are encoded here first, because their length is unknown.
-    static BUFFER: Cell<Vec<u8>> = const { Cell::new(Vec::new()) };
-}
-
-/// Encodes a command or an answer.
-pub(crate) fn encode<T: Serialize>(value: &T) -> Result<Bytes, rmp_serde::encode::Error> {
-    let mut buffer = BUFFER.take();
-    buffer.clear();
+/// Encodes a value without a check.
+pub(crate) fn encode<T: Serialize>(value: &T) -> Result<bytes::Bytes, rmp_serde::encode::Error> {
+    let mut buffer = Vec::new();
     encode_to(value, &mut buffer)?;
-    let encoded = Bytes::copy_from_slice(&buffer);
-    if buffer.capacity() <= BUFFER_MAX {
-        BUFFER.set(buffer);
-    }
-    Ok(encoded)
+    Ok(buffer.into())
 }
 
-/// Encodes `value`. Bytes take one byte each, also in a `Vec<u8>`.
+/// Encodes a value without a check.
 pub(crate) fn encode_to<T: Serialize>(
     value: &T,
-    to: impl Write,
+    to: impl std::io::Write,
 ) -> Result<(), rmp_serde::encode::Error> {
-    let serializer = Serializer::new(to).with_struct_map();
-    value.serialize(&mut serializer.with_bytes(BytesMode::ForceIterables))
+    let serializer = rmp_serde::Serializer::new(to).with_struct_map();
+    value.serialize(&mut serializer.with_bytes(rmp_serde::config::BytesMode::ForceIterables))
 }
 
-/// Decodes a whole value. Every field must be known.
-pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, DecodeError> {
-    let mut deserializer = Deserializer::from_read_ref(bytes);
-    let seen = Seen::default();
-    let value = T::deserialize(Strict::new(&mut deserializer, &seen))?;
-    if let Some(field) = seen.ignored() {
-        return Err(DecodeError::UnknownField(field.to_owned()));
-    }
-    // At the end of the bytes, there is no marker of a further value.
-    match IgnoredAny::deserialize(&mut deserializer) {
-        Err(rmp_serde::decode::Error::InvalidMarkerRead(_)) => Ok(value),
-        _ => Err(DecodeError::Rest),
-    }
+/// Decodes a value without a migration.
+pub(crate) fn decode<T: serde::de::DeserializeOwned>(bytes: &[u8]) -> Result<T, DecodeError> {
+    let reading = reader::Reader::default().read(bytes)?;
+    let Some(position) = reading.ignored_field() else { return Ok(reading.value) };
+    Err(reader::error_at(&(), bytes, position, error::Cause::UnknownField))
 }
 
-/// Longer buffers are freed.
-const BUFFER_MAX: usize = 64 << 10;
+/// The stack of the threads that call this module, except for [`encode_command`].
+pub(crate) const STACK_BYTES: usize = 256 << 20;
 
-#[cfg(test)]
-mod tests {
-    use std::collections::BTreeMap;
+/// For values that exist already, and only must not overflow the stack.
+const UNLIMITED: Limits = Limits { max_levels: usize::MAX, max_stack_bytes: STACK_BYTES / 4 * 3 };
 
-    use serde::Deserialize;
-
-    use super::*;
-
-    #[derive(Debug, Default, Deserialize, PartialEq, Serialize)]
-    struct Old {
-        name: String,
-        data: Vec<u8>,
-        #[serde(default)]
-        places: BTreeMap<(u8, u8), Kind>,
-    }
-
-    #[derive(Debug, Deserialize, PartialEq, Serialize)]
-    enum Kind {
-        Empty,
-        Full { of: u8 },
-    }
-
-    #[derive(Debug, Default, Deserialize, Serialize)]
-    struct New {
-        data: Vec<u8>,
-        name: String,
-        #[serde(default)]
-        color: Option<String>,
-    }
-
-    #[test]
-    fn values_are_read_back_and_bytes_are_short() {
-        let places = BTreeMap::from([((1, 2), Kind::Empty), ((3, 4), Kind::Full { of: 5 })]);
-        let old = Old { name: "a".into(), data: vec![200; 1000], places };
-        let bytes = encode(&old).expect("it can be encoded");
-        assert!(bytes.len() < 1100, "{}", bytes.len());
-        assert_eq!(decode::<Old>(&bytes).expect("it is whole"), old);
-    }
-
-    #[test]
-    fn a_new_field_reads_old_data_and_is_not_ignored_by_old_programs() {
-        let old = encode(&Old { name: "a".into(), ..Old::default() }).expect("it can be encoded");
-        let read = decode::<New>(&old);
-        assert!(matches!(&read, Err(DecodeError::UnknownField(it)) if it == "places"), "{read:?}");
-        let new = encode(&New::default()).expect("it can be encoded");
-        let read = decode::<Old>(&new);
-        assert!(matches!(&read, Err(DecodeError::UnknownField(it)) if it == "color"), "{read:?}");
-    }
-
-    #[test]
-    fn a_part_of_a_value_and_a_value_with_a_rest_are_refused() {
-        let mut bytes = encode(&Old::default()).expect("it can be encoded").to_vec();
-        for end in 0..bytes.len() {
-            assert!(decode::<Old>(&bytes[..end]).is_err(), "{end}");
-        }
-        bytes.push(0);
-        assert!(matches!(decode::<Old>(&bytes), Err(DecodeError::Rest)));
-    }
-}
+/// The first release cannot read so many nested collections.
+const RELEASED_LEVELS: usize = 1024;

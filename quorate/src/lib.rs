@@ -19,7 +19,6 @@ pub mod simulated;
 mod start;
 mod state;
 mod status;
-mod strict;
 
 pub use config::Config;
 pub use deterministic::assert_deterministic;

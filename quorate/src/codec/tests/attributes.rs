@@ -1,0 +1,296 @@
+//! Every attribute of serde with the usual types, as a command, an answer and a state.
+
+#![expect(clippy::disallowed_types, reason = "users have them")]
+
+use std::collections::{BTreeMap, BinaryHeap, HashMap, HashSet};
+use std::net::IpAddr;
+
+use chrono::{DateTime, NaiveDate, Utc};
+use serde_json::json;
+use uuid::Uuid;
+
+use super::*;
+
+values! {
+    #[serde(rename_all = "camelCase", deny_unknown_fields, rename = "Renamed")]
+    #[serde(bound = "T: Value")]
+    struct Fields<T> {
+        #[serde(rename = "first", alias = "former")]
+        renamed_field: T,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        optional_field: Option<Box<Transparent<T>>>,
+        #[serde(skip)]
+        skipped: u8,
+        #[serde(with = "in_list")]
+        custom: T,
+        external: Vec<External<T>>,
+        converted: Converted<T>,
+    }
+
+    #[serde(transparent)]
+    struct Transparent<T>(T);
+
+    #[serde(from = "(T,)", into = "(T,)", bound = "T: Value")]
+    struct Converted<T>(T);
+
+    #[serde(rename_all = "kebab-case", rename_all_fields = "UPPERCASE")]
+    enum External<T> {
+        Newtype(T),
+        Tuple(T, u8),
+        Struct { payload: T },
+        #[serde(other)]
+        Unit,
+    }
+
+    #[serde(tag = "t", content = "c")]
+    enum Adjacent<T> {
+        Struct { payload: T },
+    }
+
+    #[serde(tag = "type")]
+    enum Internal<T> {
+        Struct { payload: T },
+    }
+
+    #[serde(untagged)]
+    enum Untagged<T> {
+        Struct { payload: T },
+    }
+
+    struct Flattened<T> {
+        id: u8,
+        #[serde(flatten)]
+        inner: Inner<T>,
+    }
+
+    struct Inner<T> {
+        payload: T,
+    }
+
+    /// The attributes that send a value through serde's buffer.
+    struct Buffered<T> {
+        internal: Internal<T>,
+        untagged: Untagged<T>,
+        flattened: Flattened<T>,
+    }
+
+    /// Types that read back from every form, in one value, because each row takes time to compile.
+    struct Easy {
+        time: DateTime<Utc>,
+        date: NaiveDate,
+        json: serde_json::Value,
+        map: HashMap<(u8, String), i64>,
+        set: HashSet<u32>,
+        bytes: Bytes,
+        scalars: (bool, char, f32, f64, i8, u64, [u8; 2]),
+    }
+}
+
+impl<T> From<(T,)> for Converted<T> {
+    fn from((value,): (T,)) -> Self {
+        Self(value)
+    }
+}
+
+impl<T> From<Converted<T>> for (T,) {
+    fn from(value: Converted<T>) -> Self {
+        (value.0,)
+    }
+}
+
+mod in_list {
+    use serde::{Deserializer, Serializer};
+
+    use super::*;
+
+    pub(super) fn serialize<T: Value, S: Serializer>(value: &T, to: S) -> Result<S::Ok, S::Error> {
+        [value].serialize(to)
+    }
+
+    pub(super) fn deserialize<'de, T: Value, D: Deserializer<'de>>(from: D) -> Result<T, D::Error> {
+        <[T; 1]>::deserialize(from).map(|[value]| value)
+    }
+}
+
+fn unbuffered<T: Value>(value: &T) -> (Fields<T>, Adjacent<T>) {
+    let copy = || value.clone();
+    let fields = Fields {
+        renamed_field: copy(),
+        optional_field: Some(Box::new(Transparent(copy()))),
+        skipped: 0,
+        custom: copy(),
+        external: vec![
+            External::Newtype(copy()),
+            External::Tuple(copy(), 1),
+            External::Struct { payload: copy() },
+            External::Unit,
+        ],
+        converted: Converted(copy()),
+    };
+    (fields, Adjacent::Struct { payload: copy() })
+}
+
+fn buffered<T: Value>(value: &T) -> Buffered<T> {
+    Buffered {
+        internal: Internal::Struct { payload: value.clone() },
+        untagged: Untagged::Struct { payload: value.clone() },
+        flattened: Flattened { id: 1, inner: Inner { payload: value.clone() } },
+    }
+}
+
+fn easy() -> Easy {
+    let time = DateTime::from_timestamp(1_700_000_000, 123_456_789).unwrap();
+    Easy {
+        time,
+        date: time.date_naive(),
+        json: json!({"a": [1, -2, 0.5, null, "x"], "b": {"c": true, "d": u64::MAX}, "e": null}),
+        map: (0..20).map(|it| ((it, format!("k{it}")), -i64::from(it))).collect(),
+        set: (0..300).collect(),
+        bytes: Bytes::from_static(b"abc"),
+        scalars: (true, 'x', 0.1, -0.0, -100, 7, [1, 200]),
+    }
+}
+
+/// What a value needs to be stored.
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Needs {
+    /// It has the bytes of the first release.
+    Nothing,
+    /// The first release reads it, but has written it in another way.
+    Arrays,
+    Prefix,
+}
+
+#[track_caller]
+fn assert_stored<T: Value>(value: &T, needs: Needs) {
+    for prefixes in [Forbidden, Allowed] {
+        let command = encode_command(value, prefixes);
+        let state = snapshot(value, prefixes);
+        if needs == Needs::Prefix && prefixes == Forbidden {
+            assert!(command.is_err() && state.is_err());
+            continue;
+        }
+        let (command, state) = (command.unwrap(), state.unwrap());
+        assert_eq!(&decode_command::<T>(&command, no_migration).unwrap(), value);
+        assert_eq!(&decode_state::<T>(&state, no_migration).unwrap(), value);
+        try_command::<T>(&command, no_migration).unwrap();
+        if prefixes == Forbidden {
+            assert_eq!(command == released_bytes(value), needs == Needs::Nothing);
+            assert_eq!(&rmp_serde::from_slice::<T>(&command).unwrap(), value);
+            assert_eq!(&rmp_serde::from_slice::<T>(&state).unwrap(), value);
+        }
+    }
+    let answer = encode_answer(value).unwrap();
+    assert_eq!(answer.len(), released_bytes(value).len());
+    let expected = (needs == Needs::Nothing).then_some(value);
+    assert_eq!(decode_answer::<T>(&answer).as_ref(), expected);
+    // An answer that the first release has stored is never handed out as another value.
+    assert_eq!(decode_answer::<T>(&released_bytes(value)).as_ref(), expected);
+}
+
+const ID: Uuid = Uuid::from_u128(0x0123_4567_89ab_cdef_0123_4567_89ab_cdef);
+
+fn address() -> IpAddr {
+    IpAddr::from([192, 0, 2, 1])
+}
+
+#[test]
+fn usual_types_keep_their_released_bytes_outside_of_serdes_buffer() {
+    let all = (easy(), vec![200_u8; 40], address(), ID, u128::MAX, i128::MIN);
+    assert_stored(&unbuffered(&all), Needs::Nothing);
+}
+
+#[test]
+fn usual_types_read_back_from_serdes_buffer() {
+    assert_stored(&buffered(&(easy(), ID)), Needs::Nothing);
+    assert_stored(&buffered(&(vec![200_u8; 40], ID)), Needs::Arrays);
+    assert_stored(&buffered(&(address(), vec![1_u8], ID, easy())), Needs::Prefix);
+}
+
+#[test]
+fn an_untagged_enum_keeps_bytes_apart_from_text() {
+    values! {
+        #[serde(untagged)]
+        enum TextOr<T> {
+            Text(String),
+            Bytes(T),
+        }
+    }
+    assert_stored(&TextOr::<Vec<u8>>::Text("abc".into()), Needs::Nothing);
+    assert_stored(&TextOr::Bytes(b"abc".to_vec()), Needs::Arrays);
+    assert_stored(&TextOr::Bytes(Bytes::from("abc")), Needs::Prefix);
+}
+
+#[test]
+fn a_struct_with_a_tag_is_stored_with_a_prefix() {
+    values! {
+        #[serde(tag = "type")]
+        struct Tagged {
+            id: u8,
+        }
+    }
+    assert!(encode_command(&Tagged { id: 1 }, Forbidden).is_err());
+    let bytes = encode_command(&Tagged { id: 1 }, Allowed).unwrap();
+    assert_eq!(decode_command(&bytes, no_migration).ok(), Some(Tagged { id: 1 }));
+}
+
+#[test]
+fn only_values_in_serdes_buffer_get_a_prefix() {
+    let plain = Inner { payload: 1_u8 };
+    assert_eq!(encode_command(&plain, Allowed).unwrap(), released_bytes(&plain));
+    let tagged = Internal::Struct { payload: 1_u8 };
+    let expected = [&[0xc1, 0], &released_bytes(&tagged)[..]].concat();
+    assert_eq!(encode_command(&tagged, Allowed).unwrap(), expected);
+    assert_eq!(snapshot(&tagged, Allowed).unwrap(), expected);
+}
+
+#[test]
+fn a_wide_integer_in_serdes_buffer_is_refused_by_its_name() {
+    let value = Flattened { id: 1, inner: Inner { payload: 7_u128 } };
+    for error in [encode_command(&value, Allowed), snapshot(&value, Allowed)] {
+        let error = error.unwrap_err().to_string();
+        assert!(error.contains("`payload`") && error.contains("128-bit"), "{error}");
+    }
+}
+
+#[test]
+fn an_address_in_serdes_buffer_is_refused_by_its_name_until_all_nodes_are_upgraded() {
+    let value = Inner { payload: Internal::Struct { payload: address() } };
+    let error = encode_command(&value, Forbidden).unwrap_err().to_string();
+    assert!(error.contains("`payload.payload`") && error.contains("upgrade"), "{error}");
+}
+
+#[test]
+fn harmless_changes_are_accepted() {
+    #[derive(Debug, Deserialize, Serialize)]
+    struct State {
+        #[serde(skip)]
+        cache: u8,
+        nested: Option<Option<u8>>,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        omitted: Option<Option<u8>>,
+        unit: Option<()>,
+        heap: BinaryHeap<u8>,
+        nan: (f32, f64),
+        #[serde(flatten)]
+        rest: BTreeMap<String, f64>,
+    }
+    let state = || State {
+        cache: 1,
+        nested: Some(None),
+        omitted: Some(None),
+        unit: Some(()),
+        heap: (0..50).collect(),
+        nan: (f32::NAN, -f64::NAN),
+        rest: (0..20).map(|it| (format!("k{it}"), f64::NAN)).collect(),
+    };
+    for prefixes in [Forbidden, Allowed] {
+        let mut out = BytesMut::new();
+        encode_state(state(), Form::default(), prefixes, &mut out).unwrap();
+        assert!(out.ends_with(&released_bytes(&state())));
+        let read: State = decode_state(&out, no_migration).unwrap();
+        assert!(read.cache == 0 && read.nested.is_none() && read.nan.1.is_nan(), "{read:?}");
+        assert_eq!(encode_command(&state(), prefixes).unwrap(), out);
+        try_command::<State>(&out, no_migration).unwrap();
+    }
+}
