@@ -24,9 +24,9 @@ use crate::{Certainty, WriteId};
 ///
 /// # Errors
 ///
-/// After [`StorageError::Failed`], the storage accepts no more records. Only a sync fails with
-/// [`StorageError::Full`]. The appended records then stay in memory, and the next sync tries to
-/// write them again.
+/// After [`StorageError::Failed`], the storage accepts no more records. Only `sync` and
+/// `save_mark` fail with [`StorageError::Full`]. The appended records then stay in memory, and the
+/// next sync tries to write them again.
 #[expect(clippy::missing_errors_doc, reason = "one contract for all methods, above")]
 pub trait Storage<R>: Send + Sync {
     /// A request to read stored data; [`Infallible`] if the core reads none.
@@ -64,6 +64,29 @@ pub trait Storage<R>: Send + Sync {
     /// Drops the records before `before`, which is a durable write of this run. A later replay may
     /// still return some of them, because a storage may free space only in whole files.
     fn compact(&self, before: WriteId) -> impl Future<Output = Result<(), StorageError>> + Send;
+
+    /// Returns whether synced records may be missing: in this run or an earlier one, the storage
+    /// has cut a corrupted tail that it could not tell from an interrupted write.
+    ///
+    /// The node may then have forgotten what it has promised to others. It must learn this from its
+    /// peers, and then call [`end_doubt`](Self::end_doubt). The default is `false`.
+    fn is_in_doubt(&self) -> bool {
+        false
+    }
+
+    /// Ends the doubt, after the missing records have been replaced durably. Does not block. The
+    /// end is durable with the next [`save_mark`](Self::save_mark) at the latest.
+    fn end_doubt(&self) {}
+
+    /// Stores the number of synced records apart from the records, so that a later start notices
+    /// their loss. The default does nothing.
+    ///
+    /// Call it about once a second and before a stop, concurrently with all other methods. It does
+    /// no I/O if nothing has changed, and no write waits for it. After [`StorageError::Full`], the
+    /// former mark stays valid, and the caller can continue.
+    fn save_mark(&self) -> impl Future<Output = Result<(), StorageError>> + Send {
+        std::future::ready(Ok(()))
+    }
 }
 
 /// The storage of a core that writes nothing, and so has [`Infallible`] as its record type.

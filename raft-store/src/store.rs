@@ -18,11 +18,12 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
+use futures::FutureExt as _;
 use parking_lot::Mutex;
 use quorate_consensus::raft::{self, Answer, Query, Raft, Record};
 use quorate_consensus::{Entry, Index, LogId};
 use quorate_core::{Disk, Instant, Storage, StorageError, WriteId};
-use quorate_wal::{Ack, Batch, Directory, OpenError, RecordStore, Recovered, WriteError};
+use quorate_wal::{Ack, Batch, Directory, IoThread, OpenError, RecordStore, Recovered, WriteError};
 
 use crate::error::ReplayError;
 use crate::positions::{Positions, Start};
@@ -42,6 +43,8 @@ pub struct RaftStore<D: Disk + 'static = Directory> {
 pub(crate) struct Shared<D: Disk + 'static> {
     records: RecordStore<Record, D>,
     positions: Mutex<Positions>,
+    /// The thread for syncs, if `records` was opened without one and needs one.
+    _io_thread: Option<IoThread<D>>,
 }
 
 impl RaftStore {
@@ -63,6 +66,35 @@ impl RaftStore {
         let store = store.map_err(|source| OpenError::Io { doing: "start a thread", source })?;
         Ok((store, recovered))
     }
+
+    /// Like [`open`](Self::open), and notices a corrupted or truncated end of the log.
+    ///
+    /// The caller must call [`save_mark`](Storage::save_mark) regularly, and must not let the node
+    /// vote while the store [is in doubt](Storage::is_in_doubt).
+    ///
+    /// # Errors
+    ///
+    /// See [`OpenError`]; [`OpenError::SyncedRecordsLost`] if the log ends before its mark. Nothing
+    /// on the disk was changed.
+    pub fn open_marked(
+        path: impl AsRef<Path>,
+        config: quorate_wal::Config,
+    ) -> Result<(Self, Recovered), OpenError> {
+        let path = path.as_ref();
+        let disk = Directory::new(path)
+            .map_err(|source| OpenError::Io { doing: "open the folder", source })?;
+        let (records, recovered) =
+            RecordStore::open_marked(disk, config).map_err(|error| match error {
+                OpenError::Locked { path: name } => {
+                    OpenError::Locked { path: path.join(name).display().to_string() }
+                }
+                other => other,
+            })?;
+        let no_thread = |source| OpenError::Io { doing: "start a thread", source };
+        let io_thread = records.wal().spawn_io_thread().map_err(no_thread)?;
+        let store = Self::with(records, Some(io_thread)).with_worker().map_err(no_thread)?;
+        Ok((store, recovered))
+    }
 }
 
 impl<D: Disk + 'static> RaftStore<D> {
@@ -72,16 +104,54 @@ impl<D: Disk + 'static> RaftStore<D> {
     ///
     /// The error of the system if it cannot start a thread.
     pub fn new(records: RecordStore<Record, D>) -> io::Result<Self> {
-        let mut store = Self::inline(records);
-        store.worker = Some(Arc::new(Worker::start(Arc::clone(&store.shared))?));
-        Ok(store)
+        Self::inline(records).with_worker()
     }
 
     /// Returns a storage without its own thread: the calling thread reads. For simulators.
     #[must_use]
     pub fn inline(records: RecordStore<Record, D>) -> Self {
+        Self::with(records, None)
+    }
+
+    /// Like [`open_marked`](RaftStore::open_marked), on `disk` and without threads. For simulators.
+    ///
+    /// # Errors
+    ///
+    /// Those of `open_marked`.
+    pub fn inline_marked(
+        disk: D,
+        config: quorate_wal::Config,
+    ) -> Result<(Self, Recovered), OpenError> {
+        let (records, recovered) = RecordStore::open_marked(disk, config)?;
+        Ok((Self::inline(records), recovered))
+    }
+
+    /// Like [`inline_marked`](Self::inline_marked), but accepts the loss of synced records, for a
+    /// recovery from the last copy of a log.
+    ///
+    /// The first sync of new records resets the mark and ends the doubt. A recovery that is given
+    /// up before leaves both in force.
+    ///
+    /// # Errors
+    ///
+    /// See [`OpenError`].
+    pub fn inline_ignoring_mark(
+        disk: D,
+        config: quorate_wal::Config,
+    ) -> Result<(Self, Recovered), OpenError> {
+        let (records, recovered) = RecordStore::open_ignoring_mark(disk, config)?;
+        Ok((Self::inline(records), recovered))
+    }
+
+    fn with(records: RecordStore<Record, D>, io_thread: Option<IoThread<D>>) -> Self {
         let positions = Mutex::new(Positions::new(Start::decode(&records.wal().state())));
-        Self { shared: Arc::new(Shared { records, positions }), worker: None }
+        let shared = Shared { records, positions, _io_thread: io_thread };
+        Self { shared: Arc::new(shared), worker: None }
+    }
+
+    fn with_worker(mut self) -> io::Result<Self> {
+        self.worker = Some(Arc::new(Worker::start(Arc::clone(&self.shared))?));
+        Ok(self)
     }
 
     /// Restores the node that wrote the log, as a follower. Returns `None` if the log is empty:
@@ -224,6 +294,11 @@ impl<D: Disk + 'static> Shared<D> {
         Ok(Answer::Snapshot { data: rest, last: last && !is_cut })
     }
 
+    /// Blocks for the syncs of the mark.
+    pub(crate) fn save_mark(&self) -> Result<(), StorageError> {
+        self.records.save_mark().now_or_never().expect("a `RecordStore` saves in its first poll")
+    }
+
     /// Removes the records before `limit` that are no longer needed. Blocks for two syncs.
     pub(crate) fn free(&self, limit: quorate_wal::Index) -> Result<(), StorageError> {
         let wal = self.records.wal();
@@ -287,5 +362,20 @@ impl<D: Disk + 'static> Storage<Record> for RaftStore<D> {
             None => self.shared.free(limit)?,
         }
         Ok(())
+    }
+
+    fn is_in_doubt(&self) -> bool {
+        self.shared.records.is_in_doubt()
+    }
+
+    fn end_doubt(&self) {
+        self.shared.records.end_doubt();
+    }
+
+    async fn save_mark(&self) -> Result<(), StorageError> {
+        match &self.worker {
+            Some(worker) => worker.save_mark().await,
+            None => self.shared.save_mark(),
+        }
     }
 }

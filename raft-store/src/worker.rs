@@ -1,4 +1,4 @@
-//! The thread that reads and removes records.
+//! The thread that reads and removes records, and saves the mark.
 
 use std::io;
 use std::sync::Arc;
@@ -23,6 +23,7 @@ pub(crate) struct Worker {
 enum Job {
     Read(Query, oneshot::Sender<Result<Answer, StorageError>>),
     Free(quorate_wal::Index),
+    SaveMark(oneshot::Sender<Result<(), StorageError>>),
 }
 
 impl Worker {
@@ -36,6 +37,7 @@ impl Worker {
                     // After an error, the next snapshot tries again, and the next sync reports a
                     // broken disk.
                     Job::Free(limit) => _ = shared.free(limit),
+                    Job::SaveMark(done) => _ = done.send(shared.save_mark()),
                 }
             }
         })?;
@@ -46,6 +48,12 @@ impl Worker {
         let (sender, answer) = oneshot::channel();
         self.send(Job::Read(query, sender));
         answer.await.unwrap_or_else(|_| Err(StorageError::failed("the worker has stopped")))
+    }
+
+    pub(crate) async fn save_mark(&self) -> Result<(), StorageError> {
+        let (sender, done) = oneshot::channel();
+        self.send(Job::SaveMark(sender));
+        done.await.unwrap_or_else(|_| Err(StorageError::failed("the worker has stopped")))
     }
 
     pub(crate) fn free(&self, limit: quorate_wal::Index) {

@@ -164,6 +164,18 @@ pub enum OpenError {
         /// The next index of the log.
         found: Index,
     },
+    /// The log ends before the mark that [`Storage::save_mark`](quorate_core::Storage::save_mark)
+    /// has stored: its last file is corrupted, truncated or missing.
+    #[error(
+        "the log has lost synced records: it ends at {found}, and had reached {mark}; empty the \
+         directory, so that the other nodes refill it, or recover from it if no other copy is left"
+    )]
+    SyncedRecordsLost {
+        /// The index after the last record that is known to have been synced.
+        mark: Index,
+        /// The next index of the log.
+        found: Index,
+    },
     /// A newer version of this crate wrote the log. Open it with that version.
     #[error("the log has {0}")]
     Unsupported(Unsupported),

@@ -8,6 +8,7 @@
 //! {sequence:020}.wal.tmp        a segment that is being created; removed when the log is opened
 //! {sequence:020}-{offset}.cut   a torn tail that recovery cut off
 //! LOCK                          empty; locked while the log is open
+//! MARK, MARK.tmp, DOUBT         the number of synced records, and whether some may be lost
 //! {index:020}.snapshot          a snapshot; `.tmp` until it is complete
 //! SNAPSHOTS                     empty; locked while the snapshots are open
 //! ```
@@ -22,6 +23,7 @@
 pub(crate) mod content;
 pub(crate) mod frame;
 pub(crate) mod header;
+pub(crate) mod mark;
 pub(crate) mod name;
 pub(crate) mod runs;
 pub(crate) mod seal;

@@ -17,6 +17,7 @@ mod record_store;
 mod recovery;
 mod snapshot;
 mod sync;
+mod sync_mark;
 
 pub use config::{Config, ConfigError, Durability, Preallocate, Recovery};
 pub use disk::{Directory, DirectoryFile, DirectoryLock, Memory, MemoryFile, MemoryLock};

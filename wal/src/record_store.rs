@@ -25,6 +25,7 @@ use crate::log::ack::{Ack, wake};
 use crate::log::batch::Batch;
 use crate::log::{IoThread, Wal};
 use crate::recovery::Recovered;
+use crate::sync_mark::{Marking, SyncMark};
 
 /// The storage of one protocol core: a log that has one record for each write.
 ///
@@ -45,6 +46,8 @@ pub struct RecordStore<R, D: Disk = Directory> {
     /// The index of the first write since the store was opened.
     start: Index,
     pending: Mutex<Pending>,
+    /// `None` if the store knows neither marks nor doubt.
+    mark: Option<SyncMark>,
     /// `None` if the callers of `sync` write themselves.
     _io_thread: Option<IoThread<D>>,
     _record: PhantomData<fn() -> R>,
@@ -93,6 +96,42 @@ impl<R: Wire, D: Disk + 'static> RecordStore<R, D> {
         Ok((Self::with_thread(wal, None), recovered))
     }
 
+    /// Like [`open_inline`](Self::open_inline), for a replica that must notice the loss of synced
+    /// records. [`Storage::save_mark`] stores their number in a file beside the log, and blocks for
+    /// two syncs.
+    ///
+    /// A bad tail after the mark is cut. Unless it looks like an incomplete write, the store is
+    /// then [in doubt](Storage::is_in_doubt), also after restarts.
+    ///
+    /// # Errors
+    ///
+    /// [`OpenError`]; [`OpenError::SyncedRecordsLost`] if the log ends before its mark.
+    pub fn open_marked(disk: D, config: Config) -> Result<(Self, Recovered), OpenError> {
+        Self::open_with(disk, config, Marking::Enforced)
+    }
+
+    /// Like [`open_marked`](Self::open_marked), but accepts the loss of synced records, for a
+    /// recovery from the last copy of a log.
+    ///
+    /// The first sync of new records resets the mark and ends the doubt. If the store is dropped
+    /// before, `open_marked` still finds the loss.
+    ///
+    /// # Errors
+    ///
+    /// [`OpenError`].
+    pub fn open_ignoring_mark(disk: D, config: Config) -> Result<(Self, Recovered), OpenError> {
+        Self::open_with(disk, config, Marking::Ignored)
+    }
+
+    fn open_with(
+        disk: D,
+        config: Config,
+        marking: Marking,
+    ) -> Result<(Self, Recovered), OpenError> {
+        let (wal, recovered, mark) = Wal::open_with(disk, config, marking)?;
+        Ok((Self { mark, ..Self::with_thread(wal, None) }, recovered))
+    }
+
     fn from_wal(wal: Wal<D>) -> Result<Self, OpenError> {
         let thread = wal.spawn_io_thread();
         let thread =
@@ -107,6 +146,7 @@ impl<R: Wire, D: Disk + 'static> RecordStore<R, D> {
             start: wal.next_index(),
             wal,
             pending: Mutex::new(pending),
+            mark: None,
             _io_thread: thread,
             _record: PhantomData,
         }
@@ -177,7 +217,23 @@ impl<R: Wire, D: Disk + 'static> RecordStore<R, D> {
             self.end_sync(write, ack.wait())?;
             synced = write;
         }
+        self.reset_ignored_mark(synced)?;
+        if let Some(mark) = &self.mark {
+            match mark.save(&self.wal) {
+                // The frame that `close` writes protects the records too.
+                Ok(()) | Err(StorageError::Full) => {}
+                Err(error) => return Err(error),
+            }
+        }
         self.wal.close().map_err(StorageError::failed)
+    }
+
+    /// Resets a mark that the opening has ignored, once there are `synced` writes.
+    fn reset_ignored_mark(&self, synced: WriteId) -> Result<(), StorageError> {
+        match &self.mark {
+            Some(mark) if synced.0 > 0 => mark.reset_if_ignored(&self.wal),
+            _ => Ok(()),
+        }
     }
 
     /// Returns the record at `index`, unless it is durable.
@@ -331,6 +387,7 @@ impl<R: Wire, D: Disk + 'static> Storage<R> for RecordStore<R, D> {
             let (write, ack) = self.begin_sync()?;
             self.end_sync(write, ack.await)?;
             if last <= write {
+                self.reset_ignored_mark(write)?;
                 return Ok(write);
             }
         }
@@ -350,6 +407,23 @@ impl<R: Wire, D: Disk + 'static> Storage<R> for RecordStore<R, D> {
             // The next compaction tries again.
             Err(WriteError::NotFreed { .. }) => Ok(()),
             freed => freed.map_err(StorageError::failed),
+        }
+    }
+
+    fn is_in_doubt(&self) -> bool {
+        self.mark.as_ref().is_some_and(SyncMark::is_in_doubt)
+    }
+
+    fn end_doubt(&self) {
+        if let Some(mark) = &self.mark {
+            mark.end_doubt();
+        }
+    }
+
+    async fn save_mark(&self) -> Result<(), StorageError> {
+        match &self.mark {
+            Some(mark) => mark.save(&self.wal),
+            None => Ok(()),
         }
     }
 }

@@ -16,11 +16,13 @@
 //!
 //! Damage in the last synced group cannot be distinguished from a torn write if nothing follows it,
 //! and the loss of the whole last file is not detected. `Wal::close` writes a Mark, after which no
-//! group is without a certificate.
+//! group is without a certificate. Replicas narrow both gaps with a file beside the log: see
+//! [`sync_mark`].
 
 mod choose;
 mod doubt;
 mod edges;
+mod garbled;
 mod recovered;
 mod salvage;
 mod scan;
@@ -46,6 +48,7 @@ use crate::index::Index;
 use crate::log::create;
 use crate::log::segment::{Active, Segments};
 use crate::reading::source::Source;
+use crate::sync_mark::{self, Marking, SyncMark};
 
 /// An open log. It can be changed unless `recovered.read_only` is set.
 #[derive(Debug)]
@@ -54,10 +57,16 @@ pub(crate) struct Opened<D: Disk> {
     pub(crate) lock: Option<D::Lock>,
     pub(crate) segments: Segments<D::File>,
     pub(crate) recovered: Recovered,
+    /// `None` with [`Marking::Off`].
+    pub(crate) mark: Option<SyncMark>,
 }
 
 /// Opens the log on `disk`, or creates it.
-pub(crate) fn open<D: Disk>(disk: &D, config: &Config) -> Result<Opened<D>, OpenError> {
+pub(crate) fn open<D: Disk>(
+    disk: &D,
+    config: &Config,
+    marking: Marking,
+) -> Result<Opened<D>, OpenError> {
     config.check()?;
     let lock = match disk.lock(LOCK) {
         Ok(lock) => Some(lock),
@@ -74,11 +83,14 @@ pub(crate) fn open<D: Disk>(disk: &D, config: &Config) -> Result<Opened<D>, Open
             // A process that can write may be about to create one.
             return Err(doing("create the log")(io::ErrorKind::PermissionDenied.into()));
         }
-        return begin(disk, config, lock, &names);
+        check_end(config, Index(1))?;
+        let mark = sync_mark::begin(disk, &names, marking).map_err(doing("remove the mark"))?;
+        return Ok(Opened { mark, ..begin(disk, config, lock, &names)? });
     };
     let LogFiles { mut found, lost, doubtful, broken } =
         read_files(disk, config, &chosen.names, oldest)?;
     found.damaged.extend(chosen.damaged);
+    let mark = check_mark(disk, &names, &found, marking)?;
     let mut read_only = broken.map(|damage| WriteError::ReadOnly { damage: Some(damage) });
     if lock.is_none() {
         // A process that can write may have the log open.
@@ -91,7 +103,8 @@ pub(crate) fn open<D: Disk>(disk: &D, config: &Config) -> Result<Opened<D>, Open
         let dead = find_leftovers(disk, &chosen.names[..oldest], log_id, &mut found.damaged)?;
         let obsolete = chosen.obsolete.iter().chain(&dead).map(Name::to_string);
         let active = &mut found.segments.active;
-        let whole = keep_names(disk, &chosen.obsolete).and_then(|()| {
+        let whole = keep_doubt(disk, mark.as_ref()).and_then(|()| {
+            keep_names(disk, &chosen.obsolete)?;
             make_whole(disk, temporary.chain(obsolete), active, found.torn, &mut cut)
         });
         match whole {
@@ -106,7 +119,39 @@ pub(crate) fn open<D: Disk>(disk: &D, config: &Config) -> Result<Opened<D>, Open
     let range = Index(content.first_index)..Index(content.next_index);
     let count = segments.sealed.len() as u64 + 1;
     let recovered = Recovered { range, cut, segments: count, damaged, lost, doubtful, read_only };
-    Ok(Opened { lock, recovered, segments })
+    Ok(Opened { lock, recovered, segments, mark })
+}
+
+/// Compares the end of the log with its mark, and finds out whether it is in doubt. Changes
+/// nothing.
+fn check_mark<D: Disk>(
+    disk: &D,
+    names: &[String],
+    found: &Found<D::File>,
+    marking: Marking,
+) -> Result<Option<SyncMark>, OpenError> {
+    if marking == Marking::Off {
+        return Ok(None);
+    }
+    let active = &found.segments.active;
+    let is_garbled = match found.torn {
+        Some(damage) => garbled::is_garbled(active, damage).map_err(doing("read a segment"))?,
+        None => false,
+    };
+    let end = sync_mark::End {
+        log_id: active.header.log_id,
+        next_index: Index(active.content.next_index),
+        is_garbled,
+    };
+    SyncMark::check(disk, names, end, marking).map(Some)
+}
+
+/// Makes a doubt durable. The tail is its only evidence, so this comes before the cut.
+fn keep_doubt<D: Disk>(disk: &D, mark: Option<&SyncMark>) -> Result<(), OpenError> {
+    match mark {
+        Some(mark) => mark.keep_doubt(disk).map_err(doing("note that the log is in doubt")),
+        None => Ok(()),
+    }
 }
 
 /// Syncs the folder before the segments `replaced` are removed. A killed process may have renamed
@@ -252,7 +297,6 @@ fn begin<D: Disk>(
     lock: Option<D::Lock>,
     names: &[String],
 ) -> Result<Opened<D>, OpenError> {
-    check_end(config, Index(1))?;
     for name in names.iter().filter(|name| Name::is_temporary(name)) {
         disk.remove(name).map_err(doing("remove an obsolete file"))?;
     }
@@ -286,7 +330,7 @@ fn begin<D: Disk>(
         doubtful: Vec::new(),
         read_only: None,
     };
-    Ok(Opened { lock, segments, recovered })
+    Ok(Opened { lock, segments, recovered, mark: None })
 }
 
 /// Returns a random number. The standard library offers no other source of random bits.

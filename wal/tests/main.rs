@@ -16,6 +16,7 @@ mod hooked;
 mod kit;
 #[cfg_attr(not(feature = "compact"), expect(dead_code, reason = "only for compactions"))]
 mod laws;
+mod mark;
 mod opening;
 mod preallocate;
 mod process;

@@ -18,6 +18,7 @@ use crate::log::batch::Batch;
 use crate::maintenance::merge::Merging;
 use crate::recovery::{self, Recovered};
 use crate::sync::{AtomicU64, Condvar, Mutex, MutexGuard, Ordering};
+use crate::sync_mark::{Marking, SyncMark};
 
 /// A write-ahead log. Clones are handles of the same log.
 ///
@@ -106,7 +107,17 @@ impl<D: Disk> Wal<D> {
     ///
     /// See [`OpenError`]. It names the damage, and nothing on the disk was changed.
     pub fn open_on(disk: D, config: Config) -> Result<(Self, Recovered), OpenError> {
-        let opened = recovery::open(&disk, &config)?;
+        let (wal, recovered, _) = Self::open_with(disk, config, Marking::Off)?;
+        Ok((wal, recovered))
+    }
+
+    /// Like [`open_on`](Self::open_on), and returns the mark if `marking` asks for one.
+    pub(crate) fn open_with(
+        disk: D,
+        config: Config,
+        marking: Marking,
+    ) -> Result<(Self, Recovered, Option<SyncMark>), OpenError> {
+        let opened = recovery::open(&disk, &config, marking)?;
         let read_only = opened.recovered.read_only.clone();
         let mut state = State::new(opened.lock, opened.segments, read_only);
         if !state.is_certified() {
@@ -120,6 +131,7 @@ impl<D: Disk> Wal<D> {
         Ok((
             Self { shared: Arc::new(shared), last_reported_drop: AtomicU64::new(0) },
             opened.recovered,
+            opened.mark,
         ))
     }
 
