@@ -8,8 +8,8 @@
 //! any other bad tail, or MARK cannot be read       create DOUBT, then cut
 //! ```
 //!
-//! A mark is a lower bound, so a stale one is harmless. `DOUBT` is an empty file, which needs no
-//! space on a full disk, and has no bit that can flip.
+//! A mark is a lower bound, so a stale one is harmless. Only the name of `DOUBT` counts, so it
+//! needs no space on a full disk, and has no bit that can flip.
 
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -113,13 +113,20 @@ impl SyncMark {
 
     /// Makes the doubt durable, if there is one.
     pub(crate) fn keep_doubt<D: Disk>(&self, disk: &D) -> io::Result<()> {
-        if !self.files.lock().has_doubt {
+        let mut files = self.files.lock();
+        if !files.has_doubt {
             return Ok(());
         }
         match disk.create_new(DOUBT) {
             Ok(file) => file.sync_data()?,
             // A killed process may have created the file without syncing its name.
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
+            // Some file systems create no file when they are full. The doubt is the stronger
+            // protection, so the mark gives up its file.
+            Err(error) if error.kind() == io::ErrorKind::StorageFull => {
+                disk.rename(MARK, DOUBT).map_err(|_| error)?;
+                files.next_index = Some(NO_RECORDS);
+            }
             Err(error) => return Err(error),
         }
         disk.sync_dir()

@@ -104,9 +104,9 @@ fn assert_refused(disk: &Disk) {
 fn every_flipped_bit_of_the_last_record_is_refused_after_a_clean_stop() {
     let (disk, last) = stopped(Stop::Clean);
     for (offset, bit) in last.flat_map(|offset| (0..8).map(move |bit| (offset, bit))) {
-        disk.flip(SEGMENT, offset, bit);
+        assert!(disk.flip(SEGMENT, offset, bit));
         assert_refused(&disk);
-        disk.flip(SEGMENT, offset, bit);
+        assert!(disk.flip(SEGMENT, offset, bit));
     }
     let store = open(&disk).expect("it is intact again");
     assert!(!store.is_in_doubt() && count(&store) == 2);
@@ -117,7 +117,7 @@ fn every_flipped_bit_of_the_last_record_gives_doubt_after_a_crash() {
     let (_, last) = stopped(Stop::Crash);
     for (offset, bit) in last.flat_map(|offset| (0..8).map(move |bit| (offset, bit))) {
         let (disk, _) = stopped(Stop::Crash);
-        disk.flip(SEGMENT, offset, bit);
+        assert!(disk.flip(SEGMENT, offset, bit));
         let store = open(&disk).expect("the record is after the mark");
         assert!(store.is_in_doubt() && count(&store) == 1, "{offset}.{bit}");
     }
@@ -268,6 +268,7 @@ fn a_full_disk_keeps_the_old_mark_and_begins_and_ends_doubt() {
     let store = open(&disk).expect("opening needs no space");
     assert!(store.is_in_doubt() && count(&store) == 1);
     disk.clear_capacity();
+    save(&store);
     write(&store, [record(10)]);
     disk.set_capacity(0);
     let mark = disk.content("MARK");
@@ -284,7 +285,7 @@ fn a_mark_survives_a_flipped_bit_and_gives_doubt_if_it_is_destroyed() {
         let (disk, last) = stopped(Stop::Clean);
         assert!(disk.flip("MARK", offset, 3));
         assert!(!open(&disk).expect("one copy is left").is_in_doubt());
-        disk.flip(SEGMENT, last.start + 40, 0);
+        assert!(disk.flip(SEGMENT, last.start + 40, 0));
         assert!(open(&disk).is_err());
     }
     let (disk, _) = stopped(Stop::Clean);
@@ -302,7 +303,7 @@ fn a_directory_without_a_mark_has_the_mark_zero() {
     let (disk, last) = stopped(Stop::Clean);
     disk.remove("MARK").expect("it exists");
     assert!(!open(&disk).expect("it is intact").is_in_doubt());
-    disk.flip(SEGMENT, last.start + 40, 0);
+    assert!(disk.flip(SEGMENT, last.start + 40, 0));
     assert!(open(&disk).expect("no record is known to be synced").is_in_doubt());
 }
 
@@ -344,7 +345,7 @@ fn a_recovery_resets_mark_and_doubt_with_its_first_record() {
         Store::open_ignoring_mark(disk.clone(), config()).expect("the mark is ignored").0
     };
     let (disk, last) = stopped(Stop::Clean);
-    disk.flip(SEGMENT, last.start + 40, 0);
+    assert!(disk.flip(SEGMENT, last.start + 40, 0));
     let store = ignoring(&disk);
     assert!(!store.is_in_doubt());
     block_on(store.sync()).expect("the disk works");
