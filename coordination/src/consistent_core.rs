@@ -14,6 +14,7 @@ use quorate_clocks::Revision;
 use quorate_core::Timer;
 use quorate_transport::TokioTimer;
 
+use crate::cut_off::CutOff;
 use crate::keys::copy;
 use crate::store::TTL_MIN;
 use crate::task::{Request, Task};
@@ -40,6 +41,7 @@ pub struct ConsistentCore {
 pub(crate) struct Member {
     pub(crate) node: Node<Store>,
     pub(crate) waiters: Waiters,
+    pub(crate) cut_off: CutOff,
     /// Each request has a caller that waits for it, and the task limits the leases.
     requests: mpsc::UnboundedSender<Request>,
     stop: Mutex<Option<oneshot::Sender<()>>>,
@@ -71,15 +73,18 @@ impl ConsistentCore {
         let (stop_sender, stop) = oneshot::channel();
         let (running, ended) = oneshot::channel();
         let waiters = Waiters::default();
+        let cut_off = CutOff::default();
         let member = Arc::new(Member {
             node: node.clone(),
             waiters: waiters.clone(),
+            cut_off: cut_off.clone(),
             requests,
             stop: Mutex::new(Some(stop_sender)),
             ended: ended.shared(),
         });
         let (stop, trusted) = (stop.shared(), Mutex::default());
-        let task = Task { node, timer, member: Arc::downgrade(&member), waiters, stop, trusted };
+        let task =
+            Task { node, timer, member: Arc::downgrade(&member), waiters, cut_off, stop, trusted };
         let run = async move {
             task.run(queue).await;
             drop(running);

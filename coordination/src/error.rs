@@ -34,8 +34,8 @@ pub enum Refused {
     /// A branch of a transaction puts this key twice, or both puts and deletes it.
     #[error("a transaction writes the key \"{}\" twice: keep one write", .0.escape_ascii())]
     Twice(Bytes),
-    /// The keys and values that a transaction reads are too long, or it has over 128 ranges.
-    #[error("a transaction reads over {max} bytes or has over 128 ranges: use `list`, or split it")]
+    /// The keys and values that a transaction reads are too long.
+    #[error("a transaction reads over {max} bytes: use `list`, or split it")]
     TooLarge {
         /// The limit in bytes.
         max: usize,
@@ -63,6 +63,14 @@ pub enum Refused {
     NoSpace {
         /// The limit.
         max_bytes: u64,
+    },
+    /// A branch of a transaction reads or deletes too many ranges. Single keys do not count.
+    #[error("a transaction has {ranges} ranges, {max} are allowed: split it")]
+    TooManyRanges {
+        /// The number of ranges in the branch.
+        ranges: usize,
+        /// The limit.
+        max: usize,
     },
 }
 

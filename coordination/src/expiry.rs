@@ -13,6 +13,7 @@ use std::time::Duration;
 use quorate::{Node, ReadError};
 use quorate_core::{Instant, Timer};
 
+use crate::cut_off::AGE_MAX;
 use crate::store::STEP;
 use crate::{Command, LeaseId, Store};
 
@@ -60,9 +61,6 @@ fn due(store: &Store, notes: &Notes, now: Instant) -> Vec<(LeaseId, u64)> {
 }
 
 const INTERVAL: Duration = Duration::from_secs(1);
-
-/// A member whose copy or whose last note is older was cut off or suspended.
-const AGE_MAX: Duration = Duration::from_secs(5);
 
 /// The number of leases in one command, which must stay below 1 MiB.
 const LEASES_MAX: usize = 10_000;

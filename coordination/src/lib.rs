@@ -2,6 +2,7 @@
 
 mod command;
 mod consistent_core;
+mod cut_off;
 mod error;
 mod expiry;
 mod keys;

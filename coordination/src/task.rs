@@ -24,6 +24,7 @@ use quorate_clocks::Generation;
 use quorate_core::{Instant, Timer};
 
 use crate::consistent_core::Member;
+use crate::cut_off::CutOff;
 use crate::expiry::expire_leases;
 use crate::lease::Revoked;
 use crate::store::{Ticket, lock_key};
@@ -43,6 +44,7 @@ pub(crate) struct Task<T> {
     pub(crate) timer: T,
     pub(crate) member: Weak<Member>,
     pub(crate) waiters: Waiters,
+    pub(crate) cut_off: CutOff,
     /// Ends with `Ok` when the member stops, and with `Err` when its last handle is dropped.
     pub(crate) stop: Shared<oneshot::Receiver<()>>,
     /// The leases that are renewed.
@@ -77,6 +79,7 @@ impl<T: Timer> Task<T> {
             () = requests.for_each_concurrent(None, |request| self.serve(request)).fuse() => {}
             () = self.renew().fuse() => {}
             () = expire_leases(&self.node, &self.timer).fuse() => {}
+            () = self.cut_off.check(&self.node, &self.timer).fuse() => {}
         }
     }
 

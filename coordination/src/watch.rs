@@ -8,18 +8,29 @@ use std::fmt;
 use std::sync::Weak;
 
 use bytes::Bytes;
+use futures::future::{OptionFuture, pending};
 use futures::stream::{self, BoxStream, StreamExt as _};
 use futures::{FutureExt as _, select_biased};
 use quorate::ReadError;
 use quorate_clocks::Revision;
 
 use crate::consistent_core::Member;
+use crate::cut_off::Alarm;
 use crate::waiters::{Waiter, Waiters};
 use crate::{Failed, KeyValue, Keys, Refused, Store};
 
-/// Returns each change of some keys once, in order. It also continues while there is no leader.
+/// Returns each change of some keys once, in order.
+///
+/// At a member that is cut off from the others, a watch waits as if nothing changed. Use
+/// [`require_leader`](Self::require_leader) to learn of that.
 #[must_use = "a watch does nothing before `next` is called"]
-pub struct Watch(BoxStream<'static, Result<Changes, Failed>>);
+pub struct Watch {
+    answers: BoxStream<'static, Result<Changes, Failed>>,
+    member: Weak<Member>,
+    requires_leader: bool,
+    /// Kept when the future of `next` is dropped, so that callers with short timeouts get it too.
+    alarm: Option<Alarm>,
+}
 
 /// The changes of up to 1,000 whole revisions, or the entries with which a watch begins.
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -57,7 +68,19 @@ impl Watch {
     pub(crate) fn new(member: Weak<Member>, keys: Keys, next: Option<Revision>) -> Self {
         // The stream keeps its progress when the future of `next` is dropped.
         let step = |mut position: Position| async { Some((position.advance().await, position)) };
-        Self(stream::unfold(Position { member, keys, next }, step).boxed())
+        let answers = stream::unfold(Position { member: member.clone(), keys, next }, step).boxed();
+        Self { answers, member, requires_leader: false, alarm: None }
+    }
+
+    /// Returns a watch whose [`next`](Self::next) fails instead of waiting while this member is cut
+    /// off: its copy may lack the writes of the last 5 s or more.
+    ///
+    /// The error is [`Failed::Read`], and comes once a second. The watch keeps its position, so the
+    /// caller can report the outage and call `next` again. The check sends no message.
+    #[doc(alias = "WithRequireLeader")]
+    pub const fn require_leader(mut self) -> Self {
+        self.requires_leader = true;
+        self
     }
 
     /// Waits for the next changes. The future may be dropped at any time without losing one.
@@ -66,10 +89,27 @@ impl Watch {
     ///
     /// [`Refused::Compacted`] if the reader has fallen behind the history: forget its entries, and
     /// make a new watch, which begins with the present ones. [`ReadError::Stopped`] if the member
-    /// has stopped.
+    /// has stopped. After [`require_leader`](Self::require_leader), [`ReadError::TooOld`] or
+    /// [`ReadError::NoLeader`] while it is cut off.
     #[expect(clippy::missing_panics_doc, reason = "the stream never ends")]
     pub async fn next(&mut self) -> Result<Changes, Failed> {
-        self.0.next().await.expect("each step has a next one")
+        if self.requires_leader && self.alarm.is_none() {
+            self.alarm = self.member.upgrade().map(|member| member.cut_off.alarm());
+        }
+        let alarm = OptionFuture::from(self.alarm.clone());
+        let cut_off = async {
+            match alarm.await {
+                Some(Ok(error)) => error,
+                // A member that is gone ends the answers.
+                None | Some(Err(_)) => pending().await,
+            }
+        };
+        let answer = select_biased! {
+            answer = self.answers.next().fuse() => answer.expect("each step has a next one"),
+            error = cut_off.fuse() => Err(error.into()),
+        };
+        self.alarm = None;
+        answer
     }
 }
 

@@ -37,8 +37,9 @@ fn a_transaction_has_at_most_128_ranges_and_any_number_of_single_keys() {
     let singles = (0..1000).fold(Txn::new(), |txn, _| txn.get("a").delete("b"));
     let txn = (0..64).fold(singles, |txn, _| txn.get(Keys::all()).delete(Keys::prefix("b")));
     assert!(run(&mut store, txn.clone()).is_ok());
-    let refused = run(&mut store, txn.get(Keys::range("a", "b")));
-    assert_eq!(refused, Err(Refused::TooLarge { max: MEBIBYTE }));
+    let refused = run(&mut store, txn.get(Keys::range("a", "b"))).unwrap_err();
+    assert_eq!(refused, Refused::TooManyRanges { ranges: 129, max: 128 });
+    assert_eq!(refused.to_string(), "a transaction has 129 ranges, 128 are allowed: split it");
 }
 
 #[test]

@@ -160,3 +160,30 @@ fn a_watch_that_waits_for_the_first_majority_ends_with_its_member() {
     drop(cluster.take_core(1));
     assert_eq!(next(&mut cluster, &mut watch), "Read(Stopped)");
 }
+
+#[test]
+fn a_watch_that_requires_a_leader_fails_while_its_member_is_cut_off_and_then_continues() {
+    // One of the processes leads.
+    for process in 0..3 {
+        let mut cluster = Cluster::new();
+        let mut plain = cluster.call(process, async |core| core.watch_from("a", Revision(2)));
+        let mut watch =
+            cluster.call(process, async |core| core.watch_from("a", Revision(2)).require_leader());
+        assert!(cluster.within(60 * SECOND, watch.next()).is_none(), "a quiet cluster is healthy");
+
+        cluster.set_cut(process, true);
+        let is_cut_off = |answer| matches!(answer, Some(Err(Failed::Read(_))));
+        assert!(is_cut_off(cluster.within(7 * SECOND, watch.next())));
+        cluster.call((process + 1) % 3, async |core| core.put("a", "v").await.unwrap());
+        // The error is repeated, also for a caller that does not wait, but not in a busy loop.
+        assert!(watch.next().now_or_never().is_none());
+        cluster.wait(2 * SECOND);
+        assert!(is_cut_off(watch.next().now_or_never()));
+        assert_eq!(next(&mut cluster, &mut plain), "nothing");
+
+        cluster.set_cut(process, false);
+        cluster.wait(5 * SECOND);
+        assert_eq!(next(&mut cluster, &mut watch), "2 put a=v");
+        assert!(cluster.within(60 * SECOND, watch.next()).is_none());
+    }
+}

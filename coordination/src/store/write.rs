@@ -14,8 +14,9 @@ impl Store {
             Operation::Get(keys) | Operation::Delete(keys) => !keys.is_one(),
             Operation::Put { .. } => false,
         };
-        if RANGES_MAX < operations.iter().filter(is_range).count() {
-            return Err(Refused::TooLarge { max: READ_BYTES_MAX });
+        let ranges = operations.iter().filter(is_range).count();
+        if ranges > RANGES_MAX {
+            return Err(Refused::TooManyRanges { ranges, max: RANGES_MAX });
         }
         let mut batch = self.keys.begin();
         // The entries that the operations remove, and the keys that they write, with their length.
