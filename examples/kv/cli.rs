@@ -5,12 +5,14 @@ use std::error::Error;
 use std::io::Read as _;
 use std::path::PathBuf;
 use std::process::ExitCode;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use clap::{Args, Parser, Subcommand};
 use quorate::{NodeId, recover_alone};
 
+use super::arguments::{self, List, items};
 use super::client::{Client, ClientError, Link};
 use super::state::Operation;
 use super::wire::{Request, Response};
@@ -75,16 +77,18 @@ enum Command {
     },
     /// Add a node to the cluster. It must have been started with --joins
     Add {
-        node: u64,
+        #[arg(value_parser = arguments::node)]
+        node: NodeId,
         /// Its address for other nodes; by default, that in --peers
-        #[arg(value_parser = parse_endpoint)]
+        #[arg(value_parser = arguments::endpoint)]
         address: Option<String>,
         #[command(flatten)]
         cluster: ClusterArgs,
     },
     /// Remove a node from the cluster permanently. A replacement needs another number
     Remove {
-        node: u64,
+        #[arg(value_parser = arguments::node)]
+        node: NodeId,
         #[command(flatten)]
         cluster: ClusterArgs,
     },
@@ -105,11 +109,11 @@ enum Command {
 #[derive(Args, Debug)]
 struct FolderArgs {
     /// The number of this node
-    #[arg(long)]
-    id: u64,
+    #[arg(long, value_parser = arguments::node)]
+    id: NodeId,
     /// The addresses for connections between nodes, with this one: 1=127.0.0.1:7101,2=host:7101,..
-    #[arg(long, value_delimiter = ',', required = true, value_parser = parse_peer)]
-    peers: Vec<(NodeId, String)>,
+    #[arg(long, num_args = 1.., required = true, value_parser = arguments::peers)]
+    peers: Vec<List<(NodeId, String)>>,
     /// The folder for the log. It is created if it does not exist
     #[arg(long)]
     data: PathBuf,
@@ -120,13 +124,13 @@ struct NodeArgs {
     #[command(flatten)]
     folder: FolderArgs,
     /// The first members of the cluster; by default, all peers
-    #[arg(long, value_delimiter = ',')]
-    founders: Vec<u64>,
+    #[arg(long, num_args = 1.., value_parser = arguments::nodes)]
+    founders: Vec<List<NodeId>>,
     /// Wait until the cluster adds this node
     #[arg(long, conflicts_with = "founders")]
     joins: bool,
     /// The address for clients. With port 0, the node chooses a port and prints it
-    #[arg(long, value_parser = parse_listen)]
+    #[arg(long, value_parser = arguments::listen_address)]
     client: String,
     /// End when the standard input ends, so that the node does not outlive its parent process
     #[arg(long, hide = true)]
@@ -138,11 +142,10 @@ struct ClusterArgs {
     /// The addresses of the nodes for clients
     #[arg(
         long,
-        value_delimiter = ',',
         default_value = "127.0.0.1:7201,127.0.0.1:7202,127.0.0.1:7203",
-        value_parser = parse_endpoint
+        value_parser = arguments::endpoints
     )]
-    endpoints: Vec<String>,
+    endpoints: Vec<List<String>>,
     /// The time after which the client gives up, in seconds
     #[arg(long, default_value_t = 10)]
     patience: u64,
@@ -166,16 +169,16 @@ async fn run(cli: Cli) -> Outcome {
         Command::Node(args) => run_node(args).await,
         Command::Status { cluster } => run_status(&cluster).await,
         Command::Load { cluster, options } => {
-            let counts = load::run(Link::all(&cluster.endpoints), options).await?;
+            let counts = load::run(cluster.links(), options).await?;
             print_line(serde_json::to_string(&counts)?);
             Ok(0 < counts.ok)
         }
         Command::Add { node, address, cluster } => {
             let address = address.unwrap_or_default();
-            Ok(is_done(&cluster.client().send(Request::Join { node, address }).await?))
+            Ok(is_done(&cluster.client().send(Request::Join { node: node.0, address }).await?))
         }
         Command::Remove { node, cluster } => {
-            Ok(is_done(&cluster.client().send(Request::Leave { node }).await?))
+            Ok(is_done(&cluster.client().send(Request::Leave { node: node.0 }).await?))
         }
         Command::Recover(args) => {
             recover_alone(&args.options(BTreeSet::new())?.config())?;
@@ -217,8 +220,8 @@ async fn run_demo(options: demo::Options) -> Outcome {
 async fn run_node(args: NodeArgs) -> Outcome {
     let founders = match &args.founders[..] {
         _ if args.joins => BTreeSet::new(),
-        [] => args.folder.peers.iter().map(|peer| peer.0).collect(),
-        founders => founders.iter().copied().map(NodeId).collect(),
+        [] => items(&args.folder.peers).iter().map(|peer| peer.0).collect(),
+        founders => items(founders).into_iter().collect(),
     };
     let options = args.folder.options(founders)?;
     if args.until_input_ends {
@@ -233,7 +236,7 @@ async fn run_node(args: NodeArgs) -> Outcome {
 
 async fn run_status(cluster: &ClusterArgs) -> Outcome {
     let mut have_all_answered = true;
-    for node in &*Link::all(&cluster.endpoints) {
+    for node in &*cluster.links() {
         if let Some(status) = node.status().await {
             print_line(serde_json::to_string(&status)?);
         } else {
@@ -247,17 +250,22 @@ async fn run_status(cluster: &ClusterArgs) -> Outcome {
 impl FolderArgs {
     fn options(self, founders: BTreeSet<NodeId>) -> Result<node::Options, &'static str> {
         let Self { id, peers, data } = self;
+        let peers = items(&peers);
         let numbers: BTreeSet<_> = peers.iter().map(|peer| peer.0).collect();
         if numbers.len() < peers.len() {
             return Err("--peers names a node twice");
         }
-        Ok(node::Options { id: NodeId(id), peers, founders, data })
+        Ok(node::Options { id, peers, founders, data })
     }
 }
 
 impl ClusterArgs {
+    fn links(&self) -> Arc<[Link]> {
+        Link::all(items(&self.endpoints))
+    }
+
     fn client(&self) -> Client {
-        Client::new(&Link::all(&self.endpoints), Duration::from_secs(self.patience))
+        Client::new(&self.links(), Duration::from_secs(self.patience))
     }
 
     async fn change(&self, operation: Operation) -> Outcome {
@@ -282,30 +290,6 @@ fn read_value() -> std::io::Result<Bytes> {
     let mut value = Vec::new();
     std::io::stdin().lock().take(2 << 20).read_to_end(&mut value)?;
     Ok(value.into())
-}
-
-fn parse_peer(text: &str) -> Result<(NodeId, String), String> {
-    let (id, address) = text.split_once('=').ok_or("expected a peer such as 1=127.0.0.1:7101")?;
-    let id = id.parse().map_err(|error| format!("{id} is not a number: {error}"))?;
-    Ok((NodeId(id), parse_listen(address)?))
-}
-
-/// Checks the form of an endpoint. Its host is looked up when a client connects.
-fn parse_endpoint(text: &str) -> Result<String, String> {
-    match port(text) {
-        Some(1..) => Ok(text.to_owned()),
-        _ => Err("expected an address such as 127.0.0.1:7201".into()),
-    }
-}
-
-/// Checks the form of an address to listen at. The port may be 0.
-fn parse_listen(text: &str) -> Result<String, String> {
-    port(text).map(|_| text.to_owned()).ok_or("expected an address such as 127.0.0.1:7201".into())
-}
-
-fn port(text: &str) -> Option<u16> {
-    let (_, port) = text.rsplit_once(':').filter(|(host, _)| !host.is_empty())?;
-    port.parse().ok()
 }
 
 /// Prints an error with all its causes, and returns the exit code.

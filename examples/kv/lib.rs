@@ -10,7 +10,7 @@
 //! | `client` | a client, and the connections that all clients of a process share |
 //! | `load` | many clients that record a history |
 //! | `demo`, `cluster`, `report` | the demo, its processes, and its report |
-//! | `cli` | the command line |
+//! | `cli`, `arguments` | the command line |
 //!
 //! Data folders of the first version, commit 2aad4e2, keep all their values. Stop all clients and
 //! nodes of that version before the first node of this one starts. The nodes would not talk to each
@@ -19,6 +19,7 @@
 //! Clients call nodes with `quorate_transport::rpc`, which begins with a hello. A `kv` from before
 //! `rpc` sends none, so upgrade clients together with the nodes that they call.
 
+mod arguments;
 mod cli;
 mod client;
 mod cluster;

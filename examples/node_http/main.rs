@@ -59,7 +59,9 @@ async fn count(
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
-    let number: u64 = std::env::args().nth(1).ok_or("which node? 1, 2 or 3")?.parse()?;
+    let name = std::env::args().nth(1).unwrap_or_default();
+    let number = name.trim().trim_start_matches(['n', 'N']).parse::<u64>();
+    let number = number.map_err(|_| "which node? 1, 2 or 3")?;
     let peers = [1, 2, 3].map(|n| (NodeId(n), format!("127.0.0.1:740{n}")));
     let data = std::env::temp_dir().join(format!("node_http-{number}"));
     let node = Node::<Poll>::start(Config::new(NodeId(number), data, peers)).await?;
