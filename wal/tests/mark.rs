@@ -45,7 +45,7 @@ fn save(store: &Store) {
 }
 
 fn count(store: &Store) -> usize {
-    store.replay().map(|record| record.expect("it is intact")).count()
+    store.replay().collect::<Result<Vec<_>, _>>().expect("the records are intact").len()
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
