@@ -221,7 +221,8 @@ struct Campaign {
 struct Lead {
     /// The index of its blank entry, which is the first entry of its term.
     first_index: Index,
-    peers: BTreeMap<NodeId, Progress>,
+    /// Boxed, because the smallest map has room for eleven values.
+    peers: BTreeMap<NodeId, Box<Progress>>,
     /// Whether the last flush left entries unsent. Only then does an acknowledgement need a flush.
     has_backlog: bool,
     rounds: Rounds,

@@ -9,6 +9,7 @@ use quorate_sim::{Mistake, Records, World, check_seeds};
 mod paxos;
 #[path = "simulation/raft.rs"]
 pub(crate) mod raft;
+mod slow_links;
 
 /// The storage of these tests. The tests of `examples` run the same worlds on a real write-ahead
 /// log.
@@ -19,6 +20,9 @@ const SEEDS: u64 = 6;
 
 /// Fewer, because the runs of the `hunts` module are long.
 const HUNTS: u64 = 2;
+
+/// More, because these runs are short, and each one draws only one speed.
+const SLOW_LINKS: u64 = 24;
 
 #[test]
 fn raft_keeps_its_laws() {
@@ -149,6 +153,46 @@ fn raft_keeps_its_laws_while_zones_are_lost_and_replaced() {
     check_seeds(env!("CARGO_PKG_NAME"), name, 0..SEEDS, |seed| {
         raft::zones::lost_and_replaced::<Memory>(seed).map(World::into_trace)
     });
+}
+
+#[test]
+fn raft_keeps_its_laws_and_repeats_little_on_a_slow_link() {
+    let name = "raft_keeps_its_laws_and_repeats_little_on_a_slow_link";
+    check_seeds(env!("CARGO_PKG_NAME"), name, 0..SLOW_LINKS, |seed| {
+        slow_links::catch_up(seed).map(World::into_trace)
+    });
+}
+
+#[test]
+fn raft_keeps_its_laws_and_catches_up_with_steady_writes() {
+    let name = "raft_keeps_its_laws_and_catches_up_with_steady_writes";
+    check_seeds(env!("CARGO_PKG_NAME"), name, 0..SLOW_LINKS, |seed| {
+        slow_links::steady_writes(seed).map(World::into_trace)
+    });
+}
+
+#[test]
+fn raft_keeps_its_laws_and_catches_up_on_a_slow_lossy_link() {
+    let name = "raft_keeps_its_laws_and_catches_up_on_a_slow_lossy_link";
+    check_seeds(env!("CARGO_PKG_NAME"), name, 0..SLOW_LINKS, |seed| {
+        slow_links::lossy(seed).map(World::into_trace)
+    });
+}
+
+#[test]
+fn raft_keeps_its_laws_and_pulls_entries_once_on_a_slow_link() {
+    let name = "raft_keeps_its_laws_and_pulls_entries_once_on_a_slow_link";
+    check_seeds(env!("CARGO_PKG_NAME"), name, 0..SLOW_LINKS, |seed| {
+        slow_links::pull(seed).map(World::into_trace)
+    });
+}
+
+#[test]
+fn a_snapshot_is_postponed_until_its_receiver_is_silent_or_the_log_is_too_long() {
+    for (follower_crashes, limits) in [(true, 1), (false, 8)] {
+        let reached = slow_links::postponed_log_limits(follower_crashes);
+        assert_eq!(reached.map_err(|violation| violation.to_string()), Ok(limits));
+    }
 }
 
 #[test]

@@ -32,13 +32,17 @@ impl Raft {
 
     pub(super) fn handle_beat_reply(&mut self, from: NodeId, round: u64, received: Index) {
         let last_index = self.log.last_index();
-        let Some(peer) = self.peer_mut(from, round) else { return };
+        if self.peer_mut(from, round).is_none() {
+            return;
+        }
         if last_index < received {
             self.stats.ignored_nonsense += 1;
             return;
         }
-        if peer.shows_loss(round, received) {
-            peer.probe_after(received);
+        let Self { state: State::Lead(lead), config, now, .. } = self else { return };
+        let Some(peer) = lead.peers.get_mut(&from) else { return };
+        if peer.handle_beat_reply(config, *now, round, received) {
+            self.ask_for_offset(from, round);
         }
         self.is_flush_due = true;
         self.confirm_rounds();
@@ -71,7 +75,7 @@ impl Raft {
             // A busy leader starts rounds for reads much more often than heartbeats. Probes are
             // repeated only with heartbeats.
             if is_heartbeat {
-                peer.handle_heartbeat(round);
+                peer.handle_heartbeat(self.now, round);
             }
             let match_index = peer.match_index;
             let echo = if knows_commit { peer.echoed_round } else { 0 };

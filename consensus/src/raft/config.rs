@@ -69,12 +69,14 @@ pub struct Config {
     /// The greatest size of one proposal, in bytes of payload. Default: 1 MiB.
     pub max_proposal_bytes: usize,
     /// The greatest size of one append, one answer from storage and one delivery. A single entry
-    /// may exceed it. Default: 1 MiB. Small values cost round trips, large ones delay heartbeats.
+    /// may exceed it. Default: 1 MiB. Small values cost round trips. On a slow link, a leader sends
+    /// smaller appends, so that they do not delay heartbeats.
     pub max_append_bytes: usize,
     /// The number of unacknowledged appends to one follower. Default: 256.
     pub max_inflight_appends: usize,
     /// The size of the unacknowledged appends to one follower. Default: 4 MiB. A good value is the
-    /// bandwidth times the round trip time.
+    /// bandwidth times the round trip time. A leader begins with 8 KiB, and sends only as much as
+    /// the link carries in a quarter of `election_timeout.start`, after its usual delay.
     pub max_inflight_bytes: usize,
     /// The size of the proposals that were not delivered on this node yet. Above it, proposals are
     /// rejected with [`Full`](super::ProposeError::Full). Default: 64 MiB. This bounds the memory
@@ -98,12 +100,17 @@ pub struct Config {
     /// are dropped. Default: 8192.
     pub max_outputs: usize,
     /// The size of the entries after which a snapshot is due. Default: 64 MiB.
+    ///
+    /// While a follower catches up from a snapshot, its leader reports no newer one as due, because
+    /// that would restart the transfer. The leader stops waiting if the follower is silent for
+    /// twice `election_timeout.end`, or at eight times this size plus twice the size that the
+    /// follower has received of the snapshot.
     pub snapshot_after_bytes: usize,
     /// The number of entries that stay in the log although a snapshot has them, for followers that
     /// lag slightly. Default: 10,000. With 0, none stay.
     pub trailing_entries: u64,
-    /// The size of one piece of a snapshot. Default: 256 KiB. A leader sends up to four pieces
-    /// before the first is acknowledged.
+    /// The greatest size of one piece of a snapshot. Default: 256 KiB. A leader sends up to four
+    /// pieces before the first is acknowledged, and smaller ones on a slow link.
     pub snapshot_chunk_bytes: usize,
     /// The number of entries that a node may lack when it becomes a voter. Default: 1024.
     pub promote_max_lag: u64,

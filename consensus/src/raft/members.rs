@@ -184,10 +184,10 @@ impl Raft {
         if node == self.config.id {
             return 0;
         }
-        let heard = |peer: &&Progress| {
+        let heard = |peer: &Progress| {
             self.now.saturating_duration_since(peer.heard_at) < self.config.election_timeout.start
         };
-        let peer = lead.peers.get(&node).filter(heard);
+        let peer = lead.peers.get(&node).filter(|peer| heard(peer));
         // Before the first acknowledgement, the log of the node is unknown.
         let peer = peer.filter(|peer| Index::ZERO < peer.match_index);
         peer.map_or(u64::MAX, |peer| peer.match_index.distance_to(self.log.last_index()))
@@ -224,8 +224,7 @@ impl Raft {
                 let is_witness = current.witnesses.contains(&node);
                 // A node that was removed may return with an empty disk, so its progress is not
                 // reused.
-                let is_kept = |it: &&mut Progress| it.leaves_at.is_none();
-                if let Some(peer) = lead.peers.get_mut(&node).filter(is_kept) {
+                if let Some(peer) = lead.peers.get_mut(&node).filter(|it| it.leaves_at.is_none()) {
                     (peer.is_witness, peer.leaves_at) = (is_witness, None);
                     continue;
                 }

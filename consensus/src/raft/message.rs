@@ -97,7 +97,8 @@ pub enum Body {
     Install {
         /// The last entry of the snapshot, its members and its writer.
         meta: SnapshotMeta,
-        /// The offset of `data` in the snapshot, in bytes.
+        /// The offset of `data` in the snapshot, in bytes. With `u64::MAX`, the piece is empty, and
+        /// only asks for an [`InstallReply`](Self::InstallReply).
         offset: u64,
         /// The piece.
         data: Bytes,
@@ -259,6 +260,9 @@ impl fmt::Display for Body {
             }
             Self::AppendReply { round, result: Appended::Rejected { previous, hint } } => {
                 write!(f, " round={round} rejected previous={previous} hint={hint}")
+            }
+            Self::Install { meta, offset: u64::MAX, data, is_last: false } if data.is_empty() => {
+                write!(f, " last={} asks for the offset", meta.last)
             }
             Self::Install { meta, offset, data, is_last } => {
                 write!(f, " last={} offset={offset} bytes={}", meta.last, data.len())?;

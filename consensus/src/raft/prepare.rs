@@ -26,6 +26,9 @@
 //! Figure 8). If the candidate knows of that commit, it does not use this log. Otherwise it cuts
 //! the entry. In both cases, every quorum has a voter with an even newer log, which has the entry.
 //!
+//! An answer with entries may take long on a slow link. The candidate therefore repeats `Prepare`
+//! instead of `Pull`, and pulls again only if the new promise arrives before the entries.
+//!
 //! Snapshots are not pulled. A candidate that needs one does not lead.
 
 use std::collections::BTreeMap;
@@ -45,6 +48,8 @@ pub(super) struct Prepare {
     voters: BTreeMap<NodeId, Voter>,
     /// The last request for entries.
     pull: Option<Pull>,
+    /// Whether `Prepare` was sent to the source of `pull` after that request.
+    has_asked_source: bool,
     /// When the last request was sent.
     asked_at: Instant,
     /// The time after which unanswered requests are repeated. It doubles with each repetition, or
@@ -79,7 +84,13 @@ impl Raft {
     /// Starts an election in the next term, in which voters do not compare logs.
     pub(super) fn start_prepare(&mut self) {
         let patience = self.config.heartbeat_interval;
-        let prepare = Prepare { voters: BTreeMap::new(), pull: None, asked_at: self.now, patience };
+        let prepare = Prepare {
+            voters: BTreeMap::new(),
+            pull: None,
+            has_asked_source: false,
+            asked_at: self.now,
+            patience,
+        };
         self.become_candidate(VoteKind::Vote, Some(prepare));
         self.ask_new_voters();
     }
@@ -101,6 +112,7 @@ impl Raft {
         match self.prepare_mut().map(|prepare| prepare.voters.get_mut(&from)) {
             Some(Some(voter)) if last.term < term => {
                 voter.last = Some(last);
+                self.repeat_lost_pull(from);
                 self.count_promises();
             }
             Some(_) => self.stats.ignored_nonsense += 1,
@@ -118,7 +130,7 @@ impl Raft {
         let last = self.log.last_index();
         let is_compacted = after.index < previous.index || after.term < previous.term;
         let first = previous.index.next();
-        let max_bytes = self.config.max_append_bytes;
+        let max_bytes = self.config.max_append_bytes.min(PULLED_BYTES_MAX);
         let is_for_candidate = |it: &Requester| matches!(it, Requester::Candidate { .. });
         if is_compacted || previous.index == last {
             self.send(from, Body::Pulled { previous, entries: Vec::new() });
@@ -216,13 +228,24 @@ impl Raft {
         prepare.asked_at = now;
         prepare.patience = prepare.patience.saturating_mul(2);
         let pull = prepare.pull;
+        prepare.has_asked_source = pull.is_some();
         let silent = prepare.voters.iter().filter(|(_, voter)| voter.last.is_none());
         for node in silent.map(|(node, _)| *node).collect::<Vec<_>>() {
             self.send(node, Body::Prepare);
         }
-        if let Some(Pull { source, after }) = pull {
-            self.send(source, Body::Pull { after });
+        if let Some(Pull { source, .. }) = pull {
+            self.send(source, Body::Prepare);
         }
+    }
+
+    /// Repeats the request for entries if its source `voter` has answered a later `Prepare`.
+    fn repeat_lost_pull(&mut self, voter: NodeId) {
+        let Some(prepare) = self.prepare_mut().filter(|it| it.has_asked_source) else { return };
+        let Some(Pull { source, after }) = prepare.pull.filter(|it| it.source == voter) else {
+            return;
+        };
+        prepare.has_asked_source = false;
+        self.send(source, Body::Pull { after });
     }
 
     /// Returns whether this node may promise, or send entries to a candidate. An entry of the
@@ -261,6 +284,7 @@ impl Raft {
         let patience = self.config.heartbeat_interval;
         let Some(prepare) = self.prepare_mut() else { return };
         prepare.pull = pull;
+        prepare.has_asked_source = false;
         let Some(Pull { source, after }) = pull else { return };
         prepare.asked_at = now;
         prepare.patience = patience;
@@ -288,3 +312,7 @@ impl Prepare {
         newer.max_by_key(|(node, voter)| (voter.last, is_current(**node))).map(|(node, _)| *node)
     }
 }
+
+/// The greatest size of one answer with entries. The answer must arrive within an election timeout,
+/// and the voter knows nothing about the bandwidth of the link.
+const PULLED_BYTES_MAX: usize = 64 << 10;

@@ -6,19 +6,28 @@
 //!   | Probe |                          | Replicate |
 //!   +-------+ -----------------------> +-----------+
 //!   one append at a time,  matched
-//!   at most one a heartbeat
+//!   repeated without entries
 //!     |   ^
 //!     |   | acknowledged
 //!     v   |
-//!   +----------+  entries that the follower lacks were dropped; four pieces at a time, sent again
-//!   | Snapshot |  if none was acknowledged between two heartbeats
+//!   +----------+  entries that the follower lacks were dropped; four pieces at a time
+//!   | Snapshot |
 //!   +----------+
 //! ```
+//!
+//! Entries and pieces are sent again only after a reply has shown that they are lost. A repeat on a
+//! timer would wait behind the original on a slow link, and delay everything else.
+
+mod sending;
+mod window;
 
 use std::collections::VecDeque;
 
 use quorate_core::Instant;
 
+pub(super) use self::sending::Sending;
+use self::sending::{Piece, Reply};
+use self::window::{Sent, Window};
 use super::Config;
 use crate::{Index, LogId};
 
@@ -53,20 +62,39 @@ pub(super) struct Progress {
     pub(super) leaves_at: Option<Instant>,
     /// Whether a fetch from storage for this follower is pending.
     pub(super) is_fetching: bool,
+    /// The acknowledged bytes of a snapshot, from the first acknowledgement until the follower was
+    /// also sent all later entries.
+    pub(super) catch_up_bytes: Option<u64>,
     mode: Mode,
-    /// The unanswered heartbeats: their rounds, and the values of `next_index` at that time. There
-    /// are several if a round trip takes longer than the heartbeat interval.
-    beats: VecDeque<(u64, Index)>,
-    /// The last index and the size of each unacknowledged append.
-    inflight: VecDeque<(Index, usize)>,
+    window: Window,
+    /// The unanswered heartbeats. There are several if a round trip takes longer than the heartbeat
+    /// interval.
+    beats: VecDeque<SentBeat>,
+    /// The unacknowledged appends.
+    inflight: VecDeque<SentAppend>,
     inflight_bytes: usize,
+}
+
+/// A heartbeat, with the state of the replication when it was sent.
+#[derive(Clone, Copy, Debug, PartialEq)]
+struct SentBeat {
+    round: u64,
+    sent_at: Instant,
+    next_index: Index,
+    inflight_bytes: usize,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+struct SentAppend {
+    last: Index,
+    sent: Sent,
 }
 
 #[derive(Clone, Debug, PartialEq)]
 enum Mode {
     /// The last common entry of both logs is unknown. If `is_waiting`, an append was sent since the
-    /// last heartbeat.
-    Probe { is_waiting: bool },
+    /// last heartbeat. If `is_repeat`, an earlier append may still be in transit with the entries.
+    Probe { is_waiting: bool, is_repeat: bool },
     /// The last common entry is known. Appends are sent without waiting for replies.
     Replicate,
     /// Entries that the follower lacks were dropped, so it receives a snapshot. Boxed because it is
@@ -74,28 +102,11 @@ enum Mode {
     Snapshot(Box<Sending>),
 }
 
-/// A snapshot that is being sent to a follower.
-#[derive(Clone, Copy, Debug, PartialEq)]
-pub(super) struct Sending {
-    /// The last entry of the snapshot.
-    pub(super) last: LogId,
-    /// The offset of the next piece.
-    pub(super) next_offset: u64,
-    /// The offset up to which the follower has acknowledged the snapshot.
-    acked_offset: u64,
-    /// The number of unacknowledged pieces.
-    pieces: usize,
-    /// Whether the last piece was sent.
-    is_sent: bool,
-    /// Whether a piece was acknowledged since the last heartbeat.
-    is_moving: bool,
-}
-
 impl Progress {
     /// Makes the state for a follower whose log is unknown. The first append begins at
     /// `next_index`.
-    pub(super) const fn new(next_index: Index, now: Instant, is_witness: bool) -> Self {
-        Self {
+    pub(super) fn new(next_index: Index, now: Instant, is_witness: bool) -> Box<Self> {
+        Box::new(Self {
             match_index: Index::ZERO,
             next_index,
             first_round: 0,
@@ -106,20 +117,22 @@ impl Progress {
             is_witness,
             leaves_at: None,
             is_fetching: false,
-            mode: Mode::Probe { is_waiting: false },
+            catch_up_bytes: None,
+            mode: Mode::Probe { is_waiting: false, is_repeat: false },
+            window: Window::new(),
             beats: VecDeque::new(),
             inflight: VecDeque::new(),
             inflight_bytes: 0,
-        }
+        })
     }
 
     /// Returns whether an append may be sent now.
     pub(super) fn is_ready(&self, config: &Config) -> bool {
         match self.mode {
-            Mode::Probe { is_waiting } => !is_waiting,
+            Mode::Probe { is_waiting, .. } => !is_waiting,
             Mode::Replicate => {
                 self.inflight.len() < config.max_inflight_appends
-                    && self.inflight_bytes < config.max_inflight_bytes
+                    && self.inflight_bytes < config.max_inflight_bytes.min(self.window.bytes())
             }
             Mode::Snapshot(_) => false,
         }
@@ -130,6 +143,17 @@ impl Progress {
         matches!(self.mode, Mode::Probe { .. })
     }
 
+    /// Returns whether the next append repeats a probe, and therefore has no entries. If the first
+    /// probe was lost, the reply to this one lets the entries follow.
+    pub(super) const fn is_repeating_probe(&self) -> bool {
+        matches!(self.mode, Mode::Probe { is_repeat: true, .. })
+    }
+
+    /// Returns the greatest size of the next append or piece, which is at most `limit`.
+    pub(super) fn message_bytes(&self, limit: usize) -> usize {
+        self.window.message_bytes().min(limit)
+    }
+
     /// Returns the snapshot that is being sent, if any.
     pub(super) fn sending(&self) -> Option<&Sending> {
         match &self.mode {
@@ -138,18 +162,25 @@ impl Progress {
         }
     }
 
+    pub(super) fn sending_mut(&mut self) -> Option<&mut Sending> {
+        match &mut self.mode {
+            Mode::Snapshot(sending) => Some(sending),
+            Mode::Probe { .. } | Mode::Replicate => None,
+        }
+    }
+
     /// Returns the number of unacknowledged appends, or pieces of a snapshot.
     pub(super) fn inflight(&self) -> usize {
-        self.sending().map_or(self.inflight.len(), |sending| sending.pieces)
+        self.sending().map_or(self.inflight.len(), Sending::inflight_pieces)
     }
 
     /// Records that an append was sent whose last entry is `last`, with `bytes` bytes of entries.
-    pub(super) fn handle_sent(&mut self, last: Index, bytes: usize) {
+    pub(super) fn handle_sent(&mut self, now: Instant, last: Index, bytes: usize) {
         match &mut self.mode {
-            Mode::Probe { is_waiting } => *is_waiting = true,
+            Mode::Probe { .. } => self.mode = Mode::Probe { is_waiting: true, is_repeat: true },
             Mode::Replicate => {
                 self.next_index = last.next();
-                self.inflight.push_back((last, bytes));
+                self.inflight.push_back(SentAppend { last, sent: Sent { bytes, at: now } });
                 self.inflight_bytes += bytes;
             }
             Mode::Snapshot(_) => {}
@@ -158,7 +189,13 @@ impl Progress {
 
     /// Records that the logs are equal up to `index`, and durable in the follower. `start` is the
     /// last entry that the leader has dropped.
-    pub(super) fn handle_matched(&mut self, index: Index, start: Index) {
+    pub(super) fn handle_matched(
+        &mut self,
+        config: &Config,
+        now: Instant,
+        index: Index,
+        start: Index,
+    ) {
         self.match_index = self.match_index.max(index);
         self.next_index = self.next_index.max(index.next());
         // Late appends may arrive while a snapshot is sent. Then the follower may need it no
@@ -166,19 +203,26 @@ impl Progress {
         if self.sending().is_some() && self.match_index < start {
             return;
         }
+        if self.sending().is_some() {
+            self.catch_up_bytes.get_or_insert(0);
+        }
         self.mode = Mode::Replicate;
-        while let Some(&(last, bytes)) = self.inflight.front()
+        while let Some(&SentAppend { last, sent }) = self.inflight.front()
             && last <= index
         {
+            self.window.handle_ack(config, now, sent, self.inflight_bytes);
             self.inflight.pop_front();
-            self.inflight_bytes -= bytes;
+            self.inflight_bytes -= sent.bytes;
         }
     }
 
     /// Continues after `index`, with one append at a time, because later entries may not have
     /// arrived.
     pub(super) fn probe_after(&mut self, index: Index) {
-        self.mode = Mode::Probe { is_waiting: false };
+        if self.inflight_bytes >= self.window.message_bytes() {
+            self.window.handle_loss();
+        }
+        self.mode = Mode::Probe { is_waiting: false, is_repeat: false };
         self.next_index = index.max(self.match_index).next();
         self.inflight.clear();
         self.inflight_bytes = 0;
@@ -186,43 +230,66 @@ impl Progress {
 
     /// Records that the follower has lost `from` and all later entries.
     pub(super) fn handle_lost(&mut self, from: Index) {
-        self.match_index = self.match_index.min(from.previous());
-        self.probe_after(self.match_index);
+        // The follower repeats its report with each heartbeat until the answer arrives. Everything
+        // that was sent since the first report is still in transit.
+        if from > self.match_index {
+            return;
+        }
+        self.match_index = from.previous();
+        if self.sending().is_some() {
+            self.next_index = self.match_index.next();
+        } else {
+            self.probe_after(self.match_index);
+        }
     }
 
     /// Sends nothing until the next heartbeat.
     pub(super) fn pause(&mut self) {
         self.probe_after(self.next_index.previous());
-        self.mode = Mode::Probe { is_waiting: true };
+        self.mode = Mode::Probe { is_waiting: true, is_repeat: false };
     }
 
-    /// Records that the heartbeat of `round` was sent. Unanswered probes and pieces of a snapshot
-    /// may then be sent again.
-    pub(super) fn handle_heartbeat(&mut self, round: u64) {
+    /// Records that the heartbeat of `round` was sent. An unanswered probe may then be repeated.
+    pub(super) fn handle_heartbeat(&mut self, now: Instant, round: u64) {
         if self.beats.len() == BEATS_MAX {
             self.beats.pop_front();
         }
-        self.beats.push_back((round, self.next_index));
-        match &mut self.mode {
-            Mode::Probe { is_waiting } => *is_waiting = false,
-            Mode::Replicate => {}
-            Mode::Snapshot(sending) => sending.handle_heartbeat(),
+        let next_index = self.next_index;
+        let inflight_bytes = self.sending().map_or(self.inflight_bytes, Sending::inflight_bytes);
+        self.beats.push_back(SentBeat { round, sent_at: now, next_index, inflight_bytes });
+        if let Mode::Probe { is_waiting, .. } = &mut self.mode {
+            *is_waiting = false;
         }
     }
 
-    /// Handles a reply to `round`. Returns whether the follower had received less than was sent
-    /// before that round, so that an append was lost.
-    pub(super) fn shows_loss(&mut self, round: u64, received: Index) -> bool {
-        let mut sent = None;
-        while let Some(&(beat, next_index)) = self.beats.front()
-            && beat <= round
+    /// Handles a reply to `round`, whose sender has the entries up to `received`. Returns whether
+    /// the round was an unanswered heartbeat.
+    pub(super) fn handle_beat_reply(
+        &mut self,
+        config: &Config,
+        now: Instant,
+        round: u64,
+        received: Index,
+    ) -> bool {
+        let mut answered = None;
+        while let Some(&beat) = self.beats.front()
+            && beat.round <= round
         {
-            sent = Some(next_index).filter(|_| beat == round);
+            answered = Some(beat).filter(|beat| beat.round == round);
             self.beats.pop_front();
         }
-        // Entries that were sent again since the round began may still arrive.
-        let is_behind = sent.is_some_and(|sent| received.next() < sent.min(self.next_index));
-        self.mode == Mode::Replicate && is_behind
+        let Some(beat) = answered else { return false };
+        let round_trip = now.saturating_duration_since(beat.sent_at);
+        self.window.handle_beat_reply(config, round_trip, beat.inflight_bytes);
+        if self.shows_loss(beat, received) {
+            self.probe_after(received);
+        } else if let Mode::Snapshot(sending) = &self.mode {
+            self.window.handle_arrived(config, now, sending.sent_before(round));
+        } else {
+            let arrived = self.inflight.iter().rev().filter(|it| it.last < beat.next_index);
+            self.window.handle_arrived(config, now, arrived.map(|append| append.sent));
+        }
+        true
     }
 
     /// Returns whether the rejection of an append after `previous` is not outdated.
@@ -240,65 +307,42 @@ impl Progress {
         self.mode = Mode::Snapshot(Box::new(Sending::new(last)));
     }
 
-    /// Records that the next piece of the snapshot was sent.
-    pub(super) fn handle_piece(&mut self, bytes: usize, is_last: bool) {
-        if let Mode::Snapshot(sending) = &mut self.mode {
-            sending.next_offset += bytes as u64;
-            sending.pieces += 1;
-            sending.is_sent = is_last;
+    /// Records that the next piece of the snapshot was sent, while `round` was the newest round.
+    pub(super) fn handle_piece(&mut self, now: Instant, round: u64, bytes: usize, is_last: bool) {
+        if let Some(sending) = self.sending_mut() {
+            let end = sending.next_offset.saturating_add(bytes as u64);
+            sending.handle_sent(Piece { end, is_last, round, sent: Sent { bytes, at: now } });
         }
     }
 
-    /// Handles the acknowledgement of the snapshot `last` up to `offset`. Returns `false` if that
-    /// is not the snapshot that is being sent.
-    pub(super) fn handle_piece_reply(&mut self, last: LogId, offset: u64) -> bool {
-        let Mode::Snapshot(sending) = &mut self.mode else { return false };
-        if sending.last != last {
-            return false;
+    /// Handles the report that the follower has the snapshot that is being sent up to `offset`.
+    pub(super) fn handle_piece_reply(&mut self, config: &Config, now: Instant, offset: u64) {
+        let Mode::Snapshot(sending) = &mut self.mode else { return };
+        let inflight_bytes = sending.inflight_bytes();
+        match sending.handle_reply(offset) {
+            Reply::Acknowledged(sent) => {
+                self.window.handle_ack(config, now, sent, inflight_bytes);
+                self.catch_up_bytes = Some(sending.acked_offset());
+            }
+            Reply::Lost => self.window.handle_loss(),
+            Reply::Other => {}
         }
-        if sending.acked_offset < offset {
-            sending.is_moving = true;
-            sending.acked_offset = offset;
-            sending.pieces = sending.pieces.saturating_sub(1);
-        }
-        if offset == 0 && 0 < sending.acked_offset {
-            // The follower has begun another snapshot since, or lost this one: start again.
-            **sending = Sending::new(last);
-        }
-        if sending.next_offset < offset {
-            // The follower has these bytes from an earlier transfer: skip them.
-            (sending.next_offset, sending.pieces, sending.is_sent) = (offset, 0, false);
-        }
-        true
-    }
-}
-
-impl Sending {
-    const fn new(last: LogId) -> Self {
-        let next_offset = 0;
-        let acked_offset = 0;
-        let pieces = 0;
-        Self { last, next_offset, acked_offset, pieces, is_sent: false, is_moving: true }
+        self.heard_at = now;
     }
 
-    /// Returns whether a piece may be sent now.
-    pub(super) const fn is_ready(&self) -> bool {
-        !self.is_sent && self.pieces < PIECES_MAX
-    }
-
-    /// Continues after the last acknowledged piece if no piece was acknowledged since the last
-    /// heartbeat.
-    const fn handle_heartbeat(&mut self) {
-        if !self.is_moving {
-            (self.next_offset, self.pieces, self.is_sent) = (self.acked_offset, 0, false);
-        }
-        self.is_moving = false;
+    /// Returns whether the follower had received less than was sent before `beat`, so that an
+    /// append was lost.
+    fn shows_loss(&self, beat: SentBeat, received: Index) -> bool {
+        // A follower forgets `received` when a stalled link makes it campaign. An idle follower may
+        // have restarted instead, and then needs an append.
+        let is_idle = self.inflight.is_empty();
+        let received = if is_idle { received } else { received.max(self.match_index) };
+        // Entries that were sent again since the round began may still arrive.
+        let sent_end = beat.next_index.min(self.next_index);
+        self.mode == Mode::Replicate && received.next() < sent_end
     }
 }
 
 /// The number of unanswered heartbeats that are remembered. A follower whose replies take longer is
 /// as good as unreachable.
 const BEATS_MAX: usize = 64;
-
-/// The number of unacknowledged pieces of a snapshot to one follower.
-const PIECES_MAX: usize = 4;

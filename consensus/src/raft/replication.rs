@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use quorate_core::{NodeId, WriteId};
+use quorate_core::{Instant, NodeId, WriteId};
 
 use super::log::{Batch, Log};
 use super::progress::Progress;
@@ -94,7 +94,11 @@ impl Raft {
         let last_index = self.log.last_index();
         let start = self.log.start().index;
         let term = self.hard_state.term;
-        let Some(peer) = self.peer_mut(from, round) else { return };
+        if self.peer_mut(from, round).is_none() {
+            return;
+        }
+        let State::Lead(lead) = &mut self.state else { return };
+        let Some(peer) = lead.peers.get_mut(&from) else { return };
         // Only a snapshot is acknowledged without a round. If the node was added again, the
         // acknowledgement may be from before its removal. Its reply to the next heartbeat has a
         // round, and acknowledges the snapshot too.
@@ -102,7 +106,7 @@ impl Raft {
         match result {
             Appended::Matched(_) if !is_expected => self.stats.ignored_stale += 1,
             Appended::Matched(index) if index <= last_index => {
-                peer.handle_matched(index, start);
+                peer.handle_matched(&self.config, self.now, index, start);
                 self.is_flush_due |= self.lead().is_some_and(|lead| lead.has_backlog);
                 self.confirm_rounds();
                 self.commit();
@@ -169,25 +173,31 @@ impl Raft {
             {
                 let from = peer.next_index;
                 let last = log.last_index();
+                let max_bytes = peer.message_bytes(config.max_append_bytes);
                 // A follower that may have restarted gets an empty append even if it lacks nothing,
                 // because it does not know the commit index.
-                let batch = if last < from {
+                let batch = if last < from || peer.is_repeating_probe() {
                     Some(Batch::default())
                 } else {
-                    log.cached(from, last, config.max_append_bytes)
+                    log.cached(from, last, max_bytes)
                 };
                 let Some(batch) = batch else {
                     if !peer.is_fetching {
                         peer.is_fetching = true;
-                        let fetch = outputs.fetch(log.query(from, last, config.max_append_bytes));
+                        let fetch = outputs.fetch(log.query(from, last, max_bytes));
                         fetches.insert(fetch, Requester::Peer { node, term, snapshot: None });
                     }
                     break;
                 };
-                let body = append(peer, log, round, self.commit_index, batch);
+                let stamp = Stamp { now: self.now, round, commit_index: self.commit_index };
+                let body = append(peer, log, stamp, batch);
                 outputs.send(node, Message { term, body });
             }
-            lead.has_backlog |= peer.next_index <= log.last_index();
+            if peer.next_index <= log.last_index() {
+                lead.has_backlog = true;
+            } else {
+                peer.catch_up_bytes = None;
+            }
         }
         lacks_the_start.into_iter().for_each(|node| self.fetch_snapshot_for_peer(node));
     }
@@ -205,8 +215,9 @@ impl Raft {
             Answer::Entries(entries)
                 if log.start().index < peer.next_index && log.holds(peer.next_index, &entries) =>
             {
-                if peer.is_ready(config) {
-                    let body = append(peer, log, round, self.commit_index, Batch::new(entries));
+                if peer.is_ready(config) && !peer.is_repeating_probe() {
+                    let stamp = Stamp { now: self.now, round, commit_index: self.commit_index };
+                    let body = append(peer, log, stamp, Batch::new(entries));
                     outputs.send(node, Message { term, body });
                 }
                 self.is_flush_due = true;
@@ -296,14 +307,17 @@ fn memberships_in(entries: &[Entry]) -> Vec<(Index, Arc<Membership>)> {
     found
 }
 
-/// Makes an append with `batch`, and records in `peer` that it was sent.
-fn append(
-    peer: &mut Progress,
-    log: &Log,
+/// The state of a leader when it sends an append.
+#[derive(Clone, Copy, Debug)]
+struct Stamp {
+    now: Instant,
     round: u64,
     commit_index: Index,
-    mut batch: Batch,
-) -> Body {
+}
+
+/// Makes an append with `batch`, and records in `peer` that it was sent.
+fn append(peer: &mut Progress, log: &Log, stamp: Stamp, mut batch: Batch) -> Body {
+    let Stamp { now, round, commit_index } = stamp;
     if peer.is_witness {
         for entry in batch.entries.iter_mut().filter(|it| matches!(it.payload, Payload::Data(_))) {
             batch.bytes -= entry.payload_bytes();
@@ -314,7 +328,7 @@ fn append(
     let index = peer.next_index.previous();
     let term = log.term_at(index).expect("the entry before `next_index` is in the log");
     let last = entries.last().map_or(index, |last| last.index);
-    peer.handle_sent(last, bytes);
+    peer.handle_sent(now, last, bytes);
     Body::Append { round, previous: LogId { term, index }, commit_index, entries }
 }
 

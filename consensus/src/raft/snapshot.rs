@@ -23,8 +23,9 @@ use thiserror::Error;
 
 use super::log::Log;
 use super::members::Memberships;
+use super::progress::Sending;
 use super::{
-    Answer, Appended, Body, Delivery, Event, Query, Raft, Record, Requester, SnapshotMeta,
+    Answer, Appended, Body, Delivery, Event, Query, Raft, Record, Requester, SnapshotMeta, State,
 };
 use crate::{Index, LogId};
 
@@ -241,13 +242,36 @@ impl Raft {
     /// Counts delivered entries, and reports when a snapshot is due. The report is repeated after
     /// as many bytes again.
     pub(super) fn count_for_snapshot(&mut self, bytes: usize) {
+        self.snapshots.entry_bytes += bytes;
+        if self.snapshots.entry_bytes < self.snapshots.due_bytes || self.is_snapshot_postponed() {
+            return;
+        }
         let Snapshots { entry_bytes, due_bytes, unfinished, .. } = &mut self.snapshots;
-        *entry_bytes += bytes;
         let is_witness = self.memberships.current().witnesses.contains(&self.config.id);
-        if *due_bytes <= *entry_bytes && unfinished.is_none() && !is_witness {
+        if unfinished.is_none() && !is_witness {
             *due_bytes = *entry_bytes + self.config.snapshot_after_bytes;
             self.outputs.event(Event::SnapshotDue { at: self.last_queued });
         }
+    }
+
+    /// Returns whether a follower is catching up from the newest snapshot. A newer one would
+    /// restart its transfer, or drop the entries that it needs next, again and again.
+    fn is_snapshot_postponed(&self) -> bool {
+        let Some(lead) = self.lead() else { return false };
+        let log_bytes = self.snapshots.entry_bytes as u64;
+        let usual_limit = self.config.snapshot_after_bytes as u64;
+        // The link may stall for longer than an election timeout.
+        let patience = self.config.election_timeout.end.saturating_mul(2);
+        lead.peers.values().any(|peer| {
+            let Some(snapshot_bytes) = peer.catch_up_bytes else { return false };
+            let is_silent = self.now.saturating_duration_since(peer.heard_at) >= patience;
+            // On a link that is 1.5 times as fast as the writes, the log grows by twice the size of
+            // the snapshot until the follower has caught up.
+            let limit = usual_limit
+                .saturating_mul(POSTPONED_LIMITS_MAX)
+                .saturating_add(snapshot_bytes.saturating_mul(2));
+            !is_silent && log_bytes < limit
+        })
     }
 
     pub(super) fn handle_install(
@@ -346,6 +370,7 @@ impl Raft {
         };
         let last = sending.last;
         let offset = sending.next_offset;
+        let max_bytes = peer.message_bytes(max_bytes);
         if peer.is_witness {
             // A witness stores no state, so it gets an empty snapshot.
             self.send_piece(node, (last, offset), Bytes::new(), true);
@@ -365,18 +390,36 @@ impl Raft {
         is_last: bool,
     ) {
         let meta = self.snapshots.newest.clone();
-        let Some(peer) = self.lead_mut().and_then(|lead| lead.peers.get_mut(&node)) else { return };
-        let is_due = |it: &super::progress::Sending| (it.last, it.next_offset) == (last, offset);
+        let State::Lead(lead) = &mut self.state else { return };
+        let Some(peer) = lead.peers.get_mut(&node) else { return };
+        let is_due = |it: &Sending| (it.last, it.next_offset) == (last, offset);
         if meta.last == last && peer.sending().is_some_and(is_due) {
-            peer.handle_piece(data.len(), is_last);
+            peer.handle_piece(self.now, lead.rounds.newest(), data.len(), is_last);
             self.send(node, Body::Install { meta, offset, data, is_last });
         }
         self.is_flush_due = true;
     }
 
+    /// Asks `node` for its offset in the snapshot, if it has answered the heartbeat of `round`, but
+    /// not a piece before that.
+    pub(super) fn ask_for_offset(&mut self, node: NodeId, round: u64) {
+        let State::Lead(lead) = &mut self.state else { return };
+        let sending = lead.peers.get_mut(&node).and_then(|peer| peer.sending_mut());
+        let newest = &self.snapshots.newest;
+        let Some(sending) = sending.filter(|sending| sending.last == newest.last) else { return };
+        if sending.ask_after(round) {
+            let meta = newest.clone();
+            let data = Bytes::new();
+            self.send(node, Body::Install { meta, offset: NO_OFFSET, data, is_last: false });
+        }
+    }
+
     pub(super) fn handle_install_reply(&mut self, from: NodeId, last: LogId, next_offset: u64) {
-        let peer = self.lead_mut().and_then(|lead| lead.peers.get_mut(&from));
-        if peer.is_some_and(|peer| peer.handle_piece_reply(last, next_offset)) {
+        if let State::Lead(lead) = &mut self.state
+            && let Some(peer) = lead.peers.get_mut(&from)
+            && peer.sending().is_some_and(|sending| sending.last == last)
+        {
+            peer.handle_piece_reply(&self.config, self.now, next_offset);
             self.is_flush_due = true;
         } else {
             self.stats.ignored_stale += 1;
@@ -402,6 +445,12 @@ impl Raft {
         }
     }
 }
+
+/// The log grows to this multiple of `snapshot_after_bytes` while a follower catches up.
+const POSTPONED_LIMITS_MAX: u64 = 8;
+
+/// An offset that no snapshot reaches. A follower ignores the piece, and answers with its offset.
+const NO_OFFSET: u64 = u64::MAX;
 
 /// No log becomes that long. A snapshot from a faulty peer with a greater index would leave no room
 /// for later entries.

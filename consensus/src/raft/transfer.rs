@@ -127,9 +127,8 @@ impl Raft {
     pub(super) fn best_successor(&self, is_able: &dyn Fn(&Progress) -> bool) -> Option<NodeId> {
         let lead = self.lead()?;
         let current = self.memberships.current();
-        let may_lead =
-            |(node, peer): &(&NodeId, &Progress)| current.may_lead(**node) && is_able(peer);
-        let peers = lead.peers.iter().filter(may_lead);
+        let peers =
+            lead.peers.iter().filter(|(node, peer)| current.may_lead(**node) && is_able(peer));
         let rank =
             |peer: &Progress| (!peer.is_lost, Reverse(peer.missed_transfers), peer.match_index);
         peers.max_by_key(|(_, peer)| rank(peer)).map(|(node, _)| *node)
