@@ -14,4 +14,5 @@ mod requests;
 mod scripts;
 mod simulation;
 mod slow;
+mod slow_links;
 mod watches;
