@@ -10,8 +10,6 @@
 //! The prefix is optional, and the first release cannot read it. A value has it if its form needs
 //! it, or if serde may skip a part of it unnoticed: readers then look for lost parts.
 
-#![cfg_attr(not(test), expect(unused_imports, reason = "the callers follow"))]
-
 mod byte;
 mod check;
 mod compound;
@@ -31,7 +29,9 @@ mod strict;
 #[cfg(test)]
 mod tests;
 
+use bytes::Bytes;
 use serde::Serialize;
+use serde::de::DeserializeOwned;
 
 pub(crate) use self::decode::{decode_answer, decode_command, decode_state, try_command};
 pub(crate) use self::encode::{encode_answer, encode_command, encode_state};
@@ -49,27 +49,20 @@ pub(crate) fn fingerprint<T: Serialize>(value: &T) -> Option<u64> {
     (first == second).then_some(first)
 }
 
-/// Encodes a value without a check.
-pub(crate) fn encode<T: Serialize>(value: &T) -> Result<bytes::Bytes, rmp_serde::encode::Error> {
-    let mut buffer = Vec::new();
-    encode_to(value, &mut buffer)?;
-    Ok(buffer.into())
+/// Encodes a command for a cluster. Until all members are known to read prefixes, the command gets
+/// one only if it does not read back otherwise.
+pub(crate) fn encode_for_members<T: Serialize + DeserializeOwned>(
+    command: &T,
+    are_all_upgraded: bool,
+) -> Result<Bytes, EncodeError> {
+    if !are_all_upgraded && let Ok(encoded) = encode_command(command, Prefixes::Forbidden) {
+        return Ok(encoded);
+    }
+    encode_command(command, Prefixes::Allowed)
 }
 
-/// Encodes a value without a check.
-pub(crate) fn encode_to<T: Serialize>(
-    value: &T,
-    to: impl std::io::Write,
-) -> Result<(), rmp_serde::encode::Error> {
-    let serializer = rmp_serde::Serializer::new(to).with_struct_map();
-    value.serialize(&mut serializer.with_bytes(rmp_serde::config::BytesMode::ForceIterables))
-}
-
-/// Decodes a value without a migration.
-pub(crate) fn decode<T: serde::de::DeserializeOwned>(bytes: &[u8]) -> Result<T, DecodeError> {
-    let reading = reader::Reader::default().read(bytes)?;
-    let Some(position) = reading.ignored_field() else { return Ok(reading.value) };
-    Err(reader::error_at(&(), bytes, position, error::Cause::UnknownField))
+pub(crate) fn has_prefix(bytes: &[u8]) -> bool {
+    bytes.first() == Some(&form::NEVER_USED)
 }
 
 /// The stack of the threads that call this module, except for [`encode_command`].

@@ -17,21 +17,27 @@ use quorate_core::NodeId;
 pub struct Config {
     /// This node. Its number must never be given to another machine.
     pub node: NodeId,
-    /// The folder with the data of this node.
+    /// The directory with the data of this node.
     pub data: PathBuf,
     /// The addresses of all nodes, including this one: `10.0.0.7:7100`, or a name such as
     /// `db-2.internal:7100`.
     pub peers: BTreeMap<NodeId, String>,
     /// The first members of the cluster. Default: all peers. At the first start, all of them must
-    /// run, with the same founders and the same texts as addresses. Later starts ignore this field.
-    /// If it is empty, the node joins a running cluster, and waits until it is
-    /// [added](crate::Node::add).
+    /// run, with the same founders. A node with data ignores this field.
+    ///
+    /// If it is empty, the node never founds a cluster: it waits until it is
+    /// [added](crate::Node::add). This is the safest setting: see
+    /// [`found_alone`](crate::found_alone).
     pub founders: BTreeSet<NodeId>,
     /// The address at which this node listens. Default: its own entry in `peers`. Set it if the
     /// address is another one inside a container.
     pub listen: Option<String>,
-    /// The identity of the cluster. Nodes and data of other clusters are refused. Default: a hash
-    /// of the founders and their addresses at the first start, which the log keeps.
+    /// The name of the cluster. A node that sets it refuses directories and clusters with another
+    /// name. All founders need the same one. Default: none.
+    ///
+    /// Clusters do not need names to stay apart, because each one has a random
+    /// [identity](crate::Status::identity). A name also keeps an empty node from joining the wrong
+    /// cluster.
     pub cluster: Option<u64>,
     /// How long a request waits for a leader. Default: 10 s.
     pub request_timeout: Duration,
@@ -48,10 +54,19 @@ pub struct Config {
     /// The size of the longest command. Default: 1 MiB. At most 4 MiB, because a long message
     /// delays heartbeats.
     pub max_command_bytes: usize,
+    /// The version of the program. Default: a hash of the executable and of the name of the state.
+    ///
+    /// While the programs of the members differ, each command takes a further round trip, snapshots
+    /// are postponed, and states are not compared. Set this field if the nodes always run different
+    /// builds, such as for two processor types, and change it with each change of the state.
+    pub program: Option<u64>,
+    /// The time after which the nodes compare their states again, if there were writes. They also
+    /// do so after each start of a member. Each check clones the state. Default: 1 hour.
+    pub check_interval: Duration,
 }
 
 impl Config {
-    /// Makes the default configuration of `node`, with its data in the folder `data`.
+    /// Makes the default configuration of `node`, with its data in the directory `data`.
     pub fn new(
         node: NodeId,
         data: impl Into<PathBuf>,
@@ -73,6 +88,8 @@ impl Config {
             heartbeat_interval: raft.heartbeat_interval,
             lease_reads: raft.lease_reads,
             max_command_bytes: raft.max_proposal_bytes,
+            program: None,
+            check_interval: Duration::from_secs(3600),
         }
     }
 
@@ -93,7 +110,7 @@ impl Config {
         self.max_command_bytes.min(COMMAND_BYTES_MAX)
     }
 
-    /// Returns the identity of a new cluster.
+    /// Returns the identity that version 1 of the formats gave a new cluster.
     pub(crate) fn identity(&self) -> u64 {
         let founders = self.founders.iter().map(|node| (node, self.peers.get(node)));
         let texts = founders.map(|(node, address)| format!("{node}={address:?};"));

@@ -1,9 +1,9 @@
 //! A check for users' tests.
 
-use bytes::{Bytes, BytesMut};
+use bytes::BytesMut;
 use quorate_core::Wire as _;
 
-use crate::codec;
+use crate::codec::{self, Prefixes};
 use crate::entry::Entry;
 use crate::machine::StateMachine;
 use crate::replicated::{Effect, Outcome, Replicated};
@@ -29,16 +29,17 @@ pub fn assert_deterministic<S: StateMachine>(commands: impl IntoIterator<Item = 
         let fail = |what: &str, why: &dyn std::error::Error| -> ! {
             panic!("command {number}: {what}: {why}")
         };
-        let written = codec::encode(&command)
-            .unwrap_or_else(|error| fail("the command cannot be written", &error));
+        let written = codec::encode_command(&command, Prefixes::Allowed)
+            .unwrap_or_else(|error| fail("the command cannot be written and read back", &error));
         let request = Request { group: Group::Node, sender: 0, number };
         let key = Key { request, oldest: number };
         let mut entry = BytesMut::new();
         Entry::Write(key, written).encode(&mut entry);
 
         let answer = encoded(number, "answer", &state.apply(command));
-        let snapshot =
-            other.encode().unwrap_or_else(|error| fail("the state cannot be written", &error));
+        let snapshot = other
+            .encode_in_any_form()
+            .unwrap_or_else(|error| fail("the state cannot be written and read back", &error));
         other = Replicated::decode(snapshot)
             .unwrap_or_else(|error| fail("the state cannot be read back", &error));
         let applied = other
@@ -58,7 +59,7 @@ pub fn assert_deterministic<S: StateMachine>(commands: impl IntoIterator<Item = 
     }
 }
 
-fn encoded(number: u64, what: &str, value: &impl serde::Serialize) -> Bytes {
-    codec::encode(value)
+fn encoded(number: u64, what: &str, value: &impl serde::Serialize) -> Vec<u8> {
+    rmp_serde::to_vec_named(value)
         .unwrap_or_else(|error| panic!("command {number}: the {what} cannot be written: {error}"))
 }

@@ -5,18 +5,25 @@
 //!                                129 write_once    key | command; the sender is a client
 //!                                130 member        key | member
 //!                                131 cluster       u64: the identity of the cluster
+//!                                132 restored      identity | u64 microseconds since 1970
+//!                                133 max_clients   key | u32, not 0
 //!                                0 to 127          not written by a node of this crate
 //! key        u128 sender | u64 number | u64 oldest open number
 //! member     u64 node | u8 1 = added, 0 = removed | address
 //! ```
 //!
 //! Integers are little-endian. An address is a `String` as in `quorate_core::Wire`. Changes of
-//! members have a key, because a late repeat would otherwise undo a later change.
+//! members have a key, because a late repeat would otherwise undo a later change. The forms 132 and
+//! 133 belong to version 2.
+
+use std::num::NonZeroU32;
 
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use quorate_core::{DecodeError, NodeId, Wire};
 
+use crate::identity::Identity;
 use crate::requests::{Group, Key, Request};
+use crate::wire::decode_flag;
 
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub(crate) enum Entry {
@@ -24,8 +31,12 @@ pub(crate) enum Entry {
     Write(Key, Bytes),
     /// A node is added to the cluster, or removed.
     Member(Key, Member),
-    /// The identity of the cluster, written by its first leader.
+    /// The identity of the cluster. All nodes compare their states at this entry.
     Cluster(u64),
+    /// The first entry after a recovery, with the new identity and the time.
+    Restored { identity: Identity, micros: u64 },
+    /// The number of clients of `write_once` that the cluster remembers.
+    MaxClients(Key, NonZeroU32),
     /// An entry of an older program, which `StateMachine::migrate_command` reads.
     Foreign(Bytes),
 }
@@ -45,8 +56,8 @@ impl Entry {
     /// Returns the key of the request, if the entry is one.
     pub(crate) const fn key(&self) -> Option<Key> {
         match self {
-            Self::Write(key, _) | Self::Member(key, _) => Some(*key),
-            Self::Cluster(_) | Self::Foreign(_) => None,
+            Self::Write(key, _) | Self::Member(key, _) | Self::MaxClients(key, _) => Some(*key),
+            Self::Cluster(_) | Self::Restored { .. } | Self::Foreign(_) => None,
         }
     }
 }
@@ -63,6 +74,16 @@ impl Wire for Entry {
             Self::Cluster(cluster) => {
                 out.put_u8(CLUSTER);
                 out.put_u64_le(*cluster);
+            }
+            Self::Restored { identity, micros } => {
+                out.put_u8(RESTORED);
+                identity.encode(out);
+                out.put_u64_le(*micros);
+            }
+            Self::MaxClients(key, count) => {
+                out.put_u8(MAX_CLIENTS);
+                encode_key(*key, out);
+                out.put_u32_le(count.get());
             }
             Self::Foreign(bytes) => out.extend_from_slice(bytes),
         }
@@ -84,6 +105,16 @@ impl Wire for Entry {
             }
             MEMBER => Self::Member(decode_key(Group::Node, input)?, Member::decode(input)?),
             CLUSTER => Self::Cluster(input.try_get_u64_le()?),
+            RESTORED => Self::Restored {
+                identity: Identity::decode(input)?,
+                micros: input.try_get_u64_le()?,
+            },
+            MAX_CLIENTS => {
+                let key = decode_key(Group::Node, input)?;
+                let count = NonZeroU32::new(input.try_get_u32_le()?);
+                let zero = DecodeError::OutOfRange { field: "max_clients", found: 0 };
+                Self::MaxClients(key, count.ok_or(zero)?)
+            }
             found => return Err(DecodeError::UnknownKind { field: "form", found }),
         };
         let end = DecodeError::Mismatch { field: "end of the entry" };
@@ -121,11 +152,7 @@ impl Wire for Member {
 
     fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
         let node = NodeId(input.try_get_u64_le()?);
-        let is_added = match input.try_get_u8()? {
-            0 => false,
-            1 => true,
-            found => return Err(DecodeError::UnknownKind { field: "member", found }),
-        };
+        let is_added = decode_flag("member", input)?;
         Ok(Self { node, is_added, address: String::decode(input)? })
     }
 }
@@ -134,5 +161,7 @@ const WRITE: u8 = 128;
 const WRITE_ONCE: u8 = 129;
 const MEMBER: u8 = 130;
 const CLUSTER: u8 = 131;
+const RESTORED: u8 = 132;
+const MAX_CLIENTS: u8 = 133;
 
 const KEY_BYTES: usize = 32;

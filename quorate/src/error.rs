@@ -23,8 +23,10 @@ pub enum WriteError {
         max: usize,
     },
     /// The command cannot be encoded, or not be read back. Nothing was written. This happens if
-    /// serde does not write every field that it reads.
-    #[error("the command cannot be written and read back")]
+    /// serde does not write every field that it reads, reads another value than it has written, or
+    /// if the command is nested too deeply. [`Status::command_error`](crate::Status::command_error)
+    /// names the field.
+    #[error("the command cannot be written and read back: the status of the node names the field")]
     Unreadable,
     /// Too many requests are open at this node. Nothing was written: try again later.
     #[error("{limit} requests are already open")]
@@ -41,6 +43,34 @@ pub enum WriteError {
     /// The members cannot be changed in this way. Nothing was written.
     #[error(transparent)]
     Members(#[from] ChangeError),
+    /// A member runs a program that would not read the command, or would lose a part of it. Nothing
+    /// was written: finish the upgrade first.
+    #[error("{node} must be upgraded before this can be written: {reason}")]
+    NotUpgraded {
+        /// The member.
+        node: NodeId,
+        /// Its objection.
+        reason: String,
+    },
+    /// After the removal, too few of the remaining voters would run. Nothing was written: start or
+    /// remove the absent ones first, or call [`force_remove`](crate::Node::force_remove).
+    #[error(
+        "the cluster would lose its majority, because {} cannot vote: start or remove the failed \
+         members first, or force the removal",
+        names(absent)
+    )]
+    NoMajority {
+        /// The remaining voters that have not answered, or that are still being filled.
+        absent: Vec<NodeId>,
+    },
+    /// No node can be added with this address. Nothing was written.
+    #[error("the address `{address}` is wrong: {reason}")]
+    Address {
+        /// The address.
+        address: String,
+        /// The mistake.
+        reason: String,
+    },
     /// The node has stopped. Nothing was written.
     #[error("the node has stopped")]
     Stopped,
@@ -97,14 +127,24 @@ pub enum StartError {
         /// The error of the system.
         source: io::Error,
     },
-    /// The folder has the data of another node.
+    /// The address of another founder cannot be dialed, so no cluster could be founded.
+    #[error("the address `{address}` of {node} is wrong: {reason}")]
+    Address {
+        /// The founder.
+        node: NodeId,
+        /// Its address.
+        address: String,
+        /// The mistake.
+        reason: &'static str,
+    },
+    /// The directory has the data of another node.
     #[error("{path} has the data of {found}, but this node is {node}")]
     OtherNode {
-        /// The folder.
+        /// The directory.
         path: PathBuf,
         /// This node.
         node: NodeId,
-        /// The node whose data are in the folder.
+        /// The node whose data are in the directory.
         found: String,
     },
     /// The data are from another cluster.
@@ -112,27 +152,43 @@ pub enum StartError {
     OtherCluster {
         /// [`Config::cluster`](crate::Config::cluster).
         cluster: u64,
-        /// The cluster of the data.
+        /// The name of the cluster of the data, or its identity if it has no name.
         found: u64,
     },
-    /// The log cannot be opened: it is damaged, or another process uses it.
+    /// The log cannot be opened: another process uses it, it is corrupt, or it has lost synced
+    /// records. In the last two cases, empty the directory: the other nodes fill it.
     #[error("cannot open the log in {path}")]
     Open {
-        /// The folder.
+        /// The directory.
         path: PathBuf,
         /// The reason.
         source: quorate_wal::OpenError,
     },
-    /// There is nothing to recover: the folder has no data of a node, or only a part of them.
+    /// There is nothing to recover: the directory has no data of a node, or only a part of them.
     #[error("{path} does not have all data of a node")]
     NoData {
-        /// The folder.
+        /// The directory.
         path: PathBuf,
     },
-    /// A file of the folder cannot be read or written.
+    /// [`found_alone`](crate::found_alone) has found the data of a node.
+    #[error("{path} already has the data of a node: start the node instead")]
+    NotEmpty {
+        /// The directory.
+        path: PathBuf,
+    },
+    /// [`skip_entry`](crate::skip_entry) has found no command at the index. The log ends before it,
+    /// a snapshot contains it, or the entry is no command.
+    #[error("the log in {path} has no command at index {index}: start this node without a note")]
+    NoCommand {
+        /// The directory.
+        path: PathBuf,
+        /// The index.
+        index: Index,
+    },
+    /// A file of the directory cannot be read or written.
     #[error("cannot use {path}")]
     Folder {
-        /// The folder.
+        /// The directory.
         path: PathBuf,
         /// The error of the system.
         source: io::Error,
@@ -165,6 +221,7 @@ pub enum StopError {
         reason: String,
     },
     /// `apply` has panicked. Correct the program, and start it again: it continues with this entry.
+    /// If it panics on every node, [`skip_entry`](crate::skip_entry) is the alternative.
     #[error("applying entry {index} has panicked: {message}")]
     Panicked {
         /// The entry.
@@ -175,6 +232,40 @@ pub enum StopError {
     /// The cluster has removed this node.
     #[error("the cluster has removed this node")]
     Removed,
+    /// [`recover_alone`](crate::recover_alone) has replaced the cluster of this node. Every further
+    /// start ends in the same way. Empty the directory, and add the node to the new cluster.
+    #[error("the cluster was recovered without this node: empty its directory, and add it again")]
+    Replaced,
+    /// The state of this node differs from that of a majority with the same program: `apply` is not
+    /// deterministic, or has changed. Empty the directory, and start the node: it receives the
+    /// state of the others.
+    #[error(
+        "after entry {index}, the state of this node differs from that of the majority: empty its \
+         directory, and start it again"
+    )]
+    Diverged {
+        /// The last entry of the compared states.
+        index: Index,
+    },
+    /// This node had a note of [`skip_entry`](crate::skip_entry), but a member has applied the
+    /// entry. The note is removed. Start the program of that member here. If the node stops again,
+    /// empty its directory.
+    #[error(
+        "entry {index} is not skipped, because {node} has applied it: run the program of {node}"
+    )]
+    NotSkipped {
+        /// The entry.
+        index: Index,
+        /// The member.
+        node: NodeId,
+    },
+    /// The task of the node has panicked, or was dropped with its runtime. Start the node again.
+    #[error("the task of the node has panicked, or its runtime has ended")]
+    Aborted,
+}
+
+pub(crate) fn names(nodes: impl IntoIterator<Item = impl ToString>) -> String {
+    nodes.into_iter().map(|node| node.to_string()).collect::<Vec<_>>().join(", ")
 }
 
 impl Certainty for WriteError {

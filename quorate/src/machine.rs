@@ -1,5 +1,7 @@
 //! The state that users replicate.
 
+use std::time::SystemTime;
+
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -10,8 +12,9 @@ use serde::de::DeserializeOwned;
 /// command. [`assert_deterministic`](crate::assert_deterministic) finds mistakes in a test.
 ///
 /// Commands, answers and the state are stored with the names of their fields. A new field with
-/// `#[serde(default)]` and a new variant of an enum can read old data. Old programs cannot read new
-/// data: their nodes stop. So write a new kind of command only after all nodes run the new program.
+/// `#[serde(default)]` and a new variant of an enum can read old data. During a rolling upgrade, a
+/// command that uses them is refused as [`NotUpgraded`](crate::WriteError::NotUpgraded) until all
+/// nodes can read it. A new field that is `None`, `false`, zero or empty counts as unused.
 pub trait StateMachine: Clone + Default + Serialize + DeserializeOwned + Send + 'static {
     /// A change of the state.
     type Command: Serialize + DeserializeOwned + Send + 'static;
@@ -23,6 +26,15 @@ pub trait StateMachine: Clone + Default + Serialize + DeserializeOwned + Send + 
     /// The effect of an old command must never change, because nodes apply it again. If this method
     /// panics, the node stops, and continues at the same command when it is started again.
     fn apply(&mut self, command: Self::Command) -> Self::Answer;
+
+    /// Handles a recovery by [`recover_alone`](crate::recover_alone), which may have lost
+    /// acknowledged commands. `time` is the wall time of the recovery, and equal on all nodes.
+    ///
+    /// Raise counters that must never repeat, such as fencing tokens. The rules of `apply` hold.
+    /// The default does nothing.
+    fn after_restore(&mut self, time: SystemTime) {
+        _ = time;
+    }
 
     /// Reads a command that serde cannot read, or of which it would ignore a part. The node stops
     /// if this returns `None`, which is the default.

@@ -1,48 +1,60 @@
 //! A node of a cluster, as users see it.
 
 use std::fmt;
+use std::num::NonZeroU32;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures::FutureExt as _;
 use futures::channel::oneshot;
 use futures::future::{BoxFuture, Shared};
-use futures::select_biased;
-use quorate_consensus::raft::{Answer, Query, ReadPolicy, Record};
-use quorate_core::{Instant, NodeId, SplitMix64, Storage, Timer, Transport};
-use quorate_transport::{DriveError, Handle, Host, drive};
+use quorate_consensus::raft::ReadPolicy;
+use quorate_core::{Instant, NodeId};
+use quorate_transport::{Handle, Host};
 
-use crate::codec;
+use crate::closing::Presence;
 use crate::config::Config;
+use crate::dispatcher::{Dispatcher, Environment, Progress};
 use crate::entry::Member;
 use crate::error::{ReadError, StartError, StopError, WriteError};
-use crate::front::{Front, Surroundings};
 use crate::machine::StateMachine;
-use crate::relay::{Content, Limits, Relay, Setup};
+use crate::relay::{Content, Relay};
 use crate::reply::Reply;
 use crate::requests::Request;
+use crate::running::Runner;
 use crate::state::{Caller, Task};
 use crate::status::Status;
+use crate::threads::Queues;
+use crate::{addresses, codec};
 
-/// A node that replicates the state `S`. Cheap to clone. Dropping the last clone stops the node at
-/// once, like a crash: nothing acknowledged is lost.
+/// A node that replicates the state `S`. Cheap to clone.
+///
+/// Dropping the last clone stops the node without a handover: nothing acknowledged is lost. A
+/// following [`start`](Self::start) in this process waits until the port and the log are closed.
 pub struct Node<S: StateMachine> {
     shared: Arc<Inner<S>>,
 }
 
 struct Inner<S: StateMachine> {
-    handle: Handle<Relay, Front<S>>,
-    ended: Shared<BoxFuture<'static, Result<(), StopError>>>,
+    handle: Handle<Relay, Dispatcher<S>>,
+    ending: Ending,
+    progress: Arc<Progress>,
     /// The number of open requests.
     open: Arc<AtomicUsize>,
     max_requests: usize,
     max_command_bytes: usize,
-    /// Its end is dropped with the last clone.
-    _alive: oneshot::Sender<()>,
+    /// Whether addresses are those of TCP. Other transports have their own.
+    uses_tcp: bool,
+    command_error: Mutex<Option<String>>,
+    /// Dropped with the last `Node`, which stops the driver.
+    alive: Arc<oneshot::Sender<()>>,
 }
+
+/// Ready once the node has ended.
+pub(crate) type Ending = Shared<BoxFuture<'static, Result<(), StopError>>>;
 
 /// Identifies a request of a client that repeats its requests: see [`Node::write_once`].
 #[derive(Clone, Copy, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
@@ -54,87 +66,64 @@ pub struct RequestKey {
     pub number: u64,
 }
 
-/// A node that was made, and what its future needs.
-pub(crate) struct Made<S: StateMachine> {
+/// A new node, and what runs it.
+pub(crate) struct Parts<S: StateMachine> {
     pub(crate) node: Node<S>,
-    pub(crate) host: Host<Relay, Front<S>>,
-    /// Ready when the node must end.
-    pub(crate) end: oneshot::Receiver<Result<(), StopError>>,
-    /// Ready when the last clone of the node was dropped.
-    pub(crate) dropped: oneshot::Receiver<()>,
+    pub(crate) runner: Runner<S>,
     /// Reports that the node has ended.
     pub(crate) ended: oneshot::Sender<Result<(), StopError>>,
 }
 
 impl<S: StateMachine> Node<S> {
-    /// Makes a node that uses any storage, transport and timer, in real or virtual time. The future
-    /// runs the node, including its state: poll it until it ends.
-    ///
-    /// Each start of each node needs another `seed`. `config.data` and `config.listen` are not
-    /// used.
-    ///
-    /// # Errors
-    ///
-    /// [`StartError`] if the records cannot be read, or if the configuration is invalid.
-    pub fn over(
-        config: Config,
-        seed: u64,
-        storage: impl Storage<Record, Query = Query, Answer = Answer>,
-        transport: impl Transport,
-        timer: impl Timer,
-    ) -> Result<(Self, impl Future<Output = Result<(), StopError>> + Send), StartError> {
-        let mut random = SplitMix64::new(seed);
-        let sender = u128::from(random.next_u64()) << 64 | u128::from(random.next_u64());
-        let made = Self::make(&config, sender, random.next_u64(), &storage, timer.now(), None)?;
-        let Made { node, host, end, dropped, ended } = made;
-        let running = async move {
-            let result = run(host, (end, dropped), storage, transport, timer).await;
-            _ = ended.send(result.clone());
-            result
-        };
-        Ok((node, running))
-    }
-
-    /// Makes a node. With `surroundings`, its state has a thread of its own.
-    pub(crate) fn make(
+    /// Makes a node around `relay`. With an `environment`, its state has threads of its own.
+    pub(crate) fn assemble(
         config: &Config,
-        sender: u128,
-        seed: u64,
-        storage: &impl Storage<Record, Query = Query, Answer = Answer>,
-        now: Instant,
-        surroundings: Option<Box<dyn Surroundings>>,
-    ) -> Result<Made<S>, StartError> {
-        let setup = Setup::new(config, sender, seed, Limits::default());
-        let relay = Relay::start(setup, storage.replay(), now)?;
+        relay: Relay,
+        environment: Option<Box<dyn Environment>>,
+    ) -> Result<Parts<S>, StartError> {
         let (end_sender, end) = oneshot::channel();
         let (alive, dropped) = oneshot::channel();
         let (ended, result) = oneshot::channel();
+        let progress = Arc::new(Progress::default());
+        let uses_tcp = environment.is_some();
         // The number of commands is limited by that of open requests.
-        let (host, handle) = match surroundings {
-            None => Host::new(relay, Front::new(end_sender), usize::MAX),
-            Some(surroundings) => {
-                let (front, start) = Front::with_thread(end_sender, surroundings);
-                let (host, handle) = Host::new(relay, front, usize::MAX);
-                start(handle.clone()).map_err(StartError::Thread)?;
+        let (host, handle) = match environment {
+            None => {
+                Host::new(relay, Dispatcher::new(end_sender, Arc::clone(&progress)), usize::MAX)
+            }
+            Some(environment) => {
+                let (queues, threads) = Queues::new();
+                let dispatcher = Dispatcher::with_threads(
+                    end_sender,
+                    Arc::clone(&progress),
+                    queues,
+                    environment,
+                );
+                let (host, handle) = Host::new(relay, dispatcher, usize::MAX);
+                threads.start(&handle, Arc::clone(&progress)).map_err(StartError::Thread)?;
                 (host, handle)
             }
         };
-        let ended_future = result.map(|result| result.unwrap_or(Ok(()))).boxed().shared();
         let shared = Arc::new(Inner {
             handle,
-            ended: ended_future,
+            // Without a result, the future of the node was dropped, or has panicked.
+            ending: result.map(|result| result.unwrap_or(Err(StopError::Aborted))).boxed().shared(),
+            progress: Arc::clone(&progress),
             open: Arc::default(),
             max_requests: config.max_requests,
             max_command_bytes: config.allowed_command_bytes(),
-            _alive: alive,
+            uses_tcp,
+            command_error: Mutex::default(),
+            alive: Arc::new(alive),
         });
-        Ok(Made { node: Self { shared }, host, end, dropped, ended })
+        Ok(Parts { node: Self { shared }, runner: Runner { host, end, dropped, progress }, ended })
     }
 
     /// Applies `command` on every node, and returns the answer of the state. Every node accepts
     /// writes. The command is applied once, even if the leader changes meanwhile.
     ///
-    /// If the future is dropped, the command may still be written.
+    /// Concurrent calls are applied in any order. To keep an order, await each call before the next
+    /// one. If the future is dropped, the command may still be written.
     ///
     /// # Errors
     ///
@@ -149,7 +138,12 @@ impl<S: StateMachine> Node<S> {
     /// after [`WriteError::Unknown`]. The command is applied once for each `key`.
     ///
     /// A client has one open request at a time, and the numbers of its requests rise. The last
-    /// 100,000 clients are remembered.
+    /// 100,000 clients are remembered, unless [`set_max_clients`](Self::set_max_clients) changes
+    /// this. The repeat of a forgotten client is applied again.
+    ///
+    /// This does not suit idempotency keys, such as a random key in each HTTP request: each key
+    /// would be a client, and be forgotten within seconds under load. Keep such keys in the state
+    /// instead, in a `Receiver` of `quorate-transactions`, which remembers them for a given time.
     ///
     /// # Errors
     ///
@@ -188,7 +182,9 @@ impl<S: StateMachine> Node<S> {
     ///
     /// # Errors
     ///
-    /// [`ReadError::TooOld`] if the state may be older.
+    /// [`ReadError::TooOld`] if the state may be older. After a start, the state is too old for
+    /// every `max_age` until the node has caught up with a leader once. A read with
+    /// [`Duration::MAX`] waits for this during the first two election timeouts.
     ///
     /// # Panics
     ///
@@ -242,35 +238,58 @@ impl<S: StateMachine> Node<S> {
     /// votes once it has the state. A node that was removed, and still has its data, must be added
     /// before it is started. If the node is removed before it votes, this ends as well.
     ///
+    /// The wait has no time limit, because a large state takes long. Meanwhile,
+    /// [`Status::peer_problems`] says if the node cannot be reached.
+    ///
     /// # Errors
     ///
     /// [`WriteError`]. After [`Unknown`](WriteError::Unknown), call this again.
     pub async fn add(&self, node: NodeId, address: impl ToString) -> Result<(), WriteError> {
         let address = address.to_string();
         let (bytes, max) = (address.len(), ADDRESS_BYTES_MAX);
-        if max < bytes {
+        if bytes > max {
             return Err(WriteError::TooLarge { bytes, max });
         }
-        self.change(Member { node, is_added: true, address }).await
+        if self.shared.uses_tcp {
+            self.check_address(node, &address).await?;
+        }
+        let member = Member { node, is_added: true, address };
+        self.change(Content::Member { member, is_forced: false }).await
     }
 
     /// Removes `node` from the cluster. It ends with [`StopError::Removed`].
     ///
     /// # Errors
     ///
-    /// [`WriteError`]. After [`Unknown`](WriteError::Unknown), call this again. It then returns
-    /// [`ChangeError::Unknown`](quorate_consensus::raft::ChangeError::Unknown) if the node is
-    /// already removed.
+    /// [`WriteError::NoMajority`] if the voters that remain and answer would be no majority: remove
+    /// the failed members first. After [`Unknown`](WriteError::Unknown), call this again. It then
+    /// returns [`ChangeError::Unknown`](quorate_consensus::raft::ChangeError::Unknown) if the node
+    /// is already removed.
     pub async fn remove(&self, node: NodeId) -> Result<(), WriteError> {
-        let checked = self.shared.handle.with(move |relay, _, _| relay.check_removal(node));
-        let checked = checked.map_err(|_| WriteError::Stopped)?.await;
-        let address = checked.map_err(|_| WriteError::Stopped)??;
-        self.change(Member { node, is_added: false, address }).await
+        self.remove_member(node, false).await
     }
 
-    async fn change(&self, member: Member) -> Result<(), WriteError> {
-        let content = Content::Member(member);
-        self.request(|relay, now| relay.write(now, content), Caller::Members).await
+    /// Like [`remove`](Self::remove), even if the cluster then has no leader until a failed member
+    /// returns.
+    ///
+    /// # Errors
+    ///
+    /// As for [`remove`](Self::remove), except [`WriteError::NoMajority`].
+    pub async fn force_remove(&self, node: NodeId) -> Result<(), WriteError> {
+        self.remove_member(node, true).await
+    }
+
+    /// Sets how many clients of [`write_once`](Self::write_once) the cluster remembers. Default:
+    /// 100,000. The limit is part of the replicated state, so one call changes it on all nodes.
+    ///
+    /// Each client takes about 300 bytes of memory. Stored answers have a limit of 16 MiB together;
+    /// a repeat whose answer is gone ends as [`Unknown`](WriteError::Unknown).
+    ///
+    /// # Errors
+    ///
+    /// [`WriteError`]. After [`Unknown`](WriteError::Unknown), call this again.
+    pub async fn set_max_clients(&self, count: NonZeroU32) -> Result<(), WriteError> {
+        self.change(Content::MaxClients(count)).await
     }
 
     /// Returns the state of this node.
@@ -279,12 +298,14 @@ impl<S: StateMachine> Node<S> {
     ///
     /// [`ReadError::Stopped`] if the node has stopped.
     pub async fn status(&self) -> Result<Status, ReadError> {
-        let status = self.shared.handle.with(|relay, front, _| front.status(relay));
-        status.map_err(|_| ReadError::Stopped)?.await.map_err(|_| ReadError::Stopped)
+        let status = self.inspect(|relay, dispatcher| dispatcher.status(relay)).await;
+        let mut status = status.ok_or(ReadError::Stopped)?;
+        status.command_error.clone_from(&self.command_error());
+        Ok(status)
     }
 
     /// Stops the node: hands leadership over, waits for open requests for at most an election
-    /// timeout, and closes the log. The folder can then be used again.
+    /// timeout, and closes the log. The directory can then be used again.
     pub async fn stop(&self) {
         _ = self.shared.handle.with(|relay, _, now| relay.stop(now));
         _ = self.stopped().await;
@@ -296,18 +317,70 @@ impl<S: StateMachine> Node<S> {
     ///
     /// Why it has ended, unless [`stop`](Self::stop) was called.
     pub async fn stopped(&self) -> Result<(), StopError> {
-        self.shared.ended.clone().await
+        self.ending().await
     }
 
-    /// Encodes a command, and checks that every node can read it.
+    pub(crate) fn ending(&self) -> Ending {
+        self.shared.ending.clone()
+    }
+
+    pub(crate) fn presence(&self) -> Presence {
+        Arc::downgrade(&self.shared.alive)
+    }
+
+    pub(crate) fn handle(&self) -> &Handle<Relay, Dispatcher<S>> {
+        &self.shared.handle
+    }
+
+    async fn check_address(&self, node: NodeId, address: &str) -> Result<(), WriteError> {
+        let refused = |reason| Err(WriteError::Address { address: address.to_owned(), reason });
+        if let Some(reason) = addresses::mistake(address) {
+            return refused(reason.to_owned());
+        }
+        let wanted = address.to_owned();
+        let user = self.inspect(move |relay, _| relay.member_at(&wanted, node)).await;
+        match user.ok_or(WriteError::Stopped)? {
+            Some(other) => refused(format!("the member {other} runs there")),
+            None => Ok(()),
+        }
+    }
+
+    async fn remove_member(&self, node: NodeId, is_forced: bool) -> Result<(), WriteError> {
+        let address = self.inspect(move |relay, _| relay.removable_address(node)).await;
+        let address = address.ok_or(WriteError::Stopped)??;
+        let member = Member { node, is_added: false, address };
+        self.change(Content::Member { member, is_forced }).await
+    }
+
+    async fn change(&self, content: Content) -> Result<(), WriteError> {
+        self.request(|relay, now| relay.write(now, content), Caller::Change).await
+    }
+
+    /// Runs `inspect` in the task of the node. Returns `None` if the node has stopped.
+    async fn inspect<R: Send + 'static>(
+        &self,
+        inspect: impl FnOnce(&Relay, &Dispatcher<S>) -> R + Send + 'static,
+    ) -> Option<R> {
+        let call = self.shared.handle.with(|relay, dispatcher, _| inspect(relay, dispatcher));
+        call.ok()?.await.ok()
+    }
+
+    /// Encodes a command, and checks that it reads back.
     fn encode(&self, command: &S::Command) -> Result<Bytes, WriteError> {
-        let encoded = codec::encode(command).map_err(|_| WriteError::Unreadable)?;
+        let is_upgraded = self.shared.progress.is_upgraded.load(Ordering::Relaxed);
+        let encoded = codec::encode_for_members(command, is_upgraded).map_err(|error| {
+            *self.command_error() = Some(error.to_string());
+            WriteError::Unreadable
+        })?;
         let (bytes, max) = (encoded.len(), self.shared.max_command_bytes);
-        if max < bytes {
+        if bytes > max {
             return Err(WriteError::TooLarge { bytes, max });
         }
-        codec::decode::<S::Command>(&encoded).map_err(|_| WriteError::Unreadable)?;
         Ok(encoded)
+    }
+
+    fn command_error(&self) -> MutexGuard<'_, Option<String>> {
+        self.shared.command_error.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Opens a request, and waits for its result.
@@ -320,9 +393,9 @@ impl<S: StateMachine> Node<S> {
         let (reply, result) =
             Reply::new(&self.shared.open, limit).ok_or(WriteError::Full { limit })?;
         let caller = caller(reply);
-        let begun = self.shared.handle.with(move |relay, front, now| {
+        let begun = self.shared.handle.with(move |relay, dispatcher, now| {
             let request = open(relay, now);
-            front.give(relay, now, Task::Call(request, caller));
+            dispatcher.give(relay, now, Task::Call(request, caller));
         });
         let begun = begun.map_err(|_| WriteError::Stopped)?;
         match result.await {
@@ -353,9 +426,9 @@ impl<S: StateMachine> Node<S> {
         &self,
         task: impl FnOnce(&mut Relay, Instant) -> Task<S> + Send + 'static,
     ) -> Result<(), ReadError> {
-        let given = self.shared.handle.with(move |relay, front, now| {
+        let given = self.shared.handle.with(move |relay, dispatcher, now| {
             let task = task(relay, now);
-            front.give(relay, now, task);
+            dispatcher.give(relay, now, task);
         });
         given.map(drop).map_err(|_| ReadError::Stopped)
     }
@@ -364,25 +437,6 @@ impl<S: StateMachine> Node<S> {
 /// Returns what a closure has returned, or continues its panic.
 fn finish<R>(result: std::thread::Result<R>) -> Result<R, ReadError> {
     result.map_or_else(|panic| resume_unwind(panic), Ok)
-}
-
-/// Runs a node until it ends.
-pub(crate) async fn run<S: StateMachine>(
-    host: Host<Relay, Front<S>>,
-    (mut end, mut dropped): (oneshot::Receiver<Result<(), StopError>>, oneshot::Receiver<()>),
-    storage: impl Storage<Record, Query = Query, Answer = Answer>,
-    transport: impl Transport,
-    timer: impl Timer,
-) -> Result<(), StopError> {
-    let mut driving = std::pin::pin!(drive(host, transport, storage, timer).fuse());
-    select_biased! {
-        result = end => result.unwrap_or(Ok(())),
-        _ = dropped => Ok(()),
-        driven = driving => driven.map_err(|error| match error {
-            DriveError::Storage(error) => StopError::Storage(Arc::new(error)),
-            other => StopError::Storage(Arc::new(quorate_core::StorageError::failed(other))),
-        }),
-    }
 }
 
 /// The length of the longest address.

@@ -2,35 +2,31 @@
 //! members of the cluster.
 //!
 //! ```text
-//! snapshot   "quorate" | u8 1 | u64 cluster | varint count | member, .. | requests | state
+//! snapshot   header | requests | state
 //! ```
 //!
-//! A snapshot without this beginning is from an older program: `StateMachine::migrate_state` reads
-//! all of it.
+//! A snapshot without a header is from a program that did not use this crate:
+//! `StateMachine::migrate_state` reads all of it.
 
 use std::collections::BTreeMap;
+use std::time::{Duration, UNIX_EPOCH};
 
-use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
-use quorate_core::{DecodeError, NodeId, Wire as _, varint};
+use bytes::{Bytes, BytesMut};
+use quorate_core::{DecodeError, NodeId, Wire as _};
 use thiserror::Error;
 
-use crate::codec;
+use crate::codec::{self, EncodeError, Form, Prefixes};
 use crate::entry::{Entry, Member};
+use crate::header::{Header, Label};
+use crate::identity::Identity;
 use crate::machine::StateMachine;
 use crate::requests::{Key, Known, Request, Requests};
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Replicated<S> {
     pub(crate) state: S,
     requests: Requests,
-    pub(crate) directory: Directory,
-}
-
-/// The identity of the cluster, and the nodes that were added or removed since it was founded.
-#[derive(Clone, Debug, Default, Eq, PartialEq)]
-pub(crate) struct Directory {
-    /// 0 if it is unknown.
-    pub(crate) cluster: u64,
+    /// The nodes that were added or removed since the cluster was founded.
     pub(crate) members: BTreeMap<NodeId, Member>,
 }
 
@@ -38,10 +34,14 @@ pub(crate) struct Directory {
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub(crate) enum Effect<A> {
     None,
-    /// The outcome of a request, for the caller that waits for it.
+    /// The outcome of a write, for the caller that waits for it.
     Answer(Request, Outcome<A>),
-    /// A request has asked for this member. The directory has the present wish.
+    /// A request has asked for this member. `members` has the latest wish.
     Member(Request, Member),
+    /// A request has changed a setting.
+    Set(Request),
+    /// A recovery has removed all members.
+    Restored,
 }
 
 /// The outcome of a request.
@@ -51,6 +51,14 @@ pub(crate) enum Outcome<A> {
     /// The request was applied before, and its answer is gone. Or it came so late that nobody knows
     /// whether it was applied.
     Unknown,
+}
+
+/// How to encode a snapshot.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Encoding {
+    pub(crate) label: Label,
+    pub(crate) form: Form,
+    pub(crate) prefixes: Prefixes,
 }
 
 /// Why an entry or a snapshot cannot be read. The node must stop: skipping it would make its state
@@ -65,12 +73,6 @@ pub(crate) enum Unreadable {
     Foreign,
 }
 
-impl<S: StateMachine> Default for Replicated<S> {
-    fn default() -> Self {
-        Self { state: S::default(), requests: Requests::default(), directory: Directory::default() }
-    }
-}
-
 impl<S: StateMachine> Replicated<S> {
     /// Applies the data of an entry.
     pub(crate) fn apply(&mut self, mut data: Bytes) -> Result<Effect<S::Answer>, Unreadable> {
@@ -82,16 +84,33 @@ impl<S: StateMachine> Replicated<S> {
                 match self.requests.look_up(key) {
                     Known::New => {
                         self.requests.store(key, None);
-                        self.directory.members.insert(member.node, member.clone());
+                        self.members.insert(member.node, member.clone());
                     }
                     Known::Applied(_) => {}
                     Known::TooOld => return Ok(Effect::Answer(key.request, Outcome::Unknown)),
                 }
                 Ok(Effect::Member(key.request, member))
             }
-            Entry::Cluster(cluster) => {
-                self.directory.cluster = cluster;
-                Ok(Effect::None)
+            Entry::MaxClients(key, count) => {
+                match self.requests.look_up(key) {
+                    Known::New => {
+                        self.requests.store(key, None);
+                        self.requests.max_clients = count.get();
+                    }
+                    Known::Applied(_) => {}
+                    Known::TooOld => return Ok(Effect::Answer(key.request, Outcome::Unknown)),
+                }
+                Ok(Effect::Set(key.request))
+            }
+            Entry::Cluster(_) => Ok(Effect::None),
+            Entry::Restored { micros, .. } => {
+                // This includes nodes that were being added. The next entry adds the survivor.
+                for member in self.members.values_mut() {
+                    member.is_added = false;
+                }
+                let time = UNIX_EPOCH.checked_add(Duration::from_micros(micros));
+                self.state.after_restore(time.unwrap_or(UNIX_EPOCH));
+                Ok(Effect::Restored)
             }
             Entry::Foreign(bytes) => {
                 self.state.apply(S::migrate_command(&bytes).ok_or(Unreadable::Foreign)?);
@@ -100,79 +119,70 @@ impl<S: StateMachine> Replicated<S> {
         }
     }
 
-    fn apply_once(&mut self, key: Key, command: &[u8]) -> Result<Outcome<S::Answer>, Unreadable> {
-        match self.requests.look_up(key) {
-            Known::New => {
-                let answer = self.state.apply(read(command, S::migrate_command)?);
-                // A repeated request has no answer if the answer cannot be stored.
-                self.requests.store(key, codec::encode(&answer).ok());
-                Ok(Outcome::Answer(answer))
-            }
-            // An older program may have stored the answer in another form.
-            Known::Applied(Some(answer)) => {
-                Ok(codec::decode(&answer).map_or(Outcome::Unknown, Outcome::Answer))
-            }
-            Known::Applied(None) | Known::TooOld => Ok(Outcome::Unknown),
+    /// Counts the request in an entry as applied, without reading its command.
+    pub(crate) fn skip(&mut self, mut data: Bytes) -> Effect<S::Answer> {
+        let Ok(Entry::Write(key, _)) = Entry::decode(&mut data) else { return Effect::None };
+        if self.requests.look_up(key) == Known::New {
+            self.requests.store(key, None);
         }
+        Effect::Answer(key.request, Outcome::Unknown)
     }
 
-    /// Encodes a snapshot.
-    pub(crate) fn encode(&self) -> Result<Bytes, rmp_serde::encode::Error> {
+    /// Returns the answer of a write that was applied, if it is stored.
+    pub(crate) fn answer(&self, request: Request) -> Option<S::Answer> {
+        codec::decode_answer(self.requests.answer(request)?)
+    }
+
+    /// Encodes a snapshot, and checks that the state reads back.
+    pub(crate) fn encode(self, encoding: Encoding) -> Result<Bytes, EncodeError> {
+        let Self { state, requests, members } = self;
+        let Encoding { label, form, prefixes } = encoding;
         let mut out = BytesMut::new();
-        self.directory.encode(&mut out);
-        self.requests.encode(&mut out);
-        codec::encode_to(&self.state, (&mut out).writer())?;
+        Header { label, members, max_clients: requests.max_clients }.encode(&mut out);
+        requests.encode(&mut out);
+        drop(requests);
+        codec::encode_state(state, form, prefixes, &mut out)?;
         Ok(out.freeze())
     }
 
     /// Decodes a snapshot.
     pub(crate) fn decode(mut bytes: Bytes) -> Result<Self, Unreadable> {
-        let Some(directory) = Directory::decode(&mut bytes)? else {
+        let Some(Header { members, max_clients, .. }) = Header::decode(&mut bytes)? else {
             let state = S::migrate_state(&bytes).ok_or(Unreadable::Foreign)?;
             return Ok(Self { state, ..Self::default() });
         };
-        let requests = Requests::decode(&mut bytes)?;
-        Ok(Self { state: read(&bytes, S::migrate_state)?, requests, directory })
-    }
-}
-
-impl Directory {
-    /// Writes the beginning of a snapshot.
-    pub(crate) fn encode(&self, out: &mut BytesMut) {
-        out.extend_from_slice(MAGIC);
-        out.put_u8(VERSION);
-        out.put_u64_le(self.cluster);
-        varint::put(self.members.len() as u64, out);
-        self.members.values().for_each(|member| member.encode(out));
+        let mut requests = Requests::decode(&mut bytes)?;
+        requests.max_clients = max_clients;
+        let state = codec::decode_state(&bytes, S::migrate_state)?;
+        Ok(Self { state, requests, members })
     }
 
-    /// Reads the beginning of a snapshot. Returns `None` if the snapshot is from an older program.
-    pub(crate) fn decode(bytes: &mut Bytes) -> Result<Option<Self>, DecodeError> {
-        if !bytes.starts_with(MAGIC) {
-            return Ok(None);
+    fn apply_once(&mut self, key: Key, command: &[u8]) -> Result<Outcome<S::Answer>, Unreadable> {
+        match self.requests.look_up(key) {
+            Known::New => {
+                let answer = self.state.apply(codec::decode_command(command, S::migrate_command)?);
+                // A repeated request has no answer if the answer cannot be stored.
+                self.requests.store(key, codec::encode_answer(&answer));
+                Ok(Outcome::Answer(answer))
+            }
+            // An older program may have stored the answer in another form.
+            Known::Applied(Some(answer)) => {
+                Ok(codec::decode_answer(&answer).map_or(Outcome::Unknown, Outcome::Answer))
+            }
+            Known::Applied(None) | Known::TooOld => Ok(Outcome::Unknown),
         }
-        bytes.advance(MAGIC.len());
-        let found = bytes.try_get_u8()?;
-        if found != VERSION {
-            return Err(DecodeError::UnknownKind { field: "version of the snapshot", found });
+    }
+
+    /// Encodes a snapshot in the first form that reads back. For tests.
+    pub(crate) fn encode_in_any_form(&self) -> Result<Bytes, EncodeError> {
+        let label = Label::of(Identity::draw(1, None));
+        let mut encoding = Encoding { label, form: Form::default(), prefixes: Prefixes::Allowed };
+        loop {
+            let encoded = self.clone().encode(encoding.clone());
+            match encoding.form.next(encoding.prefixes) {
+                Some(next) if encoded.is_err() => encoding.form = next,
+                _ => return encoded,
+            }
         }
-        let cluster = bytes.try_get_u64_le()?;
-        let mut members = BTreeMap::new();
-        for _ in 0..varint::take_count("members", 10, bytes)? {
-            let member = Member::decode(bytes)?;
-            members.insert(member.node, member);
-        }
-        Ok(Some(Self { cluster, members }))
     }
 }
-
-/// Decodes a value of the user, or lets the user migrate it.
-fn read<T: serde::de::DeserializeOwned>(
-    bytes: &[u8],
-    migrate: impl FnOnce(&[u8]) -> Option<T>,
-) -> Result<T, Unreadable> {
-    codec::decode(bytes).or_else(|error| migrate(bytes).ok_or_else(|| error.into()))
-}
-
-const MAGIC: &[u8] = b"quorate";
-const VERSION: u8 = 1;

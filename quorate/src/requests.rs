@@ -1,8 +1,8 @@
 //! The answers to recent requests, so that a repeated request is not applied again.
 //!
 //! All nodes apply the same requests, and therefore have the same table. So its limits are
-//! constants. They hold for two groups of senders: the starts of nodes, and the clients of
-//! `write_once`.
+//! constants, or are changed by an entry. They hold for two groups of senders: the starts of nodes,
+//! and the clients of `write_once`.
 //!
 //! | number of the request | effect |
 //! |---|---|
@@ -69,8 +69,10 @@ impl fmt::Display for Request {
 }
 
 /// The table.
-#[derive(Clone, Debug, Default, Eq, PartialEq)]
+#[derive(Clone, Debug, Eq, PartialEq)]
 pub(crate) struct Requests {
+    /// The number of clients that are remembered at least. Not 0. The header of a snapshot has it.
+    pub(crate) max_clients: u32,
     senders: BTreeMap<(Group, u128), Sender>,
     /// How many senders each group has.
     counts: [usize; 2],
@@ -93,6 +95,18 @@ struct Applied {
     number: u64,
     age: u64,
     answer: Option<Bytes>,
+}
+
+impl Default for Requests {
+    fn default() -> Self {
+        Self {
+            max_clients: DEFAULT_MAX_CLIENTS,
+            senders: BTreeMap::new(),
+            counts: [0; 2],
+            answer_bytes: 0,
+            age: 0,
+        }
+    }
 }
 
 impl Requests {
@@ -121,6 +135,12 @@ impl Requests {
         }
     }
 
+    /// Returns the stored answer of `request`, if it was applied and its answer is kept.
+    pub(crate) fn answer(&self, request: Request) -> Option<&Bytes> {
+        let sender = self.senders.get(&(request.group, request.sender))?;
+        sender.applied[sender.find(request.number).ok()?].answer.as_ref()
+    }
+
     /// Notes that the request `key`, which is [`Known::New`], was applied, with its answer.
     pub(crate) fn store(&mut self, key: Key, answer: Option<Bytes>) {
         let Request { group, sender, number } = key.request;
@@ -136,11 +156,20 @@ impl Requests {
         if let Err(at) = sender.find(number) {
             sender.applied.insert(at, applied);
         }
-        if group.max_senders() + group.max_senders() / 4 < self.counts[group as usize] {
+        let max_senders = self.max_senders(group);
+        if self.counts[group as usize] > max_senders.saturating_add(max_senders / 4) {
             self.drop_senders(group);
         }
-        if ANSWER_BYTES_MAX < self.answer_bytes {
+        if self.answer_bytes > ANSWER_BYTES_MAX {
             self.drop_answers();
+        }
+    }
+
+    /// Returns the number of senders that are remembered at least.
+    const fn max_senders(&self, group: Group) -> usize {
+        match group {
+            Group::Node => NODE_STARTS_MAX,
+            Group::Client => self.max_clients as usize,
         }
     }
 
@@ -149,7 +178,7 @@ impl Requests {
         let of_group = self.senders.iter().filter(|((it, _), _)| *it == group);
         let mut ages: Vec<u64> = of_group.map(|(_, sender)| sender.last).collect();
         ages.sort_unstable();
-        let first_kept = ages[ages.len() - group.max_senders()];
+        let first_kept = ages[ages.len() - self.max_senders(group)];
         let answer_bytes = &mut self.answer_bytes;
         self.senders.retain(|(it, _), sender| {
             let is_kept = *it != group || first_kept <= sender.last;
@@ -158,7 +187,7 @@ impl Requests {
             }
             is_kept
         });
-        self.counts[group as usize] = group.max_senders();
+        self.counts[group as usize] = self.max_senders(group);
     }
 
     /// Drops the oldest answers until half of the room is free. The numbers stay.
@@ -176,7 +205,9 @@ impl Requests {
             first_kept = age + 1;
         }
         let all = self.senders.values_mut().flat_map(|sender| &mut sender.applied);
-        all.filter(|it| it.age < first_kept).for_each(|it| it.answer = None);
+        for applied in all.filter(|it| it.age < first_kept) {
+            applied.answer = None;
+        }
     }
 }
 
@@ -197,15 +228,9 @@ impl Applied {
     }
 }
 
-impl Group {
-    /// At least so many senders are remembered.
-    const fn max_senders(self) -> usize {
-        match self {
-            Self::Node => 1024,
-            Self::Client => 100_000,
-        }
-    }
-}
+const NODE_STARTS_MAX: usize = 1024;
+
+pub(crate) const DEFAULT_MAX_CLIENTS: u32 = 100_000;
 
 /// Above it, the oldest answers are dropped.
 const ANSWER_BYTES_MAX: usize = 16 << 20;

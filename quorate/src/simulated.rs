@@ -2,7 +2,7 @@
 
 use std::fmt;
 use std::sync::Arc;
-use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use bytes::{Bytes, BytesMut};
 use futures::channel::oneshot::{self, Receiver};
@@ -13,9 +13,10 @@ use quorate_transport::Application as _;
 
 use crate::codec;
 use crate::config::Config;
+use crate::dispatcher::{Dispatcher, Progress};
 use crate::entry::{Entry, Member};
 use crate::error::{ReadError, StartError, StopError, WriteError};
-use crate::front::Front;
+use crate::identity::Credentials;
 use crate::machine::StateMachine;
 use crate::node::RequestKey;
 use crate::relay::{Content, Setup};
@@ -23,31 +24,50 @@ use crate::replicated::Replicated;
 use crate::reply::Reply;
 use crate::state::{Caller, Task};
 
-pub use crate::relay::{Delivery, Event, Limits, Message, Relay};
+pub use crate::identity::Identity;
+pub use crate::relay::{Delivery, Event, Limits, Message, Notes, Relay};
+pub use crate::replicated::Encoding;
 pub use crate::requests::Request;
 
 /// The state of a simulated node, and the requests that wait for it.
 pub struct Application<S: StateMachine> {
-    front: Front<S>,
+    dispatcher: Dispatcher<S>,
+    progress: Arc<Progress>,
     end: Receiver<Result<(), StopError>>,
     open: Arc<AtomicUsize>,
 }
 
-/// Starts a node from its records.
+/// The arguments of a start that users do not choose.
+#[derive(Clone, Debug, Default)]
+pub struct Options {
+    /// The sizes.
+    pub limits: Limits,
+    /// The facts beside the records.
+    pub notes: Notes,
+}
+
+/// Starts a node from its records. Its program is 0, unless `config` names one.
 ///
 /// # Errors
 ///
 /// See [`StartError`].
 pub fn start(
     config: &Config,
-    limits: Limits,
+    options: Options,
     seed: u64,
     records: impl Iterator<Item = Result<Record, StorageError>>,
     now: Instant,
 ) -> Result<Relay, StartError> {
     let mut random = SplitMix64::new(seed);
-    let sender = random.next_u64().into();
-    Relay::start(Setup::new(config, sender, random.next_u64(), limits), records, now)
+    let setup = Setup {
+        config: config.clone(),
+        program: config.program.unwrap_or_default(),
+        sender: random.next_u64().into(),
+        seed: random.next_u64(),
+        limits: options.limits,
+        notes: options.notes,
+    };
+    Relay::start(setup, records, || now)
 }
 
 impl<S: StateMachine> Application<S> {
@@ -58,7 +78,7 @@ impl<S: StateMachine> Application<S> {
         now: Instant,
         command: &S::Command,
     ) -> Receiver<Result<S::Answer, WriteError>> {
-        let command = codec::encode(command).expect("the command can be encoded");
+        let command = self.encode(command);
         let request = relay.write(now, Content::Command(command));
         self.call(relay, now, request, Caller::Write)
     }
@@ -71,12 +91,12 @@ impl<S: StateMachine> Application<S> {
         RequestKey { client, number }: RequestKey,
         command: &S::Command,
     ) -> Receiver<Result<S::Answer, WriteError>> {
-        let command = codec::encode(command).expect("the command can be encoded");
+        let command = self.encode(command);
         let request = relay.write_once(now, client, number, command);
         self.call(relay, now, request, Caller::Write)
     }
 
-    /// Adds or removes a member.
+    /// Adds or removes a member, as `Node::add` and `Node::remove` do.
     pub fn change(
         &mut self,
         relay: &mut Relay,
@@ -85,8 +105,13 @@ impl<S: StateMachine> Application<S> {
         is_added: bool,
     ) -> Receiver<Result<(), WriteError>> {
         let member = Member { node, is_added, address: node.to_string() };
-        let request = relay.write(now, Content::Member(member));
-        self.call(relay, now, request, Caller::Members)
+        let request = relay.write(now, Content::Member { member, is_forced: false });
+        self.call(relay, now, request, Caller::Change)
+    }
+
+    fn encode(&self, command: &S::Command) -> Bytes {
+        let is_upgraded = self.progress.is_upgraded.load(Ordering::Relaxed);
+        codec::encode_for_members(command, is_upgraded).expect("the command can be encoded")
     }
 
     fn call<T>(
@@ -97,7 +122,7 @@ impl<S: StateMachine> Application<S> {
         caller: impl FnOnce(Reply<Result<T, WriteError>>) -> Caller<S::Answer>,
     ) -> Receiver<Result<T, WriteError>> {
         let (reply, result) = Reply::new(&self.open, usize::MAX).expect("there is no limit");
-        self.front.give(relay, now, Task::Call(request, caller(reply)));
+        self.dispatcher.give(relay, now, Task::Call(request, caller(reply)));
         result
     }
 
@@ -111,7 +136,7 @@ impl<S: StateMachine> Application<S> {
         let (reply, result) = Reply::new(&self.open, usize::MAX).expect("there is no limit");
         let read = relay.read(now, policy);
         let call = Box::new(|state: Result<&S, ReadError>| reply.send(state.cloned()));
-        self.front.give(relay, now, Task::Read(read, call));
+        self.dispatcher.give(relay, now, Task::Read(read, call));
         result
     }
 
@@ -122,18 +147,18 @@ impl<S: StateMachine> Application<S> {
 
     /// Applies a delivery.
     pub fn deliver(&mut self, relay: &mut Relay, now: Instant, delivery: Delivery) {
-        self.front.deliver_to(relay, now, delivery);
+        self.dispatcher.deliver_to(relay, now, delivery);
     }
 
     /// Handles an event.
     pub fn event(&mut self, event: Event) {
-        self.front.event(event);
+        self.dispatcher.event(event);
     }
 
     /// Returns the last applied entry and the state.
     #[must_use]
     pub fn state(&self) -> (Index, &S) {
-        self.front.state().expect("the state is not on another thread")
+        self.dispatcher.state().expect("the state is not on another thread")
     }
 
     /// Returns why the node must end, once.
@@ -151,7 +176,9 @@ impl<S: StateMachine> fmt::Debug for Application<S> {
 impl<S: StateMachine> Default for Application<S> {
     fn default() -> Self {
         let (sender, end) = oneshot::channel();
-        Self { front: Front::new(sender), end, open: Arc::default() }
+        let progress = Arc::new(Progress::default());
+        let dispatcher = Dispatcher::new(sender, Arc::clone(&progress));
+        Self { dispatcher, progress, end, open: Arc::default() }
     }
 }
 
@@ -170,11 +197,12 @@ pub fn read_back<S: StateMachine>(bytes: &Bytes) -> usize {
         true
     });
     let is_snapshot = Replicated::<S>::decode(bytes.clone()).is_ok_and(|state| {
-        let written = state.encode().expect("the state was read");
+        let written = state.encode_in_any_form().expect("the state was read");
         let again = Replicated::<S>::decode(written.clone()).expect("it was just written");
-        assert_eq!(again.encode().expect("the state was read"), written);
+        assert_eq!(again.encode_in_any_form().expect("the state was read"), written);
         true
     });
+    _ = Credentials::decode(&mut bytes.clone());
     let is_message = Message::decode(&mut bytes.clone()).is_ok_and(|message| {
         assert_eq!(Message::decode(&mut encoded(&message)), Ok(message));
         true

@@ -3,30 +3,38 @@
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher as _, RandomState};
 use std::io;
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::panic::resume_unwind;
+use std::sync::Arc;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use quorate_core::{NodeId, Timer as _};
+use futures::{StreamExt as _, future};
+use quorate_core::{NodeId, Storage as _, Timer as _};
 use quorate_raft_store::RaftStore;
-use quorate_transport::TokioTimer;
 use quorate_transport::tcp::{self, Tcp};
-use quorate_wal::Wal;
+use quorate_transport::{Tokio, TokioTimer};
+use quorate_wal::{Directory, Wal};
 use tokio::net::lookup_host;
+use tokio::task::spawn_blocking;
 
 use crate::config::Config;
-use crate::error::StartError;
-use crate::folder;
-use crate::front::Surroundings;
+use crate::dispatcher::Environment;
+use crate::error::{StartError, StopError};
+use crate::gate::IdentityGate;
+use crate::identity::Identity;
 use crate::machine::StateMachine;
-use crate::node::{Made, Node, run};
+use crate::node::{Node, Parts};
+use crate::program::program;
+use crate::relay::{Limits, Notes, PROBES_IN_TIMEOUT, Relay, Setup};
 use crate::status::Status;
+use crate::{addresses, closing, directory};
 
 impl<S: StateMachine> Node<S> {
     /// Starts a node on the present tokio runtime, which needs `net` and `time`. Does not wait for
-    /// a leader: requests do.
+    /// a leader: requests do. [`status`](Self::status) names the peers that the node waits for.
     ///
     /// At the first start, all [founders](Config::founders) must run once. After the data of a node
-    /// were lost, start it in the same way with an empty folder: the others fill it, before it
-    /// votes. Never restore the folder from a copy, because the node would forget its votes.
+    /// were lost, start it in the same way with an empty directory: the others fill it, before it
+    /// votes. Never restore the directory from a copy, because the node would forget its votes.
     ///
     /// # Errors
     ///
@@ -35,52 +43,125 @@ impl<S: StateMachine> Node<S> {
         let node = config.node;
         let address = config.listen.as_ref().or_else(|| config.peers.get(&node));
         let address = address.ok_or(StartError::NotAPeer { node })?.clone();
+        closing::wait_for_dropped_nodes().await;
+        let (gate, contacts) = IdentityGate::new(&config);
+        let gate = Arc::new(gate);
         // The sockets are opened first, so that a node without them changes nothing on the disk.
-        let (tcp, sockets) = listen(&config, &address)
+        let (tcp, sockets) = listen(&config, &address, Arc::clone(&gate))
             .await
             .map_err(|source| StartError::Listen { address, source })?;
-        folder::check(&config)?;
-        let mut log = quorate_wal::Config::default();
-        log.seed = None;
-        // Raft keeps the newest entries in memory itself.
-        log.tail_cache_bytes = 0;
-        let path = || config.data.clone();
-        let (storage, recovered) = RaftStore::open(&config.data, log)
-            .map_err(|source| StartError::Open { path: path(), source })?;
-        let torn_bytes = recovered.cut.map_or(0, |cut| cut.bytes);
+        let timer = TokioTimer::new();
+        let opening = config.clone();
+        let opened = spawn_blocking(move || open::<S>(&opening, timer)).await;
+        let Opened { relay, storage, torn_bytes } = match opened {
+            Ok(opened) => opened?,
+            Err(error) if error.is_panic() => resume_unwind(error.into_panic()),
+            // The runtime is shutting down.
+            Err(error) => return Err(StartError::Thread(error.into())),
+        };
 
         let log = storage.records().wal().clone();
-        let peers = config.peers.clone();
-        let machine = Machine { peers, network: tcp.clone(), log: log.clone(), torn_bytes };
-        let timer = TokioTimer::new();
-        let sender = u128::from(random()) << 64 | u128::from(random());
-        let made =
-            Self::make(&config, sender, random(), &storage, timer.now(), Some(Box::new(machine)))?;
-        folder::write(&config)?;
-        let Made { node, host, end, dropped, ended } = made;
+        let machine = Machine {
+            peers: config.peers.clone(),
+            warnings: addresses::warnings(&config, tcp.local_address()),
+            network: tcp.clone(),
+            gate,
+            log: log.clone(),
+            torn_bytes,
+        };
+        let Parts { node, runner, ended } =
+            Self::assemble(&config, relay, Some(Box::new(machine)))?;
+        closing::register(node.presence(), node.ending());
+        let handle = node.handle().clone();
+        let pass_contacts = contacts.for_each(move |contact| {
+            _ = handle.with(|relay, _, now| relay.handle_contact(now, contact));
+            future::ready(())
+        });
         tokio::spawn(async move {
-            let running = run(host, (end, dropped), storage, tcp, timer);
+            // The first poll of the node gives the gate its identity, before any connection.
             let result = tokio::select! {
-                result = running => result,
-                () = sockets => Ok(()),
+                biased;
+                result = runner.run(storage, tcp, timer) => result,
+                _ = future::join(sockets, pass_contacts) => Err(StopError::Aborted),
             };
-            // After a failure of the disk, this fails again.
-            _ = log.close();
+            let reason = result.clone().err();
+            _ = spawn_blocking(move || close(&config, log, reason.as_ref())).await;
             _ = ended.send(result);
         });
         Ok(node)
     }
 }
 
+/// A node whose log has been read.
+struct Opened {
+    relay: Relay,
+    storage: RaftStore<Directory>,
+    torn_bytes: u64,
+}
+
+/// Opens and reads the log. Blocks for a time that grows with its size.
+fn open<S>(config: &Config, timer: TokioTimer) -> Result<Opened, StartError> {
+    directory::check_owner(config)?;
+    let is_new = !directory::has_log(config);
+    if is_new {
+        addresses::check_founders(config)?;
+    }
+    let (storage, recovered) = RaftStore::open_marked(&config.data, log_config())
+        .map_err(|source| StartError::Open { path: config.data.clone(), source })?;
+    if is_new {
+        // These notes are about a log that was deleted.
+        directory::set_replaced(config, false)?;
+        directory::write_skips(config, &[])?;
+    }
+    let setup = Setup {
+        config: config.clone(),
+        program: program::<S>(config),
+        sender: u128::from(random()) << 64 | u128::from(random()),
+        seed: random(),
+        limits: Limits::default(),
+        notes: Notes {
+            is_in_doubt: storage.is_in_doubt(),
+            is_replaced: directory::is_replaced(config),
+            skips: directory::read_skips(config)?,
+        },
+    };
+    let relay = Relay::start(setup, storage.replay(), || timer.now())?;
+    directory::write_owner(config)?;
+    Ok(Opened { relay, storage, torn_bytes: recovered.cut.map_or(0, |cut| cut.bytes) })
+}
+
+/// Notes why the node has ended, if later starts must know it, and closes the log. Errors are
+/// ignored: the next start finds the same reason again.
+fn close(config: &Config, log: Wal, reason: Option<&StopError>) {
+    match reason {
+        Some(StopError::Replaced) => _ = directory::set_replaced(config, true),
+        Some(StopError::NotSkipped { index, .. }) => {
+            if let Ok(mut skips) = directory::read_skips(config) {
+                skips.retain(|skip| skip.index != *index);
+                _ = directory::write_skips(config, &skips);
+            }
+        }
+        _ => {}
+    }
+    _ = log.close();
+}
+
 async fn listen(
     config: &Config,
     address: &str,
+    gate: Arc<IdentityGate>,
 ) -> io::Result<(Tcp, impl Future<Output = ()> + Send + use<>)> {
     let found = lookup_host(address).await?.next();
     let listen = found.ok_or_else(|| io::Error::other("the name has no address"))?;
-    let mut settings = tcp::Config::new(config.node, listen, BTreeMap::new(), epoch());
-    settings.cluster = PROGRAM;
-    let (tcp, sockets) = tcp::tcp(settings).map_err(|error| error.source)?;
+    // The epoch must rise with every start.
+    let epoch = u64::try_from(time_since_1970().as_millis()).unwrap_or(u64::MAX) << 16;
+    let mut settings = tcp::Config::new(config.node, listen, BTreeMap::new(), epoch);
+    settings.cluster = PROTOCOL;
+    // A founder that has lost its data listens for an election timeout before it founds a cluster.
+    let redial = config.election_timeout.start / PROBES_IN_TIMEOUT;
+    settings.max_backoff = settings.max_backoff.min(redial);
+    settings.min_backoff = settings.min_backoff.min(redial / 4);
+    let (tcp, sockets) = tcp::gated(Tokio, settings, gate).map_err(|error| error.source)?;
     for (node, address) in &config.peers {
         tcp.set_peer(*node, address);
     }
@@ -91,36 +172,50 @@ async fn listen(
 struct Machine {
     /// The addresses in the configuration.
     peers: BTreeMap<NodeId, String>,
+    warnings: Vec<String>,
     network: Tcp,
+    gate: Arc<IdentityGate>,
     log: Wal,
     torn_bytes: u64,
 }
 
-impl Surroundings for Machine {
+impl Environment for Machine {
     fn set_address(&self, node: NodeId, address: &str) {
         match self.peers.get(&node) {
             // The cluster may have moved while this node was down.
-            Some(other) if other != address => {
+            Some(other) if other != address && !address.is_empty() => {
                 self.network.set_peer(node, format!("{address},{other}"));
             }
             _ => self.network.set_peer(node, address),
         }
     }
 
+    fn set_identity(&self, identity: Identity) {
+        self.gate.set_identity(identity);
+        self.network.reconnect();
+    }
+
     fn measure(&self, status: &mut Status) {
         status.syncs = self.log.stats().syncs;
         status.torn_bytes = self.torn_bytes;
+        status.warnings.clone_from(&self.warnings);
         let network = self.network.stats();
         status.bad_frames += network.bad_frames;
         status.dropped_frames = network.dropped;
     }
 }
 
-/// Returns a number that rises with every start of the process.
-fn epoch() -> u64 {
-    #[expect(clippy::disallowed_methods, reason = "the epoch is the time of the start")]
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    u64::try_from(now.as_millis()).unwrap_or(u64::MAX) << 16
+pub(crate) fn log_config() -> quorate_wal::Config {
+    let mut config = quorate_wal::Config::default();
+    config.seed = None;
+    // Raft keeps the newest entries in memory itself.
+    config.tail_cache_bytes = 0;
+    config
+}
+
+#[expect(clippy::disallowed_methods, reason = "starts and recoveries need the wall time")]
+pub(crate) fn time_since_1970() -> Duration {
+    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default()
 }
 
 /// Returns a random number. The keys of the hash are random numbers of the system.
@@ -129,4 +224,4 @@ pub(crate) fn random() -> u64 {
 }
 
 /// Connections of other programs are refused.
-const PROGRAM: u64 = u64::from_le_bytes(*b"quorate1");
+const PROTOCOL: u64 = u64::from_le_bytes(*b"quorate1");

@@ -1,29 +1,30 @@
 //! The state of one node, and the callers that wait for it. It has a thread of its own, so that a
 //! slow command delays no heartbeat.
 
-use std::any::Any;
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::Ordering;
 
 use bytes::{Bytes, BytesMut};
 use quorate_consensus::{Entry, Index, Payload};
 
-use crate::entry::Member;
+use crate::dispatcher::Progress;
 use crate::error::{ReadError, StopError, WriteError};
 use crate::machine::StateMachine;
 use crate::relay::Delivery;
 use crate::replicated::{Effect, Outcome, Replicated, Unreadable};
 use crate::reply::Reply;
 use crate::requests::Request;
+use crate::work::{Answers, Report, Work, message_of};
 
 /// The state of one node.
 pub(crate) struct State<S: StateMachine> {
     replicated: Replicated<S>,
     applied: Index,
-    /// The same, for other threads.
-    progress: Arc<AtomicU64>,
+    progress: Arc<Progress>,
+    /// The entry after which the state is compared with those of other nodes.
+    check_at: Option<Index>,
     /// The pieces of a snapshot that have arrived.
     incoming: BytesMut,
     callers: BTreeMap<Request, Caller<S::Answer>>,
@@ -47,12 +48,9 @@ pub(crate) enum Task<S: StateMachine> {
 /// The caller of a request.
 pub(crate) enum Caller<A> {
     Write(Reply<Result<A, WriteError>>),
-    /// It waits until the members have changed.
-    Members(Reply<Result<(), WriteError>>),
+    /// It waits until the members or a setting have changed.
+    Change(Reply<Result<(), WriteError>>),
 }
-
-/// Dropping this list sends the answers, also if a later entry has failed.
-type Answers<S> = Vec<Reply<Result<<S as StateMachine>::Answer, WriteError>>>;
 
 /// Reads the state, and answers the caller.
 pub(crate) type ReadCall<S> = Box<dyn FnOnce(Result<&S, ReadError>) + Send>;
@@ -61,25 +59,13 @@ pub(crate) type ReadCall<S> = Box<dyn FnOnce(Result<&S, ReadError>) + Send>;
 /// Returns whether the watch is over, also because the caller has left.
 pub(crate) type Watch<S> = Box<dyn FnMut(Option<&S>) -> bool + Send>;
 
-/// A message from the state to the core.
-pub(crate) enum Report<S: StateMachine> {
-    /// The answers to the writes of one delivery. Callers that are woken together, on the thread of
-    /// the driver, write their next commands together too, and share a sync.
-    Answers(Answers<S>),
-    /// The wanted members, and the request that has asked for one.
-    Members(Option<(Request, Member)>, Vec<Member>),
-    /// The state contains everything that was committed before this read.
-    Confirmed(u64),
-    /// The state for a snapshot.
-    Snapshot(Index, Box<Replicated<S>>),
-}
-
 impl<S: StateMachine> State<S> {
-    pub(crate) fn new(progress: Arc<AtomicU64>) -> Self {
+    pub(crate) fn new(progress: Arc<Progress>) -> Self {
         Self {
             replicated: Replicated::default(),
             applied: Index::ZERO,
             progress,
+            check_at: None,
             incoming: BytesMut::new(),
             callers: BTreeMap::new(),
             reads: BTreeMap::new(),
@@ -95,7 +81,7 @@ impl<S: StateMachine> State<S> {
     }
 
     /// Carries out a task. An error ends the node.
-    pub(crate) fn run(&mut self, task: Task<S>) -> Result<Vec<Report<S>>, StopError> {
+    pub(crate) fn run(&mut self, task: Task<S>) -> Result<Vec<Work<S>>, StopError> {
         match task {
             Task::Deliver(delivery) => return self.deliver(delivery),
             Task::Call(request, caller) => {
@@ -108,7 +94,7 @@ impl<S: StateMachine> State<S> {
                 if !watch(self.current()) {
                     self.watches.push(watch);
                 }
-                if self.max_watches < self.watches.len() {
+                if self.watches.len() > self.max_watches {
                     self.look();
                     self.max_watches = MIN_WATCHES.max(2 * self.watches.len());
                 }
@@ -117,19 +103,17 @@ impl<S: StateMachine> State<S> {
         Ok(Vec::new())
     }
 
-    fn deliver(&mut self, delivery: Delivery) -> Result<Vec<Report<S>>, StopError> {
-        let mut reports = Vec::new();
+    fn deliver(&mut self, delivery: Delivery) -> Result<Vec<Work<S>>, StopError> {
+        let mut work = Vec::new();
         match delivery {
-            Delivery::Committed(entries) => {
-                let mut answers = Vec::new();
-                for entry in entries {
-                    reports.extend(self.apply(entry, &mut answers)?);
+            Delivery::Committed(entries) => return self.apply(entries),
+            Delivery::Skipped(Entry { index, payload, .. }) => {
+                if let Payload::Data(data) = payload {
+                    let effect = self.replicated.skip(data);
+                    self.settle(effect, &mut Vec::new());
                 }
-                if !answers.is_empty() {
-                    reports.push(Report::Answers(answers));
-                }
-                self.progress.store(self.applied.0, Ordering::Relaxed);
-                self.look();
+                self.applied = index;
+                self.publish();
             }
             Delivery::Snapshot { last_index, offset, data, is_last } => {
                 if offset == 0 {
@@ -137,9 +121,9 @@ impl<S: StateMachine> State<S> {
                 }
                 self.incoming.extend_from_slice(&data);
                 if is_last {
-                    reports.push(self.restore(last_index)?);
-                    self.progress.store(self.applied.0, Ordering::Relaxed);
-                    self.look();
+                    self.restore(last_index)?;
+                    work.push(Work::Done(self.all_members()));
+                    work.push(Work::Done(self.answer_from_snapshot()));
                 }
             }
             Delivery::Read { read, outcome } => {
@@ -148,78 +132,119 @@ impl<S: StateMachine> State<S> {
                 } else {
                     self.is_current = true;
                     self.look();
-                    reports.push(Report::Confirmed(read));
+                    work.push(Work::Done(Report::Confirmed(read)));
                 }
             }
-            Delivery::Ended { request, error } => match self.callers.remove(&request) {
-                Some(Caller::Write(caller)) => caller.send(Err(error)),
-                Some(Caller::Members(caller)) => caller.send(Err(error)),
-                None => {}
-            },
-            Delivery::Changed { request } => {
-                if let Some(Caller::Members(caller)) = self.callers.remove(&request) {
-                    caller.send(Ok(()));
-                }
+            Delivery::Ended { request, error } => self.fail(request, error),
+            Delivery::Changed { request } => self.confirm_change(request),
+            Delivery::SnapshotDue { at, encoding } => {
+                work.push(Work::Snapshot(at, Box::new(self.replicated.clone()), encoding));
             }
-            Delivery::SnapshotDue { at } => {
-                reports.push(Report::Snapshot(at, Box::new(self.replicated.clone())));
+            Delivery::CheckDue { at } => self.check_at = Some(at),
+            Delivery::ProgressDue => work.push(Work::Done(Report::Progress(self.applied))),
+            Delivery::Trial { writer, request, command } => {
+                work.push(Work::Trial { writer, request, command });
             }
         }
-        Ok(reports)
+        Ok(work)
     }
 
-    fn apply(
-        &mut self,
-        entry: Entry,
-        answers: &mut Answers<S>,
-    ) -> Result<Option<Report<S>>, StopError> {
-        let Entry { index, payload, .. } = entry;
-        let Payload::Data(data) = payload else {
+    fn apply(&mut self, entries: Vec<Entry>) -> Result<Vec<Work<S>>, StopError> {
+        let mut work = Vec::new();
+        let mut answers = Vec::new();
+        for Entry { index, payload, .. } in entries {
+            if let Payload::Data(data) = payload {
+                let effect = guarded(index, || self.replicated.apply(data))?;
+                work.extend(self.settle(effect, &mut answers).map(Work::Done));
+            }
             self.applied = index;
-            return Ok(None);
-        };
-        let effect = guarded(index, || self.replicated.apply(data))?;
-        self.applied = index;
+            // An operator finds an entry that never returns by this number.
+            self.progress.applied.store(index.0, Ordering::Relaxed);
+            if self.check_at == Some(index) {
+                work.push(Work::Check(index, Box::new(self.replicated.state.clone())));
+            }
+        }
+        if !answers.is_empty() {
+            work.push(Work::Done(Report::Answers(answers)));
+        }
+        self.look();
+        Ok(work)
+    }
+
+    /// Answers the caller of an entry, or collects its answer. Returns a report for the core.
+    fn settle(&mut self, effect: Effect<S::Answer>, answers: &mut Answers<S>) -> Option<Report<S>> {
         match effect {
-            Effect::None => Ok(None),
+            Effect::None => {}
+            Effect::Answer(request, Outcome::Answer(answer)) => {
+                if let Some(Caller::Write(caller)) = self.callers.remove(&request) {
+                    answers.push(caller.with(Ok(answer)));
+                }
+            }
+            Effect::Answer(request, Outcome::Unknown) => self.fail(request, WriteError::Unknown),
+            Effect::Set(request) => self.confirm_change(request),
+            Effect::Restored => return Some(self.all_members()),
             Effect::Member(request, member) => {
                 // Callers repeat a change for which they have waited too long.
                 self.callers.retain(|_, caller| match caller {
-                    Caller::Members(caller) => !caller.is_abandoned(),
+                    Caller::Change(caller) => !caller.is_abandoned(),
                     Caller::Write(_) => true,
                 });
-                if let Some(Caller::Members(caller)) = self.callers.get_mut(&request) {
+                if let Some(Caller::Change(caller)) = self.callers.get_mut(&request) {
                     caller.stop_counting();
                 }
-                let wanted = self.replicated.directory.members.get(&member.node);
+                let wanted = self.replicated.members.get(&member.node);
                 let wanted = wanted.cloned().unwrap_or_else(|| member.clone());
-                Ok(Some(Report::Members(Some((request, member)), vec![wanted])))
+                return Some(Report::Members(Some((request, member)), vec![wanted]));
             }
-            Effect::Answer(request, outcome) => {
-                match (self.callers.remove(&request), outcome) {
-                    (Some(Caller::Write(caller)), Outcome::Answer(answer)) => {
-                        answers.push(caller.with(Ok(answer)));
-                    }
-                    (Some(Caller::Write(caller)), Outcome::Unknown) => {
-                        caller.send(Err(WriteError::Unknown));
-                    }
-                    (Some(Caller::Members(caller)), _) => {
-                        caller.send(Err(WriteError::Unknown));
-                    }
-                    (None, _) => {}
-                }
-                Ok(None)
-            }
+        }
+        None
+    }
+
+    fn confirm_change(&mut self, request: Request) {
+        if let Some(Caller::Change(caller)) = self.callers.remove(&request) {
+            caller.send(Ok(()));
+        }
+    }
+
+    fn fail(&mut self, request: Request, error: WriteError) {
+        match self.callers.remove(&request) {
+            Some(Caller::Write(caller)) => caller.send(Err(error)),
+            Some(Caller::Change(caller)) => caller.send(Err(error)),
+            None => {}
         }
     }
 
     /// Replaces the state by the snapshot that has arrived.
-    fn restore(&mut self, index: Index) -> Result<Report<S>, StopError> {
+    fn restore(&mut self, index: Index) -> Result<(), StopError> {
         let bytes: Bytes = std::mem::take(&mut self.incoming).freeze();
         self.replicated = guarded(index, || Replicated::decode(bytes))?;
         self.applied = index;
-        let members = self.replicated.directory.members.values().cloned().collect();
-        Ok(Report::Members(None, members))
+        self.publish();
+        Ok(())
+    }
+
+    /// Answers the writes that a snapshot contains. Otherwise, they would be sent again.
+    fn answer_from_snapshot(&mut self) -> Report<S> {
+        let mut answered = Vec::new();
+        for request in self.callers.keys().copied().collect::<Vec<_>>() {
+            if let Some(answer) = self.replicated.answer(request)
+                && let Some(Caller::Write(caller)) = self.callers.remove(&request)
+            {
+                caller.send(Ok(answer));
+                answered.push(request);
+            }
+        }
+        Report::Answered(answered)
+    }
+
+    fn all_members(&self) -> Report<S> {
+        Report::Members(None, self.replicated.members.values().cloned().collect())
+    }
+
+    /// Shows a new state to other threads, and to the watches.
+    fn publish(&mut self) {
+        self.progress.applied.store(self.applied.0, Ordering::Relaxed);
+        self.look();
     }
 
     /// Shows the state to the watches.
@@ -242,12 +267,6 @@ fn guarded<T>(index: Index, run: impl FnOnce() -> Result<T, Unreadable>) -> Resu
         }
         Err(panic) => Err(StopError::Panicked { index, message: message_of(&*panic) }),
     }
-}
-
-/// Returns the message of a panic.
-pub(crate) fn message_of(panic: &(dyn Any + Send)) -> String {
-    let text = panic.downcast_ref::<String>().map(String::as_str);
-    text.or_else(|| panic.downcast_ref::<&str>().copied()).unwrap_or("no message").to_owned()
 }
 
 const MIN_WATCHES: usize = 64;

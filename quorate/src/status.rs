@@ -1,9 +1,12 @@
 //! The state of a node, for monitoring.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
 
 use quorate_consensus::{Index, Membership, raft};
 use quorate_core::NodeId;
+
+use crate::error::names;
 
 /// The state of a node at one moment.
 #[derive(Clone, Debug, PartialEq)]
@@ -11,6 +14,8 @@ use quorate_core::NodeId;
 pub struct Status {
     /// The state of Raft. It is empty until the nodes in `waits_for` have answered.
     pub raft: raft::Status,
+    /// The identity of the cluster. `None` while this node is empty.
+    pub identity: Option<u64>,
     /// The members of the cluster, as far as this node knows.
     pub membership: Membership,
     /// The addresses of all known nodes.
@@ -19,13 +24,26 @@ pub struct Status {
     pub applied: Index,
     /// How often this node has found another leader.
     pub leader_changes: u64,
-    /// The nodes that must answer before this one can start. Not empty at the first start, and
-    /// after the data of this node were lost.
+    /// The nodes that must answer before this one can take part: at the first start, after the data
+    /// of this node were lost, and while it is [in doubt](raft::Status::is_in_doubt).
     pub waits_for: Vec<NodeId>,
+    /// Each peer that is awaited, silent or refused, with the reason. Empty in a healthy cluster.
+    pub peer_problems: Vec<PeerProblem>,
+    /// The members that last ran another [program](crate::Config::program). A rolling upgrade is
+    /// complete when this list is empty.
+    pub other_programs: Vec<NodeId>,
+    /// Likely mistakes in the addresses of the configuration.
+    pub warnings: Vec<String>,
     /// Whether the disk is full.
     pub is_disk_full: bool,
-    /// The number of snapshots that could not be encoded. The log grows until one succeeds.
+    /// The number of snapshots that could not be encoded and read back. The log grows until one
+    /// succeeds.
     pub failed_snapshots: u64,
+    /// Why the last snapshot has failed, with the field that is the cause. `None` after a success.
+    pub snapshot_error: Option<String>,
+    /// The cause of the last [`WriteError::Unreadable`](crate::WriteError::Unreadable) at this
+    /// node, with its field.
+    pub command_error: Option<String>,
     /// The number of syncs of the log since the start.
     pub syncs: u64,
     /// The size of the unfinished writes that were cut from the log at the start, in bytes.
@@ -34,4 +52,116 @@ pub struct Status {
     pub bad_frames: u64,
     /// The number of frames that were dropped because a peer was slow or down.
     pub dropped_frames: u64,
+}
+
+/// A peer that a node waits for, or refuses. `Display` says what to do.
+#[derive(Clone, Debug, Eq, PartialEq)]
+#[non_exhaustive]
+pub struct PeerProblem {
+    /// The peer. For a caller of another cluster, this is its number in that cluster.
+    pub node: NodeId,
+    /// The reason.
+    pub reason: Reason,
+}
+
+/// The reason of a [`PeerProblem`].
+#[derive(Clone, Debug, Eq, PartialEq)]
+#[non_exhaustive]
+pub enum Reason {
+    /// The peer does not answer.
+    Silent,
+    /// No connection can be made to the peer.
+    Unreachable {
+        /// The address that was dialed.
+        address: String,
+        /// The error.
+        cause: String,
+    },
+    /// The peer belongs to another cluster.
+    OtherCluster {
+        /// The identity of that cluster.
+        identity: u64,
+    },
+    /// The peer has another [`Config::cluster`](crate::Config::cluster).
+    OtherName {
+        /// Its setting.
+        name: Option<u64>,
+    },
+    /// The peer has other [`Config::founders`](crate::Config::founders).
+    OtherFounders {
+        /// Its setting.
+        founders: BTreeSet<NodeId>,
+    },
+    /// The peer runs a version of this crate that knows no random identities.
+    OldVersion,
+    /// The peer has no entries yet.
+    Empty,
+    /// The peer is a member of a cluster that has not called this empty node.
+    NotAdded {
+        /// The identity of that cluster.
+        identity: u64,
+    },
+    /// An empty node has called, which this node has not reached at a known address.
+    EmptyCaller,
+    /// This node waits to skip an entry, and the peer has no note for it.
+    DoesNotSkip {
+        /// The entry.
+        index: Index,
+    },
+    /// The peer runs the same program, and had another state after the same entries.
+    OtherState {
+        /// The last of these entries.
+        index: Index,
+    },
+}
+
+impl fmt::Display for PeerProblem {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} {}", self.node, self.reason)
+    }
+}
+
+impl fmt::Display for Reason {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Silent => f.write_str("does not answer: check that it runs, and its address"),
+            Self::Unreachable { address, cause } => {
+                write!(f, "cannot be reached at {address}: {cause}")
+            }
+            Self::OtherCluster { identity } => write!(
+                f,
+                "belongs to another cluster, {identity:#x}: correct the address, or empty the \
+                 directory that is from the wrong cluster"
+            ),
+            Self::OtherName { name: Some(name) } => {
+                write!(f, "has the cluster name {name}: give all nodes the same `cluster`")
+            }
+            Self::OtherName { name: None } => {
+                f.write_str("has no cluster name: give all nodes the same `cluster`")
+            }
+            Self::OtherFounders { founders } => {
+                let names = names(founders);
+                write!(f, "has the founders [{names}]: give all founders the same `founders`")
+            }
+            Self::OldVersion => f.write_str("runs an older version of quorate: upgrade it"),
+            Self::Empty => f.write_str("has no entries yet"),
+            Self::NotAdded { identity } => write!(
+                f,
+                "is a member of the cluster {identity:#x}, which has not called this node: add \
+                 this node with its address"
+            ),
+            Self::EmptyCaller => f.write_str(
+                "has called without data, and is not reached at a known address: add it with its \
+                 address",
+            ),
+            Self::DoesNotSkip { index } => {
+                write!(f, "does not skip entry {index}: stop it, and call `skip_entry` for it")
+            }
+            Self::OtherState { index } => write!(
+                f,
+                "had another state after entry {index}: `apply` is not deterministic, or has \
+                 changed"
+            ),
+        }
+    }
 }

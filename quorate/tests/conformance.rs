@@ -1,8 +1,9 @@
-//! The form of everything that a node stores. This form never changes: a new version of this crate
-//! still reads the records in `tests/vectors/records_1`.
+//! The form of everything that a node stores. A form never changes: a new version of this crate
+//! still reads the records in `tests/vectors`.
 //!
-//! The file has a record in each line, as `quorate_consensus::raft::Record` encodes it: the start
+//! Each file has a record in each line, as `quorate_consensus::raft::Record` encodes it: the start
 //! of a cluster of one node, two commands, a removed member, and the snapshots after them.
+//! `records_1` has version 1 of the formats, with a computed identity, and `records_2` version 2.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -11,7 +12,7 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use quorate::quorate_consensus::raft::{Answer, Record};
 use quorate::quorate_core::{Instant, Output, Protocol as _, Storage as _, Wire as _, WriteId};
-use quorate::simulated::{Application, Limits, Relay, start};
+use quorate::simulated::{Application, Limits, Options, Relay, start};
 use quorate::{Config, Node, NodeId, RequestKey, StateMachine};
 use quorate_raft_store::RaftStore;
 
@@ -37,12 +38,18 @@ struct Alone {
 }
 
 impl Alone {
-    fn start() -> Self {
+    fn start(records: &[Record]) -> Self {
         let config = Config::new(NodeId(1), "", [(NodeId(1), "host-1")]);
         // Every entry is followed by a snapshot.
         let limits = Limits { min_log_bytes: 0, kept_bytes: 0, ..Limits::default() };
         let now = Instant::default();
-        let relay = start(&config, limits, 5, std::iter::empty(), now);
+        let relay = start(
+            &config,
+            Options { limits, ..Options::default() },
+            5,
+            records.iter().cloned().map(Ok),
+            now,
+        );
         let relay = relay.expect("the configuration is valid");
         let mut node = Self { relay, application: Application::default(), now, records: vec![] };
         node.run();
@@ -87,8 +94,8 @@ fn vectors() -> PathBuf {
     place.unwrap_or_else(|| concat!(env!("CARGO_MANIFEST_DIR"), "/tests/vectors").into())
 }
 
-pub(crate) fn read() -> Vec<Record> {
-    let text = fs::read_to_string(vectors().join("records_1")).expect("the file is there");
+pub(crate) fn read(name: &str) -> Vec<Record> {
+    let text = fs::read_to_string(vectors().join(name)).expect("the file is there");
     let byte = |pair: &[u8]| {
         let pair = std::str::from_utf8(pair).expect("digits");
         u8::from_str_radix(pair, 16).expect("two hexadecimal digits")
@@ -97,36 +104,66 @@ pub(crate) fn read() -> Vec<Record> {
     lines.map(|bytes| Record::decode(&mut Bytes::from(bytes)).expect("a record")).collect()
 }
 
-#[test]
-fn a_node_writes_the_same_records_as_before() {
-    let mut node = Alone::start();
+/// Returns the records of a node that starts from `records`, and gets the requests of the vectors.
+fn written_after(records: &[Record]) -> Vec<Record> {
+    let mut node = Alone::start(records);
     let mut answer = node.application.write(&mut node.relay, node.now, &"tea".to_owned());
     node.run();
     assert_eq!(answer.try_recv(), Ok(Some(Ok(1))));
     assert_eq!(node.write_once(1, "milk"), Some(2));
     _ = node.application.change(&mut node.relay, node.now, NodeId(2), false);
     node.run();
-    let hex = |record: &Record| {
+    node.records
+}
+
+fn hex(records: &[Record]) -> String {
+    let line = |record: &Record| {
         let mut out = BytesMut::new();
         record.encode(&mut out);
         out.iter().map(|byte| format!("{byte:02x}")).collect::<String>() + "\n"
     };
-    let written: String = node.records.iter().map(hex).collect();
+    records.iter().map(line).collect()
+}
+
+#[test]
+fn a_node_writes_the_same_records_as_before() {
+    let written = hex(&written_after(&[]));
     if std::env::var_os("UPDATE_GOLDENFILES").is_some() {
-        fs::write(vectors().join("records_1"), &written).expect("the file can be written");
+        fs::write(vectors().join("records_2"), &written).expect("the file can be written");
     }
-    assert!(node.records.iter().any(|it| matches!(it, Record::SnapshotChunk { .. })));
-    let expected: String = read().iter().map(hex).collect();
-    assert_eq!(written, expected);
+    assert_eq!(written, hex(&read("records_2")));
+}
+
+/// Nodes of the first release must read the entries and the snapshots of such a cluster.
+#[test]
+fn a_cluster_with_a_computed_identity_keeps_writing_version_1() {
+    let released = read("records_1");
+    let (founding, later) = released.split_at(2);
+    let data = |records: &[Record]| -> Vec<Record> {
+        let has_data =
+            |it: &&Record| matches!(it, Record::Entries(_) | Record::SnapshotChunk { .. });
+        records.iter().filter(has_data).cloned().collect()
+    };
+    let (written, expected) = (data(&written_after(founding)), data(later));
+    // A first snapshot of version 1 lacks the identity if it comes before the entry with it.
+    assert_eq!(hex(&written[2..]), hex(&expected[2..]));
 }
 
 #[tokio::test]
 async fn records_of_version_1_are_read() {
-    let records = read();
+    are_read(read("records_1")).await;
+}
+
+#[tokio::test]
+async fn records_of_version_2_are_read() {
+    are_read(read("records_2")).await;
+}
+
+async fn are_read(records: Vec<Record>) {
     let whole = Words(vec!["tea".to_owned(), "milk".to_owned()]);
-    // Without its snapshots, a log has all entries. The first one has no data, but the founders.
+    // Without its snapshots, a log has all entries. Those of index 0 have no state.
     let entries = records.iter().filter(|it| match it {
-        Record::SnapshotChunk { data, .. } => data.is_empty(),
+        Record::SnapshotChunk { meta, .. } => meta.last.index.0 == 0,
         Record::Compact { .. } => false,
         _ => true,
     });

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use quorate::quorate_consensus::raft::{Answer, Record};
 use quorate::quorate_core::{Instant, Output, Protocol as _};
-use quorate::simulated::{Application, Limits, Relay, start};
+use quorate::simulated::{Application, Options, Relay, start};
 use quorate::{Config, NodeId, StateMachine};
 
 /// A state without commands.
@@ -42,7 +42,7 @@ impl Cluster {
         config.founders = founders.iter().copied().map(NodeId).collect();
         self.starts += 1;
         let records = std::iter::empty::<Result<Record, _>>();
-        let relay = start(&config, Limits::default(), self.starts, records, self.now);
+        let relay = start(&config, Options::default(), self.starts, records, self.now);
         let relay = relay.expect("the configuration is valid");
         self.nodes.insert(NodeId(id), (relay, Application::default()));
     }

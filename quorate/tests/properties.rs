@@ -10,7 +10,8 @@ use crate::conformance::{self, Words};
 
 /// The entries and snapshots of a node.
 fn stored() -> Vec<Bytes> {
-    let records = conformance::read().into_iter().flat_map(|record| match record {
+    let records = ["records_1", "records_2"].into_iter().flat_map(conformance::read);
+    let records = records.flat_map(|record| match record {
         Record::Entries(entries) => entries
             .into_iter()
             .filter_map(|entry| match entry.payload {
@@ -18,7 +19,8 @@ fn stored() -> Vec<Bytes> {
                 _ => None,
             })
             .collect(),
-        Record::SnapshotChunk { data, .. } => vec![data],
+        // The label of a log is only a header.
+        Record::SnapshotChunk { meta, data, .. } if meta.last.index.0 > 0 => vec![data],
         _ => Vec::new(),
     });
     records.collect()

@@ -17,7 +17,6 @@ use quorate::quorate_core::Timer as _;
 use quorate::{Config, Node, NodeId, ReadError, RequestKey, StateMachine, StopError, WriteError};
 use quorate_raft_store::RaftStore;
 use quorate_sim::{Disk, Knobs, Network, VirtualTime, check_stories};
-use quorate_wal::RecordStore;
 use serde::{Deserialize, Serialize};
 
 use crate::slow::Slow;
@@ -141,9 +140,9 @@ impl Cluster {
         let (disk, hangs) = self.disks.entry(id).or_default();
         let mut log = quorate_wal::Config::default();
         log.seed = Some(self.starts);
-        let (records, _) = RecordStore::open_inline(disk.clone(), log)?;
+        let (store, _) = RaftStore::inline_marked(disk.clone(), log)?;
         let timer = self.time.timer();
-        let storage = Slow::new(RaftStore::inline(records), Arc::clone(hangs), timer.clone());
+        let storage = Slow::new(store, Arc::clone(hangs), timer.clone());
         let endpoint = self.network.join(id);
         let (node, running) = Node::over(config, self.starts, storage, endpoint, timer)?;
         self.nodes.insert(id, node);

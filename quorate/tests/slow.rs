@@ -52,4 +52,16 @@ impl Storage<Record> for Slow {
     async fn compact(&self, before: WriteId) -> Result<(), StorageError> {
         self.store.compact(before).await
     }
+
+    fn is_in_doubt(&self) -> bool {
+        self.store.is_in_doubt()
+    }
+
+    fn end_doubt(&self) {
+        self.store.end_doubt();
+    }
+
+    async fn save_mark(&self) -> Result<(), StorageError> {
+        self.store.save_mark().await
+    }
 }

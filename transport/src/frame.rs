@@ -41,7 +41,7 @@ use thiserror::Error;
 use crate::TraceContext;
 
 pub use decoder::Decoder;
-pub(crate) use hello::{Greeting, HELLO_BYTES};
+pub(crate) use hello::{Extension, Greeting};
 pub use hello::{Hello, HelloError};
 
 /// A frame in a byte stream.

@@ -26,15 +26,13 @@ use quorate_core::{Instant, NodeId, Runtime};
 
 use crate::alarm::within;
 use crate::driver::yield_now;
-use crate::frame::{Decoder, Frame, Greeting, HELLO_BYTES, Hello, HelloError};
+use crate::frame::{Decoder, Frame, Greeting, Hello, HelloError};
 
 pub(crate) use end::{End, report_begin};
 
 /// The settings of one side of a connection.
 pub(crate) struct Settings {
     pub(crate) greeting: Greeting,
-    /// The bytes that follow the greeting in the hello.
-    pub(crate) hello_rest: Bytes,
     /// The node that the peer must be, if it is known beforehand.
     pub(crate) peer: Option<NodeId>,
     pub(crate) handshake_timeout: Duration,
@@ -51,8 +49,6 @@ pub(crate) struct Socket {
     stream: Stream,
     /// With TLS, the verified certificate of the peer. A side that has dialed always gets one.
     pub(crate) certificate: Option<Bytes>,
-    /// The bytes that follow the greeting in the hello of the peer.
-    pub(crate) hello_rest: Bytes,
     /// The frames that the stream has not taken yet.
     pub(crate) out: BytesMut,
     decoder: Decoder,
@@ -113,7 +109,7 @@ pub(crate) async fn open<R: Runtime>(
     dialed: Option<&str>,
     settings: Settings,
 ) -> Opened {
-    let own = settings.greeting;
+    let own = &settings.greeting;
     let handshakes = async {
         let mut socket = Socket::new(Box::new(stream), &settings, runtime.now());
         #[cfg(feature = "tls")]
@@ -124,17 +120,14 @@ pub(crate) async fn open<R: Runtime>(
         }
         // Only TLS needs the address.
         _ = dialed;
-        let hello = [own.encode(), settings.hello_rest.clone()].concat();
-        Frame::Hello(hello.into()).encode(&mut socket.out);
+        Frame::Hello(own.encode()).encode(&mut socket.out);
         let first = poll_fn(|cx| socket.poll_first_frame(cx, runtime.now())).await?;
         Ok::<_, End>((socket, first))
     };
     let opened = within(runtime, settings.handshake_timeout, handshakes).await;
     let (mut socket, first) = opened.ok_or(End::NoHello)??;
     let Frame::Hello(body) = first else { return Err(HelloError::NotHello.into()) };
-    let greeting = Greeting::decode(body.clone())?;
-    // A slice would keep the buffer of the decoder in memory.
-    socket.hello_rest = Bytes::copy_from_slice(&body[HELLO_BYTES..]);
+    let greeting = Greeting::decode(body)?;
     let Hello { node, cluster, .. } = greeting.hello;
     if cluster != own.hello.cluster {
         return Err(HelloError::Cluster { found: cluster, expected: own.hello.cluster }.into());
@@ -155,7 +148,6 @@ impl Socket {
         Self {
             stream,
             certificate: None,
-            hello_rest: Bytes::new(),
             out: BytesMut::new(),
             decoder: Decoder::new(HELLO_FRAME_BYTES_MAX),
             last_frame_bytes: 0,

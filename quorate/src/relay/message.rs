@@ -1,24 +1,38 @@
 //! The messages between nodes.
 //!
 //! ```text
-//! message    u64 cluster | u8 kind | body    1    as `raft::Message` writes it
-//!                                            128  requests    varint count | entry as `Bytes`, ..
-//!                                            129  meet        u64 number
-//!                                            130  met         u64 number | u64 term | u64 index
-//!                                                             | varint count | member, ..
-//! member     as in an entry; 1 = votes, 0 = does not vote
+//! message   u64 cluster | u8 kind | body
+//!
+//! kind                 body
+//!   1  raft            as `raft::Message` writes it
+//! 128  requests        varint count | entry as `Bytes`, ..
+//! 129  probe           u64 number
+//! 130  probe reply     u64 number | u64 term | u64 last index | varint count | member, ..
+//! 131  probe reply     the same | details
+//! 132  trial           request | command as `Bytes`
+//! 133  trial reply     request | u8 0, or u8 1 and the reason of the refusal
+//!
+//! member    as in an entry; 1 = votes, 0 = does not vote
+//! details   credentials | u64 last term | u64 program | u8 can vote | u64 applied | check
+//!           | varint count | u64 index and u64 term of a skipped entry, ..
+//! check     u8 0 replaying; u8 1 wanted; u8 2 running | u64 index;
+//!           u8 3 done | u64 index | u8 0, or u8 1 and u64 fingerprint
+//! request   u8 1 if of a client | u128 sender | u64 number
 //! ```
 //!
-//! The cluster is 0 if the sender does not know it yet. `meet` and `met` are accepted from every
-//! cluster. Integers are little-endian.
+//! Kinds above 130 belong to version 2, and are sent only to nodes that have shown that they read
+//! it. The cluster is 0 if the sender is empty. Integers are little-endian.
 
 use std::fmt;
 
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
-use quorate_consensus::{Index, Term, raft};
+use quorate_consensus::{Index, LogId, Term, raft};
 use quorate_core::{DecodeError, Wire, varint};
 
 use crate::entry::{Entry, Member};
+use crate::identity::Credentials;
+use crate::requests::{Group, Request};
+use crate::wire::{decode_flag, decode_option, encode_option};
 
 /// A message between nodes.
 #[derive(Clone, Debug, PartialEq)]
@@ -32,22 +46,61 @@ pub(super) enum Body {
     Raft(raft::Message),
     /// Entries for the leader to propose.
     Requests(Vec<Bytes>),
-    /// A node asks what the others know of the cluster, because it has no log or no leader.
-    Meet {
+    Probe {
         number: u64,
     },
-    Met(Met),
+    ProbeReply(Box<ProbeReply>),
+    /// A writer asks whether the program of the receiver can read a command.
+    Trial {
+        request: Request,
+        command: Bytes,
+    },
+    TrialReply {
+        request: Request,
+        refusal: Option<String>,
+    },
 }
 
-/// The answer to `Meet`. Everything that the sender has written before is durable.
+/// The state of a node. Everything that it has written before is durable.
 #[derive(Clone, Debug, PartialEq)]
-pub(super) struct Met {
-    /// The number of the question.
+pub(super) struct ProbeReply {
+    /// The number of the probe.
     pub(super) number: u64,
     pub(super) term: Term,
-    pub(super) last: Index,
-    /// The members of the cluster. Those that are not marked as added do not vote.
+    pub(super) last_index: Index,
+    /// The members of the cluster, or the founders if the node is empty. Those that are not marked
+    /// as added do not vote.
     pub(super) members: Vec<Member>,
+    /// `None` if the sender or the receiver knows only version 1.
+    pub(super) details: Option<Details>,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub(super) struct Details {
+    pub(super) credentials: Credentials,
+    /// The term of the last entry.
+    pub(super) last_term: Term,
+    pub(super) program: u64,
+    pub(super) can_vote: bool,
+    pub(super) applied: Index,
+    pub(super) check: Check,
+    pub(super) skips: Vec<LogId>,
+}
+
+/// The part of a node in the comparison of states.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(super) enum Check {
+    /// The node lacks entries from before its start.
+    Replaying,
+    /// The node has not taken part in a check since its start.
+    Wanted,
+    Running {
+        index: Index,
+    },
+    Done {
+        index: Index,
+        fingerprint: Option<u64>,
+    },
 }
 
 impl Wire for Message {
@@ -60,18 +113,31 @@ impl Wire for Message {
             }
             Body::Requests(entries) => {
                 out.put_u8(REQUESTS);
-                varint::put(entries.len() as u64, out);
-                entries.iter().for_each(|entry| entry.encode(out));
+                encode_list(entries, out);
             }
-            Body::Meet { number } => {
-                out.put_u8(MEET);
+            Body::Probe { number } => {
+                out.put_u8(PROBE);
                 out.put_u64_le(*number);
             }
-            Body::Met(Met { number, term, last, members }) => {
-                out.put_u8(MET);
-                [*number, term.0, last.0].into_iter().for_each(|it| out.put_u64_le(it));
-                varint::put(members.len() as u64, out);
-                members.iter().for_each(|member| member.encode(out));
+            Body::ProbeReply(reply) => {
+                out.put_u8(if reply.details.is_some() { DETAILED_REPLY } else { PROBE_REPLY });
+                out.put_u64_le(reply.number);
+                out.put_u64_le(reply.term.0);
+                out.put_u64_le(reply.last_index.0);
+                encode_list(&reply.members, out);
+                if let Some(details) = &reply.details {
+                    details.encode(out);
+                }
+            }
+            Body::Trial { request, command } => {
+                out.put_u8(TRIAL);
+                encode_request(*request, out);
+                command.encode(out);
+            }
+            Body::TrialReply { request, refusal } => {
+                out.put_u8(TRIAL_REPLY);
+                encode_request(*request, out);
+                encode_option(refusal.clone(), out);
             }
         }
     }
@@ -82,30 +148,128 @@ impl Wire for Message {
             RAFT => Body::Raft(raft::Message::decode(input)?),
             REQUESTS => {
                 let count = varint::take_count("requests", 1, input)?;
-                Body::Requests((0..count).map(|_| take_request(input)).collect::<Result<_, _>>()?)
+                Body::Requests((0..count).map(|_| take_entry(input)).collect::<Result<_, _>>()?)
             }
-            MEET => Body::Meet { number: input.try_get_u64_le()? },
-            MET => {
+            PROBE => Body::Probe { number: input.try_get_u64_le()? },
+            kind @ (PROBE_REPLY | DETAILED_REPLY) => {
                 let number = input.try_get_u64_le()?;
                 let term = Term(input.try_get_u64_le()?);
-                let last = Index(input.try_get_u64_le()?);
+                let last_index = Index(input.try_get_u64_le()?);
                 let count = varint::take_count("members", 10, input)?;
-                let members = (0..count).map(|_| Member::decode(input));
-                Body::Met(Met { number, term, last, members: members.collect::<Result<_, _>>()? })
+                let members =
+                    (0..count).map(|_| Member::decode(input)).collect::<Result<_, _>>()?;
+                let details =
+                    (kind == DETAILED_REPLY).then(|| Details::decode(input)).transpose()?;
+                Body::ProbeReply(Box::new(ProbeReply {
+                    number,
+                    term,
+                    last_index,
+                    members,
+                    details,
+                }))
             }
+            TRIAL => {
+                Body::Trial { request: decode_request(input)?, command: Bytes::decode(input)? }
+            }
+            TRIAL_REPLY => Body::TrialReply {
+                request: decode_request(input)?,
+                refusal: decode_option("refusal", input)?,
+            },
             found => return Err(DecodeError::UnknownKind { field: "kind", found }),
         };
         Ok(Self { cluster, body })
     }
 }
 
+impl Wire for Details {
+    fn encode(&self, out: &mut BytesMut) {
+        self.credentials.encode(out);
+        out.put_u64_le(self.last_term.0);
+        out.put_u64_le(self.program);
+        out.put_u8(self.can_vote.into());
+        out.put_u64_le(self.applied.0);
+        self.check.encode(out);
+        varint::put(self.skips.len() as u64, out);
+        for skip in &self.skips {
+            out.put_u64_le(skip.index.0);
+            out.put_u64_le(skip.term.0);
+        }
+    }
+
+    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
+        let mut details = Self {
+            credentials: Credentials::decode(input)?,
+            last_term: Term(input.try_get_u64_le()?),
+            program: input.try_get_u64_le()?,
+            can_vote: decode_flag("can vote", input)?,
+            applied: Index(input.try_get_u64_le()?),
+            check: Check::decode(input)?,
+            skips: Vec::new(),
+        };
+        for _ in 0..varint::take_count("skips", 16, input)? {
+            let index = Index(input.try_get_u64_le()?);
+            details.skips.push(LogId { term: Term(input.try_get_u64_le()?), index });
+        }
+        Ok(details)
+    }
+}
+
+impl Wire for Check {
+    fn encode(&self, out: &mut BytesMut) {
+        match self {
+            Self::Replaying => out.put_u8(0),
+            Self::Wanted => out.put_u8(1),
+            Self::Running { index } => {
+                out.put_u8(2);
+                out.put_u64_le(index.0);
+            }
+            Self::Done { index, fingerprint } => {
+                out.put_u8(3);
+                out.put_u64_le(index.0);
+                encode_option(*fingerprint, out);
+            }
+        }
+    }
+
+    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
+        match input.try_get_u8()? {
+            0 => Ok(Self::Replaying),
+            1 => Ok(Self::Wanted),
+            2 => Ok(Self::Running { index: Index(input.try_get_u64_le()?) }),
+            3 => Ok(Self::Done {
+                index: Index(input.try_get_u64_le()?),
+                fingerprint: decode_option("fingerprint", input)?,
+            }),
+            found => Err(DecodeError::UnknownKind { field: "check", found }),
+        }
+    }
+}
+
+fn encode_list(items: &[impl Wire], out: &mut BytesMut) {
+    varint::put(items.len() as u64, out);
+    for item in items {
+        item.encode(out);
+    }
+}
+
+fn encode_request(request: Request, out: &mut BytesMut) {
+    out.put_u8((request.group == Group::Client).into());
+    out.put_u128_le(request.sender);
+    out.put_u64_le(request.number);
+}
+
+fn decode_request(input: &mut Bytes) -> Result<Request, DecodeError> {
+    let group = if decode_flag("group", input)? { Group::Client } else { Group::Node };
+    Ok(Request { group, sender: input.try_get_u128_le()?, number: input.try_get_u64_le()? })
+}
+
 /// Reads an entry that a correct node may ask the leader to propose. An entry that no node can read
 /// would stop all of them.
-fn take_request(input: &mut Bytes) -> Result<Bytes, DecodeError> {
+fn take_entry(input: &mut Bytes) -> Result<Bytes, DecodeError> {
     let entry = Bytes::decode(input)?;
-    match Entry::decode(&mut entry.clone())? {
-        Entry::Write(..) | Entry::Member(..) => Ok(entry),
-        Entry::Cluster(_) | Entry::Foreign(_) => Err(DecodeError::Mismatch { field: "request" }),
+    match Entry::decode(&mut entry.clone())?.key() {
+        Some(_) => Ok(entry),
+        None => Err(DecodeError::Mismatch { field: "request" }),
     }
 }
 
@@ -114,15 +278,26 @@ impl fmt::Display for Message {
         match &self.body {
             Body::Raft(message) => write!(f, "{message}"),
             Body::Requests(entries) => write!(f, "Requests {}", entries.len()),
-            Body::Meet { number } => write!(f, "Meet {number}"),
-            Body::Met(Met { number, term, last, members }) => {
-                write!(f, "Met {number} {last}@{term} members={}", members.len())
+            Body::Probe { number } => write!(f, "Probe {number:x}"),
+            Body::ProbeReply(reply) => {
+                let ProbeReply { number, term, last_index, members, .. } = &**reply;
+                let members = members.len();
+                write!(f, "ProbeReply {number:x} term={term} last={last_index} members={members}")
             }
+            Body::Trial { request, .. } => write!(f, "Trial {request}"),
+            Body::TrialReply { request, refusal: None } => write!(f, "TrialReply {request} yes"),
+            Body::TrialReply { request, refusal: Some(_) } => write!(f, "TrialReply {request} no"),
         }
     }
 }
 
+/// The length of the longest reason in a trial reply.
+pub(super) const REFUSAL_BYTES_MAX: usize = 1024;
+
 const RAFT: u8 = 1;
 const REQUESTS: u8 = 128;
-const MEET: u8 = 129;
-const MET: u8 = 130;
+const PROBE: u8 = 129;
+const PROBE_REPLY: u8 = 130;
+const DETAILED_REPLY: u8 = 131;
+const TRIAL: u8 = 132;
+const TRIAL_REPLY: u8 = 133;

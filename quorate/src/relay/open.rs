@@ -1,20 +1,27 @@
 //! The requests of this node that are not in its state yet.
 //!
 //! ```text
-//! write --> unsent --> proposed here, or sent to the leader --> delivered: no longer open
-//!             ^                                |
-//!             +--- another leader, or no delivery within an election timeout
+//! write --> queued <--> vetted
+//!            |   ^
+//!            v   +---- another leader, or the leader does not have it
+//!           proposed here, or sent to the leader --> delivered: no longer open
 //! ```
 //!
 //! A request may therefore be in the log several times. The replicated state applies it once.
+//!
+//! Short and long requests have a queue and a window each. On a slow link, a short request, such as
+//! the renewal of a lock, then waits for one window of long ones instead of all of them.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::num::NonZeroU32;
 
 use bytes::{Bytes, BytesMut};
-use quorate_consensus::raft::{ProposeError, Role};
-use quorate_core::{Instant, Output, Wire as _};
+use quorate_consensus::Index;
+use quorate_consensus::raft::ProposeError;
+use quorate_core::{Instant, NodeId, Wire as _};
 
 use super::message::Body;
+use super::vetting::Vetting;
 use super::{Delivery, Relay};
 use crate::entry::{Entry, Member, encode_write};
 use crate::error::WriteError;
@@ -25,10 +32,15 @@ use crate::requests::{Group, Key, Request};
 pub(super) struct OpenRequests {
     /// Requests of this node come first, so the first one is the oldest of them.
     all: BTreeMap<Request, Open>,
-    /// The requests to send next. Some may no longer be open.
-    unsent: VecDeque<Request>,
-    /// The size of the requests that were sent to the leader.
-    sent_bytes: usize,
+    /// The requests in the stage `Vetted`.
+    pub(super) vetted: BTreeMap<Request, Vetting>,
+    /// The lanes of short and of long requests.
+    lanes: [Lane; 2],
+    /// The index and the size of each long request that this leader has not committed yet.
+    uncommitted: VecDeque<(Index, usize)>,
+    /// A reply of the leader. Once its last entry is applied, each open request that was sent
+    /// before the probe is lost.
+    receipt: Option<Receipt>,
     last_number: u64,
 }
 
@@ -37,16 +49,49 @@ struct Open {
     content: Content,
     /// When the request ends without an answer.
     until: Instant,
-    /// `None` if it must be sent.
-    sent_at: Option<Instant>,
+    stage: Stage,
+    /// Whether it has passed its vetting.
+    is_approved: bool,
     /// Whether it may be in a log.
     has_left: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Stage {
+    Queued,
+    Vetted,
+    /// It was sent to the leader at this time, and after this probe.
+    Sent {
+        at: Instant,
+        probe: u64,
+    },
+    /// It is in the log of this node, which leads.
+    Proposed,
+}
+
+#[derive(Clone, Debug, Default)]
+struct Lane {
+    /// The requests to send next. Some may no longer be queued.
+    queue: VecDeque<Request>,
+    /// The size of the requests that are vetted or sent.
+    window_bytes: usize,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Receipt {
+    probe: u64,
+    last_index: Index,
 }
 
 #[derive(Clone, Debug)]
 pub(crate) enum Content {
     Command(Bytes),
-    Member(Member),
+    /// A change of members. Unless it is forced, a removal must leave a working majority.
+    Member {
+        member: Member,
+        is_forced: bool,
+    },
+    MaxClients(NonZeroU32),
 }
 
 impl OpenRequests {
@@ -54,69 +99,132 @@ impl OpenRequests {
         self.all.is_empty()
     }
 
-    fn push(&mut self, request: Request, content: Content, until: Instant) {
-        // A client may repeat its request while this node still works on it.
-        let has_left = self.settle(request).unwrap_or(false);
-        self.all.insert(request, Open { content, until, sent_at: None, has_left });
-        self.unsent.push_back(request);
+    pub(super) fn is_vetting(&self) -> bool {
+        !self.vetted.is_empty()
     }
 
-    /// Removes a request that was delivered, or that has ended.
+    pub(super) fn content(&self, request: Request) -> Option<&Content> {
+        self.all.get(&request).map(|open| &open.content)
+    }
+
+    /// Removes a request that was delivered, or that has ended. Returns whether it may be in a log.
     pub(super) fn settle(&mut self, request: Request) -> Option<bool> {
         let open = self.all.remove(&request)?;
-        if open.sent_at.is_some() {
-            self.sent_bytes -= open.content.bytes();
+        if open.stage == Stage::Vetted {
+            self.vetted.remove(&request);
         }
+        self.lanes[open.content.lane()].window_bytes -= open.window_bytes();
         Some(open.has_left)
     }
 
     /// Sends all requests again, because there is another leader.
     pub(super) fn repeat_all(&mut self) {
-        self.all.values_mut().for_each(|open| open.sent_at = None);
-        self.unsent = self.all.keys().copied().collect();
-        self.sent_bytes = 0;
+        self.receipt = None;
+        self.uncommitted.clear();
+        self.repeat(|stage| matches!(stage, Stage::Sent { .. } | Stage::Proposed));
     }
 
-    /// Returns the next entry to send.
-    fn next(&mut self) -> Option<(Request, Bytes)> {
-        loop {
-            let request = *self.unsent.front()?;
-            if let Some(open) = self.all.get(&request).filter(|open| open.sent_at.is_none()) {
-                let oldest = match request.group {
-                    Group::Node => self.all.first_key_value().map_or(0, |(it, _)| it.number),
-                    Group::Client => request.number,
-                };
-                return Some((request, open.content.entry(Key { request, oldest })));
-            }
-            self.unsent.pop_front();
+    pub(super) fn begin_vetting(&mut self, request: Request, vetting: Vetting) {
+        self.set_stage(request, Stage::Vetted);
+        self.vetted.insert(request, vetting);
+    }
+
+    /// Queues a vetted request before all others.
+    pub(super) fn approve(&mut self, request: Request) {
+        self.vetted.remove(&request);
+        self.set_stage(request, Stage::Queued);
+        if let Some(open) = self.all.get_mut(&request) {
+            open.is_approved = true;
+            self.lanes[open.content.lane()].queue.push_front(request);
         }
     }
 
-    /// Notes that the request, which [`next`](Self::next) returned, was sent.
-    fn note_sent(&mut self, request: Request, now: Instant) {
-        self.unsent.pop_front();
-        if let Some(open) = self.all.get_mut(&request) {
-            (open.sent_at, open.has_left) = (Some(now), true);
-            self.sent_bytes += open.content.bytes();
+    fn push(&mut self, request: Request, content: Content, until: Instant) {
+        // A client may repeat its request while this node still works on it.
+        let has_left = self.settle(request).unwrap_or(false);
+        self.lanes[content.lane()].queue.push_back(request);
+        let open = Open { content, until, stage: Stage::Queued, is_approved: false, has_left };
+        self.all.insert(request, open);
+    }
+
+    /// Queues the requests whose stage `is_lost` before all others, in their order.
+    fn repeat(&mut self, is_lost: impl Fn(Stage) -> bool) {
+        for (request, open) in self.all.iter_mut().rev().filter(|(_, open)| is_lost(open.stage)) {
+            let lane = &mut self.lanes[open.content.lane()];
+            lane.window_bytes -= open.window_bytes();
+            lane.queue.push_front(*request);
+            open.stage = Stage::Queued;
+        }
+    }
+
+    fn set_stage(&mut self, request: Request, stage: Stage) {
+        let Some(open) = self.all.get_mut(&request) else { return };
+        let lane = &mut self.lanes[open.content.lane()];
+        lane.window_bytes -= open.window_bytes();
+        open.stage = stage;
+        open.has_left |= matches!(stage, Stage::Sent { .. } | Stage::Proposed);
+        lane.window_bytes += open.window_bytes();
+    }
+
+    /// Returns the next queued request of `lane`, unless its window is full. It stays queued until
+    /// its stage changes.
+    fn next(&mut self, lane: usize, max_bytes: usize) -> Option<(Request, &Open)> {
+        let uncommitted = match lane {
+            LONG => self.uncommitted.iter().map(|(_, bytes)| bytes).sum(),
+            _ => 0,
+        };
+        let Lane { queue, window_bytes } = &mut self.lanes[lane];
+        loop {
+            let request = *queue.front()?;
+            match self.all.get(&request) {
+                // An approved request had room in the window while it was vetted.
+                Some(open) if open.stage == Stage::Queued => {
+                    let has_room = *window_bytes + uncommitted < max_bytes;
+                    return (has_room || open.is_approved && !open.has_left)
+                        .then_some((request, open));
+                }
+                _ => queue.pop_front(),
+            };
+        }
+    }
+
+    fn entry(&self, request: Request, content: &Content) -> Bytes {
+        let oldest = match request.group {
+            Group::Node => self.all.first_key_value().map_or(0, |(oldest, _)| oldest.number),
+            Group::Client => request.number,
+        };
+        let key = Key { request, oldest };
+        let mut out = BytesMut::new();
+        match content {
+            Content::Command(command) => encode_write(key, command, &mut out),
+            Content::Member { member, .. } => Entry::Member(key, member.clone()).encode(&mut out),
+            Content::MaxClients(count) => Entry::MaxClients(key, *count).encode(&mut out),
+        }
+        out.freeze()
+    }
+}
+
+impl Open {
+    /// Returns the size that the request takes of the window of its lane.
+    fn window_bytes(&self) -> usize {
+        match self.stage {
+            Stage::Vetted | Stage::Sent { .. } => self.content.bytes(),
+            Stage::Queued | Stage::Proposed => 0,
         }
     }
 }
 
 impl Content {
-    fn entry(&self, key: Key) -> Bytes {
-        let mut out = BytesMut::new();
-        match self {
-            Self::Command(command) => encode_write(key, command, &mut out),
-            Self::Member(member) => Entry::Member(key, member.clone()).encode(&mut out),
-        }
-        out.freeze()
-    }
-
     fn bytes(&self) -> usize {
         match self {
             Self::Command(command) => command.len(),
-            Self::Member(member) => member.address.len(),
+            Self::Member { member, .. } => member.address.len(),
+            Self::MaxClients(_) => 0,
         }
+    }
+
+    fn lane(&self) -> usize {
+        if self.bytes() > SHORT_BYTES_MAX { LONG } else { SHORT }
     }
 }
 
@@ -144,102 +252,61 @@ impl Relay {
         request
     }
 
-    fn open(&mut self, now: Instant, request: Request, content: Content) {
-        self.observe(now);
-        let until = self.now + self.request_timeout;
-        self.open.push(request, content, until);
-        if self.is_stopping {
-            self.end(request, WriteError::Stopped);
+    /// Closes `requests`, which the state has answered from a snapshot.
+    pub(crate) fn handle_answered(&mut self, requests: Vec<Request>) {
+        for request in requests {
+            self.open.settle(request);
         }
     }
 
-    /// Proposes the unsent requests, or sends them to the leader. Returns whether there are new
+    /// Proposes the queued requests, or sends them to the leader. Returns whether there may be new
     /// outputs.
     pub(super) fn send_requests(&mut self) -> bool {
-        let Some(status) = self.raft().map(quorate_consensus::raft::Raft::status) else {
+        if self.open.lanes.iter().all(|lane| lane.queue.is_empty()) {
             return false;
-        };
+        }
+        let status = self.raft.status();
         match status.leader {
-            _ if self.open.unsent.is_empty() => false,
-            _ if status.role == Role::Leader => self.propose_requests(),
-            Some(leader) if leader != status.id => self.send_requests_to(leader),
-            _ => false,
+            Some(leader) if leader == status.id => self.propose_requests(status.commit_index),
+            Some(leader) => self.send_requests_to(leader),
+            None => false,
         }
-    }
-
-    fn propose_requests(&mut self) -> bool {
-        let mut has_progress = false;
-        while let Some((request, entry)) = self.open.next() {
-            let now = self.now;
-            let Some(raft) = self.raft_mut() else { break };
-            match raft.propose(now, entry) {
-                Ok(_) => {
-                    self.open.note_sent(request, now);
-                    has_progress = true;
-                }
-                // No other node can take over.
-                Err(ProposeError::Stopped) if raft.membership().voters.len() == 1 => {
-                    self.end(request, WriteError::DiskFull);
-                    has_progress = true;
-                }
-                Err(ProposeError::TooLarge { bytes, max }) => {
-                    self.end(request, WriteError::TooLarge { bytes, max });
-                    has_progress = true;
-                }
-                // The next check tries again.
-                Err(_) => break,
-            }
-        }
-        has_progress
-    }
-
-    fn send_requests_to(&mut self, leader: quorate_core::NodeId) -> bool {
-        let mut entries = Vec::new();
-        let mut bytes = 0;
-        while bytes < self.limits.message_bytes
-            && self.open.sent_bytes < self.limits.sent_bytes
-            && let Some((request, entry)) = self.open.next()
-        {
-            self.open.note_sent(request, self.now);
-            bytes += entry.len();
-            entries.push(entry);
-        }
-        let has_some = !entries.is_empty();
-        if has_some {
-            self.send(leader, Body::Requests(entries));
-        }
-        has_some
     }
 
     /// Proposes the requests of another node. Those that cannot be proposed are dropped: their node
     /// repeats them.
     pub(super) fn handle_requests(&mut self, entries: Vec<Bytes>) {
-        let now = self.now;
-        let Some(raft) = self.raft_mut() else { return };
         for entry in entries {
-            match raft.propose(now, entry) {
+            match self.raft.propose(self.now, entry) {
                 Ok(_) | Err(ProposeError::TooLarge { .. }) => {}
                 Err(_) => break,
             }
         }
     }
 
-    /// Ends requests that have waited too long, and repeats those that may be lost.
+    /// Ends requests that have waited too long, and repeats those that are lost.
     pub(super) fn check_requests(&mut self) {
         let now = self.now;
         let late = self.open.all.iter().filter(|(_, open)| open.until <= now);
         let late: Vec<Request> = late.map(|(request, _)| *request).collect();
-        let without_answer =
-            if self.is_disk_full { WriteError::DiskFull } else { WriteError::NoLeader };
-        late.into_iter().for_each(|request| self.end(request, without_answer.clone()));
-        let patience = self.config.election_timeout.end;
-        let OpenRequests { all, unsent, sent_bytes, .. } = &mut self.open;
-        for (request, open) in all {
-            if open.sent_at.is_some_and(|at| at + patience <= now) {
-                open.sent_at = None;
-                *sent_bytes -= open.content.bytes();
-                unsent.push_back(*request);
-            }
+        let error = if self.is_disk_full { WriteError::DiskFull } else { WriteError::NoLeader };
+        for request in late {
+            self.end(request, error.clone());
+        }
+        // A slow link is no reason to repeat a request: the repeat would make it slower.
+        if self.open.receipt.is_none() {
+            let reply = self.leader.and_then(|leader| self.peer(leader)).map(|peer| &peer.reply);
+            self.open.receipt =
+                reply.map(|reply| Receipt { probe: reply.number, last_index: reply.last_index });
+        }
+        let applied = self.applied;
+        if let Some(receipt) = self.open.receipt.take_if(|it| it.last_index <= applied) {
+            // On a transport that reorders messages, the probe may have overtaken the request.
+            let patience = self.config.election_timeout.start;
+            self.open.repeat(|stage| match stage {
+                Stage::Sent { at, probe } => probe < receipt.probe && at + patience <= now,
+                _ => false,
+            });
         }
     }
 
@@ -251,9 +318,85 @@ impl Relay {
     }
 
     /// Ends a request with `error`, or as unknown if it may be in a log.
-    fn end(&mut self, request: Request, error: WriteError) {
+    pub(super) fn end(&mut self, request: Request, error: WriteError) {
         let Some(has_left) = self.open.settle(request) else { return };
         let error = if has_left { WriteError::Unknown } else { error };
-        self.outputs.push_back(Output::Deliver(Delivery::Ended { request, error }));
+        self.deliver(Delivery::Ended { request, error });
+    }
+
+    fn open(&mut self, now: Instant, request: Request, content: Content) {
+        self.observe(now);
+        let until = self.now + self.config.request_timeout;
+        self.open.push(request, content, until);
+        if self.is_stopping() {
+            self.end(request, WriteError::Stopped);
+        }
+    }
+
+    /// Returns the next request that may be proposed, and its entry. Begins to vet those before it.
+    fn next_entry(&mut self, are_all_trusted: bool) -> Option<(Request, Bytes)> {
+        for lane in [SHORT, LONG] {
+            while let Some((request, open)) = self.open.next(lane, self.limits.sent_bytes) {
+                let is_approved = open.is_approved;
+                let content = open.content.clone();
+                if is_approved || !self.needs_vetting(&content, are_all_trusted) {
+                    return Some((request, self.open.entry(request, &content)));
+                }
+                self.begin_vetting(request);
+            }
+        }
+        None
+    }
+
+    fn propose_requests(&mut self, commit_index: Index) -> bool {
+        self.open.uncommitted.retain(|(index, _)| *index > commit_index);
+        let are_all_trusted = self.are_all_trusted();
+        let mut has_proposed = false;
+        while let Some((request, entry)) = self.next_entry(are_all_trusted) {
+            let bytes = entry.len();
+            match self.raft.propose(self.now, entry) {
+                Ok(index) => {
+                    self.open.set_stage(request, Stage::Proposed);
+                    if bytes > SHORT_BYTES_MAX {
+                        self.open.uncommitted.push_back((index, bytes));
+                    }
+                    has_proposed = true;
+                }
+                // No other node can take over.
+                Err(ProposeError::Stopped) if self.raft.membership().voters.len() == 1 => {
+                    self.end(request, WriteError::DiskFull);
+                }
+                Err(ProposeError::TooLarge { bytes, max }) => {
+                    self.end(request, WriteError::TooLarge { bytes, max });
+                }
+                // The next output tries again.
+                Err(_) => break,
+            }
+        }
+        has_proposed
+    }
+
+    fn send_requests_to(&mut self, leader: NodeId) -> bool {
+        let are_all_trusted = self.are_all_trusted();
+        let mut entries = Vec::new();
+        let mut bytes = 0;
+        while bytes < self.limits.message_bytes
+            && let Some((request, entry)) = self.next_entry(are_all_trusted)
+        {
+            self.open.set_stage(request, Stage::Sent { at: self.now, probe: self.probes.number });
+            bytes += entry.len();
+            entries.push(entry);
+        }
+        let has_some = !entries.is_empty();
+        if has_some {
+            self.send(leader, Body::Requests(entries));
+        }
+        has_some
     }
 }
+
+const SHORT: usize = 0;
+const LONG: usize = 1;
+
+/// The size of the longest request that overtakes longer ones.
+const SHORT_BYTES_MAX: usize = 4 << 10;

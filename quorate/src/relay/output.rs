@@ -4,10 +4,12 @@ use std::fmt;
 
 use bytes::Bytes;
 use quorate_consensus::raft;
-use quorate_consensus::{Entry, Index};
+use quorate_consensus::{Entry, Index, LogId};
 use quorate_core::NodeId;
 
 use crate::error::{ReadError, WriteError};
+use crate::identity::Identity;
+use crate::replicated::Encoding;
 use crate::requests::Request;
 
 /// Data for the state of the node, in order.
@@ -16,6 +18,8 @@ use crate::requests::Request;
 pub enum Delivery {
     /// Committed entries.
     Committed(Vec<Entry>),
+    /// A committed entry whose command must not be read.
+    Skipped(Entry),
     /// The next piece of a snapshot. With the last one, it replaces the state.
     Snapshot {
         /// The last entry of the snapshot.
@@ -29,7 +33,7 @@ pub enum Delivery {
     },
     /// A read may run now, or has failed.
     Read {
-        /// The number of the read. 0 succeeds once after each start.
+        /// The number of the read. One without a caller succeeds after each start.
         read: u64,
         /// Why it has failed.
         outcome: Result<(), ReadError>,
@@ -50,6 +54,24 @@ pub enum Delivery {
     SnapshotDue {
         /// The last entry that was delivered.
         at: Index,
+        /// How to encode the state.
+        encoding: Encoding,
+    },
+    /// The fingerprint of the state should be passed to `handle_fingerprint`.
+    CheckDue {
+        /// The last entry of that state. It is delivered next.
+        at: Index,
+    },
+    /// The last applied entry should be passed to `handle_progress`.
+    ProgressDue,
+    /// A command should be read but not applied, and the result passed to `answer_trial`.
+    Trial {
+        /// The node that wants to write it.
+        writer: NodeId,
+        /// Its request.
+        request: Request,
+        /// The command.
+        command: Bytes,
     },
 }
 
@@ -63,11 +85,31 @@ pub enum Event {
     Address {
         /// The node.
         node: NodeId,
-        /// Its address.
+        /// Its address. Empty if the node was removed.
         address: String,
     },
     /// The cluster has removed this node.
     Removed,
+    /// The identity of the cluster is durable in this node.
+    Identified(Identity),
+    /// All members read version 2 of the formats.
+    Upgraded,
+    /// This node again has every entry that it has acknowledged.
+    DoubtEnded,
+    /// The cluster was recovered without this node.
+    Replaced,
+    /// The state of this node differs from that of a majority.
+    Diverged {
+        /// The last entry of the compared states.
+        index: Index,
+    },
+    /// This node was told to skip an entry that another member has applied.
+    NotSkipped {
+        /// The entry.
+        entry: LogId,
+        /// The member.
+        node: NodeId,
+    },
     /// The node has handed over its work, and can be stopped.
     Stopped,
 }
@@ -89,7 +131,11 @@ impl fmt::Display for Delivery {
             Self::Read { read, outcome: Err(error) } => write!(f, "Read {read} failed: {error}"),
             Self::Ended { request, error } => write!(f, "Ended {request}: {error}"),
             Self::Changed { request } => write!(f, "Changed {request}"),
-            Self::SnapshotDue { at } => write!(f, "SnapshotDue {at}"),
+            Self::Skipped(entry) => write!(f, "Skipped {}", entry.id()),
+            Self::SnapshotDue { at, .. } => write!(f, "SnapshotDue {at}"),
+            Self::CheckDue { at } => write!(f, "CheckDue {at}"),
+            Self::ProgressDue => f.write_str("ProgressDue"),
+            Self::Trial { writer, request, .. } => write!(f, "Trial {request} from {writer}"),
         }
     }
 }
@@ -100,6 +146,12 @@ impl fmt::Display for Event {
             Self::Raft(event) => write!(f, "{event}"),
             Self::Address { node, address } => write!(f, "Address {node} {address}"),
             Self::Removed => f.write_str("Removed"),
+            Self::Identified(identity) => write!(f, "Identified {:#x}", identity.id),
+            Self::Upgraded => f.write_str("Upgraded"),
+            Self::DoubtEnded => f.write_str("DoubtEnded"),
+            Self::Replaced => f.write_str("Replaced"),
+            Self::Diverged { index } => write!(f, "Diverged {index}"),
+            Self::NotSkipped { entry, node } => write!(f, "NotSkipped {entry} by {node}"),
             Self::Stopped => f.write_str("Stopped"),
         }
     }

@@ -2,9 +2,10 @@
 //! tried again.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use quorate_consensus::raft::{self, ReadId, ReadPolicy};
-use quorate_core::{Instant, Output};
+use quorate_core::Instant;
 
 use super::{Delivery, Relay};
 use crate::error::ReadError;
@@ -16,6 +17,8 @@ pub(super) struct Reads {
     asked: BTreeMap<ReadId, Reading>,
     /// Reads that Raft does not know at present. The next check asks for them.
     waiting: Vec<Reading>,
+    /// Whether all entries that were committed before the start of this node are delivered.
+    pub(super) is_current: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -39,10 +42,10 @@ impl Relay {
         self.observe(now);
         self.reads.last += 1;
         let number = self.reads.last;
-        if self.is_stopping {
+        if self.is_stopping() {
             self.deliver_read(number, Err(ReadError::Stopped));
         } else {
-            let until = Some(self.now + self.request_timeout);
+            let until = Some(self.now + self.config.request_timeout);
             self.ask(Reading { number, policy, until });
         }
         number
@@ -59,6 +62,18 @@ impl Relay {
 
     fn ask(&mut self, reading: Reading) {
         let now = self.now;
+        if let ReadPolicy::Stale { max_age: Duration::MAX, .. } = reading.policy
+            && !self.reads.is_current
+        {
+            // The state may still lack entries of this node's own log. A working cluster has a
+            // leader after two election timeouts.
+            if now < self.started_at + 2 * self.config.election_timeout.end {
+                self.reads.waiting.push(reading);
+            } else {
+                self.deliver_read(reading.number, Err(ReadError::TooOld { age: Duration::MAX }));
+            }
+            return;
+        }
         let asked = self.raft_mut().map(|raft| raft.read(now, reading.policy));
         match asked {
             Some(Ok(read)) => {
@@ -73,7 +88,14 @@ impl Relay {
     pub(super) fn handle_read(&mut self, read: ReadId, outcome: Result<(), raft::ReadError>) {
         let Some(reading) = self.reads.asked.remove(&read) else { return };
         match outcome {
-            Ok(()) => self.deliver_read(reading.number, Ok(())),
+            Ok(()) => {
+                self.deliver_read(reading.number, Ok(()));
+                if reading.until.is_none() && !self.reads.is_current {
+                    self.reads.is_current = true;
+                    self.checks.note_current();
+                    self.check_reads();
+                }
+            }
             Err(error) => self.handle_read_error(reading, error),
         }
     }
@@ -109,6 +131,6 @@ impl Relay {
     }
 
     fn deliver_read(&mut self, read: u64, outcome: Result<(), ReadError>) {
-        self.outputs.push_back(Output::Deliver(Delivery::Read { read, outcome }));
+        self.deliver(Delivery::Read { read, outcome });
     }
 }

@@ -5,16 +5,22 @@
 //! ```
 //!
 //! Each piece waits until the previous one is durable, so that writes are delayed by one piece
-//! only.
+//! only. A snapshot is postponed, until the log has eight times its usual size:
+//!
+//! - while a follower catches up, because it would have to begin again with the new snapshot;
+//! - while the programs of the members differ, because old ones may not read the snapshot.
 
 use std::collections::VecDeque;
 
 use bytes::Bytes;
-use quorate_consensus::raft::{Delivery as RaftDelivery, SnapshotError};
+use quorate_consensus::raft::SnapshotError;
 use quorate_consensus::{Entry, Index};
-use quorate_core::{Instant, Output, SplitMix64};
+use quorate_core::{Instant, SplitMix64};
 
 use super::{Delivery, Limits, Relay};
+use crate::codec::{Form, Prefixes};
+use crate::header::{Header, Label};
+use crate::replicated::Encoding;
 
 /// When to make a snapshot, and the one that is being written.
 #[derive(Clone, Debug)]
@@ -24,18 +30,33 @@ pub(super) struct Saving {
     log_bytes: usize,
     /// The value of `log_bytes` at which the next one is due.
     due_bytes: usize,
-    /// The size of the snapshot that is being delivered.
-    delivered_bytes: usize,
-    /// Whether the application makes a snapshot, or this core writes it.
-    is_busy: bool,
+    /// The entry that must leave the log as soon as possible, and all before it.
+    unwanted: Option<Index>,
+    stage: Stage,
+    /// The form of the next attempt.
+    form: Form,
     /// The last entries, up to `kept_bytes`: the last index and the size of each delivery.
     newest: VecDeque<(Index, usize)>,
     newest_bytes: usize,
-    /// Entries up to this one are dropped after the snapshot.
+    /// The last entry before those in `newest`.
+    old_to: Index,
+    /// Entries up to this one are dropped after the present snapshot.
     drop_to: Index,
-    /// The part of the snapshot that is not written yet.
-    rest: Option<Bytes>,
     limits: Limits,
+    pub(super) failures: u64,
+    pub(super) error: Option<String>,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+enum Stage {
+    Idle,
+    /// The application encodes the state.
+    Encoding,
+    /// This core writes the snapshot. `rest` is not written yet, and begins with the next piece.
+    Writing {
+        rest: Bytes,
+        piece_bytes: usize,
+    },
 }
 
 impl Saving {
@@ -44,16 +65,46 @@ impl Saving {
             random: SplitMix64::new(seed),
             log_bytes: 0,
             due_bytes: 0,
-            delivered_bytes: 0,
-            is_busy: false,
+            unwanted: None,
+            stage: Stage::Idle,
+            form: Form::default(),
             newest: VecDeque::new(),
             newest_bytes: 0,
+            old_to: Index::ZERO,
             drop_to: Index::ZERO,
-            rest: None,
             limits,
+            failures: 0,
+            error: None,
         };
         saving.plan_next(0);
         saving
+    }
+
+    /// Counts entries that are delivered.
+    pub(super) fn note_entries(&mut self, entries: &[Entry]) {
+        let Some(last) = entries.last() else { return };
+        let bytes = entries.iter().map(Entry::cost_bytes).sum::<usize>();
+        self.log_bytes += bytes;
+        self.newest.push_back((last.index, bytes));
+        self.newest_bytes += bytes;
+        while let Some((index, bytes)) = self.newest.front()
+            && self.newest_bytes - bytes >= self.limits.kept_bytes
+        {
+            self.old_to = self.old_to.max(*index);
+            self.newest_bytes -= bytes;
+            self.newest.pop_front();
+        }
+    }
+
+    /// Notes that a snapshot of `bytes` was delivered.
+    pub(super) fn note_snapshot(&mut self, bytes: u64) {
+        self.plan_next(usize::try_from(bytes).unwrap_or(usize::MAX));
+    }
+
+    /// Asks for a snapshot without delay, after which the log begins after `index`.
+    pub(super) fn drop_log_to(&mut self, index: Index) {
+        self.unwanted = Some(index);
+        self.old_to = self.old_to.max(index);
     }
 
     /// Plans the next snapshot after one of `bytes`. The random part keeps the nodes from making
@@ -64,88 +115,99 @@ impl Saving {
         self.due_bytes = min.saturating_add(usize::try_from(extra).unwrap_or(0));
         self.log_bytes = 0;
     }
-
-    fn count(&mut self, entries: &[Entry]) -> Option<Index> {
-        let last = entries.last()?.index;
-        let bytes = entries.iter().map(Entry::cost_bytes).sum::<usize>();
-        self.log_bytes += bytes;
-        self.newest.push_back((last, bytes));
-        self.newest_bytes += bytes;
-        while let Some((index, bytes)) = self.newest.front()
-            && self.limits.kept_bytes <= self.newest_bytes - bytes
-        {
-            self.drop_to = *index;
-            self.newest_bytes -= bytes;
-            self.newest.pop_front();
-        }
-        Some(last)
-    }
 }
 
 impl Relay {
-    /// Counts a delivery of Raft, and asks for a snapshot if one is due.
-    pub(super) fn count_for_snapshot(&mut self, delivery: &RaftDelivery) {
-        match delivery {
-            RaftDelivery::Committed(entries) => {
-                let Some(at) = self.saving.count(entries) else { return };
-                if self.saving.due_bytes <= self.saving.log_bytes && !self.saving.is_busy {
-                    self.saving.is_busy = true;
-                    self.outputs.push_back(Output::Deliver(Delivery::SnapshotDue { at }));
+    /// Writes the snapshot of the state at `at`, which the application has encoded. After an error,
+    /// the log stays as it is.
+    pub(crate) fn save_snapshot(&mut self, now: Instant, at: Index, bytes: Result<Bytes, String>) {
+        self.observe(now);
+        self.saving.stage = Stage::Idle;
+        match bytes {
+            Ok(bytes) => {
+                self.saving.error = None;
+                // An error means that a leader has sent a newer one.
+                if self.raft.begin_snapshot(at).is_ok() {
+                    self.saving.plan_next(bytes.len());
+                    // A node learns the identity and the addresses from the first piece.
+                    let mut state = bytes.clone();
+                    _ = Header::decode(&mut state);
+                    let piece_bytes = self.limits.piece_bytes.max(bytes.len() - state.len());
+                    self.saving.stage = Stage::Writing { rest: bytes, piece_bytes };
+                    self.write_snapshot();
                 }
             }
-            RaftDelivery::Snapshot { data, offset, last, .. } => {
-                let before = if *offset == 0 { 0 } else { self.saving.delivered_bytes };
-                self.saving.delivered_bytes = before + data.len();
-                if *last {
-                    self.saving.plan_next(before + data.len());
+            Err(error) => match self.saving.form.next(self.prefixes()) {
+                Some(next) => {
+                    self.saving.form = next;
+                    self.check_snapshot();
                 }
-            }
-            _ => {}
+                None => {
+                    self.saving.failures += 1;
+                    self.saving.error = Some(error);
+                    self.saving.form = Form::default();
+                    self.saving.unwanted = None;
+                    self.saving.plan_next(self.saving.due_bytes);
+                }
+            },
         }
     }
 
-    /// Writes the snapshot of the state at `at`, which the application has made. `None` if it
-    /// cannot be encoded: the log then stays as it is.
-    pub(crate) fn save_snapshot(&mut self, now: Instant, at: Index, bytes: Option<Bytes>) {
-        self.observe(now);
-        self.saving.is_busy = false;
-        let is_begun =
-            bytes.is_some() && self.raft_mut().is_some_and(|raft| raft.begin_snapshot(at).is_ok());
-        match bytes {
-            Some(bytes) if is_begun => {
-                self.saving.plan_next(bytes.len());
-                self.saving.is_busy = true;
-                self.saving.rest = Some(bytes);
-                self.write_snapshot();
-            }
-            // A leader has sent a newer one.
-            Some(_) => {}
-            None => {
-                self.counts.failed_snapshots += 1;
-                self.saving.plan_next(self.saving.due_bytes);
-            }
+    /// Asks the state for a snapshot if one is due.
+    pub(super) fn check_snapshot(&mut self) {
+        let Saving { log_bytes, due_bytes, unwanted, .. } = self.saving;
+        if self.saving.stage != Stage::Idle || (log_bytes < due_bytes && unwanted.is_none()) {
+            return;
         }
+        let snapshot_index = self.raft.status().snapshot_index;
+        if let Some(index) = unwanted.filter(|index| *index <= snapshot_index) {
+            self.raft.compact(self.now, index);
+            self.saving.unwanted = None;
+            return;
+        }
+        let may_wait = unwanted.is_none() && log_bytes < due_bytes.saturating_mul(POSTPONED_LOGS);
+        if self.delivered <= snapshot_index || (may_wait && self.should_postpone_snapshot()) {
+            return;
+        }
+        let Some(identity) = self.identity.clone() else { return };
+        let label = Label { identity, addresses: self.members.addresses.clone() };
+        let encoding = Encoding { label, form: self.saving.form, prefixes: self.prefixes() };
+        self.saving.stage = Stage::Encoding;
+        self.saving.drop_to = self.saving.old_to;
+        self.deliver(Delivery::SnapshotDue { at: self.delivered, encoding });
     }
 
     /// Writes the next piece of the snapshot, if there is one.
     pub(super) fn write_snapshot(&mut self) {
-        let now = self.now;
-        let drop_to = self.saving.drop_to;
-        let Some(rest) = self.saving.rest.take() else { return };
-        let length = rest.len().min(self.saving.limits.piece_bytes);
-        let after = rest.slice(length..);
-        let Some(raft) = self.raft_mut() else { return };
-        self.saving.rest = match raft.write_snapshot(now, rest.slice(..length), after.is_empty()) {
+        let Stage::Writing { rest, piece_bytes } = &self.saving.stage else { return };
+        let mut after = rest.clone();
+        let piece = after.split_to(rest.len().min(*piece_bytes));
+        self.saving.stage = match self.raft.write_snapshot(self.now, piece, after.is_empty()) {
             Ok(()) if after.is_empty() => {
-                raft.compact(now, drop_to);
-                None
+                self.raft.compact(self.now, self.saving.drop_to);
+                Stage::Idle
             }
-            Ok(()) => Some(after),
+            Ok(()) => Stage::Writing { rest: after, piece_bytes: self.limits.piece_bytes },
             // The next durable write tries again.
-            Err(SnapshotError::Full { .. }) => Some(rest),
+            Err(SnapshotError::Full { .. }) => return,
             // A leader has sent a newer one.
-            Err(_) => None,
+            Err(_) => Stage::Idle,
         };
-        self.saving.is_busy = self.saving.rest.is_some();
+    }
+
+    const fn prefixes(&self) -> Prefixes {
+        if self.is_upgraded { Prefixes::Allowed } else { Prefixes::Forbidden }
+    }
+
+    fn should_postpone_snapshot(&self) -> bool {
+        let is_catching_up =
+            self.raft.peers().any(|peer| peer.is_heard && peer.match_index < self.saving.old_to);
+        let is_unknown = |node| self.peer(node).is_none() && !self.is_silent(node);
+        is_catching_up
+            || self.other_programs().next().is_some()
+            || self.other_members().any(is_unknown)
     }
 }
+
+/// A postponed snapshot is made when the log is so many times as long as usual.
+const POSTPONED_LOGS: usize = 8;

@@ -1,41 +1,50 @@
 //! Starts a node from its records.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::time::Duration;
+use std::collections::VecDeque;
 
 use quorate_consensus::raft::{self, Raft, Record, Recovered, RestoreError};
-use quorate_consensus::{Membership, Term};
-use quorate_core::{Instant, NodeId, SplitMix64, StorageError};
+use quorate_consensus::{Index, LogId, Membership};
+use quorate_core::{Instant, SplitMix64, StorageError};
 
-use super::meet::{Meeting, Questions};
+use super::bootstrap::Bootstrap;
+use super::checks::Checks;
+use super::contacts::Contacts;
+use super::doubt::Doubt;
 use super::members::Members;
 use super::open::OpenRequests;
+use super::probes::Probes;
 use super::reads::Reads;
 use super::saving::Saving;
-use super::{Core, Counts, Relay};
+use super::skips::Skips;
+use super::stored::Stored;
+use super::{Event, Relay, Stopping};
 use crate::config::Config;
 use crate::error::StartError;
+use crate::identity::Identity;
 
 /// The arguments of a start.
 #[derive(Clone, Debug)]
 pub(crate) struct Setup {
-    /// The configuration of Raft.
-    pub(crate) raft: raft::Config,
-    /// The first members. Empty if the node joins a cluster.
-    pub(crate) founders: BTreeSet<NodeId>,
-    /// The addresses of all nodes.
-    pub(crate) addresses: BTreeMap<NodeId, String>,
-    /// The identity of the cluster, unless the log has another one.
-    pub(crate) cluster: u64,
-    /// Whether the log must have the same one.
-    pub(crate) is_cluster_fixed: bool,
-    /// When open requests end.
-    pub(crate) request_timeout: Duration,
+    pub(crate) config: Config,
+    /// The hash of the program.
+    pub(crate) program: u64,
     /// A number that is unique to this start.
     pub(crate) sender: u128,
     /// The seed of random numbers.
     pub(crate) seed: u64,
     pub(crate) limits: Limits,
+    pub(crate) notes: Notes,
+}
+
+/// The facts that are stored beside the records of a node.
+#[derive(Clone, Debug, Default)]
+pub struct Notes {
+    /// Whether the storage may have lost its last records.
+    pub is_in_doubt: bool,
+    /// Whether an earlier run has found that the cluster was recovered without this node.
+    pub is_replaced: bool,
+    /// The entries that the operator wants to skip.
+    pub skips: Vec<LogId>,
 }
 
 /// Sizes that are constants outside of tests.
@@ -49,32 +58,18 @@ pub struct Limits {
     pub piece_bytes: usize,
     /// The size of the requests in one message, unless the last one is longer.
     pub message_bytes: usize,
-    /// The size of the requests that were sent and not delivered. More would delay heartbeats.
+    /// The size of the short requests that were sent and not delivered, and that of the long ones.
+    /// More would delay heartbeats.
     pub sent_bytes: usize,
 }
 
-impl Setup {
-    pub(crate) fn new(config: &Config, sender: u128, seed: u64, limits: Limits) -> Self {
-        let mut raft = config.raft();
-        // The relay decides when a snapshot is due, and which entries stay.
-        raft.snapshot_after_bytes = usize::MAX;
-        raft.trailing_entries = u64::MAX;
-        raft.announce_commits = true;
-        // A small cache reuses its memory. With the default of Raft, writes take a tenth longer.
-        raft.cached_bytes = 8 << 20;
-        raft.read_timeout = config.request_timeout;
-        Self {
-            raft,
-            founders: config.founders.clone(),
-            addresses: config.peers.clone(),
-            cluster: config.identity(),
-            is_cluster_fixed: config.cluster.is_some(),
-            request_timeout: config.request_timeout,
-            sender,
-            seed,
-            limits,
-        }
-    }
+/// The content of the records of a node.
+pub(crate) struct Restored {
+    pub(crate) raft: Raft,
+    /// `None` if the node is empty, or learns the identity from its peers.
+    pub(crate) identity: Option<Identity>,
+    stored: Stored,
+    members: Members,
 }
 
 impl Default for Limits {
@@ -89,82 +84,133 @@ impl Default for Limits {
     }
 }
 
+impl Restored {
+    pub(crate) const fn is_empty(&self) -> bool {
+        !self.stored.has_hard_state
+    }
+}
+
 impl Relay {
-    /// Starts a node from its records.
+    /// Starts a node from its records. Its timeouts count from when they have been read.
     pub(crate) fn start(
         setup: Setup,
         records: impl Iterator<Item = Result<Record, StorageError>>,
-        now: Instant,
+        clock: impl Fn() -> Instant,
     ) -> Result<Self, StartError> {
-        let Setup { raft, founders, addresses, cluster, request_timeout, .. } = setup;
-        let Setup { is_cluster_fixed, sender, seed, limits, .. } = setup;
+        let Setup { config, program, sender, seed, limits, notes } = setup;
         let mut random = SplitMix64::new(seed);
-        let mut members = Members::new(addresses);
-        let mut failed = None;
-        let learn = |record: Result<Record, _>| match record {
-            Ok(record) => {
-                members.learn(&record);
-                Some(record)
-            }
-            Err(error) => {
-                failed = Some(error);
-                None
-            }
-        };
-        let mut records = records.map_while(learn).peekable();
-        let has_started = records.peek().is_some();
-        let config = raft.clone();
-        let core = Raft::restore(raft, records, Recovered::default(), random.next_u64(), now);
-        if let Some(error) = failed {
-            return Err(error.into());
-        }
-        let core = Core { raft: core?, has_started };
-        if !has_started && founders.contains(&config.id) {
+        let restored = restore(&config, records, random.next_u64(), clock())?;
+        let now = clock();
+        let is_empty = restored.is_empty();
+        let Restored { raft, identity, stored, members } = restored;
+        if is_empty && config.founders.contains(&config.node) {
             // A later start could not report that the founders are too many.
-            let founders = Membership::of(founders.iter().copied());
-            Raft::new(config.clone(), founders, 0, now).map_err(RestoreError::from)?;
+            let founders = Membership::of(config.founders.iter().copied());
+            Raft::new(raft_config(&config), founders, 0, now).map_err(RestoreError::from)?;
         }
-        let found = members.cluster;
-        if is_cluster_fixed && found != 0 && found != cluster {
-            return Err(StartError::OtherCluster { cluster, found });
-        }
-        if found == 0 {
-            // A node that joins, or that has lost its log, learns the identity from the others. It
-            // may have been restarted before it received an entry.
-            let learns = has_started && (founders.is_empty() || core.raft.status().is_log_lost);
-            members.cluster = if learns && !is_cluster_fixed { 0 } else { cluster };
-        }
-        // A node without records may have lost its votes.
-        let meeting = (!has_started).then(|| Meeting::new(random.next_u64() >> 1));
         let mut relay = Self {
             config,
-            founders,
-            request_timeout,
+            limits,
+            program,
             sender,
             now,
-            core,
-            meeting,
+            started_at: now,
+            raft,
+            bootstrap: is_empty.then(Bootstrap::default),
+            identity,
+            stored,
+            doubt: None,
+            probes: Probes::new(random.next_u64(), now),
+            contacts: Contacts::default(),
             members,
             open: OpenRequests::default(),
             reads: Reads::default(),
             saving: Saving::new(random.next_u64(), limits),
-            limits,
+            checks: Checks::new(now),
+            skips: Skips::new(notes.skips),
             leader: None,
             led_at: now,
-            cluster_written_in: Term(0),
-            is_cluster_written: false,
+            delivered: Index::ZERO,
+            applied: Index::ZERO,
+            is_progress_requested: false,
+            is_state_busy: false,
+            is_upgraded: false,
             is_disk_full: false,
-            is_stopping: false,
-            is_cluster_fixed,
-            stops_at: None,
+            stopping: Stopping::No,
             check_at: now,
-            questions: Questions::default(),
             outputs: VecDeque::new(),
-            counts: Counts::default(),
+            leader_changes: 0,
+            foreign_messages: 0,
             random,
         };
+        if notes.is_replaced && !is_empty {
+            relay.notify(Event::Replaced);
+        }
+        if notes.is_in_doubt && is_empty {
+            relay.doubt = Some(Doubt::Answered);
+        } else if notes.is_in_doubt {
+            relay.raft.doubt();
+            relay.doubt = Some(Doubt::FirstRound { after: relay.probes.number });
+        }
+        relay.announce_identity();
         relay.confirm();
         relay.check();
         Ok(relay)
     }
+}
+
+/// Reads the records of a node, and checks that they fit its configuration.
+pub(crate) fn restore(
+    config: &Config,
+    records: impl Iterator<Item = Result<Record, StorageError>>,
+    seed: u64,
+    now: Instant,
+) -> Result<Restored, StartError> {
+    let mut members = Members::new(config.peers.clone());
+    let mut stored = Stored::default();
+    let mut failed = None;
+    let records = records.map_while(|record| record.map_err(|error| failed = Some(error)).ok());
+    let records = records.inspect(|record| stored.learn(record, &mut members));
+    let raft = Raft::restore(raft_config(config), records, Recovered::default(), seed, now);
+    if let Some(error) = failed {
+        return Err(error.into());
+    }
+    let mut raft = raft?;
+    if let Some(owner) = stored.owner.filter(|owner| *owner != config.node) {
+        let path = config.data.clone();
+        return Err(StartError::OtherNode { path, node: config.node, found: owner.to_string() });
+    }
+    let identity = match &stored.identity {
+        _ if !stored.has_hard_state => {
+            // The founders in the records do not count either.
+            raft = Raft::restore(raft_config(config), [], Recovered::default(), seed, now)?;
+            None
+        }
+        Some(identity) => Some(identity.clone()),
+        // Records of version 1 lack the identity until a leader has written it. A node that joins,
+        // or that has lost its log, cannot compute it.
+        None if config.cluster.is_some() => Some(Identity::computed(config.identity())),
+        None if config.founders.is_empty() || raft.status().is_log_lost => None,
+        None => Some(Identity::computed(config.identity())),
+    };
+    if let (Some(identity), Some(cluster)) = (&identity, config.cluster)
+        && !identity.is_allowed_by(config.cluster)
+    {
+        let found = identity.name.unwrap_or(identity.id);
+        return Err(StartError::OtherCluster { cluster, found });
+    }
+    Ok(Restored { raft, identity, stored, members })
+}
+
+/// Returns the configuration of the Raft in a relay.
+pub(super) fn raft_config(config: &Config) -> raft::Config {
+    let mut raft = config.raft();
+    // The relay decides when a snapshot is due, and which entries stay.
+    raft.snapshot_after_bytes = usize::MAX;
+    raft.trailing_entries = u64::MAX;
+    raft.announce_commits = true;
+    // A small cache reuses its memory. With the default of Raft, writes take a tenth longer.
+    raft.cached_bytes = 8 << 20;
+    raft.read_timeout = config.request_timeout;
+    raft
 }

@@ -13,9 +13,12 @@
 //!     36      4  max_requests     the limit of open requests, 0 = none allowed
 //!     40      4  window_bytes     the limit for the bodies of open requests, 0 = no limit
 //!     44      8  features         0
+//!     52      8  start            `tcp::Config::epoch` of the sender
+//!     60      8  acceptor         the node that the dialer expects, or the sender if it accepted
+//!     68      .  credentials      from the gate of the sender, at most 160 bytes
 //! ```
 //!
-//! Further bytes may follow: see `tcp/gate.rs`.
+//! Only a node with a gate sends the bytes from offset 52 on. Other receivers ignore them.
 //!
 //! Clients and servers of `rpc` have the node `u64::MAX`. Their `max_frame_bytes` is 17 KiB more
 //! than the longest body that they accept, which leaves room for any trace.
@@ -42,11 +45,20 @@ pub struct Hello {
 
 /// A hello with its limits for requests. `Hello` cannot get further fields, because programs build
 /// it.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Greeting {
     pub(crate) hello: Hello,
     pub(crate) max_requests: u32,
     pub(crate) window_bytes: u32,
+    pub(crate) extension: Option<Extension>,
+}
+
+/// The part of a hello that only nodes with a gate send.
+#[derive(Clone, Debug)]
+pub(crate) struct Extension {
+    pub(crate) start: u64,
+    pub(crate) acceptor: NodeId,
+    pub(crate) credentials: Bytes,
 }
 
 /// Why a connection was rejected.
@@ -105,7 +117,7 @@ impl Hello {
 
     /// Adds the limits for requests. A side that accepts none has the limits 0.
     pub(crate) const fn with_limits(self, max_requests: u32, window_bytes: u32) -> Greeting {
-        Greeting { hello: self, max_requests, window_bytes }
+        Greeting { hello: self, max_requests, window_bytes, extension: None }
     }
 }
 
@@ -123,6 +135,11 @@ impl Greeting {
         out.put_u32_le(self.max_requests);
         out.put_u32_le(self.window_bytes);
         out.put_u64_le(0);
+        if let Some(Extension { start, acceptor, credentials }) = &self.extension {
+            out.put_u64_le(*start);
+            out.put_u64_le(acceptor.0);
+            out.put_slice(&credentials[..credentials.len().min(CREDENTIALS_BYTES_MAX)]);
+        }
         out.freeze()
     }
 
@@ -143,9 +160,22 @@ impl Greeting {
             epoch: body.get_u64_le(),
             max_frame_bytes: body.get_u32_le(),
         };
-        Ok(Self { hello, max_requests: body.get_u32_le(), window_bytes: body.get_u32_le() })
+        let max_requests = body.get_u32_le();
+        let window_bytes = body.get_u32_le();
+        // The features.
+        body.advance(8);
+        let extension = (body.len() >= 16).then(|| Extension {
+            start: body.get_u64_le(),
+            acceptor: NodeId(body.get_u64_le()),
+            // A slice would keep the buffer of the connection in memory.
+            credentials: Bytes::copy_from_slice(&body),
+        });
+        Ok(Self { hello, max_requests, window_bytes, extension })
     }
 }
 
 const MAGIC: &[u8] = b"QRT1";
-pub(crate) const HELLO_BYTES: usize = 52;
+const HELLO_BYTES: usize = 52;
+
+/// Receivers refuse hello frames above 256 bytes.
+const CREDENTIALS_BYTES_MAX: usize = 160;

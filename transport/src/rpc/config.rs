@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use bytes::Bytes;
 use quorate_core::NodeId;
 
 use crate::frame::{Greeting, Hello};
@@ -64,7 +63,6 @@ impl Config {
         let hello = Hello { node: NO_NODE, cluster: self.cluster, epoch: 0, max_frame_bytes };
         Settings {
             greeting: hello.with_limits(announced(max_requests), announced(window_bytes)),
-            hello_rest: Bytes::new(),
             peer: Some(NO_NODE),
             handshake_timeout: self.handshake_timeout,
             ping_interval: self.ping_interval,

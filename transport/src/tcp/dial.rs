@@ -10,14 +10,13 @@ use futures::stream::{FuturesUnordered, StreamExt as _};
 use futures::{FutureExt as _, TryFutureExt as _, select_biased};
 use quorate_core::{NodeId, Runtime};
 
-use super::gate::Extension;
 use super::peer::{Origin, Peer};
 use super::session::{SIDE, Session};
 use super::{Config, Shared};
 use crate::alarm::within;
 use crate::backoff::Backoff;
-use crate::frame::{Greeting, Hello, HelloError};
-use crate::socket::{self, End, Settings, Socket};
+use crate::frame::{Extension, Greeting, Hello, HelloError};
+use crate::socket::{self, End, Settings};
 
 impl Shared {
     /// Dials `peer` whenever it has no connection, until the peer is removed.
@@ -83,9 +82,9 @@ impl Shared {
         let round = self.round.load(Ordering::SeqCst);
         let epoch = self.epoch.fetch_add(1, Ordering::Relaxed).saturating_add(1);
         let opened = socket::dial(runtime, address, self.settings(epoch, Some(peer.node))).await;
-        let (socket, Greeting { hello, .. }) =
+        let (socket, Greeting { hello, extension, .. }) =
             opened.inspect_err(|end| self.report_failed_dial(peer.node, address, end))?;
-        let start = self.admit(&socket, hello.node, true)?;
+        let start = self.admit(hello.node, extension, true)?;
         let origin = Origin { start, dialer: self.config.node, epoch };
         let began = runtime.now();
         Session::new(self, peer, socket, hello).run(runtime, origin, round).await?;
@@ -104,9 +103,15 @@ impl Shared {
     /// Runs an incoming connection until it ends. Fails if it is never established.
     async fn accept<R: Runtime>(&self, runtime: &R, stream: R::Stream) -> Result<(), End> {
         let round = self.round.load(Ordering::SeqCst);
-        let (socket, Greeting { hello, .. }) =
+        let (socket, Greeting { hello, extension, .. }) =
             socket::open(runtime, stream, None, self.settings(0, None)).await?;
-        let start = self.admit(&socket, hello.node, false)?;
+        #[cfg(feature = "tls")]
+        if self.config.tls.is_some() {
+            let address = self.peers.read().get(&hello.node).map(|peer| peer.address());
+            let address = address.ok_or(HelloError::Node { found: hello.node })?;
+            crate::tls::check_host(socket.certificate.as_deref(), &address)?;
+        }
+        let start = self.admit(hello.node, extension, false)?;
         let peer = match start {
             Some(_) => Some(self.peer_or_insert(hello.node)),
             None => self.peers.read().get(&hello.node).cloned(),
@@ -120,19 +125,17 @@ impl Shared {
 
     /// Checks whether this node may use a connection with `node`. Returns the start of the peer if
     /// both nodes have gates.
-    fn admit(&self, socket: &Socket, node: NodeId, is_dialed: bool) -> Result<Option<u64>, End> {
+    fn admit(
+        &self,
+        node: NodeId,
+        extension: Option<Extension>,
+        is_dialed: bool,
+    ) -> Result<Option<u64>, End> {
         let own = self.config.node;
-        let extension =
-            Extension::decode(socket.hello_rest.clone()).filter(|_| self.gate.is_some());
+        let extension = extension.filter(|_| self.gate.is_some());
         let is_misdirected = !is_dialed && extension.as_ref().is_some_and(|it| it.acceptor != own);
         if node == own || is_misdirected {
             return Err(HelloError::Node { found: node }.into());
-        }
-        #[cfg(feature = "tls")]
-        if self.config.tls.is_some() && !is_dialed {
-            let address = self.peers.read().get(&node).map(|peer| peer.address());
-            let address = address.ok_or(HelloError::Node { found: node })?;
-            crate::tls::check_host(socket.certificate.as_deref(), &address)?;
         }
         let start = extension.as_ref().map(|it| it.start);
         let credentials = extension.map(|it| it.credentials);
@@ -171,11 +174,11 @@ impl Shared {
         let Config { node, cluster, max_frame_bytes, epoch: start, .. } = self.config;
         let extension = self.gate.as_ref().map(|gate| {
             let acceptor = peer.unwrap_or(node);
-            Extension { start, acceptor, credentials: gate.credentials() }.encode()
+            Extension { start, acceptor, credentials: gate.credentials() }
         });
+        let hello = Hello { node, cluster, epoch, max_frame_bytes };
         Settings {
-            greeting: Hello { node, cluster, epoch, max_frame_bytes }.with_limits(0, 0),
-            hello_rest: extension.unwrap_or_default(),
+            greeting: Greeting { extension, ..hello.with_limits(0, 0) },
             peer,
             handshake_timeout: self.config.handshake_timeout,
             ping_interval: self.config.ping_interval,

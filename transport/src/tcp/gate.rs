@@ -1,17 +1,8 @@
 //! The rules of the application for the connections of a node.
-//!
-//! With a gate, the hello is followed by further bytes, which nodes without a gate ignore:
-//!
-//! ```text
-//! offset  bytes  field        meaning
-//!     52      8  start        `Config::epoch` of the sender
-//!     60      8  acceptor     the node that the dialer expects, or the sender if it has accepted
-//!     68      .  credentials  from the gate, at most 160 bytes
-//! ```
 
 use std::fmt::{Debug, Display};
 
-use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
+use bytes::Bytes;
 use quorate_core::NodeId;
 
 /// Decides which connections a [`Tcp`](super::Tcp) uses, before one of them replaces another.
@@ -33,32 +24,3 @@ pub trait Gate: Debug + Send + Sync + 'static {
     /// Handles the report that a dial has not reached `peer` at `address`.
     fn dial_failed(&self, peer: NodeId, address: &str, cause: &dyn Display);
 }
-
-/// The bytes after a hello.
-#[derive(Debug)]
-pub(super) struct Extension {
-    pub(super) start: u64,
-    pub(super) acceptor: NodeId,
-    pub(super) credentials: Bytes,
-}
-
-impl Extension {
-    pub(super) fn encode(&self) -> Bytes {
-        let length = self.credentials.len().min(CREDENTIALS_BYTES_MAX);
-        let mut out = BytesMut::new();
-        out.put_u64_le(self.start);
-        out.put_u64_le(self.acceptor.0);
-        out.put_slice(&self.credentials[..length]);
-        out.freeze()
-    }
-
-    /// Returns `None` if the sender has no gate.
-    pub(super) fn decode(mut bytes: Bytes) -> Option<Self> {
-        let start = bytes.try_get_u64_le().ok()?;
-        let acceptor = NodeId(bytes.try_get_u64_le().ok()?);
-        Some(Self { start, acceptor, credentials: bytes })
-    }
-}
-
-/// Nodes without a gate refuse hello frames above 256 bytes.
-const CREDENTIALS_BYTES_MAX: usize = 160;

@@ -73,6 +73,8 @@ const TARGETS: &[(&str, &str)] = &[
     ("partitioning/src/host/record.rs", "partitioning_moves"),
     ("partitioning/src/mover/message.rs", "partitioning_moves"),
     ("quorate/src/entry.rs", "node_forms"),
+    ("quorate/src/header.rs", "node_forms"),
+    ("quorate/src/identity.rs", "node_forms"),
     ("quorate/src/relay/message.rs", "node_forms"),
     ("quorate/src/replicated.rs", "node_forms"),
     ("quorate/src/requests.rs", "node_forms"),

@@ -1,0 +1,123 @@
+//! The files that a node keeps beside its log.
+//!
+//! | file | content |
+//! |---|---|
+//! | `NODE` | the node whose log is in the directory, such as `n1` |
+//! | `REPLACED` | exists if the cluster was recovered without this node |
+//! | `SKIP` | one `index@term` in each line: the entries that the operator wants to skip |
+//!
+//! Each function that writes expects that the caller has opened the log, which locks the directory.
+
+use std::fs::{self, File};
+use std::io::{self, Write as _};
+use std::path::PathBuf;
+
+use quorate_consensus::{Index, LogId, Term};
+
+use crate::config::Config;
+use crate::error::StartError;
+
+/// Checks that the directory is not that of another node. Changes nothing.
+pub(crate) fn check_owner(config: &Config) -> Result<(), StartError> {
+    match read(config, NODE)? {
+        Some(found) if found != config.node.to_string() => {
+            Err(StartError::OtherNode { path: config.data.clone(), node: config.node, found })
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Returns whether the directory has a segment of a log.
+pub(crate) fn has_log(config: &Config) -> bool {
+    let mut files = fs::read_dir(&config.data).into_iter().flatten().flatten();
+    files.any(|file| file.path().extension().is_some_and(|extension| extension == "wal"))
+}
+
+pub(crate) fn write_owner(config: &Config) -> Result<(), StartError> {
+    if config.data.join(NODE).exists() {
+        return Ok(());
+    }
+    write(config, NODE, &format!("{}\n", config.node))
+}
+
+pub(crate) fn is_replaced(config: &Config) -> bool {
+    config.data.join(REPLACED).exists()
+}
+
+pub(crate) fn set_replaced(config: &Config, is_replaced: bool) -> Result<(), StartError> {
+    if is_replaced {
+        write(config, REPLACED, "The cluster was recovered without this node.\n")
+    } else {
+        remove(config, REPLACED)
+    }
+}
+
+pub(crate) fn read_skips(config: &Config) -> Result<Vec<LogId>, StartError> {
+    let parse = |word: &str| {
+        let (index, term) = word.split_once('@')?;
+        Some(LogId { term: Term(term.parse().ok()?), index: Index(index.parse().ok()?) })
+    };
+    let text = read(config, SKIP)?.unwrap_or_default();
+    let skips: Option<Vec<LogId>> = text.split_whitespace().map(parse).collect();
+    skips.filter(|skips| skips.len() <= SKIPS_MAX).ok_or_else(|| {
+        let message = format!("expected at most {SKIPS_MAX} lines such as 17@2; delete the file");
+        failed(config.data.join(SKIP))(io::Error::new(io::ErrorKind::InvalidData, message))
+    })
+}
+
+/// Replaces the notes. Only the last ones are kept.
+pub(crate) fn write_skips(config: &Config, skips: &[LogId]) -> Result<(), StartError> {
+    if skips.is_empty() {
+        return remove(config, SKIP);
+    }
+    let kept = &skips[skips.len().saturating_sub(SKIPS_MAX)..];
+    write(config, SKIP, &kept.iter().map(|skip| format!("{skip}\n")).collect::<String>())
+}
+
+/// Returns the text of a file without the marks and spaces that editors add.
+fn read(config: &Config, name: &str) -> Result<Option<String>, StartError> {
+    let path = config.data.join(name);
+    match fs::read_to_string(&path) {
+        Ok(text) => Ok(Some(text.trim_start_matches('\u{feff}').trim().to_owned())),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        Err(error) => Err(failed(path)(error)),
+    }
+}
+
+/// Replaces a file atomically and durably.
+fn write(config: &Config, name: &str, text: &str) -> Result<(), StartError> {
+    let path = config.data.join(name);
+    let replace = || {
+        let temporary = path.with_extension("new");
+        let mut file = File::create(&temporary)?;
+        file.write_all(text.as_bytes())?;
+        file.sync_all()?;
+        fs::rename(&temporary, &path)?;
+        sync_directory(config)
+    };
+    replace().map_err(failed(path.clone()))
+}
+
+fn remove(config: &Config, name: &str) -> Result<(), StartError> {
+    let path = config.data.join(name);
+    if !path.exists() {
+        return Ok(());
+    }
+    fs::remove_file(&path).and_then(|()| sync_directory(config)).map_err(failed(path))
+}
+
+fn sync_directory(config: &Config) -> io::Result<()> {
+    // On other systems, directories cannot be synced.
+    if cfg!(unix) { File::open(&config.data)?.sync_all() } else { Ok(()) }
+}
+
+fn failed(path: PathBuf) -> impl FnOnce(io::Error) -> StartError {
+    |source| StartError::Folder { path, source }
+}
+
+const NODE: &str = "NODE";
+const REPLACED: &str = "REPLACED";
+const SKIP: &str = "SKIP";
+
+/// Every reply to a probe has all notes.
+const SKIPS_MAX: usize = 256;

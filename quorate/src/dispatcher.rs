@@ -1,0 +1,171 @@
+//! The application of a node. It passes deliveries and callers to the state, which has threads of
+//! its own or, in simulations, runs on that of the driver.
+//!
+//! ```text
+//! Raft --> deliveries --> queue --> state, answers
+//!   ^                       |
+//!   +-- hold, resume <------+ too long, short again
+//! ```
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+
+use futures::channel::oneshot;
+use quorate_consensus::Index;
+use quorate_core::{Instant, NodeId};
+use quorate_transport::Application;
+
+use crate::error::StopError;
+use crate::identity::Identity;
+use crate::machine::StateMachine;
+use crate::relay::{Delivery, Event, Relay};
+use crate::state::{State, Task};
+use crate::status::Status;
+use crate::threads::Queues;
+
+/// The application of a node.
+pub(crate) struct Dispatcher<S: StateMachine> {
+    place: Place<S>,
+    /// Ends the node. `None` if it was used.
+    end: Option<oneshot::Sender<Result<(), StopError>>>,
+    environment: Box<dyn Environment>,
+    progress: Arc<Progress>,
+    bad_frames: u64,
+}
+
+/// Where the state is.
+enum Place<S: StateMachine> {
+    Here(Box<State<S>>),
+    Threads(Queues<S>),
+}
+
+/// The facts about a node that other threads read.
+#[derive(Debug, Default)]
+pub(crate) struct Progress {
+    /// The last entry that the state has applied.
+    pub(crate) applied: AtomicU64,
+    /// Whether commands may use version 2 of the formats.
+    pub(crate) is_upgraded: AtomicBool,
+    /// Whether the storage may forget its doubt.
+    pub(crate) has_doubt_ended: AtomicBool,
+}
+
+/// The network and the disk, apart from messages and records.
+pub(crate) trait Environment: Send + 'static {
+    /// Receives the address of another node. An empty address ends the dials to it.
+    fn set_address(&self, node: NodeId, address: &str);
+
+    /// Receives the identity of the cluster.
+    fn set_identity(&self, identity: Identity);
+
+    /// Adds the figures of the disk and of the network.
+    fn measure(&self, status: &mut Status);
+}
+
+/// The environment of a node whose transport and storage belong to its caller.
+impl Environment for () {
+    fn set_address(&self, _: NodeId, _: &str) {}
+
+    fn set_identity(&self, _: Identity) {}
+
+    fn measure(&self, _: &mut Status) {}
+}
+
+impl<S: StateMachine> Dispatcher<S> {
+    /// Makes an application whose state is on the thread of the driver. `end` receives the reason
+    /// for which the node must end.
+    pub(crate) fn new(
+        end: oneshot::Sender<Result<(), StopError>>,
+        progress: Arc<Progress>,
+    ) -> Self {
+        let place = Place::Here(Box::new(State::new(Arc::clone(&progress))));
+        Self { place, end: Some(end), environment: Box::new(()), progress, bad_frames: 0 }
+    }
+
+    /// Makes an application whose state is on the threads behind `queues`.
+    pub(crate) fn with_threads(
+        end: oneshot::Sender<Result<(), StopError>>,
+        progress: Arc<Progress>,
+        queues: Queues<S>,
+        environment: Box<dyn Environment>,
+    ) -> Self {
+        Self { place: Place::Threads(queues), end: Some(end), environment, progress, bad_frames: 0 }
+    }
+
+    /// Passes `task` to the state.
+    pub(crate) fn give(&mut self, relay: &mut Relay, now: Instant, task: Task<S>) {
+        // After a failure, no further entry may be applied.
+        if self.end.is_none() {
+            return;
+        }
+        match &mut self.place {
+            Place::Here(state) => match state.run(task) {
+                Ok(work) => {
+                    for work in work {
+                        work.run().pass_to(relay, now);
+                    }
+                }
+                Err(error) => self.finish(Err(error)),
+            },
+            Place::Threads(queues) => {
+                queues.push(task);
+                if queues.is_full() {
+                    relay.hold();
+                }
+            }
+        }
+    }
+
+    /// Ends the node.
+    pub(crate) fn finish(&mut self, result: Result<(), StopError>) {
+        if let Some(end) = self.end.take() {
+            _ = end.send(result);
+        }
+    }
+
+    /// Returns the last applied entry and the state, if it is on this thread.
+    pub(crate) fn state(&self) -> Option<(Index, &S)> {
+        match &self.place {
+            Place::Here(state) => Some(state.get()),
+            Place::Threads(_) => None,
+        }
+    }
+
+    pub(crate) fn status(&self, relay: &Relay) -> Status {
+        let mut status = relay.status();
+        status.applied = Index(self.progress.applied.load(Ordering::Relaxed));
+        status.bad_frames += self.bad_frames;
+        self.environment.measure(&mut status);
+        status
+    }
+}
+
+impl<S: StateMachine> Application<Relay> for Dispatcher<S> {
+    /// Not called, because [`deliver_to`](Self::deliver_to) is.
+    fn deliver(&mut self, _: Delivery) {}
+
+    fn deliver_to(&mut self, relay: &mut Relay, now: Instant, delivery: Delivery) {
+        self.give(relay, now, Task::Deliver(delivery));
+    }
+
+    fn event(&mut self, event: Event) {
+        match event {
+            Event::Raft(_) => {}
+            Event::Address { node, address } => self.environment.set_address(node, &address),
+            Event::Identified(identity) => self.environment.set_identity(identity),
+            Event::Upgraded => self.progress.is_upgraded.store(true, Ordering::Relaxed),
+            Event::DoubtEnded => self.progress.has_doubt_ended.store(true, Ordering::Relaxed),
+            Event::Removed => self.finish(Err(StopError::Removed)),
+            Event::Replaced => self.finish(Err(StopError::Replaced)),
+            Event::Diverged { index } => self.finish(Err(StopError::Diverged { index })),
+            Event::NotSkipped { entry, node } => {
+                self.finish(Err(StopError::NotSkipped { index: entry.index, node }));
+            }
+            Event::Stopped => self.finish(Ok(())),
+        }
+    }
+
+    fn undecodable(&mut self, _: NodeId) {
+        self.bad_frames += 1;
+    }
+}

@@ -1,0 +1,195 @@
+//! The operator's changes to the directory of a node that is stopped.
+
+use std::sync::Arc;
+
+use bytes::BytesMut;
+use futures::FutureExt as _;
+use quorate_consensus::raft::{HardState, Raft, Record, RestoreError};
+use quorate_consensus::{Entry as RaftEntry, Index, Membership, Payload, Term};
+use quorate_core::{
+    Instant, Output, Protocol as _, Storage as _, StorageError, Wire as _, WriteId,
+};
+use quorate_raft_store::RaftStore;
+use quorate_wal::{Directory, OpenError};
+
+use crate::config::Config;
+use crate::directory;
+use crate::entry::{Entry, Member};
+use crate::error::StartError;
+use crate::header::Label;
+use crate::identity::Identity;
+use crate::relay::restore;
+use crate::requests::{Group, Key, Request};
+use crate::start::{log_config, random, time_since_1970};
+
+/// Makes the empty directory of this node a new cluster of one. Then start this node, and
+/// [add](crate::Node::add) the others.
+///
+/// This is the safest way to bootstrap a cluster. Give every node empty
+/// [`founders`](Config::founders), and call this function once, as a command of the operator. No
+/// node then founds a second cluster after it has lost its data. Never call it at each start.
+///
+/// # Errors
+///
+/// [`StartError::NotEmpty`] if the directory has the data of a node. Other variants if the node is
+/// running, or if the directory cannot be written.
+#[doc(alias = "bootstrap")]
+pub fn found_alone(config: &Config) -> Result<(), StartError> {
+    directory::check_owner(config)?;
+    let storage = open(config, RaftStore::inline_marked)?;
+    if !restore(config, storage.replay(), 0, Instant::default())?.is_empty() {
+        return Err(StartError::NotEmpty { path: config.data.clone() });
+    }
+    let label = Label::of(Identity::draw(random(), config.cluster));
+    let alone = Membership::of([config.node]);
+    let mut raft =
+        Raft::new(config.raft(), alone, 0, Instant::default()).map_err(RestoreError::from)?;
+    let mut records = vec![label.into_record(config.node)];
+    while let Some(output) = raft.poll_output() {
+        if let Output::Persist { record, .. } = output {
+            records.push(record);
+        }
+    }
+    directory::write_owner(config)?;
+    directory::set_replaced(config, false)?;
+    directory::write_skips(config, &[])?;
+    append(&storage, records)
+}
+
+/// Makes the data of this node a cluster of one, after more than half of the nodes have lost their
+/// data. Then start this node, and add others with empty directories.
+///
+/// Entries that only the lost disks had are gone, although they may have been acknowledged. Stop
+/// all other nodes first. If several disks remain, take the one whose [`Status`](crate::Status) had
+/// the greatest term and then the greatest last index.
+///
+/// The cluster gets a new identity, so a former member that starts with its old data ends with
+/// [`StopError::Replaced`](crate::StopError::Replaced) once it reaches this node. The state learns
+/// of the recovery by [`after_restore`](crate::StateMachine::after_restore).
+///
+/// A corrupt end of the log is cut off, even if its records were acknowledged.
+///
+/// # Errors
+///
+/// [`StartError`] if the node is running, or if its directory has no data of this node. They may
+/// also be incomplete: then, other nodes were about to fill the directory.
+pub fn recover_alone(config: &Config) -> Result<(), StartError> {
+    let no_data = || StartError::NoData { path: config.data.clone() };
+    directory::check_owner(config)?;
+    if !directory::has_log(config) {
+        return Err(no_data());
+    }
+    let storage = open(config, RaftStore::inline_ignoring_mark)?;
+    let mut hard_state = HardState::default();
+    let records = storage.replay().inspect(|record| {
+        if let Ok(Record::HardState(state)) = record {
+            hard_state = *state;
+        }
+    });
+    let restored = restore(config, records, 0, Instant::default())?;
+    if hard_state.is_log_lost || !restored.raft.membership().contains(config.node) {
+        return Err(no_data());
+    }
+    let former = restored.identity.unwrap_or_else(|| Identity::computed(config.identity()));
+    let identity = former.successor(random(), config.cluster);
+    let term = Term(hard_state.term.0 + 1);
+    let hard_state = HardState { term, vote: Some(config.node), ..hard_state };
+    let entries = recovery_entries(&restored.raft, identity, term);
+    append(&storage, vec![Record::HardState(hard_state), Record::Entries(entries)])?;
+    directory::set_replaced(config, false)
+}
+
+/// Notes that this node skips the command at `index`, because `apply` panics for it, overflows the
+/// stack, or never returns. [`StopError::Panicked`](crate::StopError::Panicked) has the index.
+///
+/// Call it for every stopped node, and start them. Each node waits before the entry until a
+/// majority of the voters has the same note. The command is then never read, and its request ends
+/// as [`Unknown`](crate::WriteError::Unknown). If a member has applied the command, the node
+/// removes the note, and ends with [`StopError::NotSkipped`](crate::StopError::NotSkipped).
+///
+/// # Errors
+///
+/// [`StartError::NoCommand`] if the log of this node has no command at `index`. Other variants if
+/// the node is running, or if its directory has no data of this node.
+pub fn skip_entry(config: &Config, index: Index) -> Result<(), StartError> {
+    directory::check_owner(config)?;
+    if !directory::has_log(config) {
+        return Err(StartError::NoData { path: config.data.clone() });
+    }
+    let storage = open(config, RaftStore::inline_marked)?;
+    let mut found = None;
+    let records = storage.replay().inspect(|record| {
+        if let Ok(Record::Entries(entries)) = record
+            && let Some(entry) = entries.iter().find(|entry| entry.index == index)
+        {
+            found = Some(entry.clone());
+        }
+    });
+    let raft = restore(config, records, 0, Instant::default())?.raft;
+    let is_unapplied = |entry: &RaftEntry| {
+        raft.term_at(index) == Some(entry.term) && index > raft.status().snapshot_index
+    };
+    let Some(entry) = found.filter(is_unapplied).filter(is_command) else {
+        return Err(StartError::NoCommand { path: config.data.clone(), index });
+    };
+    let mut skips = directory::read_skips(config)?;
+    skips.retain(|skip| skip.index != index);
+    skips.push(entry.id());
+    directory::write_skips(config, &skips)?;
+    append(&storage, Vec::new())
+}
+
+fn is_command(entry: &RaftEntry) -> bool {
+    let Payload::Data(data) = &entry.payload else { return false };
+    matches!(Entry::decode(&mut data.clone()), Ok(Entry::Write(..) | Entry::Foreign(_)))
+}
+
+/// Returns the entries after which the node of `raft` is alone, in a cluster with `identity`.
+fn recovery_entries(raft: &Raft, identity: Identity, term: Term) -> Vec<RaftEntry> {
+    let data = |entry: Entry| {
+        let mut data = BytesMut::new();
+        entry.encode(&mut data);
+        Payload::Data(data.freeze())
+    };
+    let status = raft.status();
+    let micros = u64::try_from(time_since_1970().as_micros()).unwrap_or(u64::MAX);
+    let mut payloads = vec![
+        data(Entry::Restored { identity, micros }),
+        Payload::Membership(Arc::new(Membership::of([status.id]))),
+    ];
+    // Otherwise, the node would try to add the members that are gone, or to remove itself.
+    let sender = random().into();
+    for (node, number) in raft.membership().nodes().zip(1..) {
+        let key = Key { request: Request { group: Group::Node, sender, number }, oldest: number };
+        let member = Member { node, is_added: node == status.id, address: String::new() };
+        payloads.push(data(Entry::Member(key, member)));
+    }
+    let indexes = (status.last_index.0 + 1..).map(Index);
+    indexes.zip(payloads).map(|(index, payload)| RaftEntry { index, term, payload }).collect()
+}
+
+type Opened = Result<(RaftStore<Directory>, quorate_wal::Recovered), OpenError>;
+
+fn open(
+    config: &Config,
+    open_store: impl FnOnce(Directory, quorate_wal::Config) -> Opened,
+) -> Result<RaftStore<Directory>, StartError> {
+    let disk = Directory::new(&config.data)
+        .map_err(|source| OpenError::Io { doing: "open the directory", source });
+    match disk.and_then(|disk| open_store(disk, log_config())) {
+        Ok((storage, _)) => Ok(storage),
+        Err(source) => Err(StartError::Open { path: config.data.clone(), source }),
+    }
+}
+
+/// Makes `records` durable, and closes the log.
+fn append(storage: &RaftStore<Directory>, records: Vec<Record>) -> Result<(), StartError> {
+    for (write, record) in (1..).map(WriteId).zip(records) {
+        storage.append(write, record)?;
+    }
+    // An inline storage is pending only while its disk is full.
+    storage.sync().now_or_never().ok_or(StorageError::Full)??;
+    storage.save_mark().now_or_never().ok_or(StorageError::Full)??;
+    let closed = storage.records().wal().clone().close();
+    closed.map_err(|error| StorageError::failed(error).into())
+}

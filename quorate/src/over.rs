@@ -1,0 +1,63 @@
+//! Starts a node with the storage, the transport and the timer of its caller.
+
+use quorate_consensus::raft::{Answer, Query, Record};
+use quorate_core::{SplitMix64, Storage, Timer, Transport};
+
+use crate::config::Config;
+use crate::error::{StartError, StopError};
+use crate::machine::StateMachine;
+use crate::node::{Node, Parts};
+use crate::program::program;
+use crate::relay::{Limits, Notes, Relay, Setup};
+
+impl<S: StateMachine> Node<S> {
+    /// Makes a node that uses any storage, transport and timer, in real or virtual time. The future
+    /// runs the node, including its state: poll it until it ends. This call blocks while it reads
+    /// the records.
+    ///
+    /// The caller takes over these duties of [`start`](Self::start):
+    ///
+    /// - **Seed.** Give each start of each node another `seed`. The identity of a new cluster is
+    ///   drawn from it.
+    /// - **Addresses.** Let the transport reach every member by its id, also a node that is being
+    ///   [added](Self::add). Until then, `add` waits.
+    ///   [`Status::addresses`](crate::Status::addresses) has the addresses that `add` got.
+    /// - **Storage.** Give each node its own. The records of another node are refused only until
+    ///   the first of them is compacted.
+    /// - **Corruption.** Implement the methods of [`Storage`] for marks and doubt, as
+    ///   `RaftStore::open_marked` does.
+    /// - **Stack.** Poll the future on a thread whose stack suffices for the deepest state.
+    /// - **Repairs.** [`found_alone`](crate::found_alone) and
+    ///   [`recover_alone`](crate::recover_alone) work if the storage is a `RaftStore` in
+    ///   `config.data`. Notes of [`skip_entry`](crate::skip_entry) are not read, and
+    ///   [`StopError::Replaced`] is not remembered.
+    ///
+    /// # Errors
+    ///
+    /// [`StartError`] if the records cannot be read, or if the configuration is invalid.
+    pub fn over(
+        config: Config,
+        seed: u64,
+        storage: impl Storage<Record, Query = Query, Answer = Answer>,
+        transport: impl Transport,
+        timer: impl Timer,
+    ) -> Result<(Self, impl Future<Output = Result<(), StopError>> + Send), StartError> {
+        let mut random = SplitMix64::new(seed);
+        let setup = Setup {
+            config: config.clone(),
+            program: program::<S>(&config),
+            sender: u128::from(random.next_u64()) << 64 | u128::from(random.next_u64()),
+            seed: random.next_u64(),
+            limits: Limits::default(),
+            notes: Notes { is_in_doubt: storage.is_in_doubt(), ..Notes::default() },
+        };
+        let relay = Relay::start(setup, storage.replay(), || timer.now())?;
+        let Parts { node, runner, ended } = Self::assemble(&config, relay, None)?;
+        let running = async move {
+            let result = runner.run(storage, transport, timer).await;
+            _ = ended.send(result.clone());
+            result
+        };
+        Ok((node, running))
+    }
+}

@@ -1,0 +1,125 @@
+//! The future that runs a node: its driver, and the mark of its storage.
+
+use std::pin::pin;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use futures::channel::oneshot;
+use futures::{FutureExt as _, select_biased};
+use quorate_consensus::raft::{Answer, Query, Record};
+use quorate_core::{Instant, Storage, StorageError, Timer, Transport, WriteId};
+use quorate_transport::{DriveError, Host, drive};
+
+use crate::dispatcher::{Dispatcher, Progress};
+use crate::error::StopError;
+use crate::machine::StateMachine;
+use crate::relay::Relay;
+
+/// A node that is ready to run.
+pub(crate) struct Runner<S: StateMachine> {
+    pub(crate) host: Host<Relay, Dispatcher<S>>,
+    /// Ready when the node must end.
+    pub(crate) end: oneshot::Receiver<Result<(), StopError>>,
+    /// Ready when the last clone of the node was dropped.
+    pub(crate) dropped: oneshot::Receiver<()>,
+    pub(crate) progress: Arc<Progress>,
+}
+
+impl<S: StateMachine> Runner<S> {
+    /// Runs the node until it ends.
+    pub(crate) async fn run(
+        self,
+        storage: impl Storage<Record, Query = Query, Answer = Answer>,
+        transport: impl Transport,
+        timer: impl Timer,
+    ) -> Result<(), StopError> {
+        let Self { host, end, dropped, progress } = self;
+        let keep_marking = async {
+            loop {
+                timer.sleep_until(timer.now() + MARK_INTERVAL).await;
+                if let Err(error) = save_mark(&storage, &progress).await {
+                    return error;
+                }
+            }
+        };
+        let result = {
+            let mut driving = pin!(drive(host, transport, Lent(&storage), Lent(&timer)).fuse());
+            let mut marking = pin!(keep_marking.fuse());
+            // Without `fuse`, a receiver whose sender is gone counts as terminated, and is skipped.
+            select_biased! {
+                result = end.fuse() => result.unwrap_or(Err(StopError::Aborted)),
+                _ = dropped.fuse() => Ok(()),
+                driven = driving => driven.map_err(|error| match error {
+                    DriveError::Storage(error) => storage_failed(error),
+                    other => storage_failed(StorageError::failed(other)),
+                }),
+                error = marking => Err(error),
+            }
+        };
+        if matches!(result, Err(StopError::Storage(_))) {
+            return result;
+        }
+        let marked = save_mark(&storage, &progress).await;
+        result.and(marked)
+    }
+}
+
+async fn save_mark(storage: &impl Storage<Record>, progress: &Progress) -> Result<(), StopError> {
+    if progress.has_doubt_ended.swap(false, Ordering::Relaxed) {
+        storage.end_doubt();
+    }
+    match storage.save_mark().await {
+        // An old mark is still true, and the next attempt may find room.
+        Ok(()) | Err(StorageError::Full) => Ok(()),
+        Err(error) => Err(storage_failed(error)),
+    }
+}
+
+fn storage_failed(error: StorageError) -> StopError {
+    StopError::Storage(Arc::new(error))
+}
+
+/// A storage or a timer that the driver shares with the future of the mark.
+struct Lent<'a, T>(&'a T);
+
+impl<T: Storage<Record>> Storage<Record> for Lent<'_, T> {
+    type Query = T::Query;
+    type Answer = T::Answer;
+
+    fn replay(&self) -> impl Iterator<Item = Result<Record, StorageError>> {
+        self.0.replay()
+    }
+
+    fn append(&self, write: WriteId, record: Record) -> Result<(), StorageError> {
+        self.0.append(write, record)
+    }
+
+    fn sync(&self) -> impl Future<Output = Result<WriteId, StorageError>> + Send {
+        self.0.sync()
+    }
+
+    fn fetch(
+        &self,
+        query: T::Query,
+    ) -> impl Future<Output = Result<T::Answer, StorageError>> + Send {
+        self.0.fetch(query)
+    }
+
+    fn compact(&self, before: WriteId) -> impl Future<Output = Result<(), StorageError>> + Send {
+        self.0.compact(before)
+    }
+}
+
+impl<T: Timer> Timer for Lent<'_, T> {
+    fn now(&self) -> Instant {
+        self.0.now()
+    }
+
+    fn sleep_until(&self, at: Instant) -> impl Future<Output = ()> + Send {
+        self.0.sleep_until(at)
+    }
+}
+
+/// The loss of older records is detected for certain.
+const MARK_INTERVAL: Duration = Duration::from_secs(1);

@@ -1,0 +1,161 @@
+//! The threads that run the user's code, so that it delays no heartbeat.
+//!
+//! | thread | task |
+//! |---|---|
+//! | `quorate-state` | applies entries, and runs reads |
+//! | `quorate-trials` | reads the commands of other programs, also while the state is busy |
+//! | `quorate-snapshot` | encodes one snapshot, or computes one fingerprint |
+
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, mpsc};
+use std::{io, thread};
+
+use quorate_consensus::{Entry, Index};
+use quorate_transport::Handle;
+
+use crate::codec::STACK_BYTES;
+use crate::dispatcher::{Dispatcher, Progress};
+use crate::error::StopError;
+use crate::machine::StateMachine;
+use crate::relay::{Delivery, Relay};
+use crate::state::{State, Task};
+use crate::work::{Report, Work, message_of};
+
+/// The senders of the queues. The threads end when these are dropped.
+pub(crate) struct Queues<S: StateMachine> {
+    tasks: mpsc::Sender<Vec<Task<S>>>,
+    /// Callers, which leave with the next delivery: each message may wake the thread.
+    callers: Vec<Task<S>>,
+    trials: mpsc::Sender<(Work<S>, usize)>,
+    sizes: Arc<Sizes>,
+}
+
+/// The receivers of the queues, whose threads are not started yet.
+pub(crate) struct Threads<S: StateMachine> {
+    tasks: mpsc::Receiver<Vec<Task<S>>>,
+    trials: mpsc::Receiver<(Work<S>, usize)>,
+    sizes: Arc<Sizes>,
+}
+
+/// The bytes that wait in each queue.
+#[derive(Default)]
+struct Sizes {
+    tasks: AtomicUsize,
+    trials: AtomicUsize,
+}
+
+type NodeHandle<S> = Handle<Relay, Dispatcher<S>>;
+
+impl<S: StateMachine> Queues<S> {
+    pub(crate) fn new() -> (Self, Threads<S>) {
+        let (task_sender, tasks) = mpsc::channel();
+        let (trial_sender, trials) = mpsc::channel();
+        let sizes = Arc::new(Sizes::default());
+        let threads = Threads { tasks, trials, sizes: Arc::clone(&sizes) };
+        (Self { tasks: task_sender, callers: Vec::new(), trials: trial_sender, sizes }, threads)
+    }
+
+    pub(crate) fn push(&mut self, task: Task<S>) {
+        match task {
+            Task::Call(..) | Task::Read(..) => self.callers.push(task),
+            Task::Deliver(Delivery::Trial { writer, request, command }) => {
+                // The writer repeats a trial that is dropped.
+                if self.sizes.trials.load(Ordering::Relaxed) < QUEUE_BYTES {
+                    let bytes = command.len() + size_of::<Work<S>>();
+                    self.sizes.trials.fetch_add(bytes, Ordering::Relaxed);
+                    _ = self.trials.send((Work::Trial { writer, request, command }, bytes));
+                }
+            }
+            Task::Deliver(_) | Task::Watch(_) => {
+                self.sizes.tasks.fetch_add(bytes_of(&task), Ordering::Relaxed);
+                self.callers.push(task);
+                // The thread has ended only if the state has failed.
+                _ = self.tasks.send(std::mem::take(&mut self.callers));
+            }
+        }
+    }
+
+    /// Returns whether further entries must stay in the log. The thread resumes their delivery.
+    pub(crate) fn is_full(&self) -> bool {
+        self.sizes.tasks.load(Ordering::Relaxed) > QUEUE_BYTES
+    }
+}
+
+impl<S: StateMachine> Threads<S> {
+    pub(crate) fn start(self, node: &NodeHandle<S>, progress: Arc<Progress>) -> io::Result<()> {
+        let Self { tasks, trials, sizes } = self;
+        let (trial_node, trial_sizes) = (node.clone(), Arc::clone(&sizes));
+        spawn("quorate-trials", move || {
+            for (trial, bytes) in trials {
+                report(trial.run(), &trial_node);
+                trial_sizes.trials.fetch_sub(bytes, Ordering::Relaxed);
+            }
+        })?;
+        let node = node.clone();
+        spawn("quorate-state", move || {
+            let serve = || serve(&tasks, &sizes.tasks, Arc::clone(&progress), &node);
+            let ended = catch_unwind(AssertUnwindSafe(serve)).unwrap_or_else(|panic| {
+                let index = Index(progress.applied.load(Ordering::Relaxed));
+                Err(StopError::Panicked { index, message: message_of(&*panic) })
+            });
+            if let Err(error) = ended {
+                _ = node.with(|_, dispatcher, _| dispatcher.finish(Err(error)));
+            }
+        })
+    }
+}
+
+/// Runs the state, until the node has ended.
+fn serve<S: StateMachine>(
+    tasks: &mpsc::Receiver<Vec<Task<S>>>,
+    queued_bytes: &AtomicUsize,
+    progress: Arc<Progress>,
+    node: &NodeHandle<S>,
+) -> Result<(), StopError> {
+    let mut state = State::new(progress);
+    for task in tasks.iter().flatten() {
+        let bytes = bytes_of(&task);
+        for work in state.run(task)? {
+            finish(work, node);
+        }
+        let before = queued_bytes.fetch_sub(bytes, Ordering::Relaxed);
+        if (before - bytes..before).contains(&(QUEUE_BYTES / 2)) {
+            _ = node.with(|relay, _, now| relay.resume(now));
+        }
+    }
+    Ok(())
+}
+
+/// Passes the result of `work` to the core. Work on a clone of the state gets a thread of its own.
+fn finish<S: StateMachine>(work: Work<S>, node: &NodeHandle<S>) {
+    let Some(failure) = work.failure("the system cannot start a thread") else {
+        return report(work.run(), node);
+    };
+    let other = node.clone();
+    if spawn("quorate-snapshot", move || report(work.run(), &other)).is_err() {
+        report(failure, node);
+    }
+}
+
+fn report<S: StateMachine>(report: Report<S>, node: &NodeHandle<S>) {
+    // An error means that the node has ended.
+    _ = node.with(move |relay, _, now| report.pass_to(relay, now));
+}
+
+/// Starts a thread whose stack has room for the deepest value that the codec accepts.
+fn spawn(name: &str, run: impl FnOnce() + Send + 'static) -> io::Result<()> {
+    thread::Builder::new().name(name.to_owned()).stack_size(STACK_BYTES).spawn(run).map(drop)
+}
+
+/// Returns how much memory a waiting task needs, apart from a small constant.
+fn bytes_of<S: StateMachine>(task: &Task<S>) -> usize {
+    match task {
+        Task::Deliver(Delivery::Committed(entries)) => entries.iter().map(Entry::cost_bytes).sum(),
+        Task::Deliver(Delivery::Snapshot { data, .. }) => data.len(),
+        _ => 0,
+    }
+}
+
+/// The size of the entries that wait for the state, and that of the waiting trials.
+const QUEUE_BYTES: usize = 16 << 20;

@@ -1,0 +1,115 @@
+//! The work that the state leaves after a task, and its results for the core.
+
+use std::any::Any;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+
+use bytes::Bytes;
+use quorate_consensus::Index;
+use quorate_core::{Instant, NodeId};
+
+use crate::codec;
+use crate::entry::Member;
+use crate::error::WriteError;
+use crate::machine::StateMachine;
+use crate::relay::Relay;
+use crate::replicated::{Encoding, Replicated};
+use crate::reply::Reply;
+use crate::requests::Request;
+
+/// Work that needs no access to the state, so it may run on another thread.
+pub(crate) enum Work<S: StateMachine> {
+    /// Nothing is left but to pass this on.
+    Done(Report<S>),
+    /// Encodes a clone of the state at this entry.
+    Snapshot(Index, Box<Replicated<S>>, Encoding),
+    /// Computes the fingerprint of a clone of the state at this entry.
+    Check(Index, Box<S>),
+    /// Reads the command of another node.
+    Trial { writer: NodeId, request: Request, command: Bytes },
+}
+
+/// A message to the core.
+pub(crate) enum Report<S: StateMachine> {
+    /// The answers to the writes of one delivery. Callers that are woken together, on the thread of
+    /// the driver, write their next commands together too, and share a sync.
+    Answers(Answers<S>),
+    /// The requests of this node that a snapshot contains.
+    Answered(Vec<Request>),
+    /// The wanted members, and the request that has asked for one.
+    Members(Option<(Request, Member)>, Vec<Member>),
+    /// The state contains everything that was committed before this read.
+    Confirmed(u64),
+    /// The last applied entry.
+    Progress(Index),
+    Snapshot(Index, Result<Bytes, String>),
+    Fingerprint(Index, Option<u64>),
+    Trial {
+        writer: NodeId,
+        request: Request,
+        refusal: Option<String>,
+    },
+}
+
+/// Dropping this list sends the answers, also if a later entry has failed.
+pub(crate) type Answers<S> = Vec<Reply<Result<<S as StateMachine>::Answer, WriteError>>>;
+
+impl<S: StateMachine> Work<S> {
+    /// Does the work. A panic in the user's code makes it fail.
+    pub(crate) fn run(self) -> Report<S> {
+        match self {
+            Self::Done(report) => report,
+            Self::Snapshot(at, replicated, encoding) => {
+                Report::Snapshot(at, attempt(|| replicated.encode(encoding)))
+            }
+            Self::Check(at, state) => {
+                let fingerprint =
+                    catch_unwind(AssertUnwindSafe(move || codec::fingerprint(&state)));
+                Report::Fingerprint(at, fingerprint.unwrap_or(None))
+            }
+            Self::Trial { writer, request, command } => {
+                let tried = attempt(|| codec::try_command(&command, S::migrate_command));
+                Report::Trial { writer, request, refusal: tried.err() }
+            }
+        }
+    }
+
+    /// Returns the report for work that cannot run.
+    pub(crate) fn failure(&self, reason: &str) -> Option<Report<S>> {
+        match self {
+            Self::Snapshot(at, ..) => Some(Report::Snapshot(*at, Err(reason.to_owned()))),
+            Self::Check(at, _) => Some(Report::Fingerprint(*at, None)),
+            Self::Done(_) | Self::Trial { .. } => None,
+        }
+    }
+}
+
+impl<S: StateMachine> Report<S> {
+    pub(crate) fn pass_to(self, relay: &mut Relay, now: Instant) {
+        match self {
+            Self::Answers(answers) => drop(answers),
+            Self::Answered(requests) => relay.handle_answered(requests),
+            Self::Members(request, members) => relay.want(now, request, members),
+            Self::Confirmed(read) => relay.handle_confirmed(now, read),
+            Self::Progress(applied) => relay.handle_progress(applied),
+            Self::Snapshot(at, bytes) => relay.save_snapshot(now, at, bytes),
+            Self::Fingerprint(at, fingerprint) => relay.handle_fingerprint(at, fingerprint),
+            Self::Trial { writer, request, refusal } => {
+                relay.answer_trial(writer, request, refusal)
+            }
+        }
+    }
+}
+
+/// Runs code of the user, and returns its error or its panic as a text.
+fn attempt<T, E: ToString>(run: impl FnOnce() -> Result<T, E>) -> Result<T, String> {
+    match catch_unwind(AssertUnwindSafe(run)) {
+        Ok(result) => result.map_err(|error| error.to_string()),
+        Err(panic) => Err(format!("serde has panicked: {}", message_of(&*panic))),
+    }
+}
+
+/// Returns the message of a panic.
+pub(crate) fn message_of(panic: &(dyn Any + Send)) -> String {
+    let text = panic.downcast_ref::<String>().map(String::as_str);
+    text.or_else(|| panic.downcast_ref::<&str>().copied()).unwrap_or("no message").to_owned()
+}
