@@ -181,7 +181,7 @@ async fn are_read(records: Vec<Record>) {
     }
 }
 
-async fn store(data: &Path, records: Vec<Record>) {
+pub(crate) async fn store(data: &Path, records: Vec<Record>) {
     let (storage, _) = RaftStore::open(data, quorate_wal::Config::default()).expect("it is new");
     for (write, record) in (1..).map(WriteId).zip(records) {
         storage.append(write, record).expect("there is room");

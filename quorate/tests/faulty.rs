@@ -12,25 +12,7 @@ use quorate::{Config, Node, NodeId, ReadError, StateMachine, StopError, WriteErr
 use serde::{Deserialize, Serialize};
 
 use crate::ports::Ports;
-
-/// Defines a state: the sum of the numbers that `$apply` makes of its commands.
-macro_rules! sum {
-    ($name:ident, $command:ty, $apply:expr) => {
-        #[derive(Clone, Default, Deserialize, Serialize)]
-        struct $name(u64);
-
-        impl StateMachine for $name {
-            type Command = $command;
-            type Answer = u64;
-
-            fn apply(&mut self, command: $command) -> u64 {
-                let apply: fn($command) -> u64 = $apply;
-                self.0 += apply(command);
-                self.0
-            }
-        }
-    };
-}
+use crate::site::sum;
 
 sum!(Faulty, u64, |number| 100 / number);
 sum!(Corrected, u64, |number| 100_u64.checked_div(number).unwrap_or(7));

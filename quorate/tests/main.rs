@@ -1,11 +1,16 @@
 //! The tests of this crate. Run one module with `cargo test -p quorate MODULE::`.
 
+mod bootstrap;
 mod cluster;
 mod conformance;
+mod corruption;
 mod deterministic;
 mod faulty;
+#[path = "../../examples/held.rs"]
+mod held;
+mod identity;
 mod lockstep;
-mod meeting;
+mod operators;
 #[expect(unreachable_pub, reason = "the file belongs to a library")]
 #[path = "../../examples/kv/ports.rs"]
 mod ports;
@@ -13,6 +18,9 @@ mod properties;
 mod requests;
 mod scripts;
 mod simulation;
+mod site;
 mod slow;
 mod slow_links;
+mod upgrades;
+mod values;
 mod watches;

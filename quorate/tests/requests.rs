@@ -5,10 +5,11 @@ use quorate::simulated::Application;
 use quorate::{NodeId, WriteError};
 
 use crate::lockstep::{Cluster, Empty};
+use crate::site::Words;
 
 #[test]
 fn a_lost_request_is_sent_again_to_the_same_leader() {
-    let mut cluster = Cluster::of(&[1, 2, 3]);
+    let mut cluster = <Cluster>::of(&[1, 2, 3]);
     let leader = cluster.leader(1).expect("there is a leader");
     let term = cluster.relay(leader.0).raft().map(|raft| raft.status().term);
     let writer = NodeId(if leader == NodeId(1) { 2 } else { 1 });
@@ -26,7 +27,7 @@ fn a_lost_request_is_sent_again_to_the_same_leader() {
 
 #[test]
 fn a_request_that_was_sent_ends_as_unknown() {
-    let mut cluster = Cluster::of(&[1, 2, 3]);
+    let mut cluster = <Cluster>::of(&[1, 2, 3]);
     let leader = cluster.leader(1).expect("there is a leader");
     let writer = NodeId(if leader == NodeId(1) { 2 } else { 1 });
     let now = cluster.now;
@@ -47,7 +48,7 @@ fn a_request_that_was_sent_ends_as_unknown() {
 
 #[test]
 fn a_stopping_node_waits_for_its_reads() {
-    let mut cluster = Cluster::of(&[1, 2, 3]);
+    let mut cluster = <Cluster>::of(&[1, 2, 3]);
     let leader = cluster.leader(1).expect("there is a leader");
     let reader = NodeId(if leader == NodeId(1) { 2 } else { 1 });
     let now = cluster.now;
@@ -58,4 +59,24 @@ fn a_stopping_node_waits_for_its_reads() {
     let (_, application) = cluster.nodes.get_mut(&reader).expect("it is there");
     assert!(matches!(application.ended(), Some(Ok(()))));
     assert!(matches!(read.try_recv(), Ok(Some(Ok(_)))));
+}
+
+#[test]
+fn a_short_request_overtakes_long_ones() {
+    let mut cluster = Cluster::<Words>::of(&[1, 2, 3]);
+    let leader = cluster.leader(1).expect("there is a leader");
+    for writer in [leader, NodeId(1 + leader.0 % 3)] {
+        let before = cluster.state(leader.0).0.len();
+        let now = cluster.now;
+        let (relay, application) = cluster.nodes.get_mut(&writer).expect("it is there");
+        for _ in 0..20 {
+            drop(application.write(relay, now, &"x".repeat(900_000)));
+        }
+        cluster.run_once();
+        cluster.write(writer.0, &"short".to_owned());
+        cluster.run();
+        let words = &cluster.state(leader.0).0[before..];
+        let position = words.iter().position(|word| word == "short");
+        assert!(words.len() == 21 && position.is_some_and(|it| it <= 10), "{position:?}");
+    }
 }

@@ -14,11 +14,14 @@ use std::time::Duration;
 
 use goldenscript::{Context, Runner};
 use quorate::quorate_core::Timer as _;
-use quorate::{Config, Node, NodeId, ReadError, RequestKey, StateMachine, StopError, WriteError};
+use quorate::{
+    Config, Node, NodeId, ReadError, RequestKey, StateMachine, Status, StopError, WriteError,
+};
 use quorate_raft_store::RaftStore;
 use quorate_sim::{Disk, Knobs, Network, VirtualTime, check_stories};
 use serde::{Deserialize, Serialize};
 
+use crate::corruption::flip_last_bit;
 use crate::slow::Slow;
 
 #[test]
@@ -172,6 +175,21 @@ impl Cluster {
         if let Some((disk, _)) = self.disks.get(&id) {
             disk.crash_losing_unsynced();
         }
+    }
+
+    /// Flips a bit in the last record of a killed node.
+    pub(crate) fn flip_last_bit(&self, id: NodeId) {
+        flip_last_bit(&self.disks[&id].0);
+    }
+
+    pub(crate) fn status(&mut self, id: NodeId) -> Status {
+        let node = self.nodes[&id].clone();
+        self.run(async move { node.status().await }).expect("the node runs")
+    }
+
+    /// Returns the words at a node, by a linearizable read.
+    pub(crate) fn words(&mut self, id: NodeId) -> String {
+        self.read(&id.to_string(), None).expect("the node runs")
     }
 
     /// Cuts the node off from all others, until [`heal`](Self::heal).

@@ -1,8 +1,6 @@
 //! Runs the protocol of a node, with its state, under all faults of the simulator.
 
 mod cluster;
-#[path = "../../examples/held.rs"]
-mod held;
 mod list;
 mod operator;
 mod slow_links;
@@ -17,8 +15,8 @@ use quorate_sim::{
     Boot, Delay, Family, Fault, FaultKind, Faults, Plan, Ratio, Records, Refused, Suite, World,
 };
 
+use crate::held::Held;
 use cluster::{Cluster, Machines, SameStates, draw_limits};
-use held::Held;
 use list::{Operation, Words};
 
 /// The number of seeds in a normal test run. `cargo xtask sim` runs more.

@@ -19,6 +19,7 @@ use quorate_sim::{Bandwidth, Boot, Disk, Family, Faults, Judge as _, Refused, Su
 use super::cluster::{Cluster, Machines, Program, SameStates, draw_limits};
 use super::list::{Operation, Words};
 use super::{SEEDS, hurry};
+use crate::corruption::flip_last_bit;
 
 #[test]
 fn nodes_keep_their_laws_when_the_operator_makes_mistakes() {
@@ -233,12 +234,7 @@ impl Operator {
         self.world.crash(victim)?;
         self.world.crash(witness)?;
         let disk = self.world.disk(victim);
-        let files = self.files(victim)?;
-        let (name, bytes) =
-            files.iter().rfind(|(name, _)| name.ends_with(".wal")).ok_or("no log")?;
-        let last = bytes.iter().rposition(|byte| *byte != 0).ok_or("the log is empty")?;
-        // A byte that becomes 0 may look like an incomplete write.
-        assert!(disk.flip(name, last as u64, u32::from(bytes[last] == 1)));
+        flip_last_bit(&disk);
         if open(disk, 0).is_err() {
             // The error tells the operator to do this.
             self.empty(victim)?;

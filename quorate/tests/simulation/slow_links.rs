@@ -12,8 +12,8 @@ use quorate_sim::{Bandwidth, Boot, ByteLimit, FaultKind, Faults, Records, Refuse
 
 use super::SEEDS;
 use super::cluster::{Cluster, Machines, SameStates, encode};
-use super::held::Held;
 use super::list::Command;
+use crate::held::Held;
 
 /// A follower writes long commands, and is then emptied and filled again, with one stall.
 #[test]

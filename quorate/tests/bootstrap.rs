@@ -1,14 +1,17 @@
 //! How nodes without a log start.
 
-use quorate::quorate_core::{Output, Protocol as _};
-use quorate::simulated::Relay;
-use quorate::{NodeId, StopError};
+use quorate::quorate_consensus::raft::Record;
+use quorate::quorate_core::{Output, Protocol as _, Storage as _};
+use quorate::simulated::{Limits, Options, Relay};
+use quorate::{Config, NodeId, StopError, recover_alone};
+use quorate_raft_store::RaftStore;
 
-use crate::lockstep::Cluster;
+use crate::conformance::store;
+use crate::lockstep::{Cluster, Empty};
 
 #[test]
 fn a_new_cluster_waits_for_all_founders() {
-    let mut cluster = Cluster::default();
+    let mut cluster = <Cluster>::default();
     cluster.start(1, &[1, 2, 3]);
     cluster.start(2, &[1, 2, 3]);
     cluster.run();
@@ -20,7 +23,7 @@ fn a_new_cluster_waits_for_all_founders() {
 
 #[test]
 fn nodes_with_other_founders_do_not_found_a_cluster() {
-    let mut cluster = Cluster::default();
+    let mut cluster = <Cluster>::default();
     cluster.start(1, &[1, 2]);
     cluster.start(2, &[1, 2, 3]);
     cluster.start(3, &[1, 2, 3]);
@@ -30,7 +33,7 @@ fn nodes_with_other_founders_do_not_found_a_cluster() {
 
 #[test]
 fn a_founder_that_returns_without_its_log_founds_no_second_cluster() {
-    let mut cluster = Cluster::default();
+    let mut cluster = <Cluster>::default();
     cluster.start(1, &[1]);
     cluster.run();
     assert_eq!(cluster.leader(1), Some(NodeId(1)));
@@ -50,7 +53,7 @@ fn a_founder_that_returns_without_its_log_founds_no_second_cluster() {
 #[test]
 fn a_node_without_a_log_waits_for_all_others() {
     let founders = [1, 2, 3, 4, 5];
-    let mut cluster = Cluster::of(&founders);
+    let mut cluster = <Cluster>::of(&founders);
     let other = cluster.nodes.remove(&NodeId(2));
     cluster.start(3, &founders);
     cluster.run();
@@ -62,7 +65,7 @@ fn a_node_without_a_log_waits_for_all_others() {
 
 #[test]
 fn a_node_without_a_log_does_not_vote_in_terms_that_others_know() {
-    let mut cluster = Cluster::of(&[1, 2, 3]);
+    let mut cluster = <Cluster>::of(&[1, 2, 3]);
     let leader = cluster.leader(3).expect("there is a leader");
     let lost = if leader == NodeId(3) { 2 } else { 3 };
     let term = cluster.relay(leader.0).raft().map(|raft| raft.status().term);
@@ -77,7 +80,7 @@ fn a_node_without_a_log_does_not_vote_in_terms_that_others_know() {
 
 #[test]
 fn a_node_that_is_removed_before_it_starts_learns_it() {
-    let mut cluster = Cluster::of(&[1, 2, 3]);
+    let mut cluster = <Cluster>::of(&[1, 2, 3]);
     let leader = cluster.leader(1).expect("there is a leader");
     let follower = NodeId(1 + leader.0 % 3);
     let change = |cluster: &mut Cluster, is_added| {
@@ -102,7 +105,7 @@ fn a_node_that_is_removed_before_it_starts_learns_it() {
 
 #[test]
 fn an_answer_waits_until_the_node_has_written_what_it_says() {
-    let mut cluster = Cluster::of(&[1, 2, 3]);
+    let mut cluster = <Cluster>::of(&[1, 2, 3]);
     let leader = cluster.leader(1).expect("there is a leader");
     cluster.start(4, &[]);
     let (mut newcomer, _) = cluster.nodes.remove(&NodeId(4)).expect("it was started");
@@ -131,7 +134,7 @@ fn an_answer_waits_until_the_node_has_written_what_it_says() {
 
 #[test]
 fn a_member_that_does_not_vote_learns_that_it_is_removed() {
-    let mut cluster = Cluster::of(&[1, 2, 3]);
+    let mut cluster = <Cluster>::of(&[1, 2, 3]);
     let leader = cluster.leader(1).expect("there is a leader");
     let change = |cluster: &mut Cluster, is_added| {
         let (relay, application) = cluster.nodes.get_mut(&leader).expect("it is there");
@@ -154,4 +157,74 @@ fn a_member_that_does_not_vote_learns_that_it_is_removed() {
     (0..4).for_each(|_| cluster.run());
     let (_, application) = cluster.nodes.get_mut(&NodeId(4)).expect("it is there");
     assert!(matches!(application.ended(), Some(Err(StopError::Removed))));
+}
+
+#[test]
+fn the_identity_stays_when_its_first_record_is_compacted() {
+    let limits = Limits { min_log_bytes: 0, kept_bytes: 0, ..Limits::default() };
+    let options = Options { limits, ..Options::default() };
+    let mut cluster = <Cluster>::default();
+    cluster.start_with(1, &[1], options.clone());
+    cluster.run();
+    let identity = cluster.relay(1).status().identity;
+    let label = cluster.disks[&NodeId(1)].records[0].clone();
+    for _ in 0..3 {
+        cluster.restart_with(1, options.clone());
+        cluster.run();
+        cluster.write(1, &());
+    }
+    assert!(!cluster.disks[&NodeId(1)].records.contains(&label));
+    assert_eq!(cluster.restart_as::<Empty>().relay(1).status().identity, identity);
+}
+
+#[test]
+fn a_founder_that_crashed_before_its_first_hard_state_is_empty() {
+    let mut cluster = <Cluster>::of(&[1, 2, 3]);
+    cluster.write(1, &());
+    // The label, and the founders.
+    cluster.disks.get_mut(&NodeId(2)).expect("it was started").records.truncate(2);
+    cluster.restart_with(2, Options::default());
+    assert!(!cluster.has_started(2));
+    cluster.run();
+    let cluster = cluster.restart_as::<Empty>();
+    assert_eq!(cluster.relay(2).status().identity, cluster.relay(1).status().identity);
+}
+
+/// The newest snapshot of the leader is from before the recovery, and has the former identity.
+#[tokio::test]
+async fn a_snapshot_from_before_a_recovery_never_changes_a_stored_identity() {
+    let limits = Limits { min_log_bytes: 0, kept_bytes: 0, ..Limits::default() };
+    let mut cluster = <Cluster>::default();
+    cluster.start_with(1, &[1], Options { limits, ..Options::default() });
+    cluster.run();
+    cluster.write(1, &());
+    let former = cluster.relay(1).status().identity;
+    let disk = cluster.disks.get_mut(&NodeId(1)).expect("it was started");
+    disk.records = recovered(std::mem::take(&mut disk.records)).await;
+    cluster.restart_with(1, Options::default());
+    cluster.start(2, &[]);
+    cluster.run();
+    let identity = cluster.relay(1).status().identity;
+    assert_ne!(identity, former);
+
+    // After a restart, the first snapshot of the second node makes its label obsolete.
+    cluster.restart_with(2, Options::default());
+    let (relay, application) = cluster.nodes.get_mut(&NodeId(1)).expect("it is there");
+    drop(application.change(relay, cluster.now, NodeId(2), true));
+    while cluster.relay(2).status().raft.snapshot_index.0 == 0 {
+        cluster.run_once();
+    }
+    let mut cluster = cluster.restart_as::<Empty>();
+    assert_eq!(cluster.relay(2).status().identity, identity);
+    cluster.run();
+    assert_eq!(cluster.restart_as::<Empty>().relay(2).status().identity, identity);
+}
+
+/// Returns the `records` of the first node after `recover_alone`.
+async fn recovered(records: Vec<Record>) -> Vec<Record> {
+    let data = tempfile::tempdir().expect("there is a place");
+    store(data.path(), records).await;
+    recover_alone(&Config::new(NodeId(1), data.path(), [(NodeId(1), "")])).expect("it has data");
+    let opened = RaftStore::open(data.path(), quorate_wal::Config::default());
+    opened.expect("it is closed").0.replay().collect::<Result<_, _>>().expect("it is whole")
 }

@@ -1,0 +1,151 @@
+//! Logs whose last records are corrupt.
+
+use std::fs;
+use std::time::Duration;
+
+use quorate::quorate_core::Disk as _;
+use quorate::{Node, NodeId, StartError, recover_alone};
+use quorate_sim::Disk;
+
+use crate::scripts::Cluster;
+use crate::site::{Site, Words, files, until, words, write};
+
+/// Only the first two nodes have the last write, and the second one loses it.
+#[tokio::test]
+async fn a_write_survives_corruption_after_a_clean_stop() {
+    let flip: fn(&mut Vec<u8>, usize) = |log, at| log[at] ^= 1;
+    let cut: fn(&mut Vec<u8>, usize) = |log, at| log.truncate(at);
+    for corrupt in [flip, cut] {
+        let site = Site::new();
+        let [first, second, third] = site.start_three::<Words>().await;
+        third.stop().await;
+        write(&second, "precious").await;
+        second.stop().await;
+        first.stop().await;
+        corrupt_word(&site, 2, corrupt);
+
+        let before = files(&site.path(2));
+        let refused = Node::<Words>::start(site.config(2)).await;
+        assert!(matches!(refused, Err(StartError::Open { .. })), "{refused:?}");
+        assert!(files(&site.path(2)) == before, "a refused start changes nothing");
+        site.empty(2);
+        let [second, third] = [site.start::<Words>(2).await, site.start(3).await];
+        until(&second, |status| status.waits_for == [NodeId(1)]).await;
+        let _first = site.start::<Words>(1).await;
+        assert_eq!(words(&third).await, "precious");
+    }
+}
+
+#[tokio::test]
+async fn recover_alone_accepts_a_log_that_ends_before_its_mark() {
+    let site = Site::new();
+    let config = site.config_among(1, &[1]);
+    let node = Node::<Words>::start(config.clone()).await.expect("the port is free");
+    write(&node, "kept").await;
+    write(&node, "precious").await;
+    node.stop().await;
+    corrupt_word(&site, 1, |log, at| log.truncate(at));
+    assert!(matches!(Node::<Words>::start(config.clone()).await, Err(StartError::Open { .. })));
+    recover_alone(&config).expect("the node has stopped");
+    let node = Node::<Words>::start(config).await.expect("the mark is reset");
+    assert_eq!(words(&node).await, "kept");
+}
+
+#[test]
+fn a_write_survives_corruption_after_a_crash() {
+    let mut cluster = Cluster::new();
+    let (leader, doubter, behind) = write_without_one_node(&mut cluster);
+    cluster.kill(leader);
+    cluster.kill(doubter);
+    cluster.flip_last_bit(doubter);
+    cluster.start(behind).expect("the disk is good");
+    // A restart begins the doubt again.
+    for _ in 0..2 {
+        cluster.kill(doubter);
+        cluster.start(doubter).expect("the last record may be a garbled write");
+        cluster.wait(Duration::from_secs(20));
+        let status = cluster.status(doubter);
+        assert_eq!((status.raft.is_in_doubt, status.waits_for), (true, vec![leader]));
+        assert_eq!(cluster.status(behind).raft.leader, None);
+    }
+    cluster.start(leader).expect("the disk is good");
+    assert_eq!(cluster.words(behind), "first precious");
+
+    // The end of the doubt is durable, so the node no longer needs all voters.
+    cluster.wait(Duration::from_secs(5));
+    cluster.kill(leader);
+    cluster.kill(doubter);
+    cluster.start(doubter).expect("the disk is good");
+    assert_eq!(cluster.words(doubter), "first precious");
+}
+
+/// The node with the write has answered, and is then cut off before it can win.
+#[test]
+fn a_node_in_doubt_votes_for_no_log_below_its_floor() {
+    let mut cluster = Cluster::new();
+    let (leader, doubter, behind) = write_without_one_node(&mut cluster);
+    cluster.kill(leader);
+    cluster.kill(doubter);
+    cluster.flip_last_bit(doubter);
+    for node in [leader, behind, doubter] {
+        cluster.start(node).expect("the disks are good enough");
+    }
+    cluster.wait(Duration::from_millis(500));
+    assert_eq!(cluster.status(doubter).waits_for, []);
+    cluster.cut(leader);
+    cluster.wait(Duration::from_secs(20));
+    assert_eq!(cluster.status(behind).raft.leader, None);
+    cluster.heal();
+    assert_eq!(cluster.words(behind), "first precious");
+}
+
+#[test]
+fn garbled_writes_on_all_nodes_need_no_operator() {
+    let mut cluster = Cluster::new();
+    for word in ["first", "garbled"] {
+        cluster.write("leader", word.to_owned(), None).expect("the nodes run");
+        cluster.wait(Duration::from_millis(20));
+    }
+    let nodes = [1, 2, 3].map(NodeId);
+    for node in nodes {
+        cluster.kill(node);
+        cluster.flip_last_bit(node);
+    }
+    for node in nodes {
+        cluster.start(node).expect("the last record may be a garbled write");
+        assert!(cluster.status(node).raft.is_in_doubt);
+    }
+    assert_eq!(cluster.words(NodeId(1)), "first");
+}
+
+/// Returns the leader and the follower that have the last write, and the node that lacks it.
+fn write_without_one_node(cluster: &mut Cluster) -> (NodeId, NodeId, NodeId) {
+    cluster.write("leader", "first".to_owned(), None).expect("the nodes run");
+    cluster.wait(Duration::from_millis(2100));
+    let leader = cluster.find("leader").expect("there is a leader");
+    let behind = cluster.find("follower").expect("there is a leader");
+    cluster.kill(behind);
+    let follower = cluster.find("follower").expect("there is a leader");
+    assert_eq!(cluster.write("leader", "precious".to_owned(), None).expect("two nodes run"), "2");
+    (leader, follower, behind)
+}
+
+/// Changes the log of a node at the last byte of the word "precious".
+fn corrupt_word(site: &Site, id: u64, corrupt: fn(&mut Vec<u8>, usize)) {
+    let logs = files(&site.path(id)).into_iter();
+    let mut logs = logs.filter(|(path, _)| path.extension().is_some_and(|it| it == "wal"));
+    let (path, mut log) = logs.next_back().expect("there is a log");
+    let at = log.windows(8).rposition(|it| it == b"precious").expect("the node has the write");
+    corrupt(&mut log, at + 7);
+    fs::write(path, log).expect("the file can be written");
+}
+
+/// Flips a bit near the end of the log on `disk`.
+pub(crate) fn flip_last_bit(disk: &Disk) {
+    let names = disk.list().expect("the disk is good");
+    let name = names.iter().filter(|name| name.ends_with(".wal")).max().expect("there is a log");
+    let log = disk.content(name).expect("it is listed");
+    let last = log.iter().rposition(|byte| *byte != 0).expect("the log has a record");
+    // A byte that becomes 0 may look like an incomplete write.
+    assert!(disk.flip(name, last as u64, u32::from(log[last] == 1)));
+}

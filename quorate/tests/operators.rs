@@ -1,0 +1,181 @@
+//! Mistakes of operators, and the ways in which a node ends.
+
+use std::num::NonZeroU32;
+use std::sync::mpsc;
+use std::time::Duration;
+
+use futures::FutureExt as _;
+use quorate::quorate_consensus::raft::ReadPolicy;
+use quorate::{
+    Node, NodeId, ReadError, RequestKey, StartError, StopError, WriteError, recover_alone,
+};
+use quorate_raft_store::RaftStore;
+use quorate_transport::{Network, TokioTimer};
+use tokio::runtime::Builder;
+
+use crate::lockstep::Cluster;
+use crate::site::{Site, Words, ends, start, stop_all, until, until_problem, words, write};
+
+#[tokio::test]
+async fn dropping_the_last_clone_stops_the_node_and_a_start_can_follow() {
+    let site = Site::new();
+    let config = site.config_among(1, &[1]);
+    for word in ["one", "two", "three"] {
+        let node = start::<Words>(config.clone()).await;
+        write(&node.clone(), word).await;
+    }
+    assert_eq!(words(&start(config).await).await, "one two three");
+}
+
+#[test]
+fn a_node_whose_runtime_has_ended_reports_an_error() {
+    let site = Site::new();
+    let runtime = Builder::new_current_thread().enable_all().build().expect("it can be built");
+    let node = runtime.block_on(start::<Words>(site.config_among(1, &[1])));
+    drop(runtime);
+    assert!(matches!(node.stopped().now_or_never(), Some(Err(StopError::Aborted))));
+}
+
+#[tokio::test]
+async fn a_removal_that_would_cost_the_majority_is_refused_unless_it_is_forced() {
+    let site = Site::new();
+    let [first, second, third] = site.start_three::<Words>().await;
+    drop(third);
+    let refused = first.remove(NodeId(2)).await;
+    assert_eq!(refused, Err(WriteError::NoMajority { absent: vec![NodeId(3)] }));
+    write(&second, "one").await;
+
+    // The change completes once the third node has returned.
+    let returns = async {
+        until(&first, |status| !status.membership.voters.contains(&NodeId(2))).await;
+        site.start::<Words>(3).await
+    };
+    let (forced, third) = ends(futures::future::join(first.force_remove(NodeId(2)), returns)).await;
+    assert_eq!(forced, Ok(()));
+    assert_eq!(words(&third).await, "one");
+}
+
+#[tokio::test]
+async fn a_failed_member_can_be_removed() {
+    let site = Site::new();
+    let [first, _second, third] = site.start_three::<Words>().await;
+    drop(third);
+    assert_eq!(ends(first.remove(NodeId(3))).await, Ok(()));
+    until(&first, |status| !status.addresses.contains_key(&NodeId(3))).await;
+}
+
+#[tokio::test]
+async fn a_node_over_own_parts_is_added_recovered_and_kept_from_other_directories() {
+    let site = Site::new();
+    let network = Network::new();
+    let over = |config: quorate::Config, seed| {
+        let log = quorate_wal::Config::default();
+        let (storage, _) = RaftStore::open_marked(&config.data, log).expect("the log is closed");
+        let (wal, transport) = (storage.records().wal().clone(), network.join(config.node));
+        let started = Node::<Words>::over(config, seed, storage, transport, TokioTimer::new());
+        match started {
+            Ok((node, running)) => Ok((node, tokio::spawn(running.map(move |_| wal.close())))),
+            Err(error) => wal.close().map_or_else(|it| panic!("{it}"), |()| Err(error)),
+        }
+    };
+    let (first, first_task) = over(site.config_among(1, &[1]), 1).expect("it is empty");
+    let (second, second_task) = over(site.joiner(2, &[2]), 2).expect("it is empty");
+    write(&first, "one").await;
+    assert_eq!(ends(first.add(NodeId(2), "an address of this network")).await, Ok(()));
+    stop_all(&[first, second]).await;
+    for task in [first_task, second_task] {
+        task.await.expect("it does not panic").expect("the log closes");
+    }
+
+    let mut foreign = site.config_among(1, &[1]);
+    foreign.data = site.path(2);
+    assert!(matches!(over(foreign, 3), Err(StartError::OtherNode { .. })));
+    recover_alone(&site.joiner(2, &[2])).expect("the node has stopped");
+    let (recovered, _) = over(site.joiner(2, &[2]), 4).expect("it was recovered");
+    assert_eq!(words(&recovered).await, "one");
+}
+
+#[tokio::test]
+async fn one_call_changes_how_many_clients_all_nodes_remember() {
+    let site = Site::new();
+    let nodes = site.start_three::<Words>().await;
+    let once = |client| nodes[2].write_once(RequestKey { client, number: 1 }, String::new());
+    let limit = |count| nodes[0].set_max_clients(NonZeroU32::new(count).expect("it is not 0"));
+    assert_eq!(limit(4).await, Ok(()));
+    for client in 1..=6 {
+        assert_eq!(once(client).await.map(|length| length as u128), Ok(client));
+    }
+    assert_eq!(once(3).await, Ok(3), "the last four clients are remembered");
+    assert_eq!(once(1).await, Ok(7), "this client is forgotten");
+
+    assert_eq!(limit(100).await, Ok(()));
+    for client in 10..30 {
+        assert!(once(client).await.is_ok());
+    }
+    assert_eq!(once(3).await, Ok(3));
+    assert_eq!(nodes[1].read(|words| words.0.len()).await, Ok(27));
+}
+
+#[test]
+fn a_restarted_node_without_a_majority_shows_no_empty_state() {
+    let mut old = Cluster::<Words>::of(&[1, 2, 3]);
+    old.write(1, &"one".to_owned());
+    let mut cluster = old.restart_as::<Words>();
+    let read_at_first_node = |cluster: &mut Cluster<Words>| {
+        let now = cluster.now;
+        let (relay, application) = cluster.nodes.get_mut(&NodeId(1)).expect("it is there");
+        let policy = ReadPolicy::Stale { max_age: Duration::MAX, max_lag: u64::MAX };
+        let mut read = application.read(relay, now, policy);
+        cluster.run();
+        read.try_recv().expect("the node runs").expect("the read has ended").map(|words| words.0)
+    };
+    let others = cluster.nodes.split_off(&NodeId(2));
+    assert_eq!(read_at_first_node(&mut cluster), Err(ReadError::TooOld { age: Duration::MAX }));
+
+    // In a working cluster, a read right after the start waits for the state.
+    cluster.nodes.extend(others);
+    let mut cluster = cluster.restart_as::<Words>();
+    assert_eq!(read_at_first_node(&mut cluster), Ok(vec!["one".to_owned()]));
+    cluster.nodes.retain(|id, _| *id == NodeId(1));
+    assert_eq!(read_at_first_node(&mut cluster), Ok(vec!["one".to_owned()]));
+}
+
+/// While the only thread for blocking work is busy, a start cannot touch its directory.
+#[test]
+fn a_start_reads_its_log_outside_of_the_runtime_threads() {
+    let site = Site::new();
+    let mut runtime = Builder::new_current_thread();
+    let runtime = runtime.enable_all().max_blocking_threads(1).build().expect("it can be built");
+    runtime.block_on(async {
+        let (release, released) = mpsc::channel::<()>();
+        tokio::task::spawn_blocking(move || released.recv());
+        let started = tokio::spawn(start::<Words>(site.config_among(1, &[1])));
+        tokio::time::sleep(Duration::from_millis(200)).await;
+        assert!(!started.is_finished() && !site.path(1).exists());
+        drop(release);
+        write(&started.await.expect("the node starts"), "one").await;
+    });
+}
+
+#[tokio::test]
+async fn wrong_addresses_are_named() {
+    let site = Site::new();
+    let mut config = site.config(1);
+    config.peers.insert(NodeId(2), "http://b:7100".to_owned());
+    let refused = Node::<Words>::start(config).await.expect_err("no cluster can be founded");
+    assert!(matches!(refused, StartError::Address { node: NodeId(2), .. }), "{refused}");
+    assert!(!site.path(1).exists());
+
+    let nodes = site.start_three::<Words>().await;
+    for (address, cause) in [("127.0.0.1".to_owned(), "no port"), (site.address(1), "n1 runs")] {
+        let refused = nodes[0].add(NodeId(4), address).await.expect_err("it is wrong");
+        assert!(refused.to_string().contains(cause), "{refused}");
+    }
+    // The address is valid, and nothing listens there.
+    let adding = nodes[0].add(NodeId(4), site.address(4));
+    let named = until_problem(&nodes[1], 4, |it| it.to_string().contains(&site.address(4)));
+    tokio::select! {
+        added = adding => panic!("{added:?}"),
+        _ = named => {}
+    }
+}

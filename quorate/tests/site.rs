@@ -1,0 +1,175 @@
+//! Directories and addresses for nodes with real sockets, disks and threads.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use quorate::{Config, Node, NodeId, Reason, StateMachine, Status};
+use serde::{Deserialize, Serialize};
+use tempfile::TempDir;
+
+use crate::ports::Ports;
+
+/// The words that were written, in order.
+#[derive(Clone, Debug, Default, Deserialize, Serialize)]
+pub(crate) struct Words(pub(crate) Vec<String>);
+
+impl StateMachine for Words {
+    type Command = String;
+    type Answer = usize;
+
+    fn apply(&mut self, word: String) -> usize {
+        self.0.push(word);
+        self.0.len()
+    }
+}
+
+/// Defines a state: the sum of the numbers that `$apply` makes of its commands.
+macro_rules! sum {
+    ($name:ident, $command:ty, $apply:expr) => {
+        #[derive(Clone, Default, Deserialize, Serialize)]
+        struct $name(u64);
+
+        impl StateMachine for $name {
+            type Command = $command;
+            type Answer = u64;
+
+            fn apply(&mut self, command: $command) -> u64 {
+                let apply: fn($command) -> u64 = $apply;
+                self.0 += apply(command);
+                self.0
+            }
+        }
+    };
+}
+
+pub(crate) use sum;
+
+/// A directory and an address for each of the nodes 1 to 6.
+pub(crate) struct Site {
+    root: TempDir,
+    ports: Ports,
+}
+
+impl Site {
+    pub(crate) fn new() -> Self {
+        let root = tempfile::tempdir().expect("there is a place for a directory");
+        Self { root, ports: Ports::reserve(6).expect("there are free ports") }
+    }
+
+    pub(crate) fn address(&self, id: u64) -> String {
+        self.ports.addresses()[usize::try_from(id - 1).expect("it is small")].to_string()
+    }
+
+    pub(crate) fn path(&self, name: impl ToString) -> PathBuf {
+        self.root.path().join(name.to_string())
+    }
+
+    /// Returns the configuration of a founder among the nodes 1 to 3.
+    pub(crate) fn config(&self, id: u64) -> Config {
+        self.config_among(id, &[1, 2, 3])
+    }
+
+    /// Returns the configuration of a node whose peers are its founders.
+    pub(crate) fn config_among(&self, id: u64, peers: &[u64]) -> Config {
+        let peers = peers.iter().map(|id| (NodeId(*id), self.address(*id)));
+        let mut config = Config::new(NodeId(id), self.path(id), peers);
+        config.election_timeout = Duration::from_millis(400)..Duration::from_millis(800);
+        config.heartbeat_interval = Duration::from_millis(50);
+        config.request_timeout = PATIENCE;
+        config
+    }
+
+    /// Returns the configuration of a node that waits to be added.
+    pub(crate) fn joiner(&self, id: u64, peers: &[u64]) -> Config {
+        let mut config = self.config_among(id, peers);
+        config.founders.clear();
+        config
+    }
+
+    pub(crate) async fn start<S: StateMachine>(&self, id: u64) -> Node<S> {
+        start(self.config(id)).await
+    }
+
+    /// Starts the nodes 1 to 3, and waits until all of them vote.
+    pub(crate) async fn start_three<S: StateMachine>(&self) -> [Node<S>; 3] {
+        let nodes = [self.start(1).await, self.start(2).await, self.start(3).await];
+        for node in &nodes {
+            until_voter(node).await;
+        }
+        nodes
+    }
+
+    pub(crate) fn empty(&self, id: u64) {
+        fs::remove_dir_all(self.path(id)).expect("the directory is there");
+    }
+}
+
+pub(crate) async fn start<S: StateMachine>(config: Config) -> Node<S> {
+    Node::start(config).await.expect("the node can start")
+}
+
+pub(crate) async fn stop_all<S: StateMachine>(nodes: &[Node<S>]) {
+    futures::future::join_all(nodes.iter().map(Node::stop)).await;
+}
+
+/// Returns the words at `node`, by a linearizable read.
+pub(crate) async fn words(node: &Node<Words>) -> String {
+    node.read(|words| words.0.join(" ")).await.expect("there is a leader")
+}
+
+pub(crate) async fn write(node: &Node<Words>, word: &str) {
+    node.write(word.to_owned()).await.expect("there is a leader");
+}
+
+/// Waits until the status of `node` has a property, and returns that status.
+pub(crate) async fn until<S: StateMachine>(
+    node: &Node<S>,
+    holds: impl Fn(&Status) -> bool,
+) -> Status {
+    let end = tokio::time::Instant::now() + PATIENCE;
+    loop {
+        let status = node.status().await.expect("the node runs");
+        if holds(&status) {
+            return status;
+        }
+        assert!(tokio::time::Instant::now() < end, "the status never changes: {status:#?}");
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
+}
+
+pub(crate) async fn until_voter<S: StateMachine>(node: &Node<S>) -> Status {
+    until(node, |Status { raft, membership, .. }| {
+        let can_vote = !raft.is_log_lost && !raft.is_in_doubt;
+        raft.leader.is_some() && can_vote && membership.voters.contains(&raft.id)
+    })
+    .await
+}
+
+/// Waits until `node` has a problem with `peer` whose reason `matches`.
+pub(crate) async fn until_problem<S: StateMachine>(
+    node: &Node<S>,
+    peer: u64,
+    matches: impl Fn(&Reason) -> bool,
+) -> Status {
+    until(node, |status| {
+        status.peer_problems.iter().any(|it| it.node == NodeId(peer) && matches(&it.reason))
+    })
+    .await
+}
+
+/// Fails the test if `future` never ends.
+pub(crate) async fn ends<T>(future: impl Future<Output = T>) -> T {
+    tokio::time::timeout(PATIENCE, future).await.expect("the future ends")
+}
+
+/// Returns the name and the content of each file in a directory.
+pub(crate) fn files(directory: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
+    let entries = fs::read_dir(directory).expect("the directory is there");
+    let paths = entries.map(|entry| entry.expect("it can be listed").path());
+    paths.map(|path| (path.clone(), fs::read(path).expect("it can be read"))).collect()
+}
+
+/// Ends tests that would otherwise hang.
+const PATIENCE: Duration = Duration::from_secs(60);
