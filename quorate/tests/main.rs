@@ -21,6 +21,7 @@ mod simulation;
 mod site;
 mod slow;
 mod slow_links;
+mod tagged;
 mod upgrades;
 mod values;
 mod watches;

@@ -6,7 +6,7 @@ use std::thread;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::encoder::{self, Encoded, Limits};
+use super::encoder::{self, Encoded};
 use super::error::{Cause, EncodeError, Path};
 use super::form::{Form, Prefixes};
 use super::loss::{self, Conversions};
@@ -32,14 +32,6 @@ pub(super) struct ReadBack {
     pub(super) difference: Option<Outline>,
 }
 
-/// What a failed check needs to know about the original value.
-#[derive(Debug)]
-pub(super) struct Original {
-    outline: Outline,
-    /// Whether a second fingerprint equals the first one. If not, only reading is checked.
-    is_stable: bool,
-}
-
 impl Written<'_> {
     /// Reads the data as every node will.
     pub(super) fn read_back<T: Serialize + DeserializeOwned>(
@@ -55,20 +47,21 @@ impl Written<'_> {
         if is_released && let Some(position) = reading.ignored_field() {
             return Err(error_at(value, self.data, position, Cause::UnknownField).into());
         }
-        let is_equal = encoder::hash(value, UNLIMITED, None)? == self.encoded.fingerprint;
+        let fingerprint = encoder::hash(value, UNLIMITED, None)?;
         let may_lose = reading.has_buffer || reading.ignored_field().is_some();
         let is_deep = self.encoded.levels >= RELEASED_LEVELS;
         let needs_prefix = !is_released && (may_lose || is_deep || self.form.is_human_readable());
-        if is_equal {
+        if fingerprint == self.encoded.fingerprint {
             return Ok(ReadBack { needs_prefix, difference: None });
         }
-        // The value may still pass as unstable, and readers must then accept it.
+        // The value may still pass below, and readers must then accept it.
         if needs_prefix {
             loss::check(value, self.data, reader, Conversions::after(&reading))?;
         }
         let mut outline = Outline::new();
-        encoder::hash(value, UNLIMITED, Some(&mut outline))?;
-        Ok(ReadBack { needs_prefix, difference: Some(outline) })
+        // A value that serializes differently each time cannot be compared.
+        let is_stable = encoder::hash(value, UNLIMITED, Some(&mut outline))? == fingerprint;
+        Ok(ReadBack { needs_prefix, difference: is_stable.then_some(outline) })
     }
 
     /// Like `read_back`, for a caller with a small stack. Reading needs several times the stack of
@@ -90,37 +83,33 @@ impl Written<'_> {
     }
 }
 
-impl Original {
-    pub(super) fn of<T: Serialize>(value: &T, encoded: Encoded, limits: Limits) -> Self {
-        let mut outline = Outline::new();
-        let second = encoder::hash(value, limits, Some(&mut outline));
-        Self { outline, is_stable: !second.is_ok_and(|second| second != encoded.fingerprint) }
-    }
-
-    /// Returns whether the value needs a prefix, or the field that keeps it from being stored.
-    pub(super) fn judge(&self, result: Result<ReadBack, EncodeError>) -> Result<bool, EncodeError> {
-        match result {
-            Ok(ReadBack { difference: Some(other), .. }) if self.is_stable => {
-                Err(EncodeError::new(self.difference(&other), Cause::Changed))
-            }
-            Ok(ReadBack { needs_prefix, .. }) => Ok(needs_prefix),
-            // The path of an error in serde's buffer ends where the buffer begins.
-            Err(error) if matches!(error.cause(), Cause::Invalid(_)) => {
-                Err(match self.outline.worst_hazard(error.path()) {
-                    Some((path, hazard)) => error.blame(path, hazard),
-                    None => error,
-                })
-            }
-            Err(error) => Err(error),
+/// Returns whether a value needs a prefix, or the field that keeps it from being stored. Calls
+/// `outline` for the outline of the original only after a failure.
+pub(super) fn judge(
+    result: Result<ReadBack, EncodeError>,
+    outline: impl FnOnce() -> Outline,
+) -> Result<bool, EncodeError> {
+    match result {
+        Ok(ReadBack { needs_prefix, difference: None }) => Ok(needs_prefix),
+        Ok(ReadBack { difference: Some(read), .. }) => {
+            Err(EncodeError::new(difference(&outline(), &read), Cause::Changed))
         }
+        // The path of an error in serde's buffer ends where the buffer begins.
+        Err(error) if matches!(error.cause(), Cause::Invalid(_)) => {
+            Err(match outline().worst_hazard(error.path()) {
+                Some((path, hazard)) => error.blame(path, hazard),
+                None => error,
+            })
+        }
+        Err(error) => Err(error),
     }
+}
 
-    /// A field that only one of the two values has is seen only from that side.
-    fn difference(&self, other: &Outline) -> Path {
-        let ours = self.outline.difference(other);
-        let theirs = other.difference(&self.outline);
-        if theirs.0.len() > ours.0.len() { theirs } else { ours }
-    }
+/// A field that only one of the two values has is seen only from that side.
+fn difference(written: &Outline, read: &Outline) -> Path {
+    let ours = written.difference(read);
+    let theirs = read.difference(written);
+    if theirs.0.len() > ours.0.len() { theirs } else { ours }
 }
 
 /// In a debug build, reading a level of a large enum takes tens of kilobytes of stack.

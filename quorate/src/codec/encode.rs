@@ -6,10 +6,11 @@ use bytes::{Bytes, BytesMut};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::check::{Original, ReadBack, Written};
+use super::check::{ReadBack, Written, judge};
 use super::encoder::{self, Limits};
 use super::error::{Cause, EncodeError};
 use super::form::{Form, NEVER_USED, Prefixes};
+use super::outline::Outline;
 use super::{RELEASED_LEVELS, UNLIMITED, output};
 
 /// Encodes a command in the first form from which it reads back.
@@ -41,12 +42,10 @@ fn write_command<T: Serialize + DeserializeOwned>(
     prefixes: Prefixes,
     out: &mut BytesMut,
 ) -> Result<(), EncodeError> {
-    let encoded = encoder::write(value, form, COMMAND, out)?;
+    let encoded = encoder::write(value, form, COMMAND, out, None)?;
     let written = Written { data: out, encoded, form, prefixes };
-    let needs_prefix = match written.read_back_on_small_stack::<T>() {
-        Ok(ReadBack { needs_prefix, difference: None }) => needs_prefix,
-        result => Original::of(value, encoded, COMMAND).judge(result)?,
-    };
+    let needs_prefix =
+        judge(written.read_back_on_small_stack::<T>(), || Outline::of(value, COMMAND))?;
     if needs_prefix {
         output::insert(out, 0, &form.prefix());
     }
@@ -60,13 +59,9 @@ fn write_command<T: Serialize + DeserializeOwned>(
 pub(crate) fn encode_answer<T: Serialize + DeserializeOwned>(value: &T) -> Option<Bytes> {
     with_buffer(|buffer| {
         let form = Form::default();
-        let encoded = encoder::write(value, form, UNLIMITED, buffer).ok()?;
+        let encoded = encoder::write(value, form, UNLIMITED, buffer, None).ok()?;
         let written = Written { data: buffer, encoded, form, prefixes: Prefixes::Forbidden };
-        let reads_back = match written.read_back::<T>() {
-            Ok(ReadBack { difference: None, .. }) => true,
-            result => Original::of(value, encoded, UNLIMITED).judge(result).is_ok(),
-        };
-        if !reads_back {
+        if !matches!(written.read_back::<T>(), Ok(ReadBack { difference: None, .. })) {
             buffer.fill(NEVER_USED);
         }
         Some(Bytes::copy_from_slice(buffer))
@@ -99,11 +94,11 @@ fn write_state<T: Serialize + DeserializeOwned>(
     };
     let limits = Limits { max_levels, ..UNLIMITED };
     let start = out.len();
-    let encoded = encoder::write(&value, form, limits, out)?;
-    let original = Original::of(&value, encoded, limits);
+    let mut outline = Outline::new();
+    let encoded = encoder::write(&value, form, limits, out, Some(&mut outline))?;
     drop(value);
     let written = Written { data: &out[start..], encoded, form, prefixes };
-    let needs_prefix = original.judge(written.read_back::<T>())?;
+    let needs_prefix = judge(written.read_back::<T>(), || outline)?;
     if needs_prefix {
         output::insert(out, start, &form.prefix());
     }

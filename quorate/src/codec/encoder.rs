@@ -41,19 +41,23 @@ pub(super) struct Encoded {
     pub(super) levels: usize,
 }
 
-/// Appends `value` to `out`, without a prefix.
+/// Appends `value` to `out`, without a prefix, and fills `outline`.
 pub(super) fn write<T: Serialize>(
     value: &T,
     form: Form,
     limits: Limits,
     out: &mut BytesMut,
+    outline: Option<&mut Outline>,
 ) -> Result<Encoded, EncodeError> {
     let mut encoder = Encoder::new(Output(Some(out)), form, limits);
-    let mut fingerprint = value.serialize(&mut encoder)?.hash;
-    if form.is_human_readable() {
+    let fingerprint = if form.is_human_readable() {
+        value.serialize(&mut encoder)?;
         // A text may be less exact than the binary representation.
-        fingerprint = hash(value, limits, None)?;
-    }
+        hash(value, limits, outline)?
+    } else {
+        encoder.outline = outline;
+        value.serialize(&mut encoder)?.hash
+    };
     Ok(Encoded { fingerprint, levels: encoder.deepest })
 }
 

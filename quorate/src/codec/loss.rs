@@ -41,7 +41,7 @@ pub(super) fn check<T: Serialize + DeserializeOwned>(
     conversions: Conversions,
 ) -> Result<(), DecodeError> {
     let mut again = BytesMut::with_capacity(data.len());
-    match encoder::write(value, reader.form, UNLIMITED, &mut again) {
+    match encoder::write(value, reader.form, UNLIMITED, &mut again, None) {
         Ok(_) => {}
         // A value that was converted from old data need not have an encoding in the old form.
         Err(_) if conversions == Conversions::Allowed => return Ok(()),

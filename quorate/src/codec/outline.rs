@@ -2,7 +2,10 @@
 
 use std::cell::Cell;
 
+use serde::Serialize;
+
 use super::digest::Digest;
+use super::encoder::{self, Limits};
 use super::error::{Hazard, Path};
 
 /// A tree of the names of fields and variants. All elements of a collection share their nodes, so
@@ -29,6 +32,13 @@ struct Field {
 impl Outline {
     pub(super) fn new() -> Self {
         Self { fields: vec![Field::default()], current: 0, omitted: 0 }
+    }
+
+    /// Returns the outline of `value`, as far as it can be serialized.
+    pub(super) fn of<T: Serialize>(value: &T, limits: Limits) -> Self {
+        let mut outline = Self::new();
+        _ = encoder::hash(value, limits, Some(&mut outline));
+        outline
     }
 
     pub(super) fn enter(&mut self, name: &str) {

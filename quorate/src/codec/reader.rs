@@ -8,7 +8,7 @@ use super::error::{Cause, DecodeError, Path, is_identifier};
 use super::form::Form;
 use super::outline::Outline;
 use super::strict::{BufferedBytes, Seen, Strict};
-use super::{UNLIMITED, encoder, parts};
+use super::{UNLIMITED, parts};
 
 /// The settings for reading a value.
 #[derive(Clone, Copy, Debug, Default)]
@@ -87,9 +87,7 @@ pub(super) fn error_at<T: Serialize>(
     position: usize,
     cause: Cause,
 ) -> DecodeError {
-    let mut outline = Outline::new();
-    // After an error, the outline has the names up to there.
-    _ = encoder::hash(value, UNLIMITED, Some(&mut outline));
+    let outline = Outline::of(value, UNLIMITED);
     let keys = parts::keys_to(data, position);
     let names = keys.iter().enumerate().map(|(index, key)| {
         let is_unknown = cause == Cause::UnknownField && index + 1 == keys.len();
