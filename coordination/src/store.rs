@@ -5,10 +5,12 @@
 
 mod key;
 mod leases;
+mod restore;
 mod write;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
+use std::time::SystemTime;
 
 use bytes::Bytes;
 use quorate::StateMachine;
@@ -182,6 +184,11 @@ impl StateMachine for Store {
             }
         };
         Ok(Applied { succeeded, revision: self.revision(), results })
+    }
+
+    /// Ends all leases and the history, and raises the revision to `time` in microseconds.
+    fn after_restore(&mut self, time: SystemTime) {
+        self.leave_lost_revisions(time);
     }
 }
 

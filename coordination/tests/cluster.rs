@@ -11,7 +11,7 @@ use quorate::Node;
 use quorate_coordination::{Config, ConsistentCore, NodeId};
 use quorate_core::{SplitMix64, Timer as _};
 use quorate_raft_store::RaftStore;
-use quorate_sim::{Disk, Knobs, Network, VirtualTime};
+use quorate_sim::{Bandwidth, Disk, Knobs, Network, VirtualTime};
 use quorate_wal::RecordStore;
 
 pub(crate) const SECOND: Duration = Duration::from_secs(1);
@@ -23,6 +23,7 @@ pub(crate) struct Cluster {
     pub(crate) random: SplitMix64,
     /// By how many parts in a billion a clock may be too fast or too slow.
     max_drift: u64,
+    segment_bytes: u32,
     processes: [Process; 3],
 }
 
@@ -46,11 +47,28 @@ impl Cluster {
         cluster
     }
 
+    /// Like `new`, for long writes over links of `bytes_per_second`.
+    pub(crate) fn throttled(bytes_per_second: u64) -> Self {
+        let mut cluster = Self::with(1, &Knobs::calm(), 0);
+        // The simulated disk is slow with many files.
+        cluster.segment_bytes = 16 << 20;
+        for from in 0..3 {
+            cluster.start(from);
+            for to in (0..3).filter(|to| *to != from) {
+                cluster.network.throttle(node(from), node(to), Bandwidth::new(bytes_per_second));
+            }
+        }
+        cluster.wait(5 * SECOND);
+        cluster
+    }
+
     pub(crate) fn with(seed: u64, knobs: &Knobs, max_drift: u64) -> Self {
         let time = VirtualTime::new();
         let network = Network::new(&time, 3, seed, knobs);
         let random = SplitMix64::new(seed);
-        let mut cluster = Self { time, network, random, max_drift, processes: Default::default() };
+        let processes = Default::default();
+        let mut cluster =
+            Self { time, network, random, max_drift, segment_bytes: 1 << 16, processes };
         (0..3).for_each(|process| cluster.start(process));
         cluster
     }
@@ -63,7 +81,7 @@ impl Cluster {
         let timer =
             || self.time.timer_with_drift(Duration::from_secs(seed % 999), drift.cast_signed());
         let mut log = quorate_wal::Config::default();
-        (log.seed, log.segment_bytes) = (Some(seed), 1 << 16);
+        (log.seed, log.segment_bytes) = (Some(seed), self.segment_bytes);
         let disk = self.processes[process].disk.clone();
         let storage = RaftStore::inline(RecordStore::open_inline(disk, log).expect("it opens").0);
         let config = Config::new(id, "", (1..=3).map(|id| (NodeId(id), id)));

@@ -109,3 +109,37 @@ fn stored_commands_keep_their_effect_and_stored_states_their_content() {
     assert_eq!(stored, present);
     assert!(rmp_serde::to_vec_named(&present).unwrap() == include_bytes!("vectors/version_1"));
 }
+
+/// A value with a prefix would stop the members of the first release, and prevent a rollback.
+#[tokio::test]
+async fn a_node_stores_commands_and_states_in_the_form_of_the_first_release() {
+    let data = tempfile::tempdir().unwrap();
+    let config = Config::new(NodeId(1), data.path(), [(NodeId(1), "127.0.0.1:0")]);
+    let node = Node::<Store>::start(config).await.unwrap();
+    let read_log = || -> Vec<u8> {
+        let files = std::fs::read_dir(data.path()).unwrap().map(|entry| entry.unwrap().path());
+        let segments = files.filter(|path| path.extension().is_some_and(|end| end == "wal"));
+        segments.map(|path| std::fs::read(path).unwrap()).collect::<Vec<_>>().concat()
+    };
+    let assert_is_plain = |log: &[u8], start: &[u8]| {
+        let position = log.windows(start.len()).position(|it| it == start).unwrap();
+        assert!(!matches!(log[position - 2..position], [0xc1, 0..4]));
+    };
+    for command in commands() {
+        _ = node.write(command).await.unwrap();
+    }
+    let log = read_log();
+    for command in commands() {
+        assert_is_plain(&log, &rmp_serde::to_vec_named(&command).unwrap());
+    }
+
+    let filler = Command::Txn(Txn::new().put("filler", vec![0; 1_000_000]));
+    while node.status().await.unwrap().raft.snapshot_index.0 == 0 {
+        node.write(filler.clone()).await.unwrap().unwrap();
+        assert_eq!(node.status().await.unwrap().snapshot_error, None);
+    }
+    node.stop().await;
+    let empty = rmp_serde::to_vec_named(&Store::default()).unwrap();
+    // The names `keys` and `chains`.
+    assert_is_plain(&read_log(), &empty[..14]);
+}

@@ -1,5 +1,7 @@
 //! The rules of leases, locks and elections, one by one.
 
+use std::cell::Cell;
+use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -290,4 +292,28 @@ fn requests_report_empty_keys_and_the_errors_of_the_node() {
     cluster.wait(30 * SECOND);
     assert_eq!(waiting.take(), Some(Err(WriteError::NoLeader.into())));
     assert!(!Failed::Write(WriteError::Unknown).is_definite());
+}
+
+#[test]
+fn a_lock_is_kept_while_long_writes_of_its_member_fill_the_links() {
+    for is_leader in [false, true] {
+        let mut cluster = Cluster::throttled(10_000_000);
+        let leader = cluster.call(0, async |core| core.node().status().await.unwrap().raft.leader);
+        let process = (0..3).find(|it| (leader == Some(node(*it))) == is_leader).unwrap();
+        let lock = cluster.call(process, async |core| core.lock("L").await.unwrap());
+        let written = Rc::new(Cell::new(0));
+        for _ in 0..60 {
+            let written = Rc::clone(&written);
+            cluster.spawn(process, async move |core| {
+                let value = vec![7; 900_000];
+                while core.put("key", &value).await.is_ok() {
+                    written.set(written.get() + 1);
+                }
+            });
+        }
+        // The lock is trusted for 9 s, so this takes two renewals.
+        let is_lost = cluster.within(14 * SECOND, lock.lost()).is_some();
+        assert!(!is_lost, "leader: {is_leader}, after {} writes", written.get());
+        assert!(written.get() > 60, "leader: {is_leader}, {} writes", written.get());
+    }
 }

@@ -8,6 +8,7 @@ mod costs;
 mod leases;
 mod picture;
 mod properties;
+mod recovery;
 mod scripts;
 mod simulation;
 mod store;

@@ -250,6 +250,29 @@ impl<K: Clone + Ord, V> RevisionStore<K, V> {
         Ok(done)
     }
 
+    /// Raises the newest revision to `revision` without a change, unless it is higher already.
+    ///
+    /// Call it after a restore from a backup, so that the revisions of lost batches are not used
+    /// again. Reads at the skipped revisions see the state before them.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// use quorate_clocks::{Revision, RevisionStore};
+    ///
+    /// let mut store = RevisionStore::default();
+    /// store.skip_to(Revision(1000));
+    /// store.skip_to(Revision(5));
+    /// let mut batch = store.begin();
+    /// batch.put("k", "v");
+    /// assert_eq!(batch.commit()?, Revision(1001));
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    #[doc(alias = "bump revision")]
+    pub fn skip_to(&mut self, revision: Revision) {
+        self.current = self.current.max(revision);
+    }
+
     /// Returns the newest revision.
     #[must_use]
     pub const fn current(&self) -> Revision {
