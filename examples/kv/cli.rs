@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use clap::{Args, Parser, Subcommand};
-use quorate::{NodeId, recover_alone};
+use quorate::{Config, Index, NodeId, found_alone, recover_alone, skip_entry};
 
 use super::arguments::{self, List, items};
 use super::client::{Client, ClientError, Link};
@@ -71,6 +71,10 @@ enum Command {
         cluster: ClusterArgs,
     },
     /// Print the status of each node as a line of JSON; exit code 1 if a node does not answer
+    ///
+    /// `identity` is equal on all nodes of a cluster. `waits_for` and `peer_problems` name each
+    /// peer that a node awaits or refuses, with the reason. Fields for problems are left out while
+    /// there are none.
     Status {
         #[command(flatten)]
         cluster: ClusterArgs,
@@ -89,8 +93,28 @@ enum Command {
     Remove {
         #[arg(value_parser = arguments::node)]
         node: NodeId,
+        /// Remove it even if the running members that remain are no majority
+        #[arg(long)]
+        force: bool,
         #[command(flatten)]
         cluster: ClusterArgs,
+    },
+    /// Make an empty folder a new cluster of one
+    ///
+    /// Run this once, for one node. Then start all nodes with --joins, and add the others. No node
+    /// then founds a second cluster after it has lost its data.
+    #[command(alias = "bootstrap")]
+    Found(FolderArgs),
+    /// Note that a stopped node skips a command that makes all nodes panic
+    ///
+    /// Run this for every node, and start them again. The command is skipped once a majority has
+    /// the note.
+    Skip {
+        /// The entry that the error of the nodes names
+        #[arg(long)]
+        index: u64,
+        #[command(flatten)]
+        folder: FolderArgs,
     },
     /// Make the data of one node a cluster of one, after most other disks were lost
     ///
@@ -126,7 +150,7 @@ struct NodeArgs {
     /// The first members of the cluster; by default, all peers
     #[arg(long, num_args = 1.., value_parser = arguments::nodes)]
     founders: Vec<List<NodeId>>,
-    /// Wait until the cluster adds this node
+    /// Have no founders: without data, wait until the cluster adds or refills this node
     #[arg(long, conflicts_with = "founders")]
     joins: bool,
     /// The address for clients. With port 0, the node chooses a port and prints it
@@ -177,11 +201,20 @@ async fn run(cli: Cli) -> Outcome {
             let address = address.unwrap_or_default();
             Ok(is_done(&cluster.client().send(Request::Join { node: node.0, address }).await?))
         }
-        Command::Remove { node, cluster } => {
-            Ok(is_done(&cluster.client().send(Request::Leave { node: node.0 }).await?))
+        Command::Remove { node, force, cluster } => {
+            let request = Request::Leave { node: node.0, is_forced: force };
+            Ok(is_done(&cluster.client().send(request).await?))
+        }
+        Command::Found(args) => {
+            found_alone(&args.config()?)?;
+            Ok(true)
+        }
+        Command::Skip { index, folder } => {
+            skip_entry(&folder.config()?, Index(index))?;
+            Ok(true)
         }
         Command::Recover(args) => {
-            recover_alone(&args.options(BTreeSet::new())?.config())?;
+            recover_alone(&args.config()?)?;
             Ok(true)
         }
         Command::Get { key, raw, cluster } => {
@@ -248,6 +281,11 @@ async fn run_status(cluster: &ClusterArgs) -> Outcome {
 }
 
 impl FolderArgs {
+    /// Returns the configuration for a command on the folder of a stopped node.
+    fn config(self) -> Result<Config, &'static str> {
+        Ok(self.options(BTreeSet::new())?.config())
+    }
+
     fn options(self, founders: BTreeSet<NodeId>) -> Result<node::Options, &'static str> {
         let Self { id, peers, data } = self;
         let peers = items(&peers);

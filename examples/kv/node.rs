@@ -5,7 +5,7 @@ use std::io;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use quorate::{Config, Node, NodeId, StartError, StopError};
+use quorate::{Config, Index, Node, NodeId, StartError, StopError};
 use thiserror::Error;
 use tokio::net::lookup_host;
 
@@ -37,7 +37,21 @@ pub(super) enum NodeError {
     #[error(transparent)]
     Start(#[from] StartError),
     #[error("the node has stopped")]
-    Stop(#[from] StopError),
+    Stop(#[source] StopError),
+    #[error(
+        "the node has stopped: {error}. If this happens on all nodes, and no corrected program \
+         helps, run `kv skip --index {index}` for each of them"
+    )]
+    Panicked { error: StopError, index: Index },
+}
+
+impl From<StopError> for NodeError {
+    fn from(error: StopError) -> Self {
+        match error {
+            StopError::Panicked { index, .. } => Self::Panicked { error, index },
+            _ => Self::Stop(error),
+        }
+    }
 }
 
 /// Runs a node, which serves clients at the address `clients`, until it fails.
@@ -60,14 +74,28 @@ pub(super) async fn run(options: Options, clients: String) -> Result<(), NodeErr
     }
     let own = &config.peers[id];
     eprintln!("{id}: peers at {own}, clients at {address}, data in {}", data.display());
-    if let Ok(torn_bytes @ 1..) = node.status().await.map(|status| status.torn_bytes) {
-        eprintln!("{id}: cut a torn tail of {torn_bytes} bytes");
+    if let Ok(status) = node.status().await {
+        print_findings(&status);
     }
     tokio::select! {
         stopped = node.stopped() => stopped?,
         _ = tokio::signal::ctrl_c() => node.stop().await,
     }
     Ok(())
+}
+
+/// Prints what the start has found in the log and in the configuration.
+fn print_findings(status: &quorate::Status) {
+    let id = status.raft.id;
+    if status.torn_bytes > 0 {
+        eprintln!("{id}: cut a torn tail of {} bytes", status.torn_bytes);
+    }
+    if status.raft.is_in_doubt {
+        eprintln!("{id}: the end of the log was corrupted; all other voters must answer once");
+    }
+    for warning in &status.warnings {
+        eprintln!("{id}: warning: {warning}");
+    }
 }
 
 impl Options {
@@ -95,8 +123,8 @@ async fn resolve(options: &Options) -> Option<Vec<String>> {
     Some(lines)
 }
 
-/// Checks that the folder is not that of another cluster, because all clusters of `kv` have the
-/// same identity. A folder belongs to another one if none of its other nodes had the same address.
+/// Checks that the folder is not that of another cluster, because older clusters of `kv` all have
+/// one identity. A folder belongs to another one if none of its other nodes had the same address.
 fn check(options: &Options, peers: &Option<Vec<String>>) -> Result<(), NodeError> {
     let node = std::fs::read_to_string(options.data.join("NODE")).unwrap_or_default();
     if node.trim() != options.id.to_string() {
@@ -122,7 +150,7 @@ fn check(options: &Options, peers: &Option<Vec<String>>) -> Result<(), NodeError
 /// The file with the addresses of the other nodes at the last start.
 const PEERS: &str = "PEERS";
 
-/// The identity of all clusters of `kv`. The data of the first version have none.
+/// The name of all clusters of `kv`. The data of the first version have none.
 const CLUSTER: u64 = 0x6b76;
 
 /// The time after which requests end without a result. The timeout of clients is longer.

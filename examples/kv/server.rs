@@ -54,6 +54,61 @@ pub(super) struct Status {
     pub(super) bad_frames: u64,
     pub(super) bad_requests: u64,
     pub(super) frames_dropped: u64,
+    /// The identity of the cluster. It is a text, because many readers of JSON round large numbers.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    identity: Option<String>,
+    #[serde(flatten)]
+    problems: Problems,
+}
+
+/// The part of the status that a healthy node leaves out, and older nodes do not have.
+#[derive(Clone, Debug, Default, Deserialize, Serialize)]
+#[serde(default)]
+struct Problems {
+    /// The nodes that must answer before this one takes part.
+    #[serde(skip_serializing_if = "is_unset")]
+    waits_for: Vec<u64>,
+    /// Each peer that is awaited, silent or refused, with the reason.
+    #[serde(skip_serializing_if = "is_unset")]
+    peer_problems: Vec<String>,
+    /// The members that run another program.
+    #[serde(skip_serializing_if = "is_unset")]
+    other_programs: Vec<u64>,
+    #[serde(skip_serializing_if = "is_unset")]
+    warnings: Vec<String>,
+    /// Whether the node has lost its log, and is being filled.
+    #[serde(skip_serializing_if = "is_unset")]
+    log_lost: bool,
+    /// Whether the node has cut a corrupted tail, and has not got it back yet.
+    #[serde(skip_serializing_if = "is_unset")]
+    in_doubt: bool,
+    #[serde(skip_serializing_if = "is_unset")]
+    failed_snapshots: u64,
+    #[serde(skip_serializing_if = "is_unset")]
+    snapshot_error: Option<String>,
+    #[serde(skip_serializing_if = "is_unset")]
+    command_error: Option<String>,
+}
+
+impl Problems {
+    fn of(status: &quorate::Status) -> Self {
+        let numbers = |nodes: &[NodeId]| nodes.iter().map(|node| node.0).collect();
+        Self {
+            waits_for: numbers(&status.waits_for),
+            peer_problems: status.peer_problems.iter().map(ToString::to_string).collect(),
+            other_programs: numbers(&status.other_programs),
+            warnings: status.warnings.clone(),
+            log_lost: status.raft.is_log_lost,
+            in_doubt: status.raft.is_in_doubt,
+            failed_snapshots: status.failed_snapshots,
+            snapshot_error: status.snapshot_error.clone(),
+            command_error: status.command_error.clone(),
+        }
+    }
+}
+
+fn is_unset<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
 }
 
 impl Server {
@@ -104,13 +159,18 @@ impl Server {
                     }
                     _ => address,
                 };
-                within(node.add(new, address)).await??;
+                within(node, node.add(new, address)).await??;
                 Response::Done
             }
-            Request::Leave { node: old } => {
+            Request::Leave { node: old, is_forced } => {
                 // This node may not know all members yet.
                 node.read(|_| ()).await?;
-                match within(node.remove(NodeId(old))).await? {
+                let removed = if is_forced {
+                    within(node, node.force_remove(NodeId(old))).await?
+                } else {
+                    within(node, node.remove(NodeId(old))).await?
+                };
+                match removed {
                     // The client has repeated its request.
                     Ok(()) | Err(WriteError::Members(ChangeError::Unknown(_))) => Response::Done,
                     Err(error) => return Err(error.into()),
@@ -124,7 +184,8 @@ impl Server {
         let counts = |state: &Pairs| (state.delivered, state.values.len());
         // A node that waits for others has no state yet.
         let counted = timeout(COUNTED_WITHIN, node.read_stale(Duration::MAX, counts)).await;
-        let (delivered, keys) = counted.map_or(Ok((0, 0)), |counted| counted)?;
+        let (delivered, keys) = counted.ok().and_then(Result::ok).unwrap_or_default();
+        let problems = Problems::of(&found);
         let raft = found.raft;
         let status = Status {
             id: raft.id.0,
@@ -149,6 +210,8 @@ impl Server {
                 + found.bad_frames,
             bad_requests: self.bad_requests.load(Ordering::Relaxed),
             frames_dropped: found.dropped_frames,
+            identity: found.identity.map(|identity| format!("{identity:#x}")),
+            problems,
         };
         let json = serde_json::to_string(&status);
         json.map(Response::Status).map_err(|error| Response::Refused(error.to_string()))
@@ -156,18 +219,28 @@ impl Server {
 }
 
 /// Waits for a change of members, which has no timeout once it is written.
-async fn within<T>(change: impl Future<Output = T>) -> Result<T, Response> {
-    let why = "the members are not changed yet: is the new node running?";
-    timeout(ANSWER_WITHIN, change).await.map_err(|_| Response::Unknown(why.into()))
+async fn within<T>(node: &Node<Pairs>, change: impl Future<Output = T>) -> Result<T, Response> {
+    if let Ok(result) = timeout(ANSWER_WITHIN, change).await {
+        return Ok(result);
+    }
+    let problems = node.status().await.map(|status| Problems::of(&status).peer_problems);
+    let why = match problems {
+        Ok(problems) if !problems.is_empty() => problems.join("; "),
+        _ => "is the new node running?".to_owned(),
+    };
+    Err(Response::Unknown(format!("the members are not changed yet: {why}")))
 }
 
 impl From<WriteError> for Response {
     fn from(error: WriteError) -> Self {
         let why = error.to_string();
         match error {
-            WriteError::TooLarge { .. } | WriteError::Unreadable | WriteError::Members(_) => {
-                Self::Refused(why)
-            }
+            WriteError::NoMajority { .. } => Self::Refused(format!("{why} with --force")),
+            WriteError::TooLarge { .. }
+            | WriteError::Unreadable
+            | WriteError::NotUpgraded { .. }
+            | WriteError::Address { .. }
+            | WriteError::Members(_) => Self::Refused(why),
             error if error.is_definite() => Self::Busy(why),
             _ => Self::Unknown(why),
         }

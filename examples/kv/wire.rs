@@ -3,13 +3,13 @@
 //! ```text
 //! request                                  response, by its status
 //!   u8   kind: 1 put, 2 delete, 3 cas,       0 done
-//!        4 get, 5 status, 6 join, 7 leave    1 value           u8 whether there is one, value
-//!   u64  client  } only 1 to 3: they         2 differs         u8 whether there is one, value
-//!   u64  number  } identify a repetition     3 (not used)
-//!   key and values: u32 length, bytes        4 refused         text
-//!   u64  node, only 6 and 7                  5 unknown         text
-//!   address: the rest, only 6, may be empty  6 status          JSON
-//!                                            7 busy            text
+//!        4 get, 5 status, 6 join, 7 leave,   1 value           u8 whether there is one, value
+//!        8 leave by force                    2 differs         u8 whether there is one, value
+//!   u64  client  } only 1 to 3: they         3 (not used)
+//!   u64  number  } identify a repetition     4 refused         text
+//!   key and values: u32 length, bytes        5 unknown         text
+//!   u64  node, only 6 to 8                   6 status          JSON
+//!   address: the rest, only 6, may be empty  7 busy            text
 //! ```
 //!
 //! Integers are little-endian.
@@ -32,8 +32,8 @@ pub(super) enum Request {
     Status,
     /// Adds a node to the cluster. Without an address, that in `--peers` counts.
     Join { node: u64, address: String },
-    /// Removes a node from the cluster.
-    Leave { node: u64 },
+    /// Removes a node from the cluster. Unless it `is_forced`, a running majority must remain.
+    Leave { node: u64, is_forced: bool },
 }
 
 /// The answer of a node.
@@ -79,7 +79,8 @@ impl Request {
             Self::Get { key } => (KIND_GET, &[], &[key]),
             Self::Status => (KIND_STATUS, &[], &[]),
             Self::Join { node, .. } => (KIND_JOIN, &[*node], &[]),
-            Self::Leave { node } => (KIND_LEAVE, &[*node], &[]),
+            Self::Leave { node, is_forced: false } => (KIND_LEAVE, &[*node], &[]),
+            Self::Leave { node, is_forced: true } => (KIND_FORCED_LEAVE, &[*node], &[]),
         };
         out.put_u8(kind);
         numbers.iter().for_each(|number| out.put_u64_le(*number));
@@ -103,7 +104,8 @@ impl Request {
                 let node = take_number(input)?;
                 Self::Join { node, address: String::from_utf8(std::mem::take(input).into()).ok()? }
             }
-            KIND_LEAVE => Self::Leave { node: take_number(input)? },
+            KIND_LEAVE => Self::Leave { node: take_number(input)?, is_forced: false },
+            KIND_FORCED_LEAVE => Self::Leave { node: take_number(input)?, is_forced: true },
             kind => {
                 let client = take_number(input)?;
                 let number = take_number(input)?;
@@ -174,6 +176,7 @@ const KIND_GET: u8 = 4;
 const KIND_STATUS: u8 = 5;
 const KIND_JOIN: u8 = 6;
 const KIND_LEAVE: u8 = 7;
+const KIND_FORCED_LEAVE: u8 = 8;
 
 const STATUS_DONE: u16 = 0;
 const STATUS_VALUE: u16 = 1;

@@ -54,8 +54,12 @@ impl Cluster {
     }
 
     pub(crate) fn start_node(&mut self, id: u64) -> Result {
+        self.spawn(id, self.command(id, &self.data(id)))
+    }
+
+    /// Runs `command` as the node `id`.
+    pub(crate) fn spawn(&mut self, id: u64, mut command: Command) -> Result {
         let log = fs::File::options().create(true).append(true).open(self.log(id))?;
-        let mut command = self.command(id, &self.data(id));
         let child = command.arg("--until-input-ends").stdin(Stdio::piped()).stderr(log).spawn()?;
         self.children.insert(id, child);
         Ok(())

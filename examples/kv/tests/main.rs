@@ -14,6 +14,7 @@ use cluster::{Cluster, content, kv};
 
 mod cluster;
 mod migration;
+mod operator;
 
 type Result<T = ()> = std::result::Result<T, Box<dyn Error>>;
 
