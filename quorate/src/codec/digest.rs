@@ -1,7 +1,5 @@
 //! The hash functions of fingerprints. Nodes compare the results, so they must not change.
 
-use twox_hash::XxHash3_64;
-
 /// The fingerprint of a part of a value.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(super) struct Digest {
@@ -71,9 +69,28 @@ pub(super) const fn pair(first: u64, second: u64) -> u64 {
     mix(mix(first).wrapping_add(second))
 }
 
+/// Hashes 16 bytes in a step, with the folded multiplication of wyhash.
+///
+/// Users' tests hash each value several times in a debug build, where the crates with faster hashes
+/// are many times slower than this loop.
 #[inline]
-pub(super) fn hash_bytes(bytes: &[u8]) -> u64 {
-    XxHash3_64::oneshot(bytes)
+pub(super) fn hash_bytes(mut bytes: &[u8]) -> u64 {
+    let mut hash = mix(bytes.len() as u64);
+    while let Some((block, rest)) = bytes.split_first_chunk() {
+        hash = absorb(hash, u128::from_le_bytes(*block));
+        bytes = rest;
+    }
+    let last = bytes.iter().fold(0, |block, &byte| block << 8 | u128::from(byte));
+    absorb(hash, last)
+}
+
+#[inline]
+#[expect(clippy::cast_possible_truncation, reason = "both halves are used")]
+const fn absorb(hash: u64, block: u128) -> u64 {
+    let low = block as u64 ^ 0xe703_7ed1_a0b4_28db;
+    let high = (block >> 64) as u64 ^ hash;
+    let product = low as u128 * high as u128;
+    product as u64 ^ (product >> 64) as u64
 }
 
 /// Returns the bits of `number`. All NaNs count as one, because processors produce different ones.

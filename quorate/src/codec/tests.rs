@@ -83,7 +83,7 @@ fn fingerprints_never_change() {
         Put { key: &'static str, value: Vec<u8>, ttl: Option<(i64, f64)> },
     }
     let command = Command::Put { key: "a", value: vec![1, 2], ttl: Some((-1, 0.5)) };
-    assert_eq!(fingerprint(&command), Some(2_507_022_644_414_812_300));
+    assert_eq!(fingerprint(&command), Some(1_616_289_312_539_880_311));
 }
 
 #[test]
@@ -110,6 +110,21 @@ fn fingerprints_ignore_order_and_nothing_else() {
         fingerprint(&BTreeMap::<u8, u8>::new()),
     ];
     assert_eq!(all.iter().flatten().collect::<BTreeSet<_>>().len(), all.len());
+}
+
+#[test]
+fn every_bit_and_the_length_of_a_byte_string_count() {
+    let mut hashes = Vec::new();
+    for len in 0..50 {
+        let mut bytes = vec![0; len];
+        hashes.push(digest::hash_bytes(&bytes));
+        for bit in 0..8 * len {
+            bytes[bit / 8] ^= 1 << (bit % 8);
+            hashes.push(digest::hash_bytes(&bytes));
+            bytes[bit / 8] = 0;
+        }
+    }
+    assert_eq!(hashes.iter().collect::<std::collections::BTreeSet<_>>().len(), hashes.len());
 }
 
 #[test]
