@@ -70,10 +70,10 @@ impl State {
         match (&self.own, theirs) {
             (Credentials::Member(own), None) => own.is_random().then_some(Reason::OldVersion),
             (Credentials::Member(own), Some(Credentials::Empty { name })) => {
-                if !own.is_allowed_by(*name) {
-                    Some(Reason::OtherName { name: *name })
-                } else {
+                if own.is_allowed_by(*name) {
                     (!is_dialed).then_some(Reason::EmptyCaller)
+                } else {
+                    Some(Reason::OtherName { name: *name })
                 }
             }
             (Credentials::Empty { name: Some(own) }, Some(Credentials::Empty { name })) => {

@@ -412,7 +412,7 @@ impl Protocol for Relay {
                 self.deliver(Delivery::Trial { writer: from, request, command });
             }
             Body::TrialReply { request, refusal } => {
-                self.handle_trial_reply(from, request, refusal)
+                self.handle_trial_reply(from, request, refusal);
             }
         }
     }

@@ -94,7 +94,7 @@ impl<S: StateMachine> Report<S> {
             Self::Snapshot(at, bytes) => relay.save_snapshot(now, at, bytes),
             Self::Fingerprint(at, fingerprint) => relay.handle_fingerprint(at, fingerprint),
             Self::Trial { writer, request, refusal } => {
-                relay.answer_trial(writer, request, refusal)
+                relay.answer_trial(writer, request, refusal);
             }
         }
     }

@@ -36,7 +36,8 @@ pub(super) struct OpenRequests {
     pub(super) vetted: BTreeMap<Request, Vetting>,
     /// The lanes of short and of long requests.
     lanes: [Lane; 2],
-    /// The index and the size of each long request that this leader has not committed yet.
+    /// The index and the size of each long request that this leader has not committed yet. They
+    /// count in the window of their lane.
     uncommitted: VecDeque<(Index, usize)>,
     /// A reply of the leader. Once its last entry is applied, each open request that was sent
     /// before the probe is lost.
@@ -120,7 +121,7 @@ impl OpenRequests {
     /// Sends all requests again, because there is another leader.
     pub(super) fn repeat_all(&mut self) {
         self.receipt = None;
-        self.uncommitted.clear();
+        self.release_committed(Index(u64::MAX));
         self.repeat(|stage| matches!(stage, Stage::Sent { .. } | Stage::Proposed));
     }
 
@@ -166,21 +167,37 @@ impl OpenRequests {
         lane.window_bytes += open.window_bytes();
     }
 
+    /// Notes that this leader has appended `request` at `index`.
+    fn note_proposed(&mut self, request: Request, index: Index) {
+        self.set_stage(request, Stage::Proposed);
+        let long = self.content(request).filter(|content| content.lane() == LONG);
+        if let Some(bytes) = long.map(Content::bytes) {
+            self.uncommitted.push_back((index, bytes));
+            self.lanes[LONG].window_bytes += bytes;
+        }
+    }
+
+    /// Makes room for further proposals, even if a slow state has not received the earlier ones.
+    fn release_committed(&mut self, commit_index: Index) {
+        while let Some(&(index, bytes)) = self.uncommitted.front()
+            && index <= commit_index
+        {
+            self.uncommitted.pop_front();
+            self.lanes[LONG].window_bytes -= bytes;
+        }
+    }
+
     /// Returns the next queued request of `lane`, unless its window is full. It stays queued until
     /// its stage changes.
     fn next(&mut self, lane: usize, max_bytes: usize) -> Option<(Request, &Open)> {
-        let uncommitted = match lane {
-            LONG => self.uncommitted.iter().map(|(_, bytes)| bytes).sum(),
-            _ => 0,
-        };
         let Lane { queue, window_bytes } = &mut self.lanes[lane];
         loop {
             let request = *queue.front()?;
             match self.all.get(&request) {
                 // An approved request had room in the window while it was vetted.
                 Some(open) if open.stage == Stage::Queued => {
-                    let has_room = *window_bytes + uncommitted < max_bytes;
-                    return (has_room || open.is_approved && !open.has_left)
+                    let has_room = *window_bytes < max_bytes;
+                    return (has_room || (open.is_approved && !open.has_left))
                         .then_some((request, open));
                 }
                 _ => queue.pop_front(),
@@ -349,17 +366,13 @@ impl Relay {
     }
 
     fn propose_requests(&mut self, commit_index: Index) -> bool {
-        self.open.uncommitted.retain(|(index, _)| *index > commit_index);
+        self.open.release_committed(commit_index);
         let are_all_trusted = self.are_all_trusted();
         let mut has_proposed = false;
         while let Some((request, entry)) = self.next_entry(are_all_trusted) {
-            let bytes = entry.len();
             match self.raft.propose(self.now, entry) {
                 Ok(index) => {
-                    self.open.set_stage(request, Stage::Proposed);
-                    if bytes > SHORT_BYTES_MAX {
-                        self.open.uncommitted.push_back((index, bytes));
-                    }
+                    self.open.note_proposed(request, index);
                     has_proposed = true;
                 }
                 // No other node can take over.

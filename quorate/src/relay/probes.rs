@@ -39,7 +39,7 @@ pub(super) struct Peer {
     pub(super) reply: ProbeReply,
     /// `None` if the peer is empty.
     pub(super) identity: Option<Identity>,
-    /// When the peer last replied or probed.
+    /// When the peer last replied, or showed that it has restarted.
     pub(super) heard_at: Instant,
     /// The number of its last probe.
     last_probe: Option<u64>,
