@@ -8,6 +8,7 @@ use std::time::Duration;
 use quorate_consensus::Index;
 use quorate_consensus::raft::{ChangeError, RestoreError};
 use quorate_core::{Certainty, NodeId, StorageError};
+use quorate_wal::OpenError;
 use thiserror::Error;
 
 /// Why a write has no answer.
@@ -157,12 +158,12 @@ pub enum StartError {
     },
     /// The log cannot be opened: another process uses it, it is corrupt, or it has lost synced
     /// records. In the last two cases, empty the directory: the other nodes fill it.
-    #[error("cannot open the log in {path}")]
+    #[error("cannot open the log in {path}{}", remedy(source))]
     Open {
         /// The directory.
         path: PathBuf,
         /// The reason.
-        source: quorate_wal::OpenError,
+        source: OpenError,
     },
     /// There is nothing to recover: the directory has no data of a node, or only a part of them.
     #[error("{path} does not have all data of a node")]
@@ -262,6 +263,15 @@ pub enum StopError {
     /// The task of the node has panicked, or was dropped with its runtime. Start the node again.
     #[error("the task of the node has panicked, or its runtime has ended")]
     Aborted,
+}
+
+const fn remedy(error: &OpenError) -> &'static str {
+    match error {
+        OpenError::Corrupt(_) | OpenError::MissingSegment { .. } => {
+            " (if other nodes have the data, empty the directory, and start again)"
+        }
+        _ => "",
+    }
 }
 
 pub(crate) fn names(nodes: impl IntoIterator<Item = impl ToString>) -> String {

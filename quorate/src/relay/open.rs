@@ -34,6 +34,8 @@ pub(super) struct OpenRequests {
     all: BTreeMap<Request, Open>,
     /// The requests in the stage `Vetted`.
     pub(super) vetted: BTreeMap<Request, Vetting>,
+    /// The requests that have just passed their vetting. They had room in a window meanwhile.
+    approved: VecDeque<Request>,
     /// The lanes of short and of long requests.
     lanes: [Lane; 2],
     /// The index and the size of each long request that this leader has not committed yet. They
@@ -136,7 +138,7 @@ impl OpenRequests {
         self.set_stage(request, Stage::Queued);
         if let Some(open) = self.all.get_mut(&request) {
             open.is_approved = true;
-            self.lanes[open.content.lane()].queue.push_front(request);
+            self.approved.push_back(request);
         }
     }
 
@@ -187,22 +189,19 @@ impl OpenRequests {
         }
     }
 
-    /// Returns the next queued request of `lane`, unless its window is full. It stays queued until
-    /// its stage changes.
-    fn next(&mut self, lane: usize, max_bytes: usize) -> Option<(Request, &Open)> {
-        let Lane { queue, window_bytes } = &mut self.lanes[lane];
-        loop {
-            let request = *queue.front()?;
-            match self.all.get(&request) {
-                // An approved request had room in the window while it was vetted.
-                Some(open) if open.stage == Stage::Queued => {
-                    let has_room = *window_bytes < max_bytes;
-                    return (has_room || (open.is_approved && !open.has_left))
-                        .then_some((request, open));
-                }
-                _ => queue.pop_front(),
-            };
+    /// Returns the next queued request for which there is room. It stays queued until its stage
+    /// changes.
+    fn next(&mut self, max_window_bytes: usize) -> Option<(Request, &Open)> {
+        let lanes = self.lanes.iter_mut().filter(|lane| lane.window_bytes < max_window_bytes);
+        for queue in [&mut self.approved].into_iter().chain(lanes.map(|lane| &mut lane.queue)) {
+            while let Some(request) = queue.front() {
+                match self.all.get(request) {
+                    Some(open) if open.stage == Stage::Queued => return Some((*request, open)),
+                    _ => queue.pop_front(),
+                };
+            }
         }
+        None
     }
 
     fn entry(&self, request: Request, content: &Content) -> Bytes {
@@ -279,7 +278,8 @@ impl Relay {
     /// Proposes the queued requests, or sends them to the leader. Returns whether there may be new
     /// outputs.
     pub(super) fn send_requests(&mut self) -> bool {
-        if self.open.lanes.iter().all(|lane| lane.queue.is_empty()) {
+        let OpenRequests { approved, lanes, .. } = &self.open;
+        if approved.is_empty() && lanes.iter().all(|lane| lane.queue.is_empty()) {
             return false;
         }
         let status = self.raft.status();
@@ -352,15 +352,13 @@ impl Relay {
 
     /// Returns the next request that may be proposed, and its entry. Begins to vet those before it.
     fn next_entry(&mut self, are_all_trusted: bool) -> Option<(Request, Bytes)> {
-        for lane in [SHORT, LONG] {
-            while let Some((request, open)) = self.open.next(lane, self.limits.sent_bytes) {
-                let is_approved = open.is_approved;
-                let content = open.content.clone();
-                if is_approved || !self.needs_vetting(&content, are_all_trusted) {
-                    return Some((request, self.open.entry(request, &content)));
-                }
-                self.begin_vetting(request);
+        while let Some((request, open)) = self.open.next(self.limits.sent_bytes) {
+            let is_approved = open.is_approved;
+            let content = open.content.clone();
+            if is_approved || !self.needs_vetting(&content, are_all_trusted) {
+                return Some((request, self.open.entry(request, &content)));
             }
+            self.begin_vetting(request);
         }
         None
     }
