@@ -347,7 +347,7 @@ impl Relay {
                 Ok(Entry::Cluster(_)) => last_check = Some(entry.index),
                 Ok(entry) => {
                     if let Some(key) = entry.key() {
-                        self.open.settle(key.request);
+                        self.settle(key.request);
                     }
                 }
                 // The state reports it.

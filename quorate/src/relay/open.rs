@@ -11,9 +11,13 @@
 //!
 //! Short and long requests have a queue and a window each. On a slow link, a short request, such as
 //! the renewal of a lock, then waits for one window of long ones instead of all of them.
+//!
+//! The replies of a follower share a connection with its requests. Its windows therefore follow the
+//! delay of the requests, or its leader would take it for silent.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::num::NonZeroU32;
+use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use quorate_consensus::Index;
@@ -72,12 +76,16 @@ enum Stage {
     Proposed,
 }
 
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug)]
 struct Lane {
     /// The requests to send next. Some may no longer be queued.
     queue: VecDeque<Request>,
     /// The size of the requests that are vetted or sent.
     window_bytes: usize,
+    /// The limit of `window_bytes` while this node follows.
+    max_bytes: usize,
+    /// The fastest request to the present leader, which has waited in no queue.
+    min_delay: Duration,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -110,20 +118,24 @@ impl OpenRequests {
         self.all.get(&request).map(|open| &open.content)
     }
 
-    /// Removes a request that was delivered, or that has ended. Returns whether it may be in a log.
-    pub(super) fn settle(&mut self, request: Request) -> Option<bool> {
+    /// Removes a request that was delivered, or that has ended.
+    fn remove(&mut self, request: Request) -> Option<Open> {
         let open = self.all.remove(&request)?;
         if open.stage == Stage::Vetted {
             self.vetted.remove(&request);
         }
         self.lanes[open.content.lane()].window_bytes -= open.window_bytes();
-        Some(open.has_left)
+        Some(open)
     }
 
     /// Sends all requests again, because there is another leader.
     pub(super) fn repeat_all(&mut self) {
         self.receipt = None;
         self.release_committed(Index(u64::MAX));
+        for lane in &mut self.lanes {
+            lane.max_bytes = WINDOW_BYTES_MIN;
+            lane.min_delay = Duration::MAX;
+        }
         self.repeat(|stage| matches!(stage, Stage::Sent { .. } | Stage::Proposed));
     }
 
@@ -144,7 +156,7 @@ impl OpenRequests {
 
     fn push(&mut self, request: Request, content: Content, until: Instant) {
         // A client may repeat its request while this node still works on it.
-        let has_left = self.settle(request).unwrap_or(false);
+        let has_left = self.remove(request).is_some_and(|open| open.has_left);
         self.lanes[content.lane()].queue.push_back(request);
         let open = Open { content, until, stage: Stage::Queued, is_approved: false, has_left };
         self.all.insert(request, open);
@@ -191,8 +203,10 @@ impl OpenRequests {
 
     /// Returns the next queued request for which there is room. It stays queued until its stage
     /// changes.
-    fn next(&mut self, max_window_bytes: usize) -> Option<(Request, &Open)> {
-        let lanes = self.lanes.iter_mut().filter(|lane| lane.window_bytes < max_window_bytes);
+    fn next(&mut self, max_bytes: usize, is_leader: bool) -> Option<(Request, &Open)> {
+        let lanes = self.lanes.iter_mut().filter(|lane| {
+            lane.window_bytes < max_bytes && (is_leader || lane.window_bytes < lane.max_bytes)
+        });
         for queue in [&mut self.approved].into_iter().chain(lanes.map(|lane| &mut lane.queue)) {
             while let Some(request) = queue.front() {
                 match self.all.get(request) {
@@ -217,6 +231,17 @@ impl OpenRequests {
             Content::MaxClients(count) => Entry::MaxClients(key, *count).encode(&mut out),
         }
         out.freeze()
+    }
+}
+
+impl Default for Lane {
+    fn default() -> Self {
+        Self {
+            queue: VecDeque::new(),
+            window_bytes: 0,
+            max_bytes: WINDOW_BYTES_MIN,
+            min_delay: Duration::MAX,
+        }
     }
 }
 
@@ -268,10 +293,28 @@ impl Relay {
         request
     }
 
+    /// Closes a request that is committed, if it is one of this node, and adapts its window.
+    pub(super) fn settle(&mut self, request: Request) {
+        let Some(open) = self.open.remove(request) else { return };
+        let Stage::Sent { at, .. } = open.stage else { return };
+        let delay = self.now.saturating_duration_since(at);
+        let timeout = self.config.election_timeout.start;
+        let bytes = open.content.bytes();
+        let lane = &mut self.open.lanes[open.content.lane()];
+        lane.min_delay = lane.min_delay.min(delay);
+        let queue_delay = delay - lane.min_delay;
+        if queue_delay > timeout / 2 {
+            lane.max_bytes = lane.max_bytes.saturating_sub(bytes / 2).max(WINDOW_BYTES_MIN);
+        } else if queue_delay < timeout / 4 && !lane.queue.is_empty() {
+            // While requests wait for it, the window doubles with each round trip.
+            lane.max_bytes = (lane.max_bytes + bytes).min(self.limits.sent_bytes);
+        }
+    }
+
     /// Closes `requests`, which the state has answered from a snapshot.
     pub(crate) fn handle_answered(&mut self, requests: Vec<Request>) {
         for request in requests {
-            self.open.settle(request);
+            self.open.remove(request);
         }
     }
 
@@ -336,7 +379,7 @@ impl Relay {
 
     /// Ends a request with `error`, or as unknown if it may be in a log.
     pub(super) fn end(&mut self, request: Request, error: WriteError) {
-        let Some(has_left) = self.open.settle(request) else { return };
+        let Some(Open { has_left, .. }) = self.open.remove(request) else { return };
         let error = if has_left { WriteError::Unknown } else { error };
         self.deliver(Delivery::Ended { request, error });
     }
@@ -352,7 +395,8 @@ impl Relay {
 
     /// Returns the next request that may be proposed, and its entry. Begins to vet those before it.
     fn next_entry(&mut self, are_all_trusted: bool) -> Option<(Request, Bytes)> {
-        while let Some((request, open)) = self.open.next(self.limits.sent_bytes) {
+        let is_leader = self.is_leader();
+        while let Some((request, open)) = self.open.next(self.limits.sent_bytes, is_leader) {
             let is_approved = open.is_approved;
             let content = open.content.clone();
             if is_approved || !self.needs_vetting(&content, are_all_trusted) {
@@ -411,3 +455,6 @@ const LONG: usize = 1;
 
 /// The size of the longest request that overtakes longer ones.
 const SHORT_BYTES_MAX: usize = 4 << 10;
+
+/// The first window of a follower, and its smallest. A longer request is sent alone.
+const WINDOW_BYTES_MIN: usize = 16 << 10;

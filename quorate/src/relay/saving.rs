@@ -200,8 +200,14 @@ impl Relay {
     }
 
     fn should_postpone_snapshot(&self) -> bool {
-        let is_catching_up =
-            self.raft.peers().any(|peer| peer.is_heard && peer.match_index < self.saving.old_to);
+        // A short stall of the link must not end the transfer to a follower.
+        let patience = 2 * self.config.election_timeout.end;
+        let was_heard = |node| {
+            let heard_at = self.peer(node).map(|peer| peer.heard_at);
+            heard_at.is_some_and(|at| self.now < at + patience)
+        };
+        let mut lagging = self.raft.peers().filter(|peer| peer.match_index < self.saving.old_to);
+        let is_catching_up = lagging.any(|peer| peer.is_heard || was_heard(peer.node));
         let is_unknown = |node| self.peer(node).is_none() && !self.is_silent(node);
         is_catching_up
             || self.other_programs().next().is_some()

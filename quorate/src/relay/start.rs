@@ -58,8 +58,8 @@ pub struct Limits {
     pub piece_bytes: usize,
     /// The size of the requests in one message, unless the last one is longer.
     pub message_bytes: usize,
-    /// The size of the short requests that were sent and not delivered, and that of the long ones.
-    /// More would delay heartbeats.
+    /// The greatest size of the short requests that were sent and not delivered, and that of the
+    /// long ones.
     pub sent_bytes: usize,
 }
 
