@@ -61,6 +61,26 @@ pub(crate) fn encode_for_members<T: Serialize + DeserializeOwned>(
     encode_command(command, Prefixes::Allowed)
 }
 
+/// Returns a command as this program would write it, unless that is `bytes` again or a migration
+/// reads them.
+pub(crate) fn echo<T: Serialize + DeserializeOwned>(bytes: &[u8]) -> Option<Bytes> {
+    let command: T = decode_command(bytes, |_| None).ok()?;
+    encode_command(&command, Prefixes::Allowed).ok().filter(|echo| echo != bytes)
+}
+
+/// Returns whether another program has taken `command` for another value of this program.
+///
+/// MessagePack has no `Some`. A reader therefore ignores an unknown field with `Some(0)` as empty,
+/// and only the writer can tell this from `None`.
+pub(crate) fn differs_from_echo<T: Serialize + DeserializeOwned>(
+    command: &[u8],
+    echo: &[u8],
+) -> bool {
+    let read = |bytes| fingerprint(&decode_command::<T>(bytes, |_| None).ok()?);
+    // An echo with fields that only the other program knows says nothing.
+    read(echo).is_some_and(|echoed| read(command).is_some_and(|written| written != echoed))
+}
+
 pub(crate) fn has_prefix(bytes: &[u8]) -> bool {
     bytes.first() == Some(&form::NEVER_USED)
 }

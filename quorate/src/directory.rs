@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `NODE` | the node whose log is in the directory, such as `n1` |
 //! | `REPLACED` | exists if the cluster was recovered without this node |
+//! | `APPLIED` | the greatest index that the node had applied when it ended |
 //! | `SKIP` | one `index@term` in each line: the entries that the operator wants to skip |
 //!
 //! Each function that writes expects that the caller has opened the log, which locks the directory.
@@ -44,12 +45,40 @@ pub(crate) fn is_replaced(config: &Config) -> bool {
     config.data.join(REPLACED).exists()
 }
 
-pub(crate) fn set_replaced(config: &Config, is_replaced: bool) -> Result<(), StartError> {
-    if is_replaced {
-        write(config, REPLACED, "The cluster was recovered without this node.\n")
-    } else {
-        remove(config, REPLACED)
+pub(crate) fn write_replaced(config: &Config) -> Result<(), StartError> {
+    write(config, REPLACED, "The cluster was recovered without this node.\n")
+}
+
+/// Returns 0 if the index is unknown.
+pub(crate) fn read_applied(config: &Config) -> Index {
+    let text = read(config, APPLIED).ok().flatten().unwrap_or_default();
+    Index(text.parse().unwrap_or_default())
+}
+
+pub(crate) fn raise_applied(config: &Config, applied: Index) -> Result<(), StartError> {
+    if applied <= read_applied(config) {
+        return Ok(());
     }
+    write(config, APPLIED, &format!("{applied}\n"))
+}
+
+/// Removes the notes that a recovery outdates. It may use the last indexes again.
+pub(crate) fn forget_former_cluster(config: &Config) -> Result<(), StartError> {
+    remove(config, REPLACED)?;
+    remove(config, APPLIED)
+}
+
+/// Removes all notes about a log that was deleted.
+pub(crate) fn remove_notes(config: &Config) -> Result<(), StartError> {
+    forget_former_cluster(config)?;
+    remove(config, SKIP)
+}
+
+/// Cuts the file `name` off after `length` bytes, durably.
+pub(crate) fn cut_file(config: &Config, name: &str, length: u64) -> Result<(), StartError> {
+    let path = config.data.join(name);
+    let file = File::options().write(true).open(&path);
+    file.and_then(|file| file.set_len(length).and_then(|()| file.sync_all())).map_err(failed(path))
 }
 
 pub(crate) fn read_skips(config: &Config) -> Result<Vec<LogId>, StartError> {
@@ -117,6 +146,7 @@ fn failed(path: PathBuf) -> impl FnOnce(io::Error) -> StartError {
 
 const NODE: &str = "NODE";
 const REPLACED: &str = "REPLACED";
+const APPLIED: &str = "APPLIED";
 const SKIP: &str = "SKIP";
 
 /// Every reply to a probe has all notes.

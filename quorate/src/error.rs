@@ -186,6 +186,15 @@ pub enum StartError {
         /// The index.
         index: Index,
     },
+    /// [`skip_entry`](crate::skip_entry) was called for a command that this node has applied.
+    /// Skipping it could take back an acknowledged write.
+    #[error("the node in {path} has applied entry {index}: check the index")]
+    Applied {
+        /// The directory.
+        path: PathBuf,
+        /// The index.
+        index: Index,
+    },
     /// A file of the directory cannot be read or written.
     #[error("cannot use {path}")]
     Folder {
@@ -234,8 +243,12 @@ pub enum StopError {
     #[error("the cluster has removed this node")]
     Removed,
     /// [`recover_alone`](crate::recover_alone) has replaced the cluster of this node. Every further
-    /// start ends in the same way. Empty the directory, and add the node to the new cluster.
-    #[error("the cluster was recovered without this node: empty its directory, and add it again")]
+    /// start ends in the same way. Empty the directory, and add the node to the new cluster. If
+    /// this node has writes that the recovered one lacks, recover this directory instead.
+    #[error(
+        "the cluster was recovered without this node: if the recovered node has all writes that \
+         matter, empty this directory, and add the node again"
+    )]
     Replaced,
     /// The state of this node differs from that of a majority with the same program: `apply` is not
     /// deterministic, or has changed. Empty the directory, and start the node: it receives the
@@ -267,8 +280,10 @@ pub enum StopError {
 
 const fn remedy(error: &OpenError) -> &'static str {
     match error {
-        OpenError::Corrupt(_) | OpenError::MissingSegment { .. } => {
-            " (if other nodes have the data, empty the directory, and start again)"
+        OpenError::Corrupt(_)
+        | OpenError::MissingSegment { .. }
+        | OpenError::SyncedRecordsLost { .. } => {
+            " (it has lost records: if other nodes have the data, empty the directory)"
         }
         _ => "",
     }

@@ -14,7 +14,8 @@ use serde::de::DeserializeOwned;
 /// Commands, answers and the state are stored with the names of their fields. A new field with
 /// `#[serde(default)]` and a new variant of an enum can read old data. During a rolling upgrade, a
 /// command that uses them is refused as [`NotUpgraded`](crate::WriteError::NotUpgraded) until all
-/// nodes can read it. A new field that is `None`, `false`, zero or empty counts as unused.
+/// nodes can read it. A new field counts as unused while it has its default, and that is `None`,
+/// `false`, zero or empty.
 pub trait StateMachine: Clone + Default + Serialize + DeserializeOwned + Send + 'static {
     /// A change of the state.
     type Command: Serialize + DeserializeOwned + Send + 'static;

@@ -10,7 +10,7 @@ use quorate_core::{
     Instant, Output, Protocol as _, Storage as _, StorageError, Wire as _, WriteId,
 };
 use quorate_raft_store::RaftStore;
-use quorate_wal::{Directory, OpenError};
+use quorate_wal::{Damage, Directory, OpenError, Recovery, Wal};
 
 use crate::config::Config;
 use crate::directory;
@@ -51,8 +51,7 @@ pub fn found_alone(config: &Config) -> Result<(), StartError> {
         }
     }
     directory::write_owner(config)?;
-    directory::set_replaced(config, false)?;
-    directory::write_skips(config, &[])?;
+    directory::remove_notes(config)?;
     append(&storage, records)
 }
 
@@ -67,7 +66,7 @@ pub fn found_alone(config: &Config) -> Result<(), StartError> {
 /// [`StopError::Replaced`](crate::StopError::Replaced) once it reaches this node. The state learns
 /// of the recovery by [`after_restore`](crate::StateMachine::after_restore).
 ///
-/// A corrupt end of the log is cut off, even if its records were acknowledged.
+/// A missing end of the log and a corrupt last record are accepted, even if they were acknowledged.
 ///
 /// # Errors
 ///
@@ -79,7 +78,15 @@ pub fn recover_alone(config: &Config) -> Result<(), StartError> {
     if !directory::has_log(config) {
         return Err(no_data());
     }
-    let storage = open(config, RaftStore::inline_ignoring_mark)?;
+    let storage = match open(config, RaftStore::inline_ignoring_mark) {
+        Err(StartError::Open { source: OpenError::Corrupt(damage), .. })
+            if is_last_record(config, damage) =>
+        {
+            directory::cut_file(config, &damage.file(), damage.offset)?;
+            open(config, RaftStore::inline_ignoring_mark)?
+        }
+        opened => opened?,
+    };
     let mut hard_state = HardState::default();
     let records = storage.replay().inspect(|record| {
         if let Ok(Record::HardState(state)) = record {
@@ -96,7 +103,7 @@ pub fn recover_alone(config: &Config) -> Result<(), StartError> {
     let hard_state = HardState { term, vote: Some(config.node), ..hard_state };
     let entries = recovery_entries(&restored.raft, identity, term);
     append(&storage, vec![Record::HardState(hard_state), Record::Entries(entries)])?;
-    directory::set_replaced(config, false)
+    directory::forget_former_cluster(config)
 }
 
 /// Notes that this node skips the command at `index`, because `apply` panics for it, overflows the
@@ -109,8 +116,10 @@ pub fn recover_alone(config: &Config) -> Result<(), StartError> {
 ///
 /// # Errors
 ///
-/// [`StartError::NoCommand`] if the log of this node has no command at `index`. Other variants if
-/// the node is running, or if its directory has no data of this node.
+/// [`StartError::NoCommand`] if the log of this node has no command at `index`, and
+/// [`StartError::Applied`] if the node had applied it when it stopped. A killed node does not know
+/// this, so check the index. Other variants if the node is running, or if its directory has no data
+/// of this node.
 pub fn skip_entry(config: &Config, index: Index) -> Result<(), StartError> {
     directory::check_owner(config)?;
     if !directory::has_log(config) {
@@ -132,11 +141,25 @@ pub fn skip_entry(config: &Config, index: Index) -> Result<(), StartError> {
     let Some(entry) = found.filter(is_unapplied).filter(is_command) else {
         return Err(StartError::NoCommand { path: config.data.clone(), index });
     };
+    if index <= directory::read_applied(config) {
+        return Err(StartError::Applied { path: config.data.clone(), index });
+    }
     let mut skips = directory::read_skips(config)?;
     skips.retain(|skip| skip.index != index);
     skips.push(entry.id());
     directory::write_skips(config, &skips)?;
     append(&storage, Vec::new())
+}
+
+/// Returns whether `damage` is the only one, and no intact record follows it.
+fn is_last_record(config: &Config, damage: Damage) -> bool {
+    let mut salvaging = log_config();
+    salvaging.recovery = Recovery::Salvage;
+    let Ok((log, found)) = Wal::open(&config.data, salvaging) else { return false };
+    // A log that is damaged in other ways is read-only, and fails to close.
+    _ = log.close();
+    let is_last = damage.index.is_some_and(|index| index.0 + 1 >= found.range.end.0);
+    is_last && found.damaged.iter().all(|other| other.index == damage.index)
 }
 
 fn is_command(entry: &RaftEntry) -> bool {

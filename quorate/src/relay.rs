@@ -37,7 +37,7 @@ mod vetting;
 use std::collections::{BTreeSet, VecDeque};
 
 use quorate_consensus::raft::{self, Answer, Query, Raft, Record, Role};
-use quorate_consensus::{Entry as RaftEntry, Index, Payload};
+use quorate_consensus::{Entry as RaftEntry, Index, Payload, Term};
 use quorate_core::{
     FetchId, Instant, NodeId, Output, OutputOf, Protocol, SplitMix64, Wire as _, WriteId,
 };
@@ -61,6 +61,7 @@ use stored::Stored;
 
 pub(crate) use contacts::Contact;
 pub use message::Message;
+pub(crate) use message::TrialResult;
 pub(crate) use open::Content;
 pub use output::{Delivery, Event};
 pub(crate) use probes::PROBES_IN_TIMEOUT;
@@ -97,6 +98,8 @@ pub struct Relay {
     leader: Option<NodeId>,
     /// When this node last knew a leader.
     led_at: Instant,
+    /// The last term whose leader this node has known.
+    led_term: Term,
     /// The last entry that was passed to the state.
     delivered: Index,
     /// The last entry that the state has reported as applied.
@@ -170,7 +173,7 @@ impl Relay {
             waits_for: self.waits_for(),
             peer_problems: self.peer_problems(),
             other_programs: self.other_programs().collect(),
-            warnings: Vec::new(),
+            warnings: self.bootstrap_warning().into_iter().collect(),
             is_disk_full: self.is_disk_full,
             failed_snapshots: self.saving.failures,
             snapshot_error: self.saving.error.clone(),
@@ -362,12 +365,16 @@ impl Relay {
 
     fn handle_event(&mut self, event: raft::Event) {
         match event {
-            raft::Event::LeaderChanged { leader, .. } => {
+            raft::Event::LeaderChanged { leader, term } => {
                 self.leader = leader;
                 self.led_at = self.now;
-                if leader.is_some() {
+                // On a slow link, a follower may lose its leader and find it again.
+                if leader.is_some() && term > self.led_term {
+                    self.led_term = term;
                     self.leader_changes += 1;
                     self.open.repeat_all();
+                }
+                if leader.is_some() {
                     self.check_reads();
                 }
                 if leader == Some(self.config.node) {
@@ -411,9 +418,7 @@ impl Protocol for Relay {
             Body::Trial { request, command } => {
                 self.deliver(Delivery::Trial { writer: from, request, command });
             }
-            Body::TrialReply { request, refusal } => {
-                self.handle_trial_reply(from, request, refusal);
-            }
+            Body::TrialReply { request, result } => self.handle_trial_result(from, request, result),
         }
     }
 

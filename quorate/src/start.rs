@@ -5,9 +5,11 @@ use std::hash::{BuildHasher as _, RandomState};
 use std::io;
 use std::panic::resume_unwind;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use futures::{StreamExt as _, future};
+use quorate_consensus::Index;
 use quorate_core::{NodeId, Storage as _, Timer as _};
 use quorate_raft_store::RaftStore;
 use quorate_transport::tcp::{self, Tcp};
@@ -77,6 +79,7 @@ impl<S: StateMachine> Node<S> {
             _ = handle.with(|relay, _, now| relay.handle_contact(now, contact));
             future::ready(())
         });
+        let progress = Arc::clone(&runner.progress);
         tokio::spawn(async move {
             // The first poll of the node gives the gate its identity, before any connection.
             let result = tokio::select! {
@@ -85,7 +88,8 @@ impl<S: StateMachine> Node<S> {
                 _ = future::join(sockets, pass_contacts) => Err(StopError::Aborted),
             };
             let reason = result.clone().err();
-            _ = spawn_blocking(move || close(&config, log, reason.as_ref())).await;
+            let applied = Index(progress.applied.load(Ordering::Relaxed));
+            _ = spawn_blocking(move || close(&config, log, applied, reason.as_ref())).await;
             _ = ended.send(result);
         });
         Ok(node)
@@ -109,9 +113,7 @@ fn open<S>(config: &Config, timer: TokioTimer) -> Result<Opened, StartError> {
     let (storage, recovered) = RaftStore::open_marked(&config.data, log_config())
         .map_err(|source| StartError::Open { path: config.data.clone(), source })?;
     if is_new {
-        // These notes are about a log that was deleted.
-        directory::set_replaced(config, false)?;
-        directory::write_skips(config, &[])?;
+        directory::remove_notes(config)?;
     }
     let setup = Setup {
         config: config.clone(),
@@ -130,11 +132,12 @@ fn open<S>(config: &Config, timer: TokioTimer) -> Result<Opened, StartError> {
     Ok(Opened { relay, storage, torn_bytes: recovered.cut.map_or(0, |cut| cut.bytes) })
 }
 
-/// Notes why the node has ended, if later starts must know it, and closes the log. Errors are
-/// ignored: the next start finds the same reason again.
-fn close(config: &Config, log: Wal, reason: Option<&StopError>) {
+/// Notes how far the node has come and why it has ended, and closes the log. Errors are ignored:
+/// no start depends on these notes for safety.
+fn close(config: &Config, log: Wal, applied: Index, reason: Option<&StopError>) {
+    _ = directory::raise_applied(config, applied);
     match reason {
-        Some(StopError::Replaced) => _ = directory::set_replaced(config, true),
+        Some(StopError::Replaced) => _ = directory::write_replaced(config),
         Some(StopError::NotSkipped { index, .. }) => {
             if let Ok(mut skips) = directory::read_skips(config) {
                 skips.retain(|skip| skip.index != *index);
@@ -198,7 +201,7 @@ impl Environment for Machine {
     fn measure(&self, status: &mut Status) {
         status.syncs = self.log.stats().syncs;
         status.torn_bytes = self.torn_bytes;
-        status.warnings.clone_from(&self.warnings);
+        status.warnings.extend_from_slice(&self.warnings);
         let network = self.network.stats();
         status.bad_frames += network.bad_frames;
         status.dropped_frames = network.dropped;

@@ -145,6 +145,9 @@ impl<S: StateMachine> State<S> {
             Delivery::Trial { writer, request, command } => {
                 work.push(Work::Trial { writer, request, command });
             }
+            Delivery::Echo { reader, request, command, echo } => {
+                work.push(Work::Echo { reader, request, command, echo });
+            }
         }
         Ok(work)
     }

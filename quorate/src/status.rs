@@ -32,7 +32,7 @@ pub struct Status {
     /// The members that last ran another [program](crate::Config::program). A rolling upgrade is
     /// complete when this list is empty.
     pub other_programs: Vec<NodeId>,
-    /// Likely mistakes in the addresses of the configuration.
+    /// Likely mistakes in the configuration.
     pub warnings: Vec<String>,
     /// Whether the disk is full.
     pub is_disk_full: bool,
@@ -103,6 +103,8 @@ pub enum Reason {
     },
     /// An empty node has called, which this node has not reached at a known address.
     EmptyCaller,
+    /// The peer lacks entries that it has acknowledged to this leader, and does not know it.
+    LogWentBack,
     /// This node waits to skip an entry, and the peer has no note for it.
     DoesNotSkip {
         /// The entry.
@@ -153,6 +155,9 @@ impl fmt::Display for Reason {
             Self::EmptyCaller => f.write_str(
                 "has called without data, and is not reached at a known address: add it with its \
                  address",
+            ),
+            Self::LogWentBack => f.write_str(
+                "lacks entries that it has acknowledged: its directory is an old copy, so empty it",
             ),
             Self::DoesNotSkip { index } => {
                 write!(f, "does not skip entry {index}: stop it, and call `skip_entry` for it")

@@ -60,12 +60,12 @@ impl<S: StateMachine> Queues<S> {
         match task {
             Task::Call(..) | Task::Read(..) => self.callers.push(task),
             Task::Deliver(Delivery::Trial { writer, request, command }) => {
-                // The writer repeats a trial that is dropped.
-                if self.sizes.trials.load(Ordering::Relaxed) < QUEUE_BYTES {
-                    let bytes = command.len() + size_of::<Work<S>>();
-                    self.sizes.trials.fetch_add(bytes, Ordering::Relaxed);
-                    _ = self.trials.send((Work::Trial { writer, request, command }, bytes));
-                }
+                let bytes = command.len();
+                self.push_trial(Work::Trial { writer, request, command }, bytes);
+            }
+            Task::Deliver(Delivery::Echo { reader, request, command, echo }) => {
+                let bytes = echo.len();
+                self.push_trial(Work::Echo { reader, request, command, echo }, bytes);
             }
             Task::Deliver(_) | Task::Watch(_) => {
                 self.sizes.tasks.fetch_add(bytes_of(&task), Ordering::Relaxed);
@@ -73,6 +73,15 @@ impl<S: StateMachine> Queues<S> {
                 // The thread has ended only if the state has failed.
                 _ = self.tasks.send(std::mem::take(&mut self.callers));
             }
+        }
+    }
+
+    fn push_trial(&self, work: Work<S>, command_bytes: usize) {
+        // The writer repeats a trial that is dropped.
+        if self.sizes.trials.load(Ordering::Relaxed) < QUEUE_BYTES {
+            let bytes = command_bytes + size_of::<Work<S>>();
+            self.sizes.trials.fetch_add(bytes, Ordering::Relaxed);
+            _ = self.trials.send((work, bytes));
         }
     }
 

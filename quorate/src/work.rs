@@ -11,7 +11,7 @@ use crate::codec;
 use crate::entry::Member;
 use crate::error::WriteError;
 use crate::machine::StateMachine;
-use crate::relay::Relay;
+use crate::relay::{Relay, TrialResult};
 use crate::replicated::{Encoding, Replicated};
 use crate::reply::Reply;
 use crate::requests::Request;
@@ -26,6 +26,8 @@ pub(crate) enum Work<S: StateMachine> {
     Check(Index, Box<S>),
     /// Reads the command of another node.
     Trial { writer: NodeId, request: Request, command: Bytes },
+    /// Compares a command of this node with what another program has made of it.
+    Echo { reader: NodeId, request: Request, command: Bytes, echo: Bytes },
 }
 
 /// A message to the core.
@@ -46,7 +48,12 @@ pub(crate) enum Report<S: StateMachine> {
     Trial {
         writer: NodeId,
         request: Request,
-        refusal: Option<String>,
+        result: TrialResult,
+    },
+    Echo {
+        reader: NodeId,
+        request: Request,
+        result: TrialResult,
     },
 }
 
@@ -67,8 +74,29 @@ impl<S: StateMachine> Work<S> {
                 Report::Fingerprint(at, fingerprint.unwrap_or(None))
             }
             Self::Trial { writer, request, command } => {
-                let tried = attempt(|| codec::try_command(&command, S::migrate_command));
-                Report::Trial { writer, request, refusal: tried.err() }
+                let tried = attempt(|| {
+                    codec::try_command(&command, S::migrate_command)?;
+                    Ok::<_, codec::DecodeError>(codec::echo::<S::Command>(&command))
+                });
+                let result = match tried {
+                    Ok(None) => TrialResult::Accepted,
+                    Ok(Some(echo)) => TrialResult::Echo(echo),
+                    Err(reason) => TrialResult::Refused(reason.chars().take(REASON_MAX).collect()),
+                };
+                Report::Trial { writer, request, result }
+            }
+            Self::Echo { reader, request, command, echo } => {
+                let compared = attempt(|| {
+                    if codec::differs_from_echo::<S::Command>(&command, &echo) {
+                        return Err(LOOKS_EMPTY);
+                    }
+                    Ok(TrialResult::Accepted)
+                });
+                Report::Echo {
+                    reader,
+                    request,
+                    result: compared.unwrap_or_else(TrialResult::Refused),
+                }
             }
         }
     }
@@ -78,7 +106,7 @@ impl<S: StateMachine> Work<S> {
         match self {
             Self::Snapshot(at, ..) => Some(Report::Snapshot(*at, Err(reason.to_owned()))),
             Self::Check(at, _) => Some(Report::Fingerprint(*at, None)),
-            Self::Done(_) | Self::Trial { .. } => None,
+            Self::Done(_) | Self::Trial { .. } | Self::Echo { .. } => None,
         }
     }
 }
@@ -93,8 +121,9 @@ impl<S: StateMachine> Report<S> {
             Self::Progress(applied) => relay.handle_progress(applied),
             Self::Snapshot(at, bytes) => relay.save_snapshot(now, at, bytes),
             Self::Fingerprint(at, fingerprint) => relay.handle_fingerprint(at, fingerprint),
-            Self::Trial { writer, request, refusal } => {
-                relay.answer_trial(writer, request, refusal);
+            Self::Trial { writer, request, result } => relay.answer_trial(writer, request, result),
+            Self::Echo { reader, request, result } => {
+                relay.handle_trial_result(reader, request, result);
             }
         }
     }
@@ -113,3 +142,9 @@ pub(crate) fn message_of(panic: &(dyn Any + Send)) -> String {
     let text = panic.downcast_ref::<String>().map(String::as_str);
     text.or_else(|| panic.downcast_ref::<&str>().copied()).unwrap_or("no message").to_owned()
 }
+
+const LOOKS_EMPTY: &str = "it would ignore a new field whose value looks empty and is not the \
+                           default, such as `Some(0)`";
+
+/// The length of the longest reason for a refusal, in characters.
+const REASON_MAX: usize = 1024;

@@ -3,7 +3,7 @@
 use quorate::quorate_consensus::raft::Record;
 use quorate::quorate_core::{Output, Protocol as _, Storage as _};
 use quorate::simulated::{Limits, Options, Relay};
-use quorate::{Config, NodeId, StopError, recover_alone};
+use quorate::{Config, NodeId, Reason, StopError, recover_alone};
 use quorate_raft_store::RaftStore;
 
 use crate::conformance::store;
@@ -227,4 +227,37 @@ async fn recovered(records: Vec<Record>) -> Vec<Record> {
     recover_alone(&Config::new(NodeId(1), data.path(), [(NodeId(1), "")])).expect("it has data");
     let opened = RaftStore::open(data.path(), quorate_wal::Config::default());
     opened.expect("it is closed").0.replay().collect::<Result<_, _>>().expect("it is whole")
+}
+
+#[test]
+fn a_node_that_was_never_added_is_bound_to_no_cluster() {
+    let mut cluster = <Cluster>::of(&[1]);
+    cluster.start(2, &[]);
+    cluster.run();
+    let first = cluster.relay(2).status().identity;
+    cluster.nodes.remove(&NodeId(2));
+    cluster.start(1, &[1]);
+    cluster.run();
+    cluster.restart_with(2, Options::default());
+    let (relay, application) = cluster.nodes.get_mut(&NodeId(1)).expect("it is there");
+    let mut added = application.change(relay, cluster.now, NodeId(2), true);
+    cluster.run();
+    assert_eq!(added.try_recv(), Ok(Some(Ok(()))));
+    let second = cluster.restart_as::<Empty>().relay(2).status().identity;
+    assert!(first.is_some() && second.is_some() && first != second);
+}
+
+#[test]
+fn a_leader_names_a_follower_that_was_restored_from_a_copy() {
+    let mut cluster = <Cluster>::of(&[1, 2, 3]);
+    let leader = cluster.leader(1).expect("there is a leader");
+    let follower = NodeId(1 + leader.0 % 3);
+    let copy = cluster.disks[&follower].records.clone();
+    cluster.write(leader.0, &());
+    assert_eq!(cluster.relay(leader.0).status().peer_problems, []);
+    cluster.disks.get_mut(&follower).expect("it was started").records = copy;
+    cluster.restart_with(follower.0, Options::default());
+    cluster.run();
+    let problems = cluster.relay(leader.0).status().peer_problems;
+    assert_eq!((problems[0].node, &problems[0].reason), (follower, &Reason::LogWentBack));
 }

@@ -10,12 +10,15 @@ use quorate_sim::Disk;
 use crate::scripts::Cluster;
 use crate::site::{Site, Words, files, until, words, write};
 
+type Corruption = fn(&mut Vec<u8>, usize);
+
+const FLIP: Corruption = |log, at| log[at] ^= 1;
+const CUT: Corruption = |log, at| log.truncate(at);
+
 /// Only the first two nodes have the last write, and the second one loses it.
 #[tokio::test]
 async fn a_write_survives_corruption_after_a_clean_stop() {
-    let flip: fn(&mut Vec<u8>, usize) = |log, at| log[at] ^= 1;
-    let cut: fn(&mut Vec<u8>, usize) = |log, at| log.truncate(at);
-    for corrupt in [flip, cut] {
+    for corrupt in [FLIP, CUT] {
         let site = Site::new();
         let [first, second, third] = site.start_three::<Words>().await;
         third.stop().await;
@@ -37,18 +40,32 @@ async fn a_write_survives_corruption_after_a_clean_stop() {
 }
 
 #[tokio::test]
-async fn recover_alone_accepts_a_log_that_ends_before_its_mark() {
-    let site = Site::new();
-    let config = site.config_among(1, &[1]);
-    let node = Node::<Words>::start(config.clone()).await.expect("the port is free");
-    write(&node, "kept").await;
-    write(&node, "precious").await;
-    node.stop().await;
-    corrupt_word(&site, 1, |log, at| log.truncate(at));
-    assert!(matches!(Node::<Words>::start(config.clone()).await, Err(StartError::Open { .. })));
-    recover_alone(&config).expect("the node has stopped");
-    let node = Node::<Words>::start(config).await.expect("the mark is reset");
-    assert_eq!(words(&node).await, "kept");
+async fn recover_alone_accepts_the_loss_of_the_last_record_only() {
+    for (corrupt, is_last) in [(CUT, true), (FLIP, true), (FLIP, false)] {
+        let site = Site::new();
+        let config = site.config_among(1, &[1]);
+        let node = Node::<Words>::start(config.clone()).await.expect("the port is free");
+        write(&node, "kept").await;
+        until_checked(&node).await;
+        write(&node, "precious").await;
+        if !is_last {
+            write(&node, "later").await;
+        }
+        node.stop().await;
+        corrupt_word(&site, 1, corrupt);
+        let refused = Node::<Words>::start(config.clone()).await.expect_err("a record is lost");
+        assert!(refused.to_string().contains("it has lost records"), "{refused}");
+        assert_eq!(recover_alone(&config).is_ok(), is_last);
+        if is_last {
+            let node = Node::<Words>::start(config).await.expect("the mark is reset");
+            assert_eq!(words(&node).await, "kept");
+        }
+    }
+}
+
+/// Waits for the third entry of a sole node: its blank entry, a write, and its first check.
+async fn until_checked(node: &Node<Words>) {
+    until(node, |status| status.applied.0 >= 3).await;
 }
 
 #[test]
@@ -131,7 +148,7 @@ fn write_without_one_node(cluster: &mut Cluster) -> (NodeId, NodeId, NodeId) {
 }
 
 /// Changes the log of a node at the last byte of the word "precious".
-fn corrupt_word(site: &Site, id: u64, corrupt: fn(&mut Vec<u8>, usize)) {
+fn corrupt_word(site: &Site, id: u64, corrupt: Corruption) {
     let logs = files(&site.path(id)).into_iter();
     let mut logs = logs.filter(|(path, _)| path.extension().is_some_and(|it| it == "wal"));
     let (path, mut log) = logs.next_back().expect("there is a log");

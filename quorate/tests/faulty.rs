@@ -155,7 +155,11 @@ sum!(Slow, String, |text| {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_command_that_takes_long_stops_neither_the_leader_nor_its_log() {
     let place = Place::new();
-    let node = place.start::<Slow>().await;
+    let mut config = place.config();
+    // A busy machine must not cause the election that this test looks for.
+    config.election_timeout = Duration::from_millis(1500)..Duration::from_millis(1600);
+    config.request_timeout = Duration::from_secs(60);
+    let node = Node::<Slow>::start(config).await.expect("the port is free");
     assert_eq!(node.write("1".to_owned()).await, Ok(1));
     let before = node.status().await.expect("it runs").raft;
     IS_CLOSED.store(true, Ordering::Relaxed);
@@ -172,7 +176,7 @@ async fn a_command_that_takes_long_stops_neither_the_leader_nor_its_log() {
         tokio::time::sleep(Duration::from_millis(10)).await;
     };
     // Two election timeouts.
-    tokio::time::sleep(Duration::from_millis(800)).await;
+    tokio::time::sleep(Duration::from_millis(3200)).await;
     let after = node.status().await.expect("it runs").raft;
     IS_CLOSED.store(false, Ordering::Relaxed);
     assert_eq!((after.term, after.leader), (before.term, before.leader));

@@ -249,3 +249,14 @@ async fn a_node_with_a_name_refuses_a_directory_with_another_one() {
     config.cluster = None;
     write(&start(config).await, "one").await;
 }
+
+#[tokio::test]
+async fn a_new_cluster_reports_no_other_cluster() {
+    let site = Site::new();
+    for node in &site.start_three::<Words>().await {
+        let problems = until_voter(node).await.peer_problems;
+        let is_foreign =
+            |it: &_| matches!(it, Reason::OtherCluster { .. } | Reason::NotAdded { .. });
+        assert!(!problems.iter().any(|it| is_foreign(&it.reason)), "{problems:?}");
+    }
+}

@@ -37,6 +37,7 @@ async fn a_new_field_is_refused_only_while_it_is_used_and_old_nodes_run() {
     assert_eq!(add(None).await, Ok(1));
     assert_eq!(second.write(Add { number: 1 }).await, Ok(2));
     assert_refuses(add(Some("new")).await, "note");
+    assert_refuses(add(Some("")).await, "looks empty");
     assert_eq!(until_voter(&first).await.other_programs, [NodeId(2), NodeId(3)]);
 
     second.stop().await;
@@ -247,6 +248,20 @@ async fn a_command_that_a_member_has_applied_is_not_skipped() {
     assert!(matches!(stopped, Err(StopError::NotSkipped { index: at, .. }) if at == index));
     assert_eq!(site.start::<Corrected>(1).await.read(|sum| sum.0).await, Ok(7));
     assert_eq!(others[0].read(|sum| sum.0).await, Ok(7));
+}
+
+#[tokio::test]
+async fn a_command_that_the_node_has_applied_gets_no_note() {
+    let site = Site::new();
+    let config = site.config_among(1, &[1]);
+    let node = start::<Dividing>(config.clone()).await;
+    assert_eq!(node.write(50).await, Ok(2));
+    let fatal = write_fatal(&node).await;
+    let noted = |index| skip_entry(&config, Index(index));
+    assert!((1..fatal.0).any(|index| matches!(noted(index), Err(StartError::Applied { .. }))));
+    assert!((1..fatal.0).all(|index| noted(index).is_err()));
+    noted(fatal.0).expect("the node has not applied it");
+    assert_eq!(start::<Dividing>(config).await.write(25).await, Ok(6));
 }
 
 #[test]

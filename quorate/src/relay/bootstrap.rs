@@ -130,6 +130,14 @@ impl Relay {
         }
     }
 
+    /// Says what an empty node without founders waits for, because no certain peer is at fault.
+    pub(super) fn bootstrap_warning(&self) -> Option<String> {
+        let is_uncalled = self.bootstrap.as_ref().is_some_and(|it| it.is_uncalled);
+        let text = "this node is empty, and has no founders: add it to a cluster, or stop it and \
+                    call `found_alone`";
+        is_uncalled.then(|| text.to_owned())
+    }
+
     fn choose_start(&self, bootstrap: &Bootstrap) -> StartMode {
         let filled: BTreeMap<NodeId, &Peer> =
             self.probes.peers().filter(|(_, peer)| peer.has_entries()).collect();

@@ -45,6 +45,15 @@ impl Contacts {
         self.dialed.get(&node).is_some_and(|failure| failure.at > time)
     }
 
+    /// Forgets the failures that an admitted reply of `node` outdates. A caller of another cluster
+    /// may have the same number, and stays.
+    pub(super) fn forget(&mut self, node: NodeId) {
+        self.dialed.remove(&node);
+        if self.callers.get(&node).is_some_and(|it| it.reason == Reason::EmptyCaller) {
+            self.callers.remove(&node);
+        }
+    }
+
     fn insert(&mut self, node: NodeId, is_dialed: bool, failure: Failure) {
         let failures = if is_dialed { &mut self.dialed } else { &mut self.callers };
         failures.retain(|_, earlier| earlier.is_recent(failure.at));
@@ -146,6 +155,9 @@ impl Relay {
         for node in self.other_members().filter(|node| self.is_silent(*node)) {
             reasons.insert(node, Reason::Silent);
         }
+        for (node, _) in self.probes.peers().filter(|(_, peer)| peer.has_gone_back) {
+            reasons.entry(node).or_insert(Reason::LogWentBack);
+        }
         let known = self.awaited().into_iter().chain(self.state_problems());
         for PeerProblem { node, reason } in known.chain(self.skip_problems()) {
             reasons.entry(node).or_insert(reason);
@@ -155,7 +167,10 @@ impl Relay {
             // Programs list machines that join later, and need not run yet.
             let is_needed = reasons.contains_key(node);
             let is_down = matches!(failure.reason, Reason::Unreachable { .. });
-            if failure.is_recent(self.now) && !is_heard(*node) && (is_needed || !is_down) {
+            let is_outdated =
+                matches!(failure.reason, Reason::NotAdded { .. }) && self.identity.is_some();
+            let is_current = failure.is_recent(self.now) && !is_heard(*node) && !is_outdated;
+            if is_current && (is_needed || !is_down) {
                 reasons.insert(*node, failure.reason.clone());
             }
         }
@@ -163,15 +178,24 @@ impl Relay {
             reasons.into_iter().map(|(node, reason)| PeerProblem { node, reason }).collect();
         for (node, failure) in &self.contacts.callers {
             let problem = PeerProblem { node: *node, reason: failure.reason.clone() };
-            // An emptied member calls before it is called, and an empty node is called before its
-            // own dials have found the cluster.
-            let is_settled = is_heard(*node)
-                && matches!(failure.reason, Reason::EmptyCaller | Reason::NotAdded { .. });
+            let is_settled = match failure.reason {
+                // An emptied member calls before it is called.
+                Reason::EmptyCaller => is_heard(*node),
+                // An empty node is called by the cluster that it is about to join.
+                Reason::OtherCluster { identity } => self.is_own_cluster(identity),
+                _ => false,
+            };
             if failure.is_recent(self.now) && !is_settled && !problems.contains(&problem) {
                 problems.push(problem);
             }
         }
         problems
+    }
+
+    /// Returns whether this node has the identity `id`, or is empty and has peers with it.
+    fn is_own_cluster(&self, id: u64) -> bool {
+        let mut identities = self.probes.peers().filter_map(|(_, peer)| peer.identity.as_ref());
+        id == self.cluster() || identities.any(|identity| identity.id == id)
     }
 
     /// Handles a node of a cluster that this node does not belong to, and returns the reason.

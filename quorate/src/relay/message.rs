@@ -10,7 +10,7 @@
 //! 130  probe reply     u64 number | u64 term | u64 last index | varint count | member, ..
 //! 131  probe reply     the same | details
 //! 132  trial           request | command as `Bytes`
-//! 133  trial reply     request | u8 0, or u8 1 and the reason of the refusal
+//! 133  trial reply     request | u8 0 accepted; u8 1 refused | reason; u8 2 | echo as `Bytes`
 //!
 //! member    as in an entry; 1 = votes, 0 = does not vote
 //! details   credentials | u64 last term | u64 program | u8 can vote | u64 applied | check
@@ -57,8 +57,17 @@ pub(super) enum Body {
     },
     TrialReply {
         request: Request,
-        refusal: Option<String>,
+        result: TrialResult,
     },
+}
+
+/// What a program makes of the command of another one.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) enum TrialResult {
+    Accepted,
+    Refused(String),
+    /// The program would write the command like this. Its writer decides whether that is the same.
+    Echo(Bytes),
 }
 
 /// The state of a node. Everything that it has written before is durable.
@@ -134,10 +143,10 @@ impl Wire for Message {
                 encode_request(*request, out);
                 command.encode(out);
             }
-            Body::TrialReply { request, refusal } => {
+            Body::TrialReply { request, result } => {
                 out.put_u8(TRIAL_REPLY);
                 encode_request(*request, out);
-                encode_option(refusal.clone(), out);
+                result.encode(out);
             }
         }
     }
@@ -173,7 +182,7 @@ impl Wire for Message {
             }
             TRIAL_REPLY => Body::TrialReply {
                 request: decode_request(input)?,
-                refusal: decode_option("refusal", input)?,
+                result: TrialResult::decode(input)?,
             },
             found => return Err(DecodeError::UnknownKind { field: "kind", found }),
         };
@@ -245,6 +254,31 @@ impl Wire for Check {
     }
 }
 
+impl Wire for TrialResult {
+    fn encode(&self, out: &mut BytesMut) {
+        match self {
+            Self::Accepted => out.put_u8(0),
+            Self::Refused(reason) => {
+                out.put_u8(1);
+                reason.encode(out);
+            }
+            Self::Echo(echo) => {
+                out.put_u8(2);
+                echo.encode(out);
+            }
+        }
+    }
+
+    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
+        match input.try_get_u8()? {
+            0 => Ok(Self::Accepted),
+            1 => String::decode(input).map(Self::Refused),
+            2 => Bytes::decode(input).map(Self::Echo),
+            found => Err(DecodeError::UnknownKind { field: "result of the trial", found }),
+        }
+    }
+}
+
 fn encode_list(items: &[impl Wire], out: &mut BytesMut) {
     varint::put(items.len() as u64, out);
     for item in items {
@@ -285,14 +319,17 @@ impl fmt::Display for Message {
                 write!(f, "ProbeReply {number:x} term={term} last={last_index} members={members}")
             }
             Body::Trial { request, .. } => write!(f, "Trial {request}"),
-            Body::TrialReply { request, refusal: None } => write!(f, "TrialReply {request} yes"),
-            Body::TrialReply { request, refusal: Some(_) } => write!(f, "TrialReply {request} no"),
+            Body::TrialReply { request, result } => {
+                let word = match result {
+                    TrialResult::Accepted => "accepted",
+                    TrialResult::Refused(_) => "refused",
+                    TrialResult::Echo(_) => "echo",
+                };
+                write!(f, "TrialReply {request} {word}")
+            }
         }
     }
 }
-
-/// The length of the longest reason in a trial reply.
-pub(super) const REFUSAL_BYTES_MAX: usize = 1024;
 
 const RAFT: u8 = 1;
 const REQUESTS: u8 = 128;

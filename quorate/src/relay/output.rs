@@ -73,6 +73,18 @@ pub enum Delivery {
         /// The command.
         command: Bytes,
     },
+    /// A command of this node should be compared with its echo, and the result passed to
+    /// `handle_trial_result`.
+    Echo {
+        /// The node that has read the command.
+        reader: NodeId,
+        /// The request.
+        request: Request,
+        /// The command.
+        command: Bytes,
+        /// The command as the reader would write it.
+        echo: Bytes,
+    },
 }
 
 /// A notification.
@@ -135,6 +147,7 @@ impl fmt::Display for Delivery {
             Self::SnapshotDue { at, .. } => write!(f, "SnapshotDue {at}"),
             Self::CheckDue { at } => write!(f, "CheckDue {at}"),
             Self::ProgressDue => f.write_str("ProgressDue"),
+            Self::Echo { reader, request, .. } => write!(f, "Echo {request} from {reader}"),
             Self::Trial { writer, request, .. } => write!(f, "Trial {request} from {writer}"),
         }
     }

@@ -28,6 +28,8 @@ pub(super) struct Probes {
     /// Whether to probe before the next message is handled.
     pub(super) is_due: bool,
     peers: BTreeMap<NodeId, Peer>,
+    /// The last entry that each follower had acknowledged when the last probe was sent.
+    acknowledged: BTreeMap<NodeId, Index>,
     /// The probes of other nodes.
     unanswered: Vec<(NodeId, u64)>,
     held: VecDeque<HeldReply>,
@@ -41,6 +43,8 @@ pub(super) struct Peer {
     pub(super) identity: Option<Identity>,
     /// When the peer last replied, or showed that it has restarted.
     pub(super) heard_at: Instant,
+    /// Whether the peer lacks entries that it had acknowledged before the probe.
+    pub(super) has_gone_back: bool,
     /// The number of its last probe.
     last_probe: Option<u64>,
     /// Replies up to this number may be from an earlier start of the peer.
@@ -64,6 +68,7 @@ impl Probes {
             sent_at: now,
             is_due: true,
             peers: BTreeMap::new(),
+            acknowledged: BTreeMap::new(),
             unanswered: Vec::new(),
             held: VecDeque::new(),
         }
@@ -199,7 +204,14 @@ impl Relay {
             Some(Credentials::Empty { .. }) | None => None,
         };
         let earlier = self.probes.peers.remove(&from);
+        let acknowledged = self.probes.acknowledged.get(&from).copied().unwrap_or_default();
+        // A node that cannot vote knows of its loss, and is being filled.
+        let has_gone_back = reply.number == self.probes.number
+            && reply.last_index < acknowledged
+            && reply.details.as_ref().is_some_and(|details| details.can_vote);
+        self.contacts.forget(from);
         let peer = Peer {
+            has_gone_back,
             reply,
             identity,
             heard_at: self.now,
@@ -228,6 +240,8 @@ impl Relay {
             self.probes.is_due = false;
             self.probes.sent_at = self.now;
             self.probes.number += 1;
+            self.probes.acknowledged =
+                self.raft.peers().map(|it| (it.node, it.match_index)).collect();
             for node in self.probed_nodes() {
                 self.send(node, Body::Probe { number: self.probes.number });
             }

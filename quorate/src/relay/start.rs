@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 
 use quorate_consensus::raft::{self, Raft, Record, Recovered, RestoreError};
-use quorate_consensus::{Index, LogId, Membership};
+use quorate_consensus::{Index, LogId, Membership, Term};
 use quorate_core::{Instant, SplitMix64, StorageError};
 
 use super::bootstrap::Bootstrap;
@@ -130,6 +130,7 @@ impl Relay {
             skips: Skips::new(notes.skips),
             leader: None,
             led_at: now,
+            led_term: Term(0),
             delivered: Index::ZERO,
             applied: Index::ZERO,
             is_progress_requested: false,
@@ -179,6 +180,10 @@ pub(crate) fn restore(
     if let Some(owner) = stored.owner.filter(|owner| *owner != config.node) {
         let path = config.data.clone();
         return Err(StartError::OtherNode { path, node: config.node, found: owner.to_string() });
+    }
+    // A node that waited to be added, and never heard of a term, owes its cluster nothing.
+    if raft.status().term == Term(0) && raft.membership().is_empty() {
+        stored.has_hard_state = false;
     }
     let identity = match &stored.identity {
         _ if !stored.has_hard_state => {

@@ -14,8 +14,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use quorate_core::{Instant, NodeId};
 
-use super::message::{Body, REFUSAL_BYTES_MAX};
-use super::{Content, Event, Relay};
+use super::message::{Body, TrialResult};
+use super::{Content, Delivery, Event, Relay};
 use crate::codec;
 use crate::entry::Member;
 use crate::error::WriteError;
@@ -54,15 +54,9 @@ enum Reader {
 }
 
 impl Relay {
-    /// Sends the answer of the state to [`Delivery::Trial`](super::Delivery::Trial).
-    pub(crate) fn answer_trial(&mut self, to: NodeId, request: Request, refusal: Option<String>) {
-        let refusal = refusal.map(|mut reason| {
-            while reason.len() > REFUSAL_BYTES_MAX {
-                reason.pop();
-            }
-            reason
-        });
-        self.send(to, Body::TrialReply { request, refusal });
+    /// Sends the answer of the state to [`Delivery::Trial`].
+    pub(crate) fn answer_trial(&mut self, writer: NodeId, request: Request, result: TrialResult) {
+        self.send(writer, Body::TrialReply { request, result });
     }
 
     /// Notes once that all members read version 2 of the formats. Older programs cannot return
@@ -114,19 +108,28 @@ impl Relay {
         }
     }
 
-    pub(super) fn handle_trial_reply(
+    /// Handles the reply of `reader` to a trial, or the answer of the state to [`Delivery::Echo`].
+    pub(crate) fn handle_trial_result(
         &mut self,
-        from: NodeId,
+        reader: NodeId,
         request: Request,
-        refusal: Option<String>,
+        result: TrialResult,
     ) {
         let vetting = self.open.vetted.get_mut(&request);
-        let Some(vetting) = vetting.filter(|it| it.asked.contains_key(&from)) else { return };
-        if let Some(reason) = refusal {
-            self.end(request, WriteError::NotUpgraded { node: from, reason });
-        } else {
-            vetting.accepted.insert(from);
-            self.vet(request);
+        let Some(vetting) = vetting.filter(|it| it.asked.contains_key(&reader)) else { return };
+        match result {
+            TrialResult::Accepted => {
+                vetting.accepted.insert(reader);
+                self.vet(request);
+            }
+            TrialResult::Refused(reason) => {
+                self.end(request, WriteError::NotUpgraded { node: reader, reason });
+            }
+            TrialResult::Echo(echo) => {
+                if let Some(Content::Command(command)) = self.open.content(request).cloned() {
+                    self.deliver(Delivery::Echo { reader, request, command, echo });
+                }
+            }
         }
     }
 
