@@ -13,21 +13,10 @@ use bytes::{Bytes, BytesMut};
 use quorate::quorate_consensus::raft::{Answer, Record};
 use quorate::quorate_core::{Instant, Output, Protocol as _, Storage as _, Wire as _, WriteId};
 use quorate::simulated::{Application, Limits, Options, Relay, start};
-use quorate::{Config, Node, NodeId, RequestKey, StateMachine};
+use quorate::{Config, Node, NodeId, RequestKey};
 use quorate_raft_store::RaftStore;
 
-#[derive(Clone, Debug, Default, PartialEq, serde::Deserialize, serde::Serialize)]
-pub(crate) struct Words(Vec<String>);
-
-impl StateMachine for Words {
-    type Command = String;
-    type Answer = usize;
-
-    fn apply(&mut self, word: String) -> usize {
-        self.0.push(word);
-        self.0.len()
-    }
-}
+use crate::site::Words;
 
 /// One node, whose writes take no time.
 struct Alone {

@@ -111,6 +111,9 @@ async fn an_empty_stranger_cannot_take_the_id_of_a_member() {
         assert_eq!(stranger.write("theirs".to_owned()).await, Err(WriteError::NoLeader));
         assert_eq!(words(&nodes[0]).await, "ours");
     }
+    // The members refuse such calls themselves, and do not rely on the stranger to hang up.
+    let _stranger = start::<Words>(site.joiner(4, &[2, 4])).await;
+    until_problem(&nodes[1], 4, |it| *it == Reason::EmptyCaller).await;
 }
 
 #[tokio::test]

@@ -6,7 +6,8 @@ use quorate::quorate_consensus::Payload;
 use quorate::quorate_consensus::raft::Record;
 use quorate::simulated::read_back;
 
-use crate::conformance::{self, Words};
+use crate::conformance;
+use crate::site::Words;
 
 /// The entries and snapshots of a node.
 fn stored() -> Vec<Bytes> {

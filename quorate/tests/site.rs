@@ -12,7 +12,7 @@ use tempfile::TempDir;
 use crate::ports::Ports;
 
 /// The words that were written, in order.
-#[derive(Clone, Debug, Default, Deserialize, Serialize)]
+#[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
 pub(crate) struct Words(pub(crate) Vec<String>);
 
 impl StateMachine for Words {
