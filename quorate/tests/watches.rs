@@ -40,6 +40,8 @@ fn a_change_that_comes_with_a_snapshot_is_seen() {
     let leader = cluster.node("leader").expect("there is a leader");
     let follower = cluster.find("follower").expect("there is a leader");
     let node = cluster.node(&follower.to_string()).expect("it runs");
+    // Afterwards, the follower has caught up once, and waits for no check of its state.
+    cluster.wait(Duration::from_secs(3));
     cluster.cut(follower);
     // The last write begins a snapshot, and the leader drops what the follower lacks.
     let mut length = 0;

@@ -97,6 +97,8 @@ fn an_operator_founds_a_cluster_adds_nodes_and_forces_a_removal() -> Result {
 fn an_operator_skips_a_command() -> Result {
     let mut cluster = Cluster::start(1)?;
     cluster.put("color", "red")?;
+    // The log also gets a blank entry and a check of the state. The next command must be its last.
+    status_once(&cluster, 1, |status| status["commit_index"] == 3)?;
     cluster.put("color", "blue")?;
     let index = cluster.status(1)?["commit_index"].to_string();
     cluster.kill(1)?;
