@@ -28,7 +28,7 @@ pub fn run(root: &Path, all: bool) -> Result<(), String> {
     command.args(["test", "--workspace", "--all-features", "--no-run", "--quiet"]);
     let programs = programs::build(&mut command)?;
     let mut failed = Vec::new();
-    for program in programs.iter().filter(|it| it.name() != SERVER) {
+    for program in programs.iter().filter(|it| !SERVERS.contains(&it.name())) {
         let folder = program.folder().strip_prefix(root).unwrap_or(program.folder());
         let name = format!("{} {}", folder.display(), program.name());
         let is_chosen = |dir: &Path| {
@@ -97,8 +97,8 @@ fn chosen(program: &Program, is_concerned: bool) -> Option<Command> {
 /// The modules with the slowest tests: they run many seeds, schedules or processes.
 const LONG: [&str; 4] = ["simulation::", "exhaustive::", "process::", "kit::"];
 
-/// An example that runs until it is interrupted. It is only built.
-const SERVER: &str = "node_http";
+/// The examples that run until they are interrupted. They are only built.
+const SERVERS: [&str; 2] = ["node_http", "member"];
 
 /// Arguments with which an example takes seconds.
 const EXAMPLE_ARGUMENTS: [(&str, &[&str]); 1] = [("kv", &["--json", "--writes", "2000"])];
