@@ -117,7 +117,7 @@ impl<D: Disk + 'static> RaftStore<D> {
     ///
     /// # Errors
     ///
-    /// Those of `open_marked`.
+    /// The same errors as `open_marked`.
     pub fn inline_marked(
         disk: D,
         config: quorate_wal::Config,

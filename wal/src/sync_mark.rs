@@ -33,7 +33,7 @@ pub(crate) struct SyncMark {
     files: Mutex<Files>,
 }
 
-/// What the files say, or will say before the opening ends.
+/// The content of the files, at the latest when the opening ends.
 #[derive(Debug)]
 struct Files {
     /// `None` if `MARK` is corrupted or belongs to another log.
@@ -41,7 +41,7 @@ struct Files {
     has_doubt: bool,
 }
 
-/// What an opening does with the files.
+/// The way in which an opening treats the files.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(crate) enum Marking {
     /// Neither reads nor writes them.

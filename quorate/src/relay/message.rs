@@ -61,7 +61,7 @@ pub(super) enum Body {
     },
 }
 
-/// What a program makes of the command of another one.
+/// The result of reading the command of another program.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum TrialResult {
     Accepted,

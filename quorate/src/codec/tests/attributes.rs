@@ -151,7 +151,7 @@ fn easy() -> Easy {
     }
 }
 
-/// What a value needs to be stored.
+/// The requirements for storing a value.
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Needs {
     /// It has the bytes of the first release.
