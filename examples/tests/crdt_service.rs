@@ -2,37 +2,34 @@
 
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher as _, RandomState};
-use std::io;
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::Ipv4Addr;
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use quorate_core::{NodeId, Storage as _, Timer as _};
 use quorate_crdt::{Config, Crdt as _, OrSet, Record, Replicator};
 use quorate_transport::{Handle, Host, TokioTimer, drive, tcp};
 use quorate_wal::RecordStore;
-use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
-use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
+
+use crate::link::{Link, setting};
 
 type Cart = Replicator<OrSet<String>>;
 
 /// `BYTES_PER_SECOND=16000 KILOBYTES=1200` runs the slowest link with a large set.
 #[tokio::test]
 async fn carts_converge_over_slow_links_and_after_a_lost_disk() {
-    let setting = |name, default| std::env::var(name).map_or(Ok(default), |it| it.parse());
-    let bytes_per_second = setting("BYTES_PER_SECOND", 250_000).expect("it is a number");
-    let kilobytes = setting("KILOBYTES", 300).expect("it is a number");
+    let bytes_per_second = setting("BYTES_PER_SECOND", 250_000);
+    let kilobytes = setting("KILOBYTES", 300);
     let limit = Duration::from_secs(60 + 4000 * kilobytes / bytes_per_second);
     timeout(limit, share_carts(bytes_per_second, kilobytes)).await.expect("the carts converge");
 }
 
 async fn share_carts(bytes_per_second: u64, kilobytes: u64) {
     let directory = tempfile::tempdir().expect("there is room");
-    let link = Arc::new(Link { bytes_per_second, carried_bytes: AtomicU64::new(0) });
+    let link = Link::new(bytes_per_second);
     let first = Node::start(1, &directory.path().join("1"));
     let second = Node::start(2, &directory.path().join("2"));
     first.connect(&second, &link).await;
@@ -47,7 +44,7 @@ async fn share_carts(bytes_per_second: u64, kilobytes: u64) {
         written.expect("there is room").await.expect("the node runs").expect("it is valid");
     }
     wait_for(2 * kilobytes, [&first, &second]).await;
-    let carried_bytes = link.carried_bytes.swap(0, Ordering::Relaxed);
+    let carried_bytes = link.take_carried_bytes();
     println!("{carried_bytes} bytes for twice {kilobytes} kB");
     assert!(carried_bytes < 2 * 1200 * kilobytes, "{carried_bytes} bytes");
 
@@ -56,7 +53,7 @@ async fn share_carts(bytes_per_second: u64, kilobytes: u64) {
     let second = Node::start(2, &directory.path().join("new disk"));
     first.connect(&second, &link).await;
     wait_for(2 * kilobytes, [&first, &second]).await;
-    let carried_bytes = link.carried_bytes.load(Ordering::Relaxed);
+    let carried_bytes = link.take_carried_bytes();
     assert!(carried_bytes < 2 * 1200 * kilobytes, "{carried_bytes} bytes");
 }
 
@@ -99,10 +96,8 @@ impl Node {
 
     /// Lets this node dial `other` through a relay.
     async fn connect(&self, other: &Self, link: &Arc<Link>) {
-        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.expect("a port is free");
         other.tcp.set_peer(self.id, self.tcp.local_address());
-        self.tcp.set_peer(other.id, listener.local_addr().expect("it is bound"));
-        tokio::spawn(Arc::clone(link).relay(listener, other.tcp.local_address()));
+        self.tcp.set_peer(other.id, link.to(other.tcp.local_address()).await);
     }
 
     /// Returns the number of items and the fingerprint.
@@ -114,44 +109,5 @@ impl Node {
 
     async fn stop(mut self) {
         self.tasks.shutdown().await;
-    }
-}
-
-struct Link {
-    bytes_per_second: u64,
-    /// The bytes of both directions.
-    carried_bytes: AtomicU64,
-}
-
-impl Link {
-    /// Passes the connections to `listener` on to `target`, one at a time.
-    async fn relay(self: Arc<Self>, listener: TcpListener, target: SocketAddr) -> io::Result<()> {
-        loop {
-            let (mut caller, _) = listener.accept().await?;
-            let mut callee = TcpStream::connect(target).await?;
-            let (from_caller, to_caller) = caller.split();
-            let (from_callee, to_callee) = callee.split();
-            tokio::select! {
-                _ = self.copy(from_caller, to_callee) => {}
-                _ = self.copy(from_callee, to_caller) => {}
-            }
-        }
-    }
-
-    async fn copy(
-        &self,
-        mut from: impl AsyncRead + Unpin,
-        mut to: impl AsyncWrite + Unpin,
-    ) -> io::Result<()> {
-        let mut buffer = [0; 4096];
-        loop {
-            let length = from.read(&mut buffer).await?;
-            if length == 0 {
-                return Ok(());
-            }
-            self.carried_bytes.fetch_add(length as u64, Ordering::Relaxed);
-            sleep(Duration::from_micros(1_000_000 * length as u64 / self.bytes_per_second)).await;
-            to.write_all(&buffer[..length]).await?;
-        }
     }
 }

@@ -2,5 +2,7 @@
 
 mod consensus_script;
 mod crdt_service;
+mod link;
 mod maelstrom_node;
+mod paxos_service;
 mod sim_check;
