@@ -43,7 +43,7 @@ impl Process {
 }
 
 /// Each test has its own key, because a port that one test has closed may go to another one.
-fn bind(node: u64) -> (Config, UdpSocket) {
+pub(crate) fn bind(node: u64) -> (Config, UdpSocket) {
     let socket = UdpSocket::bind("127.0.0.1:0").expect("a port is free");
     let mut config = Config::new(NodeId(node), socket.local_addr().expect("it is bound"));
     let test = format!("{} {:?}", std::process::id(), std::thread::current().id());
@@ -52,7 +52,7 @@ fn bind(node: u64) -> (Config, UdpSocket) {
 }
 
 #[track_caller]
-fn eventually(condition: impl Fn() -> bool) {
+pub(crate) fn eventually(condition: impl Fn() -> bool) {
     let mut pauses = (0..3000).map(|_| std::thread::park_timeout(PATIENCE / 3000));
     assert!(pauses.any(|()| condition()), "the condition never holds");
 }

@@ -12,6 +12,7 @@ mod scale;
 mod scripts;
 mod simulation;
 mod sleep;
+mod slow_sockets;
 mod solo;
 mod split_brain;
 mod story;
