@@ -190,6 +190,10 @@ impl<H: KeyHash> Placement for Maglev<H> {
     }
 
     /// Returns the owner of `key`, and then the owners of the following entries.
+    ///
+    /// The second node is not the next owner: a table without the first node is filled anew, and
+    /// gives `key` to any of the others. A copy at the second node helps only as long as the table
+    /// stays the same.
     fn preference_list(&self, key: &[u8], count: usize) -> PreferenceList {
         let (before, after) = self.entries.split_at(self.place(self.hash.hash(key)));
         let owners = after.iter().chain(before).map(|entry| self.nodes[usize::from(*entry)].id);

@@ -106,6 +106,24 @@ fn a_maglev_table_is_even_and_moves_few_other_entries() {
     assert!(moved * 100 < size.entries(), "{moved} entries of others moved");
 }
 
+/// The README warns of this.
+#[test]
+fn the_second_node_of_a_list_is_the_next_owner_except_in_a_maglev_table() {
+    /// Returns how many of 1,000 keys of the first node go to the second node of their lists.
+    fn inherited<P: Placement>(build: impl Fn(&[Node]) -> P) -> usize {
+        let nodes: Vec<Node> = (1..=10).map(Node::new).collect();
+        let (all, fewer) = (build(&nodes), build(&nodes[1..]));
+        let keys = (0_u32..).map(u32::to_be_bytes).filter(|key| all.owner(key) == nodes[0].id);
+        keys.take(1000).filter(|key| all.preference_list(key, 2)[1] == fewer.owner(key)).count()
+    }
+    let ring = |nodes: &[Node]| Ring::hashed(160).nodes(nodes.to_vec()).build().unwrap();
+    assert_eq!(inherited(ring), 1000);
+    assert_eq!(inherited(|nodes| Rendezvous::new(Xxh3, nodes.to_vec()).unwrap()), 1000);
+    // About one in nine, as by chance.
+    let by_maglev = inherited(|nodes| Maglev::new(Xxh3, nodes, TableSize::default()).unwrap());
+    assert!(by_maglev < 200, "{by_maglev}");
+}
+
 #[test]
 fn weights_of_a_maglev_table_are_exact() {
     let nodes = [(1, 1), (2, 2), (3, 4), (4, 0)].map(|(id, it)| Node::new(id).with_weight(it));
