@@ -94,9 +94,8 @@ fn steps(root: &Path, metadata: &Metadata, changes: &Changes, all: bool) -> Vec<
     if all {
         steps.extend(long(root));
     } else {
-        println!("outside, zoo, fuzz: not run, because they take long; use --all");
+        println!("outside, zoo, fuzz, mutants: not run, because they take long; use --all");
     }
-    steps.push(Step::new("xtask mutants --changed --minutes 5"));
     if compat::is_concerned(root, changes) {
         steps.push(Step::new("xtask compat"));
     } else {
@@ -136,12 +135,13 @@ fn demo(root: &Path, concerned: &BTreeSet<&Path>) -> Option<Step> {
     is_concerned.then(|| Step::new("run --release --example kv -- --json --writes 2000"))
 }
 
-/// Returns the steps that only `--all` runs: the use of the crates without a checkout, the
-/// deliberate bugs that the simulator must find, and a minute of each fuzz target of the log.
+/// Returns the steps that only `--all` runs: the deliberate bugs that the simulator must find, a
+/// minute of each fuzz target of the log, some mutants, and the use of the crates from outside.
 fn long(root: &Path) -> Vec<Step> {
     let mut steps = vec![
         Step::new("test -p quorate-sim --test zoo"),
         Step::new("xtask fuzz wal --seconds 60 --seed 20"),
+        Step::new("xtask mutants --changed --minutes 5"),
     ];
     if shell::answers(shell::cargo(root).args(["update", "--dry-run"])) {
         steps.push(Step::new("xtask outside"));
