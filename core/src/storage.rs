@@ -5,7 +5,7 @@ use std::error::Error;
 
 use thiserror::Error;
 
-use crate::{Certainty, WriteId};
+use crate::{Certainty, DecodeError, WriteId};
 
 /// Stores the records `R` of one core, in the order in which they are appended.
 ///
@@ -134,7 +134,10 @@ pub enum StorageError {
     ///
     /// Never retry a sync that failed with this error: the kernel may have dropped the data that it
     /// could not write (Rebello et al., "Can Applications Recover from fsync Failures?", ATC 2020).
-    #[error("the storage failed: restart the node from its durable records")]
+    ///
+    /// If the source is a [`DecodeError`], a record is whole but of another kind or a newer format.
+    /// A restart does not help then.
+    #[error("the storage failed: {}", advice(.0.as_ref()))]
     Failed(#[source] Box<dyn Error + Send + Sync>),
 }
 
@@ -148,5 +151,26 @@ impl StorageError {
 impl Certainty for StorageError {
     fn is_definite(&self) -> bool {
         matches!(self, Self::Full)
+    }
+}
+
+fn advice(source: &(dyn Error + 'static)) -> &'static str {
+    if source.is::<DecodeError>() {
+        "a record is of another program or a newer version: check the directory"
+    } else {
+        "restart the node from its durable records"
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_failed_disk_is_told_to_restart() {
+        let foreign = StorageError::failed(DecodeError::UnknownKind { field: "version", found: 2 });
+        assert!(foreign.to_string().ends_with("check the directory"), "{foreign}");
+        let broken = StorageError::failed(std::io::Error::other("EIO"));
+        assert!(broken.to_string().ends_with("from its durable records"), "{broken}");
     }
 }
