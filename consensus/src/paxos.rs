@@ -160,8 +160,11 @@ impl<Q: Quorum> Register<Q> {
             Some(_) | None => {}
         }
         let mut random = SplitMix64::new(seed ^ config.id.0.rotate_left(48));
-        // With the round, a repeated seed does not repeat the numbers of former rounds.
-        let number = random.next_u64() ^ acceptor.promised.round.rotate_left(32);
+        // With the round, a repeated seed does not repeat the numbers of former rounds. A node that
+        // has lost its disk has no round, so the time counts as well. Questions count up in the low
+        // bits, so both change the high ones.
+        let round = acceptor.promised.round.rotate_left(32);
+        let number = random.next_u64() ^ round ^ now.as_nanos().reverse_bits();
         let mut register = Self {
             config,
             quorum,

@@ -83,6 +83,22 @@ fn records_are_claimed_by_their_first_start_and_refused_to_others() {
     assert_eq!(start(2, [2, 4], &record).err(), Some(ConfigError::OtherVoters));
 }
 
+/// Otherwise it would take a late answer to its former run for the present state of a voter.
+#[test]
+fn a_node_without_records_asks_another_question_although_its_seed_is_the_same() {
+    let first_question = |nanos| {
+        let voters = Majority::new([1, 2].map(NodeId)).expect("there are voters");
+        let now = Instant::from_nanos(nanos);
+        let mut register = Register::new(Config::new(NodeId(1)), voters, [], 7, now).unwrap();
+        match register.poll_output() {
+            Some(Output::Send { message, .. }) => message,
+            other => panic!("the node asks the other voter, found {other:?}"),
+        }
+    };
+    assert_eq!(first_question(300), first_question(300));
+    assert_ne!(first_question(300), first_question(301));
+}
+
 #[test]
 fn unknown_versions_kinds_flags_and_counts_are_rejected() {
     let unknown = |field, found| DecodeError::UnknownKind { field, found };
