@@ -121,7 +121,7 @@ where
         now: Instant,
     ) -> Self {
         let mut log = Log::default();
-        let Replayed { value, home } = log.replay(config.node, records.into_iter());
+        let Replayed { value, home, other_node } = log.replay(config.node, records.into_iter());
         let fingerprint = value.fingerprint();
         let start = [seed, config.node.0, log.length(), fingerprint, now.as_nanos()];
         let mut random = SplitMix64::new(hash_of(&start));
@@ -146,6 +146,9 @@ where
             stats: Stats::default(),
             now,
         };
+        if let Some(node) = other_node {
+            replicator.outputs.event(Event::OtherLog { node });
+        }
         replicator.begin_identity(home);
         replicator.plan();
         replicator
@@ -153,6 +156,9 @@ where
 
     /// Changes the value. This succeeds while all peers are down, and the peers learn of it later.
     /// If `change` panics, the value is as before.
+    ///
+    /// The change is not durable yet, so a crash can take it back. Before you confirm it to a
+    /// client, wait for [`is_durable`](Self::is_durable).
     ///
     /// # Errors
     ///
@@ -220,6 +226,22 @@ where
     #[must_use]
     pub const fn last_change(&self) -> Option<Dot<ReplicaId>> {
         self.last_change
+    }
+
+    /// Returns the write of the log that the last visible change of the value waits for.
+    #[must_use]
+    pub const fn last_write(&self) -> WriteId {
+        self.log.last_visible_write
+    }
+
+    /// Returns whether `write`, a result of [`last_write`](Self::last_write), survives a crash.
+    ///
+    /// If it does not, a delivery follows once it does. So a service keeps each caller with the
+    /// `last_write` after its change, and asks again at each delivery. While the disk is full, no
+    /// write becomes durable.
+    #[must_use]
+    pub fn is_durable(&self, write: WriteId) -> bool {
+        self.outputs.is_durable(write)
     }
 
     /// Returns the peers that are known to have this change.

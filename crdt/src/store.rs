@@ -35,6 +35,8 @@ use crate::names::Names;
 ///
 /// - Each entry has a dot of its own, which is in `seen`.
 /// - `keys` has the key of each entry, and no others.
+/// - Equal keys may differ in fields that their `Ord` ignores. `keys` has each one as it was
+///   written, and `entries` has that of the first entry, so all copies show the same one.
 /// - Every copy that has seen a dot has also seen all that its writer had seen before.
 #[expect(unnameable_types, reason = "no part of the API")]
 pub struct Store<K, P> {
@@ -123,8 +125,11 @@ impl<K: Clone + Ord, P: Clone + Ord> Store<K, P> {
         let replaced = self.entries.insert(key, entry);
         let dot = self.take_dot();
         self.keys.insert(dot, name);
-        for (old, payload) in replaced.into_iter().flatten() {
-            self.forget(old, payload);
+        if let Some(replaced) = replaced {
+            for (old, payload) in replaced {
+                self.forget(old, payload);
+            }
+            self.show_key_of(dot);
         }
     }
 
@@ -144,15 +149,25 @@ impl<K: Clone + Ord, P: Clone + Ord> Store<K, P> {
         let count = entries[first..].iter().take_while(|it| it.0.by == dot.by).count();
         let own = &mut entries[first..first + count];
         let (old, payload) = change(own, dot);
+        let first_dot;
         if let Some(at) = own.iter().position(|it| Some(it.0) == old) {
             let (old, payload) = std::mem::replace(&mut own[at], (dot, payload));
             // The new dot is the greatest one of this replica.
             own[at..].rotate_left(1);
+            first_dot = entries[0].0;
+            if let Some(journal) = &mut self.journal {
+                let key = self.keys.get(&old).cloned().unwrap_or(key);
+                journal.push(Step::Removed(Entry { key, dot: old, payload }));
+            }
             self.keys.renumber(old, dot.counter);
-            self.note(|| Step::Removed(Entry { key, dot: old, payload }));
         } else {
             entries.insert(first + count, (dot, payload));
+            first_dot = entries[0].0;
             self.keys.insert(dot, key);
+        }
+        // A single entry of this replica has kept its place and its key.
+        if first == 0 && count != 1 {
+            self.show_key_of(first_dot);
         }
         self.take_dot();
     }
@@ -257,8 +272,11 @@ impl<K: Clone + Ord, P: Clone + Ord> Store<K, P> {
 
     /// Returns all entries, sorted by key and dot.
     pub(crate) fn all_entries(&self) -> impl Iterator<Item = Entry<&K, &P>> {
-        self.entries.iter().flat_map(|(key, entries)| {
-            entries.iter().map(move |(dot, payload)| Entry { key, dot: *dot, payload })
+        self.entries.iter().flat_map(move |(first_key, entries)| {
+            entries.iter().enumerate().map(move |(at, (dot, payload))| {
+                let key = if at == 0 { first_key } else { self.key_of(*dot) };
+                Entry { key, dot: *dot, payload }
+            })
         })
     }
 
@@ -347,6 +365,23 @@ impl<K: Clone + Ord, P: Clone + Ord> Store<K, P> {
         Some((key, &entries[at].1))
     }
 
+    /// Returns the key with which the live `dot` was written.
+    fn key_of(&self, dot: Dot) -> &K {
+        self.keys.get(&dot).expect("`keys` has the key of each entry")
+    }
+
+    /// Replaces a key of `entries` by the equal one of `first`, which has become its first entry.
+    fn show_key_of(&mut self, first: Dot) {
+        // Fast path: counters and registers have the key `()`.
+        if size_of::<K>() == 0 {
+            return;
+        }
+        let key = self.key_of(first).clone();
+        if let Some(entries) = self.entries.remove(&key) {
+            self.entries.insert(key, entries);
+        }
+    }
+
     /// Uses up the next dot of this replica.
     fn take_dot(&mut self) -> Dot {
         let dot = self.next_dot();
@@ -384,27 +419,36 @@ impl<K: Clone + Ord, P: Clone + Ord> Store<K, P> {
     fn insert(&mut self, entry: Entry<K, P>) {
         let dot = entry.dot;
         let name = entry.key.clone();
-        self.insert_unnamed(entry);
+        let displaces_first = self.insert_unnamed(entry);
         self.keys.insert(dot, name);
+        if displaces_first {
+            self.show_key_of(dot);
+        }
     }
 
     /// Adds entries whose dots have none.
     fn insert_all(&mut self, entries: Vec<Entry<K, P>>) {
         self.keys.extend(entries.iter().map(|entry| (entry.dot, entry.key.clone())).collect());
         for entry in entries {
-            self.insert_unnamed(entry);
+            let dot = entry.dot;
+            if self.insert_unnamed(entry) {
+                self.show_key_of(dot);
+            }
         }
     }
 
-    fn insert_unnamed(&mut self, Entry { key, dot, payload }: Entry<K, P>) {
+    /// Returns whether the entry comes before all others of its key, and there are some.
+    fn insert_unnamed(&mut self, Entry { key, dot, payload }: Entry<K, P>) -> bool {
         match self.entries.entry(key) {
             btree_map::Entry::Vacant(place) => {
                 place.insert(Entries::from_buf([(dot, payload)]));
+                false
             }
             btree_map::Entry::Occupied(place) => {
                 let entries = place.into_mut();
                 let at = entries.partition_point(|it| it.0 < dot);
                 entries.insert(at, (dot, payload));
+                at == 0
             }
         }
     }
@@ -414,8 +458,10 @@ impl<K: Clone + Ord, P: Clone + Ord> Store<K, P> {
         let Some(entries) = self.entries.get_mut(&key) else { return };
         let Ok(at) = entries.binary_search_by_key(&dot, |it| it.0) else { return };
         let (_, payload) = entries.remove(at);
-        if entries.is_empty() {
-            self.entries.remove(&key);
+        match entries.first() {
+            None => _ = self.entries.remove(&key),
+            Some(&(first, _)) if at == 0 => self.show_key_of(first),
+            Some(_) => {}
         }
         self.note(|| Step::Removed(Entry { key, dot, payload }));
     }

@@ -342,3 +342,25 @@ fn plain_values_that_shared_an_id_notice_it_and_keep_both_sides() {
     assert!(other.iter().eq(["eggs", "milk", "tea"]));
     assert_eq!(one.fingerprint(), other.fingerprint());
 }
+
+#[test]
+fn swapped_directories_are_reported_and_their_rights_can_be_taken_over() {
+    let mut cluster = Cluster::<BoundedCounter>::new(2, |_| {});
+    cluster.write(0, |counter| counter.add(30));
+    cluster.write(1, |counter| counter.add(12));
+    cluster.run_for(1);
+    let first_log = cluster.start_on(0, cluster.nodes[1].log.clone());
+    cluster.start_on(1, first_log);
+    cluster.run_for(1);
+    assert!(cluster.nodes[0].events.contains(&Event::OtherLog { node: NodeId(1) }));
+    assert!(cluster.nodes[1].events.contains(&Event::OtherLog { node: NodeId(0) }));
+    for (id, _) in cluster.value(0).owners() {
+        cluster.write(0, |counter| counter.take_over(id));
+    }
+    assert_eq!(cluster.write(0, |counter| counter.subtract(42)), Ok(()));
+
+    cluster.nodes[0].events.clear();
+    cluster.restart(0);
+    cluster.run_for(1);
+    assert!(!cluster.nodes[0].events.iter().any(|event| matches!(event, Event::OtherLog { .. })));
+}

@@ -1,8 +1,9 @@
 //! Replicators at their limits: long reports, garbage, strangers, and rights of former ids.
 
-use quorate_crdt::quorate_core::{NodeId, Protocol as _, Wire};
+use quorate_crdt::quorate_core::{Instant, NodeId, Output, Protocol as _, Wall, Wire};
 use quorate_crdt::{
-    BoundedCounter, Crdt, Digest, GCounter, Message, OrSet, ReplicaId, RwSet, WriteError,
+    BoundedCounter, Config, Crdt, Digest, GCounter, LwwMap, Message, OrSet, ReplicaId, Replicator,
+    RwSet, Timestamp, WriteError,
 };
 
 use crate::cluster::{Cluster, encode};
@@ -197,6 +198,46 @@ fn a_write_must_not_replace_the_value() {
 }
 
 /// Both copies remove an element and add it again. Each then sees only the removal of the other.
+#[test]
+fn a_deletion_stays_until_all_have_seen_it() {
+    let time = |seconds: u64| Timestamp::floor(Wall(seconds * 1_000_000_000));
+    let [mut one, mut other] = [1, 2].map(|id| LwwMap::new(ReplicaId(id)));
+    one.delete(&"color", time(9)).unwrap();
+    one.collect(&[other.digest()]);
+    other.put("color", "red", time(5)).unwrap();
+    one.merge(&other);
+    assert_eq!(one.get(&"color"), None);
+}
+
+/// Also if the log is written again, whose records come after those of the change.
+#[test]
+fn a_write_is_durable_at_its_delivery_and_not_before() {
+    let now = Instant::default();
+    let mut config = Config::new(NodeId(1), []);
+    config.max_message_bytes = 100;
+    let mut set: Replicator<OrSet<u64>> = Replicator::new(config, [], 1, now);
+    for number in 0..100 {
+        set.write(now, |set| set.add(number)).unwrap();
+        let own_write = set.last_write();
+        let mut is_delivered = false;
+        let mut writes = std::collections::VecDeque::new();
+        loop {
+            match set.poll_output() {
+                Some(Output::Persist { write, .. }) => writes.push_back(write),
+                Some(Output::Deliver(_)) => is_delivered = true,
+                Some(_) => {}
+                None => {
+                    assert_eq!(set.is_durable(own_write), is_delivered, "{number}");
+                    let Some(write) = writes.pop_front() else { break };
+                    set.handle_persisted(now, write);
+                }
+            }
+        }
+        assert!(is_delivered);
+    }
+    assert!(set.first_needed().0 > 0, "the log was written again");
+}
+
 #[test]
 fn an_add_that_has_lost_stays_until_all_have_seen_it() {
     let mut sets = [1, 2].map(|id| RwSet::new(ReplicaId(id)));

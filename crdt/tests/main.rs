@@ -13,5 +13,6 @@ mod picture;
 mod properties;
 mod scripts;
 mod simulation;
+mod spellings;
 mod spreading;
 mod verbs;

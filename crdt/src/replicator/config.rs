@@ -46,14 +46,14 @@ pub struct Config {
 #[derive(Clone, Copy, Debug, Eq, Error, PartialEq)]
 #[non_exhaustive]
 pub enum WriteError {
-    /// The disk or the network is slow. Try again later.
-    #[error("{limit} outputs are already waiting")]
+    /// The disk is slow or full, or the last write had very many deliveries. Try again later.
+    #[error("{limit} outputs are already waiting: try again later, and check the disk")]
     Full {
         /// [`Config::max_outputs`].
         limit: usize,
     },
-    /// A second process uses a copy of the log of this node. Stop one of them, and start it again
-    /// with an empty log.
+    /// A second process uses a copy of the log of this node. Stop one of them, and restart the
+    /// other one on its own log. Writes that the stopped one has not sent are only in its log.
     #[error("another process writes under the identity of this node")]
     IdentityLost,
     /// An element, or a key with its value, does not fit into a record. Split it, or raise the
@@ -83,6 +83,15 @@ pub enum Event {
     /// A second process uses a copy of the log of this node. This node has stopped to write and to
     /// send.
     IdentityLost,
+    /// The node has started on the log of another one. It keeps the value, and takes a new id.
+    ///
+    /// That is a quick way to fill a new member. If directories were swapped by mistake, the rights
+    /// of both nodes in a [`BoundedCounter`](crate::BoundedCounter) have no owner any more: call
+    /// [`take_over`](crate::BoundedCounter::take_over).
+    OtherLog {
+        /// The node that has written the log.
+        node: NodeId,
+    },
     /// A peer has more changes of this node than before.
     Holds {
         /// The peer.
@@ -100,6 +109,9 @@ pub enum Event {
     /// follows. Operations of a [`CausalLog`](crate::CausalLog) may be delivered again. A counter
     /// keeps the additions of only one directory. If `Converged` does not follow, the copies of a
     /// counter differ: start the nodes with the wrong total on an empty log.
+    ///
+    /// Content is compared as it is encoded. While an upgrade makes some nodes encode the same
+    /// elements differently, they report this too, and exchange their values at growing intervals.
     Diverged {
         /// The peer.
         peer: NodeId,

@@ -16,6 +16,8 @@ pub(super) struct Log {
     bytes: usize,
     value_bytes: usize,
     pub(super) last_write: WriteId,
+    /// The last write that a delivery waits for.
+    pub(super) last_visible_write: WriteId,
     /// The first and the last record of the value, until they are durable.
     rewrite: Option<(WriteId, WriteId)>,
     /// The first record that a restart needs.
@@ -27,6 +29,8 @@ pub(super) struct Replayed<T> {
     pub(super) value: T,
     /// The id under which the node wrote last. `None` if the log is empty or of another node.
     pub(super) home: Option<ReplicaId>,
+    /// The node that wrote the log last, if that is another one.
+    pub(super) other_node: Option<NodeId>,
 }
 
 impl Log {
@@ -41,12 +45,14 @@ impl Log {
     {
         let mut value = T::new(ReplicaId(0));
         let mut own_ids = Vec::new();
+        let mut other_node = None;
         let mut parts = Vec::new();
         for record in records {
             self.bytes += bytes_of(&record);
             match record.0 {
                 Stored::Replica { ids, node: writer } => {
                     own_ids = if writer == node { ids } else { Vec::new() };
+                    other_node = (writer != node).then_some(writer);
                 }
                 // A crash may have cut a change off. Some of its parts alone would be wrong.
                 Stored::Change { part, is_last, delta } => {
@@ -64,7 +70,7 @@ impl Log {
         }
         let home = own_ids.last().copied();
         value.store_mut().set_ids(own_ids);
-        Replayed { value, home }
+        Replayed { value, home, other_node }
     }
 
     /// Returns a number that grows with each record, until the log is written again.

@@ -32,7 +32,7 @@ impl<K: Clone + Ord, P: Clone + Ord> Store<K, P> {
             for entry in theirs.iter().filter(|it| !own.contains(it)) {
                 if !self.seen.contains(&entry.0) || self.is_beaten_by(key, entry) {
                     let (dot, payload) = entry.clone();
-                    new.push(Entry { key: key.clone(), dot, payload });
+                    new.push(Entry { key: other.key_of(dot).clone(), dot, payload });
                 }
             }
         }
