@@ -206,8 +206,10 @@ fn sagas_wait_while_the_disk_is_full() {
         let mut started = pin!(sagas.start(ID, "trip", vec![0; 1 << 17]));
         assert!(matches!(select(&mut started, pin!(machine.sleep(5))).await, Either::Right(_)));
         assert_eq!(machine.take_tasks(), "");
+        assert_eq!(sagas.is_storage_full().await, Ok(true));
         machine.disk.clear_capacity();
         assert_eq!(started.await, Ok(Outcome::Done("booked".into())));
+        assert_eq!(sagas.is_storage_full().await, Ok(false));
     });
 }
 

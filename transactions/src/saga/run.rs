@@ -51,6 +51,7 @@ struct Callers {
     outcomes: BTreeMap<SagaId, Vec<oneshot::Sender<Outcome>>>,
     /// The callers that wait for [`Event::Recorded`], in the order of their commands.
     recorded: VecDeque<oneshot::Sender<()>>,
+    is_storage_full: bool,
 }
 
 impl Sagas {
@@ -85,9 +86,13 @@ impl Sagas {
     ) -> Result<(Self, impl Future<Output = Result<(), DriveError>> + Send), OpenError> {
         let Config { attempt_timeout, max_open, rereads_log, .. } = config;
         let (tasks, queue) = mpsc::unbounded();
-        let slots = Slots::new(&config);
-        let callers =
-            Callers { slots, tasks, outcomes: BTreeMap::new(), recorded: VecDeque::new() };
+        let callers = Callers {
+            slots: Slots::new(&config),
+            tasks,
+            outcomes: BTreeMap::new(),
+            recorded: VecDeque::new(),
+            is_storage_full: false,
+        };
         let (executor, identity) = restore(config, &storage, timer.now())?;
         let (host, handle) = Host::new(executor, callers, max_open.max(BATCH));
         let sagas = Self(handle.clone());
@@ -210,6 +215,16 @@ impl Sagas {
         Ok(self.0.with(|executor, _, _| executor.parked().collect())?.await?)
     }
 
+    /// Returns whether the disk is full. All sagas and their callers then wait, and continue when
+    /// there is room again. A health check should ask this.
+    ///
+    /// # Errors
+    ///
+    /// [`CallError`] if too many commands are waiting, or the driver has ended.
+    pub async fn is_storage_full(&self) -> Result<bool, CallError<Infallible>> {
+        Ok(self.0.with(|_, callers, _| callers.is_storage_full)?.await?)
+    }
+
     /// Runs a command that causes [`Event::Recorded`], and waits for that event.
     async fn record<E: Send + 'static>(
         &self,
@@ -274,6 +289,10 @@ impl Application<Executor> for Callers {
             // The caller may have dropped its future.
             _ = caller.send(());
         }
+    }
+
+    fn storage_full(&mut self, is_full: bool) {
+        self.is_storage_full = is_full;
     }
 }
 

@@ -95,6 +95,9 @@ impl TwoPhaseCommit {
     pub(super) fn handle_transaction_deadline(&mut self, id: Id) {
         let Some(open) = self.transactions.get(&id) else { return };
         if !open.unvoted.is_empty() && open.votes_until <= self.now {
+            for (node, work) in open.unvoted.iter().filter(|(node, _)| **node != self.config.node) {
+                self.links.note_timeout(self.now, *node, work.len());
+            }
             return self.end_without_record(id, Decision::Abort);
         }
         // A message that still waits for the disk cannot be lost.
@@ -120,6 +123,16 @@ impl TwoPhaseCommit {
             (None, _) => return,
         };
         self.send(node, Message { id, body }, open.write);
+    }
+
+    /// Sends `node` work that was held back, or aborts if half of the time for votes has passed.
+    /// Otherwise the oldest work would arrive too late, and delay all the rest as much.
+    pub(super) fn release_work(&mut self, id: Id, node: NodeId) {
+        let Some(open) = self.transactions.get(&id) else { return };
+        if open.votes_until < self.now + self.config.vote_timeout / 2 {
+            return self.end_without_record(id, Decision::Abort);
+        }
+        self.send_order(id, node);
     }
 
     pub(super) fn handle_vote(&mut self, from: NodeId, id: Id, vote: &Body) -> Handled {
@@ -204,7 +217,10 @@ impl TwoPhaseCommit {
     /// Sends the requests for votes, or the commit, for the first time in this run.
     fn send_orders(&mut self, id: Id) {
         for node in self.transactions[&id].awaited() {
-            self.send_order(id, node);
+            let bytes = self.transactions[&id].unvoted.get(&node).map_or(0, Bytes::len);
+            if !self.holds_back(node, id, bytes) {
+                self.send_order(id, node);
+            }
         }
         self.begin_pause(id);
     }

@@ -12,6 +12,10 @@
 //! A short message is as cheap as a probe. It is repeated at once if no other one is overdue. A
 //! peer gets at most one such repeat or probe in each `min_pause`, however many transactions wait
 //! for it.
+//!
+//! If the time for votes ends without an answer to long work, the link is *jammed*: its queue may
+//! be so long that all later work would be aborted before it arrives. Further long work is held
+//! back until an echo shows that the queue is empty.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -36,6 +40,8 @@ type Key = (TransactionId, Role);
 struct Link {
     /// The time before which the peer gets no probe, and no repeat without an echo.
     quiet_until: Instant,
+    /// The first probe whose echo ends the jam. `None` if the link is not jammed.
+    jammed_until: Option<u64>,
     overdue: BTreeMap<Key, Overdue>,
     /// The same keys, each after its `first_probe`.
     by_probe: BTreeSet<(u64, Key)>,
@@ -45,8 +51,17 @@ struct Link {
 struct Overdue {
     /// The first probe whose echo says something about the message.
     first_probe: u64,
-    /// Whether the next such echo is the last one that a repeat waits for.
-    is_last_round: bool,
+    next_step: Step,
+}
+
+/// What follows from the echo that a message waits for.
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Step {
+    /// The message has arrived or is lost. Its answer gets a pause, and another probe follows.
+    Pause,
+    Repeat,
+    /// The message was held back, and is sent for the first time.
+    Release,
 }
 
 impl TwoPhaseCommit {
@@ -68,6 +83,21 @@ impl TwoPhaseCommit {
             self.send_probe(to);
         }
         false
+    }
+
+    /// Holds work of `bytes` back if the link to `to` is jammed. Returns whether it has done so.
+    pub(super) fn holds_back(&mut self, to: NodeId, id: TransactionId, bytes: usize) -> bool {
+        let Some(link) = self.links.links.get_mut(&to) else { return false };
+        let Some(first_probe) = link.jammed_until.filter(|_| bytes > SHORT_BYTES) else {
+            return false;
+        };
+        let needs_probe = link.overdue.is_empty() || link.quiet_until <= self.now;
+        link.insert((id, Role::Coordinator), Overdue { first_probe, next_step: Step::Release });
+        if needs_probe {
+            link.quiet_until = self.now + self.config.min_pause;
+            self.send_probe(to);
+        }
+        true
     }
 
     /// Sends a probe for a message that is repeated anyway, to learn the version of the peer.
@@ -92,8 +122,9 @@ impl TwoPhaseCommit {
         undecided: Option<[TransactionId; 2]>,
     ) {
         let min_pause = self.config.min_pause;
-        for (id, role) in self.links.take_lost(self.now, min_pause, from, probe) {
+        for ((id, role), step) in self.links.take_due(self.now, min_pause, from, probe) {
             match (role, undecided) {
+                (Role::Coordinator, _) if step == Step::Release => self.release_work(id, from),
                 (Role::Coordinator, _) => self.send_order(id, from),
                 // The coordinator waits for other votes, or will ask for this one again.
                 (Role::Participant, Some([first, last])) if (first..=last).contains(&id) => {}
@@ -122,6 +153,14 @@ impl Links {
         }
     }
 
+    /// Notes that the time for votes has ended without an answer of `peer` to work of `bytes`.
+    pub(super) fn note_timeout(&mut self, now: Instant, peer: NodeId, bytes: usize) {
+        if bytes > SHORT_BYTES {
+            let next_probe = self.last_probe + 1;
+            self.link(now, peer).jammed_until.get_or_insert(next_probe);
+        }
+    }
+
     pub(super) const fn has_sent(&self, probe: u64) -> bool {
         probe <= self.last_probe
     }
@@ -130,25 +169,35 @@ impl Links {
         let first_probe = self.last_probe + 1;
         let link = self.link(now, peer);
         if !link.overdue.contains_key(&key) {
-            link.insert(key, Overdue { first_probe, is_last_round: key.1 == Role::Participant });
+            let next_step = if key.1 == Role::Participant { Step::Repeat } else { Step::Pause };
+            link.insert(key, Overdue { first_probe, next_step });
         }
     }
 
-    /// Handles the echo of `probe`, and returns the messages whose last round it ends.
-    fn take_lost(&mut self, now: Instant, pause: Duration, peer: NodeId, probe: u64) -> Vec<Key> {
-        let mut lost = Vec::new();
-        let Some(link) = self.links.get_mut(&peer) else { return lost };
+    /// Handles the echo of `probe`, and returns the messages that are to be sent now.
+    fn take_due(
+        &mut self,
+        now: Instant,
+        pause: Duration,
+        peer: NodeId,
+        probe: u64,
+    ) -> Vec<(Key, Step)> {
+        let mut due = Vec::new();
+        let Some(link) = self.links.get_mut(&peer) else { return due };
+        link.jammed_until.take_if(|first_probe| *first_probe <= probe);
         while let Some(&(first_probe, key)) = link.by_probe.first()
             && first_probe <= probe
         {
-            if link.remove(key).is_some_and(|overdue| overdue.is_last_round) {
-                lost.push(key);
-            } else {
-                link.insert(key, Overdue { first_probe: self.last_probe + 1, is_last_round: true });
+            let step = link.remove(key).expect("both maps have the same keys").next_step;
+            if step == Step::Pause {
+                let first_probe = self.last_probe + 1;
+                link.insert(key, Overdue { first_probe, next_step: Step::Repeat });
                 link.quiet_until = now + pause;
+            } else {
+                due.push((key, step));
             }
         }
-        lost
+        due
     }
 
     fn first_overdue(&self, peer: NodeId) -> Option<Key> {

@@ -40,6 +40,29 @@ fn sagas_send_as_much_on_slow_links_as_on_fast_ones() {
     );
 }
 
+#[test]
+fn two_phase_commit_goes_on_committing_if_the_work_exceeds_the_link() {
+    // Requests come every 320 ms or every 100 ms, and the link carries one in 400 ms. The work
+    // that is sent before a timeout shows the jam is mostly wasted, so more load commits less.
+    for (millis, least) in [(320, 150), (100, 40)] {
+        let load = Load {
+            seed: 0,
+            bytes_per_second: 125_000,
+            is_one_node_slow: true,
+            senders: 1,
+            count: 96_000 / millis,
+            payload_bytes: 50_000,
+            interval: Duration::from_millis(millis),
+        };
+        let (committed, _) = count_commits::<TwoPhaseCommit>(&load, true).unwrap();
+        println!(
+            "{committed} of {} transactions commit, and the link has room for 240",
+            load.count
+        );
+        assert!(committed >= least, "{committed} commits with a request every {millis} ms");
+    }
+}
+
 /// The requests of a run.
 #[derive(Clone, Copy, Debug)]
 struct Load {
@@ -162,6 +185,16 @@ fn compare(
 
 /// Commits transactions in which all three nodes write.
 fn commits<P: Simulated>(load: &Load, is_slow: bool) -> Outcome<Traffic> {
+    let (committed, traffic) = count_commits::<P>(load, is_slow)?;
+    let begun = load.count * load.senders;
+    if committed != begun {
+        return Err(format!("{committed} of {begun} transactions are committed: {load:?}").into());
+    }
+    Ok(traffic)
+}
+
+/// Begins the transactions of `load`, and returns the number of those that commit.
+fn count_commits<P: Simulated>(load: &Load, is_slow: bool) -> Outcome<(u64, Traffic)> {
     let mut world = load.world(Commits::<P>(PhantomData), is_slow).with_law(Verdicts::default());
     let mut unique = 0;
     for _ in 0..load.count {
@@ -183,10 +216,7 @@ fn commits<P: Simulated>(load: &Load, is_slow: bool) -> Outcome<Traffic> {
     world.run_for(Duration::from_secs(30))?;
     verdicts::are_complete(&world)?;
     let committed = world.law::<Verdicts>().ok_or("there is no law")?.commit_count() as u64;
-    if committed != unique {
-        return Err(format!("{committed} of {unique} transactions are committed: {load:?}").into());
-    }
-    Ok(world.law::<Traffic>().ok_or("there is no law")?.clone())
+    Ok((committed, world.law::<Traffic>().ok_or("there is no law")?.clone()))
 }
 
 /// Runs sagas whose requests carry their input, with the default timeout.

@@ -104,3 +104,18 @@ fn votes_are_not_repeated_while_the_coordinator_waits_for_another_node() {
     run(&mut cluster, 4000, None);
     assert!(count(&cluster, "n1: -> n0") <= 40, "at most one message in each pause of 100 ms");
 }
+
+#[test]
+fn after_a_timeout_long_work_waits_until_its_participant_answers() {
+    for old in [None, Some(1)] {
+        let mut cluster = begun(1000);
+        cluster.advance(cluster.now + Duration::from_secs(6));
+        cluster.messages.clear();
+        let now = cluster.now;
+        cluster.core(0).unwrap().commit(now, [(NodeId(1), vec![0; 1000].into())]).unwrap();
+        cluster.drain(0);
+        assert!(cluster.messages.iter().all(|(_, _, message)| message.len() < 100));
+        run(&mut cluster, 80, old);
+        assert_eq!(decisions(&cluster), [Commit], "{old:?}");
+    }
+}
