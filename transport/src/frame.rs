@@ -157,7 +157,7 @@ pub enum FrameError {
         found: u16,
     },
     /// The stream ended within a frame.
-    #[error("the stream ended after {found} bytes of a frame")]
+    #[error("the stream ended after {found} bytes of a frame{}", tls_hint(*found))]
     Torn {
         /// The number of bytes that were received.
         found: usize,
@@ -267,6 +267,11 @@ fn checksum(frame: &[u8]) -> u32 {
     hasher.update(&frame[..4]);
     hasher.update(&frame[LENGTH_AND_CRC_BYTES..]);
     hasher.finalize()
+}
+
+/// A server with TLS answers a frame with an alert of 7 bytes, and closes (RFC 8446, section 6).
+const fn tls_hint(found: usize) -> &'static str {
+    if found == 7 { "; the peer may expect TLS" } else { "" }
 }
 
 const VERSION: u8 = 1;

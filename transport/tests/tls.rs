@@ -133,7 +133,9 @@ fn a_wrong_certificate_is_refused_and_counted() {
         let (error, _, server) = refusal(good.clone(), client);
         assert_eq!(server.refused, 1, "{error}");
     }
-    assert_eq!(refusal(None, good).2.bad_frames, 1);
+    assert_eq!(refusal(None, good.clone()).2.bad_frames, 1);
+    let (error, ..) = refusal(good, None);
+    assert!(error.ends_with("the peer may expect TLS"), "{error}");
 }
 
 /// Makes a call that must fail. Returns the reason, and the counters of the client and the server.
