@@ -5,6 +5,7 @@
 #[doc = include_str!("../README.md")]
 pub struct FrontPage;
 
+pub mod address;
 pub mod cluster;
 mod held;
 pub mod process;

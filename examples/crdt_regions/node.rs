@@ -14,6 +14,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use bytes::Bytes;
 use quorate_core::{Closed, NodeId, Storage as _, Timer as _, Transport};
 use quorate_crdt::{Config, Event, OrSet, Record, Replicator};
+use quorate_examples::address::resolve_first;
 use quorate_transport::tcp::{self, Tcp};
 use quorate_transport::{Application, Handle, Host, TokioTimer, drive};
 use quorate_wal::RecordStore;
@@ -29,7 +30,7 @@ pub(super) struct Options {
     #[arg(long)]
     id: u64,
     /// The address for the other nodes, as in 127.0.0.1:7401
-    #[arg(long)]
+    #[arg(long, value_parser = resolve_first)]
     listen: SocketAddr,
     /// Another node, as in 2=127.0.0.1:7402
     #[arg(long = "peer", value_parser = parse_peer)]
@@ -41,7 +42,7 @@ pub(super) struct Options {
 
 fn parse_peer(text: &str) -> Result<(NodeId, SocketAddr), Box<dyn Error + Send + Sync>> {
     let (id, address) = text.split_once('=').ok_or("expected ID=ADDRESS")?;
-    Ok((NodeId(id.parse()?), address.parse()?))
+    Ok((NodeId(id.trim().parse()?), resolve_first(address)?))
 }
 
 /// Reports when the orders of a command are on the disk of this node.

@@ -6,6 +6,7 @@ use std::sync::mpsc;
 use std::time::Duration;
 
 use clap::Args;
+use quorate_examples::address::{resolve, resolve_first};
 use quorate_kv::print_line;
 use quorate_membership::{Cluster, Config, NodeId, Stats};
 
@@ -15,11 +16,11 @@ pub(crate) struct Options {
     #[arg(long)]
     id: u64,
     /// The address to listen at. With port 0, the system chooses a port
-    #[arg(long)]
+    #[arg(long, value_parser = resolve_first)]
     address: SocketAddr,
-    /// The address of any other member; may be repeated
-    #[arg(long)]
-    seed: Vec<SocketAddr>,
+    /// The address or name of any other member, with its port; may be repeated
+    #[arg(long, value_parser = resolve)]
+    seed: Vec<Addresses>,
     /// The time between two probes, in milliseconds
     #[arg(long, default_value_t = 1000)]
     probe_ms: u64,
@@ -28,13 +29,17 @@ pub(crate) struct Options {
     until_input_ends: bool,
 }
 
+/// All addresses of one name.
+type Addresses = Vec<SocketAddr>;
+
 pub(crate) fn run(options: &Options) -> crate::Result {
     let socket = UdpSocket::bind(options.address)
         .map_err(|error| format!("cannot listen at {}: {error}", options.address))?;
     let mut config = Config::new(NodeId(options.id), socket.local_addr()?);
     config.probe_interval = Duration::from_millis(options.probe_ms);
     let (sender, changes) = mpsc::channel();
-    let cluster = Cluster::join(config, socket, &options.seed, move |it| _ = sender.send(it))?;
+    let seeds = options.seed.concat();
+    let cluster = Cluster::join(config, socket, &seeds, move |it| _ = sender.send(it))?;
     print_line(format_args!("listening at {}", cluster.address()));
     // A terminal may block, and the thread of the member must not.
     std::thread::Builder::new().spawn(move || changes.iter().for_each(print_line))?;

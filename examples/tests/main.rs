@@ -1,5 +1,6 @@
 //! The tests of all examples except `kv`. `cargo test -p quorate-examples NAME::` runs one module.
 
+mod address;
 mod consensus_script;
 mod crdt_service;
 mod link;
