@@ -1,6 +1,7 @@
 //! The same run on fast links, and on links from 128 kbit/s to 10 Mbit/s in both directions.
 
 use std::error::Error;
+use std::time::Duration;
 
 use quorate_membership::quorate_core::{SplitMix64, Wire};
 use quorate_membership::{Change, Gossip, Message, NodeId, Swim};
@@ -16,7 +17,17 @@ type Outcome<T> = Result<T, Box<dyn Error>>;
 
 #[test]
 fn keys_take_about_the_same_bytes_on_slow_links() {
-    compare("keys_take_about_the_same_bytes_on_slow_links", spread_keys);
+    // `Cluster` has this interval by default.
+    let run = |seed, bytes_per_second| spread_keys(SECOND / 2, seed, bytes_per_second);
+    compare("keys_take_about_the_same_bytes_on_slow_links", run);
+}
+
+/// At 128 kbit/s, a packet takes most of this interval.
+#[test]
+fn frequent_rounds_do_not_repeat_a_transfer() {
+    let [fast, slow] = [None, Some(16_000)].map(|rate| spread_keys(SECOND / 10, 0, rate).unwrap());
+    println!("{fast} bytes on fast links, and {slow} on slow ones");
+    assert!(slow * 10 <= fast * 12, "{slow} bytes instead of {fast}");
 }
 
 #[test]
@@ -37,12 +48,12 @@ fn compare(name: &str, run: fn(u64, Option<u64>) -> Outcome<u64>) {
 }
 
 /// Lets some members set 200 kB of keys each.
-fn spread_keys(seed: u64, bytes_per_second: Option<u64>) -> Outcome<u64> {
+fn spread_keys(interval: Duration, seed: u64, bytes_per_second: Option<u64>) -> Outcome<u64> {
     const KEYS: usize = 400;
     let mut random = SplitMix64::new(seed);
     let nodes = 2 + random.below(3);
     let writers = 1 + random.below(nodes);
-    let mut world = world(Keys, nodes, seed, bytes_per_second);
+    let mut world = world(Keys { interval }, nodes, seed, bytes_per_second);
     world.run_for(SECOND)?;
     for writer in 1..=writers {
         world.with(NodeId(writer), |node| {
@@ -121,8 +132,10 @@ where
     }
 }
 
-/// `Gossip` among fixed members, with the interval that `Cluster` gives it.
-struct Keys;
+/// `Gossip` among fixed members.
+struct Keys {
+    interval: Duration,
+}
 
 impl System for Keys {
     type Core = Gossip;
@@ -132,7 +145,7 @@ impl System for Keys {
     type Return = u64;
 
     fn boot(&self, boot: &Boot<'_, Gossip>) -> Result<(Gossip, Records<Gossip>), Refused> {
-        let gossip = Gossip::new(boot.id(), 1, SECOND / 2, boot.seed(), boot.now());
+        let gossip = Gossip::new(boot.id(), 1, self.interval, boot.seed(), boot.now());
         let mut gossip = gossip.map_err(Refused::new)?;
         for member in boot.ids() {
             gossip.insert_member(*member, 1);
