@@ -256,3 +256,17 @@ fn an_add_that_has_lost_stays_until_all_have_seen_it() {
     one.merge(&other);
     assert!(one.contains(&"tea"), "each removal was followed by an add");
 }
+
+#[test]
+fn transferred_rights_leave_the_sender() {
+    let mut sender = BoundedCounter::new(ReplicaId(1));
+    sender.add(10);
+    assert_eq!(sender.transfer(ReplicaId(2), 4), Ok(()));
+    assert_eq!(sender.rights(), 6);
+    assert!(sender.subtract(7).is_err());
+
+    let mut receiver = BoundedCounter::new(ReplicaId(2));
+    receiver.merge(&sender);
+    assert_eq!(receiver.rights(), 4);
+    assert_eq!(receiver.value(), 10);
+}

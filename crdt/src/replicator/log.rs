@@ -15,7 +15,7 @@ pub(super) struct Log {
     /// The size of all records since the value was written as a whole.
     bytes: usize,
     value_bytes: usize,
-    pub(super) last_write: WriteId,
+    pub(super) last_record: WriteId,
     /// The last write that a delivery waits for.
     pub(super) last_visible_write: WriteId,
     /// The first and the last record of the value, until they are durable.
@@ -91,7 +91,7 @@ where
 {
     fn persist(&mut self, record: Record<T>) {
         self.log.bytes += bytes_of(&record);
-        self.log.last_write = self.outputs.persist(record);
+        self.log.last_record = self.outputs.persist(record);
     }
 
     /// Writes the ids of this node.
@@ -112,7 +112,7 @@ where
 
     /// Writes the whole value, if the log has grown by more than that.
     pub(super) fn rewrite_log(&mut self) {
-        let Log { bytes, value_bytes, rewrite, last_write, .. } = self.log;
+        let Log { bytes, value_bytes, rewrite, last_record, .. } = self.log;
         let min_bytes = self.config.max_message_bytes.saturating_mul(MESSAGES_MIN);
         if bytes < min_bytes.max(value_bytes) || rewrite.is_some() {
             return;
@@ -120,7 +120,7 @@ where
         self.log.bytes = 0;
         self.persist_ids();
         self.persist_change(self.value.diff(&Digest::default()));
-        self.log.rewrite = Some((WriteId(last_write.0 + 1), self.log.last_write));
+        self.log.rewrite = Some((WriteId(last_record.0 + 1), self.log.last_record));
         self.log.value_bytes = std::mem::take(&mut self.log.bytes);
     }
 }

@@ -45,7 +45,7 @@ where
         let report = self.report_for(node);
         let Some(peer) = self.peers.get_mut(&node) else { return 0 };
         peer.asked = if peer.run.is_some() { peer.asked + 1 } else { peer.asked.max(GREETING) };
-        peer.probe.expect_reply(self.now, self.log.last_write);
+        peer.probe.expect_reply(self.now, self.log.last_record);
         let number = peer.asked;
         if wants_live {
             peer.live_question = Some(number);

@@ -173,7 +173,7 @@ where
         sending.sent_at = self.now;
         sending.last_question = peer.asked;
         peer.probe.at = None;
-        peer.probe.expect_reply(self.now, self.log.last_write);
+        peer.probe.expect_reply(self.now, self.log.last_record);
         let part = Part {
             transfer: sending.transfer,
             number: sending.part,

@@ -93,7 +93,7 @@ where
         self.collector.note_change(&self.value, keys.iter(), &new);
         for change in self.value.describe(keys) {
             self.outputs.deliver_when_durable(change);
-            self.log.last_visible_write = self.log.last_write;
+            self.log.last_visible_write = self.log.last_record;
         }
         for peer in self.peers.values_mut() {
             peer.add_own(&new);
