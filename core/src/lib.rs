@@ -1,6 +1,8 @@
 #![doc = include_str!("../README.md")]
 
+mod backoff;
 mod certainty;
+mod deadlines;
 mod disk;
 mod instant;
 mod outputs;
@@ -14,7 +16,9 @@ mod transport;
 pub mod varint;
 mod wire;
 
+pub use backoff::exponential_backoff;
 pub use certainty::Certainty;
+pub use deadlines::Deadlines;
 pub use disk::{Disk, File};
 pub use instant::Instant;
 pub use outputs::Outputs;
