@@ -37,7 +37,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::fmt;
 
-use quorate_core::{FetchId, Instant, NodeId, OutputOf, Outputs, Protocol, WriteId};
+use quorate_core::{Deadlines, FetchId, Instant, NodeId, OutputOf, Outputs, Protocol, WriteId};
 
 pub use self::commands::{CancelError, StartError};
 pub use self::config::{Config, ConfigError};
@@ -79,7 +79,7 @@ pub struct Mover {
     /// The partitions that have unconfirmed orders or a pending write.
     active: BTreeMap<PartitionId, Progress>,
     /// The next deadline of each active partition.
-    due: BTreeSet<(Instant, PartitionId)>,
+    deadlines: Deadlines<PartitionId>,
     /// Partitions whose last record is not durable yet.
     pending_places: BTreeMap<WriteId, PartitionId>,
     leases: Option<Leases>,
@@ -156,7 +156,7 @@ impl Mover {
             pending_losses: BTreeMap::new(),
             places: BTreeMap::new(),
             active: BTreeMap::new(),
-            due: BTreeSet::new(),
+            deadlines: Deadlines::new(),
             pending_places: BTreeMap::new(),
             leases: config.serve_lease.map(|duration| Leases::new(duration, now)),
             outputs: Outputs::default(),
@@ -182,8 +182,8 @@ impl Mover {
         mover.outputs.persist(Record::Term(term));
         for partition in mover.places.keys().copied().collect::<Vec<_>>() {
             mover.deliver(partition);
-            let progress = Progress { progressed_at: now, due: now, ..Progress::default() };
-            mover.activate(partition, progress);
+            let progress = Progress { progressed_at: now, ..Progress::default() };
+            mover.activate(partition, progress, now);
         }
         Ok(mover)
     }
@@ -286,7 +286,7 @@ impl Protocol for Mover {
     }
 
     fn poll_timeout(&self) -> Option<Instant> {
-        let due = self.due.first().map(|(at, _)| *at);
+        let due = self.deadlines.earliest();
         let greet_at = self.leases.as_ref().map(|leases| leases.greet_at);
         due.into_iter().chain(greet_at).min()
     }

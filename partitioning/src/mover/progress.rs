@@ -8,8 +8,6 @@ use quorate_core::{Instant, WriteId};
 pub(super) struct Progress {
     /// The write of the last record of the partition.
     pub(super) write: WriteId,
-    /// The time at which orders are repeated and timeouts are checked.
-    pub(super) due: Instant,
     /// Whether the last record changed the step, so that it must be delivered.
     pub(super) is_new_step: bool,
     /// How often orders were repeated since the last useful report.

@@ -1,6 +1,6 @@
 //! The steps of a move: the conditions for each, and the orders that it sends.
 
-use quorate_core::{NodeId, WriteId};
+use quorate_core::{Deadlines, Instant, NodeId, WriteId};
 
 use super::progress::Progress;
 use super::{
@@ -16,23 +16,15 @@ impl Mover {
         let write = self.outputs.persist(Record::Place(delivery));
         self.places.insert(partition, place);
         self.pending_places.insert(write, partition);
-        let progress = Progress {
-            write,
-            is_new_step,
-            progressed_at: self.now,
-            due: self.now + self.config.retry_after,
-            ..Progress::default()
-        };
-        self.activate(partition, progress);
+        let progress =
+            Progress { write, is_new_step, progressed_at: self.now, ..Progress::default() };
+        self.activate(partition, progress, self.now + self.config.retry_after);
     }
 
-    /// Sets the progress of `partition`, and schedules its next deadline.
-    pub(super) fn activate(&mut self, partition: PartitionId, progress: Progress) {
-        let due = progress.due;
-        if let Some(old) = self.active.insert(partition, progress) {
-            self.due.remove(&(old.due, partition));
-        }
-        self.due.insert((due, partition));
+    /// Sets the progress of `partition`, and the time at which its orders are repeated.
+    pub(super) fn activate(&mut self, partition: PartitionId, progress: Progress, due: Instant) {
+        self.active.insert(partition, progress);
+        self.deadlines.set(partition, due);
     }
 
     /// Handles the losses of nodes whose records have become durable with `write`.
@@ -168,13 +160,13 @@ impl Mover {
 
     /// Checks timeouts and repeats unconfirmed orders, for all partitions that are due.
     pub(super) fn repeat_orders(&mut self) {
-        while let Some((_, partition)) = self.due.first().copied().filter(|(at, _)| *at <= self.now)
-        {
+        while let Some(partition) = self.deadlines.pop_due(self.now) {
             self.advance(partition);
             self.send_orders(partition);
             let place = &self.places[&partition];
             let Some(mut progress) = self.active.remove(&partition) else { continue };
-            self.due.remove(&(progress.due, partition));
+            // `advance` sets a new deadline if it begins the next step.
+            self.deadlines.remove(&partition);
             // A partition that is idle stays removed from the active ones.
             let is_idle = place.step == Step::Settled && place.leftovers.is_empty();
             if !is_idle || !self.outputs.is_durable(progress.write) {
@@ -183,9 +175,9 @@ impl Mover {
                     Step::Copying { .. } | Step::Starting => 2,
                     Step::Settled => 6,
                 });
-                progress.due = self.now + self.config.retry_after * (1 << repeats);
+                let due = self.now + self.config.retry_after * (1 << repeats);
                 progress.repeats += 1;
-                self.activate(partition, progress);
+                self.activate(partition, progress, due);
             }
         }
     }
@@ -302,7 +294,7 @@ impl Mover {
     pub(super) fn step_down(&mut self, term: u64) {
         self.deposed_by = Some(term);
         self.active.clear();
-        self.due.clear();
+        self.deadlines = Deadlines::new();
         self.leases = None;
         self.outputs.event(Event::Deposed(term));
     }

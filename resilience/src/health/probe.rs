@@ -10,14 +10,16 @@
 //!
 //! Source: Envoy, "Health checking"; `HAProxy`, `rise` and `fall`.
 
+use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
-use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::fmt;
 use std::num::NonZeroU32;
 use std::time::Duration;
 
-use quorate_core::{FetchId, Instant, NodeId, OutputOf, Outputs, Protocol, SplitMix64, WriteId};
+use quorate_core::{
+    Deadlines, FetchId, Instant, NodeId, OutputOf, Outputs, Protocol, SplitMix64, WriteId,
+};
 
 use crate::ConfigError;
 use crate::config::{lasts, lasts_within, nanos};
@@ -55,7 +57,7 @@ pub struct Prober {
     config: ProbeConfig,
     random: SplitMix64,
     nodes: BTreeMap<NodeId, Probed>,
-    due: BTreeSet<(Instant, NodeId)>,
+    deadlines: Deadlines<NodeId>,
     outputs: Outputs<OutputOf<Self>>,
     /// The latest time so far. It is used instead of an earlier `now`.
     latest: Instant,
@@ -106,7 +108,6 @@ struct Probed {
     is_up: Option<bool>,
     /// How many of the last consecutive probes contradict `is_up`.
     contradicting: u32,
-    due: Instant,
     /// The number of the probe in progress.
     in_progress: Option<u64>,
 }
@@ -135,7 +136,7 @@ impl Prober {
             config,
             random: SplitMix64::new(seed),
             nodes: BTreeMap::new(),
-            due: BTreeSet::new(),
+            deadlines: Deadlines::new(),
             outputs: Outputs::default(),
             latest: Instant::default(),
             last: 0,
@@ -147,17 +148,16 @@ impl Prober {
     pub fn insert(&mut self, now: Instant, node: NodeId) {
         let now = self.clamp(now);
         if let Entry::Vacant(entry) = self.nodes.entry(node) {
-            entry.insert(Probed { is_up: None, contradicting: 0, due: now, in_progress: None });
-            self.due.insert((now, node));
+            entry.insert(Probed { is_up: None, contradicting: 0, in_progress: None });
+            self.deadlines.set(node, now);
             self.handle_timeout(now);
         }
     }
 
     /// Removes `node`. The result of a probe in progress is ignored.
     pub fn remove(&mut self, node: NodeId) {
-        if let Some(probed) = self.nodes.remove(&node) {
-            self.due.remove(&(probed.due, node));
-        }
+        self.nodes.remove(&node);
+        self.deadlines.remove(&node);
     }
 
     /// Records the result of a probe that ended at `now`. Results after the timeout are ignored.
@@ -195,15 +195,7 @@ impl Prober {
             probed.contradicting = 0;
             self.outputs.event(if is_well { Event::Up(node) } else { Event::Down(node) });
         }
-        self.schedule(node, now + wait);
-    }
-
-    fn schedule(&mut self, node: NodeId, at: Instant) {
-        if let Some(probed) = self.nodes.get_mut(&node) {
-            self.due.remove(&(probed.due, node));
-            probed.due = at;
-            self.due.insert((at, node));
-        }
+        self.deadlines.set(node, now + wait);
     }
 
     fn clamp(&mut self, now: Instant) -> Instant {
@@ -237,7 +229,7 @@ impl Protocol for Prober {
         // At the greatest `Instant`, each node is due again as soon as it was handled. The limit of
         // one turn for each node prevents an endless loop.
         for _ in 0..self.nodes.len() {
-            let Some((_, node)) = self.due.first().copied().filter(|(at, _)| *at <= now) else {
+            let Some(node) = self.deadlines.pop_due(now) else {
                 return;
             };
             let Some(probed) = self.nodes.get_mut(&node) else { return };
@@ -248,7 +240,7 @@ impl Protocol for Prober {
             self.last += 1;
             probed.in_progress = Some(self.last);
             self.outputs.deliver(Probe { node, number: self.last });
-            self.schedule(node, now + self.config.timeout);
+            self.deadlines.set(node, now + self.config.timeout);
         }
     }
 
@@ -257,7 +249,7 @@ impl Protocol for Prober {
     }
 
     fn poll_timeout(&self) -> Option<Instant> {
-        self.due.first().map(|(at, _)| *at)
+        self.deadlines.earliest()
     }
 }
 
