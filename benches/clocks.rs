@@ -1,6 +1,8 @@
 //! The cost of each operation of the clocks. Reading the system clock takes most of the time of
 //! `now`. `benches/peers` measures threads that share a clock.
 
+mod settings;
+
 use std::hint::black_box;
 use std::num::NonZeroU16;
 
@@ -98,5 +100,9 @@ fn versions(c: &mut Criterion) {
     group.finish();
 }
 
-criterion_group!(benches, hybrid, vectors, siblings, interval_trees, versions);
+criterion_group! {
+    name = benches;
+    config = settings::short();
+    targets = hybrid, vectors, siblings, interval_trees, versions
+}
 criterion_main!(benches);

@@ -2,6 +2,8 @@
 //! value, and writes are durable at once. In a real cluster, network and disk take most of the
 //! time.
 
+mod settings;
+
 use std::collections::VecDeque;
 use std::hint::black_box;
 
@@ -121,5 +123,5 @@ fn follower(id: NodeId) -> Raft {
 
 const VOTERS: u64 = 3;
 
-criterion_group!(benches, raft, quorum);
+criterion_group!(name = benches; config = settings::short(); targets = raft, quorum);
 criterion_main!(benches);

@@ -1,6 +1,8 @@
 //! The cost of finding the owner of a key, by algorithm and number of nodes, and of adding a node.
 //! The key is hashed each time. No data is copied or sent.
 
+mod settings;
+
 use std::hint::black_box;
 use std::num::NonZeroU32;
 
@@ -123,5 +125,9 @@ fn check(c: &mut Criterion) {
     });
 }
 
-criterion_group!(benches, placements, bounded, changes, check);
+criterion_group! {
+    name = benches;
+    config = settings::short();
+    targets = placements, bounded, changes, check
+}
 criterion_main!(benches);

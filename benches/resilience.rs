@@ -1,5 +1,7 @@
 //! The time that each guard adds to a call. The guarded calls do nothing.
 
+mod settings;
+
 use std::hint::black_box;
 use std::num::{NonZeroU8, NonZeroU16};
 use std::time::Duration;
@@ -183,5 +185,9 @@ fn answers(c: &mut Criterion) {
     });
 }
 
-criterion_group!(benches, breaker, limits, retries, balancers, health, answers);
+criterion_group! {
+    name = benches;
+    config = settings::short();
+    targets = breaker, limits, retries, balancers, health, answers
+}
 criterion_main!(benches);

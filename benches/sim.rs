@@ -9,6 +9,7 @@
 #[expect(dead_code, reason = "only the tests use all of it")]
 #[path = "../consensus/tests/simulation/raft.rs"]
 mod raft;
+mod settings;
 
 use std::convert::Infallible;
 use std::fmt;
@@ -121,7 +122,7 @@ fn run_raft(seed: u64) -> u64 {
 fn raft5(c: &mut Criterion) {
     let mut group = c.benchmark_group("sim");
     group.throughput(Throughput::Elements(run_raft(1)));
-    group.sample_size(20);
+    group.sample_size(10);
     group.bench_function("raft5", |b| b.iter(|| run_raft(1)));
     group.finish();
 }
@@ -137,5 +138,5 @@ impl fmt::Display for Message {
 
 const NODES: u64 = 5;
 
-criterion_group!(benches, trivial, raft5);
+criterion_group!(name = benches; config = settings::short(); targets = trivial, raft5);
 criterion_main!(benches);

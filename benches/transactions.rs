@@ -3,6 +3,8 @@
 //!
 //! After each pair of sizes, a line shows the ratio of their mean times, and its limit.
 
+mod settings;
+
 use std::collections::VecDeque;
 use std::hint::black_box;
 use std::time::Duration;
@@ -198,5 +200,5 @@ static PAYLOAD: Bytes = Bytes::from_static(b"four");
 /// The coordinator and the participant.
 const NODES: [NodeId; 2] = [NodeId(1), NodeId(2)];
 
-criterion_group!(benches, sagas, two_phase);
+criterion_group!(name = benches; config = settings::short(); targets = sagas, two_phase);
 criterion_main!(benches);

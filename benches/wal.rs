@@ -1,6 +1,8 @@
 //! The cost of the log without a disk: appending, framing and opening. All logs are in memory, so
 //! no sync is measured. `benches/peers` measures logs on a disk.
 
+mod settings;
+
 use std::hint::black_box;
 
 use bytes::Bytes;
@@ -75,7 +77,6 @@ fn open(c: &mut Criterion) {
         let mut config = config();
         config.verify_sealed = verify_sealed;
         group.throughput(Throughput::Bytes(32 << 20));
-        group.sample_size(20);
         group.bench_function(BenchmarkId::new(name, 32 << 20), |b| {
             b.iter_batched(
                 || config.clone(),
@@ -105,5 +106,5 @@ fn log(record_bytes: usize, log_bytes: usize) -> (Memory, Wal<Memory>) {
     (disk, wal)
 }
 
-criterion_group!(benches, append, frame, open);
+criterion_group!(name = benches; config = settings::short(); targets = append, frame, open);
 criterion_main!(benches);

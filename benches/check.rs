@@ -1,0 +1,47 @@
+//! The time to check that the history of a register is linearizable, for each operation.
+
+mod settings;
+
+use criterion::{BenchmarkId, Criterion, Throughput, criterion_group, criterion_main};
+use quorate_check::models::{Register, RegisterOp, RegisterReturn};
+use quorate_check::{History, Instant, Linearizable, Verdict};
+
+fn linearizable(c: &mut Criterion) {
+    let mut group = c.benchmark_group("check/register, 5 clients");
+    for operations in [1_000, 10_000] {
+        let history = history(operations);
+        group.throughput(Throughput::Elements(operations));
+        group.bench_function(BenchmarkId::from_parameter(operations), |b| {
+            b.iter(|| {
+                let verdict = Linearizable::whole(Register).check(&history);
+                assert!(matches!(verdict, Verdict::Linearizable));
+            });
+        });
+    }
+    group.finish();
+}
+
+/// Returns a correct history. In each round, one write overlaps four reads: two of them return the
+/// old value, and two the new one.
+fn history(operations: u64) -> History<RegisterOp, RegisterReturn> {
+    let mut history = History::new();
+    for round in 1..=operations / 5 {
+        let invoked_at = Instant::from_nanos(10 * round);
+        let returned_at = Instant::from_nanos(10 * round + 5);
+        let writer = history.start();
+        let write = history.invoke(writer, invoked_at, RegisterOp::Write(round.into()));
+        let mut reads = Vec::new();
+        for value in [round - 1, round, round - 1, round] {
+            let reader = history.start();
+            reads.push((history.invoke(reader, invoked_at, RegisterOp::Read), value));
+        }
+        history.ok(write, returned_at, RegisterReturn::Done);
+        for (read, value) in reads {
+            history.ok(read, returned_at, RegisterReturn::Found(value.into()));
+        }
+    }
+    history
+}
+
+criterion_group!(name = benches; config = settings::short(); targets = linearizable);
+criterion_main!(benches);
