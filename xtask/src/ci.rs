@@ -86,15 +86,18 @@ impl Step {
 fn steps(root: &Path, metadata: &Metadata, changes: &Changes, all: bool) -> Vec<Step> {
     let tree = Tree::read(root).unwrap_or_default();
     let concerned = changes.packages(root, &tree, metadata);
-    let mut steps = always(all);
+    let mut steps = always();
+    if !all {
+        steps.push(Step::new("xtask test --remaining"));
+    }
     steps.extend(demo(root, &concerned));
     steps.extend(benches(root, changes, &concerned));
-    steps.extend(elsewhere(root, changes));
+    steps.extend(elsewhere(root, changes, all));
     steps.extend(models(root, changes));
     if all {
         steps.extend(long(root));
     } else {
-        println!("outside, zoo, fuzz, mutants: not run, because they take long; use --all");
+        println!("more seeds, zoo, fuzz, mutants, outside, peers: only with --all");
     }
     if compat::is_concerned(root, changes) {
         steps.push(Step::new("xtask compat"));
@@ -113,15 +116,14 @@ fn steps(root: &Path, metadata: &Metadata, changes: &Changes, all: bool) -> Vec<
 }
 
 /// Returns the steps of every run. `tidy` is one of the tests.
-fn always(all: bool) -> Vec<Step> {
+fn always() -> Vec<Step> {
     let doc = Step::new("doc --workspace --no-deps --all-features");
     vec![
         Step::new("fmt --all --check"),
         Step::new("clippy --workspace --all-targets --all-features -- -D warnings"),
         // `cargo test` without further flags, as in the README.
         Step::new("clippy --workspace --tests -- -D warnings"),
-        Step::new(if all { "xtask test --all" } else { "xtask test" }),
-        Step::new("test --workspace --all-features --doc"),
+        Step::new("test --workspace"),
         doc.with("RUSTDOCFLAGS", "-D warnings"),
     ]
 }
@@ -135,10 +137,13 @@ fn demo(root: &Path, concerned: &BTreeSet<&Path>) -> Option<Step> {
     is_concerned.then(|| Step::new("run --release --example kv -- --json --writes 2000"))
 }
 
-/// Returns the steps that only `--all` runs: the deliberate bugs that the simulator must find, a
-/// minute of each fuzz target of the log, some mutants, and the use of the crates from outside.
+/// Returns the steps that only `--all` runs: all tests with all features and more seeds, the
+/// deliberate bugs that the simulator must find, a minute of each fuzz target of the log, some
+/// mutants, and the use of the crates from outside.
 fn long(root: &Path) -> Vec<Step> {
     let mut steps = vec![
+        Step::new("xtask test --all"),
+        Step::new("test --workspace --all-features --doc"),
         Step::new("test -p quorate-sim --test zoo"),
         Step::new("xtask fuzz wal --seconds 60 --seed 20"),
         Step::new("xtask mutants --changed --minutes 5"),
@@ -154,25 +159,28 @@ fn long(root: &Path) -> Vec<Step> {
 /// Runs the benchmarks of changed crates once, or all of them if they have changed themselves.
 fn benches(root: &Path, changes: &Changes, concerned: &BTreeSet<&Path>) -> Option<Step> {
     let are_all_changed = changes.concern("benches", "");
-    let is_changed = |name: &&str| are_all_changed || concerned.contains(&*root.join(name));
-    let names: Vec<&str> = BENCHES.into_iter().filter(is_changed).collect();
-    if names.is_empty() {
+    let mut chosen = String::new();
+    for (name, dir) in BENCHES {
+        if are_all_changed || concerned.contains(&*root.join(dir)) {
+            chosen += &format!(" --bench {name}");
+        }
+    }
+    if chosen.is_empty() {
         println!("benches: not run, because no measured code has changed");
         return None;
     }
-    let chosen: String = names.iter().map(|name| format!(" --bench {name}")).collect();
-    Some(Step::new(format!("test -p quorate-benches{chosen}")))
+    // With the features of the whole workspace, the libraries of the tests need no second build.
+    Some(Step::new(format!("test --workspace{chosen}")))
 }
 
 /// Checks the separate workspaces, if they have changed. `fuzz` also uses private parts of the
-/// crates. The other one uses public items, which `compat` checks.
-fn elsewhere(root: &Path, changes: &Changes) -> Vec<Step> {
-    let step = |Elsewhere { dir, flags, tool, uses_private }: &Elsewhere| {
+/// crates. The peers take long to build, so only `--all` checks them.
+fn elsewhere(root: &Path, changes: &Changes, all: bool) -> Vec<Step> {
+    let step = |Elsewhere { dir, flags, tool, .. }: &Elsewhere| {
         let manifest = format!("{dir}/Cargo.toml");
         let text = std::fs::read_to_string(root.join(&manifest)).ok()?;
         // Both include files of the examples as modules.
-        let dependencies = if *uses_private { &*text } else { "" };
-        if !changes.concern(dir, dependencies) && !changes.concern("examples", "") {
+        if !changes.concern(dir, &text) && !changes.concern("examples", "") {
             println!("{dir}: not checked, because it has not changed");
             return None;
         }
@@ -186,7 +194,7 @@ fn elsewhere(root: &Path, changes: &Changes) -> Vec<Step> {
             None => step,
         })
     };
-    ELSEWHERE.iter().filter_map(step).collect()
+    ELSEWHERE.iter().filter(|it| all || !it.is_long).filter_map(step).collect()
 }
 
 /// Runs the loom models of changed crates.
@@ -229,17 +237,24 @@ fn names(list: &str, version: &str) -> bool {
     !version.is_empty() && list.lines().filter_map(rest).any(|next| next == '-')
 }
 
-/// The crates with benchmarks.
-const BENCHES: [&str; 9] = [
-    "clocks",
-    "consensus",
-    "coordination",
-    "partitioning",
-    "resilience",
-    "sim",
-    "transactions",
-    "transport",
-    "wal",
+/// The benchmarks, each with the directory of the crate that it measures.
+const BENCHES: [(&str, &str); 16] = [
+    ("check", "check"),
+    ("clocks", "clocks"),
+    ("consensus", "consensus"),
+    ("coordination", "coordination"),
+    ("core", "core"),
+    ("crdt", "crdt"),
+    ("membership", "membership"),
+    ("million_keys", "coordination"),
+    ("node", "quorate"),
+    ("partitioning", "partitioning"),
+    ("raft_store", "raft-store"),
+    ("resilience", "resilience"),
+    ("sim", "sim"),
+    ("transactions", "transactions"),
+    ("transport", "transport"),
+    ("wal", "wal"),
 ];
 
 /// A workspace below this one, with the flags and the tool that it needs.
@@ -247,12 +262,12 @@ struct Elsewhere {
     dir: &'static str,
     flags: Option<&'static str>,
     tool: Option<&'static str>,
-    uses_private: bool,
+    is_long: bool,
 }
 
 const ELSEWHERE: &[Elsewhere] = &[
-    Elsewhere { dir: "benches/peers", flags: None, tool: Some("cmake"), uses_private: false },
-    Elsewhere { dir: "fuzz", flags: Some("--cfg fuzzing"), tool: None, uses_private: true },
+    Elsewhere { dir: "benches/peers", flags: None, tool: Some("cmake"), is_long: true },
+    Elsewhere { dir: "fuzz", flags: Some("--cfg fuzzing"), tool: None, is_long: false },
 ];
 
 #[cfg(test)]
@@ -278,13 +293,31 @@ mod tests {
     }
 
     #[test]
-    fn the_command_of_the_readme_is_a_step() {
-        let everything = BTreeSet::from([root().join("examples/kv")]);
-        let concerned = everything.iter().map(|it| &**it).collect();
-        let lines = lines(always(true).into_iter().chain(demo(root(), &concerned)));
-        let is_kv = |line: &String| line.starts_with("cargo run --release --example kv");
-        assert!(lines.iter().any(is_kv), "{lines:?}");
-        assert!(lines.contains(&"cargo xtask test --all".to_owned()), "{lines:?}");
+    fn the_commands_of_the_readme_are_steps() {
+        let always = lines(always());
+        assert!(always.contains(&"cargo test --workspace".to_owned()), "{always:?}");
+
+        let kv = root().join("examples/kv");
+        let demo = lines(demo(root(), &BTreeSet::from([&*kv])));
+        assert!(demo[0].starts_with("cargo run --release --example kv"), "{demo:?}");
+    }
+
+    #[test]
+    fn every_published_crate_has_a_benchmark() {
+        let metadata = Metadata::read(root()).expect("cargo runs");
+        for package in metadata.published() {
+            let is_measured = BENCHES.iter().any(|(_, dir)| root().join(dir) == package.folder());
+            assert!(is_measured, "{}", package.name);
+        }
+    }
+
+    #[test]
+    fn only_a_full_run_builds_the_peers() {
+        let lines = lines(elsewhere(root(), &Changes::ALL, false));
+        assert_eq!(
+            lines,
+            ["RUSTFLAGS=\"--cfg fuzzing\" cargo check --manifest-path fuzz/Cargo.toml"]
+        );
     }
 
     #[test]

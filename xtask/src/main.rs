@@ -29,6 +29,10 @@ enum Command {
         /// Tests all crates with everything.
         #[arg(long)]
         all: bool,
+        /// Runs only what `cargo test --workspace` leaves out: the examples of changed crates, and
+        /// the tests of their optional features.
+        #[arg(long, conflicts_with = "all")]
+        remaining: bool,
     },
     /// Checks rules for files that no compiler checks. `cargo test` runs this, too.
     Tidy,
@@ -101,7 +105,8 @@ fn main() -> ExitCode {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("xtask is in the workspace");
     let result = match Arguments::parse().command {
         Command::Ci { all } => ci::run(root, all),
-        Command::Test { all } => test::run(root, all),
+        Command::Test { remaining: true, .. } => test::remaining::run(root),
+        Command::Test { all, .. } => test::run(root, all),
         Command::Tidy => tidy::run(root),
         Command::Sim { family, seeds, start, minutes, collect } => {
             let hunt = sim::Hunt { seeds, start, minutes, collects: collect };

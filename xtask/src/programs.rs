@@ -14,12 +14,15 @@ pub(crate) struct Program {
     #[serde(rename = "executable")]
     pub(crate) path: PathBuf,
     profile: Profile,
+    /// The features of its package with which it was built.
+    pub(crate) features: Vec<String>,
 }
 
 #[derive(Clone, Debug, Deserialize, Eq, PartialEq)]
 struct Target {
     name: String,
     kind: Vec<String>,
+    src_path: PathBuf,
 }
 
 #[derive(Clone, Debug, Deserialize, Eq, PartialEq)]
@@ -36,6 +39,11 @@ impl Program {
     /// Returns the folder of the package.
     pub(crate) fn folder(&self) -> &Path {
         self.manifest.parent().unwrap_or(&self.manifest)
+    }
+
+    /// Returns the root file of its source.
+    pub(crate) fn source(&self) -> &Path {
+        &self.target.src_path
     }
 
     pub(crate) fn is_example(&self) -> bool {
@@ -88,8 +96,9 @@ mod tests {
     fn programs_are_tests_and_examples_with_an_executable() {
         let line = |kind, name, path, test| {
             format!(
-                r#"{{"manifest_path":"/w/wal/Cargo.toml","executable":{path},
-                "target":{{"kind":["{kind}"],"name":"{name}"}},"profile":{{"test":{test}}}}}"#
+                r#"{{"manifest_path":"/w/wal/Cargo.toml","executable":{path},"features":[],
+                "target":{{"kind":["{kind}"],"name":"{name}","src_path":"/w/wal/a.rs"}},
+                "profile":{{"test":{test}}}}}"#
             )
             .replace('\n', " ")
         };
