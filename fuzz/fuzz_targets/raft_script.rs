@@ -4,17 +4,17 @@
 
 use libfuzzer_sys::fuzz_target;
 
-#[path = "../../examples/consensus_script/change.rs"]
+#[path = "../../examples/consensus/script/change.rs"]
 mod change;
-#[path = "../../examples/held.rs"]
+#[path = "../../examples/shared/held.rs"]
 mod held;
-#[path = "../../examples/consensus_script/node.rs"]
+#[path = "../../examples/consensus/script/node.rs"]
 mod node;
-#[path = "../../examples/consensus_script/story.rs"]
+#[path = "../../examples/consensus/script/story.rs"]
 mod story;
-#[path = "../../examples/consensus_script/tables.rs"]
+#[path = "../../examples/consensus/script/tables.rs"]
 mod tables;
-#[path = "../../examples/consensus_script/words.rs"]
+#[path = "../../examples/consensus/script/words.rs"]
 mod words;
 
 fuzz_target!(|text: &str| {
