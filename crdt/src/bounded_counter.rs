@@ -1,17 +1,17 @@
 //! A counter that never falls below zero.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use quorate_core::{DecodeError, Wire, varint};
 use thiserror::Error;
 
 use crate::ReplicaId;
-use crate::crdt::value;
+use crate::crdt::{Crdt, Value};
 use crate::dots::{COUNTER_MAX, Dot};
 use crate::encoding::hash_of;
 use crate::number;
-use crate::store::{Entry, Store};
+use crate::store::{Dotted, Entry, Store, Update, by_writer};
 
 /// A counter that never falls below zero at any replica, such as a quota or a stock. Each replica
 /// has the right to subtract what it has added, and can transfer this right to others.
@@ -37,7 +37,9 @@ use crate::store::{Entry, Store};
 #[derive(Debug, Eq, PartialEq)]
 #[doc(alias = "Bounded Counter")]
 #[doc(alias = "escrow")]
-pub struct BoundedCounter(Store<(), Account>);
+pub struct BoundedCounter {
+    store: Store<(), Account>,
+}
 
 /// Why nothing was subtracted or transferred.
 #[derive(Clone, Copy, Debug, Eq, Error, PartialEq)]
@@ -56,21 +58,15 @@ pub struct NotEnough {
 pub struct Account {
     added: u128,
     subtracted: u128,
-    /// Sorted by replica.
-    sent: Vec<(ReplicaId, u128)>,
+    /// Sorted by receiver.
+    sent: Vec<Transfer>,
 }
 
-value! {
-    BoundedCounter, 6, (), Account;
-    counter, keys => u128: keys.map(|()| counter.value()).collect();
-
-    fn is_valid((): &(), _: u64, Account { sent, .. }: &Account) -> bool {
-        sent.windows(2).all(|pair| pair[0].0 < pair[1].0)
-    }
-
-    fn is_movable(_: &Account) -> bool {
-        false
-    }
+/// The sum of the rights that a replica has given to another one.
+#[derive(Clone, Debug, Eq, Ord, PartialEq, PartialOrd)]
+struct Transfer {
+    to: ReplicaId,
+    amount: u128,
 }
 
 impl BoundedCounter {
@@ -85,7 +81,7 @@ impl BoundedCounter {
     ///
     /// [`NotEnough`] if this replica may not subtract so much. Nothing has changed.
     pub fn subtract(&mut self, amount: u64) -> Result<(), NotEnough> {
-        self.check(amount)?;
+        self.check_rights(amount)?;
         self.change_account(|account| account.subtracted += u128::from(amount));
         Ok(())
     }
@@ -96,8 +92,8 @@ impl BoundedCounter {
     ///
     /// [`NotEnough`] if this replica may not subtract so much. Nothing has changed.
     pub fn transfer(&mut self, to: ReplicaId, amount: u64) -> Result<(), NotEnough> {
-        self.check(amount)?;
-        if !self.0.is_own(to) {
+        self.check_rights(amount)?;
+        if !self.store.is_own(to) {
             self.change_account(|account| account.send(to, amount.into()));
         }
         Ok(())
@@ -118,7 +114,7 @@ impl BoundedCounter {
     /// tickets.add(100);
     /// let file = tickets.save();
     ///
-    /// // The next start has a new id.
+    /// // After a restart, the replica has a new id.
     /// let mut tickets = BoundedCounter::load(ReplicaId(2), &file)?;
     /// assert_eq!(tickets.take_over(ReplicaId(1)), 100);
     /// assert!(tickets.subtract(1).is_ok());
@@ -127,29 +123,34 @@ impl BoundedCounter {
     pub fn take_over(&mut self, gone: ReplicaId) -> u128 {
         let balances = self.balances();
         let mut rest = balances.get(&gone).map_or(0, Balance::rights);
-        let last = self.0.last_counter(gone);
-        if rest == 0 || self.0.is_own(gone) || last > COUNTER_MAX / 2 {
+        let last = self.store.last_counter(gone);
+        if rest == 0 || self.store.is_own(gone) || last > COUNTER_MAX / 2 {
             return 0;
         }
-        let entries = self.0.get(&()).iter().filter(|(dot, _)| dot.by == gone);
-        let entries: Vec<(Dot, Account)> = entries.cloned().collect();
+        let entries = self.store.get(&()).iter().filter(|entry| entry.dot.by == gone);
+        let entries: Vec<Dotted<Account>> = entries.cloned().collect();
         let mut account = Account::joined(&entries);
-        // A node with several ids may have spent these rights under another one.
-        for (id, balance) in balances.iter().filter(|(id, _)| !self.0.is_own(**id)) {
+        // A node with several ids may have spent these rights under another one. Such debts are
+        // repaid first.
+        for (id, balance) in &balances {
+            if self.store.is_own(*id) {
+                continue;
+            }
             let repaid = balance.debt().min(rest);
             if repaid > 0 {
                 account.send(*id, repaid);
                 rest -= repaid;
             }
         }
-        account.send(self.0.id(), rest);
+        account.send(self.store.id(), rest);
 
         // The transfer is written in the name of `gone`. The gap keeps it apart from changes of
         // `gone` that this copy lacks, and from the takeovers of other replicas.
-        let gap = 1 + hash_of(&[self.0.id().0]) % GAP_MAX;
+        let gap = 1 + hash_of(&[self.store.id().0]) % GAP_MAX;
         let dot = Dot { by: gone, counter: last + gap };
-        self.0.add_for(Entry { key: (), dot, payload: account });
-        self.0.remove_entries(&entries.iter().map(|(dot, _)| *dot).collect::<Vec<_>>());
+        self.store.add_for(Entry { key: (), dot, payload: account });
+        let replaced: Vec<Dot> = entries.iter().map(|entry| entry.dot).collect();
+        self.store.remove_entries(&replaced);
         // Like every write, a takeover has a dot of this replica.
         self.add(0);
         rest
@@ -160,21 +161,24 @@ impl BoundedCounter {
     pub fn rights(&self) -> u128 {
         let mut own = Balance::default();
         for (id, account) in self.accounts() {
-            let to_own = account.sent.iter().filter(|(to, _)| self.0.is_own(*to));
-            own.gained += to_own.map(|(_, amount)| amount).sum::<u128>();
-            if self.0.is_own(id) {
+            for transfer in &account.sent {
+                if self.store.is_own(transfer.to) {
+                    own.gained += transfer.amount;
+                }
+            }
+            if self.store.is_own(id) {
                 own.gained += account.added;
                 own.spent += account.spent();
             }
         }
-        // The value is smaller only after a takeover that lacked changes.
+        // The rights exceed the value only after a takeover by a copy that lacked changes.
         own.rights().min(self.value())
     }
 
     /// Returns the ids of other replicas that have rights, with their amounts.
     pub fn owners(&self) -> impl Iterator<Item = (ReplicaId, u128)> + use<> {
         let mut balances = self.balances();
-        balances.retain(|id, balance| !self.0.is_own(*id) && balance.rights() > 0);
+        balances.retain(|id, balance| !self.store.is_own(*id) && balance.rights() > 0);
         balances.into_iter().map(|(id, balance)| (id, balance.rights()))
     }
 
@@ -189,23 +193,26 @@ impl BoundedCounter {
         total.rights()
     }
 
-    fn check(&self, amount: u64) -> Result<(), NotEnough> {
-        let (have, need) = (self.rights(), amount.into());
-        if have < need { Err(NotEnough { have, need }) } else { Ok(()) }
+    fn check_rights(&self, amount: u64) -> Result<(), NotEnough> {
+        let have = self.rights();
+        let need = u128::from(amount);
+        if have < need {
+            return Err(NotEnough { have, need });
+        }
+        Ok(())
     }
 
     fn change_account(&mut self, change: impl FnOnce(&mut Account)) {
-        self.0.update((), |entries, _| {
-            let mut account = Account::joined(entries);
+        self.store.update((), |own_entries, _| {
+            let mut account = Account::joined(own_entries);
             change(&mut account);
-            (entries.last().map(|(dot, _)| *dot), account)
+            Update { replaces: own_entries.last().map(|entry| entry.dot), payload: account }
         });
     }
 
     /// Returns the account of each writer.
     fn accounts(&self) -> impl Iterator<Item = (ReplicaId, Account)> {
-        let writers = self.0.get(&()).chunk_by(|one, next| one.0.by == next.0.by);
-        writers.map(|entries| (entries[0].0.by, Account::joined(entries)))
+        by_writer(self.store.get(&())).map(|entries| (entries[0].dot.by, Account::joined(entries)))
     }
 
     fn balances(&self) -> BTreeMap<ReplicaId, Balance> {
@@ -214,7 +221,7 @@ impl BoundedCounter {
             let balance = balances.entry(id).or_default();
             balance.gained += account.added;
             balance.spent += account.spent();
-            for (to, amount) in account.sent {
+            for Transfer { to, amount } in account.sent {
                 balances.entry(to).or_default().gained += amount;
             }
         }
@@ -222,31 +229,71 @@ impl BoundedCounter {
     }
 }
 
+impl Crdt for BoundedCounter {
+    /// The new value.
+    type Change = u128;
+
+    fn describe(&self, keys: BTreeSet<Self::Key>) -> Vec<Self::Change> {
+        if keys.is_empty() {
+            return Vec::new();
+        }
+        vec![self.value()]
+    }
+}
+
+impl Value for BoundedCounter {
+    type Key = ();
+    type Payload = Account;
+
+    const KIND: u8 = 6;
+
+    fn of(store: Store<Self::Key, Self::Payload>) -> Self {
+        Self { store }
+    }
+
+    fn store(&self) -> &Store<Self::Key, Self::Payload> {
+        &self.store
+    }
+
+    fn store_mut(&mut self) -> &mut Store<Self::Key, Self::Payload> {
+        &mut self.store
+    }
+
+    fn is_valid(_key: &(), _counter: u64, account: &Account) -> bool {
+        account.sent.windows(2).all(|pair| pair[0].to < pair[1].to)
+    }
+
+    fn is_movable(_: &Account) -> bool {
+        false
+    }
+}
+
 impl Account {
     /// Returns the account of a writer with these entries. There are several if two copies have
     /// continued the same account: then only the transfers of the last one count.
-    fn joined(entries: &[(Dot, Self)]) -> Self {
-        let mut joined = entries.last().map(|(_, last)| last.clone()).unwrap_or_default();
-        for (_, account) in entries {
-            joined.added = joined.added.max(account.added);
-            joined.subtracted = joined.subtracted.max(account.subtracted);
+    fn joined(entries: &[Dotted<Self>]) -> Self {
+        let mut joined = entries.last().map(|last| last.payload.clone()).unwrap_or_default();
+        for entry in entries {
+            joined.added = joined.added.max(entry.payload.added);
+            joined.subtracted = joined.subtracted.max(entry.payload.subtracted);
         }
         joined
     }
 
     fn send(&mut self, to: ReplicaId, amount: u128) {
-        match self.sent.binary_search_by_key(&to, |it| it.0) {
-            Ok(at) => self.sent[at].1 += amount,
-            Err(at) => self.sent.insert(at, (to, amount)),
+        match self.sent.binary_search_by_key(&to, |transfer| transfer.to) {
+            Ok(at) => self.sent[at].amount += amount,
+            Err(at) => self.sent.insert(at, Transfer { to, amount }),
         }
     }
 
     /// Returns the rights that were used or given away.
     fn spent(&self) -> u128 {
-        self.subtracted + self.sent.iter().map(|(_, amount)| amount).sum::<u128>()
+        self.subtracted + self.sent.iter().map(|transfer| transfer.amount).sum::<u128>()
     }
 }
 
+/// The rights that an id has got, and those that it has used or given away.
 #[derive(Default)]
 struct Balance {
     gained: u128,
@@ -269,7 +316,7 @@ impl Wire for Account {
         number::put(self.added, out);
         number::put(self.subtracted, out);
         varint::put(self.sent.len() as u64, out);
-        for (to, amount) in &self.sent {
+        for Transfer { to, amount } in &self.sent {
             out.put_u64_le(to.0);
             number::put(*amount, out);
         }
@@ -278,12 +325,17 @@ impl Wire for Account {
     fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
         let added = number::take("added", input)?;
         let subtracted = number::take("subtracted", input)?;
-        let count = varint::take_count("sent", 10, input)?;
-        let sent = (0..count)
-            .map(|_| Ok((ReplicaId(input.try_get_u64_le()?), number::take("sent", input)?)));
+        let count = varint::take_count("sent", TRANSFER_BYTES_MIN, input)?;
+        let sent = (0..count).map(|_| {
+            let to = ReplicaId(input.try_get_u64_le()?);
+            Ok(Transfer { to, amount: number::take("sent", input)? })
+        });
         Ok(Self { added, subtracted, sent: sent.collect::<Result<_, DecodeError>>()? })
     }
 }
 
 /// The greatest number of counters that a takeover leaves unused.
 const GAP_MAX: u64 = 1 << 32;
+
+/// The shortest encoding of a [`Transfer`]: an id and two varints.
+const TRANSFER_BYTES_MIN: usize = 10;

@@ -1,12 +1,13 @@
 //! A log whose operations come after their causes.
 
+use std::collections::BTreeSet;
+
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use quorate_core::{DecodeError, Wire, varint};
 
 use crate::ReplicaId;
-use crate::crdt::value;
-use crate::dots::Dot;
-use crate::store::Store;
+use crate::crdt::{Crdt, Value};
+use crate::store::{Dotted, Store};
 
 /// A log of operations. All copies have the same order, in which no operation comes before one that
 /// its author had seen.
@@ -28,7 +29,9 @@ use crate::store::Store;
 /// ```
 #[derive(Debug, Eq, PartialEq)]
 #[doc(alias = "causal broadcast")]
-pub struct CausalLog<O>(Store<Position, O>);
+pub struct CausalLog<O> {
+    store: Store<Position, O>,
+}
 
 /// The position of an operation. It grows from cause to effect, because the author of the effect
 /// has seen more changes.
@@ -40,35 +43,64 @@ pub struct Position {
     by: ReplicaId,
 }
 
-value! {
-    CausalLog<O>, 10, Position, O;
-    log, keys => O: keys.flat_map(|at| operations(log.0.get(&at))).cloned().collect();
-}
-
 impl<O: Clone + Ord> CausalLog<O> {
     /// Adds an operation at the end.
     pub fn append(&mut self, operation: O) {
-        let seen = u64::try_from(self.0.seen_count()).unwrap_or(u64::MAX);
-        self.0.put(Position { seen, by: self.0.id() }, operation);
+        let seen = u64::try_from(self.store.seen_count()).unwrap_or(u64::MAX);
+        self.store.put(Position { seen, by: self.store.id() }, operation);
     }
 
     /// Removes all but the last `keep` operations.
     pub fn trim(&mut self, keep: usize) {
-        let count = self.0.entries().len().saturating_sub(keep);
-        let old: Vec<Position> = self.0.entries().keys().take(count).copied().collect();
-        self.0.remove(&old);
+        let count = self.store.entries().len().saturating_sub(keep);
+        let old: Vec<Position> = self.store.entries().keys().take(count).copied().collect();
+        self.store.remove(&old);
     }
 
     /// Returns the operations, each after its causes.
     pub fn iter(&self) -> impl Iterator<Item = &O> {
-        self.0.entries().values().flat_map(|entries| operations(entries))
+        self.store.entries().values().flat_map(|entries| operations(entries))
+    }
+}
+
+impl<O: Clone + Ord> Crdt for CausalLog<O> {
+    /// An operation that was appended.
+    type Change = O;
+
+    fn describe(&self, keys: BTreeSet<Self::Key>) -> Vec<Self::Change> {
+        let mut changes = Vec::new();
+        for position in keys {
+            changes.extend(operations(self.store.get(&position)).cloned());
+        }
+        changes
+    }
+}
+
+impl<O: Clone + Ord> Value for CausalLog<O> {
+    type Key = Position;
+    type Payload = O;
+
+    const KIND: u8 = 10;
+
+    fn of(store: Store<Self::Key, Self::Payload>) -> Self {
+        Self { store }
+    }
+
+    fn store(&self) -> &Store<Self::Key, Self::Payload> {
+        &self.store
+    }
+
+    fn store_mut(&mut self) -> &mut Store<Self::Key, Self::Payload> {
+        &mut self.store
     }
 }
 
 /// Returns the operations at one position, each once. There are several only after a repair.
-fn operations<O: Eq>(entries: &[(Dot, O)]) -> impl Iterator<Item = &O> {
-    let is_first = |at: &usize| entries[..*at].iter().all(|it| it.1 != entries[*at].1);
-    (0..entries.len()).filter(is_first).map(|at| &entries[at].1)
+fn operations<O: Eq>(entries: &[Dotted<O>]) -> impl Iterator<Item = &O> {
+    entries.iter().enumerate().filter_map(move |(at, entry)| {
+        let is_repeated = entries[..at].iter().any(|earlier| earlier.payload == entry.payload);
+        if is_repeated { None } else { Some(&entry.payload) }
+    })
 }
 
 /// `varint seen | u64 replica`

@@ -1,18 +1,4 @@
-//! The entries of a counter that can be reset.
-//!
-//! Each replica has one running total. A reset cannot remove the additions that are concurrent to
-//! it, but a running total also contains earlier ones. So a reset names what it has taken, and
-//! reading subtracts this from totals that go on.
-//!
-//! ```text
-//! a adds 5                a.1  Total 5, start 1
-//! b resets                b.1  Reset, taken a.1 = 5
-//! a adds 1 concurrently   a.2  Total 6, start 1
-//! merged                  6 - 5 = 1
-//!
-//! bytes   0 | varint start | sum                     Total
-//!         1 | varint count | u64 replica | varint counter | sum, ..     Reset
-//! ```
+//! The entries of a counter that can be reset. [`PnCounter`](crate::PnCounter) explains them.
 
 use std::collections::BTreeMap;
 
@@ -22,6 +8,7 @@ use quorate_core::{DecodeError, Wire, varint};
 use crate::ReplicaId;
 use crate::dots::Dot;
 use crate::number;
+use crate::store::{Dotted, Update};
 
 /// An entry of a counter.
 #[derive(Clone, Debug, Eq, Ord, PartialEq, PartialOrd)]
@@ -43,7 +30,7 @@ pub struct Taken {
     sum: i128,
 }
 
-/// A payload that may be an entry of a counter.
+/// A payload that may be an entry of a counter. In an `OrMap`, other payloads exist as well.
 pub(crate) trait Counted {
     fn count(&self) -> Option<&Count>;
 }
@@ -55,69 +42,90 @@ impl Counted for Count {
 }
 
 impl Count {
-    /// Adds `amount` to the total in `entries`, which are those of the writer of the dot `next`.
-    /// Returns the dot that the new entry replaces.
-    pub(crate) fn add(
-        entries: &[(Dot, impl Counted)],
-        amount: i64,
-        next: Dot,
-    ) -> (Option<Dot>, Self) {
-        let own = totals(entries).last();
-        let (start, sum) = own.as_ref().map_or((next.counter, 0), |total| (total.start, total.sum));
-        (own.map(|total| total.dot), Self::Total { start, sum: sum + i128::from(amount) })
+    /// Adds `amount` to the total in `own_entries`, which are those of the writer of `dot`.
+    pub(crate) fn add(own_entries: &[Dotted<impl Counted>], amount: i64, dot: Dot) -> Update<Self> {
+        let amount = i128::from(amount);
+        match totals(own_entries).last() {
+            // The replica continues its running total.
+            Some(total) => Update {
+                replaces: Some(total.dot),
+                payload: Self::Total { start: total.start, sum: total.sum + amount },
+            },
+            // This is its first addition, or the first one after a reset.
+            None => {
+                Update { replaces: None, payload: Self::Total { start: dot.counter, sum: amount } }
+            }
+        }
     }
 
-    /// Returns the entry that takes all of `entries`, or `None` if there is no total.
-    pub(crate) fn reset(entries: &[(Dot, impl Counted)]) -> Option<Self> {
-        let mut newest: BTreeMap<ReplicaId, (u64, i128)> = BTreeMap::new();
-        let totals: Vec<Taken> = totals(entries)
-            .map(|Total { dot, sum, .. }| Taken { by: dot.by, counter: dot.counter, sum })
-            .collect();
-        if totals.is_empty() {
+    /// Returns the reset that replaces all of `entries`, or `None` if there is no total.
+    pub(crate) fn reset(entries: &[Dotted<impl Counted>]) -> Option<Self> {
+        let mut candidates = Vec::new();
+        for total in totals(entries) {
+            candidates.push(Taken { by: total.dot.by, counter: total.dot.counter, sum: total.sum });
+        }
+        if candidates.is_empty() {
             return None;
         }
-        for Taken { by, counter, sum } in totals.iter().chain(resets(entries).flat_map(|it| it.1)) {
-            let newest = newest.entry(*by).or_default();
-            *newest = (*newest).max((*counter, *sum));
+        // The new reset replaces the earlier ones, so it must keep the totals that they have taken.
+        for reset in resets(entries) {
+            candidates.extend_from_slice(reset.taken);
         }
-        let taken = newest.into_iter().map(|(by, (counter, sum))| Taken { by, counter, sum });
-        Some(Self::Reset { taken: taken.collect() })
+        let mut newest: BTreeMap<ReplicaId, Taken> = BTreeMap::new();
+        for candidate in candidates {
+            let none = Taken { by: candidate.by, counter: 0, sum: 0 };
+            let known = newest.entry(candidate.by).or_insert(none);
+            if (candidate.counter, candidate.sum) > (known.counter, known.sum) {
+                *known = candidate;
+            }
+        }
+        Some(Self::Reset { taken: newest.into_values().collect() })
     }
 
     /// Returns the sum of all additions that no reset has seen, or `None` if there are none.
-    pub(crate) fn value(entries: &[(Dot, impl Counted)]) -> Option<i128> {
-        let resets: Vec<&[Taken]> = resets(entries).map(|(_, taken)| taken).collect();
+    pub(crate) fn value(entries: &[Dotted<impl Counted>]) -> Option<i128> {
+        let resets: Vec<Reset<'_>> = resets(entries).collect();
         let mut totals = totals(entries).peekable();
         let mut value = None;
         while let Some(total) = totals.next() {
-            // Two copies of a directory have continued the same total. Their sum would count the
-            // common part twice.
-            if totals.peek().is_some_and(|it| it.dot.by == total.dot.by && it.start == total.start)
+            // Two copies of a directory have continued the same total. Only the last one counts,
+            // because their sum would count the common part twice.
+            if let Some(next) = totals.peek()
+                && next.dot.by == total.dot.by
+                && next.start == total.start
             {
                 continue;
             }
-            let taken = resets.iter().filter_map(|taken| total.find_in(taken));
-            let taken = taken.max_by_key(|it| it.counter).map_or(0, |it| it.sum);
-            value = Some(value.unwrap_or(0) + total.sum - taken);
+            let all_taken = resets.iter().filter_map(|reset| reset.taken_from(&total));
+            let newest_taken = all_taken.max_by_key(|taken| taken.counter);
+            let taken_sum = newest_taken.map_or(0, |taken| taken.sum);
+            value = Some(value.unwrap_or(0) + total.sum - taken_sum);
         }
         value
     }
 
     /// Returns the resets that all replicas know, and that no total needs any more.
     pub(crate) fn garbage(
-        entries: &[(Dot, impl Counted)],
+        entries: &[Dotted<impl Counted>],
         is_settled: impl Fn(&Dot) -> bool,
     ) -> Vec<Dot> {
-        let is_needed =
-            |taken: &[Taken]| totals(entries).any(|total| total.find_in(taken).is_some());
-        let garbage = resets(entries).filter(|(dot, taken)| is_settled(dot) && !is_needed(taken));
-        garbage.map(|(dot, _)| dot).collect()
+        let mut garbage = Vec::new();
+        for reset in resets(entries) {
+            if !is_settled(&reset.dot) {
+                continue;
+            }
+            let is_needed = totals(entries).any(|total| reset.taken_from(&total).is_some());
+            if !is_needed {
+                garbage.push(reset.dot);
+            }
+        }
+        garbage
     }
 
-    /// Returns whether a change with this number can have written the entry.
-    pub(crate) fn is_valid(&self, number: u64) -> bool {
+    /// Returns whether a change whose dot has this `counter` can have written the entry.
+    pub(crate) fn is_valid(&self, counter: u64) -> bool {
         match self {
-            Self::Total { start, .. } => (1..=number).contains(start),
+            Self::Total { start, .. } => (1..=counter).contains(start),
             Self::Reset { taken } => taken.windows(2).all(|pair| pair[0].by < pair[1].by),
         }
     }
@@ -130,28 +138,44 @@ struct Total {
     sum: i128,
 }
 
-impl Total {
-    /// Returns what a reset has taken from this total.
-    fn find_in<'a>(&self, taken: &'a [Taken]) -> Option<&'a Taken> {
-        let at = taken.binary_search_by_key(&self.dot.by, |it| it.by).ok()?;
-        Some(&taken[at]).filter(|it| self.start <= it.counter)
+/// A [`Count::Reset`] with its dot.
+struct Reset<'a> {
+    dot: Dot,
+    taken: &'a [Taken],
+}
+
+impl Reset<'_> {
+    /// Returns the part of `total` that this reset has taken.
+    fn taken_from(&self, total: &Total) -> Option<&Taken> {
+        let at = self.taken.binary_search_by_key(&total.dot.by, |taken| taken.by).ok()?;
+        let taken = &self.taken[at];
+        // A total that began after the taken one has nothing in common with it.
+        if total.start > taken.counter {
+            return None;
+        }
+        Some(taken)
     }
 }
 
-fn totals(entries: &[(Dot, impl Counted)]) -> impl Iterator<Item = Total> {
-    entries.iter().filter_map(|(dot, payload)| match payload.count()? {
-        Count::Total { start, sum } => Some(Total { dot: *dot, start: *start, sum: *sum }),
+fn totals(entries: &[Dotted<impl Counted>]) -> impl Iterator<Item = Total> {
+    entries.iter().filter_map(|entry| match entry.payload.count()? {
+        Count::Total { start, sum } => Some(Total { dot: entry.dot, start: *start, sum: *sum }),
         Count::Reset { .. } => None,
     })
 }
 
-fn resets(entries: &[(Dot, impl Counted)]) -> impl Iterator<Item = (Dot, &[Taken])> {
-    entries.iter().filter_map(|(dot, payload)| match payload.count()? {
-        Count::Reset { taken } => Some((*dot, taken.as_slice())),
+fn resets(entries: &[Dotted<impl Counted>]) -> impl Iterator<Item = Reset<'_>> {
+    entries.iter().filter_map(|entry| match entry.payload.count()? {
+        Count::Reset { taken } => Some(Reset { dot: entry.dot, taken: taken.as_slice() }),
         Count::Total { .. } => None,
     })
 }
 
+/// ```text
+/// Total   u8 0 | varint start | sum
+/// Reset   u8 1 | varint count | taken, ..
+/// taken   u64 replica | varint counter | sum
+/// ```
 impl Wire for Count {
     fn encode(&self, out: &mut BytesMut) {
         match self {
@@ -179,7 +203,7 @@ impl Wire for Count {
                 sum: number::take_signed("sum", input)?,
             }),
             1 => {
-                let count = varint::take_count("taken", 11, input)?;
+                let count = varint::take_count("taken", TAKEN_BYTES_MIN, input)?;
                 let taken = (0..count).map(|_| {
                     Ok(Taken {
                         by: ReplicaId(input.try_get_u64_le()?),
@@ -193,3 +217,6 @@ impl Wire for Count {
         }
     }
 }
+
+/// The shortest encoding of a [`Taken`]: an id and three varints.
+const TAKEN_BYTES_MIN: usize = 11;

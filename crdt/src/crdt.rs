@@ -10,7 +10,7 @@ use crate::delta::{Delta, Digest};
 use crate::dots::{self, Context, Dot};
 use crate::file;
 use crate::replica::ReplicaId;
-use crate::store::{Entry, Store};
+use crate::store::{Dotted, Store};
 
 /// A value that replicas change without asking each other. All copies that have seen the same
 /// changes are equal.
@@ -19,10 +19,53 @@ use crate::store::{Entry, Store};
 /// write under the same id: make a new value, and merge this one into it.
 ///
 /// Only the values of this crate implement this trait.
+///
+/// # How merging works
+///
+/// Every change has a name, its *dot*: the id of its writer, and a counter. A value consists of
+/// entries, each with the dot that wrote it, and of the set of all dots that the copy has seen.
+///
+/// ```text
+/// OrSet of replica 2     entries   milk  r2.1
+///                        seen      r1: 1-4, r2: 1
+///                        eggs had the dot r1.2. It is seen and has no entry: eggs were removed.
+/// ```
+///
+/// Each dot is unseen, live or gone, in this order, and merging takes the later state. So merging
+/// is associative, commutative and idempotent for any input.
+///
+/// Source: Bieniusa et al., "An Optimized Conflict-Free Replicated Set" (2012); Almeida, Shoker and
+/// Baquero, "Delta State Replicated Data Types" (2018).
+///
+/// # Examples
+///
+/// Copies exchange whole values with [`merge`](Self::merge), or only the missing changes:
+///
+/// ```
+/// use quorate_crdt::{Crdt, GCounter, ReplicaId};
+///
+/// /// Gives `to` the changes of `from` that it lacks. The digest and the delta could be messages.
+/// fn sync<T: Crdt>(from: &T, to: &mut T) {
+///     let digest = to.digest();
+///     let delta = from.diff(&digest);
+///     assert!(to.apply(delta));
+/// }
+///
+/// let mut east = GCounter::new(ReplicaId(1));
+/// let mut west = GCounter::new(ReplicaId(2));
+/// east.add(2);
+/// west.add(3);
+///
+/// sync(&east, &mut west);
+/// sync(&west, &mut east);
+/// assert_eq!(east.value(), 5);
+/// assert_eq!(east, west);
+/// ```
 pub trait Crdt: Value {
     /// The description of a change, which a [`Replicator`](crate::Replicator) delivers.
     type Change: Clone;
 
+    /// Returns the deliveries for a change of these `keys`.
     #[doc(hidden)]
     fn describe(&self, keys: BTreeSet<Self::Key>) -> Vec<Self::Change>;
 
@@ -50,6 +93,10 @@ pub trait Crdt: Value {
     }
 
     /// Returns the whole value as the content of a file, with a checksum.
+    ///
+    /// ```text
+    /// file   "CRDT" | u8 version 1 | delta of the whole value | u64 XXH3 of all bytes before it
+    /// ```
     #[must_use]
     fn save(&self) -> Bytes
     where
@@ -98,12 +145,12 @@ pub trait Crdt: Value {
         }
     }
 
-    /// Learns everything that `other` has. Takes O(n) time.
+    /// Merges all changes of `other` into this value. Takes O(n) time.
     fn merge(&mut self, other: &Self) {
         self.store_mut().merge(other.store());
     }
 
-    /// Returns what this value has, in a short form. Another copy needs it for
+    /// Returns a summary of the changes in this value. Another copy needs it for
     /// [`diff`](Self::diff).
     #[must_use]
     fn digest(&self) -> Digest {
@@ -122,11 +169,7 @@ pub trait Crdt: Value {
         Delta<Self>: Wire,
     {
         let entries = self.store().all_entries();
-        Delta::<Self>::hash_entries(entries.map(|Entry { key, dot, payload }| Entry {
-            key: key.clone(),
-            dot,
-            payload: payload.clone(),
-        }))
+        Delta::<Self>::hash_entries(entries.map(|entry| entry.cloned()))
     }
 
     /// Merges a copy that has other content under the same ids. Returns the number of changes on
@@ -135,11 +178,20 @@ pub trait Crdt: Value {
     /// The elements, values and operations of both copies are kept: this value writes them again
     /// as `id`, which must be new, and keeps this id. Counters keep only one of two conflicting
     /// totals. [`merge`](Self::merge) alone would keep one side of every conflict.
+    ///
+    /// ```text
+    /// one copy     eggs r1.1               two writers have used the id r1
+    /// the other    tea  r1.1
+    /// repaired     eggs r2.1, tea r2.2     r1.1 is gone, and the repair is a change like any other
+    /// ```
+    ///
+    /// If only one copy has an entry for a dot, the repair keeps it: an addition wins.
     fn repair(&mut self, other: &Self, id: ReplicaId) -> usize {
         let store = self.store_mut();
         store.set_id(id);
-        let lacks_nothing = dots::is_subset(store.seen(), other.store().seen());
-        let unsent = lacks_nothing.then(Context::default);
+        // A value keeps no history, so its unsent changes are known only if there are none.
+        let other_has_all = dots::is_subset(store.seen(), other.store().seen());
+        let unsent = if other_has_all { Some(Context::default()) } else { None };
         let mut conflicts = store.conflicts(other.store(), unsent.as_ref());
         let count = conflicts.dots().len();
         conflicts.retain_movable(Self::is_movable);
@@ -155,31 +207,32 @@ pub trait Crdt: Value {
         let store = self.store();
         let mut dots = store.seen().difference(&other.seen);
         let entries = store.entries_in(&dots);
+        // Entries that the other copy still has, and that are removed here.
         dots.union(&store.gone_in(&other.live));
         Delta { base: other.seen.clone(), dots, entries }
     }
 
-    /// Learns the changes in `delta`. Returns `false`, and changes nothing, if they build on others
+    /// Merges the changes in `delta`. Returns `false`, and changes nothing, if they build on others
     /// that this value lacks: send a new digest then.
     fn apply(&mut self, delta: Delta<Self>) -> bool {
         let Delta { base, dots, entries } = delta;
         let store = self.store_mut();
         // A copy that has not changed since its digest needs only the cheap comparison.
-        let is_complete = base == *store.seen() || base.difference(store.seen()).is_empty();
+        let is_complete = base == *store.seen() || dots::is_subset(&base, store.seen());
         if is_complete {
             store.absorb(&dots, entries);
         }
         is_complete
     }
 
-    /// Removes what only served to beat other changes, and is no longer needed. `others` has a new
-    /// digest of every other replica that may still write.
+    /// Collects garbage: removes the marks (tombstones) of removals and resets that all replicas
+    /// have seen. `others` has a new digest of every other replica that may still write.
     ///
     /// If a replica is missing in `others`, an old write may come back, but copies still converge.
     fn collect(&mut self, others: &[Digest]) {
         let seen = self.store().seen();
         // A concurrent change may still be on its way from a replica that knows more.
-        if others.iter().any(|other| !other.seen.difference(seen).is_empty()) {
+        if others.iter().any(|other| !dots::is_subset(&other.seen, seen)) {
             return;
         }
         let mut settled = seen.clone();
@@ -194,80 +247,37 @@ pub trait Crdt: Value {
     }
 }
 
-/// The common structure of a value.
+/// Connects a value to its [`Store`], which does all merging. Users cannot name this trait.
 #[expect(unnameable_types, reason = "nobody else may implement `Crdt`")]
 pub trait Value: Sized {
+    /// The key of an entry: an element of a set, or `()` if the value has no keys.
     type Key: Clone + Ord;
+    /// The data of an entry.
     type Payload: Clone + Ord;
 
     /// The kind of the value in its binary format.
     const KIND: u8;
 
+    /// Wraps a store.
     fn of(store: Store<Self::Key, Self::Payload>) -> Self;
     fn store(&self) -> &Store<Self::Key, Self::Payload>;
     fn store_mut(&mut self) -> &mut Store<Self::Key, Self::Payload>;
 
-    /// Returns whether a writer can have made an entry of this form. Its dot has this number.
-    fn is_valid(key: &Self::Key, number: u64, payload: &Self::Payload) -> bool {
-        _ = (key, number, payload);
+    /// Returns whether a writer can have made this entry, whose dot has `counter`. Decoders reject
+    /// all other entries.
+    fn is_valid(_key: &Self::Key, _counter: u64, _payload: &Self::Payload) -> bool {
         true
     }
 
     /// Returns whether an entry means the same under the dot of another writer. The total of a
     /// counter does not.
-    fn is_movable(payload: &Self::Payload) -> bool {
-        _ = payload;
+    fn is_movable(_payload: &Self::Payload) -> bool {
         true
     }
 
-    /// Returns the `entries` of one key that are no longer needed. A dot is settled if every
+    /// Returns those entries of one key that are no longer needed. A dot is settled if every
     /// replica has seen it, and this one has all changes that are concurrent with it.
-    fn garbage(entries: &[(Dot, Self::Payload)], is_settled: impl Fn(&Dot) -> bool) -> Vec<Dot> {
-        _ = (entries, is_settled);
+    fn garbage(_entries: &[Dotted<Self::Payload>], _is_settled: impl Fn(&Dot) -> bool) -> Vec<Dot> {
         Vec::new()
     }
 }
-
-/// Implements [`Value`] and [`Crdt`] for a tuple struct around a [`Store`].
-macro_rules! value {
-    (
-        $type:ident $(<$($parameter:ident),*>)?, $kind:literal, $key:ty, $payload:ty;
-        $value:ident, $keys:ident => $change:ty: $describe:expr;
-        $($rest:tt)*
-    ) => {
-        impl $(<$($parameter: Clone + Ord),*>)? crate::crdt::Value
-            for $type $(<$($parameter),*>)?
-        {
-            type Key = $key;
-            type Payload = $payload;
-
-            const KIND: u8 = $kind;
-
-            fn of(store: Store<$key, $payload>) -> Self {
-                Self(store)
-            }
-
-            fn store(&self) -> &Store<$key, $payload> {
-                &self.0
-            }
-
-            fn store_mut(&mut self) -> &mut Store<$key, $payload> {
-                &mut self.0
-            }
-
-            $($rest)*
-        }
-
-        impl $(<$($parameter: Clone + Ord),*>)? crate::Crdt for $type $(<$($parameter),*>)? {
-            type Change = $change;
-
-            fn describe(&self, keys: std::collections::BTreeSet<$key>) -> Vec<$change> {
-                let $value = self;
-                let $keys = keys.into_iter();
-                $describe
-            }
-        }
-    };
-}
-
-pub(crate) use value;

@@ -1,13 +1,4 @@
 //! Digests and deltas, which copies send to each other.
-//!
-//! ```text
-//! digest   u8 version 1 | seen | live                          two contexts
-//! delta    u8 version 1 | u8 kind of the value | base | dots   two contexts
-//!          varint count | entry, ..                            by key and dot
-//! entry    key | varint position of the replica in `dots` | varint counter | payload
-//! ```
-//!
-//! Contexts have the form of `quorate_clocks`. A delta against the empty digest is the whole value.
 
 use std::fmt;
 
@@ -17,9 +8,19 @@ use quorate_core::{DecodeError, Wire, varint};
 use crate::ReplicaId;
 use crate::crdt::Crdt;
 use crate::dots::{COUNTER_MAX, Context, Dot};
-use crate::store::{Entry, Sent};
+use crate::store::{DeltaEntries, Entry};
 
 /// The changes that a copy has seen. The default is that of an empty value.
+///
+/// [`Crdt::digest`] makes a digest, and [`Crdt::diff`] answers it with a [`Delta`].
+///
+/// # Format
+///
+/// ```text
+/// digest   u8 version 1 | seen dots | dots of all entries
+/// ```
+///
+/// Both sets have the format of a [`CausalContext`](quorate_clocks::CausalContext).
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct Digest {
     pub(crate) seen: Context,
@@ -27,14 +28,27 @@ pub struct Digest {
     pub(crate) live: Context,
 }
 
-/// The changes that another copy lacks.
+/// The changes that another copy lacks. The delta for the empty [`Digest`] is the whole value.
+///
+/// [`Crdt::diff`] and [`Crdt::mutate`] make a delta, and [`Crdt::apply`] merges it.
+///
+/// # Format
+///
+/// ```text
+/// delta    u8 version 1 | u8 kind of the value | base | dots
+///          varint count | entry, ..                            sorted by key and dot
+/// entry    key | varint position of the replica in `dots` | varint counter | payload
+/// ```
+///
+/// The receiver must have seen `base`. Each dot of `dots` that has no entry is gone. Both sets have
+/// the format of a [`CausalContext`](quorate_clocks::CausalContext).
 pub struct Delta<T: Crdt> {
     /// The dots that the receiver must have seen.
     pub(crate) base: Context,
     /// All dots whose state is in this delta. Those without an entry are gone.
     pub(crate) dots: Context,
-    /// Sorted.
-    pub(crate) entries: Sent<T::Key, T::Payload>,
+    /// Sorted by key and dot.
+    pub(crate) entries: DeltaEntries<T::Key, T::Payload>,
 }
 
 impl<T: Crdt> Delta<T> {
@@ -72,7 +86,7 @@ impl<T: Crdt<Key: Wire, Payload: Wire>> Wire for Delta<T> {
         let replicas = replicas(&self.dots);
         for Entry { key, dot, payload } in &self.entries {
             key.encode(out);
-            let position = replicas.partition_point(|it| *it < dot.by);
+            let position = replicas.partition_point(|replica| *replica < dot.by);
             varint::put(position as u64, out);
             varint::put(dot.counter, out);
             payload.encode(out);
@@ -85,26 +99,30 @@ impl<T: Crdt<Key: Wire, Payload: Wire>> Wire for Delta<T> {
         if kind != T::KIND {
             return Err(DecodeError::UnknownKind { field: "kind", found: kind });
         }
-        let (base, dots) = (take_context(input)?, take_context(input)?);
+        let base = take_context(input)?;
+        let dots = take_context(input)?;
         let replicas = replicas(&dots);
         let count = varint::take_count("entries", 2, input)?;
-        let mut entries: Sent<T::Key, T::Payload> = Sent::new();
+        let mut entries: DeltaEntries<T::Key, T::Payload> = DeltaEntries::new();
         for _ in 0..count {
             let key = T::Key::decode(input)?;
             let position = varint::take("replica", input)?;
             let by = usize::try_from(position).ok().and_then(|at| replicas.get(at));
-            let by = *by.ok_or(DecodeError::OutOfRange { field: "replica", found: position })?;
+            let Some(&by) = by else {
+                return Err(DecodeError::OutOfRange { field: "replica", found: position });
+            };
             let dot = Dot { by, counter: varint::take("counter", input)? };
             let payload = T::Payload::decode(input)?;
-            let is_next = entries.last().is_none_or(|it| (&it.key, it.dot) < (&key, dot));
-            if !is_next || !dots.contains(&dot) || !T::is_valid(&key, dot.counter, &payload) {
+            let is_sorted = entries.last().is_none_or(|last| (&last.key, last.dot) < (&key, dot));
+            if !is_sorted || !dots.contains(&dot) || !T::is_valid(&key, dot.counter, &payload) {
                 return Err(DecodeError::Mismatch { field: "entry" });
             }
             entries.push(Entry { key, dot, payload });
         }
-        let mut names: Vec<Dot> = entries.iter().map(|it| it.dot).collect();
-        names.sort_unstable();
-        if names.windows(2).any(|pair| pair[0] == pair[1]) {
+        // No two entries may have the same dot.
+        let mut entry_dots: Vec<Dot> = entries.iter().map(|entry| entry.dot).collect();
+        entry_dots.sort_unstable();
+        if entry_dots.windows(2).any(|pair| pair[0] == pair[1]) {
             return Err(DecodeError::Mismatch { field: "entry" });
         }
         Ok(Self { base, dots, entries })
@@ -118,11 +136,19 @@ fn replicas(dots: &Context) -> Vec<ReplicaId> {
     replicas
 }
 
-/// Reads the beginning of a delta of any kind: its base, and its dots.
-pub(crate) fn take_contexts(input: &mut Bytes) -> Result<(Context, Context), DecodeError> {
+/// The beginning of an encoded [`Delta`], which can be read without the type of the value.
+pub(crate) struct DeltaHeader {
+    pub(crate) base: Context,
+    pub(crate) dots: Context,
+}
+
+/// Reads the beginning of a delta of any kind.
+pub(crate) fn take_header(input: &mut Bytes) -> Result<DeltaHeader, DecodeError> {
     take_version(input)?;
-    _ = input.try_get_u8()?;
-    Ok((take_context(input)?, take_context(input)?))
+    let _kind = input.try_get_u8()?;
+    let base = take_context(input)?;
+    let dots = take_context(input)?;
+    Ok(DeltaHeader { base, dots })
 }
 
 fn take_version(input: &mut Bytes) -> Result<(), DecodeError> {
@@ -132,6 +158,7 @@ fn take_version(input: &mut Bytes) -> Result<(), DecodeError> {
     }
 }
 
+/// Reads a set of dots, and rejects counters that could overflow.
 pub(crate) fn take_context(input: &mut Bytes) -> Result<Context, DecodeError> {
     let context = Context::decode(input)?;
     match context.ranges().map(|(_, range)| *range.end()).max() {
@@ -174,4 +201,4 @@ impl<T: Crdt> fmt::Debug for Delta<T> {
     }
 }
 
-const VERSION: u8 = 1;
+pub(crate) const VERSION: u8 = 1;

@@ -6,7 +6,10 @@ use quorate_clocks::VersionVector;
 
 use crate::ReplicaId;
 
+/// The name of a change: the id of its writer, and a counter.
 pub(crate) type Dot = quorate_clocks::Dot<ReplicaId>;
+
+/// A set of dots, stored as ranges of counters.
 pub(crate) type Context = quorate_clocks::CausalContext<ReplicaId>;
 
 /// Returns a set of these dots.
@@ -49,7 +52,7 @@ pub(crate) fn is_subset(few: &Context, many: &Context) -> bool {
 
 /// Returns the union of `parts`.
 pub(crate) fn union_of(mut parts: Vec<Context>) -> Context {
-    // A union copies the ranges of an id, so small parts are joined first.
+    // A union copies the ranges of an id, so the parts are joined in pairs, as in a merge sort.
     while parts.len() > 1 {
         let mut joined = Vec::new();
         while let Some(mut part) = parts.pop() {
@@ -68,8 +71,10 @@ pub(crate) fn union_of(mut parts: Vec<Context>) -> Context {
 pub(crate) fn only_dot(dots: &Context) -> Option<Dot> {
     let mut ranges = dots.ranges();
     let (by, range) = ranges.next()?;
-    let is_single = range.start() == range.end() && ranges.next().is_none();
-    is_single.then(|| Dot { by: *by, counter: *range.start() })
+    if range.start() != range.end() || ranges.next().is_some() {
+        return None;
+    }
+    Some(Dot { by: *by, counter: *range.start() })
 }
 
 /// The greatest counter that decoders accept. Greater ones could overflow at the next change.

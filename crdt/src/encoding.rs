@@ -8,6 +8,7 @@ use crate::dots::Context;
 use crate::store::Entry;
 use crate::{Crdt, Delta};
 
+/// Returns the length of the encoded `value`.
 pub(crate) fn bytes_of(value: &impl Wire) -> usize {
     let mut out = BytesMut::new();
     value.encode(&mut out);
@@ -42,7 +43,8 @@ where
         bytes_of(&Self::of_entry(entry.clone()))
     }
 
-    /// Users promise a format for deltas only, so a single entry is encoded as a delta.
+    /// Wraps an entry for encoding. The public bound is `Delta<T>: Wire`, so keys and payloads
+    /// cannot be encoded alone.
     fn of_entry(entry: Entry<T::Key, T::Payload>) -> Self {
         let dots = Context::from_iter([entry.dot]);
         Self { base: Context::default(), dots, entries: [entry].into() }

@@ -1,16 +1,10 @@
-//! A whole value as the content of a file.
-//!
-//! ```text
-//! file   "CRDT" | u8 version 1 | delta of the whole value | u64 XXH3 of all bytes before it
-//! ```
-//!
-//! A bare delta is read as well. It begins with the byte 1, and has no checksum.
+//! A whole value as the content of a file. [`Crdt::save`] describes the format.
 
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use quorate_core::{DecodeError, Wire};
 use twox_hash::XxHash3_64;
 
-use crate::{Crdt, Delta};
+use crate::{Crdt, Delta, delta};
 
 pub(crate) fn encode<T: Crdt>(whole: &Delta<T>) -> Bytes
 where
@@ -27,13 +21,14 @@ pub(crate) fn decode<T: Crdt>(file: &[u8]) -> Result<Delta<T>, DecodeError>
 where
     Delta<T>: Wire,
 {
-    let is_bare = file.first() == Some(&1);
+    // A bare delta begins with its version, and has no checksum.
+    let is_bare = file.first() == Some(&delta::VERSION);
     let mut content = Bytes::copy_from_slice(if is_bare { file } else { checked_content(file)? });
     let whole = Delta::decode(&mut content)?;
     if !content.is_empty() {
         return Err(DecodeError::Mismatch { field: "length of the file" });
     }
-    // Such a delta has only the changes that one copy lacked.
+    // A delta with a base is no whole value: it has only the changes that one copy lacked.
     if !whole.base.is_empty() {
         return Err(DecodeError::Mismatch { field: "base" });
     }

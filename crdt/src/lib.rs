@@ -1,4 +1,22 @@
 #![doc = include_str!("../README.md")]
+//!
+//! [`write`]: Replicator::write
+//! [`last_write()`]: Replicator::last_write
+//! [`is_durable`]: Replicator::is_durable
+//! [`value()`]: Replicator::value
+//! [`renew`]: Replicator::renew
+//! [`set_members`]: Replicator::set_members
+//! [`apply`]: Crdt::apply
+//! [`digest()`]: Crdt::digest
+//! [`diff`]: Crdt::diff
+//! [`load`]: Crdt::load
+//! [`repair`]: Crdt::repair
+//! [`mutate`]: Crdt::mutate
+//! [`collect`]: Crdt::collect
+//! [`take_over`]: BoundedCounter::take_over
+//! [`owners`]: BoundedCounter::owners
+//! [`max_message_bytes`]: Config::max_message_bytes
+//! [`NodeId`]: quorate_core::NodeId
 
 mod bounded_counter;
 mod causal_log;
@@ -12,7 +30,6 @@ mod g_counter;
 mod lww_map;
 mod lww_register;
 mod mv_register;
-mod names;
 mod number;
 mod or_map;
 mod or_set;

@@ -1,18 +1,19 @@
 //! A map whose latest write of each key wins.
 
 use std::borrow::Borrow;
+use std::collections::BTreeSet;
 
 use quorate_clocks::Timestamp;
 
-use crate::crdt::value;
+use crate::crdt::{Crdt, Value};
 use crate::dots::Dot;
 use crate::stamped::{Behind, Stamped};
-use crate::store::Store;
+use crate::store::{Dotted, Store};
 
 /// A map. Of concurrent changes of a key, that with the latest time wins, then that of the greatest
 /// replica id.
 ///
-/// A deletion leaves a mark until [`collect`](crate::Crdt::collect) removes it.
+/// A deletion leaves a mark (a tombstone) until [`collect`](Crdt::collect) removes it.
 ///
 /// # Examples
 ///
@@ -30,23 +31,8 @@ use crate::store::Store;
 #[derive(Debug, Eq, PartialEq)]
 #[doc(alias = "LWW-Map")]
 #[doc(alias = "LWW-Element-Set")]
-pub struct LwwMap<K, V>(Store<K, Stamped<V>>);
-
-value! {
-    LwwMap<K, V>, 8, K, Stamped<V>;
-    map, keys => (K, Option<V>): {
-        keys.map(|key| { let value = map.get(&key).cloned(); (key, value) }).collect()
-    };
-
-    /// A key is garbage once its winning deletion is known everywhere.
-    fn garbage(entries: &[(Dot, Stamped<V>)], is_settled: impl Fn(&Dot) -> bool) -> Vec<Dot> {
-        match Stamped::latest(entries) {
-            Some((dot, Stamped { value: None, .. })) if is_settled(dot) => {
-                entries.iter().map(|(dot, _)| *dot).collect()
-            }
-            _ => Vec::new(),
-        }
-    }
+pub struct LwwMap<K, V> {
+    store: Store<K, Stamped<V>>,
 }
 
 impl<K: Clone + Ord, V: Clone + Ord> LwwMap<K, V> {
@@ -72,8 +58,8 @@ impl<K: Clone + Ord, V: Clone + Ord> LwwMap<K, V> {
     }
 
     fn write(&mut self, key: K, value: Option<V>, time: Timestamp) -> Result<(), Behind> {
-        Stamped::check(self.0.get(&key), time)?;
-        self.0.put(key, Stamped { time, value });
+        Stamped::check(self.store.get(&key), time)?;
+        self.store.put(key, Stamped { time, value });
         Ok(())
     }
 
@@ -84,12 +70,57 @@ impl<K: Clone + Ord, V: Clone + Ord> LwwMap<K, V> {
         K: Borrow<Q>,
         Q: Ord + ?Sized,
     {
-        Stamped::latest(self.0.get(key))?.1.value.as_ref()
+        Stamped::latest_value(self.store.get(key))
     }
 
     /// Returns the keys with their values, in ascending order.
     pub fn iter(&self) -> impl Iterator<Item = (&K, &V)> {
-        let entries = self.0.entries().iter();
-        entries.filter_map(|(key, it)| Some((key, Stamped::latest(it)?.1.value.as_ref()?)))
+        self.store.entries().iter().filter_map(|(key, entries)| {
+            let value = Stamped::latest_value(entries)?;
+            Some((key, value))
+        })
+    }
+}
+
+impl<K: Clone + Ord, V: Clone + Ord> Crdt for LwwMap<K, V> {
+    /// A key with its new value, which is `None` after a deletion.
+    type Change = (K, Option<V>);
+
+    fn describe(&self, keys: BTreeSet<Self::Key>) -> Vec<Self::Change> {
+        let mut changes = Vec::with_capacity(keys.len());
+        for key in keys {
+            let value = self.get(&key).cloned();
+            changes.push((key, value));
+        }
+        changes
+    }
+}
+
+impl<K: Clone + Ord, V: Clone + Ord> Value for LwwMap<K, V> {
+    type Key = K;
+    type Payload = Stamped<V>;
+
+    const KIND: u8 = 8;
+
+    fn of(store: Store<Self::Key, Self::Payload>) -> Self {
+        Self { store }
+    }
+
+    fn store(&self) -> &Store<Self::Key, Self::Payload> {
+        &self.store
+    }
+
+    fn store_mut(&mut self) -> &mut Store<Self::Key, Self::Payload> {
+        &mut self.store
+    }
+
+    /// A key is garbage once its winning deletion is known everywhere.
+    fn garbage(entries: &[Dotted<Stamped<V>>], is_settled: impl Fn(&Dot) -> bool) -> Vec<Dot> {
+        let Some(latest) = Stamped::latest(entries) else { return Vec::new() };
+        let is_deleted = latest.payload.value.is_none();
+        if is_deleted && is_settled(&latest.dot) {
+            return entries.iter().map(|entry| entry.dot).collect();
+        }
+        Vec::new()
     }
 }

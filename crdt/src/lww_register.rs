@@ -1,8 +1,10 @@
 //! A register whose latest write wins.
 
+use std::collections::BTreeSet;
+
 use quorate_clocks::Timestamp;
 
-use crate::crdt::value;
+use crate::crdt::{Crdt, Value};
 use crate::stamped::{Behind, Stamped};
 use crate::store::Store;
 
@@ -28,15 +30,8 @@ use crate::store::Store;
 #[derive(Debug, Eq, PartialEq)]
 #[doc(alias = "LWW-Register")]
 #[doc(alias = "last writer wins")]
-pub struct LwwRegister<T>(Store<(), Stamped<T>>);
-
-value! {
-    LwwRegister<T>, 7, (), Stamped<T>;
-    register, keys => Option<T>: keys.map(|()| register.value().cloned()).collect();
-
-    fn is_valid((): &(), _: u64, payload: &Stamped<T>) -> bool {
-        payload.value.is_some()
-    }
+pub struct LwwRegister<T> {
+    store: Store<(), Stamped<T>>,
 }
 
 impl<T: Clone + Ord> LwwRegister<T> {
@@ -46,14 +41,50 @@ impl<T: Clone + Ord> LwwRegister<T> {
     ///
     /// [`Behind`] if `time` is not later than that of the present value.
     pub fn write(&mut self, value: T, time: Timestamp) -> Result<(), Behind> {
-        Stamped::check(self.0.get(&()), time)?;
-        self.0.put((), Stamped { time, value: Some(value) });
+        Stamped::check(self.store.get(&()), time)?;
+        self.store.put((), Stamped { time, value: Some(value) });
         Ok(())
     }
 
     /// Returns the value, or `None` if nothing was written.
     #[must_use]
     pub fn value(&self) -> Option<&T> {
-        Stamped::latest(self.0.get(&()))?.1.value.as_ref()
+        Stamped::latest_value(self.store.get(&()))
+    }
+}
+
+impl<T: Clone + Ord> Crdt for LwwRegister<T> {
+    /// The new value.
+    type Change = Option<T>;
+
+    fn describe(&self, keys: BTreeSet<Self::Key>) -> Vec<Self::Change> {
+        if keys.is_empty() {
+            return Vec::new();
+        }
+        vec![self.value().cloned()]
+    }
+}
+
+impl<T: Clone + Ord> Value for LwwRegister<T> {
+    type Key = ();
+    type Payload = Stamped<T>;
+
+    const KIND: u8 = 7;
+
+    fn of(store: Store<Self::Key, Self::Payload>) -> Self {
+        Self { store }
+    }
+
+    fn store(&self) -> &Store<Self::Key, Self::Payload> {
+        &self.store
+    }
+
+    fn store_mut(&mut self) -> &mut Store<Self::Key, Self::Payload> {
+        &mut self.store
+    }
+
+    /// A register has no deletions.
+    fn is_valid(_key: &(), _counter: u64, payload: &Stamped<T>) -> bool {
+        payload.value.is_some()
     }
 }

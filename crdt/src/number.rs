@@ -1,4 +1,6 @@
-//! Sums as bytes: two varints, the lower 64 bits first. Signed sums alternate: 0, -1, 1, -2, ..
+//! The encoding of sums: two varints, the lower 64 bits first.
+//!
+//! Signed sums use zigzag encoding: 0, -1, 1, -2, .. are written as 0, 1, 2, 3, ..
 
 use bytes::{Bytes, BytesMut};
 use quorate_core::{DecodeError, varint};
@@ -13,8 +15,7 @@ pub(crate) fn put(number: u128, out: &mut BytesMut) {
 pub(crate) fn take(field: &'static str, input: &mut Bytes) -> Result<u128, DecodeError> {
     let low = varint::take(field, input)?;
     let high = varint::take(field, input)?;
-    // Sums of greater numbers could overflow.
-    if HIGH_MAX < high {
+    if high > HIGH_MAX {
         return Err(DecodeError::OutOfRange { field, found: high });
     }
     Ok(u128::from(high) << 64 | u128::from(low))
@@ -31,4 +32,5 @@ pub(crate) fn take_signed(field: &'static str, input: &mut Bytes) -> Result<i128
     Ok(if number & 1 == 0 { half } else { -half - 1 })
 }
 
+/// The limit of the upper 64 bits. Sums of greater numbers could overflow.
 const HIGH_MAX: u64 = 1 << 32;

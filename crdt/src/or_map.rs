@@ -1,14 +1,15 @@
 //! A document: sets, counters and registers at paths.
 
 use std::cmp::Ordering;
+use std::collections::BTreeSet;
 
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use quorate_core::{DecodeError, Wire, varint};
 
 use crate::count::{Count, Counted};
-use crate::crdt::value;
+use crate::crdt::{Crdt, Value};
 use crate::dots::Dot;
-use crate::store::{Entries, Store};
+use crate::store::{Dotted, Entries, Store, Update};
 
 /// A document of sets, counters and registers. Each of them has a path, such as `["stock",
 /// "pears"]`, and one path may have all three.
@@ -31,9 +32,11 @@ use crate::store::{Entries, Store};
 #[derive(Debug, Eq, PartialEq)]
 #[doc(alias = "OR-Map")]
 #[doc(alias = "CRDT map")]
-pub struct OrMap<K = String, V = String>(Store<Place<K, V>, Item<V>>);
+pub struct OrMap<K = String, V = String> {
+    store: Store<Place<K, V>, Item<V>>,
+}
 
-/// The place of an entry. All places below a path are neighbors.
+/// The key of an entry. Places sort so that all places below a path are adjacent.
 #[derive(Clone, Debug, Eq, PartialEq)]
 #[expect(unnameable_types, reason = "no part of the API")]
 pub struct Place<K, V> {
@@ -41,7 +44,7 @@ pub struct Place<K, V> {
     slot: Slot<V>,
 }
 
-/// The values at one path, in ascending order.
+/// One of the values at a path. The order of the variants is the order in the store.
 #[derive(Clone, Debug, Eq, Ord, PartialEq, PartialOrd)]
 enum Slot<V> {
     Counter,
@@ -60,53 +63,28 @@ pub enum Item<V> {
     Element,
 }
 
-value! {
-    OrMap<K, V>, 9, Place<K, V>, Item<V>;
-    _map, keys => Vec<K>: {
-        let mut paths: Vec<_> = keys.map(|it| it.path).collect();
-        paths.dedup();
-        paths
-    };
-
-    fn is_valid(key: &Place<K, V>, number: u64, payload: &Item<V>) -> bool {
-        match (&key.slot, payload) {
-            (Slot::Counter, Item::Count(count)) => count.is_valid(number),
-            (Slot::Register, Item::Value(_)) | (Slot::Element(_), Item::Element) => true,
-            _ => false,
-        }
-    }
-
-    fn is_movable(payload: &Item<V>) -> bool {
-        payload.count().is_none()
-    }
-
-    fn garbage(entries: &[(Dot, Item<V>)], is_settled: impl Fn(&Dot) -> bool) -> Vec<Dot> {
-        Count::garbage(entries, is_settled)
-    }
-}
-
 impl<K: Clone + Ord, V: Clone + Ord> OrMap<K, V> {
     /// Adds an element to the set at `path`.
     pub fn add(&mut self, path: impl IntoIterator<Item = impl Into<K>>, element: V) {
-        self.0.put(Place::new(path, Slot::Element(element)), Item::Element);
+        self.store.put(Place::new(path, Slot::Element(element)), Item::Element);
     }
 
     /// Removes an element from the set at `path`, and returns whether the set had it.
     pub fn remove(&mut self, path: impl IntoIterator<Item = impl Into<K>>, element: &V) -> bool {
-        self.0.remove([&Place::new(path, Slot::Element(element.clone()))])
+        self.store.remove([&Place::new(path, Slot::Element(element.clone()))])
     }
 
     /// Adds `amount`, which may be negative, to the counter at `path`.
     pub fn count(&mut self, path: impl IntoIterator<Item = impl Into<K>>, amount: i64) {
-        self.0.update(Place::new(path, Slot::Counter), |entries, next| {
-            let (old, total) = Count::add(entries, amount, next);
-            (old, Item::Count(total))
+        self.store.update(Place::new(path, Slot::Counter), |own_entries, dot| {
+            let Update { replaces, payload } = Count::add(own_entries, amount, dot);
+            Update { replaces, payload: Item::Count(payload) }
         });
     }
 
     /// Replaces all values of the register at `path`.
     pub fn write(&mut self, path: impl IntoIterator<Item = impl Into<K>>, value: V) {
-        self.0.put(Place::new(path, Slot::Register), Item::Value(value));
+        self.store.put(Place::new(path, Slot::Register), Item::Value(value));
     }
 
     /// Deletes everything at `path` and below it. Returns whether there was anything.
@@ -116,28 +94,28 @@ impl<K: Clone + Ord, V: Clone + Ord> OrMap<K, V> {
         let mut resets = Vec::new();
         for (place, entries) in self.below(&path).filter(|(_, entries)| is_visible(entries)) {
             match Count::reset(entries) {
+                // A counter is reset, so that concurrent additions survive.
                 Some(reset) => resets.push((place.clone(), Item::Count(reset))),
+                // An element or a register is removed.
                 None => places.push(place.clone()),
             }
         }
-        let has_some = !places.is_empty() || !resets.is_empty();
-        self.0.remove(&places);
+        let has_deleted = !places.is_empty() || !resets.is_empty();
+        self.store.remove(&places);
         for (place, reset) in resets {
-            self.0.put(place, reset);
+            self.store.put(place, reset);
         }
-        has_some
+        has_deleted
     }
 
     /// Returns the elements of the set at `path`, in ascending order.
     pub fn set(&self, path: impl IntoIterator<Item = impl Into<K>>) -> impl Iterator<Item = &V> {
         let path: Vec<K> = path.into_iter().map(Into::into).collect();
-        let first = Place { path: path.clone(), slot: Slot::Counter };
-        let entries = self.0.entries().range(first..);
-        entries.take_while(move |(place, _)| place.path == path).filter_map(|(place, _)| {
-            match &place.slot {
-                Slot::Element(element) => Some(element),
-                Slot::Counter | Slot::Register | Slot::End => None,
-            }
+        let following = self.store.entries().range(Place::first_at(path.clone())..);
+        let at_path = following.take_while(move |(place, _)| place.path == path);
+        at_path.filter_map(|(place, _)| match &place.slot {
+            Slot::Element(element) => Some(element),
+            Slot::Counter | Slot::Register | Slot::End => None,
         })
     }
 
@@ -147,8 +125,8 @@ impl<K: Clone + Ord, V: Clone + Ord> OrMap<K, V> {
         &self,
         path: impl IntoIterator<Item = impl Into<K>>,
     ) -> impl Iterator<Item = &V> {
-        let entries = self.0.get(&Place::new(path, Slot::Register)).iter();
-        let mut values: Vec<&V> = entries.filter_map(|(_, item)| item.value()).collect();
+        let entries = self.store.get(&Place::new(path, Slot::Register)).iter();
+        let mut values: Vec<&V> = entries.filter_map(|entry| entry.payload.value()).collect();
         values.sort_unstable();
         values.dedup();
         values.into_iter()
@@ -157,15 +135,14 @@ impl<K: Clone + Ord, V: Clone + Ord> OrMap<K, V> {
     /// Returns the value of the counter at `path`, or `None` if there is none.
     #[must_use]
     pub fn counter(&self, path: impl IntoIterator<Item = impl Into<K>>) -> Option<i128> {
-        Count::value(self.0.get(&Place::new(path, Slot::Counter)))
+        Count::value(self.store.get(&Place::new(path, Slot::Counter)))
     }
 
     /// Returns the next part of all paths below `path`, in ascending order.
     pub fn keys(&self, path: impl IntoIterator<Item = impl Into<K>>) -> impl Iterator<Item = &K> {
         let path: Vec<K> = path.into_iter().map(Into::into).collect();
         let mut keys = Vec::new();
-        let mut places =
-            self.0.entries().range(Place { path: path.clone(), slot: Slot::Counter }..);
+        let mut places = self.store.entries().range(Place::first_at(path.clone())..);
         while let Some((place, entries)) = places.next()
             && place.path.starts_with(&path)
         {
@@ -173,9 +150,9 @@ impl<K: Clone + Ord, V: Clone + Ord> OrMap<K, V> {
                 && is_visible(entries)
             {
                 keys.push(key);
-                // The other entries below this key would only name it again.
+                // Skip the other entries below this key: they would only name it again.
                 let end = Place { path: place.path[..=path.len()].to_vec(), slot: Slot::End };
-                places = self.0.entries().range(end..);
+                places = self.store.entries().range(end..);
             }
         }
         keys.into_iter()
@@ -186,9 +163,59 @@ impl<K: Clone + Ord, V: Clone + Ord> OrMap<K, V> {
         &'a self,
         path: &[K],
     ) -> impl Iterator<Item = (&'a Place<K, V>, &'a Entries<Item<V>>)> {
-        let first = Place { path: path.to_vec(), slot: Slot::Counter };
+        let first = Place::first_at(path.to_vec());
         let path = path.to_vec();
-        self.0.entries().range(first..).take_while(move |(place, _)| place.path.starts_with(&path))
+        self.store
+            .entries()
+            .range(first..)
+            .take_while(move |(place, _)| place.path.starts_with(&path))
+    }
+}
+
+impl<K: Clone + Ord, V: Clone + Ord> Crdt for OrMap<K, V> {
+    /// A path whose set, counter or register has changed.
+    type Change = Vec<K>;
+
+    fn describe(&self, keys: BTreeSet<Self::Key>) -> Vec<Self::Change> {
+        let mut paths: Vec<Vec<K>> = keys.into_iter().map(|place| place.path).collect();
+        paths.dedup();
+        paths
+    }
+}
+
+impl<K: Clone + Ord, V: Clone + Ord> Value for OrMap<K, V> {
+    type Key = Place<K, V>;
+    type Payload = Item<V>;
+
+    const KIND: u8 = 9;
+
+    fn of(store: Store<Self::Key, Self::Payload>) -> Self {
+        Self { store }
+    }
+
+    fn store(&self) -> &Store<Self::Key, Self::Payload> {
+        &self.store
+    }
+
+    fn store_mut(&mut self) -> &mut Store<Self::Key, Self::Payload> {
+        &mut self.store
+    }
+
+    /// The payload must have the type of its slot.
+    fn is_valid(key: &Place<K, V>, counter: u64, payload: &Item<V>) -> bool {
+        match (&key.slot, payload) {
+            (Slot::Counter, Item::Count(count)) => count.is_valid(counter),
+            (Slot::Register, Item::Value(_)) | (Slot::Element(_), Item::Element) => true,
+            _ => false,
+        }
+    }
+
+    fn is_movable(payload: &Item<V>) -> bool {
+        payload.count().is_none()
+    }
+
+    fn garbage(entries: &[Dotted<Item<V>>], is_settled: impl Fn(&Dot) -> bool) -> Vec<Dot> {
+        Count::garbage(entries, is_settled)
     }
 }
 
@@ -196,20 +223,30 @@ impl<K, V> Place<K, V> {
     fn new(path: impl IntoIterator<Item = impl Into<K>>, slot: Slot<V>) -> Self {
         Self { path: path.into_iter().map(Into::into).collect(), slot }
     }
+
+    /// Returns the place that comes before all others at `path` and below it.
+    fn first_at(path: Vec<K>) -> Self {
+        Self { path, slot: Slot::Counter }
+    }
 }
 
 /// By path, and then by slot.
 impl<K: Ord, V: Ord> Ord for Place<K, V> {
     fn cmp(&self, other: &Self) -> Ordering {
         let common = self.path.len().min(other.path.len());
-        self.path[..common].cmp(&other.path[..common]).then_with(|| {
-            match self.path.len().cmp(&other.path.len()) {
-                Ordering::Equal => self.slot.cmp(&other.slot),
-                Ordering::Less if matches!(self.slot, Slot::End) => Ordering::Greater,
-                Ordering::Greater if matches!(other.slot, Slot::End) => Ordering::Less,
-                by_length => by_length,
-            }
-        })
+        let by_prefix = self.path[..common].cmp(&other.path[..common]);
+        if by_prefix != Ordering::Equal {
+            return by_prefix;
+        }
+        match self.path.len().cmp(&other.path.len()) {
+            // The paths are equal.
+            Ordering::Equal => self.slot.cmp(&other.slot),
+            // One path is below the other one, and comes before the `End` of the shorter path.
+            Ordering::Less if matches!(self.slot, Slot::End) => Ordering::Greater,
+            Ordering::Greater if matches!(other.slot, Slot::End) => Ordering::Less,
+            // All other slots of a path come before the paths below it.
+            by_length => by_length,
+        }
     }
 }
 
@@ -238,8 +275,8 @@ impl<V> Counted for Item<V> {
 }
 
 /// Returns whether there is more than the resets of a counter.
-fn is_visible<V>(entries: &[(Dot, Item<V>)]) -> bool {
-    entries.iter().any(|(_, item)| !matches!(item, Item::Count(Count::Reset { .. })))
+fn is_visible<V>(entries: &[Dotted<Item<V>>]) -> bool {
+    entries.iter().any(|entry| !matches!(entry.payload, Item::Count(Count::Reset { .. })))
 }
 
 /// `varint length | key, .. | u8 0 counter, 1 register, 2 element | element`

@@ -1,8 +1,9 @@
 //! A set in which an add wins over a concurrent removal.
 
 use std::borrow::Borrow;
+use std::collections::BTreeSet;
 
-use crate::crdt::value;
+use crate::crdt::{Crdt, Value};
 use crate::store::Store;
 
 /// A set. A removal removes only the adds that it has seen, so a concurrent add wins.
@@ -33,17 +34,14 @@ use crate::store::Store;
 #[doc(alias = "G-Set")]
 #[doc(alias = "enable-wins flag")]
 #[doc(alias = "disable-wins flag")]
-pub struct OrSet<E>(Store<E, ()>);
-
-value! {
-    OrSet<E>, 1, E, ();
-    set, keys => (E, bool): keys.map(|it| { let has = set.contains(&it); (it, has) }).collect();
+pub struct OrSet<E> {
+    store: Store<E, ()>,
 }
 
 impl<E: Clone + Ord> OrSet<E> {
     /// Adds an element.
     pub fn add(&mut self, element: E) {
-        self.0.put(element, ());
+        self.store.put(element, ());
     }
 
     /// Removes an element, and returns whether the set had it.
@@ -52,13 +50,13 @@ impl<E: Clone + Ord> OrSet<E> {
         E: Borrow<Q>,
         Q: Ord + ?Sized,
     {
-        self.0.remove([element])
+        self.store.remove([element])
     }
 
     /// Removes all elements.
     pub fn clear(&mut self) {
         let elements: Vec<E> = self.iter().cloned().collect();
-        self.0.remove(&elements);
+        self.store.remove(&elements);
     }
 
     /// Returns whether the set has `element`.
@@ -68,13 +66,13 @@ impl<E: Clone + Ord> OrSet<E> {
         E: Borrow<Q>,
         Q: Ord + ?Sized,
     {
-        !self.0.get(element).is_empty()
+        !self.store.get(element).is_empty()
     }
 
     /// Returns the number of elements.
     #[must_use]
     pub fn len(&self) -> usize {
-        self.0.entries().len()
+        self.store.entries().len()
     }
 
     /// Returns whether the set has no elements.
@@ -85,6 +83,39 @@ impl<E: Clone + Ord> OrSet<E> {
 
     /// Returns the elements in ascending order.
     pub fn iter(&self) -> impl Iterator<Item = &E> {
-        self.0.entries().keys()
+        self.store.entries().keys()
+    }
+}
+
+impl<E: Clone + Ord> Crdt for OrSet<E> {
+    /// An element, and whether the set has it.
+    type Change = (E, bool);
+
+    fn describe(&self, keys: BTreeSet<Self::Key>) -> Vec<Self::Change> {
+        let mut changes = Vec::with_capacity(keys.len());
+        for element in keys {
+            let is_present = self.contains(&element);
+            changes.push((element, is_present));
+        }
+        changes
+    }
+}
+
+impl<E: Clone + Ord> Value for OrSet<E> {
+    type Key = E;
+    type Payload = ();
+
+    const KIND: u8 = 1;
+
+    fn of(store: Store<Self::Key, Self::Payload>) -> Self {
+        Self { store }
+    }
+
+    fn store(&self) -> &Store<Self::Key, Self::Payload> {
+        &self.store
+    }
+
+    fn store_mut(&mut self) -> &mut Store<Self::Key, Self::Payload> {
+        &mut self.store
     }
 }

@@ -1,26 +1,13 @@
-//! Keeps the copies of a value equal, over any transport and storage.
-//!
-//! ```text
-//! Ask       a report, and a question for one      at the start, and after silence
-//! Have      a report                              after each merge, and as an answer
-//! Changes   all that the receiver lacks           after a write, or a report that shows a lack
-//! Next      confirms a part                       if a difference is long
-//! Spread    the peers that have some changes      after they have confirmed them
-//! ```
-//!
-//! A report names the changes that its sender has, and the fingerprint of its content. Every
-//! message waits until the changes that it names are durable, so peers never hear of a change that
-//! a crash takes back.
+//! Keeps the copies of a value equal, over any transport and storage. The documentation of
+//! [`Replicator`] explains the protocol.
 //!
 //! | task | file |
 //! |---|---|
+//! | the calls of the driver | `protocol.rs` |
 //! | writes, and the log | `write.rs`, `log.rs`, `record.rs`, `identity.rs` |
-//! | what each peer has | `reports.rs`, `view.rs`, `peer.rs`, `spread.rs` |
+//! | the changes that each peer has | `reports.rs`, `view.rs`, `peer.rs`, `spread.rs` |
 //! | transfers | `send.rs`, `receive.rs`, `recent.rs`, `message.rs`, `codec.rs` |
 //! | divergence and garbage | `compare.rs`, `collect.rs`, `round.rs` |
-//!
-//! Source: Almeida, Shoker and Baquero, "Delta State Replicated Data Types" (2018), which describes
-//! the intervals of changes that are sent to each peer.
 
 mod codec;
 mod collect;
@@ -30,6 +17,7 @@ mod identity;
 mod log;
 mod message;
 mod peer;
+mod protocol;
 mod receive;
 mod recent;
 mod record;
@@ -45,9 +33,7 @@ use std::convert::Infallible;
 use std::fmt;
 
 use quorate_clocks::Dot;
-use quorate_core::{
-    FetchId, Instant, NodeId, Output, OutputOf, Outputs, Protocol, SplitMix64, Wire, WriteId,
-};
+use quorate_core::{Instant, NodeId, Output, Outputs, SplitMix64, Wire, WriteId};
 
 pub use self::config::{Config, Event, Stats, WriteError};
 pub use self::message::Message;
@@ -56,7 +42,7 @@ pub use self::record::Record;
 use self::collect::Collector;
 use self::identity::Identity;
 use self::log::{Log, Replayed};
-use self::message::{Body, Run};
+use self::message::Generation;
 use self::peer::Peer;
 use self::recent::Recent;
 use self::spread::Spreading;
@@ -71,6 +57,59 @@ use crate::{Delta, ReplicaId};
 /// is durable. An application builds its view from [`value`](Self::value) when it starts, and then
 /// follows the deliveries.
 ///
+/// # Messages
+///
+/// ```text
+/// Ask       a report, and a request for one       at the start, and after silence
+/// Have      a report                              after each merge, and as an answer
+/// Changes   all changes that the receiver lacks   after a write, or a report that shows a lack
+/// Next      confirms a part                       if a difference is long
+/// Spread    the peers that have some changes      after they have confirmed them
+/// ```
+///
+/// A report names the changes that its sender has, by their dots (see [`Crdt`]), and has the
+/// fingerprint of its content. Every message waits until the changes that it names are durable, so
+/// peers never hear of a change that a crash takes back.
+///
+/// A change reaches all nodes with three messages for each of them:
+///
+/// ```text
+/// author -> each peer   Changes
+/// each peer -> author   Have
+/// author -> each peer   Spread: all have it, or all but these
+/// ```
+///
+/// Until the `Spread`, a change is in transit, and receivers leave it to its author. A receiver
+/// that gets no `Spread`, or one with exceptions, asks the peers that may lack the change, and
+/// relays it. So a change also passes a failed author, a broken link, or the center of a star.
+///
+/// Source: Almeida, Shoker and Baquero, "Delta State Replicated Data Types" (2018), which describes
+/// the intervals of changes that are sent to each peer.
+///
+/// # Restarts and backups
+///
+/// A restarted node cannot know whether its log is complete: it may be an old copy. Then peers have
+/// changes that the node has forgotten, and new changes would get the same dots. So the first
+/// writes of each generation (one start of a node) have a new id. The node returns to the id in its
+/// log when all peers have answered, and none of them had more of its changes than the log.
+///
+/// Changes that no peer has may still exist: in a late message, or in the directory that a backup
+/// has replaced. So the node leaves a gap of random length in the counters of its old id.
+///
+/// ```text
+/// former directory   r1:1-7                 7 has never left the node
+/// backup             r1:1-6, 91827-91830
+/// ```
+///
+/// # Garbage collection
+///
+/// The mark of a removal is garbage if all members have seen it, and this node has all changes that
+/// are concurrent with it. A member that loses its disk forgets its changes, but may have sent them
+/// to others. So collection has two steps, which are repeated if a member restarts in between:
+///
+/// 1. All members are known to have the mark. None of them writes a concurrent change any more.
+/// 2. After that, all members report their changes, and this node merges them.
+///
 /// # Invariants
 ///
 /// - Nothing that is not durable is sent.
@@ -78,6 +117,47 @@ use crate::{Delta, ReplicaId};
 /// - No two nodes write under the same id.
 /// - The value is the one that its log restores.
 /// - Copies that differ under the same ids are reported by [`Event::Diverged`].
+///
+/// # Examples
+///
+/// Two nodes, with a loop in place of a driver. In a service, `drive` of `quorate-transport`
+/// carries out the outputs.
+///
+/// ```
+/// use std::time::Duration;
+///
+/// use quorate_crdt::quorate_core::{Instant, NodeId, Output, Protocol as _};
+/// use quorate_crdt::{Config, OrSet, Replicator};
+///
+/// let mut now = Instant::default();
+/// let members = [NodeId(1), NodeId(2)];
+/// let mut nodes: Vec<Replicator<OrSet<String>>> = Vec::new();
+/// for node in members {
+///     let seed = node.0; // a real node passes a new random number at each start
+///     nodes.push(Replicator::new(Config::new(node, members), Vec::new(), seed, now));
+/// }
+///
+/// nodes[0].write(now, |cart| cart.add("milk".to_owned()))?;
+///
+/// for _ in 0..20 {
+///     now = now + Duration::from_millis(10);
+///     for at in 0..nodes.len() {
+///         nodes[at].handle_timeout(now);
+///         while let Some(output) = nodes[at].poll_output() {
+///             match output {
+///                 // A real driver syncs the record to its log first.
+///                 Output::Persist { write, .. } => nodes[at].handle_persisted(now, write),
+///                 Output::Send { message, .. } => {
+///                     nodes[1 - at].handle_message(now, members[at], message);
+///                 }
+///                 _ => {}
+///             }
+///         }
+///     }
+/// }
+/// assert!(nodes[1].value().contains("milk"));
+/// # Ok::<(), quorate_crdt::WriteError>(())
+/// ```
 #[doc(alias = "anti-entropy")]
 pub struct Replicator<T: Crdt> {
     config: Config,
@@ -90,11 +170,12 @@ pub struct Replicator<T: Crdt> {
     log: Log,
     outputs: Outputs<OutputFor<T>>,
     random: SplitMix64,
-    run: Run,
+    /// Identifies this start of the node.
+    generation: Generation,
     last_change: Option<Dot<ReplicaId>>,
     spreading: Spreading,
     /// The last delta of each peer, while it waits for the changes that it builds on.
-    waiting: BTreeMap<NodeId, Delta<T>>,
+    waiting_deltas: BTreeMap<NodeId, Delta<T>>,
     collector: Collector<T::Key>,
     /// The next deadline.
     wake_at: Option<Instant>,
@@ -121,11 +202,13 @@ where
         now: Instant,
     ) -> Self {
         let mut log = Log::default();
-        let Replayed { value, home, other_node } = log.replay(config.node, records.into_iter());
+        let Replayed { value, logged_id, other_node } =
+            log.replay(config.node, records.into_iter());
         let fingerprint = value.fingerprint();
-        let start = [seed, config.node.0, log.length(), fingerprint, now.as_nanos()];
-        let mut random = SplitMix64::new(hash_of(&start));
-        let run = Run::of_version_2(Run(random.next_u64()).random_half());
+        // The other inputs keep nodes apart that were given the same seed.
+        let entropy = [seed, config.node.0, log.length(), fingerprint, now.as_nanos()];
+        let mut random = SplitMix64::new(hash_of(&entropy));
+        let generation = Generation::draw(&mut random);
         let peers = config.others().into_iter().map(|peer| (peer, Peer::new(now, &config)));
         let mut replicator = Self {
             peers: peers.collect(),
@@ -138,10 +221,10 @@ where
             log,
             outputs: Outputs::default(),
             random,
-            run,
+            generation,
             last_change: None,
             spreading: Spreading::default(),
-            waiting: BTreeMap::new(),
+            waiting_deltas: BTreeMap::new(),
             wake_at: None,
             stats: Stats::default(),
             now,
@@ -149,8 +232,8 @@ where
         if let Some(node) = other_node {
             replicator.outputs.event(Event::OtherLog { node });
         }
-        replicator.begin_identity(home);
-        replicator.plan();
+        replicator.begin_identity(logged_id);
+        replicator.update_deadline();
         replicator
     }
 
@@ -172,7 +255,7 @@ where
         now: Instant,
         change: impl FnOnce(&mut T) -> R,
     ) -> Result<R, WriteError> {
-        self.observe(now);
+        self.update_clock(now);
         if self.identity.is_lost() {
             return Err(WriteError::IdentityLost);
         }
@@ -180,22 +263,22 @@ where
             return Err(WriteError::Full { limit: self.config.max_outputs });
         }
         let seen_before = self.value.store().seen_count();
-        let result = self.record(change)?;
+        let result = self.write_atomically(change)?;
         if self.value.store().seen_count() > seen_before {
             self.last_change = self.value.store().last_write();
         }
-        self.plan();
+        self.update_deadline();
         Ok(result)
     }
 
     /// Changes the nodes that write. Name a new member at all others before it starts.
     pub fn set_members(&mut self, now: Instant, members: impl IntoIterator<Item = NodeId>) {
-        self.observe(now);
+        self.update_clock(now);
         let node = self.config.node;
         self.config.members = members.into_iter().filter(|member| *member != node).collect();
         let peers = self.config.others();
         self.peers.retain(|peer, _| peers.contains(peer));
-        self.waiting.retain(|peer, _| peers.contains(peer));
+        self.waiting_deltas.retain(|peer, _| peers.contains(peer));
         for peer in peers {
             self.peers.entry(peer).or_insert_with(|| Peer::new(now, &self.config));
         }
@@ -207,13 +290,13 @@ where
     /// Writes under a new id from now on. Call it before the first write if the logs of several
     /// nodes were restored from backups: each of them may hide what the others have lost.
     pub fn renew(&mut self, now: Instant) {
-        self.observe(now);
+        self.update_clock(now);
         if !self.identity.is_lost() {
             self.identity = Identity::Confirmed;
-            self.leave_id();
+            self.switch_to_new_id();
             self.plan_collection();
         }
-        self.plan();
+        self.update_deadline();
     }
 
     /// Returns the value.
@@ -248,6 +331,7 @@ where
     pub fn holders(&self, change: Dot<ReplicaId>) -> impl Iterator<Item = NodeId> {
         let is_seen = self.value.store().seen().contains(&change);
         let has = move |peer: &Peer| match &peer.view {
+            // A view has only the differences between the peer and this node.
             Some(view) if is_seen => !view.pending.contains(&change),
             Some(view) => view.extra.contains(&change),
             None => false,
@@ -271,7 +355,7 @@ where
         self.stats
     }
 
-    fn observe(&mut self, now: Instant) {
+    fn update_clock(&mut self, now: Instant) {
         self.now = self.now.max(now);
     }
 
@@ -283,7 +367,7 @@ where
         self.peers.keys().copied().collect()
     }
 
-    /// Continues every task that a message or the time may have brought forward.
+    /// Continues the background tasks, after a message or a timeout.
     fn advance(&mut self) {
         if !self.identity.is_lost() {
             self.check_identity();
@@ -291,98 +375,18 @@ where
             self.continue_collection();
             self.recent.forget(self.now, |dots| self.peers.values().all(|peer| peer.has(dots)));
         }
-        self.plan();
+        self.update_deadline();
     }
 
-    /// Plans the next deadline.
-    fn plan(&mut self) {
-        let audit_interval = self.config.audit_interval;
-        let due = self.peers.values().map(|peer| peer.due(audit_interval));
-        let due = due.chain(self.spreading.due()).chain(self.collector.at).min();
-        self.wake_at = due.filter(|_| !self.identity.is_lost());
-    }
-}
-
-impl<T: Crdt> Protocol for Replicator<T>
-where
-    Delta<T>: Wire,
-{
-    type Message = Message;
-    type Record = Record<T>;
-    type Query = Infallible;
-    type Answer = Infallible;
-    type Delivery = T::Change;
-    type Event = Event;
-
-    fn handle_message(&mut self, now: Instant, from: NodeId, message: Message) {
-        self.observe(now);
+    /// Sets `wake_at` to the earliest deadline of all tasks.
+    fn update_deadline(&mut self) {
         if self.identity.is_lost() {
+            self.wake_at = None;
             return;
         }
-        let is_full = self.is_full();
-        if !self.peers.contains_key(&from) {
-            self.stats.strangers += 1;
-            if !is_full {
-                self.outputs.event(Event::Ignored { from });
-            }
-            return;
-        }
-        if is_full {
-            self.stats.dropped += 1;
-            return;
-        }
-        match self.admit(from, message) {
-            Some(Body::Ask(ask)) => self.handle_ask(from, &ask),
-            Some(Body::Have(have)) => self.handle_have(from, have),
-            Some(Body::Changes { report, part }) => {
-                if let Some(report) = report {
-                    self.handle_report(from, &report);
-                }
-                if !self.identity.is_lost() {
-                    self.handle_part(from, &part);
-                }
-            }
-            Some(Body::Next { transfer, part }) => self.handle_next(from, transfer, part),
-            Some(Body::Spread(spread)) => self.handle_spread(&spread),
-            None => self.stats.outdated += 1,
-        }
-        if let Some(peer) = self.peers.get_mut(&from) {
-            peer.end_probes(&self.config);
-        }
-        self.advance();
-    }
-
-    fn handle_persisted(&mut self, now: Instant, write: WriteId) {
-        self.observe(now);
-        self.outputs.handle_persisted(write);
-        self.log.handle_persisted(write);
-    }
-
-    fn handle_fetched(&mut self, _: Instant, _: FetchId, answer: Infallible) {
-        match answer {}
-    }
-
-    fn first_needed(&self) -> WriteId {
-        self.log.first_needed
-    }
-
-    fn handle_timeout(&mut self, now: Instant) {
-        self.observe(now);
-        if self.wake_at.is_none_or(|at| self.now < at) || self.identity.is_lost() {
-            return;
-        }
-        for node in self.peer_ids() {
-            self.serve(node);
-        }
-        self.advance();
-    }
-
-    fn poll_output(&mut self) -> Option<OutputOf<Self>> {
-        self.outputs.poll()
-    }
-
-    fn poll_timeout(&self) -> Option<Instant> {
-        self.wake_at
+        let audit_interval = self.config.audit_interval;
+        let of_peers = self.peers.values().map(|peer| peer.due(audit_interval));
+        self.wake_at = of_peers.chain(self.spreading.due()).chain(self.collector.begin_at).min();
     }
 }
 

@@ -1,20 +1,21 @@
 //! A set in which a removal wins over a concurrent add.
 
 use std::borrow::Borrow;
+use std::collections::BTreeSet;
 
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use quorate_core::{DecodeError, Wire};
 
-use crate::crdt::value;
+use crate::crdt::{Crdt, Value};
 use crate::dots::Dot;
-use crate::store::Store;
+use crate::store::{Dotted, Store};
 
 /// A set in which a removal wins over a concurrent add. An element can be added again after its
 /// removal.
 ///
-/// A removal leaves a mark until [`collect`](crate::Crdt::collect) removes it. This is no two-phase
-/// set (2P-Set), which refuses a removed element forever. For that, add a marker element with each
-/// removal, and check for it before each add.
+/// A removal leaves a mark (a tombstone) until [`collect`](Crdt::collect) removes it. This is no
+/// two-phase set (2P-Set), which refuses a removed element forever. For that, add a marker element
+/// with each removal, and check for it before each add.
 ///
 /// # Examples
 ///
@@ -35,7 +36,9 @@ use crate::store::Store;
 #[doc(alias = "RWSet")]
 #[doc(alias = "2P-Set")]
 #[doc(alias = "two-phase set")]
-pub struct RwSet<E>(Store<E, Mark>);
+pub struct RwSet<E> {
+    store: Store<E, Mark>,
+}
 
 /// The effect of a change on its element.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
@@ -45,25 +48,10 @@ pub enum Mark {
     Removed,
 }
 
-value! {
-    RwSet<E>, 2, E, Mark;
-    set, keys => (E, bool): keys.map(|it| { let has = set.contains(&it); (it, has) }).collect();
-
-    /// An absent element is garbage once all of its entries are known everywhere. That includes
-    /// adds that have lost: a replica that has seen only the removal can replace it, and then they
-    /// win again.
-    fn garbage(entries: &[(Dot, Mark)], is_settled: impl Fn(&Dot) -> bool) -> Vec<Dot> {
-        if is_present(entries) || !entries.iter().all(|(dot, _)| is_settled(dot)) {
-            return Vec::new();
-        }
-        entries.iter().map(|(dot, _)| *dot).collect()
-    }
-}
-
 impl<E: Clone + Ord> RwSet<E> {
     /// Adds an element.
     pub fn add(&mut self, element: E) {
-        self.0.put(element, Mark::Added);
+        self.store.put(element, Mark::Added);
     }
 
     /// Removes an element, and returns whether the set had it. Concurrent adds lose in both cases.
@@ -73,7 +61,7 @@ impl<E: Clone + Ord> RwSet<E> {
         Q: Ord + ToOwned<Owned = E> + ?Sized,
     {
         let had_it = self.contains(element);
-        self.0.put(element.to_owned(), Mark::Removed);
+        self.store.put(element.to_owned(), Mark::Removed);
         had_it
     }
 
@@ -84,7 +72,7 @@ impl<E: Clone + Ord> RwSet<E> {
         E: Borrow<Q>,
         Q: Ord + ?Sized,
     {
-        is_present(self.0.get(element))
+        is_present(self.store.get(element))
     }
 
     /// Returns the number of elements. Takes O(n) time.
@@ -101,18 +89,65 @@ impl<E: Clone + Ord> RwSet<E> {
 
     /// Returns the elements in ascending order.
     pub fn iter(&self) -> impl Iterator<Item = &E> {
-        let entries = self.0.entries().iter();
+        let entries = self.store.entries().iter();
         entries.filter(|(_, entries)| is_present(entries)).map(|(element, _)| element)
     }
 }
 
-fn is_present(entries: &[(Dot, Mark)]) -> bool {
-    !entries.is_empty() && entries.iter().all(|(_, mark)| *mark == Mark::Added)
+impl<E: Clone + Ord> Crdt for RwSet<E> {
+    /// An element, and whether the set has it.
+    type Change = (E, bool);
+
+    fn describe(&self, keys: BTreeSet<Self::Key>) -> Vec<Self::Change> {
+        let mut changes = Vec::with_capacity(keys.len());
+        for element in keys {
+            let is_present = self.contains(&element);
+            changes.push((element, is_present));
+        }
+        changes
+    }
+}
+
+impl<E: Clone + Ord> Value for RwSet<E> {
+    type Key = E;
+    type Payload = Mark;
+
+    const KIND: u8 = 2;
+
+    fn of(store: Store<Self::Key, Self::Payload>) -> Self {
+        Self { store }
+    }
+
+    fn store(&self) -> &Store<Self::Key, Self::Payload> {
+        &self.store
+    }
+
+    fn store_mut(&mut self) -> &mut Store<Self::Key, Self::Payload> {
+        &mut self.store
+    }
+
+    /// An absent element is garbage once all of its entries are known everywhere. That includes
+    /// adds that have lost: a replica that has seen only the removal can replace it, and then they
+    /// win again.
+    fn garbage(entries: &[Dotted<Mark>], is_settled: impl Fn(&Dot) -> bool) -> Vec<Dot> {
+        if is_present(entries) || !entries.iter().all(|entry| is_settled(&entry.dot)) {
+            return Vec::new();
+        }
+        entries.iter().map(|entry| entry.dot).collect()
+    }
+}
+
+/// Returns whether an element was added, and has no concurrent removal.
+fn is_present(entries: &[Dotted<Mark>]) -> bool {
+    !entries.is_empty() && entries.iter().all(|entry| entry.payload == Mark::Added)
 }
 
 impl Wire for Mark {
     fn encode(&self, out: &mut BytesMut) {
-        out.put_u8(u8::from(*self == Self::Removed));
+        match self {
+            Self::Added => out.put_u8(0),
+            Self::Removed => out.put_u8(1),
+        }
     }
 
     fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {

@@ -5,9 +5,10 @@ use quorate_clocks::Timestamp;
 use quorate_core::{DecodeError, Wire};
 use thiserror::Error;
 
-use crate::dots::Dot;
+use crate::store::Dotted;
 
-/// The value that was written has a later time, or the same. Nothing has changed.
+/// A write was rejected, because the present value has the same time or a later one. Nothing has
+/// changed.
 #[derive(Clone, Copy, Debug, Eq, Error, PartialEq)]
 #[error("a value of the time {newest} is there already: take a later time")]
 #[expect(clippy::exhaustive_structs, reason = "compared in tests of callers")]
@@ -27,16 +28,23 @@ pub struct Stamped<T> {
 
 impl<T> Stamped<T> {
     /// Returns the entry with the latest time and, of these, that with the greatest dot.
-    pub(crate) fn latest(entries: &[(Dot, Self)]) -> Option<&(Dot, Self)> {
-        entries.iter().max_by_key(|(dot, it)| (it.time, *dot))
+    pub(crate) fn latest(entries: &[Dotted<Self>]) -> Option<&Dotted<Self>> {
+        entries.iter().max_by_key(|entry| (entry.payload.time, entry.dot))
+    }
+
+    /// Returns the value of the latest entry, or `None` if there is none or it is a deletion.
+    pub(crate) fn latest_value(entries: &[Dotted<Self>]) -> Option<&T> {
+        Self::latest(entries)?.payload.value.as_ref()
     }
 
     /// Checks that a write at `time` would win.
-    pub(crate) fn check(entries: &[(Dot, Self)], time: Timestamp) -> Result<(), Behind> {
-        match Self::latest(entries) {
-            Some((_, it)) if time <= it.time => Err(Behind { newest: it.time }),
-            _ => Ok(()),
+    pub(crate) fn check(entries: &[Dotted<Self>], time: Timestamp) -> Result<(), Behind> {
+        let Some(latest) = Self::latest(entries) else { return Ok(()) };
+        let newest = latest.payload.time;
+        if time <= newest {
+            return Err(Behind { newest });
         }
+        Ok(())
     }
 }
 

@@ -16,41 +16,53 @@ use std::time::Duration;
 
 use goldenscript::{Command, Context, Runner};
 use quorate_crdt::quorate_core::{Instant, NodeId, Output, Protocol as _};
-use quorate_crdt::{Config, Event, Message, OrSet, Record, Replicator};
+use quorate_crdt::{Config, Message, OrSet, Record, Replicator};
 
 type Set = OrSet<String>;
 
 #[derive(Default)]
 pub(crate) struct Group {
-    nodes: BTreeMap<NodeId, (Replicator<Set>, Vec<Record<Set>>)>,
-    messages: VecDeque<(NodeId, NodeId, Message)>,
+    nodes: BTreeMap<NodeId, Node>,
+    messages: VecDeque<InFlight>,
     cut: BTreeSet<NodeId>,
     now: Instant,
-    starts: u64,
+    /// The number of generations of all nodes. It is the seed of the latest one.
+    generations: u64,
     max_message_bytes: Option<usize>,
     /// The ids of writers, in the order of their occurrence.
     ids: Vec<String>,
     output: String,
 }
 
+struct Node {
+    replicator: Replicator<Set>,
+    log: Vec<Record<Set>>,
+}
+
+struct InFlight {
+    from: NodeId,
+    to: NodeId,
+    message: Message,
+}
+
 impl Group {
     fn start(&mut self, node: NodeId, log: Vec<Record<Set>>, count: u64) {
-        self.starts += 1;
+        self.generations += 1;
         let mut config = Config::new(node, (1..=count).map(NodeId));
         config.max_message_bytes = self.max_message_bytes.unwrap_or(config.max_message_bytes);
-        let replicator = Replicator::new(config, log.iter().cloned(), self.starts, self.now);
-        self.nodes.insert(node, (replicator, log));
+        let replicator = Replicator::new(config, log.iter().cloned(), self.generations, self.now);
+        self.nodes.insert(node, Node { replicator, log });
         self.poll(node);
     }
 
     /// Carries out the outputs of a node, and prints them.
     fn poll(&mut self, node: NodeId) {
-        let Some((replicator, log)) = self.nodes.get_mut(&node) else { return };
+        let Some(Node { replicator, log }) = self.nodes.get_mut(&node) else { return };
         while let Some(output) = replicator.poll_output() {
             let line = match output {
                 Output::Send { to, message } => {
                     let line = format!("-> {to} {message}");
-                    self.messages.push_back((node, to, message));
+                    self.messages.push_back(InFlight { from: node, to, message });
                     line
                 }
                 Output::Persist { write, record } => {
@@ -61,11 +73,7 @@ impl Group {
                 }
                 Output::Deliver((element, true)) => format!("deliver {element}"),
                 Output::Deliver((element, false)) => format!("deliver {element} removed"),
-                Output::Event(event) => match event {
-                    Event::Renewed { id } => format!("event writes as {id}"),
-                    Event::Holds { peer } => format!("event {peer} has more"),
-                    other => format!("event {other:?}"),
-                },
+                Output::Event(event) => format!("event {event}"),
                 Output::Fetch { query, .. } => match query {},
             };
             let line = named(&mut self.ids, &line);
@@ -78,14 +86,14 @@ impl Group {
         while self.now < end {
             self.now = self.now + Duration::from_millis(10);
             for node in self.nodes.keys().copied().collect::<Vec<_>>() {
-                if let Some((replicator, _)) = self.nodes.get_mut(&node) {
+                if let Some(Node { replicator, .. }) = self.nodes.get_mut(&node) {
                     replicator.handle_timeout(self.now);
                 }
                 self.poll(node);
             }
-            while let Some((from, to, message)) = self.messages.pop_front() {
+            while let Some(InFlight { from, to, message }) = self.messages.pop_front() {
                 let is_lost = self.cut.contains(&from) || self.cut.contains(&to);
-                if let Some((replicator, _)) = self.nodes.get_mut(&to).filter(|_| !is_lost) {
+                if !is_lost && let Some(Node { replicator, .. }) = self.nodes.get_mut(&to) {
                     replicator.handle_message(self.now, from, message);
                 }
                 self.poll(to);
@@ -126,7 +134,9 @@ impl Runner for Group {
                 let count = argument.parse()?;
                 self.max_message_bytes =
                     args.take_key("max_message_bytes").map(str::parse).transpose()?;
-                (1..=count).for_each(|id| self.start(NodeId(id), Vec::new(), count));
+                for id in 1..=count {
+                    self.start(NodeId(id), Vec::new(), count);
+                }
             }
             "run" => {
                 let millis = argument.trim_end_matches("ms").parse()?;
@@ -135,13 +145,15 @@ impl Runner for Group {
             "cut" => _ = self.cut.insert(node(argument)?),
             "heal" => self.cut.clear(),
             "restart" => {
-                let (node, count) = (node(argument)?, self.nodes.len() as u64);
-                let (_, log) = self.nodes.remove(&node).ok_or("there is no such node")?;
+                let node = node(argument)?;
+                let count = self.nodes.len() as u64;
+                let Node { log, .. } = self.nodes.remove(&node).ok_or("there is no such node")?;
                 self.start(node, log, count);
             }
             verb @ ("add" | "remove") => {
                 let node = node(context.prefix.as_deref().unwrap_or_default())?;
-                let (replicator, _) = self.nodes.get_mut(&node).ok_or("there is no such node")?;
+                let Node { replicator, .. } =
+                    self.nodes.get_mut(&node).ok_or("there is no such node")?;
                 replicator.write(self.now, |set| match verb {
                     "add" => set.add(argument.to_owned()),
                     _ => _ = set.remove(argument),

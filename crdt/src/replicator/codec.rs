@@ -1,35 +1,17 @@
-//! The format of messages.
-//!
-//! ```text
-//! version 1   u8 1 | u8 kind | body
-//!   1 Ask       u64 replica | u64 run | seen | u8 whether `live` is wanted
-//!   2 Have      u64 replica | u64 run of the Ask, or 0 | seen | u8 0, or u8 1 and live
-//!   3 Changes   u64 transfer | varint part | u8 whether it is the last | `Bytes` of a delta
-//!   4 Next      u64 transfer | varint part
-//!
-//! version 2   u8 2 | u8 kind | u32 run of the sender | u32 run of the receiver | body
-//!   1 Ask       report | varint question | flags: wants whole, wants live
-//!   2 Have      report | varint question | flags: live, deferring, diverged, sample
-//!               | live, if set | dots and u64 fingerprint of the sample, if set
-//!   3 Changes   report | u64 transfer | varint part | flags: last, for repair | `Bytes`
-//!   4 Next      u64 transfer | varint part
-//!   5 Spread    dots | varint count | u64 node that may lack them, .. | u64 hash of the others
-//! report      u64 replica | varint number | u64 fingerprint | u8 whether it is whole | dots
-//! flags       u8, from the lowest bit
-//! ```
-//!
-//! A node sends version 1 until the run of the peer shows that it reads version 2.
+//! Encodes and decodes messages. The documentation of [`Message`] has the format.
 
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use quorate_core::{DecodeError, NodeId, Wire, varint};
 
-use super::message::{Ask, Body, Have, Message, Part, Report, Run, Runs, Sample, Spread, Stamp};
+use super::message::{
+    Ask, Body, Generation, Generations, Have, Message, Part, Report, Sample, Spread, Stamp,
+};
 use crate::ReplicaId;
 use crate::delta::take_context;
 
 impl Wire for Message {
     fn encode(&self, out: &mut BytesMut) {
-        out.put_u8(if self.runs.is_some() { 2 } else { 1 });
+        out.put_u8(if self.generations.is_some() { 2 } else { 1 });
         out.put_u8(match self.body {
             Body::Ask(_) => ASK,
             Body::Have(_) => HAVE,
@@ -37,9 +19,9 @@ impl Wire for Message {
             Body::Next { .. } => NEXT,
             Body::Spread(_) => SPREAD,
         });
-        if let Some(runs) = self.runs {
-            out.put_u32_le(runs.sender.random_half());
-            out.put_u32_le(runs.receiver.random_half());
+        if let Some(generations) = self.generations {
+            out.put_u32_le(generations.sender.random_half());
+            out.put_u32_le(generations.receiver.random_half());
             put_body(&self.body, out);
         } else {
             put_body_of_version_1(&self.body, out);
@@ -50,13 +32,16 @@ impl Wire for Message {
         match input.try_get_u8()? {
             1 => {
                 let kind = input.try_get_u8()?;
-                Ok(Self { runs: None, body: take_body_of_version_1(kind, input)? })
+                Ok(Self { generations: None, body: take_body_of_version_1(kind, input)? })
             }
             2 => {
                 let kind = input.try_get_u8()?;
-                let sender = Run::of_version_2(input.try_get_u32_le()?);
-                let receiver = Run::of_version_2(input.try_get_u32_le()?);
-                Ok(Self { runs: Some(Runs { sender, receiver }), body: take_body(kind, input)? })
+                let sender = Generation::of_version_2(input.try_get_u32_le()?);
+                let receiver = Generation::of_version_2(input.try_get_u32_le()?);
+                Ok(Self {
+                    generations: Some(Generations { sender, receiver }),
+                    body: take_body(kind, input)?,
+                })
             }
             found => Err(DecodeError::UnknownKind { field: "version", found }),
         }
@@ -95,13 +80,13 @@ fn put_body(body: &Body, out: &mut BytesMut) {
             out.put_u64_le(*transfer);
             varint::put(*part, out);
         }
-        Body::Spread(Spread { dots, except, holders }) => {
+        Body::Spread(Spread { dots, except, holders_hash }) => {
             dots.encode(out);
             varint::put(except.len() as u64, out);
             for node in except {
                 out.put_u64_le(node.0);
             }
-            out.put_u64_le(*holders);
+            out.put_u64_le(*holders_hash);
         }
     }
 }
@@ -141,7 +126,7 @@ fn take_body(kind: u8, input: &mut Bytes) -> Result<Body, DecodeError> {
             for _ in 0..varint::take_count("nodes", 8, input)? {
                 except.push(NodeId(input.try_get_u64_le()?));
             }
-            Body::Spread(Spread { dots, except, holders: input.try_get_u64_le()? })
+            Body::Spread(Spread { dots, except, holders_hash: input.try_get_u64_le()? })
         }
         found => return Err(DecodeError::UnknownKind { field: "kind", found }),
     })
@@ -172,6 +157,7 @@ fn put_body_of_version_1(body: &Body, out: &mut BytesMut) {
 
 fn take_body_of_version_1(kind: u8, input: &mut Bytes) -> Result<Body, DecodeError> {
     Ok(match kind {
+        // Both have the same layout, up to the live dots of a `Have`.
         ASK | HAVE => {
             let replica = ReplicaId(input.try_get_u64_le()?);
             let question = input.try_get_u64_le()?;
@@ -228,6 +214,7 @@ fn take_report(input: &mut Bytes) -> Result<Report, DecodeError> {
     Ok(Report { replica, dots: take_context(input)?, is_whole, stamp })
 }
 
+/// Writes one byte with a bit for each flag, from the lowest bit.
 fn put_flags<const N: usize>(flags: [bool; N], out: &mut BytesMut) {
     let mut byte = 0;
     for (bit, is_set) in flags.into_iter().enumerate() {
@@ -236,12 +223,13 @@ fn put_flags<const N: usize>(flags: [bool; N], out: &mut BytesMut) {
     out.put_u8(byte);
 }
 
+/// Reads a byte of `N` flags, and rejects it if a higher bit is set.
 fn take_flags<const N: usize>(input: &mut Bytes) -> Result<[bool; N], DecodeError> {
     let byte = input.try_get_u8()?;
     if byte >> N != 0 {
         return Err(DecodeError::UnknownKind { field: "flag", found: byte });
     }
-    Ok(std::array::from_fn(|bit| byte >> bit & 1 == 1))
+    Ok(std::array::from_fn(|bit| (byte >> bit) & 1 == 1))
 }
 
 pub(super) fn take_flag(input: &mut Bytes) -> Result<bool, DecodeError> {

@@ -1,15 +1,5 @@
-//! Removes the marks of removals once no change can need them.
-//!
-//! A mark is garbage if all members have seen it, and this node has all changes that are concurrent
-//! with it. A member that loses its disk forgets its changes, but may have sent them to others. So
-//! it takes two steps:
-//!
-//! ```text
-//! 1. All members are known to have the mark. None of them writes a concurrent change any more.
-//! 2. After that, all members say what they have, and this node merges it.
-//! ```
-//!
-//! If a member is restarted in between, both steps are repeated.
+//! Removes the marks of removals once no change can need them. "Garbage collection" at
+//! [`Replicator`] explains the two steps.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -25,11 +15,12 @@ use crate::{Crdt, Delta};
 pub(super) struct Collector<K> {
     /// The keys whose entries become garbage when they are settled.
     marked: BTreeSet<K>,
-    pub(super) at: Option<Instant>,
+    /// When to check the first step, and to begin the second one.
+    pub(super) begin_at: Option<Instant>,
     running: Option<Collection>,
 }
 
-/// The second step.
+/// The second step: all members are asked for their changes.
 struct Collection {
     round: Round,
     /// The dots that some member may have lacked when the step began.
@@ -38,7 +29,7 @@ struct Collection {
 
 impl<K: Clone + Ord> Collector<K> {
     pub(super) fn new<T: Crdt<Key = K>>(value: &T) -> Self {
-        let mut collector = Self { marked: BTreeSet::new(), at: None, running: None };
+        let mut collector = Self { marked: BTreeSet::new(), begin_at: None, running: None };
         collector.note_change(value, value.store().entries().keys(), &Context::default());
         collector
     }
@@ -53,7 +44,8 @@ impl<K: Clone + Ord> Collector<K> {
         K: 'a,
     {
         for key in keys {
-            if T::garbage(value.store().get(key), |_| true).is_empty() {
+            let garbage_once_settled = T::garbage(value.store().get(key), |_| true);
+            if garbage_once_settled.is_empty() {
                 self.marked.remove(key);
             } else {
                 self.marked.insert(key.clone());
@@ -81,28 +73,32 @@ where
 {
     /// Plans to look for garbage, if there are marks.
     pub(super) fn plan_collection(&mut self) {
-        let Collector { marked, at, running } = &self.collector;
-        if !marked.is_empty() && at.is_none() && running.is_none() {
-            self.collector.at = Some(self.now + self.collect_patience());
+        let Collector { marked, begin_at, running } = &self.collector;
+        if !marked.is_empty() && begin_at.is_none() && running.is_none() {
+            self.collector.begin_at = Some(self.now + self.collection_delay());
         }
     }
 
     /// Begins the second step if it is due, and removes the garbage if it is over.
     pub(super) fn continue_collection(&mut self) {
-        if self.collector.at.take_if(|at| *at <= self.now).is_some() {
+        if self.collector.begin_at.is_some_and(|at| at <= self.now) {
+            self.collector.begin_at = None;
             self.begin_collection();
         }
-        let seen = self.value.store().seen();
-        let is_over =
-            |it: &mut Collection| it.round.is_over(self.config.members.iter().copied(), seen);
-        if let Some(collection) = self.collector.running.take_if(is_over) {
-            let garbage = self.garbage(&collection.unsettled);
-            // A removal has no entry for which it could be refused.
-            _ = self.record(|value| value.store_mut().remove_entries(&garbage));
-            self.plan_collection();
+        let Some(collection) = &self.collector.running else { return };
+        let members = self.config.members.iter().copied();
+        let is_over = collection.round.is_over(members, self.value.store().seen());
+        if !is_over {
+            return;
         }
+        let garbage = self.garbage(&collection.unsettled);
+        self.collector.running = None;
+        // Only a change that adds entries can be refused, and this one adds none.
+        _ = self.write_atomically(|value| value.store_mut().remove_entries(&garbage));
+        self.plan_collection();
     }
 
+    /// Begins the second step, if there are marks that all members are known to have.
     fn begin_collection(&mut self) {
         let members = self.config.members.clone();
         if !members.is_empty() && !self.identity.is_confirmed() {
@@ -120,7 +116,7 @@ where
         }
         let mut round = Round::default();
         for member in members {
-            let question = self.ask(member, false);
+            let question = self.ask(member);
             round.note_question(member, question);
         }
         self.collector.running = Some(Collection { round, unsettled });
@@ -135,14 +131,15 @@ where
         garbage
     }
 
-    /// Returns how long garbage stays. Usually one node removes it: that with the lowest id.
-    fn collect_patience(&self) -> Duration {
+    /// Returns how long garbage stays. The delay grows with the rank of the node id, so that
+    /// usually only the node with the lowest id collects.
+    fn collection_delay(&self) -> Duration {
         let rank = self.config.members.range(..self.config.node).count();
         let rank = u32::try_from(rank).unwrap_or(u32::MAX).saturating_add(1);
-        let patience = self.config.sync_interval.saturating_mul(COLLECT_INTERVALS);
-        patience.saturating_mul(rank)
+        let delay = self.config.sync_interval.saturating_mul(COLLECT_INTERVALS);
+        delay.saturating_mul(rank)
     }
 }
 
-/// For so many intervals after a change, garbage stays.
+/// The delay of the node with the lowest id, in units of `sync_interval`.
 const COLLECT_INTERVALS: u32 = 10;

@@ -10,7 +10,7 @@
 
 use std::time::Duration;
 
-use quorate_core::{Instant, NodeId, Wire};
+use quorate_core::{Instant, NodeId, Wire, exponential_backoff};
 
 use super::message::Sample;
 use super::view::View;
@@ -24,12 +24,13 @@ use crate::{Crdt, Delta};
 pub(super) struct Comparison {
     is_diverged: bool,
     /// Whether the peer has yet to hear of the divergence.
-    has_news: bool,
+    is_unreported: bool,
     /// Whether the whole value is to be sent.
-    owes_value: bool,
-    /// The earliest time of the next repair. The pause doubles, because a repair can fail.
+    must_send_value: bool,
+    /// The earliest time of the next repair. A repair can fail, so there is exponential backoff.
     repair_at: Instant,
-    repair_pause: Duration,
+    /// The number of repairs that were planned since the copies were last equal.
+    repair_attempts: u32,
     /// When to send a sample. `None` while whole fingerprints can be compared.
     sample_at: Option<Instant>,
     /// By how much the last sample of the peer has differed.
@@ -41,25 +42,25 @@ impl Comparison {
         Self { is_diverged: self.is_diverged, ..Self::default() }
     }
 
-    /// Notes that the peer has found a divergence. Returns whether this is news.
-    pub(super) const fn hear_of_divergence(&mut self) -> bool {
-        !std::mem::replace(&mut self.is_diverged, true)
+    pub(super) const fn mark_diverged(&mut self) {
+        self.is_diverged = true;
     }
 
-    pub(super) const fn take_news(&mut self) -> bool {
-        std::mem::replace(&mut self.has_news, false)
+    /// Returns whether the peer has yet to hear of the divergence. The caller must tell it.
+    pub(super) const fn take_unreported_divergence(&mut self) -> bool {
+        std::mem::replace(&mut self.is_unreported, false)
     }
 
     pub(super) const fn note_value_sent(&mut self) {
-        self.owes_value = false;
+        self.must_send_value = false;
     }
 
     pub(super) const fn is_diverged(&self) -> bool {
         self.is_diverged
     }
 
-    pub(super) const fn owes_value(&self) -> bool {
-        self.owes_value
+    pub(super) const fn must_send_value(&self) -> bool {
+        self.must_send_value
     }
 }
 
@@ -72,13 +73,17 @@ where
         let Some(peer) = self.peers.get_mut(&node) else { return };
         let Some(view) = &peer.view else { return };
         if is_forked(view) {
-            // The usual exchange brings both sides together.
-            return self.note_divergence(node);
+            // No repair is needed: the usual exchange gives each node the changes of the other one.
+            self.note_divergence(node);
+            return;
         }
         let Some(stamp) = view.stamp else { return };
         if !view.lacks.is_empty() || !view.extra.is_empty() {
-            let soon = self.now + self.config.ack_timeout.saturating_mul(2);
-            peer.comparison.sample_at.get_or_insert(soon);
+            // The nodes have seen different dots, so only a sample can be compared.
+            if peer.comparison.sample_at.is_none() {
+                let delay = self.config.ack_timeout.saturating_mul(2);
+                peer.comparison.sample_at = Some(self.now + delay);
+            }
             return;
         }
         peer.comparison.sample_at = None;
@@ -86,15 +91,21 @@ where
             self.note_equality(node);
         } else {
             self.note_divergence(node);
-            self.plan_repair(node, node < self.config.node);
+            // Both nodes notice the divergence. The one with the greater id sends its value first.
+            let goes_first = self.config.node > node;
+            self.plan_repair(node, goes_first);
         }
     }
 
     /// Returns a sample for the next report to a peer, if one is due.
     pub(super) fn sample_for(&mut self, node: NodeId) -> Option<Sample> {
-        let peer = self.peers.get_mut(&node).filter(|peer| peer.reads_version_2())?;
-        let at = peer.comparison.sample_at.as_mut().filter(|at| **at <= self.now)?;
-        *at = self.now + self.config.ack_timeout.saturating_mul(SAMPLE_TIMEOUTS);
+        let peer = self.peers.get_mut(&node)?;
+        let is_due = peer.comparison.sample_at.is_some_and(|at| at <= self.now);
+        if !is_due || !peer.reads_version_2() {
+            return None;
+        }
+        let interval = self.config.ack_timeout.saturating_mul(SAMPLE_TIMEOUTS);
+        peer.comparison.sample_at = Some(self.now + interval);
         let part_bytes = peer.part_bytes;
         let fresh = self.recent.fresh_dots(self.now);
         if bytes_of(&fresh) > part_bytes {
@@ -115,8 +126,8 @@ where
         left_out.union(&view.lacks);
         let mut expected = self.fingerprint_without(&left_out);
         // The peer has not heard of these removals yet.
-        for (_, hash) in removed.filter(|(dot, _)| !left_out.contains(dot)) {
-            expected = expected.wrapping_add(hash);
+        for entry in removed.filter(|entry| !left_out.contains(&entry.dot)) {
+            expected = expected.wrapping_add(entry.hash);
         }
         let difference = expected.wrapping_sub(sample.fingerprint);
         let Some(peer) = self.peers.get_mut(&node) else { return };
@@ -124,6 +135,7 @@ where
         if difference == 0 {
             self.note_equality(node);
         } else if difference == before {
+            // The same difference has come twice, so changes in transit do not explain it.
             self.plan_repair(node, true);
         }
     }
@@ -136,19 +148,20 @@ where
         let unsent = self.recent.dots_of(&store.seen().difference(&whole.dots));
         let mut conflicts = store.conflicts(theirs.store(), unsent.as_ref());
         let is_id_shared = conflicts.dots().any(|dot| dot.by == store.id());
-        if conflicts.dots().len() == 0 {
+        if conflicts.is_empty() {
             return;
         }
         self.note_divergence(from);
         if is_id_shared {
-            self.leave_id();
+            self.switch_to_new_id();
         }
         conflicts.retain_movable(T::is_movable);
         // The entries have passed the checks of a write before, so this cannot be refused. If it
         // is, the copies stay different, and that is reported already.
-        _ = self.record(|value| value.store_mut().rewrite(conflicts));
+        _ = self.write_atomically(|value| value.store_mut().rewrite(conflicts));
     }
 
+    /// Returns the fingerprint that the value would have without the entries of `dots`.
     fn fingerprint_without(&self, dots: &Context) -> u64 {
         let entries = self.value.store().entries_in(dots);
         self.fingerprint.wrapping_sub(Delta::<T>::hash_entries(entries.into_iter()))
@@ -156,9 +169,10 @@ where
 
     fn note_divergence(&mut self, node: NodeId) {
         let Some(peer) = self.peers.get_mut(&node) else { return };
-        if peer.comparison.hear_of_divergence() {
-            peer.comparison.has_news = true;
-            peer.report_by(self.now);
+        if !peer.comparison.is_diverged {
+            peer.comparison.mark_diverged();
+            peer.comparison.is_unreported = true;
+            peer.schedule_report(self.now);
             self.outputs.event(Event::Diverged { peer: node });
         }
     }
@@ -167,7 +181,7 @@ where
         let Some(peer) = self.peers.get_mut(&node) else { return };
         if peer.comparison.is_diverged {
             // The peer needs a report to come to the same result.
-            peer.report_by(self.now);
+            peer.schedule_report(self.now);
             self.outputs.event(Event::Converged { peer: node });
         }
         let sample_at = peer.comparison.sample_at;
@@ -182,10 +196,11 @@ where
         if self.now < comparison.repair_at {
             return;
         }
-        comparison.owes_value = goes_first || !comparison.repair_pause.is_zero();
-        comparison.repair_pause = FIRST_PAUSE.max(comparison.repair_pause.saturating_mul(2));
-        comparison.repair_at = self.now + comparison.repair_pause;
-        peer.push_by(self.now);
+        let attempts = comparison.repair_attempts;
+        comparison.must_send_value = goes_first || attempts > 0;
+        comparison.repair_at = self.now + exponential_backoff(FIRST_PAUSE, Duration::MAX, attempts);
+        comparison.repair_attempts = attempts.saturating_add(1);
+        peer.schedule_push(self.now);
     }
 }
 

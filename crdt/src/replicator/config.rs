@@ -1,6 +1,7 @@
 //! The settings of a replicator, and the errors and events that users see.
 
 use std::collections::BTreeSet;
+use std::fmt;
 use std::time::Duration;
 
 use quorate_core::{Certainty, NodeId};
@@ -19,7 +20,7 @@ pub struct Config {
     /// The nodes to talk to. `None`: all members. With fewer, for example in a star, this node
     /// removes no garbage.
     pub peers: Option<BTreeSet<NodeId>>,
-    /// Changes of this time are sent together. Default: 50 ms.
+    /// Changes within this interval are sent as one batch. Default: 50 ms.
     pub sync_interval: Duration,
     /// After this time without a reply, a peer is asked whether the message was lost; the time
     /// doubles up to 10 s. After twice this time, nodes relay the changes of a silent author.
@@ -135,7 +136,7 @@ pub struct Stats {
     pub invalid: u64,
     /// Messages that were dropped because too many outputs were waiting.
     pub dropped: u64,
-    /// Messages for a former start of this node, or from a former version of the peer.
+    /// Messages for a former generation of this node, or from a former version of the peer.
     pub outdated: u64,
 }
 
@@ -171,5 +172,19 @@ impl Config {
 impl Certainty for WriteError {
     fn is_definite(&self) -> bool {
         true
+    }
+}
+
+impl fmt::Display for Event {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Renewed { id } => write!(f, "Renewed: writes as {id}"),
+            Self::IdentityLost => f.write_str("IdentityLost: another process uses the same id"),
+            Self::OtherLog { node } => write!(f, "OtherLog: started on the log of {node}"),
+            Self::Holds { peer } => write!(f, "Holds: {peer} has more changes of this node"),
+            Self::Ignored { from } => write!(f, "Ignored a message from {from}"),
+            Self::Diverged { peer } => write!(f, "Diverged from {peer}"),
+            Self::Converged { peer } => write!(f, "Converged with {peer}"),
+        }
     }
 }

@@ -1,17 +1,4 @@
-//! The id under which a node writes.
-//!
-//! A node cannot know at its start whether its log is complete: it may be an old copy. Then peers
-//! have changes that the node has forgotten, and new ones would get the same dots. So the first
-//! writes after a start have a new id. The node returns to its old one when all peers have
-//! answered, and none of them had more of its changes than the log.
-//!
-//! Changes that no peer has may still exist: in a late message, or in the directory that a backup
-//! has replaced. So the node leaves a gap of random length in the counters of its old id.
-//!
-//! ```text
-//! former directory   r1:1-7                 7 has never left the node
-//! backup             r1:1-6, 91827-91830
-//! ```
+//! Chooses the id under which a node writes. See "Restarts and backups" at [`Replicator`].
 
 use quorate_core::{NodeId, Wire};
 
@@ -24,16 +11,18 @@ use crate::{Crdt, Delta, ReplicaId};
 pub(super) enum Identity {
     /// No other process has used the present id.
     Confirmed,
+    /// The node has restarted, and waits to learn from its peers whether its log is complete.
     Unconfirmed(Check),
     /// A second process uses the present id.
     Lost,
 }
 
+/// The check whether the node can return to the id in its log.
 pub(super) struct Check {
     /// The id in the log.
-    home: ReplicaId,
-    /// Whether the log lacks changes of `home`, or another node has the same id.
-    is_home_used: bool,
+    logged_id: ReplicaId,
+    /// Whether the log lacks changes of `logged_id`, or another node has the same id.
+    is_used_elsewhere: bool,
     round: Round,
 }
 
@@ -53,8 +42,11 @@ impl Identity {
 
     /// Notes that the `new` dots have come from a peer.
     pub(super) fn note_merged(&mut self, new: &Context) {
-        if let Self::Unconfirmed(check) = self {
-            check.is_home_used |= dots::last(new, check.home) > 0;
+        // A peer had a change under the logged id that the log lacked.
+        if let Self::Unconfirmed(check) = self
+            && dots::last(new, check.logged_id) > 0
+        {
+            check.is_used_elsewhere = true;
         }
     }
 
@@ -67,8 +59,8 @@ impl Identity {
     }
 
     /// Returns whether `id` is that of the log, under which the node must not write yet.
-    pub(super) fn is_unconfirmed_home(&self, id: ReplicaId) -> bool {
-        matches!(self, Self::Unconfirmed(check) if check.home == id)
+    pub(super) fn is_unconfirmed(&self, id: ReplicaId) -> bool {
+        matches!(self, Self::Unconfirmed(check) if check.logged_id == id)
     }
 }
 
@@ -77,9 +69,9 @@ where
     Delta<T>: Wire,
 {
     /// Begins with the id in the log, or with a new one.
-    pub(super) fn begin_identity(&mut self, home: Option<ReplicaId>) {
-        if let Some(home) = home {
-            let check = Check { home, is_home_used: false, round: Round::default() };
+    pub(super) fn begin_identity(&mut self, logged_id: Option<ReplicaId>) {
+        if let Some(logged_id) = logged_id {
+            let check = Check { logged_id, is_used_elsewhere: false, round: Round::default() };
             self.identity = Identity::Unconfirmed(check);
         } else {
             // The log is empty, or a copy of that of another node.
@@ -96,14 +88,16 @@ where
         self.outputs.event(Event::Renewed { id });
         // The other peers learn of it with the first question.
         for peer in self.peers.values_mut().filter(|peer| peer.view.is_some()) {
-            peer.report_by(self.now + self.config.sync_interval);
+            peer.schedule_report(self.now + self.config.sync_interval);
         }
     }
 
     /// Gives up the present id, because another writer has used it.
-    pub(super) fn leave_id(&mut self) {
-        if let Identity::Unconfirmed(check) = &mut self.identity {
-            check.is_home_used |= check.home == self.value.store().id();
+    pub(super) fn switch_to_new_id(&mut self) {
+        if let Identity::Unconfirmed(check) = &mut self.identity
+            && check.logged_id == self.value.store().id()
+        {
+            check.is_used_elsewhere = true;
         }
         let id = self.draw_id();
         self.write_as(id);
@@ -126,21 +120,25 @@ where
     }
 
     /// Checks that a peer knows of no other writer with the id of this node. Returns `false` if a
-    /// second process writes under it. `is_first` is set for the first report since the start.
+    /// second process writes under it. `is_first` is set for the first report of the peer.
     pub(super) fn check_report(&mut self, from: NodeId, is_first: bool) -> bool {
         let id = self.value.store().id();
         let Some(peer) = self.peers.get(&from) else { return true };
-        if let Identity::Unconfirmed(check) = &mut self.identity {
-            check.is_home_used |= peer.replica == Some(check.home);
+        if let Identity::Unconfirmed(check) = &mut self.identity
+            && peer.replica == Some(check.logged_id)
+        {
+            check.is_used_elsewhere = true;
         }
-        if self.identity.is_unconfirmed_home(id) {
+        // This generation has not written under the logged id, so there is no conflict yet.
+        if self.identity.is_unconfirmed(id) {
             return true;
         }
         let has_more = peer.view.as_ref().is_some_and(|view| self.is_beyond_own(&view.extra));
         if peer.replica == Some(id) || (has_more && is_first) {
-            // The peer, or a former start of this node, has drawn the same id from the same seed.
-            self.leave_id();
+            // The peer or a former generation has drawn the same id from the same seed.
+            self.switch_to_new_id();
         } else if has_more {
+            // Changes under this id have appeared since the first report: another process runs.
             self.lose_identity();
         }
         !self.identity.is_lost()
@@ -149,7 +147,7 @@ where
     /// Checks the dots of a delta. Returns `false` if a second process writes under the present id.
     pub(super) fn check_changes(&mut self, dots: &Context) -> bool {
         let id = self.value.store().id();
-        if !self.identity.is_unconfirmed_home(id) && self.is_beyond_own(dots) {
+        if !self.identity.is_unconfirmed(id) && self.is_beyond_own(dots) {
             self.lose_identity();
         }
         !self.identity.is_lost()
@@ -168,18 +166,20 @@ where
         if self.peers.is_empty() || !check.round.is_over(self.peers.keys().copied(), store.seen()) {
             return;
         }
-        let Check { home, is_home_used, .. } = *check;
-        let is_at_home = store.id() == home;
+        let Check { logged_id, is_used_elsewhere, .. } = *check;
+        let has_logged_id = store.id() == logged_id;
         self.identity = Identity::Confirmed;
-        if !is_home_used {
-            if !is_at_home {
-                self.write_as(home);
+        if !is_used_elsewhere {
+            // The log is complete. The node continues under the logged id, after a gap.
+            if !has_logged_id {
+                self.write_as(logged_id);
             }
             self.close_old_gaps();
             let gap = 1 + hash_of(&[self.random.next_u64(), self.now.as_nanos()]) % GAP_MAX;
             self.value.store_mut().skip_counters(gap);
-        } else if is_at_home {
-            self.leave_id();
+        } else if has_logged_id {
+            // The logged id is unsafe, and no early write has replaced it yet.
+            self.switch_to_new_id();
         }
         self.plan_collection();
     }
@@ -188,11 +188,13 @@ where
     fn close_old_gaps(&mut self) {
         let store = self.value.store();
         let own = dots::written_by(store.id(), store.seen());
-        let firsts: Vec<u64> = own.ranges().map(|(_, range)| *range.start()).collect();
-        if firsts.len() > 2 * GAPS_KEPT {
-            let closed = dots::up_to(store.id(), firsts[firsts.len() - 1 - GAPS_KEPT]);
-            // This change has no entry for which it could be refused.
-            _ = self.record(|value| value.store_mut().see(&closed));
+        let range_starts: Vec<u64> = own.ranges().map(|(_, range)| *range.start()).collect();
+        if range_starts.len() > 2 * GAPS_KEPT {
+            // The last `GAPS_KEPT` gaps come after this counter.
+            let last_closed = range_starts[range_starts.len() - 1 - GAPS_KEPT];
+            let closed = dots::up_to(store.id(), last_closed);
+            // Only a change that adds entries can be refused, and this one adds none.
+            _ = self.write_atomically(|value| value.store_mut().see(&closed));
         }
     }
 
@@ -207,5 +209,6 @@ where
 /// two billion.
 const GAP_MAX: u64 = 1 << 32;
 
-/// A directory that returns after more starts of its successor is repaired by its content.
+/// The number of gaps that stay open, one for each generation. If an older directory returns, its
+/// dots count as seen, and only the comparison of the content repairs the copies.
 const GAPS_KEPT: usize = 8;

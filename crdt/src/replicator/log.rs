@@ -1,4 +1,4 @@
-//! Reads and writes the log. It is written again when it is much longer than the value.
+//! Reads and writes the log. Compaction replaces a long log by a snapshot of the value.
 
 use quorate_clocks::VersionVector;
 use quorate_core::{NodeId, Wire, WriteId};
@@ -7,28 +7,36 @@ use super::record::Stored;
 use super::{Record, Replicator};
 use crate::dots::{Context, context};
 use crate::encoding::bytes_of;
-use crate::store::{Entry, Sent};
+use crate::store::{DeltaEntries, Entry};
 use crate::{Crdt, Delta, Digest, ReplicaId};
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Log {
-    /// The size of all records since the value was written as a whole.
+    /// The size of all records since the last snapshot.
     bytes: usize,
-    value_bytes: usize,
+    /// The size of the last snapshot.
+    snapshot_bytes: usize,
     pub(super) last_record: WriteId,
     /// The last write that a delivery waits for.
     pub(super) last_visible_write: WriteId,
-    /// The first and the last record of the value, until they are durable.
-    rewrite: Option<(WriteId, WriteId)>,
+    /// The last snapshot, until it is durable.
+    pending_snapshot: Option<Snapshot>,
     /// The first record that a restart needs.
     pub(super) first_needed: WriteId,
+}
+
+/// The records that have the ids of the node and the whole value.
+#[derive(Clone, Copy, Debug)]
+struct Snapshot {
+    first: WriteId,
+    last: WriteId,
 }
 
 /// The content of a log.
 pub(super) struct Replayed<T> {
     pub(super) value: T,
     /// The id under which the node wrote last. `None` if the log is empty or of another node.
-    pub(super) home: Option<ReplicaId>,
+    pub(super) logged_id: Option<ReplicaId>,
     /// The node that wrote the log last, if that is another one.
     pub(super) other_node: Option<NodeId>,
 }
@@ -49,18 +57,24 @@ impl Log {
         let mut parts = Vec::new();
         for record in records {
             self.bytes += bytes_of(&record);
-            match record.0 {
-                Stored::Replica { ids, node: writer } => {
-                    own_ids = if writer == node { ids } else { Vec::new() };
-                    other_node = (writer != node).then_some(writer);
+            match record.content {
+                Stored::Replica { ids, node: writer } if writer == node => {
+                    own_ids = ids;
+                    other_node = None;
                 }
-                // A crash may have cut a change off. Some of its parts alone would be wrong.
+                // The log is that of another node, whose ids this node must not use.
+                Stored::Replica { node: writer, .. } => {
+                    own_ids = Vec::new();
+                    other_node = Some(writer);
+                }
+                // A crash may have cut a change off, so its parts are merged only if all are there.
                 Stored::Change { part, is_last, delta } => {
                     if part == 0 {
                         parts.clear();
                     }
                     parts.push(delta);
-                    if is_last && parts.len() as u64 - 1 == part {
+                    let has_earlier_parts = parts.len() as u64 - 1 == part;
+                    if is_last && has_earlier_parts {
                         for Delta { dots, entries, .. } in parts.drain(..) {
                             value.store_mut().absorb(&dots, entries);
                         }
@@ -68,19 +82,23 @@ impl Log {
                 }
             }
         }
-        let home = own_ids.last().copied();
+        let logged_id = own_ids.last().copied();
         value.store_mut().set_ids(own_ids);
-        Replayed { value, home, other_node }
+        Replayed { value, logged_id, other_node }
     }
 
-    /// Returns a number that grows with each record, until the log is written again.
+    /// Returns a number that grows with each record, until the next snapshot.
     pub(super) const fn length(&self) -> u64 {
         self.bytes as u64
     }
 
     pub(super) fn handle_persisted(&mut self, write: WriteId) {
-        if let Some((first, _)) = self.rewrite.take_if(|(_, last)| *last <= write) {
-            self.first_needed = first;
+        // A durable snapshot replaces all records before it.
+        if let Some(snapshot) = self.pending_snapshot
+            && snapshot.last <= write
+        {
+            self.pending_snapshot = None;
+            self.first_needed = snapshot.first;
         }
     }
 }
@@ -89,15 +107,16 @@ impl<T: Crdt> Replicator<T>
 where
     Delta<T>: Wire,
 {
-    fn persist(&mut self, record: Record<T>) {
+    fn persist(&mut self, content: Stored<Delta<T>>) {
+        let record = Record { content };
         self.log.bytes += bytes_of(&record);
         self.log.last_record = self.outputs.persist(record);
     }
 
     /// Writes the ids of this node.
     pub(super) fn persist_ids(&mut self) {
-        let (ids, node) = (self.value.store().ids(), self.config.node);
-        self.persist(Record(Stored::Replica { ids, node }));
+        let ids = self.value.store().ids();
+        self.persist(Stored::Replica { ids, node: self.config.node });
     }
 
     /// Writes a change, in parts that fit into a record.
@@ -106,22 +125,25 @@ where
         let count = parts.len();
         for (part, delta) in (0..).zip(parts) {
             let is_last = part + 1 == count as u64;
-            self.persist(Record(Stored::Change { part, is_last, delta }));
+            self.persist(Stored::Change { part, is_last, delta });
         }
     }
 
-    /// Writes the whole value, if the log has grown by more than that.
-    pub(super) fn rewrite_log(&mut self) {
-        let Log { bytes, value_bytes, rewrite, last_record, .. } = self.log;
+    /// Writes a snapshot, if the log has grown by at least the size of the last one.
+    pub(super) fn compact_log(&mut self) {
         let min_bytes = self.config.max_message_bytes.saturating_mul(MESSAGES_MIN);
-        if bytes < min_bytes.max(value_bytes) || rewrite.is_some() {
+        let is_long = self.log.bytes >= min_bytes.max(self.log.snapshot_bytes);
+        if !is_long || self.log.pending_snapshot.is_some() {
             return;
         }
+        let first = WriteId(self.log.last_record.0 + 1);
+        // `persist` adds to `bytes`, which thereby measures the snapshot.
         self.log.bytes = 0;
         self.persist_ids();
         self.persist_change(self.value.diff(&Digest::default()));
-        self.log.rewrite = Some((WriteId(last_record.0 + 1), self.log.last_record));
-        self.log.value_bytes = std::mem::take(&mut self.log.bytes);
+        self.log.pending_snapshot = Some(Snapshot { first, last: self.log.last_record });
+        self.log.snapshot_bytes = self.log.bytes;
+        self.log.bytes = 0;
     }
 }
 
@@ -136,7 +158,7 @@ where
         }
         let Self { base, dots, entries } = self;
         let mut parts = Vec::new();
-        let mut part = Sent::new();
+        let mut part = DeltaEntries::new();
         let mut bytes = 0;
         let mut in_parts = Context::default();
         for entry in entries {
@@ -151,12 +173,14 @@ where
             bytes += entry_bytes;
             part.push(entry);
         }
+        // The remaining dots are those of the last entries, and those of all removals.
         let mut dots = dots.difference(&in_parts);
         if bytes + bytes_of(&dots) > max_bytes {
             // Scattered removals need parts of their own.
             let live = context(part.iter().map(|it| it.dot).collect());
-            let gone = split_dots(dots.difference(&live), max_bytes);
-            parts.extend(gone.map(|dots| Self { base: base.clone(), dots, entries: Sent::new() }));
+            for gone in split_dots(dots.difference(&live), max_bytes) {
+                parts.push(Self { base: base.clone(), dots: gone, entries: DeltaEntries::new() });
+            }
             dots = live;
         }
         parts.push(Self { base, dots, entries: part });
@@ -165,18 +189,24 @@ where
 }
 
 /// Splits `dots` into sets of about `max_bytes` or less.
-fn split_dots(mut dots: Context, max_bytes: usize) -> impl Iterator<Item = Context> {
-    std::iter::from_fn(move || {
-        let ranges = dots.ranges().take(1 + max_bytes / RANGE_BYTES);
+fn split_dots(mut dots: Context, max_bytes: usize) -> Vec<Context> {
+    let ranges_per_set = 1 + max_bytes / RANGE_BYTES;
+    let mut sets = Vec::new();
+    loop {
+        // The next set has all dots up to the ends of the first ranges.
+        let ranges = dots.ranges().take(ranges_per_set);
         let ends: VersionVector<_> = ranges.map(|(by, range)| (*by, *range.end())).collect();
         let rest = dots.difference(&Context::from(&ends));
-        let first = dots.difference(&rest);
+        let set = dots.difference(&rest);
+        if set.is_empty() {
+            return sets;
+        }
+        sets.push(set);
         dots = rest;
-        (!first.is_empty()).then_some(first)
-    })
+    }
 }
 
-/// A log that is shorter than so many long messages is not written again.
+/// A log that is shorter than this many times `max_message_bytes` is not compacted.
 const MESSAGES_MIN: usize = 4;
 
 /// The usual maximum for one encoded range of dots, with the id of its replica.

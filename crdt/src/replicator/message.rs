@@ -1,35 +1,57 @@
-//! The messages of a replicator. `codec.rs` has their format.
+//! The messages of a replicator. `codec.rs` encodes them.
 
 use std::fmt;
 
 use bytes::Bytes;
-use quorate_core::NodeId;
+use quorate_core::{NodeId, SplitMix64};
 
 use crate::ReplicaId;
-use crate::delta::take_contexts;
+use crate::delta::{DeltaHeader, take_header};
 use crate::dots::Context;
 
-/// A message between two replicators.
+/// A message between two replicators. [`Replicator`](crate::Replicator) explains the kinds.
+///
+/// # Format
+///
+/// ```text
+/// version 1   u8 1 | u8 kind | body
+///   1 Ask       u64 replica | u64 generation | seen | u8 whether `live` is wanted
+///   2 Have      u64 replica | u64 generation of the Ask, or 0 | seen | u8 0, or u8 1 and live
+///   3 Changes   u64 transfer | varint part | u8 whether it is the last | `Bytes` of a delta
+///   4 Next      u64 transfer | varint part
+///
+/// version 2   u8 2 | u8 kind | u32 sender's generation | u32 receiver's generation | body
+///   1 Ask       report | varint question | flags: wants whole, wants live
+///   2 Have      report | varint question | flags: live, deferring, diverged, sample
+///               | live, if set | dots and u64 fingerprint of the sample, if set
+///   3 Changes   report | u64 transfer | varint part | flags: last, for repair | `Bytes`
+///   4 Next      u64 transfer | varint part
+///   5 Spread    dots | varint count | u64 node that may lack them, .. | u64 hash of the others
+/// report      u64 replica | varint number | u64 fingerprint | u8 whether it is whole | dots
+/// flags       u8, from the lowest bit
+/// ```
+///
+/// A node sends version 1 until the generation of the peer shows that it reads version 2.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Message {
     /// `None` in version 1.
-    pub(super) runs: Option<Runs>,
+    pub(super) generations: Option<Generations>,
     pub(super) body: Body,
 }
 
-/// The starts of the two nodes. A message of version 2 is valid only between these starts.
+/// The generations of the two nodes. A message of version 2 is valid only between these.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(super) struct Runs {
-    pub(super) sender: Run,
-    pub(super) receiver: Run,
+pub(super) struct Generations {
+    pub(super) sender: Generation,
+    pub(super) receiver: Generation,
 }
 
 /// Identifies one start of a node.
 ///
-/// A node that reads version 2 shows this in the upper half of the number. Version 1 draws all
-/// bits at random, and accepts any number.
+/// The number is random, so generations have no order. A node that reads version 2 sets the upper
+/// half to `VERSION_2_MARK`. A node of version 1 draws all bits, and accepts any number.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(super) struct Run(pub(super) u64);
+pub(super) struct Generation(pub(super) u64);
 
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub(super) enum Body {
@@ -53,7 +75,7 @@ pub(super) enum Body {
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub(super) struct Ask {
     pub(super) report: Report,
-    /// Counts the questions to this peer. In version 1, it is the run of the sender.
+    /// Counts the questions to this peer. In version 1, it is the generation of the sender.
     pub(super) question: u64,
     /// Whether the answer must name all seen dots. Always set in version 1.
     pub(super) wants_whole: bool,
@@ -65,10 +87,11 @@ pub(super) struct Ask {
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub(super) struct Have {
     pub(super) report: Report,
-    /// The question that this message answers, or 0.
+    /// The question that this message answers, or [`NO_QUESTION`].
     pub(super) question: u64,
+    /// The dots of all entries of the sender, if the question asked for them.
     pub(super) live: Option<Context>,
-    /// A transfer of the receiver waits at the sender for that of a third node.
+    /// The sender has postponed a transfer of the receiver, until that of a third node is complete.
     pub(super) is_deferring: bool,
     /// The sender has found that the two copies have different content.
     pub(super) has_diverged: bool,
@@ -95,6 +118,7 @@ pub(super) struct Report {
     pub(super) stamp: Option<Stamp>,
 }
 
+/// The fields that version 2 adds to a report.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(super) struct Stamp {
     /// Counts the reports to this peer, so that it notices a lost one.
@@ -106,7 +130,9 @@ pub(super) struct Stamp {
 /// A piece of an encoded delta.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub(super) struct Part {
+    /// The random id of the transfer.
     pub(super) transfer: u64,
+    /// The position in the transfer, from 0.
     pub(super) number: u64,
     pub(super) is_last: bool,
     /// Whether the delta is the whole value, for a comparison of the content.
@@ -120,11 +146,16 @@ pub(super) struct Spread {
     pub(super) dots: Context,
     /// The peers that may lack them.
     pub(super) except: Vec<NodeId>,
-    /// The hash of the sender and its other peers, with their runs.
-    pub(super) holders: u64,
+    /// The hash of the sender and its other peers, with their generations.
+    pub(super) holders_hash: u64,
 }
 
-impl Run {
+impl Generation {
+    /// Draws the generation of this node.
+    pub(super) fn draw(random: &mut SplitMix64) -> Self {
+        Self::of_version_2(Self(random.next_u64()).random_half())
+    }
+
     pub(super) fn of_version_2(random: u32) -> Self {
         Self(VERSION_2_MARK << 32 | u64::from(random))
     }
@@ -149,7 +180,7 @@ impl fmt::Display for Message {
             Body::Have(have) => have.fmt(f),
             Body::Changes { part, .. } => part.fmt(f),
             Body::Next { part: BEGIN_AGAIN, .. } => f.write_str("Next: begin again"),
-            Body::Next { part, .. } => write!(f, "Next {part}"),
+            Body::Next { part, .. } => write!(f, "Next after part {part}"),
             Body::Spread(Spread { dots, except, .. }) => {
                 write!(f, "Spread {dots} to all")?;
                 for node in except {
@@ -192,11 +223,20 @@ impl fmt::Display for Report {
 
 impl fmt::Display for Part {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(if self.is_for_repair { "Value" } else { "Changes" })?;
-        match take_contexts(&mut self.bytes.clone()) {
-            Ok((base, dots)) if self.number == 0 && base.is_empty() => write!(f, " {dots}")?,
-            Ok((base, dots)) if self.number == 0 => write!(f, " {dots} after {base}")?,
-            _ => write!(f, ", part {}", self.number)?,
+        f.write_str("Changes")?;
+        // Only the first part has the dots of the delta.
+        if self.number == 0
+            && let Ok(DeltaHeader { base, dots }) = take_header(&mut self.bytes.clone())
+        {
+            write!(f, " {dots}")?;
+            if !base.is_empty() {
+                write!(f, " after {base}")?;
+            }
+        } else {
+            write!(f, ", part {}", self.number)?;
+        }
+        if self.is_for_repair {
+            f.write_str(", for a repair")?;
         }
         if !self.is_last {
             f.write_str(", not the last")?;
@@ -205,8 +245,11 @@ impl fmt::Display for Part {
     }
 }
 
+/// The question in a `Have` that is no answer. Questions are numbered from 1.
+pub(super) const NO_QUESTION: u64 = 0;
+
 /// The part in a `Next` of a node that lacks the first parts.
 pub(super) const BEGIN_AGAIN: u64 = u64::MAX;
 
-/// An arbitrary number. A start of version 1 draws it with a chance of one in four billion.
+/// An arbitrary number. A node of version 1 draws it with a chance of one in four billion.
 const VERSION_2_MARK: u64 = 0xc2d7_0002;

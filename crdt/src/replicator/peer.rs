@@ -1,12 +1,12 @@
-//! What a node knows about a peer, and what is under way between them.
+//! The state that a node keeps for each peer: its changes, open questions, transfers and timers.
 
 use std::time::Duration;
 
-use quorate_core::{Instant, WriteId};
+use quorate_core::{Instant, WriteId, exponential_backoff};
 
 use super::Config;
 use super::compare::Comparison;
-use super::message::Run;
+use super::message::Generation;
 use super::receive::Receiving;
 use super::send::{FIRST_PART_BYTES, Sending};
 use super::view::View;
@@ -16,9 +16,9 @@ use crate::dots::{self, Context};
 pub(super) struct Peer {
     /// The id under which the peer writes. `None` before its first report.
     pub(super) replica: Option<ReplicaId>,
-    /// The last start of the peer that is known.
-    pub(super) run: Option<Run>,
-    /// `None` until this start of the peer has sent a whole report.
+    /// The last known generation of the peer.
+    pub(super) generation: Option<Generation>,
+    /// `None` until this generation of the peer has sent a whole report.
     pub(super) view: Option<View>,
     pub(super) heard_at: Instant,
     /// Whether a reply is overdue, and no other message has arrived since.
@@ -27,13 +27,14 @@ pub(super) struct Peer {
     /// The dots that are new since the last report to the peer. `None` if the next one is whole.
     pub(super) unreported: Option<Context>,
     pub(super) reports_sent: u64,
+    /// When to send a report that the peer has not asked for.
     pub(super) report_at: Option<Instant>,
 
     /// The number of the last question to the peer.
-    pub(super) asked: u64,
+    pub(super) last_asked: u64,
     /// The greatest question that the peer has answered.
-    pub(super) answered: u64,
-    /// Whether the peer has answered since its start, and no report of it was lost since.
+    pub(super) last_answered: u64,
+    /// Whether this generation of the peer has answered, and none of its reports was lost since.
     pub(super) is_current: bool,
     /// The question for the live dots of the peer, until they arrive.
     pub(super) live_question: Option<u64>,
@@ -45,7 +46,8 @@ pub(super) struct Peer {
     /// The size of the next part. It follows the speed of the link.
     pub(super) part_bytes: usize,
     pub(super) receiving: Option<Receiving>,
-    /// The transfer of the peer that waits for that of a third node.
+    /// The id of a transfer from the peer that is postponed, because a third node is sending some
+    /// of the same changes.
     pub(super) deferred: Option<u64>,
     pub(super) comparison: Comparison,
 }
@@ -63,15 +65,15 @@ impl Peer {
     pub(super) fn new(now: Instant, config: &Config) -> Self {
         Self {
             replica: None,
-            run: None,
+            generation: None,
             view: None,
             heard_at: now,
             is_silent: false,
             unreported: None,
             reports_sent: 0,
             report_at: None,
-            asked: 0,
-            answered: 0,
+            last_asked: 0,
+            last_answered: 0,
             is_current: false,
             live_question: None,
             probe: Probe { at: None, timeout: config.ack_timeout, after: WriteId::default() },
@@ -84,12 +86,13 @@ impl Peer {
         }
     }
 
-    /// Forgets all that concerned the former start of the peer.
+    /// Forgets the state of the former generation of the peer. Its open questions count as
+    /// answered.
     pub(super) fn restart(&mut self, now: Instant, config: &Config) {
         *self = Self {
             replica: self.replica,
-            asked: self.asked,
-            answered: self.asked,
+            last_asked: self.last_asked,
+            last_answered: self.last_asked,
             comparison: self.comparison.after_restart(),
             ..Self::new(now, config)
         };
@@ -105,26 +108,29 @@ impl Peer {
         }
     }
 
-    /// Plans to send what the peer lacks, not later than `at`.
-    pub(super) fn push_by(&mut self, at: Instant) {
+    /// Schedules a transfer of the changes that the peer lacks, not later than `at`.
+    pub(super) fn schedule_push(&mut self, at: Instant) {
         self.push_at = Some(self.push_at.map_or(at, |planned| planned.min(at)));
     }
 
-    /// Plans a report, not later than `at`.
-    pub(super) fn report_by(&mut self, at: Instant) {
+    /// Schedules a report, not later than `at`.
+    pub(super) fn schedule_report(&mut self, at: Instant) {
         self.report_at = Some(self.report_at.map_or(at, |planned| planned.min(at)));
     }
 
     /// Stops the probes if all replies have arrived.
     pub(super) fn end_probes(&mut self, config: &Config) {
-        if self.answered >= self.asked && self.live_question.is_none() && self.sending.is_none() {
+        if self.last_answered >= self.last_asked
+            && self.live_question.is_none()
+            && self.sending.is_none()
+        {
             self.probe.at = None;
             self.probe.timeout = config.ack_timeout;
         }
     }
 
     pub(super) fn reads_version_2(&self) -> bool {
-        self.run.is_some_and(Run::reads_version_2)
+        self.generation.is_some_and(Generation::reads_version_2)
     }
 
     /// Returns whether the peer is known to have all of `dots`, which this node has.
@@ -144,32 +150,45 @@ impl Peer {
     /// Returns the time of the next question, if nothing else causes one.
     pub(super) fn question_at(&self, audit_interval: Duration) -> Instant {
         match self.probe.at {
+            // A reply is awaited.
             Some(at) => at,
+            // The peer is idle until the audit.
             None if self.is_current => self.heard_at + audit_interval,
+            // The changes of the peer are unknown, so the question is due at once.
             None => Instant::default(),
         }
     }
 
     /// Returns when there is something to do for this peer.
     pub(super) fn due(&self, audit_interval: Duration) -> Instant {
-        let push_at = self.push_at.filter(|_| self.can_push());
-        let planned = [push_at, self.report_at].into_iter().flatten();
-        planned.fold(self.question_at(audit_interval), Instant::min)
+        let mut due = self.question_at(audit_interval);
+        if self.can_push()
+            && let Some(push_at) = self.push_at
+        {
+            due = due.min(push_at);
+        }
+        if let Some(report_at) = self.report_at {
+            due = due.min(report_at);
+        }
+        due
     }
 }
 
 impl Probe {
     /// Notes that a message needs a reply. The message waits for the write `after`.
     pub(super) fn expect_reply(&mut self, now: Instant, after: WriteId) {
-        self.at.get_or_insert(now + self.timeout);
+        if self.at.is_none() {
+            self.at = Some(now + self.timeout);
+        }
         self.after = after;
     }
 
     /// Plans the next probe, with exponential backoff.
     pub(super) fn back_off(&mut self, now: Instant) {
-        self.timeout = self.timeout.saturating_mul(2).min(TIMEOUT_MAX);
+        self.timeout = exponential_backoff(self.timeout, TIMEOUT_MAX, 1);
         self.at = Some(now + self.timeout);
     }
 }
 
+/// The longest pause between two probes, so that a peer that returns is noticed soon.
 const TIMEOUT_MAX: Duration = Duration::from_secs(10);

@@ -11,11 +11,11 @@ use quorate_core::{Instant, NodeId, Wire};
 
 use super::message::{BEGIN_AGAIN, Body, Part};
 use super::{Event, Replicator};
-use crate::delta::take_contexts;
+use crate::delta::{DeltaHeader, take_header};
 use crate::dots::{self, Context};
 use crate::{Crdt, Delta};
 
-/// The first parts of a transfer.
+/// An incoming transfer, with the parts that have arrived.
 pub(super) struct Receiving {
     transfer: u64,
     next_part: u64,
@@ -36,47 +36,64 @@ where
         let Some(peer) = self.peers.get_mut(&from) else { return };
         let transfer = part.transfer;
         let confirmation = Body::Next { transfer, part: part.number };
-        match peer.receiving.as_mut().filter(|it| it.transfer == transfer) {
-            None if peer.deferred == Some(transfer) => {}
-            // A repeated part is confirmed again, and not added.
-            Some(receiving) if part.number < receiving.next_part => self.send(from, confirmation),
-            Some(receiving) if part.number == receiving.next_part => {
-                receiving.next_part += 1;
-                receiving.last_part_at = self.now;
-                receiving.bytes.extend_from_slice(&part.bytes);
-                if !part.is_last {
-                    return self.send(from, confirmation);
-                }
-                let bytes = std::mem::take(&mut receiving.bytes).freeze();
-                peer.receiving = None;
-                match self.read_delta(from, bytes) {
-                    Some(value) if part.is_for_repair => {
-                        self.repair(from, value);
-                        self.send(from, confirmation);
-                    }
-                    Some(changes) => self.handle_changes(from, changes),
-                    None => {}
-                }
-                self.resume_deferred();
+        let Some(receiving) = peer.receiving.as_mut().filter(|it| it.transfer == transfer) else {
+            // A deferred transfer gets no reply until it is resumed. Any other one is over, or
+            // began before this node was restarted.
+            if peer.deferred != Some(transfer) {
+                self.begin_again(from, transfer);
             }
-            // The transfer is over, or this node was restarted meanwhile.
-            Some(_) | None => self.begin_again(from, transfer),
+            return;
+        };
+        // A repeated part is confirmed again, and not added.
+        if part.number < receiving.next_part {
+            self.send(from, confirmation);
+            return;
         }
+        // An earlier part is missing.
+        if part.number > receiving.next_part {
+            self.begin_again(from, transfer);
+            return;
+        }
+
+        receiving.next_part += 1;
+        receiving.last_part_at = self.now;
+        receiving.bytes.extend_from_slice(&part.bytes);
+        if !part.is_last {
+            self.send(from, confirmation);
+            return;
+        }
+
+        let bytes = std::mem::take(&mut receiving.bytes).freeze();
+        peer.receiving = None;
+        match self.read_delta(from, bytes) {
+            // The whole value of the peer. No report would show its arrival, so it is confirmed.
+            Some(value) if part.is_for_repair => {
+                self.repair(from, value);
+                self.send(from, confirmation);
+            }
+            // Ordinary changes. The report after their merge confirms them.
+            Some(changes) => self.handle_changes(from, changes),
+            // The delta is invalid, and was counted.
+            None => {}
+        }
+        self.resume_deferred();
     }
 
     /// Returns whether a transfer of this peer waits for that of a third node.
     pub(super) fn is_deferring(&self, node: NodeId) -> bool {
         let is_deferred = self.peers.get(&node).is_some_and(|peer| peer.deferred.is_some());
-        self.waiting.contains_key(&node)
+        self.waiting_deltas.contains_key(&node)
             || (is_deferred && self.running_transfers().next().is_some())
     }
 
+    /// Handles the first part of a transfer, which replaces any earlier transfer of this peer.
+    /// Defers a long transfer if a third node is already sending some of its changes.
     fn begin_receiving(&mut self, from: NodeId, first: &Part) {
-        self.waiting.remove(&from);
+        self.waiting_deltas.remove(&from);
         let mut brings = Context::default();
         if !first.is_last
             && !first.is_for_repair
-            && let Ok((base, dots)) = take_contexts(&mut first.bytes.clone())
+            && let Ok(DeltaHeader { base, dots }) = take_header(&mut first.bytes.clone())
         {
             brings = dots.difference(&base).difference(self.value.store().seen());
         }
@@ -99,12 +116,13 @@ where
         }
     }
 
+    /// Returns the incoming transfers that have not stalled.
     fn running_transfers(&self) -> impl Iterator<Item = &Receiving> {
         let transfers = self.peers.values().filter_map(|peer| peer.receiving.as_ref());
         transfers.filter(|it| self.now < it.last_part_at + STALLED_AFTER)
     }
 
-    /// Lets the peers whose transfers have waited send what is still missing.
+    /// Asks the peers with deferred transfers for the changes that are still missing.
     fn resume_deferred(&mut self) {
         if self.running_transfers().next().is_some() {
             return;
@@ -120,8 +138,9 @@ where
         }
     }
 
+    /// Asks a peer to replace a transfer by a new one. The report tells it which changes to send.
     fn begin_again(&mut self, node: NodeId, transfer: u64) {
-        self.answer(node, 0, false);
+        self.send_report(node);
         self.send(node, Body::Next { transfer, part: BEGIN_AGAIN });
     }
 
@@ -140,30 +159,34 @@ where
         }
     }
 
+    /// Merges a complete delta, or keeps it until the changes that it builds on have arrived.
     fn handle_changes(&mut self, from: NodeId, delta: Delta<T>) {
         if !self.check_changes(&delta.dots) {
             return;
         }
         let reads_version_2 = self.peers.get(&from).is_some_and(|peer| peer.reads_version_2());
         if !reads_version_2 && !dots::is_subset(&delta.base, self.value.store().seen()) {
-            // The sender believes that this node has more. The answer corrects it.
+            // In version 1, the base is the sender's view of this node. A report corrects it.
             self.stats.incomplete += 1;
-            return self.answer(from, 0, false);
+            self.send_report(from);
+            return;
         }
-        self.waiting.insert(from, delta);
-        let senders = self.complete_senders();
+        self.waiting_deltas.insert(from, delta);
+        let senders = self.mergeable_senders();
         self.merge_waiting(&senders);
         for sender in senders {
             self.compare(sender);
-            self.answer(sender, 0, false);
+            self.send_report(sender);
         }
     }
 
     /// Returns the senders of the waiting deltas that can be merged together. Two of them may each
     /// build on a part of the other one.
-    fn complete_senders(&self) -> Vec<NodeId> {
+    fn mergeable_senders(&self) -> Vec<NodeId> {
         let seen = self.value.store().seen();
-        let mut deltas: Vec<(&NodeId, &Delta<T>)> = self.waiting.iter().collect();
+        let mut deltas: Vec<(&NodeId, &Delta<T>)> = self.waiting_deltas.iter().collect();
+        // Drop each delta whose base is neither seen nor brought by the remaining deltas, until
+        // none is dropped.
         loop {
             // A delta names a dot of its base only to remove its entry.
             let brought = deltas.iter().map(|(_, delta)| delta.dots.difference(&delta.base));
@@ -182,7 +205,7 @@ where
         let savepoint = store.begin();
         let mut received = Vec::new();
         for sender in senders {
-            if let Some(Delta { dots, entries, .. }) = self.waiting.remove(sender) {
+            if let Some(Delta { dots, entries, .. }) = self.waiting_deltas.remove(sender) {
                 store.absorb(&dots, entries);
                 received.push((sender, dots));
             }
@@ -202,5 +225,5 @@ where
     }
 }
 
-/// A transfer that has brought no part for so long makes no other one wait.
+/// After this time without a part, a transfer has stalled, and no longer defers other transfers.
 const STALLED_AFTER: Duration = Duration::from_secs(10);

@@ -13,15 +13,21 @@ pub(super) struct Recent {
     bytes: usize,
 }
 
+/// One local write, or one merge.
 pub(super) struct Change {
     /// The dots that this node had not seen before.
     pub(super) new: Context,
-    /// The same, and the dots whose entries were removed.
+    /// The `new` dots, and the dots whose entries were removed.
     pub(super) dots: Context,
-    /// The hash of each entry that the change has removed.
-    pub(super) removed: Vec<(Dot, u64)>,
+    pub(super) removed: Vec<RemovedEntry>,
     /// Until this time, the change counts as fresh: it may still be on its way to a peer.
     pub(super) fresh_until: Instant,
+}
+
+/// An entry that a change has removed, with its share of the fingerprint.
+pub(super) struct RemovedEntry {
+    pub(super) dot: Dot,
+    pub(super) hash: u64,
 }
 
 impl Recent {
@@ -36,7 +42,10 @@ impl Recent {
 
     /// Forgets the oldest changes that are not fresh, and whose new dots are known everywhere.
     pub(super) fn forget(&mut self, now: Instant, is_known: impl Fn(&Context) -> bool) {
-        while self.changes.front().is_some_and(|it| it.fresh_until < now && is_known(&it.new)) {
+        while let Some(oldest) = self.changes.front()
+            && oldest.fresh_until < now
+            && is_known(&oldest.new)
+        {
             self.forget_oldest();
         }
     }
@@ -54,23 +63,29 @@ impl Recent {
         Some(dots::union_of(changes.into_iter().map(|change| change.dots.clone()).collect()))
     }
 
-    /// Returns the hashes of the entries that the same changes have removed.
-    pub(super) fn removed_by(&self, lacking: &Context) -> Option<impl Iterator<Item = (Dot, u64)>> {
+    /// Returns the entries removed by the changes that have brought `lacking`. `None` if some of
+    /// these changes are forgotten.
+    pub(super) fn removed_by(
+        &self,
+        lacking: &Context,
+    ) -> Option<impl Iterator<Item = &RemovedEntry>> {
         let changes = self.changes_with(lacking)?;
-        Some(changes.into_iter().flat_map(|change| change.removed.iter().copied()))
+        Some(changes.into_iter().flat_map(|change| change.removed.iter()))
     }
 
+    /// Returns the changes that have brought `lacking`, or `None` if some are forgotten.
+    ///
     /// The search begins with the newest change, so those that wait for an absent peer cost the
     /// other peers nothing.
     fn changes_with(&self, lacking: &Context) -> Option<Vec<&Change>> {
-        let mut unexplained = dots::count(lacking);
+        let mut missing_count = dots::count(lacking);
         let mut found = Vec::new();
         let mut changes = self.changes.iter().rev();
-        while unexplained > 0 {
+        while missing_count > 0 {
             let change = changes.next()?;
-            let explained = dots::count(&dots::intersection(&change.new, lacking));
-            if explained > 0 {
-                unexplained = unexplained.saturating_sub(explained);
+            let found_count = dots::count(&dots::intersection(&change.new, lacking));
+            if found_count > 0 {
+                missing_count = missing_count.saturating_sub(found_count);
                 found.push(change);
             }
         }
@@ -85,11 +100,15 @@ impl Recent {
 }
 
 impl Change {
+    /// Returns an estimate of the memory that the change takes.
     fn bytes(&self) -> usize {
         let ranges = self.new.ranges().count() + self.dots.ranges().count();
         CHANGE_BYTES + RANGE_BYTES * ranges + size_of_val(self.removed.as_slice())
     }
 }
 
+/// The estimated memory of a change without its dots.
 const CHANGE_BYTES: usize = 80;
+
+/// The estimated memory of one range of dots.
 const RANGE_BYTES: usize = 48;

@@ -1,10 +1,4 @@
 //! The records of a replicator.
-//!
-//! ```text
-//! record    u8 version 1 | u8 kind | body
-//!   1 Replica   u64 node | varint count | u64 replica, ..    the last one is the present one
-//!   2 Change    varint part, from 0 | u8 whether it is the last | delta
-//! ```
 
 use std::fmt;
 
@@ -14,8 +8,18 @@ use quorate_core::{DecodeError, NodeId, Wire, varint};
 use super::codec::take_flag;
 use crate::{Crdt, Delta, ReplicaId};
 
-/// A record of a replicator.
-pub struct Record<T: Crdt>(pub(super) Stored<Delta<T>>);
+/// A record in the log of a replicator: the writer ids of the node, or a change of the value.
+///
+/// # Format
+///
+/// ```text
+/// record    u8 version 1 | u8 kind | body
+///   1 Replica   u64 node | varint count | u64 replica, ..    the last one is the present one
+///   2 Change    varint part, from 0 | u8 whether it is the last | delta
+/// ```
+pub struct Record<T: Crdt> {
+    pub(super) content: Stored<Delta<T>>,
+}
 
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub(super) enum Stored<D> {
@@ -28,13 +32,13 @@ pub(super) enum Stored<D> {
 // A derive would need a value that is `Clone`.
 impl<T: Crdt> Clone for Record<T> {
     fn clone(&self) -> Self {
-        Self(self.0.clone())
+        Self { content: self.content.clone() }
     }
 }
 
 impl<T: Crdt> PartialEq for Record<T> {
     fn eq(&self, other: &Self) -> bool {
-        self.0 == other.0
+        self.content == other.content
     }
 }
 
@@ -42,7 +46,7 @@ impl<T: Crdt> Eq for Record<T> {}
 
 impl<T: Crdt> fmt::Debug for Record<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.fmt(f)
+        self.content.fmt(f)
     }
 }
 
@@ -52,7 +56,7 @@ where
 {
     fn encode(&self, out: &mut BytesMut) {
         out.put_u8(VERSION);
-        match &self.0 {
+        match &self.content {
             Stored::Replica { ids, node } => {
                 out.put_u8(REPLICA);
                 out.put_u64_le(node.0);
@@ -75,7 +79,7 @@ where
         if version != VERSION {
             return Err(DecodeError::UnknownKind { field: "version", found: version });
         }
-        Ok(Self(match input.try_get_u8()? {
+        let content = match input.try_get_u8()? {
             REPLICA => {
                 let node = NodeId(input.try_get_u64_le()?);
                 let count = varint::take_count("replicas", 8, input)?;
@@ -88,19 +92,33 @@ where
                 delta: Delta::decode(input)?,
             },
             found => return Err(DecodeError::UnknownKind { field: "kind", found }),
-        }))
+        };
+        Ok(Self { content })
     }
 }
 
 impl<T: Crdt> fmt::Display for Record<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match &self.0 {
+        match &self.content {
             Stored::Replica { ids, node } => {
-                write!(f, "{node} writes as")?;
-                ids.iter().rev().try_for_each(|id| write!(f, " {id}"))
+                write!(f, "Replica: {node} writes as")?;
+                let Some((present, former)) = ids.split_last() else {
+                    return f.write_str(" nobody");
+                };
+                write!(f, " {present}")?;
+                if !former.is_empty() {
+                    f.write_str(" and formerly as")?;
+                }
+                for id in former {
+                    write!(f, " {id}")?;
+                }
+                Ok(())
             }
-            Stored::Change { part: 0, is_last: true, delta } => write!(f, "Change {delta}"),
-            Stored::Change { delta, .. } => write!(f, "Part {delta}"),
+            Stored::Change { part: 0, is_last: true, delta } => write!(f, "Change {}", delta.dots),
+            Stored::Change { part, is_last, delta } => {
+                let suffix = if *is_last { "" } else { ", not the last" };
+                write!(f, "Change {}, part {part}{suffix}", delta.dots)
+            }
         }
     }
 }

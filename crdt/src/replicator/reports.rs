@@ -2,7 +2,7 @@
 
 use quorate_core::{NodeId, Wire};
 
-use super::message::{Ask, Body, Have, Report, Run, Runs, Stamp};
+use super::message::{Ask, Body, Generation, Generations, Have, NO_QUESTION, Report, Stamp};
 use super::view::View;
 use super::{Event, Message, Replicator};
 use crate::dots::Context;
@@ -13,121 +13,166 @@ impl<T: Crdt> Replicator<T>
 where
     Delta<T>: Wire,
 {
-    /// Does everything that is due for a peer.
-    pub(super) fn serve(&mut self, node: NodeId) {
+    /// Sends the question, the report and the changes that are due for a peer.
+    pub(super) fn run_peer_timers(&mut self, node: NodeId) {
         let now = self.now;
         let Some(peer) = self.peers.get_mut(&node) else { return };
-        let is_push_due = peer.can_push() && peer.push_at.take_if(|at| *at <= now).is_some();
+        let is_push_due = peer.can_push() && peer.push_at.is_some_and(|at| at <= now);
+        if is_push_due {
+            peer.push_at = None;
+        }
         let is_report_due = peer.report_at.is_some_and(|at| at <= now);
         if peer.question_at(self.config.audit_interval) <= now {
             if peer.probe.at.is_none() {
                 // One of the nodes has started, or the audit is due.
-                self.ask(node, false);
+                self.ask(node);
             } else {
                 // A reply is overdue. The link may only be slow, so nothing long is repeated.
                 peer.probe.back_off(now);
                 if self.outputs.is_durable(peer.probe.after) {
                     peer.is_silent = true;
-                    self.ask(node, false);
+                    self.ask(node);
                 }
             }
         }
         if is_report_due {
-            self.answer(node, 0, false);
+            self.send_report(node);
         }
         if is_push_due {
             self.push(node);
         }
     }
 
-    /// Asks a peer what it has. Returns the number of the question.
-    pub(super) fn ask(&mut self, node: NodeId, wants_live: bool) -> u64 {
+    /// Asks a peer for a report. Returns the number of the question.
+    pub(super) fn ask(&mut self, node: NodeId) -> u64 {
+        self.send_question(node, false)
+    }
+
+    /// Asks a peer for a report, and for the dots of all its entries.
+    pub(super) fn ask_for_live(&mut self, node: NodeId) {
+        self.send_question(node, true);
+    }
+
+    /// Sends a report for which the peer has not asked.
+    pub(super) fn send_report(&mut self, node: NodeId) {
+        self.answer(node, NO_QUESTION, false);
+    }
+
+    fn send_question(&mut self, node: NodeId, wants_live: bool) -> u64 {
         let report = self.report_for(node);
-        let Some(peer) = self.peers.get_mut(&node) else { return 0 };
-        peer.asked = if peer.run.is_some() { peer.asked + 1 } else { peer.asked.max(GREETING) };
+        let Some(peer) = self.peers.get_mut(&node) else { return NO_QUESTION };
+        if peer.generation.is_some() {
+            peer.last_asked += 1;
+        } else {
+            // Until the version of the peer is known, questions carry no number of their own.
+            peer.last_asked = peer.last_asked.max(FIRST_QUESTION);
+        }
         peer.probe.expect_reply(self.now, self.log.last_record);
-        let number = peer.asked;
+        let number = peer.last_asked;
         if wants_live {
             peer.live_question = Some(number);
         }
         let ask = if peer.reads_version_2() {
             Ask { report, question: number, wants_whole: !peer.is_current, wants_live }
         } else {
-            Ask { report, question: self.run.0, wants_whole: true, wants_live }
+            // Version 1 has the generation of the sender in place of the number.
+            Ask { report, question: self.generation.0, wants_whole: true, wants_live }
         };
         self.send(node, Body::Ask(ask));
         number
     }
 
-    /// Tells a peer what this node has. `question` is 0 if the peer has not asked.
-    pub(super) fn answer(&mut self, node: NodeId, question: u64, wants_live: bool) {
-        let store = self.value.store();
-        let live = wants_live.then(|| {
-            let live = store.live();
-            // A report is not split. If it names all seen dots as live, it is short, and the peer
-            // also sends the removals that this node already has, in parts.
-            if bytes_of(&live) > self.config.part_bytes_max() { store.seen().clone() } else { live }
-        });
+    /// Sends a report in answer to `question`.
+    fn answer(&mut self, node: NodeId, question: u64, wants_live: bool) {
+        let live = if wants_live { Some(self.live_for_report()) } else { None };
         let report = self.report_for(node);
         let is_deferring = self.is_deferring(node);
         let sample = self.sample_for(node);
         let Some(peer) = self.peers.get_mut(&node) else { return };
         peer.report_at = None;
-        let has_diverged = peer.comparison.take_news() && peer.reads_version_2();
+        let is_unreported = peer.comparison.take_unreported_divergence();
+        let has_diverged = is_unreported && peer.reads_version_2();
         self.send(
             node,
             Body::Have(Have { report, question, live, is_deferring, has_diverged, sample }),
         );
     }
 
+    /// Returns the dots of all entries, or a superset of them if they do not fit into a message.
+    fn live_for_report(&self) -> Context {
+        let store = self.value.store();
+        let live = store.live();
+        if bytes_of(&live) > self.config.part_bytes_max() {
+            // A report is not split. The seen dots are shorter, because they have few gaps. The
+            // peer then also sends the removals that this node already has, in parts.
+            return store.seen().clone();
+        }
+        live
+    }
+
     /// Returns the next report for a peer. The caller must send it.
     pub(super) fn report_for(&mut self, node: NodeId) -> Report {
-        let mut new = None;
+        let mut unreported = None;
         let mut stamp = None;
-        if let Some(peer) = self.peers.get_mut(&node).filter(|peer| peer.reads_version_2()) {
-            new = peer.unreported.replace(Context::default());
+        // Only version 2 has incremental reports.
+        if let Some(peer) = self.peers.get_mut(&node)
+            && peer.reads_version_2()
+        {
+            unreported = peer.unreported.replace(Context::default());
             peer.reports_sent += 1;
             stamp = Some(Stamp { number: peer.reports_sent, fingerprint: self.fingerprint });
         }
         let store = self.value.store();
-        let is_whole = new.is_none();
-        let dots = new.unwrap_or_else(|| store.seen().clone());
+        let is_whole = unreported.is_none();
+        let dots = unreported.unwrap_or_else(|| store.seen().clone());
         Report { replica: store.id(), dots, is_whole, stamp }
     }
 
     /// Sends a message in the version that the peer reads, once all changes so far are durable.
     pub(super) fn send(&mut self, node: NodeId, body: Body) {
-        let receiver = self.peers.get(&node).and_then(|peer| peer.run);
-        let receiver = receiver.filter(|run| run.reads_version_2());
-        let runs = receiver.map(|receiver| Runs { sender: self.run, receiver });
-        self.outputs.send_when_durable(node, Message { runs, body });
+        let generations = match self.peers.get(&node).and_then(|peer| peer.generation) {
+            Some(receiver) if receiver.reads_version_2() => {
+                Some(Generations { sender: self.generation, receiver })
+            }
+            // The peer reads only version 1, or its version is unknown.
+            Some(_) | None => None,
+        };
+        self.outputs.send_when_durable(node, Message { generations, body });
     }
 
-    /// Notes the start of the peer that has sent `message`. Returns `None` if the message belongs
-    /// to a former start, and otherwise its body, with questions numbered as in version 2.
+    /// Notes the generation of the peer that has sent `message`, and returns the body, with
+    /// questions numbered as in version 2. Returns `None` if the message is outdated.
     pub(super) fn admit(&mut self, from: NodeId, message: Message) -> Option<Body> {
-        let Message { runs, mut body } = message;
-        match (runs, &body) {
-            (Some(runs), _) => self.note_run(from, runs.sender),
-            (None, Body::Ask(ask)) => self.note_run(from, Run(ask.question)),
-            (None, _) => {}
+        let Message { generations, mut body } = message;
+        if let Some(generations) = generations {
+            self.note_generation(from, generations.sender);
+        } else if let Body::Ask(ask) = &body {
+            // In version 1, only an `Ask` has the generation of its sender.
+            self.note_generation(from, Generation(ask.question));
         }
         let peer = self.peers.get_mut(&from)?;
         peer.heard_at = self.now;
         peer.is_silent = false;
-        match (runs, &mut body) {
-            // The peer has not heard of this start. Any message tells it.
-            (Some(runs), _) if runs.receiver != self.run => {
-                peer.report_by(self.now + self.config.sync_interval);
+
+        if let Some(generations) = generations {
+            // The peer has not heard of this generation. Any message tells it, so a report is sent.
+            if generations.receiver != self.generation {
+                peer.schedule_report(self.now + self.config.sync_interval);
                 return None;
             }
+            return Some(body);
+        }
+
+        // The message has version 1.
+        match &mut body {
             // The peer has started, and does not know the version of this node yet.
-            (None, Body::Ask(ask)) if peer.reads_version_2() => ask.question = GREETING,
+            Body::Ask(ask) if peer.reads_version_2() => ask.question = FIRST_QUESTION,
             // The peer was upgraded, and this report is from before.
-            (None, Body::Have(_)) if peer.reads_version_2() => return None,
-            // Version 1 does not say which question it answers.
-            (None, Body::Have(have)) => {
-                have.question = if have.question == self.run.0 { peer.asked } else { 0 };
+            Body::Have(_) if peer.reads_version_2() => return None,
+            // An answer repeats the generation of this node, and counts for the last question.
+            Body::Have(have) => {
+                let is_answer = have.question == self.generation.0;
+                have.question = if is_answer { peer.last_asked } else { NO_QUESTION };
             }
             _ => {}
         }
@@ -135,7 +180,9 @@ where
     }
 
     pub(super) fn handle_ask(&mut self, from: NodeId, ask: &Ask) {
-        if let Some(peer) = self.peers.get_mut(&from).filter(|_| ask.wants_whole) {
+        if ask.wants_whole
+            && let Some(peer) = self.peers.get_mut(&from)
+        {
             peer.unreported = None;
         }
         self.handle_report(from, &ask.report);
@@ -144,20 +191,23 @@ where
         }
     }
 
-    pub(super) fn handle_have(&mut self, from: NodeId, have: Have) {
+    pub(super) fn handle_have(&mut self, from: NodeId, have: &Have) {
         let Some(peer) = self.peers.get_mut(&from) else { return };
-        let question = have.question.min(peer.asked);
-        peer.answered = peer.answered.max(question);
-        if have.has_diverged && peer.comparison.hear_of_divergence() {
+        // A peer cannot answer a question that was never asked.
+        let question = have.question.min(peer.last_asked);
+        peer.last_answered = peer.last_answered.max(question);
+        if have.has_diverged && !peer.comparison.is_diverged() {
+            peer.comparison.mark_diverged();
             self.outputs.event(Event::Diverged { peer: from });
         }
-        if !self.handle_report(from, &have.report) {
+        let is_accepted = self.handle_report(from, &have.report);
+        if !is_accepted {
             return;
         }
         if let Some(sample) = &have.sample {
             self.compare_sample(from, sample);
         }
-        if question == 0 {
+        if question == NO_QUESTION {
             return;
         }
         let Some(peer) = self.peers.get_mut(&from) else { return };
@@ -168,26 +218,30 @@ where
         self.continue_sending(from, question, have);
     }
 
-    /// Notes what a peer has. Returns `false` if an earlier report was lost, or if a second process
-    /// writes under the id of this node.
+    /// Updates the view of a peer. Returns `false` if an earlier report was lost, or if a second
+    /// process writes under the id of this node.
     pub(super) fn handle_report(&mut self, from: NodeId, report: &Report) -> bool {
         let seen = self.value.store().seen();
         let Some(peer) = self.peers.get_mut(&from) else { return false };
         let was_pending = peer.view.as_ref().map_or(seen, |view| &view.pending).clone();
-        match &mut peer.view {
-            _ if report.is_whole => peer.view = Some(View::new(seen, &report.dots, report.stamp)),
-            Some(view) if view.is_followed_by(report.stamp) => {
-                view.add_reported(seen, &report.dots, report.stamp);
+        if report.is_whole {
+            // A whole report replaces the view.
+            peer.view = Some(View::new(seen, &report.dots, report.stamp));
+        } else if let Some(view) = &mut peer.view
+            && view.is_followed_by(report.stamp)
+        {
+            // The next incremental report extends the view.
+            view.add_reported(seen, &report.dots, report.stamp);
+        } else {
+            // A report was lost. Until the peer answers, every question asks for a whole one.
+            if peer.is_current {
+                peer.is_current = false;
+                self.ask(from);
             }
-            // A report was lost. Every question asks for a whole one until it is answered.
-            _ => {
-                if std::mem::take(&mut peer.is_current) {
-                    self.ask(from, false);
-                }
-                return false;
-            }
+            return false;
         }
-        let is_first = peer.replica.replace(report.replica).is_none();
+        let is_first = peer.replica.is_none();
+        peer.replica = Some(report.replica);
         if !self.check_report(from, is_first) {
             return false;
         }
@@ -196,12 +250,12 @@ where
         if let Some(peer) = self.peers.get_mut(&from)
             && peer.view.as_ref().is_some_and(|view| !view.pending.is_empty())
         {
-            peer.push_by(self.now + self.config.sync_interval);
+            peer.schedule_push(self.now + self.config.sync_interval);
         }
         true
     }
 
-    /// Draws the consequences after a peer was found to have some of the dots in `was_pending`.
+    /// Handles an update of the view of a peer. `was_pending` has the pending dots from before.
     pub(super) fn note_progress(&mut self, node: NodeId, was_pending: &Context) {
         let Some(peer) = self.peers.get_mut(&node) else { return };
         let Some(view) = &peer.view else { return };
@@ -209,30 +263,31 @@ where
         if arrived.ranges().any(|(by, _)| self.value.store().is_own(*by)) {
             self.outputs.event(Event::Holds { peer: node });
         }
-        if peer.sending.take_if(|sending| sending.has_arrived(view)).is_some() {
+        if peer.sending.as_ref().is_some_and(|sending| sending.has_arrived(view)) {
+            peer.sending = None;
             peer.probe.timeout = self.config.ack_timeout;
         }
         peer.end_probes(&self.config);
         self.plan_collection();
     }
 
-    /// Notes the present start of a peer. After a restart, it may have lost what it had.
-    fn note_run(&mut self, from: NodeId, run: Run) {
+    /// Notes the generation of a peer. After a restart, the peer may have lost changes.
+    fn note_generation(&mut self, from: NodeId, generation: Generation) {
         let Some(peer) = self.peers.get_mut(&from) else { return };
-        let has_restarted = match peer.run {
-            Some(known) => known != run,
-            // An answer of version 1 has no run, so it may be from a former start.
+        let has_restarted = match peer.generation {
+            Some(known) => known != generation,
+            // An answer of version 1 has no generation, so it may be from a former one.
             None => peer.view.is_some(),
         };
         if has_restarted {
             peer.restart(self.now, &self.config);
-            self.waiting.remove(&from);
+            self.waiting_deltas.remove(&from);
             self.identity.forget_answer(from);
             self.collector.cancel_round();
         }
-        peer.run = Some(run);
+        peer.generation = Some(generation);
     }
 }
 
 /// The number of the questions to a peer whose version is unknown.
-const GREETING: u64 = 1;
+const FIRST_QUESTION: u64 = 1;

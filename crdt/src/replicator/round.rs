@@ -8,7 +8,8 @@ use crate::dots::{self, Context};
 
 #[derive(Default)]
 pub(super) struct Round {
-    /// Answers to earlier questions do not count. Without an entry, every answer counts.
+    /// The number of the question to each peer. Answers to earlier questions do not count. For a
+    /// peer without a number, every answer counts.
     first_questions: BTreeMap<NodeId, u64>,
     /// The dots that this node lacked at the first answer of each peer.
     answers: BTreeMap<NodeId, Context>,

@@ -1,4 +1,4 @@
-//! Sends each peer what it lacks, one part at a time.
+//! Sends each peer the changes that it lacks, one part at a time.
 //!
 //! A part is repeated only if the peer answers a later question without having confirmed the part.
 //! On a connection, that shows its loss. A timeout alone would repeat parts that a slow link is
@@ -23,8 +23,9 @@ pub(super) struct Sending {
     target: Option<Context>,
     /// The dots of third nodes that the peer needs first.
     in_transit: Context,
-    /// The number of the part that is under way, and its length.
+    /// The number of the part that is under way.
     part: u64,
+    /// The length of that part.
     part_bytes: usize,
     /// The bytes from this part on.
     rest: Bytes,
@@ -34,6 +35,15 @@ pub(super) struct Sending {
 }
 
 impl Sending {
+    fn is_at_last_part(&self) -> bool {
+        debug_assert!(self.part_bytes <= self.rest.len(), "a part is within its delta");
+        self.part_bytes == self.rest.len()
+    }
+
+    const fn is_for_repair(&self) -> bool {
+        self.target.is_none()
+    }
+
     /// Returns whether the peer has the changes, from this node or from another one.
     pub(super) fn has_arrived(&self, view: &View) -> bool {
         self.target.as_ref().is_some_and(|target| !dots::intersects(target, &view.pending))
@@ -47,55 +57,70 @@ where
     /// Begins to send all changes that the peer lacks.
     pub(super) fn push(&mut self, node: NodeId) {
         let Some(peer) = self.peers.get(&node) else { return };
-        if peer.comparison.owes_value() {
-            return self.begin_transfer(node, self.value.diff(&Digest::default()), None);
+        // The copies have diverged, and the peer needs the whole value for the repair.
+        if peer.comparison.must_send_value() {
+            self.begin_transfer(node, self.value.diff(&Digest::default()), None);
+            return;
         }
         let Some(view) = &peer.view else { return };
         let due = self.spreading.not_in_transit(&view.pending);
         if due.is_empty() {
             return;
         }
-        // If one change must be relayed, the next ones of its author will hardly arrive either.
+        // If one change must be relayed, later changes of its author are unlikely to arrive, so the
+        // changes in transit are sent as well. A peer of version 1 cannot wait for them.
         let is_relay = due.ranges().any(|(by, _)| !self.value.store().is_own(*by));
         let sent = if is_relay || !peer.reads_version_2() { view.pending.clone() } else { due };
         let in_transit = view.pending.difference(&sent);
         match self.recent.dots_of(&sent) {
+            // The recent changes show which entries the peer must remove.
             Some(changed) => self.send_difference(node, sent, in_transit, &changed),
             // The peer was away for long. It must say which entries it has.
-            None => {
-                self.ask(node, true);
-            }
+            None => self.ask_for_live(node),
         }
     }
 
     /// Continues after the peer has answered `question`.
-    pub(super) fn continue_sending(&mut self, node: NodeId, question: u64, answer: Have) {
+    pub(super) fn continue_sending(&mut self, node: NodeId, question: u64, answer: &Have) {
         let Some(peer) = self.peers.get_mut(&node) else { return };
-        if let Some(live_question) = peer.live_question {
-            if let Some((live, view)) = answer.live.zip(peer.view.as_ref()) {
-                peer.live_question = None;
-                // `live` belongs to this report, so dots that have arrived later do not count.
-                let lacking = view.lacks.clone();
-                if !lacking.is_empty() {
-                    self.send_difference(node, lacking, Context::default(), &live);
-                }
-            } else if question > live_question {
-                // The question for the live dots was lost, or its answer.
-                self.ask(node, true);
-            }
-        } else if let Some(sending) = peer.sending.as_ref().filter(|it| question > it.last_question)
+        let Some(live_question) = peer.live_question else {
+            self.repeat_if_lost(node, question, answer.is_deferring);
+            return;
+        };
+        if let Some(live) = &answer.live
+            && let Some(view) = &peer.view
         {
-            let pending = peer.view.as_ref().map(|view| &view.pending);
-            let overdue = self.spreading.not_in_transit(&sending.in_transit);
-            let needs_relay = pending.is_some_and(|pending| dots::intersects(&overdue, pending));
-            if needs_relay || (sending.part == 0 && !answer.is_deferring) {
-                // The peer waits for changes that will not come, or it has nothing of the transfer.
-                peer.sending = None;
-                self.push(node);
-            } else if !answer.is_deferring {
-                // The part was lost, or its confirmation.
-                self.send_part(node);
+            // The live dots have arrived. They belong to this report, so the difference starts from
+            // `lacks`, and ignores dots that the peer has received since.
+            let lacking = view.lacks.clone();
+            peer.live_question = None;
+            if !lacking.is_empty() {
+                self.send_difference(node, lacking, Context::default(), live);
             }
+        } else if question > live_question {
+            // The question for the live dots was lost, or its answer.
+            self.ask_for_live(node);
+        }
+    }
+
+    /// Repeats a part or a transfer, if the answer to `question` shows that it has not arrived.
+    fn repeat_if_lost(&mut self, node: NodeId, question: u64, is_deferring: bool) {
+        let Some(peer) = self.peers.get_mut(&node) else { return };
+        let Some(sending) = &peer.sending else { return };
+        // The question was sent before the part, so its answer says nothing about the part.
+        if question <= sending.last_question {
+            return;
+        }
+        let overdue = self.spreading.not_in_transit(&sending.in_transit);
+        let needs_relay =
+            peer.view.as_ref().is_some_and(|view| dots::intersects(&overdue, &view.pending));
+        if needs_relay || (sending.part == 0 && !is_deferring) {
+            // The peer waits for changes that will not come, or it has nothing of the transfer.
+            peer.sending = None;
+            self.push(node);
+        } else if !is_deferring {
+            // The part was lost, or its confirmation.
+            self.send_part(node);
         }
     }
 
@@ -104,13 +129,13 @@ where
         let Some(sending) = peer.sending.as_mut().filter(|it| it.transfer == transfer) else {
             return;
         };
-        let is_last = sending.part_bytes == sending.rest.len();
         if part == BEGIN_AGAIN {
-            // The peer lacks the first parts, or has put off the transfer until now.
+            // The peer lacks the first parts, or has deferred the transfer until now.
             peer.sending = None;
-            peer.push_by(self.now);
-        } else if part == sending.part && !is_last {
-            // Parts that take about a second keep the link free for reports, and show progress.
+            peer.schedule_push(self.now);
+        } else if part == sending.part && !sending.is_at_last_part() {
+            // The part has arrived, and the next one follows. Its size adapts to the link: parts
+            // that take about a second keep the link free for reports, and show progress.
             let elapsed = self.now.saturating_duration_since(sending.sent_at);
             if elapsed < self.config.ack_timeout.saturating_mul(2) {
                 peer.part_bytes = peer.part_bytes.saturating_mul(2);
@@ -123,11 +148,11 @@ where
             sending.part += 1;
             sending.part_bytes = sending.rest.len().min(peer.part_bytes);
             self.send_part(from);
-        } else if part == sending.part && sending.target.is_none() {
+        } else if part == sending.part && sending.is_for_repair() {
             // The whole value has arrived. No report would show that.
             peer.sending = None;
             peer.comparison.note_value_sent();
-            peer.push_by(self.now);
+            peer.schedule_push(self.now);
         }
     }
 
@@ -142,9 +167,10 @@ where
         let store = self.value.store();
         let mut dots = store.gone_in(changed);
         dots.union(&lacking);
-        // Version 2 names the start of the peer instead of all that this start has reported.
-        let has_runs = self.peers.get(&node).is_some_and(|peer| peer.reads_version_2());
-        let base = if has_runs { in_transit } else { store.seen().difference(&lacking) };
+        // The peer may have restarted and lost changes. In version 2, the generation in the message
+        // guards against that. In version 1, the base must name all that the peer should have.
+        let is_version_2 = self.peers.get(&node).is_some_and(|peer| peer.reads_version_2());
+        let base = if is_version_2 { in_transit } else { store.seen().difference(&lacking) };
         let delta = Delta { base, dots, entries: store.entries_in(&lacking) };
         self.note_pushed(node, &lacking);
         self.begin_transfer(node, delta, Some(lacking));
@@ -162,7 +188,7 @@ where
             part_bytes: bytes.len().min(peer.part_bytes),
             rest: bytes.freeze(),
             sent_at: self.now,
-            last_question: peer.asked,
+            last_question: peer.last_asked,
         });
         self.send_part(node);
     }
@@ -171,17 +197,18 @@ where
         let Some(peer) = self.peers.get_mut(&node) else { return };
         let Some(sending) = &mut peer.sending else { return };
         sending.sent_at = self.now;
-        sending.last_question = peer.asked;
+        sending.last_question = peer.last_asked;
+        // Each part restarts the timeout.
         peer.probe.at = None;
         peer.probe.expect_reply(self.now, self.log.last_record);
         let part = Part {
             transfer: sending.transfer,
             number: sending.part,
-            is_last: sending.part_bytes == sending.rest.len(),
-            is_for_repair: sending.target.is_none(),
+            is_last: sending.is_at_last_part(),
+            is_for_repair: sending.is_for_repair(),
             bytes: sending.rest.slice(..sending.part_bytes),
         };
-        let report = peer.reads_version_2().then(|| self.report_for(node));
+        let report = if peer.reads_version_2() { Some(self.report_for(node)) } else { None };
         self.send(node, Body::Changes { report, part });
     }
 }

@@ -1,14 +1,5 @@
-//! Brings a change to all nodes with three messages for each of them.
-//!
-//! ```text
-//! author -> each peer   Changes
-//! each peer -> author   Have
-//! author -> each peer   Spread: all have it, or all but these
-//! ```
-//!
-//! Until the `Spread`, a change is in transit, and receivers leave it to its author. A receiver
-//! that hears no `Spread`, or one with exceptions, asks the peers that may lack the change, and
-//! relays it. So a change also passes a failed author, a broken link, or the center of a star.
+//! Announces which peers have a change, and relays changes whose author fails. See "Messages" at
+//! [`Replicator`].
 
 use std::collections::BTreeSet;
 
@@ -22,19 +13,22 @@ use crate::{Crdt, Delta};
 
 /// The changes that are on their way through the group.
 ///
-/// Under constant writes, some change is always missing somewhere. So each side waits for a fixed
-/// set of dots, and gathers the later ones for the next turn.
+/// Under constant writes, some change is always missing somewhere. So the author and the receivers
+/// each wait for a fixed batch of dots, and gather later dots in a second batch.
 #[derive(Default)]
 pub(super) struct Spreading {
+    /// The batch whose confirmations this node waits for.
     pushed: Option<Pushed>,
+    /// The changes that were sent after `pushed`.
     next_pushed: Option<Pushed>,
     /// The dots in transit that must have reached all peers by `relay_at`.
     received: Context,
+    /// The dots in transit that arrived after `received`.
     next_received: Context,
     relay_at: Option<Instant>,
 }
 
-/// Changes that this node has sent, and for which it owes a `Spread`.
+/// Changes that this node has sent, and has yet to announce with a `Spread`.
 struct Pushed {
     dots: Context,
     receivers: BTreeSet<NodeId>,
@@ -67,24 +61,24 @@ where
         }
         let Spreading { pushed, next_pushed, .. } = &mut self.spreading;
         let is_later = pushed.as_ref().is_some_and(|pushed| pushed.sent_at < self.now);
-        let turn = if is_later { next_pushed } else { pushed };
-        let turn = turn.get_or_insert_with(|| Pushed {
+        let batch = if is_later { next_pushed } else { pushed };
+        let batch = batch.get_or_insert_with(|| Pushed {
             dots: Context::default(),
             receivers: BTreeSet::new(),
             sent_at: self.now,
             deadline: None,
         });
-        turn.dots.union(dots);
-        turn.receivers.insert(node);
+        batch.dots.union(dots);
+        batch.receivers.insert(node);
     }
 
     /// Plans to check that the `new` dots of another node reach all peers.
     pub(super) fn plan_relay(&mut self, new: &Context) {
         let report_at = self.now + self.config.sync_interval;
         // Nodes of version 1 know no `Spread`. They expect a report from each peer.
-        for peer in self.peers.values_mut().filter(|peer| !peer.reads_version_2()) {
-            if peer.is_responsive() {
-                peer.report_by(report_at);
+        for peer in self.peers.values_mut() {
+            if !peer.reads_version_2() && peer.is_responsive() {
+                peer.schedule_report(report_at);
             }
         }
         if self.spreading.relay_at.is_none() {
@@ -97,7 +91,11 @@ where
 
     /// Sends the `Spread` that is due, and relays the changes for which none has come.
     pub(super) fn continue_spreading(&mut self) {
-        while self.has_pushed_arrived() {
+        loop {
+            self.start_spread_timer();
+            if !self.is_spread_due() {
+                break;
+            }
             let next = self.spreading.next_pushed.take();
             if let Some(pushed) = std::mem::replace(&mut self.spreading.pushed, next) {
                 self.send_spread(&pushed);
@@ -105,7 +103,8 @@ where
         }
         if self.spreading.relay_at.is_some_and(|at| at <= self.now) {
             let next = std::mem::take(&mut self.spreading.next_received);
-            self.spreading.relay_at = (!next.is_empty()).then(|| self.relay_deadline());
+            self.spreading.relay_at =
+                if next.is_empty() { None } else { Some(self.relay_deadline()) };
             let overdue = std::mem::replace(&mut self.spreading.received, next);
             self.relay(&overdue);
         }
@@ -114,40 +113,53 @@ where
     pub(super) fn handle_spread(&mut self, spread: &Spread) {
         let except: BTreeSet<NodeId> = spread.except.iter().copied().collect();
         // The hashes differ if the sender has other peers, or if a node was restarted.
-        if self.hash_holders(&except) == spread.holders {
+        if self.hash_holders(&except) == spread.holders_hash {
             for node in self.peer_ids() {
-                let view = self.peers.get_mut(&node).and_then(|peer| peer.view.as_mut());
-                if let Some(view) = view.filter(|_| !except.contains(&node)) {
+                if !except.contains(&node)
+                    && let Some(peer) = self.peers.get_mut(&node)
+                    && let Some(view) = &mut peer.view
+                {
                     let was_pending = view.pending.clone();
                     view.add_received(&spread.dots);
                     self.note_progress(node, &was_pending);
                 }
             }
         }
+        // The dots are no longer in transit. This node relays them to peers that still lack them.
         let Spreading { received, next_received, .. } = &mut self.spreading;
         *received = received.difference(&spread.dots);
         *next_received = next_received.difference(&spread.dots);
         self.relay(&spread.dots);
     }
 
-    /// Returns whether all responsive peers have the pushed dots, or the others had their time.
-    fn has_pushed_arrived(&mut self) -> bool {
-        let Some(pushed) = &mut self.spreading.pushed else { return false };
+    /// Starts the wait for slow peers, once the first peer has the pushed dots.
+    fn start_spread_timer(&mut self) {
+        let Some(pushed) = &mut self.spreading.pushed else { return };
         if pushed.deadline.is_none() && self.peers.values().any(|peer| peer.has(&pushed.dots)) {
             pushed.deadline = Some(self.now + self.config.ack_timeout);
         }
+    }
+
+    /// Returns whether all responsive peers have the pushed dots, or the wait for them is over.
+    fn is_spread_due(&self) -> bool {
+        let Some(pushed) = &self.spreading.pushed else { return false };
         let mut responsive = self.peers.values().filter(|peer| peer.is_responsive());
         pushed.deadline.is_some_and(|at| at <= self.now)
             || responsive.all(|peer| peer.has(&pushed.dots))
     }
 
     fn send_spread(&mut self, pushed: &Pushed) {
-        let lacking = self.peers.iter().filter(|(_, it)| it.run.is_none() || !it.has(&pushed.dots));
-        let except: BTreeSet<NodeId> = lacking.map(|(node, _)| *node).collect();
+        let mut except = BTreeSet::new();
+        for (node, peer) in &self.peers {
+            // The hash of the holders needs the generation of each one.
+            if peer.generation.is_none() || !peer.has(&pushed.dots) {
+                except.insert(*node);
+            }
+        }
         let spread = Spread {
             dots: pushed.dots.clone(),
             except: except.iter().copied().collect(),
-            holders: self.hash_holders(&except),
+            holders_hash: self.hash_holders(&except),
         };
         for node in pushed.receivers.difference(&except) {
             if self.peers.get(node).is_some_and(|peer| peer.reads_version_2()) {
@@ -160,23 +172,26 @@ where
     fn relay(&mut self, dots: &Context) {
         for node in self.peer_ids() {
             let Some(peer) = self.peers.get(&node) else { continue };
-            let is_asked = peer.answered < peer.asked;
-            if !dots.is_empty() && !peer.has(dots) && !is_asked {
-                self.ask(node, false);
+            let has_open_question = peer.last_answered < peer.last_asked;
+            if !dots.is_empty() && !peer.has(dots) && !has_open_question {
+                self.ask(node);
             }
         }
     }
 
+    /// Returns when to relay dots that arrive now.
+    ///
     /// The author waits `ack_timeout` for slow peers, and its `Spread` gets as long again.
     fn relay_deadline(&self) -> Instant {
         self.now + self.config.ack_timeout.saturating_mul(2) + self.config.sync_interval
     }
 
-    /// Returns the hash of this node and its peers other than `except`, with their runs.
+    /// Returns the hash of this node and its peers other than `except`, with their generations.
     fn hash_holders(&self, except: &BTreeSet<NodeId>) -> u64 {
-        let mut hash = hash_of(&[self.config.node.0, self.run.0]);
+        let mut hash = hash_of(&[self.config.node.0, self.generation.0]);
         for (node, peer) in self.peers.iter().filter(|(node, _)| !except.contains(node)) {
-            hash = hash.wrapping_add(hash_of(&[node.0, peer.run.map_or(0, |run| run.0)]));
+            let generation = peer.generation.map_or(0, |generation| generation.0);
+            hash = hash.wrapping_add(hash_of(&[node.0, generation]));
         }
         hash
     }

@@ -11,8 +11,10 @@
 //! the value, so that an old backup cannot bring back what was removed.
 
 use super::message::Stamp;
-use crate::dots::Context;
+use crate::dots::{self, Context};
 
+/// The difference between the changes of a peer and those of this node.
+///
 /// # Invariants
 ///
 /// - `pending` is a subset of `lacks`, and `lacks` of the dots that this node has seen.
@@ -37,8 +39,9 @@ impl View {
 
     /// Returns whether a report with `stamp` directly follows the last one.
     pub(super) fn is_followed_by(&self, stamp: Option<Stamp>) -> bool {
-        let expected = self.stamp.and_then(|last| last.number.checked_add(1));
-        stamp.is_some_and(|stamp| Some(stamp.number) == expected)
+        let Some(last) = self.stamp else { return false };
+        let Some(next) = stamp else { return false };
+        last.number.checked_add(1) == Some(next.number)
     }
 
     /// Adds the `new` dots of the next report.
@@ -47,6 +50,7 @@ impl View {
         self.pending = self.pending.difference(new);
         self.extra.union(&new.difference(own));
         self.stamp = stamp;
+        debug_assert!(dots::is_subset(&self.pending, &self.lacks), "`lacks` has all pending dots");
     }
 
     /// Notes that the peer has `dots`, although it has not reported them.

@@ -6,8 +6,9 @@ use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use bytes::BytesMut;
 use quorate_core::Wire;
 
-use super::{Replicator, WriteError, recent};
-use crate::dots::{Context, Dot};
+use super::recent::{self, RemovedEntry};
+use super::{Replicator, WriteError};
+use crate::dots::Context;
 use crate::store::Changes;
 use crate::{Crdt, Delta};
 
@@ -15,9 +16,8 @@ use crate::{Crdt, Delta};
 pub(super) struct Prepared<T: Crdt> {
     delta: Delta<T>,
     /// The sum of the hashes of the added entries.
-    added: u64,
-    /// The hash of each removed entry.
-    removed: Vec<(Dot, u64)>,
+    added_hash: u64,
+    removed: Vec<RemovedEntry>,
 }
 
 impl<T: Crdt> Replicator<T>
@@ -25,9 +25,13 @@ where
     Delta<T>: Wire,
 {
     /// Runs `change` as a write of this node. Takes it back if it is refused, or if it panics.
-    pub(super) fn record<R>(&mut self, change: impl FnOnce(&mut T) -> R) -> Result<R, WriteError> {
-        let former = self.value.store().id();
-        if self.identity.is_unconfirmed_home(former) {
+    pub(super) fn write_atomically<R>(
+        &mut self,
+        change: impl FnOnce(&mut T) -> R,
+    ) -> Result<R, WriteError> {
+        let former_id = self.value.store().id();
+        // The log may be an old copy, so an early write after a restart needs a new id.
+        if self.identity.is_unconfirmed(former_id) {
             let id = self.draw_id();
             self.value.store_mut().set_id(id);
         }
@@ -41,53 +45,60 @@ where
         // The encoders of the elements are the user's code as well.
         let prepared = catch_unwind(AssertUnwindSafe(|| self.prepare_own(&changes)));
         match (result, prepared) {
+            // The write has changed the value, and has passed the checks.
             (Ok(result), Ok(Ok(prepared))) if !changes.dots.is_empty() => {
                 let id = self.value.store().id();
-                if id != former {
+                if id != former_id {
                     self.write_as(id);
                 }
                 for peer in self.peers.values_mut() {
-                    peer.push_by(self.now + self.config.sync_interval);
+                    peer.schedule_push(self.now + self.config.sync_interval);
                 }
                 self.commit(changes, prepared);
                 Ok(result)
             }
+            // The write has panicked, was refused, or has changed nothing: roll it back.
             (result, prepared) => {
                 let store = self.value.store_mut();
                 if !changes.dots.is_empty() {
                     store.undo(savepoint, changes);
                 }
-                if store.id() != former {
-                    store.replace_id(former);
+                if store.id() != former_id {
+                    store.replace_id(former_id);
                 }
-                let result = result.unwrap_or_else(|panic| resume_unwind(panic));
-                prepared.unwrap_or_else(|panic| resume_unwind(panic)).map(|_| result)
+                match (result, prepared) {
+                    (Err(panic), _) | (Ok(_), Err(panic)) => resume_unwind(panic),
+                    (Ok(_), Ok(Err(refusal))) => Err(refusal),
+                    (Ok(result), Ok(Ok(_))) => Ok(result),
+                }
             }
         }
     }
 
+    /// Returns the delta of a change, and its effect on the fingerprint.
     pub(super) fn prepare(&self, changes: &Changes<T::Key, T::Payload>) -> Prepared<T> {
         let entries = self.value.store().entries_in(&changes.dots);
-        let added = Delta::<T>::hash_entries(entries.iter().cloned());
+        let added_hash = Delta::<T>::hash_entries(entries.iter().cloned());
         let mut removed = Vec::new();
         for entry in &changes.removed {
-            removed.push((entry.dot, Delta::<T>::hash_entries([entry.clone()].into_iter())));
+            let hash = Delta::<T>::hash_entries(std::iter::once(entry.clone()));
+            removed.push(RemovedEntry { dot: entry.dot, hash });
         }
         let delta = Delta { base: Context::default(), dots: changes.dots.clone(), entries };
-        Prepared { delta, added, removed }
+        Prepared { delta, added_hash, removed }
     }
 
     /// Logs and delivers a change of this node or of another one.
     pub(super) fn commit(&mut self, changes: Changes<T::Key, T::Payload>, prepared: Prepared<T>) {
         let Changes { new, dots, removed, transient_keys } = changes;
-        let Prepared { delta, added, removed: removed_hashes } = prepared;
+        let Prepared { delta, added_hash, removed: removed_hashes } = prepared;
         let mut keys: BTreeSet<T::Key> = delta.entries.iter().map(|it| it.key.clone()).collect();
         keys.extend(removed.into_iter().map(|entry| entry.key));
         keys.extend(transient_keys);
 
-        self.fingerprint = self.fingerprint.wrapping_add(added);
-        for (_, hash) in &removed_hashes {
-            self.fingerprint = self.fingerprint.wrapping_sub(*hash);
+        self.fingerprint = self.fingerprint.wrapping_add(added_hash);
+        for entry in &removed_hashes {
+            self.fingerprint = self.fingerprint.wrapping_sub(entry.hash);
         }
         self.persist_change(delta);
         self.collector.note_change(&self.value, keys.iter(), &new);
@@ -99,14 +110,14 @@ where
             peer.add_own(&new);
             // The change may be the repair, and only a report shows that the copies are equal.
             if peer.comparison.is_diverged() {
-                peer.report_by(self.now + self.config.sync_interval);
+                peer.schedule_report(self.now + self.config.sync_interval);
             }
         }
         let fresh_until = self.now + self.config.ack_timeout;
         let change = recent::Change { new, dots, removed: removed_hashes, fresh_until };
         self.recent.push(change, self.config.max_buffered_bytes);
         self.plan_collection();
-        self.rewrite_log();
+        self.compact_log();
     }
 
     /// Checks that each entry of `delta` fits into a record. The whole delta has `length` bytes.
@@ -121,7 +132,8 @@ where
         }
     }
 
-    /// Prepares a write, if the log and the peers will have the same entries as this node.
+    /// Prepares a local write. Refuses entries that are too large, or that decode to something
+    /// else, because the log and the peers would differ from this node.
     fn prepare_own(
         &self,
         changes: &Changes<T::Key, T::Payload>,

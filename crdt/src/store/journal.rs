@@ -5,13 +5,18 @@ use std::collections::BTreeSet;
 use super::{Entry, Store};
 use crate::dots::{self, Context, Dot};
 
+/// One modification of a store.
 #[derive(Clone)]
 pub(super) enum Step<K, P> {
+    /// An unseen dot became seen.
     Seen(Dot),
+    /// Several unseen dots became seen.
     SeenAll(Context),
+    /// An entry was removed.
     Removed(Entry<K, P>),
-    /// The dot was gone already, and other copies must hear of it again.
-    Buried(Dot),
+    /// A repair has removed this dot. It may have been gone here before, but other copies must
+    /// still hear of the removal.
+    Retracted(Dot),
 }
 
 /// The beginning of a tracked change. Tracked changes may be nested.
@@ -39,23 +44,30 @@ impl<K: Clone + Ord, P: Clone + Ord> Store<K, P> {
     /// Begins to track a change.
     pub(crate) fn begin(&mut self) -> Savepoint {
         let outer_steps = self.journal.as_ref().map(Vec::len);
-        self.journal.get_or_insert_default();
+        if self.journal.is_none() {
+            self.journal = Some(Vec::new());
+        }
         Savepoint { outer_steps, next_dot: self.next_dot() }
     }
 
     /// Ends the change that began at `savepoint`. Returns `None` if it began in another store.
     pub(crate) fn end(&mut self, savepoint: Savepoint) -> Option<Changes<K, P>> {
         let steps = match savepoint.outer_steps {
+            // The outermost change ends the tracking.
             None => self.journal.take()?,
+            // A nested change leaves its steps in the journal of the enclosing one.
             Some(first) => self.journal.as_ref()?.get(first..)?.to_vec(),
         };
-        Some(Changes::of(steps))
+        Some(Changes::from_steps(steps))
     }
 
     /// Takes back the change that has just ended.
     pub(crate) fn undo(&mut self, savepoint: Savepoint, changes: Changes<K, P>) {
+        // An enclosing change must see neither the undone steps nor the steps that undo them.
         let mut journal = self.journal.take();
-        if let (Some(journal), Some(length)) = (&mut journal, savepoint.outer_steps) {
+        if let Some(journal) = &mut journal
+            && let Some(length) = savepoint.outer_steps
+        {
             journal.truncate(length);
         }
         let added: Vec<Dot> = self.live_in(&changes.dots).collect();
@@ -66,8 +78,8 @@ impl<K: Clone + Ord, P: Clone + Ord> Store<K, P> {
         self.seen = self.seen.difference(&changes.new);
         self.seen_count -= dots::count(&changes.new);
         self.replace_id(savepoint.next_dot.by);
-        self.last = savepoint.next_dot.counter - 1;
-        // All seen dots together imply themselves.
+        self.counter = savepoint.next_dot.counter - 1;
+        // The former result of `causes` is lost. All of `seen` is a longer but correct one.
         self.last_write = None;
         self.received = self.seen.clone();
         self.journal = journal;
@@ -83,7 +95,8 @@ impl<K: Clone + Ord, P: Clone + Ord> Store<K, P> {
 }
 
 impl<K, P> Changes<K, P> {
-    fn of(steps: Vec<Step<K, P>>) -> Self {
+    /// Sums up the steps of a change.
+    fn from_steps(steps: Vec<Step<K, P>>) -> Self {
         let mut new_sets = Vec::new();
         let mut new_dots = Vec::new();
         let mut gone = BTreeSet::new();
@@ -94,11 +107,12 @@ impl<K, P> Changes<K, P> {
                 Step::SeenAll(dots) => new_sets.push(dots),
                 // A merge can replace the entry of a dot. Only the first one was there before.
                 Step::Removed(entry) => {
-                    if gone.insert(entry.dot) {
+                    let is_first_removal = gone.insert(entry.dot);
+                    if is_first_removal {
                         entries.push(entry);
                     }
                 }
-                Step::Buried(dot) => {
+                Step::Retracted(dot) => {
                     gone.insert(dot);
                 }
             }
@@ -107,9 +121,15 @@ impl<K, P> Changes<K, P> {
         let new = dots::union_of(new_sets);
         let mut dots: Context = gone.into_iter().collect();
         dots.union(&new);
-        let (transient, removed): (Vec<_>, _) =
-            entries.into_iter().partition(|entry| new.contains(&entry.dot));
-        let transient_keys = transient.into_iter().map(|entry| entry.key).collect();
+        let mut removed = Vec::new();
+        let mut transient_keys = Vec::new();
+        for entry in entries {
+            if new.contains(&entry.dot) {
+                transient_keys.push(entry.key);
+            } else {
+                removed.push(entry);
+            }
+        }
         Self { new, dots, removed, transient_keys }
     }
 }

@@ -1,13 +1,13 @@
-//! Merges two whole stores, in one pass over their sorted entries.
+//! Merges the changes of another copy: its whole store, or a delta.
 
 use std::cmp::Ordering;
-use std::iter::Peekable;
 
-use super::{Entries, Entry, Store};
-use crate::dots::Dot;
+use super::journal::Step;
+use super::{DeltaEntries, Dotted, Entries, Entry, Store};
+use crate::dots::{self, Context, Dot};
 
 impl<K: Clone + Ord, P: Clone + Ord> Store<K, P> {
-    /// Merges all of `other`.
+    /// Merges all of `other`, in one pass over the sorted entries of both stores.
     pub(crate) fn merge(&mut self, other: &Self) {
         let Difference { gone, new } = self.compare(other);
         for dot in gone {
@@ -17,6 +17,45 @@ impl<K: Clone + Ord, P: Clone + Ord> Store<K, P> {
         self.see(&other.seen);
     }
 
+    /// Merges a delta. Each dot of `dots` that has no entry in `entries` is gone.
+    pub(crate) fn absorb(&mut self, dots: &Context, mut entries: DeltaEntries<K, P>) {
+        // Fast path: a single unseen write removes nothing.
+        if let Some(dot) = dots::only_dot(dots)
+            && !self.seen.contains(&dot)
+        {
+            if let Some(entry) = entries.pop() {
+                self.insert(entry);
+            }
+            self.receive(dot);
+            return;
+        }
+
+        // Remove the entries that are live here, and gone in the delta.
+        let mut live_in_delta: Vec<Dot> = entries.iter().map(|entry| entry.dot).collect();
+        live_in_delta.sort_unstable();
+        let is_gone = |dot: &Dot| live_in_delta.binary_search(dot).is_err();
+        let gone: Vec<Dot> = self.live_in(dots).filter(is_gone).collect();
+        for dot in gone {
+            self.drop_entry(dot);
+        }
+
+        // Add only unseen entries: a seen one is either here already, or was removed.
+        entries.retain(|entry| !self.seen.contains(&entry.dot));
+        self.insert_all(entries.into_vec());
+        self.see(dots);
+    }
+
+    /// Adds `dots` to the seen ones. New dots without an entry count as gone.
+    pub(crate) fn see(&mut self, dots: &Context) {
+        let new = dots.difference(&self.seen);
+        self.counter = self.counter.max(dots::last(&new, self.id));
+        self.seen_count += dots::count(&new);
+        self.seen.union(&new);
+        self.received.union(&new);
+        self.note(|| Step::SeenAll(new));
+    }
+
+    /// Returns the changes that a merge of `other` must make here.
     fn compare(&self, other: &Self) -> Difference<K, P> {
         let mut gone = Vec::new();
         let mut new = Vec::new();
@@ -24,14 +63,16 @@ impl<K: Clone + Ord, P: Clone + Ord> Store<K, P> {
             if own == theirs {
                 continue;
             }
-            for entry in own.iter().filter(|it| !theirs.contains(it)) {
-                if other.is_later(key, entry) {
-                    gone.push(entry.0);
+            // An entry that only this copy has stays, unless the other copy has superseded it.
+            for entry in own.iter().filter(|entry| !theirs.contains(entry)) {
+                if other.supersedes(key, entry) {
+                    gone.push(entry.dot);
                 }
             }
-            for entry in theirs.iter().filter(|it| !own.contains(it)) {
-                if !self.seen.contains(&entry.0) || self.is_beaten_by(key, entry) {
-                    let (dot, payload) = entry.clone();
+            // An entry that only the other copy has is added, unless this copy has superseded it.
+            for entry in theirs.iter().filter(|entry| !own.contains(entry)) {
+                if !self.seen.contains(&entry.dot) || self.is_beaten_by(key, entry) {
+                    let Dotted { dot, payload } = entry.clone();
                     new.push(Entry { key: other.key_of(dot).clone(), dot, payload });
                 }
             }
@@ -39,52 +80,70 @@ impl<K: Clone + Ord, P: Clone + Ord> Store<K, P> {
         Difference { gone, new }
     }
 
-    /// Returns whether this replica has a later state of the dot of `entry`, which another one has.
-    fn is_later(&self, key: &K, entry: &(Dot, P)) -> bool {
-        self.seen.contains(&entry.0)
-            && self.entry(entry.0).is_none_or(|(own, payload)| (key, &entry.1) < (own, payload))
+    /// Returns whether this copy has a later state for the dot of `entry`, which is from another
+    /// copy.
+    fn supersedes(&self, key: &K, entry: &Dotted<P>) -> bool {
+        if !self.seen.contains(&entry.dot) {
+            return false;
+        }
+        match self.entry(entry.dot) {
+            // The entry was removed here.
+            None => true,
+            // Two writers have shared an id. The greater entry wins, so that the copies converge.
+            Some(own) => own > (key, &entry.payload),
+        }
     }
 
-    /// Returns whether this replica has a smaller entry with the same dot, because two writers have
+    /// Returns whether this copy has a smaller entry with the same dot, because two writers have
     /// shared an id.
-    fn is_beaten_by(&self, key: &K, entry: &(Dot, P)) -> bool {
-        self.entry(entry.0).is_some_and(|(own, payload)| (own, payload) < (key, &entry.1))
+    fn is_beaten_by(&self, key: &K, entry: &Dotted<P>) -> bool {
+        self.entry(entry.dot).is_some_and(|own| own < (key, &entry.payload))
     }
 }
 
-/// The changes that a merge with another replica makes.
+/// The changes that a merge with another copy makes.
 struct Difference<K, P> {
     gone: Vec<Dot>,
     new: Vec<Entry<K, P>>,
 }
 
-/// The entries of two replicas for one key.
+/// The entries of two copies for one key. One side may be empty.
 struct Pair<'a, K, P> {
     key: &'a K,
-    own: &'a [(Dot, P)],
-    theirs: &'a [(Dot, P)],
+    own: &'a [Dotted<P>],
+    theirs: &'a [Dotted<P>],
 }
 
-/// Joins the entries of two replicas, which are sorted by key.
+/// Returns a pair for each key of either copy: a full outer join. Both inputs are sorted by key.
 fn join<'a, K: Ord + 'a, P: 'a>(
     own: impl Iterator<Item = (&'a K, &'a Entries<P>)>,
     theirs: impl Iterator<Item = (&'a K, &'a Entries<P>)>,
 ) -> impl Iterator<Item = Pair<'a, K, P>> {
-    let (mut own, mut theirs) = (own.peekable(), theirs.peekable());
+    let mut own = own.peekable();
+    let mut theirs = theirs.peekable();
     std::iter::from_fn(move || {
         let order = match (own.peek(), theirs.peek()) {
-            (Some((own, _)), Some((theirs, _))) => own.cmp(theirs),
+            (Some((own_key, _)), Some((their_key, _))) => own_key.cmp(their_key),
             (Some(_), None) => Ordering::Less,
-            (None, _) => Ordering::Greater,
+            (None, Some(_)) => Ordering::Greater,
+            (None, None) => return None,
         };
-        let own = next_unless(&mut own, order == Ordering::Greater);
-        let theirs = next_unless(&mut theirs, order == Ordering::Less);
-        let key = own.or(theirs)?.0;
-        let entries = |it: Option<(_, &'a Entries<P>)>| it.map_or(&[][..], |it| it.1.as_slice());
-        Some(Pair { key, own: entries(own), theirs: entries(theirs) })
+        match order {
+            // Only this copy has the next key.
+            Ordering::Less => {
+                let (key, entries) = own.next()?;
+                Some(Pair { key, own: entries.as_slice(), theirs: &[] })
+            }
+            // Only the other copy has the next key.
+            Ordering::Greater => {
+                let (key, entries) = theirs.next()?;
+                Some(Pair { key, own: &[], theirs: entries.as_slice() })
+            }
+            Ordering::Equal => {
+                let (key, own_entries) = own.next()?;
+                let (_, their_entries) = theirs.next()?;
+                Some(Pair { key, own: own_entries.as_slice(), theirs: their_entries.as_slice() })
+            }
+        }
     })
-}
-
-fn next_unless<I: Iterator>(iterator: &mut Peekable<I>, is_skipped: bool) -> Option<I::Item> {
-    if is_skipped { None } else { iterator.next() }
 }
