@@ -23,15 +23,18 @@
 //!
 //! The module has no log, and its voters never change. For a sequence of values, use Multi-Paxos:
 //! Raft with [`paxos_elections`](crate::raft::Config::paxos_elections).
+//!
+#![doc = include_str!("paxos/manual.md")]
 
 mod acceptor;
+mod bootstrap;
 mod config;
 mod fairness;
-mod meeting;
 mod message;
 mod proposer;
 mod repeats;
 mod request;
+mod voters;
 
 use std::collections::VecDeque;
 use std::convert::Infallible;
@@ -41,7 +44,7 @@ use quorate_core::{
     FetchId, Instant, NodeId, OutputOf, Outputs, Protocol, Reply, RequestId, SplitMix64, WriteId,
 };
 
-use self::acceptor::{Acceptor, Stage};
+use self::acceptor::Acceptor;
 pub use self::config::{Config, ConfigError};
 use self::fairness::Rivals;
 use self::message::{Kind, Owner};
@@ -50,6 +53,7 @@ use self::proposer::Phase;
 use self::repeats::Repeats;
 use self::request::Request;
 pub use self::request::{Failed, Refused, State, Version};
+use self::voters::Voters;
 use crate::{Majority, Quorum};
 
 /// One node of a linearizable register. Each node is a proposer and an acceptor.
@@ -58,6 +62,18 @@ use crate::{Majority, Quorum};
 /// commands. A node without records first asks all other voters, and its requests wait meanwhile.
 /// All voters of a new register must therefore run at the same time once.
 ///
+/// A node serves its requests in these phases. The [module](crate::paxos) shows the messages.
+///
+/// ```text
+///         only reads wait                 the voters agree
+/// Idle ---------------------> Reading -----------------------------------------> replies
+///   |                            | they disagree                                    ^
+///   |  a write waits             v           read quorum              write quorum  |
+///   +-----------------------> Preparing ----------------> Accepting ----------------+
+///   ^                            | a greater ballot          |
+///   +-------- Pausing <----------+---------------------------+
+/// ```
+///
 /// # Invariants
 ///
 /// - No two proposals have the same ballot.
@@ -65,6 +81,37 @@ use crate::{Majority, Quorum};
 /// - A node has accepted each proposal that it sends, and answers requests only with a proposal
 ///   that is durable on its own disk. The replacement of a lost disk relies on this.
 /// - A proposal contains each request at most once.
+///
+/// # Examples
+///
+/// A register with one voter, and a disk that takes no time. The [front page](crate) has one with
+/// three voters.
+///
+/// ```
+/// use quorate_consensus::paxos::{Config, Failed, Register, State, Version};
+/// use quorate_consensus::quorate_core::Output;
+/// use quorate_consensus::{Instant, Majority, NodeId, Protocol as _};
+///
+/// let now = Instant::default();
+/// let voters = Majority::new([NodeId(1)])?;
+/// let mut register = Register::new(Config::new(NodeId(1)), voters, [], 42, now)?;
+///
+/// // Both requests expect the empty register, so only the first one succeeds.
+/// register.compare_and_set(now, Version(0), "alice".into())?;
+/// register.compare_and_set(now, Version(0), "bob".into())?;
+///
+/// let mut outcomes = Vec::new();
+/// while let Some(output) = register.poll_output() {
+///     match output {
+///         Output::Persist { write, .. } => register.handle_persisted(now, write),
+///         Output::Deliver(reply) => outcomes.push(reply.outcome),
+///         _ => unreachable!("a single voter sends no messages"),
+///     }
+/// }
+/// let state = State { version: Version(1), value: "alice".into() };
+/// assert_eq!(outcomes, [Ok(state.clone()), Err(Failed::Differs(state))]);
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
 #[doc(alias("CASPaxos", "Synod", "single-decree Paxos"))]
 #[derive(Clone, Debug, PartialEq)]
 pub struct Register<Q = Majority> {
@@ -73,8 +120,9 @@ pub struct Register<Q = Majority> {
     /// The position of this node among the voters.
     position: usize,
     acceptor: Acceptor,
-    /// The writes of the whole acceptor that are not durable yet, and the last one that is.
+    /// The writes of the whole acceptor that are not durable yet, oldest first.
     pending_writes: VecDeque<WriteId>,
+    /// The last durable write of the whole acceptor. A restart needs no earlier record.
     first_needed: WriteId,
     /// The requests without a reply, oldest first.
     requests: VecDeque<Request>,
@@ -92,7 +140,7 @@ pub struct Register<Q = Majority> {
     deadline: Instant,
     repeats: Repeats,
     /// The number of lost rounds since the last reply.
-    failures: u32,
+    lost_rounds: u32,
     rivals: Rivals,
     /// The voters that have accepted the last proposal of this node, and promised its next round.
     promised_next: Voters,
@@ -120,12 +168,14 @@ pub struct Stats {
 }
 
 impl<Q: Quorum> Register<Q> {
-    /// Starts a node from the `records` of its former runs, oldest first. A new node and a node
-    /// that has lost its disk have none. Takes O(2^n) time for n voters.
+    /// Starts a node from the `records` of its former generations, oldest first. A generation is
+    /// one start of the node. A new node and a node that has lost its disk have no records. Takes
+    /// O(2^n) time for n voters.
     ///
-    /// All nodes need the same `quorum`, in every run. `seed` must differ from run to run: the node
-    /// recognizes answers to a former run by random numbers. Never start a node from a backup of
-    /// its records, because it would break the promises that it made since. Start it without any.
+    /// All nodes need the same `quorum`, in every generation. `seed` must differ in each
+    /// generation: the node recognizes answers to a former one by random numbers. Never start a
+    /// node from a backup of its records, because it would break the promises that it made since.
+    /// Start it without any.
     ///
     /// # Errors
     ///
@@ -139,30 +189,13 @@ impl<Q: Quorum> Register<Q> {
         now: Instant,
     ) -> Result<Self, ConfigError> {
         let position = config.check(&quorum)?;
-        let mut acceptor = Acceptor::default();
-        let mut owner = None;
-        for record in records {
-            let proposal = record.acceptor.proposal.or(acceptor.proposal);
-            acceptor = Acceptor { proposal, ..record.acceptor };
-            owner = record.owner.or(owner);
-        }
-        let voters = quorum.voters().len();
-        if !acceptor.is_whole() || !acceptor.is_for(voters) {
-            return Err(ConfigError::Records { voters });
-        }
-        match owner {
-            Some(Owner { node, .. }) if node != config.id => {
-                return Err(ConfigError::OtherNode { id: config.id, owner: node });
-            }
-            Some(owner) if owner != Owner::new(config.id, quorum.voters()) => {
-                return Err(ConfigError::OtherVoters);
-            }
-            Some(_) | None => {}
-        }
+        let Record { acceptor, owner } = replay(records);
+        check_records(&acceptor, owner, config.id, quorum.voters())?;
+
+        // The numbers of questions must differ from those of former generations, even if the caller
+        // repeats the seed. So the first one also depends on the round and, for a node that has
+        // lost its disk, on the time. Both change the high bits: questions count in the low ones.
         let mut random = SplitMix64::new(seed ^ config.id.0.rotate_left(48));
-        // With the round, a repeated seed does not repeat the numbers of former rounds. A node that
-        // has lost its disk has no round, so the time counts as well. Questions count up in the low
-        // bits, so both change the high ones.
         let round = acceptor.promised.round.rotate_left(32);
         let number = random.next_u64() ^ round ^ now.as_nanos().reverse_bits();
         let mut register = Self {
@@ -176,21 +209,21 @@ impl<Q: Quorum> Register<Q> {
             last_request: RequestId::default(),
             phase: Phase::Idle,
             question: Message { kind: Kind::Meet, number, sender: Acceptor::default() },
-            answered: 0,
+            answered: voters::NONE,
             newest: Acceptor::default(),
             own_write: WriteId::default(),
             deadline: now,
             repeats: Repeats::default(),
-            failures: 0,
+            lost_rounds: 0,
             rivals: Rivals::default(),
-            promised_next: 0,
+            promised_next: voters::NONE,
             max_number: NUMBER_STEP,
             outputs: Outputs::default(),
             random,
             stats: Stats::default(),
             now,
         };
-        // Records of format version 1 name no owner, so their first start claims them.
+        // Records of format version 1 name no owner, so this node writes itself as the owner.
         if owner.is_none() && register.acceptor != Acceptor::default() {
             register.persist_acceptor();
         }
@@ -247,26 +280,28 @@ impl<Q: Quorum> Register<Q> {
     ) -> Result<RequestId, Refused> {
         let Config { max_value_bytes, max_requests, timeout, .. } = self.config;
         let bytes = value.as_ref().map_or(0, Bytes::len);
-        if max_value_bytes < bytes {
+        if bytes > max_value_bytes {
             return Err(Refused::TooLarge { bytes, max_value_bytes });
         }
-        if max_requests <= self.requests.len() {
+        if self.requests.len() >= max_requests {
             return Err(Refused::Full { max_requests });
         }
         self.now = self.now.max(now);
         self.last_request.0 += 1;
         let id = self.last_request;
         let deadline = self.now + timeout;
-        self.requests.push_back(Request { id, deadline, expected, value, outcomes: Vec::new() });
+        self.requests.push_back(Request { id, deadline, expected, value, attempts: Vec::new() });
         self.advance();
         Ok(id)
     }
 
     /// Returns whether another message fits into the outputs, and counts it as dropped otherwise.
     fn reserve_output(&mut self) -> bool {
-        let is_full = self.config.max_outputs <= self.outputs.len();
-        self.stats.dropped_over_limit += u64::from(is_full);
-        !is_full
+        if self.outputs.len() >= self.config.max_outputs {
+            self.stats.dropped_over_limit += 1;
+            return false;
+        }
+        true
     }
 }
 
@@ -280,37 +315,55 @@ impl<Q: Quorum> Protocol for Register<Q> {
 
     fn handle_message(&mut self, now: Instant, from: NodeId, message: Message) {
         self.now = self.now.max(now);
-        let voters = self.quorum.voters();
-        let is_valid = from != self.config.id && message.is_valid(from, voters.len());
-        let Some(position) = voters.binary_search(&from).ok().filter(|_| is_valid) else {
+        let ids = self.quorum.voters();
+        let Ok(position) = ids.binary_search(&from) else {
             self.stats.invalid += 1;
             return;
         };
-        if self.max_number < message.greatest_number() {
-            // With a fixed limit, one forged number just below it would stop the register.
+        if from == self.config.id || !message.is_valid(from, ids.len()) {
+            self.stats.invalid += 1;
+            return;
+        }
+        if message.greatest_number() > self.max_number {
+            // The limit rises with each such message. With a fixed limit, one forged number just
+            // below it would stop the register.
             self.max_number = NUMBER_MAX.min(self.max_number + NUMBER_STEP);
             self.stats.invalid += 1;
             return;
         }
-        let is_used = match message.kind {
+        let is_ignored = match message.kind {
+            // A question for the acceptor. Without room for the answer, it counts as dropped.
             Kind::Meet | Kind::Read | Kind::Prepare | Kind::Accept => {
-                !self.reserve_output() || self.handle_question(position, message)
+                if self.reserve_output() {
+                    !self.handle_question(position, message)
+                } else {
+                    false
+                }
             }
+            // Outside of a read, a report answers a probe or announces a long answer.
             Kind::Report if !matches!(self.phase, Phase::Reading { .. }) => {
-                self.handle_notice(position, message.number)
+                !self.handle_notice(position, message.number)
             }
-            _ => self.handle_answer(1 << position, message),
+            // An answer for the proposer.
+            Kind::Met | Kind::Report | Kind::Promise | Kind::Accepted | Kind::Refused => {
+                !self.handle_answer(position, message)
+            }
         };
-        self.stats.ignored += u64::from(!is_used);
+        if is_ignored {
+            self.stats.ignored += 1;
+        }
         self.advance();
     }
 
     fn handle_persisted(&mut self, now: Instant, write: WriteId) {
         self.now = self.now.max(now);
         self.outputs.handle_persisted(write);
-        let count = self.pending_writes.partition_point(|pending| *pending <= write);
-        self.first_needed =
-            self.pending_writes.drain(..count).next_back().unwrap_or(self.first_needed);
+        while let Some(&pending) = self.pending_writes.front()
+            && pending <= write
+        {
+            self.pending_writes.pop_front();
+            self.first_needed = pending;
+        }
         self.advance();
     }
 
@@ -326,7 +379,8 @@ impl<Q: Quorum> Protocol for Register<Q> {
         for request in self.requests.drain(..count) {
             self.outputs.deliver(Reply { request: request.id, outcome: Err(Failed::Unknown) });
         }
-        if self.requests.is_empty() && Stage::Adopted <= self.acceptor.stage {
+        if self.requests.is_empty() && self.acceptor.is_voter() {
+            // No caller waits for the phase any more. A bootstrap continues without requests.
             self.finish();
         } else if self.deadline <= self.now {
             self.handle_deadline();
@@ -339,24 +393,54 @@ impl<Q: Quorum> Protocol for Register<Q> {
     }
 
     fn poll_timeout(&self) -> Option<Instant> {
-        // A node with requests is never idle.
-        let deadline = (!matches!(self.phase, Phase::Idle)).then_some(self.deadline)?;
-        Some(self.requests.front().map_or(deadline, |request| request.deadline.min(deadline)))
+        if self.phase == Phase::Idle {
+            debug_assert!(self.requests.is_empty(), "a node with requests is never idle");
+            return None;
+        }
+        match self.requests.front() {
+            Some(oldest) => Some(self.deadline.min(oldest.deadline)),
+            None => Some(self.deadline),
+        }
     }
 }
 
-/// A set of voters, with one bit for each position in [`Quorum::voters`].
-type Voters = u16;
-
-/// Returns whether a node is in `set`, in the form that the methods of [`Quorum`] take.
-fn members(quorum: &impl Quorum, set: Voters) -> impl Fn(NodeId) -> bool {
-    let voters = quorum.voters();
-    move |node| voters.iter().position(|it| *it == node).is_some_and(|at| set >> at & 1 == 1)
+/// Merges `records`, oldest first, into one.
+fn replay(records: impl IntoIterator<Item = Record>) -> Record {
+    let mut acceptor = Acceptor::default();
+    let mut owner = None;
+    for record in records {
+        // The record of a promise leaves out the proposal and the owner, so the earlier ones stay.
+        let proposal = record.acceptor.proposal.or(acceptor.proposal);
+        acceptor = Acceptor { proposal, ..record.acceptor };
+        owner = record.owner.or(owner);
+    }
+    Record { acceptor, owner }
 }
 
-/// The step of `max_number`. Correct nodes need years for this many rounds, and then lose one
-/// message. Using up all numbers takes 2^22 forged messages.
+/// Checks that the replayed records are complete, and belong to the node `id` of these `voters`.
+fn check_records(
+    acceptor: &Acceptor,
+    owner: Option<Owner>,
+    id: NodeId,
+    voters: &[NodeId],
+) -> Result<(), ConfigError> {
+    if !acceptor.is_whole() || !acceptor.is_for(voters.len()) {
+        return Err(ConfigError::Records { voters: voters.len() });
+    }
+    // Records of format version 1 name no owner.
+    let Some(owner) = owner else { return Ok(()) };
+    if owner.node != id {
+        return Err(ConfigError::OtherNode { id, owner: owner.node });
+    }
+    if owner != Owner::new(id, voters) {
+        return Err(ConfigError::OtherVoters);
+    }
+    Ok(())
+}
+
+/// The amount by which `max_number` rises. Correct nodes need years for this many rounds, and then
+/// lose one message. Using up all numbers takes 2^22 forged messages.
 const NUMBER_STEP: u64 = 1 << 40;
 
-/// The end of `max_number`. It keeps rounds and versions far from an overflow.
+/// The upper limit of `max_number`. It keeps rounds and versions far from an overflow.
 const NUMBER_MAX: u64 = 1 << 62;

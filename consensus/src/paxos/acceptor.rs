@@ -11,14 +11,16 @@ use crate::Quorum;
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub(super) struct Acceptor {
     pub(super) stage: Stage,
+    /// The node refuses all smaller ballots.
     pub(super) promised: Ballot,
+    /// The ballot of the last accepted proposal. Its round is 0 before the first one.
     pub(super) accepted: Ballot,
     /// The proposal with the ballot `accepted`. `None` before the first one, and in a copy that
     /// leaves it out.
     pub(super) proposal: Option<Arc<Proposal>>,
 }
 
-/// How far a node is from voting. `meeting.rs` has the rules.
+/// How far a node is from voting. `bootstrap.rs` has the rules.
 #[derive(Clone, Copy, Debug, Default, Eq, Ord, PartialEq, PartialOrd)]
 pub(super) enum Stage {
     /// The node has no records.
@@ -30,6 +32,7 @@ pub(super) enum Stage {
     Founded,
     /// The node votes, but has copied its proposal from another voter.
     Adopted,
+    /// The node votes, and has accepted its proposal itself, if it has one.
     Voting,
 }
 
@@ -40,17 +43,24 @@ pub(super) struct Ballot {
     pub(super) node: u64,
 }
 
+/// The value that Paxos agrees on in one round.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub(super) struct Proposal {
     pub(super) state: State,
-    /// For each voter, the round that first proposed the newest of its writes in `state`, or 0.
+    /// Deduplicates writes. For each voter, by position: the round in which that voter first
+    /// proposed its last batch of writes that `state` includes, or 0 if there is none.
     pub(super) batches: Vec<u64>,
 }
 
 impl Acceptor {
-    /// Returns a copy for a message or a record.
-    pub(super) fn to_send(&self, with_proposal: bool) -> Self {
-        Self { proposal: self.proposal.as_ref().filter(|_| with_proposal).cloned(), ..*self }
+    /// Returns a copy for a message or a record that does not need the value.
+    pub(super) const fn without_proposal(&self) -> Self {
+        Self { stage: self.stage, promised: self.promised, accepted: self.accepted, proposal: None }
+    }
+
+    /// Returns whether the node has finished its bootstrap.
+    pub(super) const fn is_voter(&self) -> bool {
+        matches!(self.stage, Stage::Adopted | Stage::Voting)
     }
 
     /// Returns whether `ballot` is the last one that the node has accepted itself. An adopted
@@ -59,7 +69,7 @@ impl Acceptor {
         self.stage == Stage::Voting && self.accepted == ballot
     }
 
-    /// Returns whether the proposal is not left out.
+    /// Returns whether this copy has the accepted proposal, or nothing was accepted yet.
     pub(super) fn is_whole(&self) -> bool {
         self.proposal.is_some() || self.accepted == Ballot::default()
     }
@@ -81,53 +91,74 @@ impl<Q: Quorum> Register<Q> {
     /// Answers the voter at `position`. Returns `false` if its message is ignored or refused.
     pub(super) fn handle_question(&mut self, position: usize, message: Message) -> bool {
         let Message { kind, number, sender } = message;
-        let kind = match kind {
+        let answer = match kind {
+            // Every node reports its state to a node that bootstraps.
             Kind::Meet => Kind::Met,
-            _ if self.acceptor.stage < Stage::Adopted => return false,
+            // This node may have lost promises with its disk, so it stays silent.
+            _ if !self.acceptor.is_voter() => return false,
+            // A read changes nothing.
             Kind::Read => Kind::Report,
-            Kind::Prepare if self.acceptor.promised <= sender.promised => {
+            // Phase 1: the node has promised no greater ballot.
+            Kind::Prepare if sender.promised >= self.acceptor.promised => {
                 self.promise(sender.promised);
                 Kind::Promise
             }
-            Kind::Accept if self.acceptor.promised <= sender.accepted => {
+            // Phase 2: the node has promised no greater ballot.
+            Kind::Accept if sender.accepted >= self.acceptor.promised => {
                 self.accept(sender.accepted, sender.proposal);
                 self.note_success(position);
                 Kind::Accepted
             }
-            // The first answer may be lost.
+            // A repeated `Accept`: the first answer may be lost.
             Kind::Accept if self.acceptor.has_accepted(sender.accepted) => Kind::Accepted,
+            // `Prepare` or `Accept` with an outdated ballot.
             _ => {
                 let ballot = if kind == Kind::Accept { sender.accepted } else { sender.promised };
                 self.note_refusal(position, ballot);
                 Kind::Refused
             }
         };
-        let is_newer = sender.accepted < self.acceptor.accepted;
-        let own = self.acceptor.to_send(is_newer && matches!(kind, Kind::Met | Kind::Promise));
-        let to = self.quorum.voters()[position];
-        if own.is_long() {
-            // Otherwise the voter would repeat its question while the answer is under way.
-            let notice = Message { kind: Kind::Report, number, sender: own.to_send(false) };
-            self.outputs.send_when_durable(to, notice);
-        }
-        self.outputs.send_when_durable(to, Message { kind, number, sender: own });
-        // The voter has just started or advanced, so a repeat need not wait for the deadline.
-        if kind == Kind::Met && self.acceptor.stage <= sender.stage.min(Stage::Founded) {
+        self.send_answer(position, answer, number, sender.accepted);
+
+        // Both nodes bootstrap, and the voter has just started or reached the stage of this node.
+        // It can answer the question of this node, so the repeat need not wait for the deadline.
+        let is_bootstrapping = !self.acceptor.is_voter();
+        if answer == Kind::Met && is_bootstrapping && sender.stage >= self.acceptor.stage {
             self.repeats.forget_answer(position);
             self.ask(position);
         }
-        kind != Kind::Refused
+        answer != Kind::Refused
     }
 
+    /// Answers the question `number` of the voter at `position`, once all writes are durable.
+    fn send_answer(&mut self, position: usize, kind: Kind, number: u64, peer_accepted: Ballot) {
+        // The value may be large, so it is sent only to a voter that needs it and lacks it.
+        let is_newer = self.acceptor.accepted > peer_accepted;
+        let needs_proposal = is_newer && matches!(kind, Kind::Met | Kind::Promise);
+        let own =
+            if needs_proposal { self.acceptor.clone() } else { self.acceptor.without_proposal() };
+        let to = self.quorum.voters()[position];
+        if own.is_long() {
+            // A short notice goes first. Without it, the voter would repeat its question while the
+            // long answer is under way.
+            let notice = Message { kind: Kind::Report, number, sender: own.without_proposal() };
+            self.outputs.send_when_durable(to, notice);
+        }
+        self.outputs.send_when_durable(to, Message { kind, number, sender: own });
+    }
+
+    /// Promises to refuse all ballots below `ballot`.
     pub(super) fn promise(&mut self, ballot: Ballot) {
-        if self.acceptor.promised < ballot {
+        if ballot > self.acceptor.promised {
             self.acceptor.promised = ballot;
-            self.outputs.persist(Record { acceptor: self.acceptor.to_send(false), owner: None });
+            let acceptor = self.acceptor.without_proposal();
+            self.outputs.persist(Record { acceptor, owner: None });
         }
     }
 
     /// Accepts `proposal`, and promises the next round of its proposer.
     pub(super) fn accept(&mut self, accepted: Ballot, proposal: Option<Arc<Proposal>>) {
+        debug_assert!(accepted >= self.acceptor.promised, "an acceptor keeps its promise");
         let promised = accepted.next();
         self.acceptor = Acceptor { stage: Stage::Voting, promised, accepted, proposal };
         self.persist_acceptor();
@@ -148,8 +179,17 @@ impl fmt::Display for Acceptor {
         if *stage != Stage::Voting {
             write!(f, "{stage:?} ")?;
         }
-        write!(f, "promised={}.n{} ", promised.round, promised.node)?;
-        write!(f, "accepted={}.n{}", accepted.round, accepted.node)?;
-        proposal.iter().try_for_each(|it| write!(f, " {} batches={:?}", it.state, it.batches))
+        write!(f, "promised={promised} accepted={accepted}")?;
+        if let Some(proposal) = proposal {
+            write!(f, " {} batches={:?}", proposal.state, proposal.batches)?;
+        }
+        Ok(())
+    }
+}
+
+impl fmt::Display for Ballot {
+    /// Writes the round and the node, such as `7.n2`.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}.n{}", self.round, self.node)
     }
 }

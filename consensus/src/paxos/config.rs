@@ -5,11 +5,11 @@ use std::time::Duration;
 use quorate_core::NodeId;
 use thiserror::Error;
 
-use super::{Voters, members};
+use super::voters::{self, VOTERS_MAX, Voters};
 use crate::Quorum;
 
 /// The settings of one node of a [`Register`](super::Register). They may differ from node to node,
-/// and from run to run.
+/// and change at a restart.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 #[non_exhaustive]
 pub struct Config {
@@ -86,29 +86,46 @@ impl Config {
         if !(1..=VOTERS_MAX).contains(&voters) {
             return Err(ConfigError::Voters { voters });
         }
-        let all = Voters::MAX >> (VOTERS_MAX - voters);
-        let reads = |set| quorum.is_read_quorum(&members(quorum, set));
-        let writes = |set| quorum.is_write_quorum(&members(quorum, set));
-        let rules = [
-            (!self.timeout.is_zero(), "0 < timeout"),
-            ((1..self.max_outputs).contains(&self.max_requests), "0 < max_requests < max_outputs"),
-            (ids.is_sorted_by(|a, b| a < b), "the voters are sorted, without repeats"),
-            (reads(all) && writes(all), "all voters are a quorum"),
-        ];
-        if let Some(&(_, rule)) = rules.iter().find(|(holds, _)| !holds) {
-            return Err(ConfigError::Invalid { rule });
+        if self.timeout.is_zero() {
+            return Err(ConfigError::Invalid { rule: "0 < timeout" });
         }
-        if let Some(set) = (0..=all).find(|set| writes(*set) && reads(!set)) {
-            let (write, read) = ids.iter().partition(|id| members(quorum, set)(**id));
-            return Err(ConfigError::Disjoint { write, read });
+        if !(1..self.max_outputs).contains(&self.max_requests) {
+            return Err(ConfigError::Invalid { rule: "0 < max_requests < max_outputs" });
         }
-        if let Some(at) = (0..voters).find(|at| 1 < voters && (reads(1 << at) || writes(1 << at))) {
-            return Err(ConfigError::SingleVoter { voter: ids[at], voters });
+        if !ids.is_sorted_by(|a, b| a < b) {
+            return Err(ConfigError::Invalid { rule: "the voters are sorted, without repeats" });
         }
-        let id = self.id;
-        ids.iter().position(|it| *it == id).ok_or(ConfigError::NotAVoter { id, voters })
+        check_quorums(quorum)?;
+        let position = ids.iter().position(|id| *id == self.id);
+        position.ok_or(ConfigError::NotAVoter { id: self.id, voters })
     }
 }
 
-/// The most voters. The check of the quorums tries 2^16 sets of them.
-pub(super) const VOTERS_MAX: usize = Voters::BITS as usize;
+/// Checks that read and write quorums always intersect, and that no voter alone is a quorum.
+fn check_quorums(quorum: &impl Quorum) -> Result<(), ConfigError> {
+    let ids = quorum.voters();
+    let is_read_quorum = |set: Voters| quorum.is_read_quorum(&voters::members(quorum, set));
+    let is_write_quorum = |set: Voters| quorum.is_write_quorum(&voters::members(quorum, set));
+
+    let all = Voters::MAX >> (VOTERS_MAX - ids.len());
+    if !is_read_quorum(all) || !is_write_quorum(all) {
+        return Err(ConfigError::Invalid { rule: "all voters are a quorum" });
+    }
+    for set in 0..=all {
+        let others = !set;
+        if is_write_quorum(set) && is_read_quorum(others) {
+            let is_in_set = voters::members(quorum, set);
+            let (write, read) = ids.iter().partition(|id| is_in_set(**id));
+            return Err(ConfigError::Disjoint { write, read });
+        }
+    }
+    if ids.len() > 1 {
+        for (position, &voter) in ids.iter().enumerate() {
+            let alone = voters::only(position);
+            if is_read_quorum(alone) || is_write_quorum(alone) {
+                return Err(ConfigError::SingleVoter { voter, voters: ids.len() });
+            }
+        }
+    }
+    Ok(())
+}

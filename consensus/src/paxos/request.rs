@@ -81,12 +81,27 @@ pub(super) struct Request {
     pub(super) expected: Option<Version>,
     /// The value to write, or `None` for a read.
     pub(super) value: Option<Bytes>,
-    /// Each round that has proposed the request, with the outcome that it has if that proposal
-    /// wins. The pauses between rounds and the timeout limit their number.
-    pub(super) outcomes: Vec<(u64, Result<State, Failed>)>,
+    /// The rounds that have proposed the request, oldest first. The pauses between rounds and the
+    /// timeout limit their number.
+    pub(super) attempts: Vec<Attempt>,
+}
+
+/// One round that has proposed a request.
+#[derive(Clone, Debug, PartialEq)]
+pub(super) struct Attempt {
+    pub(super) round: u64,
+    /// The reply to the request if the proposal of this round wins.
+    pub(super) outcome: Result<State, Failed>,
 }
 
 impl Request {
+    /// Returns the outcome of the request in `round`, or `None` if that round did not propose it.
+    pub(super) fn outcome_in(&self, round: u64) -> Option<&Result<State, Failed>> {
+        let attempt = self.attempts.iter().find(|attempt| attempt.round == round)?;
+        Some(&attempt.outcome)
+    }
+
+    /// Carries out the request on `state`, and returns its outcome.
     pub(super) fn apply(&self, state: &mut State) -> Result<State, Failed> {
         if self.expected.is_some_and(|expected| expected != state.version) {
             return Err(Failed::Differs(state.clone()));

@@ -2,7 +2,7 @@
 //!
 //! | command | effect |
 //! |---|---|
-//! | `cluster 3 [read=2 write=2] [new]` | starts the nodes; without `new`, they have met already |
+//! | `cluster 3 [read=2 write=2] [new]` | starts the nodes; without `new`, they have bootstrapped |
 //! | `read n1`, `write n1 x`, `cas n1 0 x` | a request |
 //! | `process n1 ..` | carries out the outputs of these nodes, or of all |
 //! | `stabilize n1 ..` | also delivers the messages to them, until there are none |

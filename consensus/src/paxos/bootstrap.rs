@@ -1,0 +1,63 @@
+//! How a node without records becomes a voter: in a new register, or after the loss of its disk.
+//!
+//! `manual.md` has the diagram of the stages, and explains why the rules are safe.
+
+use super::Register;
+use super::acceptor::{Acceptor, Stage};
+use super::message::Kind;
+use super::proposer::{PAUSE_MAX, Phase};
+use super::voters::{self, Voters};
+use crate::Quorum;
+
+impl<Q: Quorum> Register<Q> {
+    /// Begins to collect the state of all other voters. The voters in `known_empty` had no records
+    /// when they answered an earlier question.
+    pub(super) fn begin_bootstrap(&mut self, known_empty: Voters) {
+        let this_node = voters::only(self.position);
+        let phase = Phase::Bootstrapping { empty: this_node, known_empty: known_empty | this_node };
+        self.begin(phase, Kind::Meet);
+    }
+
+    /// Moves to the next stage, or asks again, after all voters have answered. The voters in
+    /// `empty` have no records.
+    pub(super) fn end_bootstrap_step(&mut self, empty: Voters, known_empty: Voters) {
+        let has_new_empty_voter = empty & !known_empty != voters::NONE;
+        // A lost write quorum may have had the only copies of a value, and a lost read quorum the
+        // only promises for an `Accept` that is still in transit.
+        let too_many_are_lost = self.has_write_quorum(empty) || self.has_read_quorum(empty);
+        let stage = match self.acceptor.stage {
+            // Another disk is empty too. The other answers may be older than its loss, so the node
+            // asks all voters again.
+            Stage::Empty if has_new_empty_voter => {
+                self.begin_bootstrap(known_empty | empty);
+                self.ask_all();
+                return;
+            }
+            // No voter is `Founded`, so the register is new.
+            Stage::Empty if self.newest.stage < Stage::Founded => Stage::Founding,
+            // The register exists, but cannot be recovered. The node asks again at the deadline,
+            // because one of the disks may return.
+            Stage::Empty if too_many_are_lost => {
+                self.begin_bootstrap(known_empty);
+                self.deadline = self.now + PAUSE_MAX;
+                return;
+            }
+            // This disk was lost before any node voted, so the node catches up with the others.
+            Stage::Empty if self.newest.stage == Stage::Founded => Stage::Founded,
+            // All voters are at least `Founding`: answers from an earlier stage do not count.
+            Stage::Founding => Stage::Founded,
+            // All voters are at least `Founded`, or this node replaces a lost disk. It may vote,
+            // with a copy of the newest proposal if there is one.
+            _ if self.newest.proposal.is_some() => Stage::Adopted,
+            _ => Stage::Voting,
+        };
+        if stage < Stage::Adopted {
+            self.acceptor.stage = stage;
+        } else {
+            // A new voter takes the greatest promise and the newest proposal of all voters.
+            self.acceptor = Acceptor { stage, ..self.newest.clone() };
+        }
+        self.persist_acceptor();
+        self.phase = Phase::Idle;
+    }
+}
