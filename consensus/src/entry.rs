@@ -1,15 +1,4 @@
 //! The entries of a replicated log, and their positions.
-//!
-//! ```text
-//! offset  bytes  field    meaning
-//!      0      8  term     of the leader that appended the entry
-//!      8      1  kind     1 = data, 2 = blank, 3 = membership
-//!      9      4  length   bytes of payload, 0 if blank
-//!     13      n  payload  the data, or a `Membership` in its own format
-//! ```
-//!
-//! Integers are little-endian. An entry does not contain its index: a list of entries is stored
-//! with the index of the first one.
 
 use std::fmt;
 use std::sync::Arc;
@@ -20,6 +9,19 @@ use quorate_core::{DecodeError, Wire as _, take_bytes};
 use crate::Membership;
 
 /// One entry of the log.
+///
+/// # Binary format
+///
+/// ```text
+/// offset  bytes  field    meaning
+///      0      8  term     of the leader that appended the entry
+///      8      1  kind     1 = data, 2 = blank, 3 = membership
+///      9      4  length   bytes of payload, 0 if blank
+///     13      n  payload  the data, or a `Membership` in its own format
+/// ```
+///
+/// Integers are little-endian. An entry does not contain its index: a list of entries is stored
+/// with the index of the first one.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Entry {
     /// The position in the log.

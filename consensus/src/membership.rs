@@ -1,15 +1,4 @@
 //! The members of a cluster, and which of them vote.
-//!
-//! ```text
-//! offset  bytes  field          meaning
-//!      0      1  rule           1 = majority, 2 = flexible
-//!      1      1  flags          1 = the joint state ends only by `leave_joint`; others 0
-//!      2      4  read, write    u16 each; 0 for a majority
-//!      6      .  six lists      voters, outgoing, learners, learners next, witnesses, promote:
-//!                               the count, u16, and the nodes, u64 each, in rising order
-//! ```
-//!
-//! Integers are little-endian.
 
 mod change;
 
@@ -27,6 +16,21 @@ pub use change::{Change, ChangeError, Members};
 ///
 /// While the voters change, `outgoing` has the old ones. Elections and commits then need a quorum
 /// of the old voters and one of the new voters (Raft, section 6).
+///
+/// # Binary format
+///
+/// ```text
+/// offset  bytes  field          meaning
+///      0      1  rule           1 = majority, 2 = flexible
+///      1      1  flags          1 = the joint state ends only by `leave_joint`; others 0
+///      2      4  read, write    u16 each; 0 for a majority
+///      6      .  six lists      voters, outgoing, learners, learners next, witnesses, promote:
+///                               the count, u16, and the nodes, u64 each, in rising order
+/// ```
+///
+/// Integers are little-endian.
+///
+/// # Examples
 ///
 /// ```
 /// use quorate_consensus::{Membership, NodeId};

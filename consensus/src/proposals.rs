@@ -1,14 +1,4 @@
 //! Matches committed entries with the callers that proposed them.
-//!
-//! ```text
-//! proposed: 7@2        delivered                 outcome for the caller
-//!                      7@2                       Committed
-//!                      7@3                       Superseded: another entry is at this index
-//!                      6@3                       Superseded: no entry of term 2 can follow
-//!                      a snapshot up to 8@2      Unknown: a snapshot has no entries
-//! ```
-//!
-//! A truncation decides no outcome: the entry of a deposed leader can still be committed.
 
 use std::collections::BTreeMap;
 
@@ -20,6 +10,16 @@ use crate::{Entry, LogId};
 /// [`Outcome`].
 ///
 /// The table is lost if the node crashes. The outcome of its proposals is then unknown.
+///
+/// ```text
+/// proposed: 7@2        delivered                 outcome for the caller
+///                      7@2                       Committed
+///                      7@3                       Superseded: another entry is at this index
+///                      6@3                       Superseded: no entry of term 2 can follow
+///                      a snapshot up to 8@2      Unknown: a snapshot has no entries
+/// ```
+///
+/// A truncation decides no outcome: the entry of a deposed leader can still be committed.
 ///
 /// # Examples
 ///

@@ -1,13 +1,4 @@
 //! Quorums: the sets of nodes that can elect a leader or commit an entry.
-//!
-//! ```text
-//!   write quorum: commits entries, confirms a leader     every read quorum shares a voter with
-//!   read quorum:  elects a leader                        every write quorum, and so learns of all
-//!                                                        committed entries
-//! ```
-//!
-//! Source: Gifford, "Weighted Voting for Replicated Data" (SOSP 1979); Howard, Malkhi and
-//! Spiegelman, "Flexible Paxos" (OPODIS 2016), for read quorums that are not write quorums.
 
 mod flexible;
 mod joint;
@@ -28,6 +19,27 @@ pub(crate) use zoned::check_spread;
 /// A quorum system: every write quorum and every read quorum share a voter.
 ///
 /// The methods call their arguments only for voters.
+///
+/// ```text
+///   write quorum: commits entries, confirms a leader     every read quorum shares a voter with
+///   read quorum:  elects a leader                        every write quorum, and so learns of all
+///                                                        committed entries
+/// ```
+///
+/// Source: Gifford, "Weighted Voting for Replicated Data" (SOSP 1979); Howard, Malkhi and
+/// Spiegelman, "Flexible Paxos" (OPODIS 2016), for read quorums that are not write quorums.
+///
+/// # Examples
+///
+/// ```
+/// use quorate_consensus::{Majority, NodeId, Quorum as _, Tally};
+///
+/// let voters = Majority::new((1..=3).map(NodeId))?;
+/// // One vote decides nothing. Two of three win the election.
+/// assert_eq!(voters.tally(&|node| (node.0 <= 1).then_some(true)), Tally::Pending);
+/// assert_eq!(voters.tally(&|node| (node.0 <= 2).then_some(true)), Tally::Won);
+/// # Ok::<(), quorate_consensus::QuorumError>(())
+/// ```
 #[doc(alias = "majority quorum")]
 pub trait Quorum {
     /// Returns the voters, sorted, without repeats.

@@ -4,36 +4,7 @@
 //! Source: Ongaro and Ousterhout, "In Search of an Understandable Consensus Algorithm" (2014);
 //! Ongaro, "Consensus: Bridging Theory and Practice" (2014), here called the thesis.
 //!
-//! ```text
-//!  election_at passed       pre-vote won         own vote durable, vote won
-//!   +----------+       +---------------+       +-----------+       +--------+
-//!   | Follower | ----> | pre-candidate | ----> | Candidate | ----> | Leader |
-//!   +----------+       +---------------+       +-----------+       +--------+
-//!        ^ a later term, or a leader of this one   |                    |
-//!        +-----------------------------------------+-- no quorum answers
-//!
-//!  client          leader                  follower              storage of each
-//!    | propose       |                        |
-//!    | ------------> | persist entries -------------------------> |
-//!    |               | Append                 |                   |
-//!    |               | ---------------------> | persist entries   |
-//!    |               |           AppendReply  |  (then durable)   |
-//!    |               | <--------------------- | <---------------- |
-//!    |   Committed   | a quorum is durable    |                   |
-//!    | <------------ |                        |
-//! ```
-//!
-//! A message is sent only after its term is durable. Votes and acknowledgements also wait
-//! until all earlier writes are durable; appends and heartbeats do not (thesis, section 10.2.1).
-//! Proposals that arrive before the driver takes the next output share one record, and one append
-//! for each follower.
-//!
-//! The submodules of `raft` implement elections, replication, heartbeats (`beat`), commits, reads,
-//! snapshots, changes of members, transfers of leadership, recovery of damaged logs, failing disks
-//! and the compaction of records (`needed`). `prepare` has the elections of Multi-Paxos, and
-//! `zones` the commits in several zones.
-//!
-//! Proposals are not forwarded to the leader, and repeated proposals are not recognized.
+#![doc = include_str!("raft/manual.md")]
 
 mod beat;
 mod commit;
@@ -91,6 +62,33 @@ pub use status::{PeerState, PeerStatus, Role, Stats, Status};
 pub use transfer::{TransferError, TransferId};
 
 /// One node of a Raft cluster.
+///
+/// ```text
+///    election timeout       pre-vote won         own vote durable, vote won
+///   +----------+       +---------------+       +-----------+       +--------+
+///   | Follower | ----> | pre-candidate | ----> | Candidate | ----> | Leader |
+///   +----------+       +---------------+       +-----------+       +--------+
+///        ^ a later term, or a leader of this one   |                    |
+///        +-----------------------------------------+-- no quorum answers
+///
+///  client          leader                  follower              storage of each
+///    | propose       |                        |
+///    | ------------> | persist entries -------------------------> |
+///    |               | Append                 |                   |
+///    |               | ---------------------> | persist entries   |
+///    |               |           AppendReply  |  (then durable)   |
+///    |               | <--------------------- | <---------------- |
+///    |   Committed   | a quorum is durable    |                   |
+///    | <------------ |                        |
+/// ```
+///
+/// A message is sent only after its term is durable. Votes and acknowledgements also wait
+/// until all earlier writes are durable; appends and heartbeats do not (thesis, section 10.2.1).
+/// Proposals that arrive before the driver takes the next output share one record, and one append
+/// for each follower.
+///
+/// Proposals are not forwarded to the leader, and repeated proposals are not recognized. The
+/// [module](crate::raft) explains elections, replication, reads, snapshots and recovery.
 ///
 /// # Invariants
 ///

@@ -1,17 +1,4 @@
 //! A queue for updates of a state that has one owner and many senders.
-//!
-//! Source: Joshi, "Patterns of Distributed Systems" (2023), "Singular Update Queue".
-//!
-//! ```text
-//! sender --+                                          takes all items, changes the state,
-//! sender --+--> [ items, in order ..... | no room ]   writes all changes at once, sends replies
-//! sender --+        admitted              waiting          ^
-//!                      |                  senders          |
-//!                      +-------------------------------- owner
-//! ```
-//!
-//! Items that arrive while the owner is busy form its next batch. The slower a sync is, the more
-//! items share the next one.
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -28,6 +15,19 @@ use crate::sync::{Arc, Condvar, Mutex, MutexGuard};
 ///
 /// The owner receives items in the order in which they were admitted. If there is no room, senders
 /// wait, and are admitted in the order in which they began to wait.
+///
+/// Source: Joshi, "Patterns of Distributed Systems" (2023), "Singular Update Queue".
+///
+/// ```text
+/// sender --+                                          takes all items, changes the state,
+/// sender --+--> [ items, in order ..... | no room ]   writes all changes at once, sends replies
+/// sender --+        admitted              waiting          ^
+///                      |                  senders          |
+///                      +-------------------------------- owner
+/// ```
+///
+/// Items that arrive while the owner is busy form its next batch. The slower a sync is, the more
+/// items share the next one.
 ///
 /// # Examples
 ///

@@ -1,15 +1,4 @@
 //! Changes of members, and the membership that results from each.
-//!
-//! ```text
-//! voters 1 2 3   Add(4)           voters 1 2 3, learner 4, to be promoted     no joint state:
-//!   4 caught up                   voters 1 2 3 4                              majorities overlap
-//! voters 1 2 3   Replace 3 by 4   voters 1 2 4, outgoing 1 2 3                joint state
-//!   committed                     voters 1 2 4
-//! ```
-//!
-//! Source: Ongaro and Ousterhout, "In Search of an Understandable Consensus Algorithm" (2014),
-//! section 6. Changes of one server at a time and learners: Ongaro, "Consensus: Bridging Theory and
-//! Practice" (2014), sections 4.1 and 4.2.1.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -21,6 +10,17 @@ use super::{Membership, Rule};
 use crate::{Index, QuorumError};
 
 /// A change of members. It is made completely, or not at all.
+///
+/// ```text
+/// voters 1 2 3   Add(4)           voters 1 2 3, learner 4, to be promoted     no joint state:
+///   4 caught up                   voters 1 2 3 4                              majorities overlap
+/// voters 1 2 3   Replace 3 by 4   voters 1 2 4, outgoing 1 2 3                joint state
+///   committed                     voters 1 2 4
+/// ```
+///
+/// Source: Ongaro and Ousterhout, "In Search of an Understandable Consensus Algorithm" (2014),
+/// section 6. Changes of one server at a time and learners: Ongaro, "Consensus: Bridging Theory and
+/// Practice" (2014), sections 4.1 and 4.2.1.
 #[derive(Clone, Debug, Eq, PartialEq)]
 #[non_exhaustive]
 pub enum Change {

@@ -13,6 +13,18 @@ use crate::Index;
 /// # Invariants
 ///
 /// - `voters.len() < read + write`, and neither is above `voters.len()`.
+///
+/// # Examples
+///
+/// ```
+/// use quorate_consensus::{Flexible, NodeId, Quorum as _};
+///
+/// // Of five voters, four elect a leader and two commit.
+/// let voters = Flexible::new((1..=5).map(NodeId), 4, 2)?;
+/// assert!(voters.is_write_quorum(&|node| node.0 <= 2));
+/// assert!(!voters.is_read_quorum(&|node| node.0 <= 3));
+/// # Ok::<(), quorate_consensus::QuorumError>(())
+/// ```
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Flexible {
     voters: Vec<NodeId>,

@@ -13,6 +13,21 @@ use crate::Index;
 /// # Invariants
 ///
 /// - `voters` are those of both, sorted, without repeats.
+///
+/// # Examples
+///
+/// ```
+/// use quorate_consensus::{Joint, Majority, NodeId, Quorum as _};
+///
+/// let old = Majority::new([1, 2, 3].map(NodeId))?;
+/// let new = Majority::new([3, 4, 5].map(NodeId))?;
+/// let joint = Joint::new(old, new)?;
+///
+/// // n1 to n3 are a majority of the old voters only. With n4, they are one of both.
+/// assert!(!joint.is_write_quorum(&|node| node.0 <= 3));
+/// assert!(joint.is_write_quorum(&|node| node.0 <= 4));
+/// # Ok::<(), quorate_consensus::QuorumError>(())
+/// ```
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Joint<Q> {
     old: Q,

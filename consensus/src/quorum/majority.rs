@@ -7,6 +7,8 @@ use crate::Index;
 
 /// More than half of the voters, for elections and commits.
 ///
+/// # Examples
+///
 /// ```
 /// use quorate_consensus::{Index, Majority, NodeId, Quorum as _};
 ///

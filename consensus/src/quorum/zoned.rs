@@ -11,6 +11,8 @@ use super::{Quorum, QuorumError};
 /// With two zones, a committed entry survives the loss of one. Read quorums do not change, so they
 /// still share a voter with every write quorum.
 ///
+/// # Examples
+///
 /// ```
 /// use quorate_consensus::{Index, Majority, NodeId, Quorum as _, Zoned};
 ///

@@ -1,9 +1,6 @@
 //! The commit index, and the delivery of committed entries to the application.
 //!
-//! Source: Raft, section 5.4.2: a leader commits only entries of its own term by counting replicas.
-//! All earlier entries are then committed too.
-//!
-//! Deliveries are built only when the driver takes them, so a slow application costs no memory.
+//! See "Commits" in `manual.md`.
 
 use quorate_core::Instant;
 

@@ -1,23 +1,6 @@
 //! Transfers leadership away from a node whose disk is full or does not answer.
 //!
-//! The other nodes can commit entries without that disk. But the leader rejects proposals once its
-//! limits are reached, and its heartbeats keep the others from electing another leader. It
-//! therefore hands over.
-//!
-//! ```text
-//! storage    last answer              2 x election_timeout.end
-//!            |------------ no answer ------------|
-//! leader                                          Append 8@1, blank     TimeoutNow
-//! followers                                                  8@1 is durable on a quorum of them
-//! ```
-//!
-//! A node whose disk accepts no writes cannot vote. If most disks are full or slow, or too few
-//! nodes are running, no successor could be elected, and reads would fail too. The leader therefore
-//! stays until a quorum of other nodes has written an entry that was appended after its disk had
-//! failed.
-//!
-//! A node whose disk accepts writes, but answers no reads, can vote. It also campaigns, because it
-//! may be the only node with the whole log. But no leader hands over to it.
+//! See "Full and hanging disks" in `manual.md`.
 
 use quorate_core::{Instant, Output, OutputOf, WriteId};
 

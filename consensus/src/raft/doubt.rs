@@ -1,16 +1,4 @@
 //! A node whose storage has cut off a corrupt last record, which may or may not have been durable.
-//!
-//! Source: Alagappan et al., "Protocol-Aware Recovery for Consensus-Based Storage" (FAST 2018): a
-//! node cannot tell a garbled write from the corruption of its last record.
-//!
-//! ```text
-//! doubt       ignores all messages, while its owner asks the other voters for their logs
-//! set_floor   follows leaders, and votes only for candidates whose logs reach the floor
-//! end         its own durable log reaches the floor, or a leader has refilled it
-//! ```
-//!
-//! Unlike a node that has lost its log, a node in doubt can help to elect a leader. A cluster
-//! therefore recovers from a power failure that garbles a write on every node.
 
 use quorate_core::Instant;
 
@@ -30,6 +18,18 @@ impl Raft {
     /// Makes this node ignore all messages until [`set_floor`](Self::set_floor) is called. Call it
     /// right after [`restore`](Self::restore) if the storage may have lost its last records: see
     /// [`Storage::is_in_doubt`](quorate_core::Storage::is_in_doubt).
+    ///
+    /// Source: Alagappan et al., "Protocol-Aware Recovery for Consensus-Based Storage" (FAST 2018):
+    /// a node cannot tell a garbled write from the corruption of its last record.
+    ///
+    /// ```text
+    /// doubt       ignores all messages, while its owner asks the other voters for their logs
+    /// set_floor   follows leaders, and votes only for candidates whose logs reach the floor
+    /// end         its own durable log reaches the floor, or a leader has refilled it
+    /// ```
+    ///
+    /// Unlike a node that has lost its log, a node in doubt can help to elect a leader. A cluster
+    /// therefore recovers from a power failure that garbles a write on every node.
     pub const fn doubt(&mut self) {
         self.doubt = Some(Doubt::Asking);
     }

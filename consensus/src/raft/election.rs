@@ -1,8 +1,6 @@
 //! Elections.
 //!
-//! Source: Raft, sections 5.2 and 5.4.1. Pre-vote: Ongaro's thesis, section 9.6. Voters that ignore
-//! candidates while they have a leader: thesis, section 4.2.3. Leaders that step down without a
-//! quorum: thesis, section 6.2.
+//! See "Elections" in `manual.md`.
 
 use std::collections::BTreeMap;
 use std::ops::Range;

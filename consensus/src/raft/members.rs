@@ -1,9 +1,4 @@
 //! Changes of members, and the memberships in the log.
-//!
-//! A membership takes effect as soon as it is in a node's log, even before it is committed. If its
-//! entry is truncated, the previous membership takes effect again (Raft, section 6). Only one
-//! change is in progress at a time, and none before the leader has committed an entry of its term
-//! (thesis, section 4.1, and its erratum).
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -112,6 +107,11 @@ impl Raft {
     /// The change takes effect at once, as [`Event::MembershipChanged`] reports, and is complete
     /// once [`Event::MembershipCommitted`] reports it. A joint state ends by itself, or by
     /// [`leave_joint`](Self::leave_joint) if the change is [`explicit`](Change::explicit).
+    ///
+    /// A membership takes effect as soon as it is in a node's log, even before it is committed. If
+    /// its entry is truncated, the previous membership takes effect again (Raft, section 6). Only
+    /// one change is in progress at a time, and none before the leader has committed an entry of
+    /// its term (thesis, section 4.1, and its erratum).
     ///
     /// # Errors
     ///

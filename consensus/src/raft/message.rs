@@ -1,14 +1,4 @@
 //! The messages between nodes.
-//!
-//! ```text
-//! candidate  VoteRequest ---->  Vote          leader  Beat ----------->  BeatReply
-//! leader     Append --------->  AppendReply   leader  Install -------->  InstallReply, AppendReply
-//! follower   ReadRequest ---->  ReadReply     leader  TimeoutNow ----->  VoteRequest, forced
-//! follower   LogLost -------->  Refill
-//! candidate  Prepare -------->  Promise       candidate  Pull -------->  Pulled
-//! ```
-//!
-//! The binary format is documented in `message/wire.rs`.
 
 mod wire;
 
@@ -20,6 +10,42 @@ use super::SnapshotMeta;
 use crate::{Entry, Index, LogId, Term};
 
 /// A message between nodes.
+///
+/// # Binary format
+///
+/// ```text
+/// offset  bytes  field    meaning
+///      0      1  version  1
+///      1      1  kind     below
+///      2      2  flags    1 and 2: see below; others 0
+///      4      8  term     of the sender
+///     12      .  body     u64 each, except where noted
+///
+/// kind                  body                                            flag 1        flag 2
+///    1  VoteRequest     last index, last term                           pre-vote      forced
+///    2  Vote            nothing                                         pre-vote      granted
+///    3  Beat            round, commit index, match index, echo, confirmed
+///    4  BeatReply       round, received index
+///    5  Append          round, previous index, previous term, commit index, count u32, entries
+///    6  AppendReply     round, matched index; or
+///                       round, previous index, hint index, hint term                  rejected
+///    7  Install         offset, meta, length u32, bytes                 end
+///    8  InstallReply    last index, last term, next offset
+///    9  ReadRequest     incarnation, counter
+///   10  ReadReply       incarnation, counter, index (0 if refused)                    refused
+///   11  TimeoutNow      nothing
+///   12  LogLost         from
+///   13  Refill          to
+///   14  Prepare         nothing
+///   15  Promise         last index, last term
+///   16  Pull            after index, after term
+///   17  Pulled          previous index, previous term, count u32, entries
+///
+/// meta                  last index, last term, writer, length u32 of the membership, membership
+/// ```
+///
+/// Integers are little-endian. The formats of entries and members are documented at
+/// [`Entry`](crate::Entry#binary-format) and [`Membership`](crate::Membership#binary-format).
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Message {
     /// The term of the sender, which is durable there.
@@ -29,6 +55,16 @@ pub struct Message {
 }
 
 /// The content of a [`Message`].
+///
+/// ```text
+/// candidate  VoteRequest ---->  Vote          leader  Beat ----------->  BeatReply
+/// leader     Append --------->  AppendReply   leader  Install -------->  InstallReply, AppendReply
+/// follower   ReadRequest ---->  ReadReply     leader  TimeoutNow ----->  VoteRequest, forced
+/// follower   LogLost -------->  Refill
+/// candidate  Prepare -------->  Promise       candidate  Pull -------->  Pulled
+/// ```
+///
+/// The binary format is documented at [`Message`].
 #[derive(Clone, Debug, Eq, PartialEq)]
 #[non_exhaustive]
 pub enum Body {

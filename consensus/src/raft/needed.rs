@@ -1,14 +1,6 @@
 //! Determines which records a restart still needs.
 //!
-//! ```text
-//! write     #70 .. #73      #74          #75 .. #90   #91 .. #94        #95
-//! record    snapshot at 60  hard state   entries      snapshot at 80    hard state
-//!                           ^ first needed record, once #95 is durable
-//! ```
-//!
-//! A complete snapshot replaces all records before the previous one was complete, unless those have
-//! entries that the new snapshot lacks. The stored log is therefore at most about twice as long as
-//! necessary, and a node needs no list of the writes of its entries.
+//! See "Compaction of records" in `manual.md`.
 
 use quorate_core::WriteId;
 

@@ -1,35 +1,6 @@
 //! Elections by the rule of Paxos: a candidate whose log is behind takes a newer one from a voter.
 //!
-//! Source: Howard and Mortier, "Paxos vs Raft: Have we reached consensus on distributed consensus?"
-//! (2020).
-//!
-//! ```text
-//! candidate, log ends at 4@2                              voter, log ends at 6@3
-//!   pre-vote: a quorum answers, but refuses
-//!   one election timeout later: the same
-//!   enters term 4    Prepare --------------------------->   votes for the candidate
-//!                    <----------------- Promise last=6@3    once the vote is durable
-//!                    Pull after=4@2 -------------------->
-//!   replaces 4@2     <-- Pulled previous=3@1 [4@3 .. 6@3]
-//!   leads
-//! ```
-//!
-//! A promise is a vote with a condition: it counts once the log of the candidate is at least as new
-//! as that of the voter. The candidate counts by the membership in the log that it has by then. It
-//! therefore wins only where a candidate of Raft with the same log would win.
-//!
-//! The candidate may stop or crash after any part of the newer log. It cuts its own log only at an
-//! entry that the newer log lacks. No commit depends on that copy: a leader counts replicas only of
-//! entries of its own term, and once a quorum has such an entry, every newer log has it too.
-//!
-//! A newer log may still lack an entry that was committed together with a later one (Raft,
-//! Figure 8). If the candidate knows of that commit, it does not use this log. Otherwise it cuts
-//! the entry. In both cases, every quorum has a voter with an even newer log, which has the entry.
-//!
-//! An answer with entries may take long on a slow link. The candidate therefore repeats `Prepare`
-//! instead of `Pull`, and pulls again only if the new promise arrives before the entries.
-//!
-//! Snapshots are not pulled. A candidate that needs one does not lead.
+//! See "Multi-Paxos elections" in `manual.md`.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

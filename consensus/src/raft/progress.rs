@@ -1,22 +1,6 @@
 //! The replication from a leader to one follower.
 //!
-//! ```text
-//!            rejected, or append lost    many appends at a time
-//!   +-------+ <----------------------- +-----------+
-//!   | Probe |                          | Replicate |
-//!   +-------+ -----------------------> +-----------+
-//!   one append at a time,  matched
-//!   repeated without entries
-//!     |   ^
-//!     |   | acknowledged
-//!     v   |
-//!   +----------+  entries that the follower lacks were dropped; four pieces at a time
-//!   | Snapshot |
-//!   +----------+
-//! ```
-//!
-//! Entries and pieces are sent again only after a reply has shown that they are lost. A repeat on a
-//! timer would wait behind the original on a slow link, and delay everything else.
+//! See "Replication" in `manual.md`.
 
 mod sending;
 mod window;

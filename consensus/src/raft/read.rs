@@ -1,18 +1,6 @@
 //! Reads on any node, without a write to the log.
 //!
-//! Source: Ongaro, "Consensus: Bridging Theory and Practice" (2014), sections 6.4 (`ReadIndex`,
-//! leases) and 6.4.2 (reads at followers).
-//!
-//! ```text
-//! leader    read 1 ---> round 7 starts, commit index 40   a quorum answers 7   40 is delivered
-//!           read 2 ---> waits, joins round 8              round 8 starts       Read 1: Ok(40)
-//! follower  read 1 ---> ReadRequest 1 to the leader       ReadReply 1: 40      40 is delivered
-//!           read 2 ---> waits, joins request 2            ReadRequest 2        Read 1: Ok(40)
-//! ```
-//!
-//! A confirmed round proves that the leader was still the leader when the round started. No other
-//! leader had then committed anything beyond its commit index. Before the first commit of its term,
-//! a leader does not know which entries are committed, so earlier reads wait for that commit.
+//! See "Reads" in `manual.md`.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;

@@ -1,23 +1,4 @@
 //! The records and queries of a node for its storage, and the binary format of records.
-//!
-//! ```text
-//! offset  bytes  field    meaning
-//!      0      1  version  1
-//!      1      1  kind     below
-//!      2      2  flags    below; others 0
-//!      4      8  number   below
-//!     12      .  body     u64 each, except where noted
-//!
-//! kind              number       flags           body
-//!    1  hard state  term         1 = has vote    vote or 0, incarnation
-//!                                2 = log lost
-//!    2  entries     first index                  count u32, not 0, entries
-//!    3  compact     first index                  nothing
-//!    4  snapshot    offset       1 = end         meta, length u32, bytes
-//! ```
-//!
-//! Integers are little-endian. The format of `meta` is documented in `message/wire.rs`, that of
-//! entries in `entry.rs`.
 
 use std::fmt;
 use std::ops::Range;
@@ -32,6 +13,28 @@ use crate::{Entry, Index, LogId, Membership, Term};
 
 /// A record that must survive a crash. A restart restores the state of a node by applying its
 /// records in order.
+///
+/// # Binary format
+///
+/// ```text
+/// offset  bytes  field    meaning
+///      0      1  version  1
+///      1      1  kind     below
+///      2      2  flags    below; others 0
+///      4      8  number   below
+///     12      .  body     u64 each, except where noted
+///
+/// kind              number       flags           body
+///    1  hard state  term         1 = has vote    vote or 0, incarnation
+///                                2 = log lost
+///    2  entries     first index                  count u32, not 0, entries
+///    3  compact     first index                  nothing
+///    4  snapshot    offset       1 = end         meta, length u32, bytes
+/// ```
+///
+/// Integers are little-endian. The format of `meta` is documented at
+/// [`Message`](super::Message#binary-format), that of entries at
+/// [`Entry`](crate::Entry#binary-format).
 #[derive(Clone, Debug, Eq, PartialEq)]
 #[expect(clippy::exhaustive_enums, reason = "a storage must see every record")]
 pub enum Record {

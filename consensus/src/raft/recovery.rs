@@ -1,15 +1,6 @@
 //! Recovery of a node whose disk lost acknowledged entries.
 //!
-//! Source: Alagappan et al., "Protocol-Aware Recovery for Consensus-Based Storage" (FAST 2018): a
-//! node that lost entries must not help to elect a leader that lacks them too.
-//!
-//! ```text
-//! node    does not vote or campaign   LogLost 7 -->              Refill 12 <--   has 12: may vote
-//! leader  Beat -->                                  sends 7 to 12 again
-//! ```
-//!
-//! The log of the leader contains every entry that this node helped to commit. It ends at 12 when
-//! the leader receives `LogLost`, so the node must have the entries up to 12 before it votes again.
+//! See "Lost entries" in `manual.md`.
 
 use quorate_core::NodeId;
 

@@ -1,8 +1,6 @@
 //! Replication of the leader's log to the followers.
 //!
-//! Source: Raft, section 5.3. Pipelining, and writing to the leader's disk in parallel: thesis,
-//! section 10.2. Each rejected append skips a whole divergent term, as at the end of section 5.3. A
-//! lost append is detected by the reply to the next heartbeat.
+//! See "Replication" in `manual.md`.
 
 use std::sync::Arc;
 

@@ -1,17 +1,7 @@
 //! Rounds: the mechanism for linearizable reads, for leases, for stepping down without a quorum,
 //! and for the age of stale reads.
 //!
-//! A leader numbers its rounds within a term. It starts a round by sending a `Beat` to all peers,
-//! and each reply names the newest round that its sender has seen. Once a quorum has answered a
-//! round, it is certain that the leader still led when the round started.
-//!
-//! ```text
-//! leader    Beat 7 ------------------> Beat 8, commit 40, echo 7 -------> Beat 9, confirmed 8
-//! follower         x: BeatReply 7 -->                                     so at time x, no entry
-//!                                                                         after 40 was committed
-//! ```
-//!
-//! The bound needs no common clock, because `x` is a time of the follower's own clock.
+//! See "Heartbeat rounds" in `manual.md`.
 
 use std::collections::VecDeque;
 use std::time::Duration;

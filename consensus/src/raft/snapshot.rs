@@ -1,19 +1,6 @@
 //! Snapshots: the state of the application after an entry, which replaces the log up to that entry.
 //!
-//! Source: Raft, section 7; in pieces: thesis, section 5.1.
-//!
-//! ```text
-//! application  begin_snapshot(40)  write_snapshot ..  write_snapshot(last)
-//! core                             SnapshotChunk 0 .. SnapshotChunk, last    Compact
-//! storage                          kept apart ......  replaces the old one   drops entries
-//!
-//! leader       its storage:  Query::Snapshot ---> Install 0, 1, 2, 3 ..
-//! follower                                        SnapshotChunk .. last; the log continues at 41
-//!                                                 Query::Snapshot ---> Delivery::Snapshot ..
-//! ```
-//!
-//! The last piece is the commit point. Before it, the old snapshot and the log are valid; with it,
-//! the new snapshot is. A node writes one snapshot at a time, either its own or that of a leader.
+//! See "Snapshots" in `manual.md`.
 
 use std::sync::Arc;
 

@@ -1,14 +1,4 @@
 //! Transfers of leadership.
-//!
-//! Source: thesis, section 3.10.
-//!
-//! ```text
-//! leader   rejects proposals, sends the rest of its log    TimeoutNow -->
-//! target                          has the whole log                      begins an election, leads
-//! ```
-//!
-//! A `TimeoutNow` may be delayed, and causes an election whenever it arrives. A leader that has
-//! sent one therefore has no lease for the rest of its term.
 
 use std::cmp::Reverse;
 use std::fmt;
@@ -82,6 +72,16 @@ impl Raft {
     ///
     /// The result is one [`Delivery::Transferred`]. Until then, proposals are rejected with
     /// [`Transferring`](super::ProposeError::Transferring), for at most `election_timeout.start`.
+    ///
+    /// Source: Ongaro's thesis, section 3.10.
+    ///
+    /// ```text
+    /// leader   rejects proposals, sends the rest of its log    TimeoutNow -->
+    /// target                          has the whole log                  begins an election, leads
+    /// ```
+    ///
+    /// A `TimeoutNow` may be delayed, and causes an election whenever it arrives. A leader that has
+    /// sent one therefore has no lease for the rest of its term.
     ///
     /// # Errors
     ///

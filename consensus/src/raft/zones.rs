@@ -1,13 +1,4 @@
 //! Commits in several zones, such as data centers.
-//!
-//! ```text
-//! zone 1   n1  has 9     a majority has 7, but only zone 1 has entries after 3:
-//!          n2  has 7     with `min_zones` = 2, the commit index is 3
-//! zone 2   n3  has 3
-//! ```
-//!
-//! Zones only delay commits. Elections, rounds and leases use the quorums of the membership, so a
-//! cluster keeps its leader and its reads while a zone is gone.
 
 use std::collections::BTreeMap;
 
@@ -25,6 +16,15 @@ impl Raft {
     /// Call it at every node, because the next leader uses its own values. They are not stored: a
     /// restart uses its `Config`. After the number was raised, earlier entries are in that many
     /// zones once a later entry is committed.
+    ///
+    /// ```text
+    /// zone 1   n1  has 9     a majority has 7, but only zone 1 has entries after 3:
+    ///          n2  has 7     with `min_zones` = 2, the commit index is 3
+    /// zone 2   n3  has 3
+    /// ```
+    ///
+    /// Zones only delay commits. Elections, rounds and leases use the quorums of the membership, so
+    /// a cluster keeps its leader and its reads while a zone is gone.
     ///
     /// # Errors
     ///

@@ -1,14 +1,6 @@
 //! The transfer of a snapshot to one follower.
 //!
-//! A piece is sent again only if the follower reports that it lacks the piece. The reply to a later
-//! heartbeat is not enough, because it overtakes an acknowledgement that waits for the disk. The
-//! leader then asks for the follower's offset, with an empty piece that fits nowhere. The answer
-//! waits for the disk too, so it follows the acknowledgement if there is one.
-//!
-//! ```text
-//! leader    Install 8 (lost)   Beat 5              Install, empty            Install 8
-//! follower                          BeatReply 5                InstallReply 8
-//! ```
+//! See "Snapshots" in `manual.md`.
 
 use std::collections::VecDeque;
 

@@ -1,18 +1,6 @@
 //! The congestion window: how many unacknowledged bytes a leader sends to one follower.
 //!
-//! Source: Brakmo and Peterson, "TCP Vegas" (1995), for a window that follows the delay.
-//!
-//! Heartbeats wait in the same queue as entries and snapshots. If that queue takes longer than an
-//! election timeout, the leader cannot confirm a round, and steps down. If one message takes that
-//! long, the follower campaigns. The window therefore keeps the queue at a quarter of an election
-//! timeout, and a message at a quarter of the window.
-//!
-//! ```text
-//! round trip   | fastest | + 1/8 election timeout | + 1/4 election timeout |
-//! window       |            grows                 |         stays          | shrinks
-//! ```
-//!
-//! Only replies to heartbeats shrink the window, because acknowledgements also wait for the disk.
+//! See "Slow links" in `manual.md`.
 
 use std::time::Duration;
 
