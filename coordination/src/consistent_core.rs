@@ -30,6 +30,37 @@ use crate::{
 /// `next` was dropped. Call [`stop`](Self::stop) to end both at once.
 ///
 /// Each request can fail with the errors of [`Node`], for example without a majority.
+///
+/// ```text
+///  process 1                                          processes 2 and 3
+///  put, txn, lock --> Node: replicated log <--------> Node
+///                       | commands, in order            |
+///  get, list, watch <-- Store                         Store
+///  background task: renews the leases of this process, and ends those of failed processes
+/// ```
+///
+/// # Examples
+///
+/// ```
+/// use quorate_coordination::{Config, ConsistentCore, NodeId};
+///
+/// #[tokio::main]
+/// async fn main() -> Result<(), Box<dyn std::error::Error>> {
+///     let directory = tempfile::tempdir()?;
+///     let config = Config::new(NodeId(1), directory.path(), [(NodeId(1), "127.0.0.1:0")]);
+///     let core = ConsistentCore::start(config).await?;
+///
+///     // This process becomes the leader. Every member can look up its address.
+///     let leadership = core.campaign("scheduler", "10.0.0.1:8080").await?;
+///     let leader = core.leader("scheduler").await?.expect("this process leads");
+///     assert_eq!(leader.value, "10.0.0.1:8080");
+///
+///     leadership.unlock().await?;
+///     assert_eq!(core.leader("scheduler").await?, None);
+///     core.stop().await;
+///     Ok(())
+/// }
+/// ```
 #[doc(alias("etcd", "ZooKeeper", "Chubby"))]
 #[derive(Clone)]
 pub struct ConsistentCore {
@@ -37,13 +68,14 @@ pub struct ConsistentCore {
     ttl: Duration,
 }
 
-/// What the clones of a handle share. Locks, leases and watches do not keep it alive.
+/// The state that the clones of a handle share. Locks, leases and watches do not keep it alive.
 pub(crate) struct Member {
     pub(crate) node: Node<Store>,
     pub(crate) waiters: Waiters,
     pub(crate) cut_off: CutOff,
-    /// Each request has a caller that waits for it, and the task limits the leases.
+    /// Needs no bound: each request has a caller that waits for it, and the task limits the leases.
     requests: mpsc::UnboundedSender<Request>,
+    /// Tells the task to stop. The first call of `stop` takes it.
     stop: Mutex<Option<oneshot::Sender<()>>>,
     /// Ends with the task.
     pub(crate) ended: Shared<oneshot::Receiver<Infallible>>,
@@ -82,11 +114,18 @@ impl ConsistentCore {
             stop: Mutex::new(Some(stop_sender)),
             ended: ended.shared(),
         });
-        let (stop, trusted) = (stop.shared(), Mutex::default());
-        let task =
-            Task { node, timer, member: Arc::downgrade(&member), waiters, cut_off, stop, trusted };
+        let task = Task {
+            node,
+            timer,
+            member: Arc::downgrade(&member),
+            waiters,
+            cut_off,
+            stop: stop.shared(),
+            trusted: Mutex::default(),
+        };
         let run = async move {
             task.run(queue).await;
+            // This ends `Member::ended`.
             drop(running);
         };
         (Self { member, ttl: TTL }, run)
@@ -213,7 +252,10 @@ impl ConsistentCore {
     ///
     /// [`Failed`] if the name is empty, or the node cannot read.
     pub async fn leader(&self, election: impl AsRef<[u8]>) -> Result<Option<KeyValue>, Failed> {
-        let name = Some(copy(election)).filter(|name| !name.is_empty()).ok_or(Refused::EmptyKey)?;
+        let name = copy(election);
+        if name.is_empty() {
+            return Err(Refused::EmptyKey.into());
+        }
         Ok(self.node().read(move |store| store.holder(&name)).await?)
     }
 
@@ -231,11 +273,15 @@ impl ConsistentCore {
     pub async fn stop(&self) {
         self.member.requests.close_channel();
         let stop = self.member.stop.lock().take();
-        stop.into_iter().for_each(|stop| _ = stop.send(()));
+        if let Some(stop) = stop {
+            _ = stop.send(());
+        }
         _ = self.member.ended.clone().await;
         self.node().stop().await;
     }
 
+    /// Asks the task for a lease. With an `entry`, which is the name of a lock and a value, it also
+    /// waits for that lock. Without one, only the lease of the result has a meaning.
     async fn request(&self, entry: Option<(Bytes, Bytes)>) -> Result<Lock, Failed> {
         let (caller, lock) = oneshot::channel();
         // If the task has ended, the request is dropped with its sender.

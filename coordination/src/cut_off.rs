@@ -19,12 +19,14 @@ pub(crate) type Alarm = Shared<oneshot::Receiver<ReadError>>;
 #[derive(Clone, Default)]
 pub(crate) struct CutOff(Arc<Mutex<Option<Armed>>>);
 
+/// Both ends of an alarm that has not fired yet.
 struct Armed {
     sender: oneshot::Sender<ReadError>,
     alarm: Alarm,
 }
 
 impl CutOff {
+    /// Returns the shared alarm. The first call after an alarm has fired creates the next one.
     pub(crate) fn alarm(&self) -> Alarm {
         let arm = || {
             let (sender, receiver) = oneshot::channel();
@@ -40,10 +42,9 @@ impl CutOff {
             if self.0.lock().is_none() {
                 continue;
             }
+            let read = node.read_stale(AGE_MAX, |_| ()).await;
             // A busy member is not cut off, and the watches notice a stopped one themselves.
-            if let Err(error @ (ReadError::TooOld { .. } | ReadError::NoLeader)) =
-                node.read_stale(AGE_MAX, |_| ()).await
-            {
+            if let Err(error @ (ReadError::TooOld { .. } | ReadError::NoLeader)) = read {
                 // A waker may run any code, so wake after the lock is released.
                 let armed = self.0.lock().take();
                 if let Some(armed) = armed {
@@ -54,6 +55,7 @@ impl CutOff {
     }
 }
 
+/// The time between two checks.
 const INTERVAL: Duration = Duration::from_secs(1);
 
 /// A member whose copy is older is cut off. An election takes less time.

@@ -76,6 +76,9 @@ pub enum Refused {
 
 impl Certainty for Failed {
     fn is_definite(&self) -> bool {
-        !matches!(self, Self::Write(error) if !error.is_definite())
+        match self {
+            Self::Write(error) => error.is_definite(),
+            Self::Refused(_) | Self::Read(_) => true,
+        }
     }
 }

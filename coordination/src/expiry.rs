@@ -1,11 +1,6 @@
 //! Ends the leases that are not renewed. Each member does this, so none has to know the leader.
 //!
-//! ```text
-//! time            1 s   2 s   3 s  ..  12 s
-//! newest number    7     9     9   ..   12     a lease of 10 s whose number is at most 9 is due
-//! ```
-//!
-//! `Expire` names the number, so it has no effect if a renewal overtakes it.
+//! The documentation of [`Lease`](crate::Lease) shows how a member measures the age of a lease.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -17,49 +12,74 @@ use crate::cut_off::AGE_MAX;
 use crate::store::STEP;
 use crate::{Command, LeaseId, Store};
 
-/// The newest number of the store at some times, oldest first.
-type Notes = VecDeque<(Instant, u64)>;
+/// An observation: all lease numbers up to `last_number` were given out before the time `at`.
+#[derive(Clone, Copy)]
+struct Sample {
+    at: Instant,
+    last_number: u64,
+}
+
+/// The result of one read of the store.
+struct Scan {
+    last_number: u64,
+    /// The leases for which `Expire` is due, each with its number.
+    due: Vec<(LeaseId, u64)>,
+}
 
 /// Reads the store once a second, and writes `Expire` for the leases that are due. Never ends.
 pub(crate) async fn expire_leases(node: &Node<Store>, timer: &impl Timer) {
-    let mut notes = Notes::new();
+    // Oldest first.
+    let mut samples: VecDeque<Sample> = VecDeque::new();
     loop {
         timer.sleep_until(timer.now() + INTERVAL).await;
-        let (earlier, asked_at) = (notes.clone(), timer.now());
-        let read = move |store: &Store| (store.last_number(), due(store, &earlier, asked_at));
-        let read = node.read_stale(AGE_MAX, read).await;
-        // A busy member is not cut off. If it stays busy, its notes get a gap.
-        if matches!(read, Err(ReadError::Full { .. })) {
+        let earlier_samples = samples.clone();
+        let asked_at = timer.now();
+        let read = move |store: &Store| scan_leases(store, &earlier_samples, asked_at);
+        let result = node.read_stale(AGE_MAX, read).await;
+        // A busy member is not cut off, so it keeps its samples. If it stays busy, they get a gap.
+        if matches!(result, Err(ReadError::Full { .. })) {
             continue;
         }
-        // The time is taken after the read, so that all noted renewals are older than it.
+        // The time is taken after the read, so that all renewals in the sample are older than it.
         let now = timer.now();
-        // After an outage or a suspension, the holders get the whole ttl to renew their leases.
-        let has_gap = notes.back().is_some_and(|(at, _)| *at + AGE_MAX < now);
-        let Some((number, due)) = read.ok().filter(|_| !has_gap) else {
-            notes.clear();
-            continue;
+        let has_gap = samples.back().is_some_and(|last| now > last.at + AGE_MAX);
+        let scan = match result {
+            Ok(scan) if !has_gap => scan,
+            // An outage or a suspension: the holders get the whole ttl to renew their leases.
+            _ => {
+                samples.clear();
+                continue;
+            }
         };
-        notes.push_back((now, number));
-        while notes.get(1).is_some_and(|(at, _)| *at + STEP <= now) {
-            notes.pop_front();
+        samples.push_back(Sample { at: now, last_number: scan.last_number });
+        // No step is longer than `STEP`, so one sample of that age is enough.
+        while samples.get(1).is_some_and(|second| now >= second.at + STEP) {
+            samples.pop_front();
         }
-        if !due.is_empty() {
+        if !scan.due.is_empty() {
             // After an error, the next round finds the same leases.
-            _ = node.write(Command::Expire(due)).await;
+            _ = node.write(Command::Expire(scan.due)).await;
         }
     }
 }
 
-/// Returns the leases that have had their number for their whole step.
-fn due(store: &Store, notes: &Notes, now: Instant) -> Vec<(LeaseId, u64)> {
-    let due = store.lease_steps().filter(|(_, number, step)| {
-        let first_note = notes.get(notes.partition_point(|(_, newest)| newest < number));
-        first_note.is_some_and(|(at, _)| *at + *step <= now)
-    });
-    due.map(|(id, number, _)| (id, number)).take(LEASES_MAX).collect()
+/// Finds the leases that have had their number for their whole step.
+fn scan_leases(store: &Store, samples: &VecDeque<Sample>, now: Instant) -> Scan {
+    let mut due = Vec::new();
+    for step in store.expiry_steps() {
+        // The lease got its number before the first sample that includes the number.
+        let first = samples.partition_point(|sample| sample.last_number < step.number);
+        if samples.get(first).is_some_and(|sample| now >= sample.at + step.duration) {
+            due.push((step.lease, step.number));
+        }
+        if due.len() == LEASES_MAX {
+            break;
+        }
+    }
+    Scan { last_number: store.last_number(), due }
 }
 
+/// The time between two reads.
 const INTERVAL: Duration = Duration::from_secs(1);
 
 /// The number of leases in one command, which must stay below 1 MiB.

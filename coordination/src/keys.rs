@@ -9,6 +9,15 @@ use crate::Refused;
 
 /// One key, or a range of keys in the order of their bytes. Each `&str` or `&[u8]` converts to the
 /// first kind.
+///
+/// # Examples
+///
+/// ```
+/// use quorate_coordination::Keys;
+///
+/// // A prefix is the range up to the next prefix of the same length: `0` follows `/` in ASCII.
+/// assert_eq!(Keys::prefix("jobs/"), Keys::range("jobs/", "jobs0"));
+/// ```
 #[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
 pub struct Keys {
     first: Bytes,
@@ -20,8 +29,14 @@ impl Keys {
     /// Returns the keys that begin with `prefix`. With an empty prefix, these are all keys.
     pub fn prefix(prefix: impl AsRef<[u8]>) -> Self {
         let prefix = prefix.as_ref();
+        // The end is the prefix with its last byte raised by one. Bytes of 0xff cannot be raised,
+        // and are cut off first. If no byte remains, the range has no end.
         let last = prefix.iter().rposition(|byte| *byte < u8::MAX);
-        let end = last.map(|at| [&prefix[..at], &[prefix[at] + 1]].concat().into());
+        let end = last.map(|last| {
+            let mut end = prefix[..=last].to_vec();
+            end[last] += 1;
+            Bytes::from(end)
+        });
         Self { first: copy(prefix), end }
     }
 
@@ -46,30 +61,37 @@ impl Keys {
         if self.first.is_empty() && self.is_one() { Err(Refused::EmptyKey) } else { Ok(()) }
     }
 
-    /// Returns whether this is a single key.
+    /// Returns whether this is a single key: the range ends at that key followed by a zero byte.
     pub(crate) fn is_one(&self) -> bool {
         self.end.as_ref().is_some_and(|end| end.strip_suffix(&[0]) == Some(&self.first))
     }
 
     /// Returns bounds whose end is never before their start, because maps panic at those.
     pub(crate) fn bounds(&self) -> (Bound<&[u8]>, Bound<&[u8]>) {
-        let end = self.end.as_ref().map(|end| &end.max(&self.first)[..]);
-        (Bound::Included(&self.first[..]), end.map_or(Bound::Unbounded, Bound::Excluded))
+        let first = &self.first[..];
+        let end = match &self.end {
+            Some(end) => Bound::Excluded(Ord::max(first, &end[..])),
+            None => Bound::Unbounded,
+        };
+        (Bound::Included(first), end)
     }
 
     pub(crate) fn contains(&self, key: &[u8]) -> bool {
         &self.first[..] <= key && self.end.as_deref().is_none_or(|end| key < end)
     }
 
-    /// Returns bytes with which all these keys begin.
-    pub(crate) fn stem(&self) -> Bytes {
-        let pairs = self.first.iter().zip(self.end.iter().flatten());
-        self.first.slice(..pairs.take_while(|(one, other)| one == other).count())
+    /// Returns a prefix that all these keys have: the bytes that `first` and `end` share.
+    pub(crate) fn common_prefix(&self) -> Bytes {
+        let Some(end) = &self.end else { return Bytes::new() };
+        let pairs = self.first.iter().zip(end.iter());
+        let length = pairs.take_while(|(left, right)| left == right).count();
+        self.first.slice(..length)
     }
 }
 
 impl<K: AsRef<[u8]>> From<K> for Keys {
     fn from(key: K) -> Self {
+        // The next possible key is this one followed by a zero byte.
         let end = Bytes::from([key.as_ref(), &[0]].concat());
         Self { first: copy(key), end: Some(end) }
     }

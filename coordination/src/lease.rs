@@ -15,6 +15,39 @@ use crate::{Command, Failed, LeaseId, Refused, Txn};
 
 /// Keeps keys in the store while this process runs and reaches a majority. Dropping it revokes it,
 /// without waiting. After [`lost`](Self::lost), take a new lease and write the keys again.
+///
+/// The store has no clock. Each grant and each renewal gives the lease the next sequence number.
+/// Every member samples the newest number once a second, and so knows the minimum age of a renewal:
+///
+/// ```text
+/// time            1 s   2 s   3 s  ..  12 s
+/// newest number    7     9     9   ..   12     a lease of 10 s whose number is at most 9 is due
+/// ```
+///
+/// The member then writes [`Command::Expire`]. That command names the number, so it has no effect
+/// if a renewal overtakes it.
+///
+/// # Examples
+///
+/// A worker registers itself for as long as it runs:
+///
+/// ```
+/// # use quorate_coordination::{Config, ConsistentCore, NodeId};
+/// # #[tokio::main]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// # let directory = tempfile::tempdir()?;
+/// # let config = Config::new(NodeId(1), directory.path(), [(NodeId(1), "127.0.0.1:0")]);
+/// let core = ConsistentCore::start(config).await?;
+/// let lease = core.lease().await?;
+/// lease.put("workers/n1", "10.0.0.1:8080").await?;
+/// assert!(core.get("workers/n1").await?.is_some());
+///
+/// lease.revoke().await?;
+/// assert!(core.get("workers/n1").await?.is_none());
+/// # core.stop().await;
+/// # Ok(())
+/// # }
+/// ```
 #[must_use = "dropping a lease deletes its keys"]
 pub struct Lease {
     pub(crate) id: LeaseId,
@@ -32,6 +65,44 @@ pub(crate) type Revoked = oneshot::Sender<Result<(), Failed>>;
 ///
 /// A process can lose its lock at any time, and a suspended one does not notice that. So guard each
 /// write: in the store by [`Txn::under`], and elsewhere by the [`token`](Self::token).
+///
+/// ```text
+/// Grant --> in the queue --> first in the queue --> Revoke
+///             |                |                      ^
+///             +----------------+----------------------+
+///    the caller has gone, the lease is no longer trusted, its key is gone, or the member stops
+/// ```
+///
+/// The key `name/<id in hexadecimal>` with the lease `id` is a place in the queue of the lock
+/// `name`. The key that was created first holds the lock. etcd has the same keys.
+///
+/// Source: Burrows, "The Chubby lock service for loosely-coupled distributed systems" (2006).
+///
+/// # Examples
+///
+/// ```
+/// use quorate_coordination::Txn;
+///
+/// # use quorate_coordination::{Config, ConsistentCore, NodeId};
+/// # #[tokio::main]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// # let directory = tempfile::tempdir()?;
+/// # let config = Config::new(NodeId(1), directory.path(), [(NodeId(1), "127.0.0.1:0")]);
+/// let core = ConsistentCore::start(config).await?;
+/// let lock = core.lock("report").await?;
+/// let first_token = lock.token();
+/// let write = Txn::under(&lock).put("report/state", "sent");
+/// assert!(core.txn(write.clone()).await?.succeeded);
+/// lock.unlock().await?;
+///
+/// // The store refuses a late write of the former holder, and the next one has a greater token.
+/// assert!(!core.txn(write).await?.succeeded);
+/// let lock = core.lock("report").await?;
+/// assert!(lock.token().0 > first_token.0);
+/// # core.stop().await;
+/// # Ok(())
+/// # }
+/// ```
 #[derive(Debug)]
 #[must_use = "dropping a lock unlocks it"]
 pub struct Lock {

@@ -1,4 +1,17 @@
 #![doc = include_str!("../README.md")]
+//!
+//! [`campaign`]: crate::ConsistentCore::campaign
+//! [`delete`]: crate::ConsistentCore::delete
+//! [`get`]: crate::ConsistentCore::get
+//! [`leader`]: crate::ConsistentCore::leader
+//! [`lease`]: crate::ConsistentCore::lease
+//! [`list`]: crate::ConsistentCore::list
+//! [`lock`]: crate::ConsistentCore::lock
+//! [`put`]: crate::ConsistentCore::put
+//! [`txn`]: crate::ConsistentCore::txn
+//! [`watch`]: crate::ConsistentCore::watch
+//! [`with_ttl`]: crate::ConsistentCore::with_ttl
+//! [`require_leader`]: crate::Watch::require_leader
 
 mod command;
 mod consistent_core;

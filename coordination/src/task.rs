@@ -1,11 +1,6 @@
 //! The task of a process: grants, renews and revokes its leases, and takes its locks.
 //!
-//! ```text
-//! Grant --> in the queue --> first in the queue --> Revoke
-//!             |                |                      ^
-//!             +----------------+----------------------+
-//!    the caller has gone, the lease is no longer trusted, its key is gone, or the member stops
-//! ```
+//! The documentation of [`Lock`] has a diagram of the life of a lock.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -28,7 +23,7 @@ use crate::cut_off::CutOff;
 use crate::expiry::expire_leases;
 use crate::lease::Revoked;
 use crate::store::{Ticket, lock_key};
-use crate::waiters::Waiters;
+use crate::waiters::{Waiter, Waiters};
 use crate::{Command, Done, Failed, Lease, LeaseId, Lock, Refused, Store};
 
 /// A request for a lock, or for a lease without one.
@@ -36,9 +31,13 @@ pub(crate) struct Request {
     pub(crate) ttl: Duration,
     /// The name of the lock, and the value of its key.
     pub(crate) entry: Option<(Bytes, Bytes)>,
-    pub(crate) caller: oneshot::Sender<Result<Lock, Failed>>,
+    pub(crate) caller: Caller,
 }
 
+/// The channel to the caller that waits for a lock or a lease.
+pub(crate) type Caller = oneshot::Sender<Result<Lock, Failed>>;
+
+/// The background work of one member.
 pub(crate) struct Task<T> {
     pub(crate) node: Node<Store>,
     pub(crate) timer: T,
@@ -47,13 +46,14 @@ pub(crate) struct Task<T> {
     pub(crate) cut_off: CutOff,
     /// Ends with `Ok` when the member stops, and with `Err` when its last handle is dropped.
     pub(crate) stop: Shared<oneshot::Receiver<()>>,
-    /// The leases that are renewed.
+    /// The leases that this process renews.
     pub(crate) trusted: Mutex<BTreeMap<LeaseId, Trust>>,
 }
 
+/// The time for which this process may rely on a lease.
 pub(crate) struct Trust {
     ttl: Duration,
-    /// When the last grant or renewal was sent that has been answered.
+    /// The time at which the last successful grant or renewal was sent. The ttl counts from here.
     sent_at: Instant,
     /// Dropping it reports that the store no longer has the lease.
     _exists: oneshot::Sender<Infallible>,
@@ -63,10 +63,12 @@ impl<T: Timer> Task<T> {
     /// Runs until the member stops or is dropped, or its node ends.
     pub(crate) async fn run(&self, requests: mpsc::UnboundedReceiver<Request>) {
         let waiters = self.waiters.clone();
+        // The node calls this closure after each change. The wait ends only with the node.
         let waking = self.node.wait_for(move |store| {
             waiters.wake(store);
             None::<Infallible>
         });
+        // After `stop`, the leases get some time to be revoked. A dropped member ends at once.
         let ended = async {
             if self.stop.clone().await.is_ok() {
                 self.sleep(STOP_TIMEOUT).await;
@@ -84,40 +86,68 @@ impl<T: Timer> Task<T> {
     }
 
     /// Serves one caller, with a new lease each time that one is lost while the caller waits.
-    async fn serve(&self, Request { ttl, entry, caller }: Request) {
+    async fn serve(&self, request: Request) {
+        let Request { ttl, entry, caller } = request;
+        // `None` once the caller has its lock or an error.
         let mut caller = Some(caller);
-        while let Some(waiting) = caller.take().filter(|it| !it.is_canceled()) {
+        while let Some(waiting) = caller.take() {
+            if waiting.is_canceled() {
+                return;
+            }
             let sent_at = self.timer.now();
             let ticket = match self.grant(ttl, entry.clone()).await {
                 Ok(ticket) => ticket,
-                Err(error) => return drop(waiting.send(Err(error))),
+                Err(error) => {
+                    _ = waiting.send(Err(error));
+                    return;
+                }
             };
-            let (id, (_exists, ended)) = (ticket.lease, oneshot::channel());
-            self.trusted.lock().insert(id, Trust { ttl, sent_at, _exists });
             caller = Some(waiting);
+            let id = ticket.lease;
+            let (_exists, ended) = oneshot::channel();
+            self.trusted.lock().insert(id, Trust { ttl, sent_at, _exists });
+
+            // The lease lasts until the first of these events: the member stops, a renewal finds
+            // the lease ended, no renewal succeeds in time, the caller or the key is gone, or the
+            // holder releases it. Only a holder that releases it may wait for the result.
             let (release, mut released) = oneshot::channel();
-            let revoked = select_biased! {
+            let holder = select_biased! {
                 _ = self.stop.clone() => None,
                 _ = ended.fuse() => None,
-                () = self.distrust(id).fuse() => None,
-                _ = self.hold(&ticket, entry.is_some(), &mut caller, release).fuse() => None,
-                revoked = (&mut released).fuse() => revoked.ok(),
+                () = self.wait_until_untrusted(id).fuse() => None,
+                () = self.hold(&ticket, entry.is_some(), &mut caller, release).fuse() => None,
+                holder = (&mut released).fuse() => holder.ok(),
             };
+
             // A holder that was suspended may have unlocked before this task noticed the loss.
             released.close();
-            if let Ok(Some(late)) = released.try_recv() {
-                _ = late.send(Err(Refused::NoLease(id).into()));
+            if let Ok(Some(late_holder)) = released.try_recv() {
+                _ = late_holder.send(Err(Refused::NoLease(id).into()));
             }
-            let trust = self.trusted.lock().remove(&id);
-            drop(trust);
-            let mut result = self.revoke(id).await;
-            revoked.into_iter().for_each(|revoked| _ = revoked.send(result.clone()));
-            // Without this, the key of a lost lock would block it for a whole ttl after an outage.
-            while let Err(Failed::Write(error)) = result {
-                caller.take().into_iter().for_each(|it| _ = it.send(Err(error.clone().into())));
-                self.sleep(PAUSE).await;
-                result = self.revoke(id).await;
+            self.stop_renewing(id);
+            self.revoke_with_retries(id, holder, &mut caller).await;
+        }
+    }
+
+    /// Revokes the lease `id`, and reports the result of the first attempt to `holder`. A `caller`
+    /// that still waits for its lock gets the error of a failed write.
+    async fn revoke_with_retries(
+        &self,
+        id: LeaseId,
+        holder: Option<Revoked>,
+        caller: &mut Option<Caller>,
+    ) {
+        let mut result = self.revoke(id).await;
+        if let Some(holder) = holder {
+            _ = holder.send(result.clone());
+        }
+        // Without retries, the key of a lost lock would block it for a whole ttl after an outage.
+        while let Err(Failed::Write(error)) = result {
+            if let Some(waiting) = caller.take() {
+                _ = waiting.send(Err(Failed::Write(error)));
             }
+            self.sleep(PAUSE).await;
+            result = self.revoke(id).await;
         }
     }
 
@@ -126,7 +156,7 @@ impl<T: Timer> Task<T> {
         if self.stop.clone().now_or_never().is_some() {
             return Err(WriteError::Stopped.into());
         }
-        if LEASES_MAX <= self.trusted.lock().len() {
+        if self.trusted.lock().len() >= LEASES_MAX {
             return Err(WriteError::Full { limit: LEASES_MAX }.into());
         }
         let name = entry.as_ref().map(|(name, _)| name.clone()).unwrap_or_default();
@@ -143,60 +173,76 @@ impl<T: Timer> Task<T> {
         &self,
         ticket: &Ticket,
         is_lock: bool,
-        caller: &mut Option<oneshot::Sender<Result<Lock, Failed>>>,
+        caller: &mut Option<Caller>,
         release: oneshot::Sender<Revoked>,
-    ) -> Option<()> {
+    ) {
         if is_lock {
-            select_biased! {
-                () = caller.as_mut()?.cancellation().fuse() => return None,
-                is_first = self.wait_in_queue(ticket, true).fuse() => is_first.ok()?.then_some(())?,
+            let Some(waiting) = caller.as_mut() else { return };
+            let is_first = select_biased! {
+                () = waiting.cancellation().fuse() => false,
+                turn = self.wait_in_queue(ticket, true).fuse() => matches!(turn, Ok(Turn::First)),
+            };
+            if !is_first {
+                return;
             }
         }
         // The process may have been suspended since it last read the time.
-        self.trusted_until(ticket.lease).filter(|until| self.timer.now() < *until)?;
+        let id = ticket.lease;
+        if self.trusted_until(id).is_none_or(|until| self.timer.now() >= until) {
+            return;
+        }
+
+        // `_held` is dropped with this future, which ends `lost`.
         let (_held, lost) = oneshot::channel();
-        let (id, member) = (ticket.lease, self.member.clone());
-        let lease = Lease { id, member, lost: lost.shared(), release };
-        let (key, token) = (lock_key(&ticket.name, id), Generation(ticket.created.0));
-        _ = caller.take()?.send(Ok(Lock { lease, key, token }));
+        let lease = Lease { id, member: self.member.clone(), lost: lost.shared(), release };
+        let key = lock_key(&ticket.name, id);
+        let token = Generation(ticket.created.0);
+        let Some(waiting) = caller.take() else { return };
+        _ = waiting.send(Ok(Lock { lease, key, token }));
+
         if is_lock {
-            self.wait_in_queue(ticket, false).await.ok().map(drop)
+            // A command may delete the key, and so take the lock away.
+            _ = self.wait_in_queue(ticket, false).await;
         } else {
-            pending().await
+            pending::<()>().await;
         }
     }
 
-    /// Returns `false` once `ticket` is no longer in its queue. With `until_first`, returns `true`
-    /// once it is the first one.
-    async fn wait_in_queue(&self, ticket: &Ticket, until_first: bool) -> Result<bool, ReadError> {
+    /// Waits until `ticket` is no longer in its queue. With `until_first`, the wait also ends once
+    /// the ticket is the first one.
+    async fn wait_in_queue(&self, ticket: &Ticket, until_first: bool) -> Result<Turn, ReadError> {
         loop {
-            let (waiters, ticket) = (self.waiters.clone(), ticket.clone());
-            let place = move |store: &Store| {
-                let wait_for = |it: &Ticket| waiters.add(lock_key(&it.name, it.lease).into());
-                // Each caller waits only for the key before its own, so a release wakes one of
-                // them.
-                let ahead = store.ahead_of(&ticket).filter(|_| until_first).map(wait_for);
-                Some(store.is_queued(&ticket).then(|| (wait_for(&ticket), ahead)))
-            };
-            match self.node.wait_for(place).await? {
-                None => return Ok(false),
-                Some((_, None)) if until_first => return Ok(true),
-                Some((own, None)) => _ = own.changed().await?,
-                // An earlier key may still exist, so the loop looks again.
-                Some((own, Some(ahead))) => {
+            let waiters = self.waiters.clone();
+            let ticket = ticket.clone();
+            let read = move |store: &Store| Some(find_place(store, &waiters, &ticket, until_first));
+            match self.node.wait_for(read).await? {
+                Place::Removed => return Ok(Turn::Removed),
+                Place::Queued { ahead: None, .. } if until_first => return Ok(Turn::First),
+                // The holder waits for a change of its own key.
+                Place::Queued { own, ahead: None } => {
+                    _ = own.changed().await?;
+                }
+                // After the key ahead is gone, an earlier one may still exist. So look again.
+                Place::Queued { own, ahead: Some(ahead) } => {
                     _ = select(pin!(own.changed()), pin!(ahead.changed())).await;
                 }
             }
         }
     }
 
-    /// Waits until the lease `id` may end soon.
-    async fn distrust(&self, id: LeaseId) {
-        while let Some(until) = self.trusted_until(id).filter(|until| self.timer.now() < *until) {
+    /// Waits until the lease `id` may end soon. Each renewal postpones that time.
+    async fn wait_until_untrusted(&self, id: LeaseId) {
+        loop {
+            let Some(until) = self.trusted_until(id) else { return };
+            if self.timer.now() >= until {
+                return;
+            }
             self.timer.sleep_until(until).await;
         }
     }
 
+    /// Returns the end of the trust in the lease `id`, or `None` if it is no longer renewed.
+    ///
     /// The last tenth of the ttl allows for clocks that run at different speeds.
     fn trusted_until(&self, id: LeaseId) -> Option<Instant> {
         self.trusted.lock().get(&id).map(|trust| trust.sent_at + trust.ttl / 10 * 9)
@@ -206,21 +252,22 @@ impl<T: Timer> Task<T> {
     async fn renew(&self) {
         loop {
             let sent_at = self.timer.now();
-            let due = self.trusted.lock().values().map(|it| it.sent_at + it.ttl / 3).min();
+            let due = self.trusted.lock().values().map(|trust| trust.sent_at + trust.ttl / 3).min();
             if due.is_none_or(|due| sent_at < due) {
-                // A lease with a shorter ttl may be added meanwhile.
-                self.timer.sleep_until(due.into_iter().fold(sent_at + PAUSE, Ord::min)).await;
+                // The sleep is short, because a lease with a shorter ttl may be added meanwhile.
+                let next_check = sent_at + PAUSE;
+                self.timer.sleep_until(due.map_or(next_check, |due| due.min(next_check))).await;
                 continue;
             }
-            let ids = Vec::from_iter(self.trusted.lock().keys().copied());
+            let ids: Vec<LeaseId> = self.trusted.lock().keys().copied().collect();
             let Ok(Ok(applied)) = self.node.write(Command::Renew(ids.clone())).await else {
                 self.sleep(PAUSE).await;
                 continue;
             };
             for (id, result) in ids.into_iter().zip(applied.results) {
                 if result == Done::Lease(None) {
-                    let ended = self.trusted.lock().remove(&id);
-                    drop(ended);
+                    // The lease has expired, or a command has revoked it.
+                    self.stop_renewing(id);
                 } else if let Some(trust) = self.trusted.lock().get_mut(&id) {
                     trust.sent_at = sent_at;
                 }
@@ -228,9 +275,15 @@ impl<T: Timer> Task<T> {
         }
     }
 
+    fn stop_renewing(&self, id: LeaseId) {
+        // Dropping the trust runs a waker, so drop it after the lock is released.
+        let trust = self.trusted.lock().remove(&id);
+        drop(trust);
+    }
+
     async fn revoke(&self, id: LeaseId) -> Result<(), Failed> {
-        let revoked: Result<_, Refused> = self.node.write(Command::Revoke(id)).await?;
-        Ok(revoked.map(drop)?)
+        self.node.write(Command::Revoke(id)).await??;
+        Ok(())
     }
 
     async fn sleep(&self, duration: Duration) {
@@ -242,6 +295,34 @@ impl<T> Drop for Task<T> {
     fn drop(&mut self) {
         self.waiters.close();
     }
+}
+
+/// Why a wait in a queue has ended.
+enum Turn {
+    /// The ticket holds the lock.
+    First,
+    /// The key of the ticket was deleted.
+    Removed,
+}
+
+/// The place of a ticket in its queue.
+enum Place {
+    /// The key of the ticket was deleted.
+    Removed,
+    /// The waiters for a change of the ticket's own key, and of the key directly before it.
+    Queued { own: Waiter, ahead: Option<Waiter> },
+}
+
+/// Looks up `ticket`, and adds the waiters for its next change. Only with `until_first` is there a
+/// waiter for the key ahead.
+fn find_place(store: &Store, waiters: &Waiters, ticket: &Ticket, until_first: bool) -> Place {
+    if !store.is_queued(ticket) {
+        return Place::Removed;
+    }
+    // Each caller waits only for the key directly before its own, so a release wakes one caller.
+    let watch = |ticket: &Ticket| waiters.add(lock_key(&ticket.name, ticket.lease).into());
+    let ahead = if until_first { store.ahead_of(ticket).map(watch) } else { None };
+    Place::Queued { own: watch(ticket), ahead }
 }
 
 /// How long a member that stops tries to revoke its leases: about one election.

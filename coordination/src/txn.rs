@@ -21,13 +21,20 @@ use crate::{KeyValue, Keys, LeaseId, Lock, Refused};
 /// ```
 /// use std::cmp::Ordering::Equal;
 ///
-/// use quorate_coordination::{Compare, Txn};
+/// use quorate_coordination::quorate::StateMachine as _;
+/// use quorate_coordination::{Command, Compare, Store, Txn};
 ///
 /// // Become the owner of a shard that has none, or learn who has it.
 /// let claim = Txn::new()
 ///     .when(Compare::version("owners/7", Equal, 0))
 ///     .put("owners/7", "n2")
 ///     .otherwise(Txn::new().get("owners/7"));
+///
+/// // A service passes it to `ConsistentCore::txn`. Only the first claim succeeds.
+/// let mut store = Store::default();
+/// assert!(store.apply(Command::Txn(claim.clone()))?.succeeded);
+/// assert!(!store.apply(Command::Txn(claim))?.succeeded);
+/// # Ok::<(), quorate_coordination::Refused>(())
 /// ```
 #[derive(Clone, Debug, Default, Deserialize, Eq, PartialEq, Serialize)]
 #[must_use = "a transaction does nothing before it is passed to `txn`"]
@@ -44,10 +51,22 @@ pub struct Txn {
 pub struct Compare {
     key: Bytes,
     with: Operand,
-    /// Whether the condition is true if the key is less than the operand, equal, or greater.
-    accepts: (bool, bool, bool),
+    accepts: Accepts,
 }
 
+/// The results of a comparison for which a condition is true.
+#[derive(Clone, Copy, Debug, Deserialize, Eq, PartialEq, Serialize)]
+#[serde(from = "StoredAccepts", into = "StoredAccepts")]
+struct Accepts {
+    less: bool,
+    equal: bool,
+    greater: bool,
+}
+
+/// The stored form of [`Accepts`]: its fields in order, without names.
+type StoredAccepts = (bool, bool, bool);
+
+/// Operations that run if all conditions in `when` are true.
 #[derive(Clone, Debug, Default, Deserialize, Eq, PartialEq, Serialize)]
 pub(crate) struct Branch {
     pub(crate) when: Vec<Compare>,
@@ -61,6 +80,7 @@ pub(crate) enum Operation {
     Delete(Keys),
 }
 
+/// The field of a key that a condition compares, and the value that it is compared with.
 #[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
 enum Operand {
     Version(u64),
@@ -127,6 +147,7 @@ impl Txn {
         self
     }
 
+    /// Returns the branches in the order in which they are tried.
     pub(crate) fn into_branches(self) -> Vec<Branch> {
         std::iter::once(self.first).chain(self.otherwise).collect()
     }
@@ -164,27 +185,37 @@ impl Compare {
     }
 
     fn new(key: impl AsRef<[u8]>, is: Ordering, with: Operand) -> Self {
-        Self { key: copy(key), with, accepts: (is.is_lt(), is.is_eq(), is.is_gt()) }
+        let accepts = Accepts { less: is.is_lt(), equal: is.is_eq(), greater: is.is_gt() };
+        Self { key: copy(key), with, accepts }
     }
 
     /// Returns whether the condition is true. `get` returns the entry of a key.
     pub(crate) fn holds(&self, get: impl FnOnce(&[u8]) -> Option<KeyValue>) -> bool {
         let entry = get(&self.key);
-        let number = |of: fn(&KeyValue) -> u64| entry.as_ref().map_or(0, of);
+        let entry = entry.as_ref();
+        // For a missing key, all numbers are 0.
         let ordering = match &self.with {
-            Operand::Version(version) => number(|it| it.version).cmp(version),
-            Operand::Created(revision) => number(|it| it.create_revision.0).cmp(&revision.0),
-            Operand::Modified(revision) => number(|it| it.mod_revision.0).cmp(&revision.0),
-            Operand::Lease(id) => number(|it| lease_number(it.lease)).cmp(&lease_number(*id)),
-            Operand::Value(value) => match &entry {
+            Operand::Version(version) => entry.map_or(0, |entry| entry.version).cmp(version),
+            Operand::Created(revision) => {
+                entry.map_or(0, |entry| entry.create_revision.0).cmp(&revision.0)
+            }
+            Operand::Modified(revision) => {
+                entry.map_or(0, |entry| entry.mod_revision.0).cmp(&revision.0)
+            }
+            Operand::Lease(lease) => {
+                let found = entry.and_then(|entry| entry.lease);
+                lease_number(found).cmp(&lease_number(*lease))
+            }
+            Operand::Value(value) => match entry {
                 Some(entry) => entry.value.cmp(value),
+                // A missing key has no value to compare.
                 None => return false,
             },
         };
         match ordering {
-            Ordering::Less => self.accepts.0,
-            Ordering::Equal => self.accepts.1,
-            Ordering::Greater => self.accepts.2,
+            Ordering::Less => self.accepts.less,
+            Ordering::Equal => self.accepts.equal,
+            Ordering::Greater => self.accepts.greater,
         }
     }
 }
@@ -193,8 +224,31 @@ impl Not for Compare {
     type Output = Self;
 
     fn not(self) -> Self {
-        let (less, equal, greater) = self.accepts;
-        Self { accepts: (!less, !equal, !greater), ..self }
+        let Accepts { less, equal, greater } = self.accepts;
+        Self { accepts: Accepts { less: !less, equal: !equal, greater: !greater }, ..self }
+    }
+}
+
+impl From<StoredAccepts> for Accepts {
+    fn from(stored: StoredAccepts) -> Self {
+        let (less, equal, greater) = stored;
+        Self { less, equal, greater }
+    }
+}
+
+impl From<Accepts> for StoredAccepts {
+    fn from(accepts: Accepts) -> Self {
+        (accepts.less, accepts.equal, accepts.greater)
+    }
+}
+
+impl Operation {
+    /// Returns whether the operation reads or deletes a range, and not a single key.
+    pub(crate) fn is_range(&self) -> bool {
+        match self {
+            Self::Get(keys) | Self::Delete(keys) => !keys.is_one(),
+            Self::Put { .. } => false,
+        }
     }
 }
 
@@ -210,17 +264,22 @@ impl Branch {
                 Operation::Get(keys) | Operation::Delete(keys) => keys.check()?,
                 Operation::Put { key, .. } if key.is_empty() => return Err(Refused::EmptyKey),
                 Operation::Put { key, .. } => {
-                    if let Some(key) = written.replace(key.clone()) {
-                        return Err(Refused::Twice(key));
+                    let is_new = written.insert(key.clone());
+                    if !is_new {
+                        return Err(Refused::Twice(key.clone()));
                     }
                 }
             }
         }
-        let deleted_too = self.then.iter().find_map(|operation| match operation {
-            Operation::Delete(keys) => written.range::<[u8], _>(keys.bounds()).next(),
-            _ => None,
-        });
-        deleted_too.map_or(Ok(()), |key| Err(Refused::Twice(key.clone())))
+        // A key that is both put and deleted counts as written twice, in either order.
+        for operation in &self.then {
+            if let Operation::Delete(keys) = operation
+                && let Some(key) = written.range::<[u8], _>(keys.bounds()).next()
+            {
+                return Err(Refused::Twice(key.clone()));
+            }
+        }
+        Ok(())
     }
 }
 

@@ -22,18 +22,36 @@ pub(crate) struct Waiters(Arc<Mutex<Index>>);
 /// Waits for the next change of some keys. Dropping it leaves nothing behind.
 pub(crate) struct Waiter {
     waiters: Waiters,
-    place: Place,
+    id: WaiterId,
     changed: oneshot::Receiver<Revision>,
 }
 
-/// The bytes with which the keys of a waiter begin, and a unique number.
-type Place = (Bytes, u64);
+/// Orders waiters by prefix, so that a range of the index has all waiters with one prefix.
+#[derive(Clone, Eq, Ord, PartialEq, PartialOrd)]
+struct WaiterId {
+    /// A prefix that all keys of the waiter have.
+    prefix: Bytes,
+    /// Makes the id unique.
+    number: u64,
+}
+
+/// The keys that a waiter waits for, and the channel that wakes it.
+struct Subscription {
+    keys: Keys,
+    sender: oneshot::Sender<Revision>,
+}
+
+/// A waiter that has left the index, and the first revision that may concern it.
+struct Wakeup {
+    sender: oneshot::Sender<Revision>,
+    revision: Revision,
+}
 
 #[derive(Default)]
 struct Index {
-    waiting: BTreeMap<Place, (Keys, oneshot::Sender<Revision>)>,
-    /// The lengths of the stems in `waiting`, and some that are no longer there.
-    lengths: BTreeSet<usize>,
+    waiting: BTreeMap<WaiterId, Subscription>,
+    /// The lengths of the prefixes in `waiting`, and some that are no longer there.
+    prefix_lengths: BTreeSet<usize>,
     last_number: u64,
     /// The waiters for all changes up to this revision have been woken.
     revision: Revision,
@@ -41,24 +59,27 @@ struct Index {
 }
 
 impl Waiters {
-    /// Adds a waiter. The caller must be a closure that has the store, so that it misses no change.
+    /// Adds a waiter. Call it only inside a read of the store, so that no change comes in between.
     pub(crate) fn add(&self, keys: Keys) -> Waiter {
         let (sender, changed) = oneshot::channel();
         let mut index = self.0.lock();
         index.last_number += 1;
-        let place = (keys.stem(), index.last_number);
+        let id = WaiterId { prefix: keys.common_prefix(), number: index.last_number };
+        // After `close`, the sender is dropped instead, which ends the wait with an error.
         if !index.is_closed {
-            index.lengths.insert(place.0.len());
-            index.waiting.insert(place.clone(), (keys, sender));
+            index.prefix_lengths.insert(id.prefix.len());
+            index.waiting.insert(id.clone(), Subscription { keys, sender });
         }
-        Waiter { waiters: self.clone(), place, changed }
+        Waiter { waiters: self.clone(), id, changed }
     }
 
     /// Wakes the waiters whose keys have changed since the last call.
     pub(crate) fn wake(&self, store: &Store) {
         // A waker may run any code, so wake after the lock is released.
-        let woken = self.0.lock().take_changed(store);
-        woken.into_iter().for_each(|(sender, revision)| _ = sender.send(revision));
+        let wakeups = self.0.lock().take_changed(store);
+        for Wakeup { sender, revision } in wakeups {
+            _ = sender.send(revision);
+        }
     }
 
     /// Ends all present and later waits with an error.
@@ -66,39 +87,58 @@ impl Waiters {
         let mut index = self.0.lock();
         index.is_closed = true;
         let waiting = std::mem::take(&mut index.waiting);
+        // Dropping a sender wakes its waiter, so release the lock first.
         drop(index);
         drop(waiting);
     }
 }
 
 impl Index {
-    fn take_changed(&mut self, store: &Store) -> Vec<(oneshot::Sender<Revision>, Revision)> {
-        let last = std::mem::replace(&mut self.revision, store.revision());
+    /// Removes the waiters whose keys have changed since the last call, and returns them.
+    fn take_changed(&mut self, store: &Store) -> Vec<Wakeup> {
+        let last_seen = std::mem::replace(&mut self.revision, store.revision());
+        let mut wakeups = Vec::new();
         if self.waiting.is_empty() {
-            self.lengths.clear();
-            return Vec::new();
+            self.prefix_lengths.clear();
+            return wakeups;
         }
-        // After a snapshot, the history may not tell which keys have changed.
-        let Some(changes) = store.keys_after(last) else {
-            let all = std::mem::take(&mut self.waiting).into_values();
-            return all.map(|(_, sender)| (sender, Revision(last.0 + 1))).collect();
+        let Some(changes) = store.keys_after(last_seen) else {
+            // After a snapshot, the history may not tell which keys have changed, so all wake up.
+            let revision = Revision(last_seen.0 + 1);
+            for Subscription { sender, .. } in std::mem::take(&mut self.waiting).into_values() {
+                wakeups.push(Wakeup { sender, revision });
+            }
+            return wakeups;
         };
-        let mut woken = Vec::new();
         for (revision, key) in changes {
-            for stem in self.lengths.range(..=key.len()).map(|length| copy(&key[..*length])) {
-                let near = self.waiting.range((stem.clone(), 0)..=(stem, u64::MAX));
-                let hit = near.filter(|(_, (keys, _))| keys.contains(key));
-                for place in Vec::from_iter(hit.map(|(place, _)| place.clone())) {
-                    woken.extend(self.waiting.remove(&place).map(|(_, sender)| (sender, revision)));
+            for id in self.waiting_for(key) {
+                if let Some(Subscription { sender, .. }) = self.waiting.remove(&id) {
+                    wakeups.push(Wakeup { sender, revision });
                 }
             }
         }
-        woken
+        wakeups
+    }
+
+    /// Returns the waiters whose keys include `key`. Only waiters with a prefix of `key` are tried.
+    fn waiting_for(&self, key: &[u8]) -> Vec<WaiterId> {
+        let mut ids = Vec::new();
+        for &length in self.prefix_lengths.range(..=key.len()) {
+            let prefix = copy(&key[..length]);
+            let first = WaiterId { prefix: prefix.clone(), number: 0 };
+            let last = WaiterId { prefix, number: u64::MAX };
+            for (id, subscription) in self.waiting.range(first..=last) {
+                if subscription.keys.contains(key) {
+                    ids.push(id.clone());
+                }
+            }
+        }
+        ids
     }
 }
 
 impl Waiter {
-    /// Waits until the keys may have changed. Returns a revision before which they have not.
+    /// Waits until the keys may have changed. Returns the first revision that may change them.
     pub(crate) async fn changed(mut self) -> Result<Revision, ReadError> {
         (&mut self.changed).await.map_err(|_| ReadError::Stopped)
     }
@@ -106,7 +146,8 @@ impl Waiter {
 
 impl Drop for Waiter {
     fn drop(&mut self) {
-        let removed = self.waiters.0.lock().waiting.remove(&self.place);
+        // Dropping the sender may run a waker, so drop it after the lock is released.
+        let removed = self.waiters.0.lock().waiting.remove(&self.id);
         drop(removed);
     }
 }

@@ -1,8 +1,4 @@
 //! Follows the changes of keys in the local copy of the store.
-//!
-//! Source: Joshi, "Patterns of Distributed Systems" (2023), State Watch.
-//!
-//! A watch is a position in the history. It has no queue, and sends no message.
 
 use std::fmt;
 use std::sync::Weak;
@@ -23,6 +19,33 @@ use crate::{Failed, KeyValue, Keys, Refused, Store};
 ///
 /// At a member that is cut off from the others, a watch waits as if nothing changed. Use
 /// [`require_leader`](Self::require_leader) to learn of that.
+///
+/// A watch is a position in the history of the local copy. It has no queue, and sends no message.
+///
+/// Source: Joshi, "Patterns of Distributed Systems" (2023), State Watch.
+///
+/// # Examples
+///
+/// ```
+/// use quorate_coordination::Keys;
+///
+/// # use quorate_coordination::{Config, ConsistentCore, NodeId};
+/// # #[tokio::main]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// # let directory = tempfile::tempdir()?;
+/// # let config = Config::new(NodeId(1), directory.path(), [(NodeId(1), "127.0.0.1:0")]);
+/// let core = ConsistentCore::start(config).await?;
+/// core.put("settings/color", "red").await?;
+///
+/// // The first answer has the present entries, and each further one has changes.
+/// let mut watch = core.watch(Keys::prefix("settings/"));
+/// assert_eq!(watch.next().await?.to_string(), "2 put settings/color=red");
+/// core.delete("settings/color").await?;
+/// assert_eq!(watch.next().await?.to_string(), "3 delete settings/color");
+/// # core.stop().await;
+/// # Ok(())
+/// # }
+/// ```
 #[must_use = "a watch does nothing before `next` is called"]
 pub struct Watch {
     answers: BoxStream<'static, Result<Changes, Failed>>,
@@ -57,6 +80,7 @@ pub struct Change {
     pub before: Option<KeyValue>,
 }
 
+/// The progress of a watch in the history.
 struct Position {
     member: Weak<Member>,
     keys: Keys,
@@ -100,7 +124,7 @@ impl Watch {
         let cut_off = async {
             match alarm.await {
                 Some(Ok(error)) => error,
-                // A member that is gone ends the answers.
+                // No alarm was asked for, or the member is gone. `answers` reports the latter.
                 None | Some(Err(_)) => pending().await,
             }
         };
@@ -114,28 +138,37 @@ impl Watch {
 }
 
 impl Position {
+    /// Waits for the next changes, and moves past them.
     async fn advance(&mut self) -> Result<Changes, Failed> {
         loop {
             let member = self.member.upgrade().ok_or(ReadError::Stopped)?;
-            let (node, waiters) = (member.node.clone(), member.waiters.clone());
+            let node = member.node.clone();
+            let waiters = member.waiters.clone();
             let mut ended = member.ended.clone();
+            // A watch does not keep the member alive.
             drop(member);
-            let (keys, next) = (self.keys.clone(), self.next);
+
+            let keys = self.keys.clone();
+            let next = self.next;
             let read = move |store: &Store| Some(read_changes(store, &waiters, &keys, next));
-            let read = select_biased! {
+            let result = select_biased! {
                 _ = ended => Err(ReadError::Stopped),
-                read = node.wait_for(read).fuse() => read,
+                result = node.wait_for(read).fuse() => result,
             };
             // A waiting watch does not keep the node running.
             drop(node);
-            let (changes, waiter) = read??;
+            let (changes, waiter) = result??;
+
+            // A position in the future stays where it is. `None` is less than every revision.
             self.next = next.max(Some(Revision(changes.revision.0 + 1)));
+            // The first answer is returned even if it has no entries.
             if next.is_none() || !changes.changes.is_empty() {
                 return Ok(changes);
             }
             if let Some(waiter) = waiter {
                 // Changes of other keys are skipped, so the watch does not fall behind the history.
-                self.next = self.next.max(Some(waiter.changed().await?));
+                let first_change = waiter.changed().await?;
+                self.next = self.next.max(Some(first_change));
             }
         }
     }
@@ -150,22 +183,29 @@ fn read_changes(
 ) -> Result<(Changes, Option<Waiter>), Refused> {
     let newest = store.revision();
     let Some(first) = next else {
-        let change = |it: KeyValue| Change {
-            revision: it.mod_revision,
-            key: it.key.clone(),
-            now: Some(it),
-            before: None,
-        };
-        let mut changes: Vec<_> = store.list(keys, newest)?.into_iter().map(change).collect();
-        changes.sort_by_key(|change| change.revision);
-        return Ok((Changes { revision: newest, changes }, None));
+        return Ok((present_entries(store, keys)?, None));
     };
     // Another member may have told the caller a revision that this copy does not have yet.
     let first = first.min(Revision(newest.0 + 1));
     let revision = newest.min(Revision(first.0.saturating_add(REVISIONS_MAX - 1)));
     let changes = store.changes_until(keys, first, revision)?;
-    let waiter = (changes.is_empty() && revision == newest).then(|| waiters.add(keys.clone()));
+    let is_up_to_date = changes.is_empty() && revision == newest;
+    let waiter = if is_up_to_date { Some(waiters.add(keys.clone())) } else { None };
     Ok((Changes { revision, changes }, waiter))
+}
+
+/// Returns the first answer of a watch: each present entry of `keys` as a change, oldest first.
+fn present_entries(store: &Store, keys: &Keys) -> Result<Changes, Refused> {
+    let revision = store.revision();
+    let as_change = |entry: KeyValue| Change {
+        revision: entry.mod_revision,
+        key: entry.key.clone(),
+        now: Some(entry),
+        before: None,
+    };
+    let mut changes: Vec<_> = store.list(keys, revision)?.into_iter().map(as_change).collect();
+    changes.sort_by_key(|change| change.revision);
+    Ok(Changes { revision, changes })
 }
 
 impl fmt::Debug for Watch {
@@ -181,14 +221,18 @@ impl fmt::Display for Changes {
             return write!(f, "nothing up to revision {}", self.revision);
         };
         first.fmt(f)?;
-        others.iter().try_for_each(|change| write!(f, "\n{change}"))
+        for change in others {
+            write!(f, "\n{change}")?;
+        }
+        Ok(())
     }
 }
 
 /// `6 put z=new`, or `5 delete b`.
 impl fmt::Display for Change {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (revision, key) = (self.revision, String::from_utf8_lossy(&self.key));
+        let revision = self.revision;
+        let key = String::from_utf8_lossy(&self.key);
         match &self.now {
             Some(now) => write!(f, "{revision} put {key}={}", String::from_utf8_lossy(&now.value)),
             None => write!(f, "{revision} delete {key}"),

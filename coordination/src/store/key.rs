@@ -9,30 +9,33 @@ use serde::{Deserialize, Serialize, Serializer};
 
 /// A key that is stored and ordered as `Bytes` are.
 ///
-/// A snapshot clones all keys while requests wait, and each reference count is a cache miss. So
-/// short keys have none.
+/// Short keys are stored inline. A snapshot clones all keys while requests wait, and each clone of
+/// an `Arc` is a cache miss.
 #[derive(Clone, Debug, Deserialize, Eq, PartialEq)]
 #[serde(from = "Bytes")]
 pub(super) enum Key {
-    /// The length, and the bytes followed by zeros.
-    Short(u8, [u8; SHORT_BYTES_MAX]),
+    /// The first `length` of `bytes` are the key. The others are zeros.
+    Short { length: u8, bytes: [u8; SHORT_BYTES_MAX] },
+    /// A key of more than `SHORT_BYTES_MAX` bytes.
     Long(Arc<[u8]>),
 }
 
 impl From<Bytes> for Key {
     fn from(key: Bytes) -> Self {
-        let bytes = std::array::from_fn(|at| key.get(at).copied().unwrap_or_default());
-        match u8::try_from(key.len()) {
-            Ok(length) if key.len() <= SHORT_BYTES_MAX => Self::Short(length, bytes),
-            _ => Self::Long(key[..].into()),
+        if key.len() > SHORT_BYTES_MAX {
+            return Self::Long(Arc::from(&key[..]));
         }
+        let length = u8::try_from(key.len()).expect("a short key has at most 22 bytes");
+        let mut bytes = [0; SHORT_BYTES_MAX];
+        bytes[..key.len()].copy_from_slice(&key);
+        Self::Short { length, bytes }
     }
 }
 
 impl AsRef<[u8]> for Key {
     fn as_ref(&self) -> &[u8] {
         match self {
-            Self::Short(length, bytes) => &bytes[..usize::from(*length)],
+            Self::Short { length, bytes } => &bytes[..usize::from(*length)],
             Self::Long(bytes) => bytes,
         }
     }
@@ -62,5 +65,5 @@ impl Serialize for Key {
     }
 }
 
-/// The most that fits into three words, which a long key needs with its tag.
+/// With its length and its tag, a short key takes 24 bytes, as a long one does.
 const SHORT_BYTES_MAX: usize = 22;

@@ -1,9 +1,6 @@
 //! Leases, and the queues of locks.
 //!
-//! Source: Burrows, "The Chubby lock service for loosely-coupled distributed systems" (2006).
-//!
-//! The key `name/<id in hexadecimal>` with the lease `id` is a place in the queue of the lock
-//! `name`. The key that was created first holds the lock. etcd has the same keys.
+//! The documentation of [`Lock`](crate::Lock) describes the keys of a queue.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -17,20 +14,34 @@ use super::Store;
 use crate::txn::Operation;
 use crate::{KeyValue, LeaseId, Refused};
 
-/// A lease in the store.
+/// A lease in the store. Snapshots contain the names of its fields, so they never change.
 #[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
 pub(super) struct Granted {
+    /// The keys that are deleted when the lease ends.
     keys: BTreeSet<Bytes>,
     ttl: Duration,
     /// The time that the lease had left when it got its number.
     left: Duration,
+    /// A sequence number, which changes with each renewal and each step of expiry. `Expire` names
+    /// the number, so it has no effect after a renewal.
     number: u64,
+}
+
+/// The next step in the expiry of a lease.
+pub(crate) struct ExpiryStep {
+    pub(crate) lease: LeaseId,
+    /// The present sequence number of the lease.
+    pub(crate) number: u64,
+    /// `Expire` is due once the lease has had this number for so long.
+    pub(crate) duration: Duration,
 }
 
 /// A place in the queue of a lock. Tickets sort by their lock, and then by their turn.
 #[derive(Clone, Debug, Deserialize, Eq, Ord, PartialEq, PartialOrd, Serialize)]
 pub(crate) struct Ticket {
+    /// The name of the lock.
     pub(crate) name: Bytes,
+    /// The revision that has created the key. It decides the turn, and is the fencing token.
     pub(crate) created: Revision,
     pub(crate) lease: LeaseId,
 }
@@ -39,7 +50,10 @@ impl Store {
     /// Returns the entry that holds the lock `name`.
     pub(crate) fn holder(&self, name: &Bytes) -> Option<KeyValue> {
         let before_all = Ticket { name: name.clone(), created: Revision(0), lease: LeaseId(0) };
-        let first = self.queues.range(before_all..).next().filter(|it| it.name == name)?;
+        let first = self.queues.range(before_all..).next()?;
+        if first.name != name {
+            return None;
+        }
         self.get(&lock_key(name, first.lease))
     }
 
@@ -49,7 +63,7 @@ impl Store {
 
     /// Returns the ticket whose turn is directly before that of `ticket`.
     pub(crate) fn ahead_of(&self, ticket: &Ticket) -> Option<&Ticket> {
-        self.queues.range(..ticket).next_back().filter(|it| it.name == ticket.name)
+        self.queues.range(..ticket).next_back().filter(|ahead| ahead.name == ticket.name)
     }
 
     /// Returns the number of the last grant or renewal.
@@ -57,11 +71,17 @@ impl Store {
         self.last_number
     }
 
-    /// Returns each lease with its number, and the time after which `Expire` is due for it.
-    pub(crate) fn lease_steps(&self) -> impl Iterator<Item = (LeaseId, u64, Duration)> {
-        self.leases.iter().map(|(id, lease)| (*id, lease.number, lease.left.min(STEP)))
+    /// Returns the next step in the expiry of each lease.
+    pub(crate) fn expiry_steps(&self) -> impl Iterator<Item = ExpiryStep> {
+        self.leases.iter().map(|(id, lease)| ExpiryStep {
+            lease: *id,
+            number: lease.number,
+            duration: lease.left.min(STEP),
+        })
     }
 
+    /// Creates a lease. With an `entry`, which is the name of a lock and a value, the lease also
+    /// joins the queue of that lock.
     pub(super) fn grant(
         &mut self,
         id: Option<LeaseId>,
@@ -69,30 +89,25 @@ impl Store {
         entry: Option<(Bytes, Bytes)>,
     ) -> Result<LeaseId, Refused> {
         let number = self.last_number + 1;
-        // All members must choose the same id, and the tools of etcd expect long ones.
-        let mut ids = SplitMix64::new(number);
-        let mut id = id.unwrap_or(LeaseId(0));
-        if self.leases.contains_key(&id) {
-            return Err(Refused::LeaseExists(id));
-        }
-        while id.0 == 0 || self.leases.contains_key(&id) {
-            id = LeaseId(ids.next_u64() & (u64::MAX >> 1));
-        }
+        let id = match id {
+            None | Some(LeaseId(0)) => self.unused_lease_id(number),
+            Some(id) if self.leases.contains_key(&id) => return Err(Refused::LeaseExists(id)),
+            Some(id) => id,
+        };
         let ttl = ttl.max(TTL_MIN);
         self.leases.insert(id, Granted { keys: BTreeSet::new(), ttl, left: ttl, number });
-        if let Some((name, value)) = entry {
-            // An old key of that name would keep its create revision, and so overtake the holder.
-            let key = lock_key(&name, id);
-            let delete = Operation::Delete((&key).into());
-            let operations = vec![delete, Operation::Put { key, value, lease: Some(id) }];
-            let written =
-                if name.is_empty() { Err(Refused::EmptyKey) } else { self.write(operations) };
-            written.inspect_err(|_| _ = self.leases.remove(&id))?;
+        if let Some((name, value)) = entry
+            && let Err(refused) = self.join_queue(&name, value, id)
+        {
+            // A refused command changes nothing.
+            self.leases.remove(&id);
+            return Err(refused);
         }
         self.last_number = number;
         Ok(id)
     }
 
+    /// Gives the lease its whole ttl again. Returns `None` if it has ended.
     pub(super) fn renew(&mut self, id: LeaseId) -> Option<LeaseId> {
         let lease = self.leases.get_mut(&id)?;
         self.last_number += 1;
@@ -101,22 +116,32 @@ impl Store {
         Some(id)
     }
 
+    /// Ends the lease, and deletes all its keys in one revision.
     pub(super) fn revoke(&mut self, id: LeaseId) -> Result<(), Refused> {
         let lease = self.leases.get(&id).ok_or(Refused::NoLease(id))?;
-        self.write(lease.keys.iter().map(|key| Operation::Delete(key.into())).collect())?;
+        let deletions: Vec<_> =
+            lease.keys.iter().map(|key| Operation::Delete(key.into())).collect();
+        self.write(deletions)?;
         self.leases.remove(&id);
         Ok(())
     }
 
-    /// Returns the lease, unless it has ended.
+    /// Takes one step of time from the lease, if it still has `number`. Returns `None` if the lease
+    /// has ended.
     pub(super) fn expire(&mut self, id: LeaseId, number: u64) -> Option<LeaseId> {
         let lease = self.leases.get_mut(&id)?;
+        // A renewal, or the `Expire` of another member, came first.
         if lease.number != number {
             return Some(id);
         }
+        // The last step ends the lease.
         if lease.left <= STEP {
-            return self.revoke(id).err().map(|_| id);
+            return match self.revoke(id) {
+                Ok(()) => None,
+                Err(_) => Some(id),
+            };
         }
+        // A long lease counts down in the store, so that a restart does not prolong it by its ttl.
         self.last_number += 1;
         lease.left -= STEP;
         lease.number = self.last_number;
@@ -126,7 +151,9 @@ impl Store {
     /// Adds the present entry of `key` to its lease, and to the queue of its lock.
     pub(super) fn attach(&mut self, key: &Bytes) {
         let Some(entry) = self.get(key) else { return };
-        self.queues.extend(ticket(&entry));
+        if let Some(ticket) = ticket(&entry) {
+            self.queues.insert(ticket);
+        }
         if let Some(lease) = entry.lease.and_then(|id| self.leases.get_mut(&id)) {
             lease.keys.insert(entry.key);
         }
@@ -141,8 +168,34 @@ impl Store {
             self.queues.remove(&ticket);
         }
     }
+
+    /// Returns a pseudo-random id of 63 bits. All members must choose the same id, and the tools of
+    /// etcd expect long ones.
+    fn unused_lease_id(&self, seed: u64) -> LeaseId {
+        let mut random = SplitMix64::new(seed);
+        loop {
+            let id = LeaseId(random.next_u64() & (u64::MAX >> 1));
+            if id.0 != 0 && !self.leases.contains_key(&id) {
+                return id;
+            }
+        }
+    }
+
+    /// Writes the key of `lease` at the end of the queue of the lock `name`.
+    fn join_queue(&mut self, name: &[u8], value: Bytes, lease: LeaseId) -> Result<(), Refused> {
+        if name.is_empty() {
+            return Err(Refused::EmptyKey);
+        }
+        // An old key of that name would keep its create revision, and so overtake the holder.
+        let key = lock_key(name, lease);
+        let delete = Operation::Delete((&key).into());
+        let put = Operation::Put { key, value, lease: Some(lease) };
+        self.write(vec![delete, put])?;
+        Ok(())
+    }
 }
 
+/// Returns the key `name/<lease in hexadecimal>`.
 pub(crate) fn lock_key(name: &[u8], lease: LeaseId) -> Bytes {
     [name, format!("/{lease}").as_bytes()].concat().into()
 }

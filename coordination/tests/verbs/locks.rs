@@ -107,7 +107,7 @@ impl Runner for Locks {
             let new = &events[std::mem::replace(&mut self.printed, events.len())..];
             return Ok(new
                 .iter()
-                .map(|(_, process, text)| format!("n{} {text}\n", process + 1))
+                .map(|(_, process, text)| format!("n{}: {text}\n", process + 1))
                 .collect());
         }
         let process =
