@@ -52,7 +52,12 @@ impl fmt::Display for Change {
             Self::Up(member) => write!(f, "{} is up", member.node),
             Self::Updated(member) => write!(f, "{} is updated", member.node),
             Self::Down { member, cause } => {
-                write!(f, "{} is down: {}", member.node, format!("{cause:?}").to_lowercase())
+                let cause = match cause {
+                    Cause::Failed => "failed",
+                    Cause::Left => "left",
+                    Cause::Restarted => "restarted",
+                };
+                write!(f, "{} is down: {cause}", member.node)
             }
             Self::Key { node, key, value: Some(value) } => {
                 write!(f, "{node} has set {}={}", key.escape_debug(), value.escape_ascii())

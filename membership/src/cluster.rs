@@ -17,7 +17,7 @@ use parking_lot::{Condvar, Mutex};
 use thiserror::Error;
 
 use crate::config::{NODE_MAX, check_address, check_number};
-use crate::swim::LEAVE_WITHIN;
+use crate::swim::{LEAVE_WITHIN, Seed};
 use crate::{Change, Config, ConfigError, Gossip, Instant, Member, NodeId, Stats, Swim, TooLarge};
 use route::Route;
 use worker::Worker;
@@ -27,6 +27,52 @@ use worker::Worker;
 ///
 /// Dropping it ends the thread and closes the socket, after a running call of `on_change` has
 /// returned. To the other members that is a crash, unless [`leave`](Self::leave) was called.
+///
+/// The thread runs this loop:
+///
+/// ```text
+/// +-> take the datagrams that have arrived -> run deadlines -> send -> `on_change` -> wait -+
+/// +------------------------------------------------------------------------------------------+
+/// ```
+///
+/// Each datagram has one [`Message`](crate::Message), and a tag that only members can make:
+///
+/// ```text
+/// datagram   16 bytes tag | u64 sender, little-endian | message
+/// tag        SipHash-2-4 with 128 bits of all that follows, with `Config::key`
+/// ```
+///
+/// # Examples
+///
+/// A member sets a key, and a member that joins later receives it.
+///
+/// ```
+/// use std::net::UdpSocket;
+/// use std::sync::mpsc;
+/// use std::time::Duration;
+///
+/// use quorate_membership::{Change, Cluster, Config, NodeId};
+///
+/// let socket = UdpSocket::bind("127.0.0.1:0")?;
+/// let mut config = Config::new(NodeId(1), socket.local_addr()?);
+/// config.probe_interval = Duration::from_millis(200);
+/// let first = Cluster::join(config, socket, &[], |_| {})?;
+/// first.set("zone", "west".into())?;
+///
+/// let (sender, keys) = mpsc::channel();
+/// let socket = UdpSocket::bind("127.0.0.1:0")?;
+/// let mut config = Config::new(NodeId(2), socket.local_addr()?);
+/// config.probe_interval = Duration::from_millis(200);
+/// let second = Cluster::join(config, socket, &[first.address()], move |change| {
+///     if matches!(change, Change::Key { .. }) {
+///         _ = sender.send(change.to_string());
+///     }
+/// })?;
+///
+/// assert_eq!(keys.recv()?, "n1 has set zone=west");
+/// assert_eq!(second.get(NodeId(1), "zone"), Some("west".into()));
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
 pub struct Cluster {
     shared: Arc<Shared>,
     thread: Option<JoinHandle<()>>,
@@ -94,7 +140,9 @@ impl Cluster {
         on_change: impl FnMut(Change) + Send + 'static,
     ) -> Result<Self, JoinError> {
         check_number("the number of seeds", seeds.len() as u64, 0..=u64::MAX - NODE_MAX)?;
-        seeds.iter().copied().try_for_each(check_address)?;
+        for seed in seeds {
+            check_address(*seed)?;
+        }
         if let Ok(peer) = socket.peer_addr() {
             return Err(JoinError::Connected(peer));
         }
@@ -114,8 +162,11 @@ impl Cluster {
         let random = || RandomState::new().hash_one(config.node);
         let now = Instant::default();
         let mut swim = Swim::new(config.clone(), random(), now)?;
-        let seeds = BTreeMap::from_iter((NODE_MAX + 1..=u64::MAX).map(NodeId).zip(seeds.to_vec()));
-        swim.join_at(now, seeds.iter().map(|(id, address)| (*id, Some(*address))).collect());
+        // Seeds are known only by their addresses, so each one gets a reserved id.
+        let reserved_ids = (NODE_MAX + 1..=u64::MAX).map(NodeId);
+        let seeds: BTreeMap<NodeId, SocketAddr> = reserved_ids.zip(seeds.iter().copied()).collect();
+        let to_ask = seeds.iter().map(|(&node, &address)| Seed { node, address: Some(address) });
+        swim.join_at(now, to_ask.collect());
         let interval = config.probe_interval / 2;
         let mut gossip = Gossip::new(config.node, config.generation, interval, random(), now)?;
         gossip.max_packet_bytes = config.max_packet_bytes;
@@ -228,12 +279,14 @@ impl Cluster {
         Stats { ignored: stats.ignored + cores.gossip.ignored, ..stats }
     }
 
+    /// Runs `command` on the cores, and wakes the thread, which carries out the outputs.
     fn command<T>(&self, command: impl FnOnce(&mut Cores, Instant) -> T) -> T {
         // Callers that are faster than `on_change` would fill the memory with changes.
-        self.wait_while(COMMAND_WITHIN, |cores| COMMANDS_MAX <= cores.commands);
+        self.wait_while(COMMAND_WITHIN, |cores| cores.commands >= COMMANDS_MAX);
         let mut cores = self.shared.cores.lock();
         let result = command(&mut cores, self.now());
         cores.commands += 1;
+        // For later commands, the thread has been woken already.
         if cores.commands == 1 {
             self.wake();
         }
@@ -267,9 +320,11 @@ impl Drop for Cluster {
     fn drop(&mut self) {
         self.shared.cores.lock().is_dropped = true;
         self.wake();
-        if !self.is_own_thread() {
+        if !self.is_own_thread()
+            && let Some(thread) = self.thread.take()
+        {
             // A panic of the thread was printed already.
-            _ = self.thread.take().map(JoinHandle::join);
+            _ = thread.join();
         }
     }
 }
@@ -290,6 +345,8 @@ fn reachable(mut address: SocketAddr) -> SocketAddr {
     address
 }
 
-/// With so many commands that the thread has not seen, each further one waits for the thread.
+/// Backpressure: callers block while this many commands are queued.
 const COMMANDS_MAX: usize = 4096;
+
+/// The longest time for which a caller blocks.
 const COMMAND_WITHIN: Duration = Duration::from_secs(1);

@@ -160,8 +160,10 @@ pub(crate) fn check_number(
     found: u64,
     valid: RangeInclusive<u64>,
 ) -> Result<(), ConfigError> {
-    let error = ConfigError::Number { field, found, min: *valid.start(), max: *valid.end() };
-    valid.contains(&found).then_some(()).ok_or(error)
+    if !valid.contains(&found) {
+        return Err(ConfigError::Number { field, found, min: *valid.start(), max: *valid.end() });
+    }
+    Ok(())
 }
 
 pub(crate) fn check_time(
@@ -169,8 +171,10 @@ pub(crate) fn check_time(
     found: Duration,
     valid: RangeInclusive<Duration>,
 ) -> Result<(), ConfigError> {
-    let error = ConfigError::Time { field, found, min: *valid.start(), max: *valid.end() };
-    valid.contains(&found).then_some(()).ok_or(error)
+    if !valid.contains(&found) {
+        return Err(ConfigError::Time { field, found, min: *valid.start(), max: *valid.end() });
+    }
+    Ok(())
 }
 
 #[inline]

@@ -1,15 +1,4 @@
 //! Decides from the times of its heartbeats whether a peer has failed.
-//!
-//! Source: Hayashibara, Defago, Yared and Katayama, "The phi Accrual Failure Detector" (2004),
-//! section 4; Lakshman and Malik, "Cassandra" (2009), section 5.3.1.
-//!
-//! ```text
-//! heartbeats    |     |      |    |
-//!               <--- window ------><------ timeout ------>| suspect_at
-//! available     yes ..................................... | no
-//! ```
-//!
-//! Sending heartbeats is left to the caller.
 
 mod exponential;
 mod normal;
@@ -29,6 +18,17 @@ use window::{MAX_INTERVAL, Window, from_nanos};
 ///
 /// A detector cannot tell a failed peer from a slow one, or from a pause of the local process. All
 /// methods take O(1) time.
+///
+/// Source: Hayashibara, Defago, Yared and Katayama, "The phi Accrual Failure Detector" (2004),
+/// section 4; Lakshman and Malik, "Cassandra" (2009), section 5.3.1.
+///
+/// ```text
+/// heartbeats    |     |      |    |
+///               <--- window ------><------ timeout ------>| suspect_at
+/// available     yes ..................................... | no
+/// ```
+///
+/// Sending heartbeats is left to the caller.
 ///
 /// # Invariants
 ///
@@ -69,6 +69,20 @@ impl FailureDetector {
     /// # Errors
     ///
     /// [`ConfigError`] if `timeout` is 0, or longer than a day.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// use std::time::Duration;
+    ///
+    /// use quorate_membership::{FailureDetector, Instant};
+    ///
+    /// let now = Instant::default();
+    /// let mut peer = FailureDetector::fixed(Duration::from_secs(3))?;
+    /// peer.heartbeat(now);
+    /// assert_eq!(peer.suspect_at(), Some(now + Duration::from_secs(3)));
+    /// # Ok::<(), quorate_membership::ConfigError>(())
+    /// ```
     pub fn fixed(timeout: Duration) -> Result<Self, ConfigError> {
         check_time("timeout", timeout, VALID_TIMES)?;
         Ok(Self { model: Model::Fixed(timeout), heard_at: None })
@@ -98,7 +112,9 @@ impl FailureDetector {
             return;
         }
         let was_available = self.is_available(now);
-        let Some(last) = self.heard_at.replace(now) else { return };
+        let previous = self.heard_at.replace(now);
+        // The first heartbeat ends no interval.
+        let Some(last) = previous else { return };
         let interval = now.saturating_duration_since(last);
         match &mut self.model {
             // An outage in the window would delay the detection of the next one.
@@ -119,6 +135,7 @@ impl FailureDetector {
         let timeout = match &self.model {
             Model::Fixed(timeout) => *timeout,
             Model::Phi(config, window) => config.timeout(window),
+            // Only a smoothed window can be empty. Its peer is suspect until an interval is known.
             Model::Exponential(_, window) if window.count() == 0 => {
                 return Some(self.heard_at.unwrap_or_default());
             }
@@ -144,7 +161,7 @@ impl FailureDetector {
         let silence = self.heard_at.map(|last| now.saturating_duration_since(last));
         match (&self.model, silence) {
             (Model::Phi(config, window), Some(silence)) => config.phi(window, silence),
-            (Model::Exponential(config, window), Some(silence)) if 0 < window.count() => {
+            (Model::Exponential(config, window), Some(silence)) if window.count() > 0 => {
                 config.phi(window, silence)
             }
             _ if self.is_available(now) => 0.0,

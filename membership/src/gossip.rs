@@ -1,22 +1,4 @@
 //! Spreads the keys and values of each member to all other members.
-//!
-//! Source: van Renesse, Dumitriu, Gough and Thomas, "Efficient Reconciliation and Flow Control for
-//! Anti-Entropy Protocols" (2008), section 3.2: Scuttlebutt.
-//!
-//! ```text
-//! n1                                  n2
-//!  | -- Hash of all versions --------> |   equal hashes end the exchange
-//!  | <------- Hash of id ranges -----> |   only until the versions of a range fit a packet
-//!  | <------- Digest of a range ------ |
-//!  | -- Delta: writes that n2 lacks -> |
-//!  | -- Digest: where n1 lags -------> |
-//!  | <- Delta: writes that n1 lacks -- |   n1 starts again at once if it has made progress
-//! ```
-//!
-//! If a delta leaves a backlog, n1 asks only for the rest of it. Meanwhile, its digests claim the
-//! writes that are under way, so that no other node sends them too.
-//!
-//! The flow control of the paper is left out: writers are never slowed down.
 
 mod exchange;
 mod packet;
@@ -44,6 +26,41 @@ use store::Store;
 /// Copies are eventually consistent: a reader may skip values, and writes to several keys do not
 /// arrive atomically. A copy that lags may exceed 1 MiB with old and new values together. It then
 /// reports some keys as removed, and fetches them again.
+///
+/// # Exchanges
+///
+/// Source: van Renesse, Dumitriu, Gough and Thomas, "Efficient Reconciliation and Flow Control for
+/// Anti-Entropy Protocols" (2008), section 3.2: Scuttlebutt.
+///
+/// ```text
+/// n1                                  n2
+///  | -- Hash of all versions --------> |   equal hashes end the exchange
+///  | <------- Hash of id ranges -----> |   only until the versions of a range fit a packet
+///  | <------- Digest of a range ------ |
+///  | -- Delta: writes that n2 lacks -> |
+///  | -- Digest: where n1 lags -------> |
+///  | <- Delta: writes that n1 lacks -- |   n1 starts again at once if it has made progress
+/// ```
+///
+/// If a delta leaves a backlog, n1 asks only for the rest of it. Meanwhile, its digests claim the
+/// writes that are under way, so that no other node sends them too.
+///
+/// The flow control of the paper is left out: writers are never slowed down.
+///
+/// # Removals
+///
+/// The owner of the keys numbers its writes. The owner and each copy keep the last write of each
+/// key. A removal leaves a mark, which is also known as a tombstone.
+///
+/// ```text
+/// 0 ------------ floor ------------ version ------------ newest
+///   marks may be       all marks            writes that exist,
+///   missing            are held             but have not arrived
+/// ```
+///
+/// A copy below the floor of its peer may have missed removals, and is reset: it fetches all writes
+/// again from version 0. Its old keys stay readable as unconfirmed entries. Once the copy is
+/// complete, the entries that are still unconfirmed are the removed keys.
 ///
 /// # Invariants
 ///
@@ -173,7 +190,7 @@ impl Gossip {
     /// node accepts only a greater generation, and keeps its keys. A call with a generation from
     /// 2^63 on has no effect.
     pub fn insert_member(&mut self, node: NodeId, generation: u64) {
-        if COUNTER_MAX < generation {
+        if generation > COUNTER_MAX {
             return;
         }
         let held = self.generations.entry(node).or_insert(generation);
@@ -216,7 +233,9 @@ impl Gossip {
     }
 
     fn schedule_round(&mut self) {
-        self.next_round_at.get_or_insert(self.now + self.interval);
+        if self.next_round_at.is_none() {
+            self.next_round_at = Some(self.now + self.interval);
+        }
     }
 }
 
@@ -237,7 +256,7 @@ impl Protocol for Gossip {
         }
         match packet {
             Packet::Hash(hashes) => self.handle_hash(from, hashes),
-            Packet::Digest(range, rows) => self.handle_digest(from, range, &rows),
+            Packet::Digest { range, rows } => self.handle_digest(from, range, &rows),
             Packet::Delta(sections) => self.handle_delta(from, sections),
         }
     }

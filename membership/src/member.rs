@@ -41,4 +41,13 @@ impl State {
     pub(crate) const fn is_up(self) -> bool {
         matches!(self, Self::Alive | Self::Suspect)
     }
+
+    pub(crate) const fn name(self) -> &'static str {
+        match self {
+            Self::Alive => "alive",
+            Self::Suspect => "suspect",
+            Self::Dead => "dead",
+            Self::Left => "left",
+        }
+    }
 }

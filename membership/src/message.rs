@@ -1,9 +1,4 @@
 //! The messages of both protocols, which can therefore share a transport.
-//!
-//! ```text
-//! message   u8 version = 1 | u8 kind | rest      kinds below 16: `swim/packet.rs`
-//!                                                other kinds:    `gossip/packet.rs`
-//! ```
 
 use std::fmt;
 
@@ -14,6 +9,63 @@ use crate::{gossip, swim};
 
 /// A message of [`Swim`](crate::Swim) or of [`Gossip`](crate::Gossip). Each of them ignores the
 /// messages of the other. Decoding reads to the end of the input.
+///
+/// # Format
+///
+/// Numbers with a size are little-endian, and the others are varints. IP addresses are in network
+/// order. Generations, incarnations and versions are below 2^63. `mix(x)` is the first number of
+/// `SplitMix64` with the seed `x`.
+///
+/// ```text
+/// message   u8 version = 1 | u8 kind | rest      kinds below 16 belong to Swim, others to Gossip
+/// ```
+///
+/// ## Messages of `Swim`
+///
+/// The first three numbers describe the sender.
+///
+/// ```text
+/// rest     generation | incarnation | u64 digest | body | updates, to the end
+///
+/// kind     0 Ping          sequence | generation of the receiver
+///          1 Ack           sequence
+///          2 PingRequest   sequence | node | generation
+///          3 Nack          sequence
+///          4 Updates
+///          5 Sync          position | 128 x u32 sum
+///          6 Records       position
+///
+/// update   node | generation | incarnation | u8 flags | [accuser] | IP, 4 or 16 bytes | u16 port
+///          | [u16 length, 1 to 512 bytes of metadata]
+/// flags    bits 0-1: 0 alive, 1 suspect, 2 dead, 3 left; bit 2: IPv6; 3: accuser; 4: metadata
+/// ```
+///
+/// An update is displayed as `[n7 suspect 5.3 by n9]`, for generation 5 and incarnation 3.
+///
+/// The digest is the wrapping sum of the hashes of all members that are up. Each record belongs to
+/// one of 128 groups. The sum of a group is the lower 32 bits of the digest of that group alone. A
+/// position is `2^24 * group + index in the group`, and `END` is `2^24 * 128`.
+///
+/// ```text
+/// group   mix(node) mod 128
+/// hash    h = 0, then h = mix(h xor word) for: node, generation, incarnation, both halves of the
+///         IP address as IPv6, port + 2^16 * length of the metadata, each 8 bytes of the metadata
+/// ```
+///
+/// ## Messages of `Gossip`
+///
+/// ```text
+/// 16 Hash     count, at most 16 | each: range | u64 hash
+/// 17 Digest   u8 1 and a range, or u8 0 | count | rows, ordered by node
+/// 18 Delta    count | sections
+///
+/// range       first id | last id + 1, modulo 2^64
+/// row         node | generation | version | horizon - version
+/// section     node | generation | after | last | head | newest | floor | count | writes, in order
+/// write       version | length, key in UTF-8 | u8 0 for a removal, or u8 1 | length, value
+/// hash        the wrapping sum, over the rows in the range, of
+///             h = 0, then h = mix(h xor word) for: node, generation, version
+/// ```
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Message(pub(crate) Content);
 

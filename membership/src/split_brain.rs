@@ -119,6 +119,7 @@ pub enum Decision {
 /// node, in any order. Takes O(members) time.
 #[must_use]
 pub fn decide(strategy: Strategy, cluster: &[Observed]) -> Decision {
+    // Without a partition, only indirect members must stop.
     if cluster.iter().all(|member| member.is_reachable) {
         let has_indirect = cluster.iter().any(|member| member.is_indirect);
         return if has_indirect { Decision::DownUnreachable } else { Decision::Stay };
@@ -133,13 +134,17 @@ pub fn decide(strategy: Strategy, cluster: &[Observed]) -> Decision {
     let total = sides.reachable + sides.unreachable;
     match strategy {
         Strategy::DownAll => Decision::DownAll,
-        Strategy::StaticQuorum { size } if size <= total / 2 => Decision::DownAll,
-        Strategy::StaticQuorum { size } if size <= sides.reachable => Decision::DownUnreachable,
+        // The cluster is so large that both sides could have a quorum.
+        Strategy::StaticQuorum { size } if total / 2 >= size => Decision::DownAll,
+        Strategy::StaticQuorum { size } if sides.reachable >= size => Decision::DownUnreachable,
         Strategy::StaticQuorum { .. } => Decision::DownReachable,
         Strategy::LeaseMajority if wins(sides) => Decision::AcquireNow,
         Strategy::LeaseMajority => Decision::AcquireLate,
+        // `KeepMajority` and `KeepOldest` remain. This side has lost.
         _ if !wins(sides) => Decision::DownReachable,
+        // This side wins, however the other side counts the members that join or leave.
         _ if Sides::worst_case(cluster).is_some_and(wins) => Decision::DownUnreachable,
+        // Both sides might count themselves as the winner.
         Strategy::KeepMajority | Strategy::KeepOldest { .. } => Decision::DownAll,
     }
 }
@@ -197,14 +202,14 @@ impl Sides {
 
     const fn wins_by_number(self) -> bool {
         let is_tie = self.unreachable == self.reachable;
-        if is_tie { self.is_lowest_reachable } else { self.unreachable < self.reachable }
+        if is_tie { self.is_lowest_reachable } else { self.reachable > self.unreachable }
     }
 
     const fn wins_by_age(self, down_if_alone: bool) -> bool {
         if self.is_oldest_reachable {
-            !(down_if_alone && self.reachable == 1 && 2 <= self.unreachable)
+            !(down_if_alone && self.reachable == 1 && self.unreachable >= 2)
         } else {
-            down_if_alone && self.unreachable == 1 && 2 <= self.reachable
+            down_if_alone && self.unreachable == 1 && self.reachable >= 2
         }
     }
 }

@@ -1,17 +1,5 @@
 //! The list of members, kept by probes and gossip.
 //!
-//! Source: Das, Gupta and Motivala, "SWIM: Scalable Weakly-consistent Infection-style Process Group
-//! Membership Protocol" (2002), sections 3 and 4; Dadgar, Phillips and Currey, "Lifeguard: Local
-//! Health Awareness for More Accurate Failure Detection" (2018), section IV.
-//!
-//! ```text
-//!          a probe fails             the suspicion expires            `forget_after`
-//!  Alive -----------------> Suspect -----------------------> Dead ------------------> unknown
-//!    ^                         |                               |
-//!    +-------------------------+-------------------------------+
-//!       the member raises its incarnation, or its generation
-//! ```
-//!
 //! `probe` finds suspects, and `suspicion` decides when they are dead. `merge` applies records of
 //! other members, and `identity` those of the local node. `spread` gossips changes, `sync` fetches
 //! the records that gossip has missed, and `seeds` finds the cluster. `rejoin` discards the list
@@ -52,11 +40,51 @@ use table::Table;
 
 pub(crate) use identity::LEAVE_WITHIN;
 pub(crate) use packet::Packet;
+pub(crate) use seeds::Seed;
 
 /// The core that keeps the list of members: SWIM with Lifeguard, without I/O.
 ///
 /// [`Cluster`](crate::Cluster) runs it over UDP. With another transport, use
 /// `quorate_transport::drive` and `NoStorage`. That transport must authenticate senders itself.
+///
+/// ```text
+///          a probe fails             the suspicion expires            `forget_after`
+///  Alive -----------------> Suspect -----------------------> Dead ------------------> unknown
+///    ^                         |                               |
+///    +-------------------------+-------------------------------+
+///       the member raises its incarnation, or its generation
+/// ```
+///
+/// Source: Das, Gupta and Motivala, "SWIM: Scalable Weakly-consistent Infection-style Process Group
+/// Membership Protocol" (2002), sections 3 and 4; Dadgar, Phillips and Currey, "Lifeguard: Local
+/// Health Awareness for More Accurate Failure Detection" (2018), section IV.
+///
+/// # Probes
+///
+/// Each node probes one member at a time: directly, and then through other members.
+///
+/// ```text
+/// start          half of the time                          end
+///   Ping -->       PingRequest --> 3 relays --> Ping         no Ack: the target is a suspect
+///        <-- Ack               <-- Ack, or Nack              no Nack: the local health gets worse
+/// ```
+///
+/// A suspicion begins with a long timeout, which shrinks with each member whose own probe has
+/// failed too. A node that receives no messages hears no confirmations, and so waits longest.
+///
+/// # Gossip and sweeps
+///
+/// Changed records spread by gossip. A node that joins, or whose [`digest`](Self::digest) keeps
+/// differing from those of its peers, fetches the missing records in a sweep over the list of one
+/// peer. [`Message`] explains sums and positions.
+///
+/// ```text
+/// Sync: position 0, sums -->                  the peer skips records that the sums cover
+///                        <-- Records: 0       position 0: a second packet follows
+///                        <-- Records: p
+/// Sync: position p, sums -->                  the asking node controls the rate
+///                        <-- Records: END
+/// ```
 ///
 /// # Invariants
 ///
@@ -66,6 +94,41 @@ pub(crate) use packet::Packet;
 /// - No message is longer than `max_packet_bytes`, or causes more than two messages in answer.
 /// - Probes and suspicions expire only in `handle_timeout`. A driver that is late should first hand
 ///   over the messages that have arrived.
+///
+/// # Examples
+///
+/// A node joins another one, and then crashes. The loops stand in for the network and the timer.
+///
+/// ```
+/// use quorate_membership::quorate_core::{Output, Protocol};
+/// use quorate_membership::{Config, Instant, NodeId, State, Swim};
+///
+/// let now = Instant::default();
+/// let mut first = Swim::new(Config::new(NodeId(1), "127.0.0.1:7001".parse()?), 17, now)?;
+/// let mut second = Swim::new(Config::new(NodeId(2), "127.0.0.1:7002".parse()?), 18, now)?;
+///
+/// second.join(now, &[NodeId(1)]);
+/// while let Some(output) = first.poll_output().or_else(|| second.poll_output()) {
+///     match output {
+///         Output::Send { to: NodeId(1), message } => {
+///             first.handle_message(now, NodeId(2), message);
+///         }
+///         Output::Send { message, .. } => second.handle_message(now, NodeId(1), message),
+///         Output::Deliver(change) => println!("{change}"),
+///         Output::Event(event) => println!("{event}"),
+///     }
+/// }
+/// assert_eq!(first.members().count(), 2);
+/// assert_eq!(second.members().count(), 2);
+///
+/// // n2 answers no more probes, so n1 suspects it, and then declares it dead.
+/// while first.members().count() == 2 {
+///     let deadline = first.poll_timeout().ok_or("n1 has left")?;
+///     first.handle_timeout(deadline);
+/// }
+/// assert_eq!(first.get(NodeId(2)).map(|member| member.state), Some(State::Dead));
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
 #[derive(Clone, Debug, PartialEq)]
 #[doc(alias = "Lifeguard", alias = "memberlist")]
 pub struct Swim {
@@ -116,7 +179,9 @@ impl Swim {
         outputs.deliver(Change::Up(local.clone()));
         let mut random = SplitMix64::new(seed);
         // Nodes that start together must not probe and reconnect together.
-        let phase = config.probe_interval * (1 + (random.next_u64() & 0x3ff) as u32) / 0x400;
+        // So the first probe waits for 1 to 1,024 parts in 1,024 of an interval.
+        let parts = 1 + (random.next_u64() & 0x3ff) as u32;
+        let phase = config.probe_interval * parts / 1024;
         Ok(Self {
             table: Table::new(local),
             tombstones: Ranking::default(),
@@ -178,6 +243,7 @@ impl Swim {
         oldest.unwrap_or(&self.table.local)
     }
 
+    /// Advances the time of the core. Every input begins with this call.
     fn observe(&mut self, now: Instant) {
         self.check_sleep(now);
         self.now = self.now.max(now);
@@ -189,71 +255,98 @@ impl Swim {
 
     fn handle_packet(&mut self, from: NodeId, packet: Packet) {
         let Packet { generation, digest, body, updates, .. } = packet;
-        let local = self.config.node;
         let sent_before = self.stats.sent;
         let digest_before = self.digest();
-        let source = if let Body::Records { .. } = body { Source::Records } else { Source::Gossip };
+        let needs_local_record = self.merge_updates(from, &body, &updates);
+
         // The nodes whose records the sender needs.
         let mut owed = Vec::new();
-        let mut owes_local = match body {
-            Body::Ping { generation, .. } => generation != self.table.local.generation,
-            // A newcomer knows its seed only by an address, and needs its record to ask again.
-            Body::Sync { position, .. } => position == 0,
-            _ => false,
-        };
-        for mut update in packet::updates(&updates) {
-            if update.node != local {
-                self.merge(&mut update, from, source);
-                continue;
-            }
-            // The ack repeats an earlier refutation that the sender has missed.
-            let is_accused = update.state != State::Alive;
-            let is_raised = self.handle_own_record(&update);
-            owes_local |= is_raised || is_accused && matches!(body, Body::Ping { .. });
-        }
         // With equal digests, the record of the sender is current, unless it is a suspect.
-        if digest != self.digest() || self.suspicions.deadline().is_some() {
-            owed.extend(self.take_correction(from, generation));
+        let may_be_outdated = digest != self.digest() || self.suspicions.deadline().is_some();
+        if may_be_outdated && self.needs_correction(from, generation) {
+            self.corrected_until.insert(from, self.now + CORRECTION_INTERVAL);
+            owed.push(from);
         }
-        owed.extend(owes_local.then_some(local));
+        if needs_local_record {
+            owed.push(self.config.node);
+        }
+
         match body {
+            // A probe of this process. The ack carries the owed records.
             Body::Ping { sequence, generation } if generation == self.table.local.generation => {
-                self.send(from, Body::Ack { sequence }, &std::mem::take(&mut owed));
+                self.send(from, Body::Ack { sequence }, &owed);
+                owed.clear();
             }
+            // A probe of another generation gets no ack, which would hide the restart. Plain
+            // updates are merged already.
+            Body::Ping { .. } | Body::Updates => {}
             Body::Ack { sequence } => self.handle_ack(from, generation, sequence),
             Body::PingRequest(request) => self.handle_ping_request(from, request),
             Body::Nack { sequence } => self.handle_nack(from, sequence),
-            Body::Ping { .. } | Body::Updates => {}
+            // A step of the sender's sweep. The answer carries the owed records.
             Body::Sync { position, sums } => {
-                self.handle_sync(from, position, &sums, &std::mem::take(&mut owed));
+                self.handle_sync(from, position, &sums, &owed);
+                owed.clear();
             }
+            // The answer to a step of the local sweep.
             Body::Records { position } => {
-                self.handle_records(from, position, digest_before != self.digest());
+                let has_news = self.digest() != digest_before;
+                self.handle_records(from, position, has_news);
             }
         }
         if !owed.is_empty() {
             self.send(from, Body::Updates, &owed);
         }
-        if self.stats.sent < sent_before + 2 {
+        // A sweep begins with a message, so it can begin only while the limit allows one more.
+        if self.stats.sent - sent_before < ANSWERS_MAX {
             self.compare_digest(from, digest);
         }
+        debug_assert!(
+            self.stats.sent - sent_before <= ANSWERS_MAX,
+            "a message from {from} has caused too many answers"
+        );
     }
 
-    /// Returns `sender` at most once a second, if it must learn that it is accused or replaced.
-    fn take_correction(&mut self, sender: NodeId, generation: u64) -> Option<NodeId> {
-        let held = self.table.get(sender)?;
-        let is_outdated = held.state != State::Alive || generation < held.generation;
-        if !is_outdated || self.corrected_until.get(&sender).is_some_and(|it| self.now < *it) {
-            return None;
+    /// Applies the records in a packet. Returns whether its sender needs the local record.
+    fn merge_updates(&mut self, from: NodeId, body: &Body, updates: &[u8]) -> bool {
+        let source = match body {
+            Body::Records { .. } => Source::Records,
+            _ => Source::Gossip,
+        };
+        let mut needs_local_record = match *body {
+            // The sender probes another generation of this node.
+            Body::Ping { generation, .. } => generation != self.table.local.generation,
+            // A newcomer knows its seed only by an address, and needs its record to ask again.
+            Body::Sync { position, .. } => position == 0,
+            _ => false,
+        };
+        for mut update in packet::updates(updates) {
+            if update.node != self.config.node {
+                self.merge(&mut update, from, source);
+                continue;
+            }
+            let is_raised = self.handle_own_record(&update);
+            // A ping with an old accusation shows that its sender has missed the refutation.
+            let is_accusing_ping =
+                update.state != State::Alive && matches!(body, Body::Ping { .. });
+            if is_raised || is_accusing_ping {
+                needs_local_record = true;
+            }
         }
-        self.corrected_until.insert(sender, self.now + Duration::from_secs(1));
-        Some(sender)
+        needs_local_record
+    }
+
+    /// Returns whether `sender` must learn that it is accused or replaced, and was not just told.
+    fn needs_correction(&self, sender: NodeId, generation: u64) -> bool {
+        let Some(held) = self.table.get(sender) else { return false };
+        let is_outdated = held.state != State::Alive || generation < held.generation;
+        is_outdated && self.corrected_until.get(&sender).is_none_or(|until| *until <= self.now)
     }
 
     /// Extends probes and suspicions by the time for which this process did not run.
     fn excuse_lateness(&mut self, deadline: Instant) {
         let late = self.now.saturating_duration_since(deadline);
-        if LATE_MAX.min(self.config.probe_interval / 2) < late {
+        if late > LATE_MAX.min(self.config.probe_interval / 2) {
             self.probes.postpone(late);
             self.suspicions.postpone(late, self.now);
             self.outputs.event(Event::Late(late));
@@ -301,9 +394,14 @@ impl Protocol for Swim {
 
     fn handle_timeout(&mut self, now: Instant) {
         self.observe(now);
-        let Some(deadline) = self.poll_timeout().filter(|at| *at <= self.now) else { return };
+        let Some(deadline) = self.poll_timeout() else { return };
+        if deadline > self.now {
+            return;
+        }
+        // A leaving node does nothing but announce its departure.
         if self.departure.is_some() {
-            return self.announce_departure();
+            self.announce_departure();
+            return;
         }
         self.excuse_lateness(deadline);
         self.run_probes();
@@ -332,6 +430,12 @@ impl Protocol for Swim {
 
 /// The number of members that relay a probe, receive a round of gossip, or hear of a departure.
 const FANOUT: usize = 3;
+
+/// The greatest number of messages that one message causes.
+const ANSWERS_MAX: u64 = 2;
+
+/// The least time between two messages that tell a sender that its record is outdated.
+const CORRECTION_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The longest delay of `handle_timeout` that is normal. With short probe intervals, half of one.
 const LATE_MAX: Duration = Duration::from_millis(500);

@@ -12,6 +12,7 @@ mod format;
 mod network;
 
 use std::collections::BTreeMap;
+use std::fmt::Write as _;
 use std::time::Duration;
 
 use bytes::{Buf as _, Bytes, BytesMut};
@@ -48,8 +49,15 @@ fn step(network: &mut Network, verb: &str, words: &[&str]) -> Outcome<String> {
         ("wait", &[seconds], []) => network.now = network.now + Duration::from_secs(seconds),
         ("isolate", ids, []) => network.isolated = ids.iter().copied().collect(),
         ("keys", &[owner], []) => {
-            let line = |id: &u64| format!("n{id} {:?}\n", network.keys(*id, owner));
-            return Ok(network.nodes.keys().map(line).collect());
+            let mut text = String::new();
+            for id in network.nodes.keys() {
+                write!(text, "n{id}:")?;
+                for (key, value) in network.keys(*id, owner) {
+                    write!(text, " {key}={}", value.escape_ascii())?;
+                }
+                text.push('\n');
+            }
+            return Ok(text);
         }
         _ => return Err("unknown command".into()),
     }

@@ -1,9 +1,5 @@
-//! A message with its sender, and a tag that only members can make.
-//!
-//! ```text
-//! datagram   16 bytes tag | u64 sender, little-endian | message
-//! tag        SipHash-2-4 with 128 bits of all that follows, with `Config::key`
-//! ```
+//! A message with its sender, and a tag that only members can make. The documentation of `Cluster`
+//! has the layout.
 
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use quorate_core::{NodeId, Wire as _};
@@ -25,15 +21,32 @@ pub(super) fn seal(key: &[u8; 16], sender: NodeId, message: &Message, out: &mut 
 /// Returns the sender and the message, or counts the datagram as invalid. Nothing is decoded or
 /// copied before the tag is checked.
 pub(super) fn open(key: &[u8; 16], bytes: &[u8], stats: &mut Stats) -> Option<(NodeId, Message)> {
-    let parts = bytes.split_first_chunk();
-    // One comparison of numbers does not reveal by its time how many bytes were right.
-    let parts = parts.filter(|(found, content)| u128::from_le_bytes(**found) == tag(key, content));
-    stats.wrong_tags += u64::from(parts.is_none());
-    let (_, mut content) = parts?;
-    let sender = content.try_get_u64_le().ok().filter(|sender| *sender <= NODE_MAX);
-    let opened = sender.map(NodeId).zip(Message::decode(&mut Bytes::copy_from_slice(content)).ok());
-    stats.undecodable += u64::from(opened.is_none());
+    let Some(content) = authenticate(key, bytes) else {
+        stats.wrong_tags += 1;
+        return None;
+    };
+    let opened = decode(content);
+    if opened.is_none() {
+        stats.undecodable += 1;
+    }
     opened
+}
+
+/// Returns the bytes after the tag, if the tag is right.
+fn authenticate<'a>(key: &[u8; 16], datagram: &'a [u8]) -> Option<&'a [u8]> {
+    let (found, content) = datagram.split_first_chunk::<TAG_BYTES>()?;
+    // One comparison of numbers does not reveal by its time how many bytes were right.
+    if u128::from_le_bytes(*found) == tag(key, content) { Some(content) } else { None }
+}
+
+fn decode(mut content: &[u8]) -> Option<(NodeId, Message)> {
+    let sender = content.try_get_u64_le().ok()?;
+    // Greater ids are reserved for seeds.
+    if sender > NODE_MAX {
+        return None;
+    }
+    let message = Message::decode(&mut Bytes::copy_from_slice(content)).ok()?;
+    Some((NodeId(sender), message))
 }
 
 fn tag(key: &[u8; 16], content: &[u8]) -> u128 {

@@ -30,13 +30,19 @@ impl Route {
             return None;
         }
         match (ip, address) {
+            // An IPv6 socket reaches an IPv4 address in its mapped form.
             (IpAddr::V4(ip), _) if self.local.is_ipv6() => Some((ip.to_ipv6_mapped(), port).into()),
+            // A link-local address without an interface gets the known one.
             (IpAddr::V6(ip), SocketAddr::V6(address))
                 if ip.is_unicast_link_local() && address.scope_id() == 0 =>
             {
-                (self.scope != 0).then(|| SocketAddrV6::new(ip, port, 0, self.scope).into())
+                if self.scope == 0 {
+                    return None;
+                }
+                Some(SocketAddrV6::new(ip, port, 0, self.scope).into())
             }
             (IpAddr::V6(_), _) => Some(address),
+            // An IPv4 socket needs the plain form, even if the address was written as mapped.
             (IpAddr::V4(_), _) => Some((ip, port).into()),
         }
     }

@@ -1,9 +1,4 @@
 //! The thread of a `Cluster`.
-//!
-//! ```text
-//! +-> take the datagrams that have arrived -> run deadlines -> send -> `on_change` -> wait -+
-//! +------------------------------------------------------------------------------------------+
-//! ```
 
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
@@ -32,6 +27,13 @@ pub(super) struct Worker {
     pub(super) changes: Vec<Change>,
 }
 
+/// The sender of the datagram that is being handled, and the address for answers to it.
+#[derive(Clone, Copy)]
+struct ReplyTo {
+    node: NodeId,
+    address: SocketAddr,
+}
+
 impl Worker {
     /// Runs until the `Cluster` is dropped.
     pub(super) fn run(mut self, mut on_change: impl FnMut(Change)) {
@@ -47,14 +49,19 @@ impl Worker {
             shared.drained.notify_all();
             for (to, message) in std::mem::take(&mut self.messages) {
                 datagram::seal(&self.config.key, self.config.node, &message, &mut outgoing);
-                let to = self.route.to(to).ok_or_else(|| ErrorKind::AddrNotAvailable.into());
-                self.count_error(to.and_then(|to| shared.socket.send_to(&outgoing, to)));
+                let sent = match self.route.to(to) {
+                    Some(to) => shared.socket.send_to(&outgoing, to),
+                    None => Err(ErrorKind::AddrNotAvailable.into()),
+                };
+                self.count_error(sent);
             }
-            // After the sends, which may announce a departure.
+            // The thread ends only after the sends, which may announce a departure.
             let Some(deadline) = deadline else { return };
             for change in self.changes.drain(..) {
                 let called = catch_unwind(AssertUnwindSafe(|| on_change(change)));
-                shared.cores.lock().swim.stats.panics += u64::from(called.is_err());
+                if called.is_err() {
+                    shared.cores.lock().swim.stats.panics += 1;
+                }
             }
             let time = deadline.saturating_duration_since(shared.now());
             if !time.is_zero() {
@@ -91,7 +98,7 @@ impl Worker {
         if let Content::Swim(packet) = &message.0 {
             let address = packet.address_of(from, cores.swim.get(from)).unwrap_or(source);
             cores.swim.handle_message(shared.now(), from, message);
-            self.drain(cores, Some((from, address)));
+            self.drain(cores, Some(ReplyTo { node: from, address }));
         } else {
             cores.gossip.handle_message(shared.now(), from, message);
             self.drain(cores, None);
@@ -108,7 +115,7 @@ impl Worker {
         cores.commands = 0;
         let deadlines = [cores.swim.poll_timeout(), cores.gossip.poll_timeout()];
         let deadline = deadlines.into_iter().flatten().fold(now + WAIT_MAX, Instant::min);
-        (!cores.is_dropped).then_some(deadline)
+        if cores.is_dropped { None } else { Some(deadline) }
     }
 
     /// Joins again after a long sleep. The monotonic clock stands still while the machine is
@@ -122,19 +129,25 @@ impl Worker {
         }
     }
 
-    /// Takes the outputs of both cores. Answers to `sender` go to the address given with it.
-    fn drain(&mut self, cores: &mut Cores, sender: Option<(NodeId, SocketAddr)>) {
+    /// Takes the outputs of both cores.
+    fn drain(&mut self, cores: &mut Cores, reply_to: Option<ReplyTo>) {
         while let Some(output) = cores.swim.poll_output() {
             match output {
                 Output::Send { to, message } => {
-                    let address = sender.filter(|(node, _)| *node == to).map(|(_, it)| it);
-                    let address = address.or_else(|| self.address(cores, to));
-                    self.messages.extend(address.map(|address| (address, message)));
+                    let address = match reply_to {
+                        // The table may lack the sender, or have another process with its id.
+                        Some(sender) if sender.node == to => Some(sender.address),
+                        _ => self.address(cores, to),
+                    };
+                    if let Some(address) = address {
+                        self.messages.push((address, message));
+                    }
                 }
                 Output::Deliver(change) => {
+                    // `Gossip` has the same members as `Swim`.
                     match &change {
-                        Change::Up(it) | Change::Updated(it) => {
-                            cores.gossip.insert_member(it.node, it.generation);
+                        Change::Up(member) | Change::Updated(member) => {
+                            cores.gossip.insert_member(member.node, member.generation);
                         }
                         Change::Down { member, .. } => cores.gossip.remove_member(member.node),
                         Change::Key { .. } => {}
@@ -149,10 +162,15 @@ impl Worker {
         }
         let is_up = cores.swim.get(self.config.node).is_some_and(|local| local.state.is_up());
         while let Some(output) = cores.gossip.poll_output() {
+            // A node that has left neither sends nor reports keys.
+            if !is_up {
+                continue;
+            }
             match output {
-                _ if !is_up => {}
                 Output::Send { to, message } => {
-                    self.messages.extend(self.address(cores, to).map(|it| (it, message)));
+                    if let Some(address) = self.address(cores, to) {
+                        self.messages.push((address, message));
+                    }
                 }
                 Output::Deliver(change) => self.changes.push(change),
             }

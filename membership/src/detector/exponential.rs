@@ -9,6 +9,23 @@ use crate::config::{check_number, check_time};
 
 /// The settings of [`FailureDetector::exponential`](crate::FailureDetector::exponential), whose
 /// timeout is a multiple of the mean interval. Times must be above 0, and at most a day.
+///
+/// # Examples
+///
+/// With the settings of Cassandra, the timeout is about 18 mean intervals, at first of 2 s each.
+///
+/// ```
+/// use std::time::Duration;
+///
+/// use quorate_membership::{Exponential, FailureDetector, Instant};
+///
+/// let mut peer = FailureDetector::exponential(Exponential::cassandra())?;
+/// let now = Instant::default();
+/// peer.heartbeat(now);
+/// assert!(peer.is_available(now + Duration::from_secs(36)));
+/// assert!(!peer.is_available(now + Duration::from_secs(37)));
+/// # Ok::<(), quorate_membership::ConfigError>(())
+/// ```
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Exponential {
     /// The phi above which the peer is suspect, from 1 to 1,000. Greater values give fewer false

@@ -1,7 +1,4 @@
-//! The tail of the normal distribution.
-//!
-//! Source: Bowling, Khasawneh, Kaewkuekool and Cho, "A Logistic Approximation to the Cumulative
-//! Normal Distribution" (2009).
+//! The tail of the normal distribution, by the approximation that `PhiAccrual` cites.
 
 /// Returns -log10 of the probability that an interval is longer than `silence`.
 pub(super) fn phi(silence: f64, mean: f64, deviation: f64) -> f64 {

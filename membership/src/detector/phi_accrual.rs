@@ -9,6 +9,29 @@ use crate::config::{check_number, check_time};
 
 /// The settings of [`FailureDetector::phi`](crate::FailureDetector::phi). The defaults are those of
 /// Akka Cluster. Times may be up to a day.
+///
+/// Phi uses a logistic approximation of the normal distribution.
+///
+/// Source: Bowling, Khasawneh, Kaewkuekool and Cho, "A Logistic Approximation to the Cumulative
+/// Normal Distribution" (2009).
+///
+/// # Examples
+///
+/// Without an acceptable pause, a peer is suspect after about two missed heartbeats.
+///
+/// ```
+/// use std::time::Duration;
+///
+/// use quorate_membership::{FailureDetector, Instant, PhiAccrual};
+///
+/// let config = PhiAccrual { acceptable_pause: Duration::ZERO, ..PhiAccrual::default() };
+/// let mut peer = FailureDetector::phi(config)?;
+/// let now = Instant::default();
+/// peer.heartbeat(now);
+/// assert!(peer.is_available(now + Duration::from_secs(2)));
+/// assert!(!peer.is_available(now + Duration::from_secs(3)));
+/// # Ok::<(), quorate_membership::ConfigError>(())
+/// ```
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct PhiAccrual {
     /// The phi from which the peer is suspect, from 1 to 16. If intervals are normally distributed,
@@ -43,6 +66,7 @@ impl PhiAccrual {
 
     pub(super) fn timeout(&self, window: &Window) -> Duration {
         let quantile = QUANTILES[self.threshold as usize - 1];
+        // The shift removes the unit of the quantile, 2^-32.
         let margin = from_nanos((quantile * self.deviation(window).as_nanos()) >> 32);
         window.mean() + self.acceptable_pause + margin
     }

@@ -14,7 +14,7 @@ pub(super) struct Window {
 
 impl Window {
     pub(super) const fn new(max_samples: usize) -> Self {
-        debug_assert!(0 < max_samples && max_samples as u64 <= MAX_SAMPLES);
+        debug_assert!(max_samples > 0 && max_samples as u64 <= MAX_SAMPLES, "invalid max_samples");
         Self { samples: VecDeque::new(), max_samples, sum: 0, sum_of_squares: 0 }
     }
 

@@ -11,9 +11,11 @@ use crate::message::Content;
 use crate::{Message, NodeId, random};
 
 impl Gossip {
+    /// Begins an exchange with a random peer, unless a long transfer is under way.
     pub(super) fn start_round(&mut self) {
         // On a slow link, a second exchange would fetch the writes that are under way once more.
-        if std::mem::take(&mut self.is_transferring) && self.skipped_rounds < MAX_SKIPPED_ROUNDS {
+        let was_transferring = std::mem::take(&mut self.is_transferring);
+        if was_transferring && self.skipped_rounds < MAX_SKIPPED_ROUNDS {
             self.skipped_rounds += 1;
             return;
         }
@@ -35,8 +37,10 @@ impl Gossip {
         let rows: Vec<Row> = self.rows(range).map(|row| self.with_fetched(row)).collect();
         let fitting = self.count_fitting(&rows);
         if fitting == rows.len() {
-            return self.send(from, Packet::Digest(Some(range), rows));
+            self.send(from, Packet::Digest { range: Some(range), rows });
+            return;
         }
+        // Split the range before every `step`-th row, into at most `MAX_RANGES` parts.
         let step = fitting.max(rows.len().div_ceil(MAX_RANGES));
         let mut parts = Vec::new();
         let mut rest = range;
@@ -48,26 +52,33 @@ impl Gossip {
         self.send(from, Packet::Hash(parts));
     }
 
+    /// Sends the writes that the peer lacks, and asks for those that this node lacks.
     pub(super) fn handle_digest(&mut self, from: NodeId, range: Option<IdRange>, rows: &[Row]) {
+        // The rows of the peer that are behind, and the local rows that are behind.
         let mut lagging = Vec::new();
         let mut wanted = Vec::new();
         for theirs in rows {
             if !self.is_current(theirs.node, theirs.generation) {
                 continue;
             }
-            if theirs.node == self.node && 0 < theirs.horizon {
+            // A copy of the local keys must never be ahead of the original.
+            if theirs.node == self.node && theirs.horizon > 0 {
                 self.stores.entry(self.node).or_default().overtake(theirs.horizon);
             }
             let ours = self.store(theirs.node).row(theirs.node, theirs.generation);
             if theirs.version < ours.version {
                 lagging.push(*theirs);
             } else if ours.version < theirs.version && range.is_some() {
+                // A digest without a range is a request itself, and gets no request in return.
                 wanted.push(ours);
             }
         }
-        for ours in range.into_iter().flat_map(|range| self.rows(range)) {
-            if rows.binary_search_by_key(&ours.node, |row| row.node).is_err() {
-                lagging.push(Row { version: 0, horizon: 0, ..ours });
+        if let Some(range) = range {
+            // The peer has no writes of the members that its digest leaves out.
+            for ours in self.rows(range) {
+                if rows.binary_search_by_key(&ours.node, |row| row.node).is_err() {
+                    lagging.push(Row { version: 0, horizon: 0, ..ours });
+                }
             }
         }
         let has_backlog = self.send_delta(from, lagging);
@@ -78,7 +89,9 @@ impl Gossip {
         self.send_request(from, wanted);
     }
 
+    /// Applies writes, and continues the round if this node has begun it.
     pub(super) fn handle_delta(&mut self, from: NodeId, sections: Vec<Section>) {
+        // The members of which the sender has more writes than this packet holds.
         let unfinished = sections.iter().filter(|section| section.last < section.head);
         let mut backlog: Vec<NodeId> = unfinished.map(|section| section.node).collect();
         if backlog.is_empty() {
@@ -111,6 +124,7 @@ impl Gossip {
         self.is_transferring = !rows.is_empty();
         self.fetching = backlog;
         if rows.is_empty() {
+            // The backlog is done. Compare again, because other ranges may differ too.
             self.send(from, Packet::Hash(vec![self.hash(IdRange::ALL)]));
         } else {
             self.send_request(from, rows);
@@ -147,12 +161,13 @@ impl Gossip {
         has_backlog
     }
 
+    /// Asks for the writes after `rows`, or after a random part of them if they are too many.
     fn send_request(&mut self, to: NodeId, mut rows: Vec<Row>) {
         self.rotate(&mut rows);
         rows.truncate(self.count_fitting(&rows).min(MAX_REQUESTED_MEMBERS));
         rows.sort_by_key(|row| row.node);
         if !rows.is_empty() {
-            self.send(to, Packet::Digest(None, rows));
+            self.send(to, Packet::Digest { range: None, rows });
         }
     }
 
@@ -167,17 +182,21 @@ impl Gossip {
 
     /// Returns how many of the first rows fit a `Digest`.
     fn count_fitting(&self, rows: &[Row]) -> usize {
-        let sizes = rows.iter().scan(packet::DIGEST_HEADER_BYTES, |bytes, row| {
-            *bytes += encoded_bytes(row);
-            Some(*bytes)
-        });
-        sizes.take_while(|bytes| *bytes <= self.max_packet_bytes).count()
+        let mut bytes = packet::DIGEST_HEADER_BYTES;
+        for (index, row) in rows.iter().enumerate() {
+            bytes += encoded_bytes(row);
+            if bytes > self.max_packet_bytes {
+                return index;
+            }
+        }
+        rows.len()
     }
 
     fn hash(&self, range: IdRange) -> RangeHash {
         RangeHash { range, hash: self.rows(range).map(Row::hash).fold(0, u64::wrapping_add) }
     }
 
+    /// Returns the progress of each store in `range`, ordered by node.
     fn rows(&self, range: IdRange) -> impl Iterator<Item = Row> {
         // Both maps are ordered by node, so one pass finds all generations.
         let mut members = self.generations.range(range.first..=range.last);
@@ -187,6 +206,7 @@ impl Gossip {
         })
     }
 
+    /// Returns the store of `node`, or an empty one if none of its writes is known.
     pub(super) fn store(&self, node: NodeId) -> &Store {
         static EMPTY: LazyLock<Store> = LazyLock::new(Store::default);
         self.stores.get(&node).unwrap_or(&EMPTY)
@@ -203,5 +223,6 @@ const MIN_SHARE_BYTES: usize = 256;
 const MAX_REQUESTED_MEMBERS: usize = 32;
 /// The exchanges without a backlog in one round. A busy writer would never let a round end.
 const MAX_EXCHANGES: u64 = 32;
-/// A writer that keeps its backlog full would otherwise keep two nodes from all others.
+/// The rounds in a row that a transfer may delay. Without a limit, two nodes with an endless
+/// transfer would never gossip with any other node.
 const MAX_SKIPPED_ROUNDS: u32 = 8;

@@ -1,33 +1,25 @@
-//! The messages of `Gossip`, and their format.
-//!
-//! ```text
-//! 16 Hash     count, at most 16 | each: range | u64 hash
-//! 17 Digest   u8 1 and a range, or u8 0 | count | rows, ordered by node
-//! 18 Delta    count | sections
-//!
-//! range       first id | last id + 1, modulo 2^64
-//! row         node | generation | version | horizon - version
-//! section     node | generation | after | last | head | newest | floor | count | writes, in order
-//! write       version | length, key in UTF-8 | u8 0 for a removal, or u8 1 | length, value
-//! ```
-//!
-//! Hashes are little-endian; numbers without a type are varints. Generations and versions are below
-//! 2^63. `store.rs` explains the versions, and `Row::hash` defines the hash.
+//! The messages of `Gossip`. The documentation of `Message` has their layout, and `store.rs`
+//! explains the versions.
 
 use std::fmt;
 use std::ops::RangeInclusive;
 
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
-use quorate_core::{DecodeError, NodeId, SplitMix64, Wire, varint};
+use quorate_core::{DecodeError, NodeId, Wire, varint};
 
 use crate::message::COUNTER_MAX;
+use crate::random::mix;
 
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub(crate) enum Packet {
+    /// Asks the receiver to compare these hashes with its own.
     Hash(Vec<RangeHash>),
+    /// Asks for the writes after the versions in `rows`.
+    ///
     /// With a range, the rows are all that the sender has in it. Without one, the sender asks only
     /// for the members in the rows.
-    Digest(Option<IdRange>, Vec<Row>),
+    Digest { range: Option<IdRange>, rows: Vec<Row> },
+    /// Answers a `Digest` with writes.
     Delta(Vec<Section>),
 }
 
@@ -82,8 +74,11 @@ impl IdRange {
 
 impl Row {
     pub(super) fn hash(self) -> u64 {
-        let numbers = [self.node.0, self.generation, self.version];
-        numbers.into_iter().fold(0, |hash, number| SplitMix64::new(hash ^ number).next_u64())
+        let mut hash = 0;
+        for number in [self.node.0, self.generation, self.version] {
+            hash = mix(hash ^ number);
+        }
+        hash
     }
 }
 
@@ -94,7 +89,7 @@ impl Wire for Packet {
                 out.put_u8(HASH);
                 put_list(hashes, out);
             }
-            Self::Digest(range, rows) => {
+            Self::Digest { range, rows } => {
                 out.put_u8(DIGEST);
                 put_option(range.as_ref(), out);
                 put_list(rows, out);
@@ -117,7 +112,7 @@ impl Wire for Packet {
                 let range = take_option(input)?;
                 let rows: Vec<Row> = take_list(input)?;
                 require("order of rows", rows.is_sorted_by(|a, b| a.node < b.node))?;
-                Self::Digest(range, rows)
+                Self::Digest { range, rows }
             }
             DELTA => Self::Delta(take_list(input)?),
             found => return Err(DecodeError::UnknownKind { field: "kind", found }),
@@ -183,7 +178,8 @@ impl Wire for Section {
         let floor = take_number("floor", 0..=head, input)?;
         let writes: Vec<Write> = take_list(input)?;
         require("order of writes", writes.is_sorted_by(|a, b| a.version < b.version))?;
-        require("version", writes.iter().all(|it| after < it.version && it.version <= last))?;
+        let versions = after + 1..=last;
+        require("version", writes.iter().all(|write| versions.contains(&write.version)))?;
         Ok(Self { node, generation, after, last, head, newest, floor, writes })
     }
 }
@@ -206,30 +202,58 @@ impl Wire for Write {
 
 impl fmt::Display for Packet {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let ids = |range| match range {
-            IdRange::ALL => "all".to_owned(),
-            IdRange { first, last } => format!("{first}-{last}"),
-        };
         match self {
             Self::Hash(hashes) => {
                 f.write_str("Hash")?;
-                hashes.iter().try_for_each(|it| write!(f, " {}={:016x}", ids(it.range), it.hash))
+                for RangeHash { range, hash } in hashes {
+                    write!(f, " {range}={hash:016x}")?;
+                }
             }
-            Self::Digest(range, rows) => {
-                write!(f, "Digest {}", range.map(ids).as_deref().unwrap_or("only"))?;
-                rows.iter().try_for_each(|Row { node, generation, version, horizon }| {
-                    let reset = (version < horizon).then(|| format!(" horizon={horizon}"));
-                    write!(f, " [{node} g{generation} v{version}{}]", reset.unwrap_or_default())
-                })
+            Self::Digest { range, rows } => {
+                match range {
+                    Some(range) => write!(f, "Digest {range}")?,
+                    None => f.write_str("Digest only")?,
+                }
+                for row in rows {
+                    write!(f, " [{row}]")?;
+                }
             }
             Self::Delta(sections) => {
                 f.write_str("Delta")?;
-                sections.iter().try_for_each(|section| {
-                    let Section { node, after, last, floor, writes, .. } = section;
-                    write!(f, " [{node} v{after}->v{last} floor={floor} writes={}]", writes.len())
-                })
+                for section in sections {
+                    write!(f, " [{section}]")?;
+                }
             }
         }
+        Ok(())
+    }
+}
+
+impl fmt::Display for IdRange {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if *self == Self::ALL {
+            return f.write_str("all");
+        }
+        write!(f, "{}-{}", self.first, self.last)
+    }
+}
+
+impl fmt::Display for Row {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { node, generation, version, horizon } = *self;
+        write!(f, "{node} generation={generation} version={version}")?;
+        // The two differ only during a reset.
+        if horizon > version {
+            write!(f, " horizon={horizon}")?;
+        }
+        Ok(())
+    }
+}
+
+impl fmt::Display for Section {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { node, after, last, floor, writes, .. } = self;
+        write!(f, "{node} version={after}->{last} floor={floor} writes={}", writes.len())
     }
 }
 
@@ -241,7 +265,9 @@ pub(super) fn encoded_bytes(value: &impl Wire) -> usize {
 
 fn put_list(items: &[impl Wire], out: &mut BytesMut) {
     varint::put(items.len() as u64, out);
-    items.iter().for_each(|item| item.encode(out));
+    for item in items {
+        item.encode(out);
+    }
 }
 
 /// Reserves no memory for the count: the list grows with the items that were decoded.
@@ -250,17 +276,24 @@ fn take_list<T: Wire>(input: &mut Bytes) -> Result<Vec<T>, DecodeError> {
 }
 
 fn put_option(value: Option<&impl Wire>, out: &mut BytesMut) {
-    out.put_u8(value.is_some().into());
-    value.into_iter().for_each(|value| value.encode(out));
+    match value {
+        Some(value) => {
+            out.put_u8(1);
+            value.encode(out);
+        }
+        None => out.put_u8(0),
+    }
 }
 
 fn take_option<T: Wire>(input: &mut Bytes) -> Result<Option<T>, DecodeError> {
     let is_present = take_number("flag", 0..=1, input)? == 1;
-    is_present.then(|| T::decode(input)).transpose()
+    if is_present { Ok(Some(T::decode(input)?)) } else { Ok(None) }
 }
 
 fn put_numbers(numbers: &[u64], out: &mut BytesMut) {
-    numbers.iter().for_each(|number| varint::put(*number, out));
+    for number in numbers {
+        varint::put(*number, out);
+    }
 }
 
 fn take_number(
@@ -269,11 +302,14 @@ fn take_number(
     input: &mut Bytes,
 ) -> Result<u64, DecodeError> {
     let found = varint::take(field, input)?;
-    valid.contains(&found).then_some(found).ok_or(DecodeError::OutOfRange { field, found })
+    if !valid.contains(&found) {
+        return Err(DecodeError::OutOfRange { field, found });
+    }
+    Ok(found)
 }
 
 fn require(field: &'static str, is_valid: bool) -> Result<(), DecodeError> {
-    is_valid.then_some(()).ok_or(DecodeError::Mismatch { field })
+    if is_valid { Ok(()) } else { Err(DecodeError::Mismatch { field }) }
 }
 
 /// The limit for a key with its value. A write is never split over packets.

@@ -1,16 +1,6 @@
 //! The keys of one member: the original at their owner, or a copy at another node.
 //!
-//! The owner numbers its writes. A store keeps the last write of each key; a removal leaves a mark.
-//!
-//! ```text
-//! 0 ------------ floor ------------ version ------------ newest
-//!   marks may be       all marks            writes that exist,
-//!   missing            are held             but have not arrived
-//! ```
-//!
-//! A copy below the floor of its peer may have missed removals, and is reset: it fetches all writes
-//! again from version 0. Its old keys stay readable as unconfirmed entries. Once the copy is
-//! complete, the entries that are still unconfirmed are the removed keys.
+//! The documentation of `Gossip` explains versions, marks, the floor and resets.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,6 +12,8 @@ use super::packet::{COUNT_BYTES, Row, Section, Write, encoded_bytes};
 use crate::message::COUNTER_MAX;
 use crate::{Change, Instant, NodeId, TooLarge};
 
+/// The last write of each key of one member.
+///
 /// # Invariants
 ///
 /// - `version <= horizon <= newest` and `floor <= horizon`. `version < horizon` only in a reset.
@@ -43,8 +35,9 @@ pub(super) struct Store {
     newest: u64,
     /// The greatest version of a mark that may be missing.
     floor: u64,
-    /// The cost of all entries, and of those with a value.
+    /// The cost of all entries.
     total_bytes: usize,
+    /// The cost of the entries with a value.
     live_bytes: usize,
 }
 
@@ -61,6 +54,7 @@ impl Store {
         self.advance(self.version + 1);
         self.insert(now, self.version, key, value);
         self.drop_marks(now);
+        self.check_versions();
     }
 
     /// Makes all peers reset their copies if one is ahead of the owner. Such a copy was forged, or
@@ -76,17 +70,21 @@ impl Store {
     /// Applies a section that [continues](Section::continues) this copy, and returns the changes.
     pub(super) fn apply(&mut self, now: Instant, section: Section) -> Vec<Change> {
         let node = section.node;
+        // The sender has dropped marks that this copy has not seen, so the copy starts again.
         if self.horizon < section.floor {
             self.reset();
             self.horizon = section.head;
         }
+        // This copy will never receive the marks that the sender has dropped.
         let held = self.version;
         if held < section.floor {
             self.floor = self.floor.max(section.floor);
         }
         let mut changes = Vec::new();
-        let unseen = section.writes.into_iter().filter(|write| held < write.version);
-        for Write { version, key, value } in unseen {
+        for Write { version, key, value } in section.writes {
+            if version <= held {
+                continue;
+            }
             let is_changed = self.get(&key) != value.as_ref();
             self.insert(now, version, &key, value.as_deref());
             if is_changed {
@@ -95,23 +93,26 @@ impl Store {
         }
         self.newest = self.newest.max(section.newest);
         self.advance(section.last);
+        // A complete copy has received every key that exists, so the others were removed.
         if self.version == self.newest {
             self.drop_unconfirmed(node, 0, &mut changes);
         }
+        // To keep the limit, drop marks first, and then unconfirmed entries.
         self.drop_marks(now);
         self.drop_unconfirmed(node, MAX_STORE_BYTES, &mut changes);
-        if MAX_STORE_BYTES < self.total_bytes {
+        if self.total_bytes > MAX_STORE_BYTES {
             // The owner keeps the limit, so some entries are outdated. Only a reset finds them.
             self.reset();
             self.drop_unconfirmed(node, MAX_STORE_BYTES, &mut changes);
         }
+        self.check_versions();
         changes
     }
 
     /// Drops the oldest marks while they have expired, or the store is too large.
     pub(super) fn drop_marks(&mut self, now: Instant) {
         while let Some((&version, &expires_at)) = self.marks.first_key_value()
-            && (expires_at <= now || MAX_STORE_BYTES < self.total_bytes)
+            && (expires_at <= now || self.total_bytes > MAX_STORE_BYTES)
         {
             self.remove(&Arc::clone(&self.log[&version]));
             self.floor = self.floor.max(version);
@@ -123,18 +124,20 @@ impl Store {
     pub(super) fn section(&self, row: Row, max_bytes: usize) -> Option<Section> {
         let Self { version: head, newest, floor, .. } = *self;
         let Row { node, generation, .. } = row;
+        // A copy below the floor may have missed removals, and gets all writes again.
         let after = if row.horizon < floor { 0 } else { row.version };
         let writes = Vec::new();
         let mut section =
             Section { node, generation, after, last: head, head, newest, floor, writes };
-        if self.version < self.horizon || !section.continues(row) {
+        let is_resetting = self.version < self.horizon;
+        if is_resetting || !section.continues(row) {
             return None;
         }
         let mut bytes = encoded_bytes(&section) + COUNT_BYTES;
         for (&version, key) in self.log.range(after + 1..) {
             let write = Write { version, key: key.to_string(), value: self.get(key).cloned() };
             bytes += encoded_bytes(&write);
-            if max_bytes < bytes && !section.writes.is_empty() {
+            if bytes > max_bytes && !section.writes.is_empty() {
                 section.last = version - 1;
                 break;
             }
@@ -169,29 +172,44 @@ impl Store {
         Row { node, generation, version: self.version, horizon: self.horizon }
     }
 
+    fn check_versions(&self) {
+        debug_assert!(self.version <= self.horizon, "the version is above the horizon");
+        debug_assert!(self.floor <= self.horizon, "the floor is above the horizon");
+        debug_assert!(self.horizon <= self.newest, "the horizon is above the newest version");
+    }
+
     fn advance(&mut self, version: u64) {
         self.version = version;
         self.horizon = self.horizon.max(version);
         self.newest = self.newest.max(version);
     }
 
+    /// Starts again from version 0. All entries stay readable, but become unconfirmed.
     fn reset(&mut self) {
         self.version = 0;
         self.log.clear();
         self.marks.clear();
-        self.entries.values_mut().for_each(|entry| entry.version = UNCONFIRMED);
+        for entry in self.entries.values_mut() {
+            entry.version = UNCONFIRMED;
+        }
     }
 
     /// Drops unconfirmed entries until none is left, or the store has at most `max_bytes`.
     fn drop_unconfirmed(&mut self, node: NodeId, max_bytes: usize, changes: &mut Vec<Change>) {
-        if self.total_bytes <= max_bytes || self.entries.len() == self.log.len() {
+        let are_all_confirmed = self.entries.len() == self.log.len();
+        if self.total_bytes <= max_bytes || are_all_confirmed {
             return;
         }
         let unconfirmed = self.entries.iter().filter(|(_, entry)| entry.version == UNCONFIRMED);
-        for key in unconfirmed.map(|(key, _)| key.to_string()).collect::<Vec<_>>() {
-            if max_bytes < self.total_bytes {
-                let old_value = self.remove(&key);
-                changes.extend(old_value.map(|_| Change::Key { node, key, value: None }));
+        let keys: Vec<String> = unconfirmed.map(|(key, _)| key.to_string()).collect();
+        for key in keys {
+            if self.total_bytes <= max_bytes {
+                break;
+            }
+            // The removal of a mark is no change for the application.
+            let old_value = self.remove(&key);
+            if old_value.is_some() {
+                changes.push(Change::Key { node, key, value: None });
             }
         }
     }
@@ -199,9 +217,10 @@ impl Store {
     fn insert(&mut self, now: Instant, version: u64, key: &str, value: Option<&[u8]>) {
         self.remove(key);
         self.total_bytes += cost(key, value);
-        match value {
-            Some(_) => self.live_bytes += cost(key, value),
-            None => _ = self.marks.insert(version, now + MARK_LIFETIME),
+        if value.is_some() {
+            self.live_bytes += cost(key, value);
+        } else {
+            self.marks.insert(version, now + MARK_LIFETIME);
         }
         let key = Arc::from(key);
         self.log.insert(version, Arc::clone(&key));
@@ -214,7 +233,9 @@ impl Store {
         self.log.remove(&version);
         self.marks.remove(&version);
         self.total_bytes -= cost(key, value.as_deref());
-        self.live_bytes -= value.as_ref().map_or(0, |value| cost(key, Some(value)));
+        if value.is_some() {
+            self.live_bytes -= cost(key, value.as_deref());
+        }
         value
     }
 }
@@ -223,11 +244,14 @@ impl Section {
     /// Returns whether this section continues the copy at `row`, or starts a reset that it needs.
     pub(super) fn continues(&self, row: Row) -> bool {
         let Row { version, horizon, .. } = row;
-        // Any other sender may hold a removed key whose mark the copy will never receive.
+        // Only a complete sender that has reached the horizon can serve a reset. Any other one may
+        // hold a removed key whose mark the copy will never receive.
         let can_reset = self.head == self.newest && horizon <= self.head;
         if horizon < self.floor {
+            // The copy may have missed removals, so it must start again from the first write.
             return can_reset && self.after == 0;
         }
+        // The section must leave no gap, and bring news. `version < horizon` means a running reset.
         (self.after..self.last).contains(&version) && (version == horizon || can_reset)
     }
 }

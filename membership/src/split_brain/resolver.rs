@@ -34,6 +34,36 @@ use crate::{Cause, Change, Instant, Member, NodeId};
 ///
 /// - `cluster` is ordered by id.
 /// - Each change of the set of unreachable members leads to at most one decision.
+///
+/// # Examples
+///
+/// ```
+/// use std::time::Duration;
+///
+/// use quorate_membership::split_brain::{Decision, Resolver, Strategy};
+/// use quorate_membership::{Cause, Change, Config, Instant, NodeId, Swim};
+///
+/// let now = Instant::default();
+/// let stable_after = Duration::from_secs(60);
+/// let mut resolver = Resolver::new(Strategy::KeepMajority, stable_after);
+///
+/// // A program passes on the changes of its `Cluster`. Here, they are made by hand.
+/// let mut members = Vec::new();
+/// for id in 1..=3 {
+///     let swim = Swim::new(Config::new(NodeId(id), "127.0.0.1:7001".parse()?), id, now)?;
+///     members.extend(swim.members().cloned());
+/// }
+/// for member in &members {
+///     resolver.observe(now, &Change::Up(member.clone()));
+/// }
+/// resolver.observe(now, &Change::Down { member: members[2].clone(), cause: Cause::Failed });
+///
+/// assert_eq!(resolver.decide(now), None);
+/// let decision = resolver.decide(now + stable_after).ok_or("no decision is due")?;
+/// assert_eq!(decision, Decision::DownUnreachable);
+/// assert_eq!(decision.nodes_to_down(resolver.cluster()), [NodeId(3)]);
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Resolver {
     strategy: Strategy,
@@ -74,7 +104,10 @@ impl Resolver {
             Change::Up(member) | Change::Updated(member) => self.insert(member),
             Change::Down { member, cause } => match (self.position(member.node), cause) {
                 (Ok(index), Cause::Failed) => self.cluster[index].is_reachable = false,
-                (Ok(index), Cause::Left | Cause::Restarted) => _ = self.cluster.remove(index),
+                // These members are known to be gone, so they belong to neither side.
+                (Ok(index), Cause::Left | Cause::Restarted) => {
+                    self.cluster.remove(index);
+                }
                 (Err(_), _) => {}
             },
             Change::Key { .. } => return,
@@ -92,7 +125,10 @@ impl Resolver {
     /// Returns the decision once it is due, and `None` before and afterwards. The decision is never
     /// `Stay`. A node that has left decides nothing.
     pub fn decide(&mut self, now: Instant) -> Option<Decision> {
-        self.decide_at.take_if(|at| *at <= now)?;
+        if self.decide_at.is_none_or(|at| now < at) {
+            return None;
+        }
+        self.decide_at = None;
         let decision = decide(self.strategy, &self.cluster);
         self.has_won = !matches!(decision, Decision::DownReachable | Decision::DownAll);
         Some(decision)
@@ -111,7 +147,9 @@ impl Resolver {
     }
 
     fn insert(&mut self, member: &Member) {
-        self.local.get_or_insert(member.node);
+        if self.local.is_none() {
+            self.local = Some(member.node);
+        }
         let position = self.position(member.node);
         let observed = Observed {
             node: member.node,
@@ -130,7 +168,9 @@ impl Resolver {
     /// Ends a partition: no decision is pending, and all members count.
     fn settle(&mut self) {
         self.decide_at = None;
-        self.cluster.iter_mut().for_each(|member| member.standing = Standing::Up);
+        for member in &mut self.cluster {
+            member.standing = Standing::Up;
+        }
     }
 
     fn position(&self, node: NodeId) -> Result<usize, usize> {

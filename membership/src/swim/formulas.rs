@@ -13,6 +13,7 @@ pub(crate) struct Timeout {
 }
 
 impl Timeout {
+    /// `min` is `mult * max(1, log10(members))` intervals, and `max` is `max_mult` times that.
     pub(crate) fn new(members: u64, mult: u32, interval: Duration, max_mult: u32) -> Self {
         let min = interval * mult * log10_thousandths(members).max(1000) / 1000;
         let wanted = u64::from(mult.saturating_sub(2));
@@ -23,9 +24,10 @@ impl Timeout {
 
     /// Returns the time from the beginning of a suspicion to its end.
     pub(crate) fn after(self, confirmations: u64) -> Duration {
-        if self.expected <= confirmations {
+        if confirmations >= self.expected {
             return self.min;
         }
+        // The time falls from `max` to `min` with the logarithm of the confirmations.
         let range = self.max.saturating_sub(self.min).as_nanos();
         let saved = range * log2(confirmations + 1) / log2(self.expected + 1);
         let millis = (self.max.as_nanos() - saved) / 1_000_000;
@@ -50,7 +52,9 @@ pub(crate) fn log10_thousandths(number: u64) -> u32 {
     1000 * whole + u32::try_from(fraction).expect("the fraction is at most 1000")
 }
 
-/// Returns the logarithm of a positive number, in units of 1 / 2^56. Each squaring gives a digit.
+/// Returns the binary logarithm of a positive number, in units of 1 / 2^56.
+///
+/// Squaring a number doubles its logarithm, so each squaring yields the next binary digit.
 fn log2(number: u64) -> u128 {
     let mut log = u128::from(number.ilog2());
     // From 1 to 2, with 63 binary digits after the point.
@@ -59,7 +63,7 @@ fn log2(number: u64) -> u128 {
         rest = (rest * rest) >> 63;
         let digit = rest >> 64;
         rest >>= digit;
-        log = log << 1 | digit;
+        log = (log << 1) | digit;
     }
     log
 }

@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use quorate_core::exponential_backoff;
 
 use super::packet::{self, Body, Packet};
 use super::update::Update;
@@ -15,19 +16,29 @@ use crate::{Cause, Change, Event, Instant, Member, NodeId, State, TooLarge};
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) struct Takeover {
     at: Instant,
-    /// The least time until the next one.
-    pause: Duration,
+    /// The number of takeovers in a row before this one.
+    repeats: u32,
     /// Whether a conflict was reported since then.
     is_reported: bool,
 }
 
+impl Takeover {
+    /// Returns the earliest time for the next takeover.
+    fn next_at(&self) -> Instant {
+        self.at + exponential_backoff(PAUSE_MIN, PAUSE_MAX, self.repeats)
+    }
+}
+
+/// The progress of `leave`.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Departure {
     /// The sequence of all pings that announce the departure.
     sequence: u64,
+    /// The members that have acknowledged such a ping.
     informed: Vec<NodeId>,
     /// When to announce it again. `None` once the node has left.
     pub(super) retry_at: Option<Instant>,
+    /// When to stop waiting for acks.
     ends_at: Instant,
 }
 
@@ -89,14 +100,15 @@ impl Swim {
         }
     }
 
+    /// Handles an ack while the local node leaves.
     pub(super) fn confirm_departure(&mut self, from: NodeId, sequence: u64) {
-        let is_new = |it: &&mut Departure| it.sequence == sequence && !it.informed.contains(&from);
-        let Some(departure) = self.departure.as_mut().filter(is_new) else {
+        let Some(departure) = &mut self.departure else { return };
+        if departure.sequence != sequence || departure.informed.contains(&from) {
             self.stats.ignored += 1;
             return;
-        };
+        }
         departure.informed.push(from);
-        if FANOUT.min(self.table.peers.len()) <= departure.informed.len() {
+        if departure.informed.len() >= FANOUT.min(self.table.peers.len()) {
             departure.retry_at = None;
         }
     }
@@ -108,10 +120,13 @@ impl Swim {
             self.stats.stale_records += 1;
             return false;
         }
+        // A greater record that differs only in its state accuses this process. Any other one
+        // belongs to another process with the same id.
         let is_accusation = local == Member { state: State::Alive, ..record.to_member() };
         if !is_accusation {
             return self.take_over(record);
         }
+        // Refute the accusation. It also suggests that this node answers too slowly.
         self.outputs.event(Event::Refuted { node: local.node });
         self.publish(Member { incarnation: local.incarnation + 1, ..local });
         self.change_health(1);
@@ -122,13 +137,14 @@ impl Swim {
     /// process with the same id.
     pub(super) fn handle_own_packet(&mut self, packet: &Packet) {
         let local = &self.table.local;
-        let mut records = packet::updates(&packet.updates);
-        let Some(other) = records.find(|it| it.node == local.node && it.address != local.address)
+        let Some(other) = packet::updates(&packet.updates)
+            .find(|record| record.node == local.node && record.address != local.address)
         else {
             self.stats.ignored += 1;
             return;
         };
         self.handle_own_record(&other);
+        // The other process is joining. The local record tells it of the conflict.
         if let Body::Sync { .. } = packet.body {
             self.send_draft(other.node, self.draft(Body::Updates, &[other.node]));
         }
@@ -139,20 +155,22 @@ impl Swim {
     /// Once, this is normal: the clock was set back since the last start. A second process would
     /// answer in the same way, so further takeovers wait longer each time.
     fn take_over(&mut self, other: &Update<'_>) -> bool {
-        let mut pause = Duration::from_secs(1);
-        let is_recent = |last: &&mut Takeover| self.now < last.at + last.pause + PAUSE_MAX;
-        if let Some(last) = self.takeover.as_mut().filter(is_recent) {
+        let mut repeats = 0;
+        // Another claim so soon after the last takeover means that a second process runs.
+        if let Some(last) = &mut self.takeover
+            && self.now < last.next_at() + PAUSE_MAX
+        {
             if !last.is_reported {
                 last.is_reported = true;
                 self.stats.conflicts += 1;
                 self.outputs.event(Event::Conflict { address: other.address });
             }
-            if self.now < last.at + last.pause {
+            if self.now < last.next_at() {
                 return false;
             }
-            pause = PAUSE_MAX.min(2 * last.pause);
+            repeats = last.repeats.saturating_add(1);
         }
-        self.takeover = Some(Takeover { at: self.now, pause, is_reported: false });
+        self.takeover = Some(Takeover { at: self.now, repeats, is_reported: false });
         if other.generation == COUNTER_MAX {
             return false;
         }
@@ -163,6 +181,7 @@ impl Swim {
         true
     }
 
+    /// Replaces the local record, and gossips it.
     fn publish(&mut self, local: Member) {
         self.table.put(local);
         self.spread(self.config.node);
@@ -172,5 +191,6 @@ impl Swim {
 /// The longest time that a node waits until members confirm its departure.
 pub(crate) const LEAVE_WITHIN: Duration = Duration::from_secs(1);
 
-/// The longest pause between two takeovers.
+/// The first and the longest pause between two takeovers.
+const PAUSE_MIN: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_secs(60);

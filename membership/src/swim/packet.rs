@@ -1,19 +1,4 @@
-//! The messages of `Swim`.
-//!
-//! ```text
-//! packet   u8 kind | generation | incarnation | u64 digest | body | updates, to the end
-//!
-//! kind     0 Ping          sequence | generation of the receiver
-//!          1 Ack           sequence
-//!          2 PingRequest   sequence | node | generation
-//!          3 Nack          sequence
-//!          4 Updates
-//!          5 Sync          position | 128 x u32
-//!          6 Records       position
-//! ```
-//!
-//! Numbers with a size are little-endian, and the others are varints. The first three describe the
-//! sender. `sync.rs` explains positions.
+//! The messages of `Swim`. The documentation of `Message` has their layout.
 
 use std::fmt;
 use std::net::SocketAddr;
@@ -28,6 +13,7 @@ use crate::config::{NODE_MAX, check_address};
 use crate::message::COUNTER_MAX;
 use crate::{Member, State};
 
+/// A message of `Swim`. `generation`, `incarnation` and `digest` are those of its sender.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub(crate) struct Packet {
     pub(super) generation: u64,
@@ -40,12 +26,19 @@ pub(crate) struct Packet {
 
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub(super) enum Body {
+    /// Asks for an `Ack`. Only the process with this `generation` answers.
     Ping { sequence: u64, generation: u64 },
+    /// Answers a `Ping`, or a `PingRequest` whose target has answered.
     Ack { sequence: u64 },
+    /// Asks a relay to ping a member that has not answered the sender.
     PingRequest(Ping),
+    /// Answers a `PingRequest` whose target is silent. It shows that the relay is reachable.
     Nack { sequence: u64 },
+    /// Carries only the updates of the packet.
     Updates,
+    /// Asks for the records from `position` on that the sender lacks, judging by its `sums`.
     Sync { position: u64, sums: Box<[u32; GROUPS]> },
+    /// Answers a `Sync`. The next request begins at `position`.
     Records { position: u64 },
 }
 
@@ -53,24 +46,35 @@ impl Packet {
     /// Returns the address of the sending process, if this packet or the record `held` has it. The
     /// record may belong to another process with the same id.
     pub(crate) fn address_of(&self, sender: NodeId, held: Option<&Member>) -> Option<SocketAddr> {
-        let held = held.map(|member| Update::new(member, None));
-        let mut records =
-            updates(&self.updates).take(2).filter(|it| it.state == State::Alive).chain(held);
-        Some(records.find(|it| it.node == sender && it.generation == self.generation)?.address)
+        let is_sender =
+            |node: NodeId, generation: u64| node == sender && generation == self.generation;
+        // A sender that includes its own record puts it first or second.
+        for update in updates(&self.updates).take(2) {
+            if update.state == State::Alive && is_sender(update.node, update.generation) {
+                return Some(update.address);
+            }
+        }
+        let held = held?;
+        if is_sender(held.node, held.generation) { Some(held.address) } else { None }
     }
 
     /// Returns the size of the message with this packet.
     pub(super) fn message_bytes(&self) -> usize {
+        // The size of a varint: seven bits in each byte.
         let size = |number: u64| number.max(1).ilog2() as usize / 7 + 1;
         let body = match self.body {
             Body::Ping { sequence, generation } => size(sequence) + size(generation),
             Body::Ack { sequence } | Body::Nack { sequence } => size(sequence),
-            Body::PingRequest(it) => size(it.sequence) + size(it.node.0) + size(it.generation),
+            Body::PingRequest(Ping { sequence, node, generation }) => {
+                size(sequence) + size(node.0) + size(generation)
+            }
             Body::Updates => 0,
             Body::Sync { position, .. } => size(position) + 4 * GROUPS,
             Body::Records { position } => size(position),
         };
-        2 + size(self.generation) + size(self.incarnation) + 8 + body + self.updates.len()
+        // Version, kind, generation, incarnation and digest.
+        let header = 1 + 1 + size(self.generation) + size(self.incarnation) + 8;
+        header + body + self.updates.len()
     }
 }
 
@@ -82,20 +86,24 @@ pub(super) fn updates(mut bytes: &[u8]) -> impl Iterator<Item = Update<'_>> {
 impl Wire for Packet {
     fn encode(&self, out: &mut BytesMut) {
         let (kind, numbers): (u8, &[u64]) = match self.body {
-            Body::Ping { sequence, generation } => (0, &[sequence, generation]),
-            Body::Ack { sequence } => (1, &[sequence]),
-            Body::PingRequest(it) => (2, &[it.sequence, it.node.0, it.generation]),
-            Body::Nack { sequence } => (3, &[sequence]),
-            Body::Updates => (4, &[]),
-            Body::Sync { position, .. } => (5, &[position]),
-            Body::Records { position } => (6, &[position]),
+            Body::Ping { sequence, generation } => (PING, &[sequence, generation]),
+            Body::Ack { sequence } => (ACK, &[sequence]),
+            Body::PingRequest(Ping { sequence, node, generation }) => {
+                (PING_REQUEST, &[sequence, node.0, generation])
+            }
+            Body::Nack { sequence } => (NACK, &[sequence]),
+            Body::Updates => (UPDATES, &[]),
+            Body::Sync { position, .. } => (SYNC, &[position]),
+            Body::Records { position } => (RECORDS, &[position]),
         };
         out.reserve(self.message_bytes());
         out.put_u8(kind);
         varint::put(self.generation, out);
         varint::put(self.incarnation, out);
         out.put_u64_le(self.digest);
-        numbers.iter().for_each(|number| varint::put(*number, out));
+        for number in numbers {
+            varint::put(*number, out);
+        }
         if let Body::Sync { sums, .. } = &self.body {
             out.put_slice(sums.map(u32::to_le_bytes).as_flattened());
         }
@@ -109,27 +117,28 @@ impl Wire for Packet {
         let incarnation = take_varint("incarnation", COUNTER_MAX, input)?;
         let digest = input.try_get_u64_le()?;
         let body = match kind {
-            0 => Body::Ping {
+            PING => Body::Ping {
                 sequence: take_varint("sequence", u64::MAX, input)?,
                 generation: take_varint("generation", COUNTER_MAX, input)?,
             },
-            1 => Body::Ack { sequence: take_varint("sequence", u64::MAX, input)? },
-            2 => Body::PingRequest(Ping {
+            ACK => Body::Ack { sequence: take_varint("sequence", u64::MAX, input)? },
+            PING_REQUEST => Body::PingRequest(Ping {
                 sequence: take_varint("sequence", u64::MAX, input)?,
                 node: NodeId(take_varint("node", NODE_MAX, input)?),
                 generation: take_varint("generation", COUNTER_MAX, input)?,
             }),
-            3 => Body::Nack { sequence: take_varint("sequence", u64::MAX, input)? },
-            4 => Body::Updates,
-            5 => {
+            NACK => Body::Nack { sequence: take_varint("sequence", u64::MAX, input)? },
+            UPDATES => Body::Updates,
+            SYNC => {
                 let position = take_varint("position", u64::MAX, input)?;
                 let mut sums = [[0; 4]; GROUPS];
                 input.try_copy_to_slice(sums.as_flattened_mut())?;
                 Body::Sync { position, sums: Box::new(sums.map(u32::from_le_bytes)) }
             }
-            6 => Body::Records { position: take_varint("position", u64::MAX, input)? },
+            RECORDS => Body::Records { position: take_varint("position", u64::MAX, input)? },
             found => return Err(DecodeError::UnknownKind { field: "kind", found }),
         };
+        // The updates are only checked here, and stay encoded until they are merged.
         let updates_at = bytes.len() - input.len();
         while !input.is_empty() {
             let Update { address, .. } = Update::take(input)?;
@@ -145,12 +154,24 @@ impl fmt::Display for Packet {
         match self.body {
             Body::Ping { sequence, .. } => write!(f, "Ping #{sequence}"),
             Body::Ack { sequence } => write!(f, "Ack #{sequence}"),
-            Body::PingRequest(it) => write!(f, "PingRequest #{} {}", it.sequence, it.node),
+            Body::PingRequest(ping) => write!(f, "PingRequest #{} {}", ping.sequence, ping.node),
             Body::Nack { sequence } => write!(f, "Nack #{sequence}"),
             Body::Updates => f.write_str("Updates"),
             Body::Sync { .. } => f.write_str("Sync"),
             Body::Records { .. } => f.write_str("Records"),
         }?;
-        updates(&self.updates).try_for_each(|update| write!(f, " [{update}]"))
+        for update in updates(&self.updates) {
+            write!(f, " [{update}]")?;
+        }
+        Ok(())
     }
 }
+
+// The kinds of packets.
+const PING: u8 = 0;
+const ACK: u8 = 1;
+const PING_REQUEST: u8 = 2;
+const NACK: u8 = 3;
+const UPDATES: u8 = 4;
+const SYNC: u8 = 5;
+const RECORDS: u8 = 6;

@@ -1,10 +1,5 @@
-//! Probes one member at a time, directly and then through other members.
-//!
-//! ```text
-//! start          half of the time                          end
-//!   Ping -->       PingRequest --> 3 relays --> Ping         no Ack: the target is a suspect
-//!        <-- Ack               <-- Ack, or Nack              no Nack: the local health gets worse
-//! ```
+//! Probes one member at a time, directly and then through other members. The documentation of
+//! `Swim` has the diagram.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -48,6 +43,7 @@ pub(super) struct Ping {
     pub(super) generation: u64,
 }
 
+/// A ping that this node has sent on behalf of another member.
 #[derive(Clone, Debug, PartialEq)]
 struct Relayed {
     ping: Ping,
@@ -86,7 +82,19 @@ impl Probes {
 
     pub(super) fn deadline(&self) -> Instant {
         let own = self.open.as_ref().and_then(|probe| probe.relay_at).unwrap_or(self.next_at);
-        self.relayed.iter().find_map(|it| it.nack_at).map_or(own, |at| at.min(own))
+        // The relayed pings are in the order of time, so the first open one is due first.
+        match self.relayed.iter().find_map(|relayed| relayed.nack_at) {
+            Some(nack_at) => nack_at.min(own),
+            None => own,
+        }
+    }
+}
+
+impl Probe {
+    /// Returns whether `ack` comes from the target, or from a relay that has reached the target.
+    fn is_answered_by(&self, ack: Ping) -> bool {
+        let is_relayed = self.ping.sequence == ack.sequence && self.relays.contains(&ack.node);
+        self.ping == ack || is_relayed
     }
 }
 
@@ -103,18 +111,21 @@ impl Swim {
     }
 
     pub(super) fn handle_ack(&mut self, from: NodeId, generation: u64, sequence: u64) {
-        let ping = Ping { sequence, node: from, generation };
-        let is_relayed = |it: &Probe| it.ping.sequence == sequence && it.relays.contains(&from);
+        let ack = Ping { sequence, node: from, generation };
         if self.departure.is_some() {
+            // A leaving node does not probe, so only acks for its departure count.
             self.confirm_departure(from, sequence);
-        } else if self.probes.open.as_ref().is_some_and(|it| it.ping == ping || is_relayed(it)) {
+        } else if self.probes.open.as_ref().is_some_and(|probe| probe.is_answered_by(ack)) {
+            // The probe of this node has succeeded.
             self.probes.open = None;
             self.change_health(-1);
-        } else if let Some(at) = self.probes.relayed.iter().position(|it| it.ping == ping) {
-            let Relayed { requester, sequence, .. } = self.probes.relayed[at];
-            self.probes.relayed.remove(at);
+        } else if let Some(index) = self.probes.relayed.iter().position(|it| it.ping == ack) {
+            // This node is a relay, and passes the ack on.
+            let Relayed { requester, sequence, .. } = self.probes.relayed[index];
+            self.probes.relayed.remove(index);
             self.send(requester, Body::Ack { sequence }, &[]);
         } else {
+            // The ack is late or repeated.
             self.stats.ignored += 1;
         }
     }
@@ -122,16 +133,21 @@ impl Swim {
     pub(super) fn handle_ping_request(&mut self, requester: NodeId, request: Ping) {
         let Ping { sequence, node, generation } = request;
         let relayed = &mut self.probes.relayed;
+        // A repeated request causes no second ping.
         if relayed.iter().any(|it| it.requester == requester && it.sequence == sequence) {
             self.stats.ignored += 1;
             return;
         }
+        // The oldest request makes room, once it has been answered with a `Nack`.
         if relayed.len() == RELAYED_MAX && relayed[0].nack_at.is_none() {
             relayed.pop_front();
         }
-        let are_known = [requester, node].iter().all(|it| self.table.get(*it).is_some());
+        // A node that cannot relay still answers, so that the requester does not blame its own
+        // health.
+        let are_known = self.table.get(requester).is_some() && self.table.get(node).is_some();
         if !are_known || relayed.len() == RELAYED_MAX || self.departure.is_some() {
-            return self.send(requester, Body::Nack { sequence }, &[]);
+            self.send(requester, Body::Nack { sequence }, &[]);
+            return;
         }
         let ping = self.ping(node, generation);
         // After 80 % of the half interval for which the requester waits.
@@ -152,8 +168,9 @@ impl Swim {
         let time = self.config.probe_interval * (1 + u32::from(self.health));
         self.probes.next_at = self.now + time;
         let Some(target) = self.table.next_to_probe(&mut self.random).cloned() else { return };
+        let ping = self.ping(target.node, target.generation);
         self.probes.open = Some(Probe {
-            ping: self.ping(target.node, target.generation),
+            ping,
             target,
             relay_at: Some(self.now + time / 2),
             relays: Vec::new(),
@@ -161,6 +178,7 @@ impl Swim {
         });
     }
 
+    /// Sends a ping, and returns what its ack must match.
     fn ping(&mut self, node: NodeId, generation: u64) -> Ping {
         let sequence = self.probes.next_sequence();
         // A suspect gets the accusation, so that its ack can refute it. The local record follows,
@@ -171,6 +189,7 @@ impl Swim {
         Ping { sequence, node, generation }
     }
 
+    /// Asks other members to ping the target, once half of the time has passed without an ack.
     fn ask_relays(&mut self) {
         let Some(probe) = &mut self.probes.open else { return };
         let Some(due_at) = probe.relay_at.take_if(|at| *at <= self.now) else { return };
@@ -185,15 +204,16 @@ impl Swim {
     }
 
     fn send_nacks(&mut self) {
-        for at in 0..self.probes.relayed.len() {
-            let Relayed { requester, sequence, nack_at, .. } = self.probes.relayed[at];
+        for index in 0..self.probes.relayed.len() {
+            let Relayed { requester, sequence, nack_at, .. } = self.probes.relayed[index];
             if nack_at.is_some_and(|at| at <= self.now) {
-                self.probes.relayed[at].nack_at = None;
+                self.probes.relayed[index].nack_at = None;
                 self.send(requester, Body::Nack { sequence }, &[]);
             }
         }
     }
 
+    /// Suspects the target of a probe that has ended without an ack.
     fn fail_probe(&mut self, probe: Probe) {
         let Ping { node, generation, .. } = probe.ping;
         // A process that has left or was replaced meanwhile owes no ack.
@@ -201,6 +221,7 @@ impl Swim {
             return;
         }
         self.stats.failed_probes += 1;
+        // Silent relays suggest that the fault is local, so each of them worsens the health.
         let missing = if probe.relays.is_empty() { 1 } else { probe.silent_relays.len() };
         self.change_health(i8::try_from(missing).expect("there are at most three relays"));
         let local = self.config.node;

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_core::NodeId;
 
-/// Nodes with one rank each, such as a deadline.
+/// Nodes with one rank each, such as a count. Unlike `Deadlines`, it can be read from either end.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub(super) struct Ranking<R> {
     ranks: BTreeMap<NodeId, R>,
@@ -36,6 +36,10 @@ impl<R: Copy + Ord> Ranking<R> {
 
     pub(super) fn len(&self) -> usize {
         self.ranks.len()
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.ranks.is_empty()
     }
 
     pub(super) fn first(&self) -> Option<(R, NodeId)> {

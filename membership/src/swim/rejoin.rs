@@ -17,6 +17,7 @@ impl Swim {
     /// before `now` becomes the present time.
     pub(super) fn check_sleep(&mut self, now: Instant) {
         let limit = self.longest_sleep();
+        // A cheap test first, because every call of the core comes here.
         if now <= self.now + limit {
             return;
         }
@@ -25,8 +26,8 @@ impl Swim {
         }
     }
 
-    /// Returns the longest sleep after which the list is kept. It is the life of a tombstone at a
-    /// node that has only copied it.
+    /// Returns the longest sleep after which the list is kept. Other members keep a tombstone for
+    /// at least this time, even if they have only copied it.
     pub(crate) fn longest_sleep(&self) -> Duration {
         LATE_MAX.max(self.config.forget_after / 2)
     }
@@ -38,15 +39,16 @@ impl Swim {
             return;
         }
         self.outputs.event(Event::Rejoining);
-        let contacts = self.table.sample(CONTACTS, &[], &mut self.random);
-        let contacts = contacts.iter().filter_map(|node| self.table.get(*node));
-        let contacts: Vec<Member> = contacts.cloned().collect();
+        let sample = self.table.sample(CONTACTS, &[], &mut self.random);
+        let contacts: Vec<Member> =
+            sample.iter().filter_map(|node| self.table.get(*node)).cloned().collect();
+        // Last to first, because the table searches a peer from the end.
         let peers: Vec<NodeId> = self.table.peers.iter().rev().copied().collect();
         for node in peers {
             if let Some(member) = self.table.get(node) {
                 self.replace(Member { state: State::Dead, ..member.clone() }, Source::Records);
             }
-            // Its death is a guess, which no other member must hear.
+            // The death is only a guess, so the record must not reach other members.
             self.forget(node);
         }
         self.syncing = Syncing::default();

@@ -20,6 +20,7 @@ pub(super) struct Draft {
 }
 
 impl Swim {
+    /// Schedules the record of `node` for its full number of transmissions.
     pub(super) fn spread(&mut self, node: NodeId) {
         let members = self.table.peers.len() as u64 + 1;
         self.pending.set(node, formulas::transmissions(members, TRANSMISSION_MULT));
@@ -35,16 +36,20 @@ impl Swim {
         }
     }
 
+    /// Takes `count` off the remaining transmissions of the record of `node`.
     pub(super) fn count_transmissions(&mut self, node: NodeId, count: u32) {
         match self.pending.rank(node) {
-            Some(left) if count < left => self.pending.set(node, left - count),
+            Some(left) if left > count => self.pending.set(node, left - count),
             Some(_) => self.pending.remove(node),
             None => {}
         }
     }
 
     pub(super) fn gossip_deadline(&self) -> Option<Instant> {
-        (0 < self.pending.len() && !self.table.peers.is_empty()).then_some(self.gossip_at)
+        if self.pending.is_empty() || self.table.peers.is_empty() {
+            return None;
+        }
+        Some(self.gossip_at)
     }
 
     pub(super) fn run_gossip(&mut self) {
@@ -53,7 +58,8 @@ impl Swim {
         }
         self.gossip_at = self.now + self.config.probe_interval / ROUNDS_PER_INTERVAL;
         for peer in self.table.sample(FANOUT, &[], &mut self.random) {
-            if 0 < self.pending.len() {
+            // The previous packet may have used up the last transmission.
+            if !self.pending.is_empty() {
                 self.send(peer, Body::Updates, &[]);
             }
         }
@@ -63,9 +69,13 @@ impl Swim {
     /// Sends `body` with the records of `first`. Pending updates fill the packet if `to` is up.
     pub(super) fn send(&mut self, to: NodeId, body: Body, first: &[NodeId]) {
         let mut draft = self.draft(body, first);
-        if 0 < self.pending.len() && self.table.is_up(to) {
+        if !self.pending.is_empty() && self.table.is_up(to) {
             let mut added = Vec::new();
-            for (_, node) in self.pending.iter().rev().filter(|(_, it)| !first.contains(it)) {
+            // The updates with the most remaining transmissions come first.
+            for (_, node) in self.pending.iter().rev() {
+                if first.contains(&node) {
+                    continue;
+                }
                 let member = self.table.get(node).expect("forgotten nodes have no pending update");
                 let has_room = self.add(&mut draft, member);
                 if !has_room {
@@ -73,7 +83,9 @@ impl Swim {
                 }
                 added.push(node);
             }
-            added.into_iter().for_each(|node| self.count_transmissions(node, 1));
+            for node in added {
+                self.count_transmissions(node, 1);
+            }
         }
         self.send_draft(to, draft);
     }
@@ -105,6 +117,10 @@ impl Swim {
 
     pub(super) fn send_draft(&mut self, to: NodeId, draft: Draft) {
         let packet = Packet { updates: draft.updates.into(), ..draft.packet };
+        debug_assert!(
+            packet.message_bytes() <= self.config.max_packet_bytes,
+            "a message to {to} is longer than max_packet_bytes"
+        );
         self.stats.sent += 1;
         self.outputs.send(to, Message(Content::Swim(packet)));
     }
@@ -113,29 +129,41 @@ impl Swim {
     /// death. They do not use up the transmissions that are meant for running members.
     fn tell_dead_member(&mut self) {
         let recently = self.config.probe_interval * RECENT_INTERVALS;
-        let first_recent = self.now + self.config.forget_after.saturating_sub(recently);
-        let dead = self.dead_members(first_recent);
+        // A tombstone that lasts at least until this time belongs to a recent death.
+        let until = self.now + self.config.forget_after.saturating_sub(recently);
+        let dead = self.dead_members(until);
+        // The chance is about that of a dead member being among `FANOUT` random members.
         let all = dead.len() + self.table.peers.len();
         let has_turn = self.random.below(all as u64) < (FANOUT * dead.len()) as u64;
-        if let Some(node) = choose(&dead, &mut self.random).filter(|_| has_turn) {
+        let chosen = choose(&dead, &mut self.random);
+        if has_turn && let Some(node) = chosen {
             self.send(node, Body::Updates, &[node]);
         }
     }
 
     /// Returns the dead members that are remembered at least until `until`, newest first.
     pub(super) fn dead_members(&self, until: Instant) -> Vec<NodeId> {
-        let newest = self.tombstones.iter().rev().take_while(|(at, _)| until <= *at);
-        let members = newest.filter_map(|(_, node)| self.table.get(node));
-        members.filter(|it| it.state == State::Dead).map(|it| it.node).collect()
+        let mut dead = Vec::new();
+        for (forget_at, node) in self.tombstones.iter().rev() {
+            if forget_at < until {
+                break;
+            }
+            // Members that have left have tombstones too.
+            if self.table.get(node).is_some_and(|member| member.state == State::Dead) {
+                dead.push(node);
+            }
+        }
+        dead
     }
 }
 
 /// The transmissions of an update for each decimal digit of the number of members.
 const TRANSMISSION_MULT: u32 = 4;
 
-/// The number of pending updates from which on newcomers are not gossiped.
+/// Newcomers are not gossiped while this many updates are pending.
 const NEWCOMERS_MAX: usize = 16;
 
+/// The rounds of gossip in one probe interval.
 const ROUNDS_PER_INTERVAL: u32 = 5;
 
 /// For how many probe intervals dead members still receive gossip.

@@ -1,22 +1,20 @@
 //! Decides when a suspect is dead.
-//!
-//! A suspicion begins with a long timeout, which shrinks with each member whose own probe has
-//! failed too. A node that receives no messages hears no confirmations, and so waits longest.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use quorate_core::Deadlines;
+
 use super::Swim;
 use super::formulas::Timeout;
 use super::merge::Source;
-use super::ranking::Ranking;
 use crate::{Config, Instant, Member, NodeId, State};
 
 /// The suspicions of all members in the state `Suspect`.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct Suspicions {
     all: BTreeMap<NodeId, Suspicion>,
-    deadlines: Ranking<Instant>,
+    deadlines: Deadlines<NodeId>,
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -31,7 +29,7 @@ impl Suspicions {
     /// Notes that a probe of `accuser` has failed. Returns whether other members need this news.
     pub(super) fn confirm(&mut self, node: NodeId, accuser: NodeId, now: Instant) -> bool {
         let Some(suspicion) = self.all.get_mut(&node) else { return false };
-        let is_complete = suspicion.timeout.expected < suspicion.accusers.len() as u64;
+        let is_complete = suspicion.accusers.len() as u64 > suspicion.timeout.expected;
         if is_complete || suspicion.accusers.contains(&accuser) {
             return false;
         }
@@ -43,7 +41,7 @@ impl Suspicions {
 
     pub(super) fn end(&mut self, node: NodeId) {
         self.all.remove(&node);
-        self.deadlines.remove(node);
+        self.deadlines.remove(&node);
     }
 
     pub(super) fn postpone(&mut self, time: Duration, now: Instant) {
@@ -63,13 +61,15 @@ impl Suspicions {
     }
 
     pub(super) fn deadline(&self) -> Option<Instant> {
-        self.deadlines.first().map(|(at, _)| at)
+        self.deadlines.earliest()
     }
 }
 
 impl Suspicion {
     fn deadline(&self) -> Instant {
-        self.began_at + self.timeout.after(self.accusers.len().saturating_sub(1) as u64)
+        // The first accuser is no confirmation.
+        let confirmations = self.accusers.len().saturating_sub(1);
+        self.began_at + self.timeout.after(confirmations as u64)
     }
 }
 
@@ -85,8 +85,7 @@ impl Swim {
     }
 
     pub(super) fn expire_suspicions(&mut self) {
-        while let Some((_, node)) = self.suspicions.deadlines.first().filter(|it| it.0 <= self.now)
-        {
+        while let Some(node) = self.suspicions.deadlines.pop_due(self.now) {
             let suspect = self.table.get(node).expect("suspects are never forgotten");
             self.replace(Member { state: State::Dead, ..suspect.clone() }, Source::Gossip);
         }

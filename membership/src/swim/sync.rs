@@ -1,12 +1,6 @@
 //! Fetches the records that gossip has missed, in a sweep over the table of one peer.
 //!
-//! ```text
-//! Sync: position 0, sums -->                  the peer skips records that the sums cover
-//!                        <-- Records: 0       position 0: a second packet follows
-//!                        <-- Records: p
-//! Sync: position p, sums -->                  the asking node controls the rate
-//!                        <-- Records: END
-//! ```
+//! The documentation of `Swim` has the diagram.
 //!
 //! A position is `2^24 * group + index in the group`. Positions only rise, so a sweep ends even if
 //! the sums never become equal, and it completes groups that are larger than two packets.
@@ -15,12 +9,14 @@ use quorate_core::{Instant, NodeId};
 
 use super::Swim;
 use super::packet::Body;
-use super::table::GROUPS;
+use super::spread::Draft;
+use super::table::{GROUPS, INDEX_BITS};
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct Syncing {
-    /// The first and the last of the recent messages with another digest than the local one.
+    /// The time of the first recent message whose digest differed from the local one.
     differs_since: Option<Instant>,
+    /// The time of the last such message.
     differed_at: Instant,
     /// Whether newcomers were not gossiped, so that waiting for gossip is useless.
     pub(super) has_skipped_gossip: bool,
@@ -31,11 +27,13 @@ pub(super) struct Syncing {
 #[derive(Clone, Copy, Debug, PartialEq)]
 struct Sweep {
     peer: NodeId,
+    /// The position in the last request, or `END` if the sweep is complete.
     position: u64,
     /// The time of the last request.
     asked_at: Instant,
     /// How often the last request may still be repeated.
     repeats: u32,
+    /// Whether an answer has changed the local digest.
     has_news: bool,
 }
 
@@ -59,9 +57,14 @@ impl Swim {
             return;
         }
         // In a mass join, a random peer lacks as much as this node. The seed lacks nothing.
-        let is_recent = |sweep: &Sweep| self.now < sweep.asked_at + interval * BUSY_INTERVALS;
-        let useful = self.syncing.sweep.filter(|sweep| sweep.has_news && is_recent(sweep));
-        let peer = useful.map_or(from, |sweep| sweep.peer);
+        // So a peer whose recent sweep has brought news is asked again.
+        let mut peer = from;
+        if let Some(last) = self.syncing.sweep
+            && last.has_news
+            && self.now < last.asked_at + interval * BUSY_INTERVALS
+        {
+            peer = last.peer;
+        }
         self.syncing = Syncing::default();
         self.continue_sweep(peer, 0, false);
     }
@@ -70,42 +73,59 @@ impl Swim {
     pub(super) fn handle_sync(
         &mut self,
         from: NodeId,
-        mut position: u64,
+        position: u64,
         sums: &[u32; GROUPS],
         owed: &[NodeId],
     ) {
-        // A tombstone must not return to a node that has already forgotten it.
-        let first_young = self.now + self.config.forget_after / 2;
-        for (owed, is_last) in [(owed, false), (&[], true)] {
-            // No position is longer than `END`, so the packet has room for each of them.
-            let mut draft = self.draft(Body::Records { position: END }, owed);
-            let first = std::mem::replace(&mut position, END);
-            let records = (0..GROUPS)
-                .filter(|at| first >> 24 <= *at as u64)
-                .flat_map(|at| self.table.after_sum(at, sums[at]))
-                .filter(|(at, it)| first <= *at && !owed.contains(&it.node))
-                .filter(|(_, it)| self.tombstones.rank(it.node).is_none_or(|at| first_young < at));
-            for (at, member) in records {
+        let (mut first, position) = self.draft_records(position, sums, owed);
+        if position == END {
+            self.send_draft(from, first);
+            return;
+        }
+        first.packet.body = Body::Records { position: MORE_FOLLOWS };
+        self.send_draft(from, first);
+
+        let (mut second, position) = self.draft_records(position, sums, &[]);
+        second.packet.body = Body::Records { position };
+        self.send_draft(from, second);
+    }
+
+    /// Fills a packet with the records of `owed`, and then with those from the position `first` on
+    /// that a peer with `sums` may lack. Returns it with the first position that did not fit, or
+    /// with `END`.
+    fn draft_records(&self, first: u64, sums: &[u32; GROUPS], owed: &[NodeId]) -> (Draft, u64) {
+        // No position has a longer varint than `END`, so the caller can replace it with any other.
+        let mut draft = self.draft(Body::Records { position: END }, owed);
+        let first_group = usize::try_from(first >> INDEX_BITS).unwrap_or(GROUPS);
+        for (group, sum) in sums.iter().enumerate().skip(first_group) {
+            for (position, member) in self.table.after_sum(group, *sum) {
+                let is_sent = position < first || owed.contains(&member.node);
+                if is_sent || self.is_old_tombstone(member.node) {
+                    continue;
+                }
                 let has_room = self.add(&mut draft, member);
                 if !has_room {
-                    position = at;
-                    break;
+                    return (draft, position);
                 }
             }
-            if position == END {
-                return self.send_draft(from, draft);
-            }
-            draft.packet.body = Body::Records { position: if is_last { position } else { 0 } };
-            self.send_draft(from, draft);
         }
+        (draft, END)
+    }
+
+    /// Returns whether `node` has a tombstone in the second half of its life. Such a tombstone is
+    /// not passed on, or it might return to a node that has already forgotten it.
+    fn is_old_tombstone(&self, node: NodeId) -> bool {
+        let Some(forget_at) = self.tombstones.rank(node) else { return false };
+        forget_at <= self.now + self.config.forget_after / 2
     }
 
     /// Asks for the rest of a sweep. The records of the packet are merged already.
     pub(super) fn handle_records(&mut self, from: NodeId, position: u64, has_news: bool) {
         let position = position.min(END);
-        // A seed may have several addresses, so each sender counts that was not asked in a sweep.
-        let is_asked = self.syncing.sweep.is_some_and(|it| it.peer == from && it.position < END);
-        if self.seeds.awaits_answer && !is_asked {
+        // A seed may answer from another address, so any unsolicited reply is taken as its answer.
+        let is_solicited =
+            self.syncing.sweep.is_some_and(|sweep| sweep.peer == from && sweep.position < END);
+        if self.seeds.awaits_answer && !is_solicited {
             self.seeds.awaits_answer = false;
             self.seeds.retry_at = None;
             let asked_at = self.now;
@@ -113,25 +133,34 @@ impl Swim {
             self.syncing.sweep = Some(sweep);
         }
         match &mut self.syncing.sweep {
-            Some(sweep) if sweep.peer == from && position == 0 => sweep.has_news |= has_news,
-            Some(sweep) if sweep.peer == from && sweep.position < position => {
+            // The first of two packets: the second one says where to continue.
+            Some(sweep) if sweep.peer == from && position == MORE_FOLLOWS => {
+                sweep.has_news |= has_news;
+            }
+            // The last packet of an answer.
+            Some(sweep) if sweep.peer == from && position > sweep.position => {
                 let has_news = has_news || sweep.has_news;
                 self.continue_sweep(from, position, has_news);
             }
-            _ => self.stats.ignored += u64::from(!has_news),
+            // A repeated answer, or one from another peer, whose records were useful nevertheless.
+            _ if has_news => {}
+            _ => self.stats.ignored += 1,
         }
     }
 
     /// Returns when to repeat the last request, if a sweep is under way.
     pub(super) fn sweep_deadline(&self) -> Option<Instant> {
-        let sweep = self.syncing.sweep.filter(|it| it.position < END && 0 < it.repeats)?;
+        let sweep = self.syncing.sweep?;
+        if sweep.position >= END || sweep.repeats == 0 {
+            return None;
+        }
         Some(sweep.asked_at + self.config.probe_interval / 2)
     }
 
     /// Repeats a lost request. A long sweep would rarely end if each loss began a new one.
     pub(super) fn run_sweep(&mut self) {
         let is_due = self.sweep_deadline().is_some_and(|at| at <= self.now);
-        if let Some(sweep) = self.syncing.sweep.filter(|_| is_due) {
+        if is_due && let Some(sweep) = self.syncing.sweep {
             let repeats = sweep.repeats - 1;
             self.syncing.sweep = Some(Sweep { asked_at: self.now, repeats, ..sweep });
             self.send_sync(sweep.peer, sweep.position);
@@ -153,7 +182,10 @@ impl Swim {
 }
 
 /// The position after the last group.
-const END: u64 = (GROUPS as u64) << 24;
+const END: u64 = (GROUPS as u64) << INDEX_BITS;
+
+/// The position in the first of two `Records`.
+const MORE_FOLLOWS: u64 = 0;
 
 /// For how many probe intervals digests differ before a sweep: without and with pending updates.
 const IDLE_INTERVALS: u32 = 2;

@@ -1,13 +1,6 @@
 //! The records of all known nodes, their digest, and the order of probes.
 //!
-//! All members must compute the same groups and hashes, so both are a part of the format. `mix(x)`
-//! is the first number of `SplitMix64` with the seed `x`.
-//!
-//! ```text
-//! group   mix(node) mod 128
-//! hash    h = 0, then h = mix(h xor word) for: node, generation, incarnation, both halves of the
-//!         IP address as IPv6, port + 2^16 * length of the metadata, each 8 bytes of the metadata
-//! ```
+//! Groups and hashes are a part of the format, which the documentation of `Message` describes.
 
 use std::hash::{BuildHasherDefault, Hasher};
 use std::net::IpAddr;
@@ -28,12 +21,14 @@ use crate::random::{self, choose, mix};
 pub(super) struct Table {
     /// A copy of the local record, which every message needs.
     pub(super) local: Member,
+    /// The records, by the group of their node.
     pub(super) groups: Vec<Vec<Member>>,
     /// The index of each record in its group.
     places: Places,
-    /// The first `probed` of them were probed in this round.
+    /// The other members that are up. The first `probed` of them were probed in this round.
     pub(super) peers: Vec<NodeId>,
     probed: usize,
+    /// For each group, the lower 32 bits of the sum of its hashes.
     pub(super) sums: Box<[u32; GROUPS]>,
     pub(super) digest: u64,
 }
@@ -64,33 +59,20 @@ impl Table {
         if !is_peer {
             self.local = member.clone();
         }
-        let added = hash(&member);
-        // A sweep fills the groups in order, so the one before predicts the length of this one.
-        let expected = self.groups[(group_of(node) + GROUPS - 1) % GROUPS].len();
-        let group = &mut self.groups[group_of(node)];
-        let place = *self.places.entry(node).or_insert(group.len());
-        let old = if let Some(old) = group.get_mut(place) {
-            Some(std::mem::replace(old, member))
-        } else {
-            if place == group.capacity() {
-                // Records are most of the memory of a node, so a group does not double.
-                group.reserve_exact(expected.saturating_sub(place).max(2 + place / 4));
-            }
-            group.push(member);
-            None
-        };
+        let new_hash = hash(&member);
+        let old = self.put_in_group(member);
+
         let was_up = old.as_ref().is_some_and(|old| old.state.is_up());
         if is_peer && is_up && !was_up {
             self.peers.push(node);
         } else if is_peer && was_up && !is_up {
-            let at = self.peers.iter().rposition(|peer| *peer == node).expect("it was up");
-            self.peers.remove(at);
-            self.probed -= usize::from(at < self.probed);
+            self.remove_peer(node);
         }
-        let difference = added.wrapping_sub(old.as_ref().map_or(0, hash));
+
+        let difference = new_hash.wrapping_sub(old.as_ref().map_or(0, hash));
         self.digest = self.digest.wrapping_add(difference);
         let sum = &mut self.sums[group_of(node)];
-        *sum = sum.wrapping_add((difference & 0xffff_ffff) as u32);
+        *sum = sum.wrapping_add(lower_half(difference));
         old
     }
 
@@ -99,7 +81,10 @@ impl Table {
         let Some(place) = self.places.remove(&node) else { return };
         let group = &mut self.groups[group_of(node)];
         group.swap_remove(place);
-        self.places.extend(group.get(place).map(|moved| (moved.node, place)));
+        // The last record of the group has moved into the gap.
+        if let Some(moved) = group.get(place) {
+            self.places.insert(moved.node, place);
+        }
     }
 
     /// Returns a random peer that was not probed in this round: one step of a shuffle.
@@ -119,16 +104,26 @@ impl Table {
         Some(&self.groups[group_of(node)][*self.places.get(&node)?])
     }
 
-    /// Returns the records of the group `at` that a peer with the sum `sum` may lack, each with its
-    /// position. A peer that has copied the group earlier has the sum of its beginning.
-    pub(super) fn after_sum(&self, at: usize, sum: u32) -> impl Iterator<Item = (u64, &Member)> {
-        let group = &self.groups[at];
-        let (mut known, mut rest) = (group.len(), self.sums[at].wrapping_sub(sum));
-        while rest != 0 && 0 < known {
+    /// Returns the records of a group that a peer with the sum `peer_sum` may lack, each with its
+    /// position in a sweep.
+    ///
+    /// A peer that has copied the group earlier has the sum of a prefix, and lacks only the rest.
+    /// If no prefix has that sum, the whole group is returned.
+    pub(super) fn after_sum(
+        &self,
+        group_index: usize,
+        peer_sum: u32,
+    ) -> impl Iterator<Item = (u64, &Member)> {
+        let group = &self.groups[group_index];
+        // Shorten the prefix until its sum equals that of the peer.
+        let mut known = group.len();
+        let mut prefix_sum = self.sums[group_index];
+        while prefix_sum != peer_sum && known > 0 {
             known -= 1;
-            rest = rest.wrapping_sub((hash(&group[known]) & 0xffff_ffff) as u32);
+            prefix_sum = prefix_sum.wrapping_sub(lower_half(hash(&group[known])));
         }
-        ((at as u64) << 24..).zip(group).skip(known)
+        let first_position = (group_index as u64) << INDEX_BITS;
+        (first_position..).zip(group).skip(known)
     }
 
     pub(super) fn is_up(&self, node: NodeId) -> bool {
@@ -148,13 +143,48 @@ impl Table {
         random: &mut SplitMix64,
     ) -> Vec<NodeId> {
         let mut chosen = Vec::new();
+        // Draw enough peers that `count` remain even if all of `except` are among them.
         while chosen.len() < self.peers.len().min(count + except.len()) {
-            chosen.extend(choose(&self.peers, random).filter(|node| !chosen.contains(node)));
+            if let Some(node) = choose(&self.peers, random)
+                && !chosen.contains(&node)
+            {
+                chosen.push(node);
+            }
         }
         chosen.retain(|node| !except.contains(node));
         chosen.truncate(count);
         chosen
     }
+
+    /// Stores a record in its group, and returns the one that it replaces.
+    fn put_in_group(&mut self, member: Member) -> Option<Member> {
+        let group_index = group_of(member.node);
+        // A sweep fills the groups in order, so the one before predicts the length of this one.
+        let expected = self.groups[(group_index + GROUPS - 1) % GROUPS].len();
+        let group = &mut self.groups[group_index];
+        let place = *self.places.entry(member.node).or_insert(group.len());
+        if let Some(old) = group.get_mut(place) {
+            return Some(std::mem::replace(old, member));
+        }
+        if place == group.capacity() {
+            // Records are most of the memory of a node, so a group does not double.
+            group.reserve_exact(expected.saturating_sub(place).max(2 + place / 4));
+        }
+        group.push(member);
+        None
+    }
+
+    fn remove_peer(&mut self, node: NodeId) {
+        let index = self.peers.iter().rposition(|peer| *peer == node).expect("it was up");
+        self.peers.remove(index);
+        if index < self.probed {
+            self.probed -= 1;
+        }
+    }
+}
+
+const fn lower_half(hash: u64) -> u32 {
+    (hash & 0xffff_ffff) as u32
 }
 
 const fn group_of(node: NodeId) -> usize {
@@ -191,8 +221,13 @@ impl Hasher for WordHash {
 
     /// Reads little-endian words, and fills the last one with zeros.
     fn write(&mut self, bytes: &[u8]) {
-        let word = |chunk: &[u8]| chunk.iter().rfold(0, |word, byte| word << 8 | u64::from(*byte));
-        bytes.chunks(8).for_each(|chunk| self.write_u64(word(chunk)));
+        for chunk in bytes.chunks(8) {
+            let mut word = 0;
+            for byte in chunk.iter().rev() {
+                word = (word << 8) | u64::from(*byte);
+            }
+            self.write_u64(word);
+        }
     }
 
     fn finish(&self) -> u64 {
@@ -202,3 +237,6 @@ impl Hasher for WordHash {
 
 /// The number of groups. Their sums take 512 bytes of a packet.
 pub(super) const GROUPS: usize = 128;
+
+/// The lower bits of a position are the index of a record in its group. The others are the group.
+pub(super) const INDEX_BITS: u32 = 24;

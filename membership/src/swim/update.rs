@@ -1,12 +1,4 @@
-//! The record of a member in a message.
-//!
-//! ```text
-//! update   node | generation | incarnation | u8 flags | [accuser] | IP, 4 or 16 bytes | u16 port
-//!          | [u16 length, 1 to 512 bytes of metadata]
-//! flags    bits 0-1: 0 alive, 1 suspect, 2 dead, 3 left; bit 2: IPv6; 3: accuser; 4: metadata
-//! ```
-//!
-//! Numbers with a size are little-endian, and the others are varints.
+//! The record of a member in a message. The documentation of `Message` has its layout.
 
 use std::cmp::Ordering;
 use std::fmt;
@@ -38,6 +30,8 @@ impl<'a> Update<'a> {
         Self { node, address, metadata, state, generation, incarnation, accuser }
     }
 
+    /// Reads one update from the front of `input`.
+    ///
     /// Inlined, so that the check of a packet builds no values.
     #[inline(always)]
     pub(super) fn take(input: &mut &'a [u8]) -> Result<Self, DecodeError> {
@@ -52,33 +46,27 @@ impl<'a> Update<'a> {
             3 => State::Left,
             _ => return Err(DecodeError::UnknownKind { field: "flags", found: flags }),
         };
-        let accuser = (flags & ACCUSER != 0).then(|| take_varint("accuser", NODE_MAX, input));
-        let accuser = accuser.transpose()?.map(NodeId);
-        let ip = match flags & IPV6 {
-            0 => IpAddr::V4(input.try_get_u32()?.into()),
-            _ => IpAddr::V6(input.try_get_u128()?.into()),
+        let accuser = if flags & ACCUSER == 0 {
+            None
+        } else {
+            Some(NodeId(take_varint("accuser", NODE_MAX, input)?))
+        };
+        let ip = if flags & IPV6 == 0 {
+            IpAddr::V4(input.try_get_u32()?.into())
+        } else {
+            IpAddr::V6(input.try_get_u128()?.into())
         };
         let address = SocketAddr::new(ip, input.try_get_u16_le()?);
-        let needed = if flags & METADATA == 0 { 0 } else { input.try_get_u16_le()?.into() };
-        if flags & METADATA != 0 && !(1..=METADATA_BYTES_MAX).contains(&needed) {
-            return Err(DecodeError::OutOfRange { field: "length", found: needed as u64 });
-        }
-        let found = input.len();
-        let metadata = input.split_off(..needed).ok_or(DecodeError::Truncated { needed, found })?;
+        let metadata: &[u8] = if flags & METADATA == 0 { &[] } else { take_metadata(input)? };
         Ok(Self { node, address, metadata, state, generation, incarnation, accuser })
     }
 
+    /// Appends this update to `out`.
     pub(super) fn put(&self, out: &mut BytesMut) {
-        for number in [self.node.0, self.generation, self.incarnation] {
-            varint::put(number, out);
-        }
-        let flag = |flag, is_set| if is_set { flag } else { 0 };
-        out.put_u8(
-            self.state as u8
-                | flag(IPV6, self.address.is_ipv6())
-                | flag(ACCUSER, self.accuser.is_some())
-                | flag(METADATA, !self.metadata.is_empty()),
-        );
+        varint::put(self.node.0, out);
+        varint::put(self.generation, out);
+        varint::put(self.incarnation, out);
+        out.put_u8(self.flags());
         if let Some(accuser) = self.accuser {
             varint::put(accuser.0, out);
         }
@@ -107,26 +95,66 @@ impl<'a> Update<'a> {
         let metadata = if metadata.is_empty() { Bytes::new() } else { metadata.to_vec().into() };
         Member { node, address, metadata, state, generation, incarnation }
     }
+
+    /// Returns the byte with the state, and with a bit for each optional part.
+    fn flags(&self) -> u8 {
+        let mut flags = self.state as u8;
+        if self.address.is_ipv6() {
+            flags |= IPV6;
+        }
+        if self.accuser.is_some() {
+            flags |= ACCUSER;
+        }
+        if !self.metadata.is_empty() {
+            flags |= METADATA;
+        }
+        flags
+    }
 }
 
 impl fmt::Display for Update<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { node, state, generation, incarnation, .. } = self;
-        write!(f, "{node} {} {generation}.{incarnation}", format!("{state:?}").to_lowercase())?;
-        self.accuser.map_or(Ok(()), |accuser| write!(f, " by {accuser}"))
+        write!(f, "{node} {} {generation}.{incarnation}", state.name())?;
+        if let Some(accuser) = self.accuser {
+            write!(f, " by {accuser}")?;
+        }
+        Ok(())
     }
 }
 
-/// Reads the varint of a generation. Those of `Cluster` are times and have six bytes, which take a
-/// third of the instructions if they are read as one word.
+/// Reads metadata with its length. Empty metadata is invalid here: the flags already express it.
+#[inline(always)]
+fn take_metadata<'a>(input: &mut &'a [u8]) -> Result<&'a [u8], DecodeError> {
+    let length = usize::from(input.try_get_u16_le()?);
+    if length == 0 || length > METADATA_BYTES_MAX {
+        return Err(DecodeError::OutOfRange { field: "length", found: length as u64 });
+    }
+    let found = input.len();
+    input.split_off(..length).ok_or(DecodeError::Truncated { needed: length, found })
+}
+
+/// Reads the varint of a generation.
+///
+/// The generations of `Cluster` are times, whose varints have six bytes. Reading these as one word
+/// takes a third of the instructions.
 #[inline(always)]
 fn take_generation(input: &mut &[u8]) -> Result<u64, DecodeError> {
     let word = input.first_chunk().map_or(0, |bytes| u64::from_le_bytes(*bytes));
-    if word & 0x8080_8080_8080 != 0x80_8080_8080 || word & 0x7f00_0000_0000 == 0 {
+    // The top bit of a byte says that another byte follows: it must be set in the first five only.
+    let has_six_bytes = (word & 0x8080_8080_8080) == 0x0080_8080_8080;
+    // If the sixth byte is 0, the number has a shorter form, and this one is invalid.
+    let is_shortest = (word & 0x7f00_0000_0000) != 0;
+    if !has_six_bytes || !is_shortest {
         return take_varint("generation", COUNTER_MAX, input);
     }
     input.advance(6);
-    Ok((0..6).map(|at| word >> at & 0x7f << (7 * at)).sum())
+    let mut generation = 0;
+    for index in 0..6 {
+        let seven_bits = (word >> (8 * index)) & 0x7f;
+        generation |= seven_bits << (7 * index);
+    }
+    Ok(generation)
 }
 
 /// Reads a number up to `max` as `quorate_core::varint::take` does, but from borrowed bytes.
@@ -137,13 +165,15 @@ pub(super) fn take_varint(
     input: &mut &[u8],
 ) -> Result<u64, DecodeError> {
     let mut found = 0;
-    for at in 0..10 {
+    // Each byte has seven bits of the number, so 64 bits take at most ten bytes.
+    for index in 0..10 {
         let byte = input.try_get_u8()?;
-        found |= u64::from(byte & 0x7f) << (7 * at);
-        if byte < 0x80 {
-            let is_shortest = at == 0 || byte != 0;
-            let has_64_bits = at < 9 || byte == 1;
-            if is_shortest && has_64_bits && found <= max {
+        found |= u64::from(byte & 0x7f) << (7 * index);
+        let is_last = byte < 0x80;
+        if is_last {
+            let is_shortest = index == 0 || byte != 0;
+            let fits_64_bits = index < 9 || byte == 1;
+            if is_shortest && fits_64_bits && found <= max {
                 return Ok(found);
             }
             break;
@@ -152,6 +182,7 @@ pub(super) fn take_varint(
     Err(DecodeError::OutOfRange { field, found })
 }
 
+// The flags of an update. The two lowest bits are its state.
 const IPV6: u8 = 1 << 2;
 const ACCUSER: u8 = 1 << 3;
 const METADATA: u8 = 1 << 4;

@@ -119,7 +119,7 @@ fn a_generation_of_any_length_is_read_exactly() {
     }
 }
 
-/// The digest and the group were computed from the description in `table.rs`, without this crate.
+/// The digest and the group were computed from the description at `Message`, without this crate.
 #[test]
 fn a_sync_of_version_1_keeps_its_hashes() {
     let mut config = Config::new(NodeId(7), "127.0.0.1:7001".parse().unwrap());

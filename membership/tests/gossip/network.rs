@@ -47,7 +47,7 @@ impl Network {
         let result = call(node, self.now);
         let before = self.in_flight.len();
         while let Some(output) = node.poll_output() {
-            self.trace.push(format!("n{id} {output}"));
+            self.trace.push(format!("n{id}: {output}"));
             match output {
                 Output::Send { to, message } => {
                     let bytes = encode(&message);
