@@ -27,8 +27,9 @@ pub(super) type Outcome = Result<Response, RequestError>;
 /// - A call without a place was not sent, or was refused. Between the writes of the task, a socket
 ///   has taken a byte of each call that has a place.
 pub(super) struct Calls {
+    /// All calls, by their ids.
     waiting: WaitingList<Call>,
-    /// The ids of the calls outside of windows, by their numbers.
+    /// The calls that wait for a window, oldest first: the id for each `Call::number`.
     queue: BTreeMap<u64, u64>,
     /// The size of the bodies of all calls.
     bytes: usize,
@@ -48,6 +49,7 @@ pub(super) struct Call {
     pub(super) body: Bytes,
     pub(super) context: Context,
     pub(super) caller: oneshot::Sender<Outcome>,
+    /// `None` while the call is in the queue.
     pub(super) place: Option<Place>,
     /// Ascends in the order in which the calls began. `Calls::begin` sets it.
     pub(super) number: u64,
@@ -56,6 +58,7 @@ pub(super) struct Call {
 /// The place of a call in the window of a connection.
 #[derive(Clone, Copy)]
 pub(super) struct Place {
+    /// The number of the window.
     pub(super) window: u64,
     /// The id in the frames of this connection.
     pub(super) request: u64,
@@ -78,23 +81,22 @@ impl Calls {
 
     /// Adds a call, and returns its id. Above a limit, settles the call and returns `None`.
     pub(super) fn begin(&mut self, config: &Config, now: Instant, mut call: Call) -> Option<u64> {
-        let bytes = call.body.len();
-        let max = config.max_body_bytes.min(config.max_call_bytes);
-        let until = call.context.until.unwrap_or(NEVER);
         self.last_number += 1;
         call.number = self.last_number;
-        let inserted = if max < bytes {
-            Err((call, Cause::TooLarge { bytes, max }))
-        } else if until <= now {
-            Err((call, Cause::Deadline))
-        } else if config.max_call_bytes - self.bytes < bytes {
-            Err((call, Cause::Full))
-        } else {
-            let within = until.saturating_duration_since(now);
-            self.waiting.insert(now, within, call).map_err(|call| (call, Cause::Full))
+        if let Err(cause) = self.check_limits(config, now, &call) {
+            self.settle(call, Err(RequestError::NotSent(cause)));
+            return None;
+        }
+        let bytes = call.body.len();
+        let within = call.context.until.unwrap_or(NEVER).saturating_duration_since(now);
+        let id = match self.waiting.insert(now, within, call) {
+            Ok(id) => id,
+            // The client has `max_calls` open calls.
+            Err(call) => {
+                self.settle(call, Err(RequestError::NotSent(Cause::Full)));
+                return None;
+            }
         };
-        let refuse = |(call, cause)| self.settle(call, Err(RequestError::NotSent(cause)));
-        let id = inserted.map_err(refuse).ok()?;
         self.bytes += bytes;
         self.queue.insert(self.last_number, id);
         Some(id)
@@ -104,7 +106,7 @@ impl Calls {
     pub(super) fn cancel(&mut self, id: u64) -> Option<Call> {
         let call = self.waiting.complete(id)?;
         self.release(&call);
-        self.abandoned.extend(call.place);
+        self.abandon(&call);
         self.stats.cancelled += 1;
         Some(call)
     }
@@ -162,13 +164,39 @@ impl Calls {
         Stats { open: self.waiting.len() as u64, ..self.stats }
     }
 
+    /// Checks that `call` has time left, and that its body fits.
+    fn check_limits(&self, config: &Config, now: Instant, call: &Call) -> Result<(), Cause> {
+        let bytes = call.body.len();
+        let max = config.max_body_bytes.min(config.max_call_bytes);
+        if bytes > max {
+            return Err(Cause::TooLarge { bytes, max });
+        }
+        if call.context.until.unwrap_or(NEVER) <= now {
+            return Err(Cause::Deadline);
+        }
+        if bytes > config.max_call_bytes - self.bytes {
+            return Err(Cause::Full);
+        }
+        Ok(())
+    }
+
     /// Settles a call that has left the waiting list without an answer.
     fn give_up(&mut self, call: Call, cause: Cause) {
         self.release(&call);
-        self.abandoned.extend(call.place);
-        let is_sent = call.place.is_some();
-        let error = if is_sent { RequestError::Unknown } else { RequestError::NotSent };
-        self.settle(call, Err(error(cause)));
+        self.abandon(&call);
+        let error = match call.place {
+            // A socket has taken a byte of the request, so the server may run it.
+            Some(_) => RequestError::Unknown(cause),
+            None => RequestError::NotSent(cause),
+        };
+        self.settle(call, Err(error));
+    }
+
+    /// Leaves the place of a call to the task, which frees it and sends a cancel.
+    fn abandon(&mut self, call: &Call) {
+        if let Some(place) = call.place {
+            self.abandoned.push(place);
+        }
     }
 
     /// Frees the bytes of a call that has left the waiting list, and removes it from the queue.
@@ -177,14 +205,14 @@ impl Calls {
         self.queue.remove(&call.number);
     }
 
+    /// Counts an outcome, and keeps it for the caller until the lock is released.
     fn settle(&mut self, call: Call, outcome: Outcome) {
-        let counter = match outcome {
-            Ok(_) => &mut self.stats.responses,
-            Err(RequestError::NotSent(_)) => &mut self.stats.not_sent,
-            Err(RequestError::Rejected { .. }) => &mut self.stats.rejected,
-            Err(RequestError::Unknown(_)) => &mut self.stats.unknown,
-        };
-        *counter += 1;
+        match outcome {
+            Ok(_) => self.stats.responses += 1,
+            Err(RequestError::NotSent(_)) => self.stats.not_sent += 1,
+            Err(RequestError::Rejected { .. }) => self.stats.rejected += 1,
+            Err(RequestError::Unknown(_)) => self.stats.unknown += 1,
+        }
         self.settled.push((call, outcome));
     }
 }

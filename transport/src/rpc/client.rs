@@ -19,6 +19,12 @@ use crate::home::{Home, within_real_time};
 
 /// Makes calls to one server. Clones share one connection, and the last one closes it.
 ///
+/// ```text
+/// no connection --a call waits--> attempt --hellos--> open --goaway--> closing, until its last
+///       ^                            |                 |               request has an outcome
+///       +------ backoff -------------+-----------------+
+/// ```
+///
 /// The first call spawns a task on the runtime, and connects. After the connection has ended, the
 /// next call connects again. The time between attempts grows from `min_backoff` to `max_backoff`
 /// until a response arrives. Calls in that time end at once as not sent; after a goaway of a
@@ -30,10 +36,46 @@ use crate::home::{Home, within_real_time};
 ///
 /// The client keeps a slot for each call of its greatest burst.
 ///
+/// # Connecting
+///
+/// If a name has several IP addresses, a silent one does not delay the others.
+///
+/// ```text
+/// db:7100       lookup --+-- connect to its first IP address ------------------ time limit
+///                        +--- 250 ms --- connect to its second one --> stream
+/// every 3 s              lookup and connect again, while the first attempts continue
+/// ```
+///
+/// Source: Schinazi and Pauly, "Happy Eyeballs Version 2" (RFC 8305, 2017), section 5.
+///
 /// # Invariants
 ///
 /// - Each call has exactly one outcome.
 /// - The client sends a request again only if a closing server has refused it.
+///
+/// # Examples
+///
+/// ```
+/// use std::time::Duration;
+///
+/// use quorate_transport::Tokio;
+/// use quorate_transport::rpc::{Cause, Client, Request, RequestError, Server};
+///
+/// #[tokio::main]
+/// async fn main() -> Result<(), Box<dyn std::error::Error>> {
+///     let echo = |request: Request| async move { request.body };
+///     let server = Server::start(Tokio, "127.0.0.1:0".parse()?, echo)?;
+///
+///     let client = Client::new(Tokio, server.address());
+///     let response = client.call("hello", Duration::from_secs(5)).await?;
+///     assert_eq!(response.body, "hello");
+///
+///     // A call without any time is not sent, so another try would be safe.
+///     let outcome = client.call("hello", Duration::ZERO).await;
+///     assert!(matches!(outcome, Err(RequestError::NotSent(Cause::Deadline))));
+///     Ok(())
+/// }
+/// ```
 #[derive(Clone)]
 pub struct Client {
     inner: Arc<Inner>,
@@ -43,14 +85,17 @@ pub struct Client {
 struct Inner {
     /// Dropping this guard ends the task.
     shared: ScopeGuard<Arc<Shared>, fn(Arc<Shared>)>,
+    /// `now` and `spawn` hold the runtime, so that `Client` needs no type parameter.
     now: Box<dyn Fn() -> Instant + Send + Sync>,
     spawn: Box<dyn Fn(Arc<Shared>) + Send + Sync>,
 }
 
+/// The part that the callers share with the task.
 pub(super) struct Shared {
     pub(super) address: AddressText,
     pub(super) config: Config,
     calls: Mutex<Calls>,
+    /// Wakes the task.
     pub(super) task: AtomicWaker,
 }
 
@@ -121,16 +166,20 @@ impl Client {
         let (id, task_home) = shared.notify(|calls| {
             let id = calls.begin(&shared.config, now, call);
             let task_home = calls.task_home;
-            calls.task_home.get_or_insert_with(Home::current);
+            // Without a task, this call spawns one below, on the current runtime.
+            if task_home.is_none() {
+                calls.task_home = Some(Home::current());
+            }
             (id, task_home)
         });
-        // Dropping this future cancels the call.
-        let open = id.map(|id| guard(id, |id| _ = shared.notify(|calls| calls.cancel(id))));
+        // Dropping this future cancels the call. A call without an id has ended already.
+        let cancel_on_drop =
+            id.map(|id| guard(id, |id| _ = shared.notify(|calls| calls.cancel(id))));
         if task_home.is_none() {
             spawn(Arc::clone(shared));
         }
         let outcome = match (id, until) {
-            // The task may not run, so the caller keeps the deadline too.
+            // The runtime of the task may be idle, so the caller watches the deadline too.
             (Some(id), Some(until)) if task_home.is_some_and(Home::may_be_idle) => {
                 let limit = until.saturating_duration_since(now);
                 match Box::pin(within_real_time(limit, &mut outcome)).await {
@@ -144,7 +193,9 @@ impl Client {
             _ => outcome.await,
         };
         // The call has ended, so there is nothing to cancel.
-        open.map(ScopeGuard::into_inner);
+        if let Some(armed) = cancel_on_drop {
+            ScopeGuard::into_inner(armed);
+        }
         // The sender is dropped without an outcome only if another waker has panicked.
         outcome.unwrap_or(Err(RequestError::Unknown(Cause::Disconnected)))
     }

@@ -1,11 +1,7 @@
-//! The task of a client, between its calls and its sockets.
-//!
-//! ```text
-//! no connection --a call waits--> attempt --hellos--> open --goaway--> closing, until its last
-//!       ^                            |                 |               request has an outcome
-//!       +------ backoff -------------+-----------------+
-//! ```
+//! The task of a client, between its calls and its sockets. The documentation of `Client` has the
+//! diagram of its states.
 
+use std::convert::Infallible;
 use std::sync::Arc;
 use std::task::Context;
 
@@ -28,6 +24,7 @@ pub(super) struct Task<R: Runtime> {
     closing: Vec<Connection>,
 }
 
+/// A connection to the server, with its open requests.
 struct Connection {
     shared: Arc<Shared>,
     socket: Socket,
@@ -35,13 +32,25 @@ struct Connection {
     has_ended: bool,
 }
 
+/// The last clone of the client was dropped, so its task ends.
+struct ClientDropped;
+
+/// The result of one turn in a state of the task.
+enum Step<T> {
+    /// The task stays in the state. Its next turn is at this time, or when it is woken.
+    WaitUntil(Instant),
+    /// The task leaves the state.
+    Done(T),
+}
+
 impl<R: Runtime> Task<R> {
     pub(super) fn spawn(runtime: &R, shared: Arc<Shared>) {
-        runtime.spawn(Self { runtime: runtime.clone(), shared, closing: vec![] }.run().map(drop));
+        let task = Self { runtime: runtime.clone(), shared, closing: Vec::new() };
+        runtime.spawn(task.run().map(drop));
     }
 
-    /// Returns `None` when the client is dropped.
-    async fn run(mut self) -> Option<()> {
+    /// Makes one connection after the other, until the client is dropped.
+    async fn run(mut self) -> Result<Infallible, ClientDropped> {
         let runtime = self.runtime.clone();
         let shared = Arc::clone(&self.shared);
         let Shared { address, config, .. } = &*shared;
@@ -49,69 +58,121 @@ impl<R: Runtime> Task<R> {
         let seed = runtime.now().as_nanos() ^ u64::from(crc32fast::hash(address.0.as_bytes()));
         let mut backoff = Backoff::new(config.min_backoff, config.max_backoff, seed);
         loop {
-            let has_calls = || shared.with(|calls| calls.first().is_some());
-            self.repeat(|_, _| if has_calls() { Err(()) } else { Ok(NEVER) }).await?;
+            self.wait_for_call().await?;
+
+            // During the attempt, calls still expire, and closing connections are still served.
             let mut attempt = connect(&runtime, &shared).boxed().fuse();
             let opened = select_biased! {
                 opened = attempt => opened,
-                _ = self.repeat::<()>(|_, _| Ok(NEVER)).fuse() => return None,
+                _ = self.repeat::<()>(|_, _| Step::WaitUntil(NEVER)).fuse() => {
+                    return Err(ClientDropped);
+                }
             };
-            let mut attempt_at = runtime.now() + backoff.next_wait();
-            // The outcome of calls until the next attempt. After a goaway, calls wait for it.
+
+            let mut next_attempt_at = runtime.now() + backoff.next_wait();
             let failure = match opened {
+                // The connection takes calls until it fails, or its server sends a goaway.
                 Ok((socket, server)) => {
                     let mut connection = Connection::new(&shared, socket, &server);
-                    let until_goaway = self.repeat(|cx, now| {
-                        let next = connection.turn(cx, now)?;
-                        if connection.window.is_closing { Err(End::Replaced) } else { Ok(next) }
-                    });
-                    let end = until_goaway.await?;
-                    // A hello does not count: a server may crash at each request.
+                    let end = self.repeat(|cx, now| connection.turn_while_open(cx, now)).await?;
+                    // Only a response resets the backoff, not a hello: a server may crash at each
+                    // request.
                     if connection.window.has_response {
                         backoff.reset();
-                        attempt_at = AT_ONCE;
+                        next_attempt_at = AT_ONCE;
                     }
-                    let end = (!connection.window.is_closing).then_some(end);
-                    if end.is_some() && runtime.now() < attempt_at {
-                        shared.with(|calls| calls.refuse_queue(&Cause::Disconnected));
-                    }
-                    self.closing.extend((!connection.has_ended).then_some(connection));
-                    end.map(|end| Cause::Unreachable(Arc::new(end.into())))
+                    self.retire(connection, end, next_attempt_at)
                 }
+                // The server is unreachable, so the waiting calls end as not sent.
                 Err(end) => {
                     let cause = Cause::Unreachable(Arc::new(end.into()));
                     shared.with(|calls| calls.refuse_queue(&cause));
                     Some(cause)
                 }
             };
-            let pause = self.repeat(|_, now| {
-                if attempt_at <= now {
-                    return Err(());
-                }
-                failure.iter().for_each(|cause| shared.with(|calls| calls.refuse_queue(cause)));
-                Ok(attempt_at)
-            });
-            pause.await?;
+            self.back_off(next_attempt_at, failure).await?;
         }
     }
 
-    /// Calls `turn` until it returns `Err`, as [`take_turns`] does. Meanwhile, serves the closing
-    /// connections and ends the calls that expire. Returns `None` when the client is dropped.
-    async fn repeat<E>(
+    /// Waits until the queue has a call. An idle client does not connect.
+    async fn wait_for_call(&mut self) -> Result<(), ClientDropped> {
+        let shared = Arc::clone(&self.shared);
+        let waiting = self.repeat(|_, _| {
+            let has_call = shared.with(|calls| calls.first().is_some());
+            if has_call { Step::Done(()) } else { Step::WaitUntil(NEVER) }
+        });
+        waiting.await
+    }
+
+    /// Takes a connection out of use. Returns the cause with which calls end until the next
+    /// attempt, or `None` after a goaway: calls then wait for the next connection.
+    fn retire(
         &mut self,
-        mut turn: impl FnMut(&mut Context<'_>, Instant) -> Result<Instant, E>,
-    ) -> Option<E> {
+        connection: Connection,
+        end: End,
+        next_attempt_at: Instant,
+    ) -> Option<Cause> {
+        let failure = if connection.window.is_closing {
+            None
+        } else {
+            // The waiting calls stay only if the next attempt is due at once.
+            if self.runtime.now() < next_attempt_at {
+                self.shared.with(|calls| calls.refuse_queue(&Cause::Disconnected));
+            }
+            Some(Cause::Unreachable(Arc::new(end.into())))
+        };
+        if !connection.has_ended {
+            self.closing.push(connection);
+        }
+        failure
+    }
+
+    /// Waits for the time of the next attempt. With a `failure`, new calls end at once meanwhile.
+    async fn back_off(
+        &mut self,
+        until: Instant,
+        failure: Option<Cause>,
+    ) -> Result<(), ClientDropped> {
+        let shared = Arc::clone(&self.shared);
+        let waiting = self.repeat(|_, now| {
+            if now >= until {
+                return Step::Done(());
+            }
+            if let Some(cause) = &failure {
+                shared.with(|calls| calls.refuse_queue(cause));
+            }
+            Step::WaitUntil(until)
+        });
+        waiting.await
+    }
+
+    /// Calls `turn` until it is done. Meanwhile, does the work that every state shares: serves the
+    /// closing connections, and ends the calls that expire.
+    async fn repeat<T>(
+        &mut self,
+        mut turn: impl FnMut(&mut Context<'_>, Instant) -> Step<T>,
+    ) -> Result<T, ClientDropped> {
+        // `take_turns` ends at the first `Err`, whose content is the result of this function.
         let turns = take_turns(&self.runtime, |cx| {
             self.shared.task.register(cx.waker());
             // The task ends only here, where no write is half done.
             if self.shared.with(|calls| calls.is_closed) {
-                return Err(None);
+                return Err(Err(ClientDropped));
             }
             let now = self.runtime.now();
-            let closing = self.closing.iter_mut().filter_map(|it| it.turn(cx, now).ok()).min();
+            let mut next_turn_at = NEVER;
+            for connection in &mut self.closing {
+                if let Ok(at) = connection.turn(cx, now) {
+                    next_turn_at = next_turn_at.min(at);
+                }
+            }
             self.closing.retain(|connection| !connection.has_ended);
-            let next = turn(cx, now).map_err(Some)?.min(closing.unwrap_or(NEVER));
-            Ok(next.min(self.shared.with(|calls| calls.expire(now, &Cause::Deadline))))
+            match turn(cx, now) {
+                Step::WaitUntil(at) => next_turn_at = next_turn_at.min(at),
+                Step::Done(result) => return Err(Ok(result)),
+            }
+            let next_deadline = self.shared.with(|calls| calls.expire(now, &Cause::Deadline));
+            Ok(next_turn_at.min(next_deadline))
         });
         turns.await
     }
@@ -127,22 +188,38 @@ impl Connection {
         Self { shared: Arc::clone(shared), socket, window, has_ended: false }
     }
 
+    /// Takes a turn, and is done once the connection accepts no further requests.
+    fn turn_while_open(&mut self, cx: &mut Context<'_>, now: Instant) -> Step<End> {
+        match self.turn(cx, now) {
+            Err(end) => Step::Done(end),
+            Ok(_) if self.window.is_closing => Step::Done(End::Replaced),
+            Ok(next_turn_at) => Step::WaitUntil(next_turn_at),
+        }
+    }
+
     /// Returns the time of the next turn. After an error, all requests have an outcome.
     fn turn(&mut self, cx: &mut Context<'_>, now: Instant) -> Result<Instant, End> {
-        self.exchange(cx, now).inspect_err(|end| {
+        let result = self.exchange(cx, now);
+        if let Err(end) = &result {
             self.has_ended = true;
             count(&self.shared, end);
             self.shared.with(|calls| self.window.close(calls));
-        })
+        }
+        result
     }
 
+    /// Reads answers, and writes requests. Returns the time of the next turn.
     fn exchange(&mut self, cx: &mut Context<'_>, now: Instant) -> Result<Instant, End> {
         let Self { shared, socket, window, .. } = self;
         socket.check_peer(now)?;
-        window.is_closing |= socket.is_retiring;
+        // A connection whose certificate expires soon closes as it does after a goaway.
+        if socket.is_retiring {
+            window.is_closing = true;
+        }
+
         // Reading comes first, so that no request is written to a connection known to be closed.
         let has_read = socket.read(cx, now)?;
-        let has_more = shared.with(|calls| {
+        let has_more_requests = shared.with(|calls| {
             // Frames may have arrived with the hello.
             while let Some((frame, _)) = socket.take_frame()? {
                 window.handle_frame(calls, frame)?;
@@ -150,17 +227,29 @@ impl Connection {
             calls.expire(now, &Cause::Deadline);
             Ok::<_, End>(window.fill(calls, &mut socket.out, now))
         })?;
+
+        // Even a failed write may have taken bytes, so the window learns of them before the error.
         let waiting = socket.out.len();
         let written = socket.write(cx, now);
         let taken = waiting.saturating_sub(socket.out.len());
         shared.with(|calls| window.handle_write(calls, &mut socket.out, taken));
         written?;
+
+        // A closing connection ends with its last answer.
         if window.is_closing && window.open.is_empty() {
             return Err(End::Replaced);
         }
         // One more read costs less than one more turn, and usually finds nothing.
-        let has_more = (has_read && socket.read(cx, now)?) || (has_more && !socket.is_blocked);
-        Ok(if has_more { AT_ONCE } else { socket.deadline() })
+        if has_read {
+            let has_read_more = socket.read(cx, now)?;
+            if has_read_more {
+                return Ok(AT_ONCE);
+            }
+        }
+        if has_more_requests && !socket.is_blocked {
+            return Ok(AT_ONCE);
+        }
+        Ok(socket.deadline())
     }
 }
 
@@ -207,4 +296,5 @@ fn count(shared: &Shared, end: &End) {
     end.report(SIDE, &shared.address);
 }
 
+/// The name of this side in the events of the feature `tracing`.
 const SIDE: &str = "client";

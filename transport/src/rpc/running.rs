@@ -20,20 +20,20 @@ use quorate_core::Instant;
 
 use super::error::FAILED;
 use super::server::Shared;
-use super::{Request, Response, Stats};
+use super::{Request, Response};
 use crate::alarm::NEVER;
 use crate::frame::Frame;
 
 #[derive(Default)]
 pub(super) struct Running<'a> {
-    requests: BTreeMap<u64, Run<'a>>,
-    /// The deadline and the id of each request.
+    requests: BTreeMap<u64, Started<'a>>,
+    /// The deadline and the id of each request. `Deadlines` would cost a second map for each call.
     deadlines: BTreeSet<(Instant, u64)>,
     woken: Arc<Woken>,
     /// Responses and failures, in the order in which they are to be sent.
     pub(super) answers: VecDeque<Frame>,
     max_response_bytes: usize,
-    /// The greatest value of `Run::turn`.
+    /// The greatest value of `Started::turn`.
     last_turn: u64,
 }
 
@@ -45,7 +45,7 @@ struct Woken {
 }
 
 /// A request with a place in the server. Dropping it frees the place.
-struct Run<'a> {
+struct Started<'a> {
     server: &'a Shared,
     future: BoxFuture<'static, Response>,
     waker: Waker,
@@ -53,18 +53,28 @@ struct Run<'a> {
     until: Instant,
     /// The place in the line for being polled first. Lower numbers have waited longer.
     turn: u64,
-    /// Counts the request when it is dropped.
-    counter: Counter,
+    /// The way in which the request is counted when it is dropped.
+    ending: Ending,
 }
 
 /// The waker of one request.
-struct Signal {
+struct RequestWaker {
     id: u64,
     woken: Arc<Woken>,
 }
 
-/// Selects the counter for the way in which a request has ended.
-type Counter = fn(&mut Stats) -> &mut u64;
+/// The way in which a request has ended.
+#[derive(Clone, Copy)]
+pub(super) enum Ending {
+    /// The service has returned a response.
+    Responded,
+    /// The deadline has passed.
+    Late,
+    /// The client has sent a cancel.
+    Cancelled,
+    /// The service has failed, or the connection has ended.
+    Unknown,
+}
 
 impl<'a> Running<'a> {
     pub(super) fn new(max_response_bytes: usize) -> Self {
@@ -75,8 +85,8 @@ impl<'a> Running<'a> {
     pub(super) fn start(&mut self, server: &'a Shared, id: u64, request: Request) -> bool {
         let bytes = request.body.len();
         let mut load = server.load.lock();
-        let is_full = server.config.max_requests as u64 <= load.stats.open;
-        if is_full || server.config.max_request_bytes - load.bytes < bytes {
+        let is_full = load.stats.open >= server.config.max_requests as u64;
+        if is_full || bytes > server.config.max_request_bytes - load.bytes {
             return false;
         }
         load.stats.open += 1;
@@ -86,11 +96,12 @@ impl<'a> Running<'a> {
         // A panic of the service before it returns a future counts as one in the first poll.
         let future = catch_unwind(AssertUnwindSafe(|| (server.service)(request)));
         let future = future.unwrap_or_else(|panic| async { resume_unwind(panic) }.boxed());
-        let waker = waker(Arc::new(Signal { id, woken: Arc::clone(&self.woken) }));
+        let waker = waker(Arc::new(RequestWaker { id, woken: Arc::clone(&self.woken) }));
         self.last_turn += 1;
         let turn = self.last_turn;
-        let counter: Counter = |stats| &mut stats.unknown;
-        let mut run = Run { server, future, waker, bytes, until, turn, counter };
+        let ending = Ending::Unknown;
+        let mut run = Started { server, future, waker, bytes, until, turn, ending };
+        // A request that ends in its first poll never enters the maps.
         if let Some(answer) = run.poll(id, self.max_response_bytes) {
             self.answers.push_back(answer);
         } else {
@@ -102,28 +113,31 @@ impl<'a> Running<'a> {
 
     /// Drops the requests whose deadline has passed, without an answer.
     pub(super) fn expire(&mut self, now: Instant) {
-        while let Some(&(_, id)) = self.deadlines.first().filter(|(at, _)| *at <= now) {
-            self.end(id, |stats| &mut stats.late);
+        while let Some(&(until, id)) = self.deadlines.first()
+            && until <= now
+        {
+            self.end(id, Ending::Late);
         }
     }
 
     /// Drops a request, and counts it.
-    pub(super) fn end(&mut self, id: u64, counter: Counter) {
+    pub(super) fn end(&mut self, id: u64, ending: Ending) {
         let Some(mut run) = self.requests.remove(&id) else { return };
         self.deadlines.remove(&(run.until, id));
-        run.counter = counter;
+        run.ending = ending;
     }
 
     /// Polls each request that was woken, once.
     ///
     /// The requests take turns at being the first. On tokio, they share the budget of one task, and
-    /// after a busy request, the timers and channels of all others report that they must wait.
+    /// once a busy request has used it up, the timers and channels of all others return `Pending`.
     pub(super) fn poll_woken(&mut self, cx: &Context<'_>) {
         self.woken.task.register(cx.waker());
         let ids = std::mem::take(&mut *self.woken.ids.lock());
         if ids.is_empty() {
             return;
         }
+        // The request that has waited longest is polled first, and then goes to the back.
         let turns = ids.iter().filter_map(|id| Some((self.requests.get(id)?.turn, *id)));
         let Some((_, first)) = turns.min() else { return };
         self.poll(first);
@@ -139,8 +153,8 @@ impl<'a> Running<'a> {
     fn poll(&mut self, id: u64) {
         let Some(run) = self.requests.get_mut(&id) else { return };
         let Some(answer) = run.poll(id, self.max_response_bytes) else { return };
-        let counter = run.counter;
-        self.end(id, counter);
+        let ending = run.ending;
+        self.end(id, ending);
         self.answers.push_back(answer);
     }
 
@@ -154,14 +168,14 @@ impl<'a> Running<'a> {
     }
 }
 
-impl Run<'_> {
+impl Started<'_> {
     /// Polls the service. Returns the answer to the request `id` once the service has ended.
     fn poll(&mut self, id: u64, max_response_bytes: usize) -> Option<Frame> {
         let poll = || self.future.poll_unpin(&mut Context::from_waker(&self.waker));
         match catch_unwind(AssertUnwindSafe(poll)) {
             Ok(Poll::Pending) => None,
             Ok(Poll::Ready(Response { status, body })) if body.len() <= max_response_bytes => {
-                self.counter = |stats| &mut stats.responses;
+                self.ending = Ending::Responded;
                 Some(Frame::Response { id, status, body })
             }
             // The service has panicked, or its response is too long.
@@ -170,14 +184,14 @@ impl Run<'_> {
     }
 }
 
-impl ArcWake for Signal {
-    fn wake_by_ref(signal: &Arc<Self>) {
-        signal.woken.ids.lock().insert(signal.id);
-        signal.woken.task.wake();
+impl ArcWake for RequestWaker {
+    fn wake_by_ref(request: &Arc<Self>) {
+        request.woken.ids.lock().insert(request.id);
+        request.woken.task.wake();
     }
 }
 
-impl Drop for Run<'_> {
+impl Drop for Started<'_> {
     /// Drops the future, and then frees its place in the server.
     fn drop(&mut self) {
         // A panic in a destructor of the service must not end the other requests.
@@ -185,6 +199,11 @@ impl Drop for Run<'_> {
         let mut load = self.server.load.lock();
         load.stats.open -= 1;
         load.bytes -= self.bytes;
-        *(self.counter)(&mut load.stats) += 1;
+        match self.ending {
+            Ending::Responded => load.stats.responses += 1,
+            Ending::Late => load.stats.late += 1,
+            Ending::Cancelled => load.stats.cancelled += 1,
+            Ending::Unknown => load.stats.unknown += 1,
+        }
     }
 }

@@ -18,6 +18,11 @@ use crate::tcp::BindError;
 
 /// Answers the requests of clients with a service. The [module](super) has the rules for services.
 ///
+/// ```text
+/// frame --> requests that have arrived --> closing, late or overloaded: failure --> socket
+///                                      +-> running ---------------------> answer --> socket
+/// ```
+///
 /// Dropping the server frees its port, and closes all connections at once. [`close`](Self::close)
 /// lets running requests finish first.
 ///
@@ -25,6 +30,37 @@ use crate::tcp::BindError;
 ///
 /// - A request starts at most once, and not after its deadline.
 /// - A rejected request has not started.
+///
+/// # Examples
+///
+/// ```
+/// use std::time::Duration;
+///
+/// use quorate_transport::Tokio;
+/// use quorate_transport::rpc::{Client, Request, Response, Server};
+///
+/// async fn look_up(request: Request) -> Response {
+///     if request.body == "tea" {
+///         Response { status: 0, body: "3 boxes".into() }
+///     } else {
+///         Response { status: 404, body: "unknown item".into() }
+///     }
+/// }
+///
+/// #[tokio::main]
+/// async fn main() -> Result<(), Box<dyn std::error::Error>> {
+///     let server = Server::start(Tokio, "127.0.0.1:0".parse()?, look_up)?;
+///
+///     let client = Client::new(Tokio, server.address());
+///     let within = Duration::from_secs(5);
+///     assert_eq!(client.call("tea", within).await?.body, "3 boxes");
+///     assert_eq!(client.call("milk", within).await?.status, 404);
+///
+///     // Running requests get this time to finish.
+///     server.close(within).await;
+///     Ok(())
+/// }
+/// ```
 #[must_use = "dropping the server closes it"]
 pub struct Server {
     address: SocketAddr,
@@ -53,9 +89,13 @@ pub(super) struct Shared {
     pub(super) closing: future::Shared<Receiver<Grace>>,
 }
 
-/// The deadline for the connections of a closing server, and a signal that ends them earlier. The
-/// signal completes when the caller drops the future of `close`.
-type Grace = (Instant, future::Shared<Receiver<()>>);
+/// The time in which the connections of a closing server may finish their requests.
+#[derive(Clone)]
+pub(super) struct Grace {
+    pub(super) until: Instant,
+    /// Ends the time early. It completes when the caller drops the future of `close`.
+    pub(super) dropped: future::Shared<Receiver<()>>,
+}
 
 /// The requests of all connections.
 #[derive(Default)]
@@ -104,6 +144,7 @@ impl Server {
             load: Mutex::default(),
             closing: receiver.shared(),
         });
+        // The task polls the listener through a lock, so that `Accepting` can drop it at any time.
         let future = accept(runtime.clone(), listener, Arc::clone(&shared), ticket.into());
         let future = Arc::new(Mutex::new(future.boxed()));
         let accepting = Accepting(Arc::downgrade(&future));
@@ -123,7 +164,9 @@ impl Server {
         drop(self.accepting);
         // Dropping this future closes the connections at once, as dropping the server does.
         let (_waiting, dropped) = oneshot::channel();
-        _ = self.closing.send(((self.now)() + within, dropped.shared()));
+        let until = (self.now)() + within;
+        _ = self.closing.send(Grace { until, dropped: dropped.shared() });
+        // The tasks of an idle runtime cannot end their connections, so the caller needs a limit.
         if self.home.may_be_idle() {
             within_real_time(within, self.have_left).await;
         } else {
@@ -157,6 +200,7 @@ async fn accept<R: Runtime>(runtime: R, socket: R::Listener, shared: Arc<Shared>
     loop {
         let count_error = || shared.load.lock().stats.accept_errors += 1;
         let (stream, from) = socket::accept(&runtime, &socket, min_backoff, count_error).await;
+        // The count includes the ticket of the listener, which stands for the new connection.
         if Arc::strong_count(&ticket) <= max_connections {
             let server = Arc::clone(&shared);
             runtime.spawn(session::run(runtime.clone(), server, stream, from, Arc::clone(&ticket)));
@@ -181,4 +225,5 @@ impl fmt::Debug for Server {
     }
 }
 
+/// The name of this side in the events of the feature `tracing`.
 pub(super) const SIDE: &str = "server";

@@ -1,9 +1,4 @@
-//! The task of one connection of a server.
-//!
-//! ```text
-//! frame --> requests that have arrived --> closing, late or overloaded: failure --> socket
-//!                                      +-> running ---------------------> answer --> socket
-//! ```
+//! The task of one connection of a server. The documentation of `Server` has the diagram.
 //!
 //! All frames of one read are decoded before the first request starts. After a pause of the server,
 //! a request may have waited in the socket beyond its deadline, and only its cancel shows that.
@@ -26,8 +21,8 @@ use quorate_core::{Instant, Runtime};
 
 use super::config::max_body_bytes;
 use super::error::{DRAINING, LATE, OVERLOADED};
-use super::running::Running;
-use super::server::{SIDE, Shared, Ticket};
+use super::running::{Ending, Running};
+use super::server::{Grace, SIDE, Shared, Ticket};
 use super::{Context, Request};
 use crate::alarm::{AT_ONCE, take_turns};
 use crate::frame::{Frame, FrameError, KIND_REQUEST};
@@ -45,7 +40,7 @@ pub(super) async fn run<R: Runtime>(
         let config = &server.config;
         let settings = config.settings(config.max_requests, config.max_request_bytes);
         let (mut socket, client) = socket::open(&runtime, stream, None, settings).await?;
-        // A client always reads.
+        // A client always reads, so its pings do not excuse it if it takes no answers.
         socket.peer_may_pause = false;
         server.load.lock().stats.connections += 1;
         report_begin(SIDE, &from);
@@ -60,15 +55,21 @@ pub(super) async fn run<R: Runtime>(
             running: Running::new(max_body_bytes(&client).min(config.max_body_bytes)),
             has_sent_goaway: false,
         };
-        Err::<Infallible, _>(take_turns(&runtime, |cx| session.turn(cx)).await)
+        let end = take_turns(&runtime, |cx| session.turn(cx)).await;
+        Err::<Infallible, _>(end)
     };
-    // The wait for `closing` also wakes this task for its goaway.
-    let grace = |(until, dropped)| select(dropped, runtime.sleep_until(until).boxed()).map(Ok);
+    // `closed` completes when the server is dropped, or when its grace period ends. The start of
+    // that period also wakes this task, which then sends its goaway.
+    let grace = |Grace { until, dropped }: Grace| {
+        select(dropped, runtime.sleep_until(until).boxed()).map(Ok)
+    };
     let closed = server.closing.clone().and_then(grace);
     // Each poll of `closed` locks the server. `FuturesUnordered` polls it only after a wake.
     let closed = FuturesUnordered::from_iter([closed]).into_future();
     match select(closed, pin!(serve)).await {
+        // The server has stopped first.
         Either::Left(_) => server.count(&End::Stopped, from),
+        // The connection has ended first.
         Either::Right((Err(end), _)) => server.count(&end, from),
     }
 }
@@ -109,9 +110,12 @@ impl<R: Runtime> Session<'_, R> {
         // The socket comes before the services. On tokio, a busy service uses up the budget of
         // this task, and the socket then waits until the next poll.
         self.socket.write(cx, now)?;
-        let can_read = self.can_read();
-        let is_drained = can_read && !self.socket.read(cx, now)?;
-        if !can_read {
+        let mut is_drained = false;
+        if self.can_read() {
+            let has_read = self.socket.read(cx, now)?;
+            is_drained = !has_read;
+        } else {
+            // The client is not silent just because this session does not read.
             self.socket.reset_silence(now);
         }
         while let Some((frame, arrived_at)) = self.socket.take_frame()? {
@@ -120,10 +124,17 @@ impl<R: Runtime> Session<'_, R> {
         self.running.poll_woken(cx);
         self.answer_and_start()?;
         let has_new_room = self.socket.write(cx, now)?;
+        if has_new_room {
+            return Ok(AT_ONCE);
+        }
         // One more read costs less than one more turn, and usually finds nothing.
-        let must_read = !is_drained && self.can_read();
-        let has_more = has_new_room || (must_read && self.socket.read(cx, self.runtime.now())?);
-        Ok(if has_more { AT_ONCE } else { self.socket.deadline().min(self.running.deadline()) })
+        if !is_drained && self.can_read() {
+            let has_read = self.socket.read(cx, self.runtime.now())?;
+            if has_read {
+                return Ok(AT_ONCE);
+            }
+        }
+        Ok(self.socket.deadline().min(self.running.deadline()))
     }
 
     /// Returns whether the session has room for further frames of the client.
@@ -134,8 +145,11 @@ impl<R: Runtime> Session<'_, R> {
     fn handle_frame(&mut self, frame: Frame, arrived_at: Instant) {
         let mut push = |id, budget_ms: u32, body: Bytes, trace| {
             self.arrived_bytes += body.len() + FRAME_COST_BYTES;
-            let until =
-                (0 < budget_ms).then(|| arrived_at + Duration::from_millis(budget_ms.into()));
+            let until = match budget_ms {
+                // In a frame, 0 means no limit.
+                0 => None,
+                _ => Some(arrived_at + Duration::from_millis(budget_ms.into())),
+            };
             let context = Context { until, trace };
             let certificate = self.socket.certificate.clone();
             self.arrived.push_back((id, Request { body, context, from: self.from, certificate }));
@@ -150,9 +164,11 @@ impl<R: Runtime> Session<'_, R> {
                     push(id, budget_ms, body, None);
                 }
             }
+            // The request is running: drop its future.
             Frame::Cancel { id } if self.running.has(id) => {
-                self.running.end(id, |stats| &mut stats.cancelled);
+                self.running.end(id, Ending::Cancelled);
             }
+            // The request may be waiting in `arrived`: `start` will skip it.
             Frame::Cancel { id } if !self.arrived.is_empty() => {
                 self.arrived_bytes += FRAME_COST_BYTES;
                 self.cancelled.insert(id);
@@ -180,28 +196,39 @@ impl<R: Runtime> Session<'_, R> {
         Ok(())
     }
 
+    /// Starts a request, or refuses it. An error ends the connection.
     fn start(&mut self, id: u64, request: Request) -> Result<(), FrameError> {
         if self.cancelled.contains(&id) {
             self.server.load.lock().stats.cancelled += 1;
             return Ok(());
         }
-        if self.running.has(id) || self.server.config.max_body_bytes < request.body.len() {
+        // A correct client neither reuses the id of a running request nor exceeds the limit.
+        if self.running.has(id) || request.body.len() > self.server.config.max_body_bytes {
             return Err(FrameError::Body { kind: KIND_REQUEST });
         }
         let is_late = request.context.until.is_some_and(|until| until <= self.runtime.now());
-        let (reason, retry_after_ms) = if self.has_sent_goaway {
-            (DRAINING, 0)
+        if self.has_sent_goaway {
+            // The request has crossed the goaway. The client sends it again on a new connection.
+            self.refuse(id, DRAINING, 0);
         } else if is_late {
-            (LATE, 0)
-        } else if self.running.start(self.server, id, request) {
-            return Ok(());
+            self.refuse(id, LATE, 0);
         } else {
-            (OVERLOADED, RETRY_AFTER_MS)
-        };
-        let stats = &mut self.server.load.lock().stats;
-        *(if reason == LATE { &mut stats.late } else { &mut stats.rejected }) += 1;
-        Frame::Failure { id, reason, retry_after_ms }.encode(&mut self.socket.out);
+            let has_started = self.running.start(self.server, id, request);
+            if !has_started {
+                self.refuse(id, OVERLOADED, RETRY_AFTER_MS);
+            }
+        }
         Ok(())
+    }
+
+    /// Counts a request that will not start, and tells the client the reason.
+    fn refuse(&mut self, id: u64, reason: u8, retry_after_ms: u32) {
+        if reason == LATE {
+            self.server.load.lock().stats.late += 1;
+        } else {
+            self.server.load.lock().stats.rejected += 1;
+        }
+        Frame::Failure { id, reason, retry_after_ms }.encode(&mut self.socket.out);
     }
 }
 

@@ -38,7 +38,11 @@ pub struct Stats {
 
 impl Stats {
     pub(super) fn count_end(&mut self, end: &End) {
-        self.refused += u64::from(end.is_refusal());
-        self.bad_frames += u64::from(end.is_bad_frame());
+        if end.is_refusal() {
+            self.refused += 1;
+        }
+        if end.is_bad_frame() {
+            self.bad_frames += 1;
+        }
     }
 }

@@ -6,11 +6,11 @@
 //! calls     sent        sent             back in the queue
 //! ```
 //!
-//! Each write is `fill`, the write itself, and `handle_write`. Only the rest of a frame that has
-//! begun stays in `out`. So no budget ages there, and a call that ends in the queue never leaves.
-//! With TLS, bytes count as taken when rustls has accepted them.
+//! Each write is `fill`, the write itself, and `handle_write`. Requests whose frames the socket
+//! has not begun to take return to the queue. Their budgets are therefore computed again for the
+//! next write, and a call that ends in the queue is never sent. With TLS, bytes count as taken when
+//! rustls has accepted them.
 
-use std::num::NonZero;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
@@ -25,16 +25,25 @@ use crate::{BatchConfig, Batcher, Order, Pipeline, TraceContext};
 
 /// The open requests of one connection, within the limits of its server.
 pub(super) struct Window {
+    /// Counts the connections of the client, from 1.
     pub(super) number: u64,
     /// The ids of the calls, by the ids of their requests.
     pub(super) open: Pipeline<u64>,
-    /// The ids of the requests of the present write, and the offsets of their frames in `out`.
-    encoded: Vec<(u64, usize)>,
+    /// The requests of the present write, in order.
+    encoded: Vec<Encoded>,
     max_request_bytes: usize,
     max_response_bytes: usize,
     /// Whether the server wants no further requests on this connection.
     pub(super) is_closing: bool,
+    /// Whether the server has sent any response on this connection.
     pub(super) has_response: bool,
+}
+
+/// A request in the buffer of the socket.
+struct Encoded {
+    id: u64,
+    /// The offset of its frame in the buffer. The requests of a batch share one.
+    offset: usize,
 }
 
 /// A request on its way into a frame.
@@ -47,8 +56,11 @@ struct Outgoing {
 
 impl Window {
     pub(super) fn new(number: u64, server: &Greeting, max_response_bytes: usize) -> Self {
-        let window_bytes =
-            NonZero::new(server.window_bytes as usize).map_or(usize::MAX, NonZero::get);
+        let window_bytes = match server.window_bytes {
+            // In a hello, 0 means no limit.
+            0 => usize::MAX,
+            bytes => bytes as usize,
+        };
         Self {
             number,
             open: Pipeline::new(server.max_requests as usize, window_bytes, Order::Any),
@@ -69,8 +81,12 @@ impl Window {
                 Frame::Cancel { id: place.request }.encode(out);
             }
         }
-        if self.is_closing || is_busy {
-            return !self.is_closing;
+        if self.is_closing {
+            return false;
+        }
+        // New requests wait in the queue until the socket has taken the previous write.
+        if is_busy {
+            return true;
         }
         // Batches leave when they are full or flushed, so no time passes in the batcher.
         let mut batcher = Batcher::new(BatchConfig {
@@ -84,7 +100,8 @@ impl Window {
             && let Some(request) = self.admit(calls, now)
         {
             let size = request.body.len() + BATCH_ITEM_BYTES;
-            bytes += size + request.trace.as_ref().map_or(0, |trace| trace.state().len());
+            let trace_bytes = request.trace.as_ref().map_or(0, |trace| trace.state().len());
+            bytes += size + trace_bytes;
             // A batch has no room for a trace, so such a request counts as too large for one.
             let size = if request.trace.is_some() { usize::MAX } else { size };
             if let Some(batch) = batcher.push(now, request, size) {
@@ -94,13 +111,14 @@ impl Window {
         while let Some(batch) = batcher.flush() {
             self.encode(batch, out);
         }
-        FILL_BYTES <= bytes
+        bytes >= FILL_BYTES
     }
 
     /// Notes that the socket has taken the first `taken` bytes of `out`, which has the rest.
     /// Removes the requests whose frames have not begun.
     pub(super) fn handle_write(&mut self, calls: &mut Calls, out: &mut BytesMut, taken: usize) {
-        for (id, offset) in self.encoded.drain(..).rev() {
+        // Last to first, because only the newest request of a window can be taken back.
+        for Encoded { id, offset } in self.encoded.drain(..).rev() {
             if taken <= offset
                 && let Some(call) = self.open.take_back(id)
             {
@@ -110,25 +128,35 @@ impl Window {
         }
     }
 
+    /// Handles a frame of the server. An error ends the connection.
     pub(super) fn handle_frame(
         &mut self,
         calls: &mut Calls,
         frame: Frame,
     ) -> Result<(), FrameError> {
         match frame {
-            Frame::Response { body, .. } if self.max_response_bytes < body.len() => {
+            // The server has broken the limit in the hello of this client.
+            Frame::Response { body, .. } if body.len() > self.max_response_bytes => {
                 return Err(FrameError::Body { kind: KIND_RESPONSE });
             }
             Frame::Response { id, status, body } => {
                 self.has_response = true;
-                self.finish(calls, id, Some(Ok(Response { status, body })));
+                self.finish(calls, id, Ok(Response { status, body }));
             }
+            // A closing server has not started the request, so the next connection may send it.
+            Frame::Failure { id, reason: DRAINING, .. } => {
+                self.is_closing = true;
+                self.requeue(calls, id);
+            }
+            // The server has rejected the request, or its service has failed.
             Frame::Failure { id, reason, retry_after_ms } => {
-                self.is_closing |= reason == DRAINING;
-                self.finish(calls, id, error(reason, retry_after_ms).map(Err));
+                self.finish(calls, id, Err(error(reason, retry_after_ms)));
             }
+            // The server still answers the open requests, but wants no new ones.
             Frame::Goaway { .. } => self.is_closing = true,
+            // The server has raised its limits.
             Frame::Credit { bytes, requests } => self.open.widen(requests as usize, bytes as usize),
+            // Pings, and frames that are not meant for a client.
             _ => {}
         }
         Ok(())
@@ -142,49 +170,64 @@ impl Window {
         calls.abandoned.retain(|place| place.window != self.number);
     }
 
-    /// Moves the oldest call of the queue into the window, if there is room.
+    /// Moves the oldest call of the queue into the window, if there is room. Calls that can never
+    /// be sent end on the way.
     fn admit(&mut self, calls: &mut Calls, now: Instant) -> Option<Outgoing> {
         loop {
             let (call_id, call) = calls.first()?;
             let bytes = call.body.len();
             let max = self.max_request_bytes.min(self.open.max_bytes);
-            let cause = match budget_ms(call.context.until, now) {
-                _ if max < bytes => Cause::TooLarge { bytes, max },
-                None => Cause::Deadline,
-                Some(budget_ms) => {
-                    let id = self.open.start(call_id, bytes).ok()?;
-                    call.place = Some(Place { window: self.number, request: id });
-                    let trace = call.context.trace.clone().filter(TraceContext::is_valid);
-                    let body = call.body.clone();
-                    calls.pop_first();
-                    return Some(Outgoing { id, budget_ms, trace, body });
-                }
+            if bytes > max {
+                calls.end(call_id, Err(RequestError::NotSent(Cause::TooLarge { bytes, max })));
+                continue;
+            }
+            let Some(budget_ms) = budget_ms(call.context.until, now) else {
+                calls.end(call_id, Err(RequestError::NotSent(Cause::Deadline)));
+                continue;
             };
-            calls.end(call_id, Err(RequestError::NotSent(cause)));
+            // If the window is full, the call stays first in the queue.
+            let id = self.open.start(call_id, bytes).ok()?;
+            debug_assert!(call.place.is_none(), "call {call_id} is in the queue and in a window");
+            call.place = Some(Place { window: self.number, request: id });
+            let trace = call.context.trace.clone().filter(TraceContext::is_valid);
+            let body = call.body.clone();
+            calls.pop_first();
+            return Some(Outgoing { id, budget_ms, trace, body });
         }
     }
 
+    /// Appends one frame with the requests of `batch` to `out`.
     fn encode(&mut self, batch: Vec<Outgoing>, out: &mut BytesMut) {
         let offset = out.len();
-        self.encoded.extend(batch.iter().map(|it| (it.id, offset)));
+        self.encoded.extend(batch.iter().map(|request| Encoded { id: request.id, offset }));
         let frame = match <[Outgoing; 1]>::try_from(batch) {
+            // A single request needs no batch frame.
             Ok([Outgoing { id, budget_ms, trace, body }]) => match trace {
                 Some(trace) => Frame::TracedRequest { id, budget_ms, trace, body },
                 None => Frame::Request { id, budget_ms, body },
             },
-            Err(all) => {
-                Frame::Batch(all.into_iter().map(|it| (it.id, it.budget_ms, it.body)).collect())
+            Err(several) => {
+                let items = several.into_iter().map(|it| (it.id, it.budget_ms, it.body));
+                Frame::Batch(items.collect())
             }
         };
         frame.encode(out);
     }
 
-    /// Frees the place of an answered request. Without an outcome, its call returns to the queue.
-    fn finish(&mut self, calls: &mut Calls, id: u64, outcome: Option<Outcome>) {
-        match (self.open.remove(id), outcome) {
-            (Some(call), Some(outcome)) => calls.end(call, outcome),
-            (Some(call), None) => calls.put_back(call),
-            (None, _) => calls.stats.late += 1,
+    /// Frees the place of an answered request, and gives its call the outcome.
+    fn finish(&mut self, calls: &mut Calls, id: u64, outcome: Outcome) {
+        match self.open.remove(id) {
+            Some(call) => calls.end(call, outcome),
+            // The call has expired, or was cancelled.
+            None => calls.stats.late += 1,
+        }
+    }
+
+    /// Frees the place of a refused request, and returns its call to the queue.
+    fn requeue(&mut self, calls: &mut Calls, id: u64) {
+        match self.open.remove(id) {
+            Some(call) => calls.put_back(call),
+            None => calls.stats.late += 1,
         }
     }
 }
@@ -193,21 +236,28 @@ impl Window {
 fn budget_ms(until: Option<Instant>, now: Instant) -> Option<u32> {
     let Some(until) = until else { return Some(NO_LIMIT) };
     let left = until.saturating_duration_since(now);
-    // After more than 49 days, the cancel of the client ends the request.
-    (Duration::from_millis(1) <= left).then(|| u32::try_from(left.as_millis()).unwrap_or(NO_LIMIT))
+    if left < Duration::from_millis(1) {
+        return None;
+    }
+    // More than 49 days do not fit a frame. The cancel of the client then ends the request.
+    Some(u32::try_from(left.as_millis()).unwrap_or(NO_LIMIT))
 }
 
-/// Returns the error for a failure frame, or `None` if the request is to be sent again.
-fn error(reason: u8, retry_after_ms: u32) -> Option<RequestError> {
-    let retry_after = (0 < retry_after_ms).then(|| Duration::from_millis(retry_after_ms.into()));
+/// Returns the error for a failure frame.
+fn error(reason: u8, retry_after_ms: u32) -> RequestError {
+    let retry_after = match retry_after_ms {
+        0 => None,
+        millis => Some(Duration::from_millis(millis.into())),
+    };
     match reason {
-        DRAINING => None,
-        OVERLOADED => Some(RequestError::Rejected { reason: Reason::Overloaded, retry_after }),
-        LATE => Some(RequestError::Rejected { reason: Reason::Late, retry_after }),
-        _ => Some(RequestError::Unknown(Cause::Failed)),
+        OVERLOADED => RequestError::Rejected { reason: Reason::Overloaded, retry_after },
+        LATE => RequestError::Rejected { reason: Reason::Late, retry_after },
+        // With any other reason, the service may have started.
+        _ => RequestError::Unknown(Cause::Failed),
     }
 }
 
+/// The budget of a request without a deadline.
 const NO_LIMIT: u32 = 0;
 
 /// The size of the requests for one write.
