@@ -1,11 +1,4 @@
 //! Reads the addresses of peers, as people write them.
-//!
-//! ```text
-//! 10.0.0.7:7100   db-2.internal:7100   [2001:db8::7]:7100   [fe80::1%eth0]:7100
-//! ```
-//!
-//! Spaces around an address are ignored. `[::ffff:10.0.0.7]` is `10.0.0.7`. Without brackets, the
-//! number after the last colon is the port, as in the standard library: `::1:7100` is `[::1]:7100`.
 
 use std::fmt;
 use std::net::{IpAddr, SocketAddr};
@@ -21,6 +14,15 @@ pub(crate) struct Address {
 }
 
 /// The error for a text that is not of the form `host:port`. Its message says what to correct.
+///
+/// These addresses are valid:
+///
+/// ```text
+/// 10.0.0.7:7100   db-2.internal:7100   [2001:db8::7]:7100   [fe80::1%eth0]:7100
+/// ```
+///
+/// Spaces around an address are ignored. `[::ffff:10.0.0.7]` is `10.0.0.7`. Without brackets, the
+/// number after the last colon is the port, as in the standard library: `::1:7100` is `[::1]:7100`.
 #[derive(Clone, Debug, Eq, Error, PartialEq)]
 #[error("the address `{address}` is wrong: {reason}")]
 pub struct AddressError {

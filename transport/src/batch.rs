@@ -1,12 +1,4 @@
 //! Items that are sent together, because each send has a fixed cost.
-//!
-//! Source: Joshi, "Patterns of Distributed Systems" (2023), "Request Batch".
-//!
-//! ```text
-//! push --> open batch --> full batches, in order --> under way: at most `depth` --> finished
-//!              |                                         ^
-//!              +--- `linger` after its first item -------+
-//! ```
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -22,6 +14,14 @@ use quorate_core::Instant;
 /// done. The caller limits the number of waiting items, for example with a [`WaitingList`].
 ///
 /// [`WaitingList`]: crate::WaitingList
+///
+/// ```text
+/// push --> open batch --> full batches, in order --> under way: at most `depth` --> finished
+///              |                                         ^
+///              +--- `linger` after its first item -------+
+/// ```
+///
+/// Source: Joshi, "Patterns of Distributed Systems" (2023), "Request Batch".
 ///
 /// # Examples
 ///

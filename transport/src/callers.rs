@@ -11,6 +11,61 @@ use crate::{Application, CommandError, Handle};
 
 /// An [`Application`] for cores that deliver a reply to each request. It passes each reply to the
 /// caller that waits for it: see [`Handle::call`].
+///
+/// # Examples
+///
+/// ```
+/// # use std::convert::Infallible;
+/// # use quorate_transport::quorate_core::{FetchId, WriteId};
+/// # use quorate_transport::{Instant, Protocol};
+/// use quorate_transport::quorate_core::{NoStorage, OutputOf, Outputs, Reply, RequestId};
+/// use quorate_transport::{CallError, Callers, Host, Network, NodeId, Tokio, drive};
+///
+/// /// A core that delivers `Reply<u64>`. Its implementation of `Protocol` is left out here.
+/// #[derive(Default)]
+/// struct Halver {
+///     last_request: RequestId,
+///     outputs: Outputs<OutputOf<Self>>,
+/// }
+///
+/// impl Halver {
+///     fn halve(&mut self, number: u64) -> Result<RequestId, &'static str> {
+///         if number % 2 == 1 {
+///             return Err("odd");
+///         }
+///         self.last_request.0 += 1;
+///         self.outputs.deliver(Reply { request: self.last_request, outcome: number / 2 });
+///         Ok(self.last_request)
+///     }
+/// }
+/// # impl Protocol for Halver {
+/// #     type Message = Infallible;
+/// #     type Record = Infallible;
+/// #     type Query = Infallible;
+/// #     type Answer = Infallible;
+/// #     type Delivery = Reply<u64>;
+/// #     type Event = Infallible;
+/// #     fn handle_message(&mut self, _: Instant, _: NodeId, _: Infallible) {}
+/// #     fn handle_persisted(&mut self, _: Instant, _: WriteId) {}
+/// #     fn handle_fetched(&mut self, _: Instant, _: FetchId, _: Infallible) {}
+/// #     fn handle_timeout(&mut self, _: Instant) {}
+/// #     fn poll_output(&mut self) -> Option<OutputOf<Self>> {
+/// #         self.outputs.poll()
+/// #     }
+/// #     fn poll_timeout(&self) -> Option<Instant> {
+/// #         None
+/// #     }
+/// # }
+///
+/// #[tokio::main]
+/// async fn main() {
+///     let (host, handle) = Host::new(Halver::default(), Callers::<u64>::default(), 16);
+///     tokio::spawn(drive(host, Network::new().join(NodeId(1)), NoStorage, Tokio));
+///
+///     assert_eq!(handle.call(|core, _now| core.halve(8)).await, Ok(4));
+///     assert_eq!(handle.call(|core, _now| core.halve(7)).await, Err(CallError::Refused("odd")));
+/// }
+/// ```
 pub struct Callers<T> {
     waiting: BTreeMap<RequestId, oneshot::Sender<T>>,
 }

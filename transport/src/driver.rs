@@ -1,15 +1,4 @@
 //! The driver, which runs any core.
-//!
-//! ```text
-//!            +--> commands, messages, deadline, durable, fetched --> core
-//!            |                                                        |
-//!        wait for an event                                       outputs, in order
-//!            |                                                        |
-//!            +-- start a sync if none is running <--- send, append, fetch, deliver
-//! ```
-//!
-//! While a sync is running, the driver continues to send, to receive and to handle deadlines.
-//! Records that are appended meanwhile share the next sync, which is a group commit.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -27,7 +16,7 @@ use thiserror::Error;
 use crate::Host;
 
 /// The receiver of a core's deliveries. It runs in the driver's task, so it must not block. `()`
-/// ignores all deliveries.
+/// ignores all deliveries. [`drive`] has an example.
 #[expect(unused_variables, reason = "the names of the arguments are documentation")]
 pub trait Application<P: Protocol>: Send {
     /// Handles the next delivery. Deliveries arrive in the order of the core.
@@ -73,6 +62,17 @@ pub enum DriveError {
 
 /// Runs `host` until `transport` is closed. Dropping the future stops it at once, like a crash.
 ///
+/// ```text
+///            +--> commands, messages, deadline, durable, fetched --> core
+///            |                                                        |
+///        wait for an event                                       outputs, in order
+///            |                                                        |
+///            +-- start a sync if none is running <--- send, append, fetch, deliver
+/// ```
+///
+/// While a sync is running, the driver continues to send, to receive and to handle deadlines.
+/// Records that are appended meanwhile share the next sync, which is a group commit.
+///
 /// This works on any runtime: the driver spawns no tasks, and awaits only the futures of its
 /// arguments. If the sync of a storage blocks its thread, everything else stops meanwhile,
 /// including heartbeats. Run such a storage on its own thread.
@@ -80,6 +80,77 @@ pub enum DriveError {
 /// # Errors
 ///
 /// [`DriveError`] if the storage fails.
+///
+/// # Examples
+///
+/// Two nodes run a small protocol over a network in memory. Real cores come from the other crates,
+/// such as `Raft` or `Swim`.
+///
+/// ```
+/// use std::convert::Infallible;
+///
+/// use quorate_transport::quorate_core::{FetchId, NoStorage, OutputOf, Outputs, WriteId};
+/// use quorate_transport::{Application, Host, Instant, Network, NodeId, Protocol, Tokio, drive};
+/// use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
+///
+/// /// A core that delivers each message that it receives.
+/// #[derive(Default)]
+/// struct Chat {
+///     outputs: Outputs<OutputOf<Self>>,
+/// }
+///
+/// impl Chat {
+///     fn say(&mut self, to: NodeId, text: &str) {
+///         self.outputs.send(to, text.to_owned());
+///     }
+/// }
+///
+/// impl Protocol for Chat {
+///     type Message = String;
+///     type Record = Infallible;
+///     type Query = Infallible;
+///     type Answer = Infallible;
+///     type Delivery = String;
+///     type Event = Infallible;
+///
+///     fn handle_message(&mut self, _: Instant, from: NodeId, text: String) {
+///         self.outputs.deliver(format!("{from} says {text}"));
+///     }
+///     fn handle_persisted(&mut self, _: Instant, _: WriteId) {}
+///     fn handle_fetched(&mut self, _: Instant, _: FetchId, _: Infallible) {}
+///     fn handle_timeout(&mut self, _: Instant) {}
+///     fn poll_output(&mut self) -> Option<OutputOf<Self>> {
+///         self.outputs.poll()
+///     }
+///     fn poll_timeout(&self) -> Option<Instant> {
+///         None
+///     }
+/// }
+///
+/// /// An application that passes each delivery to a channel.
+/// struct Inbox(UnboundedSender<String>);
+///
+/// impl Application<Chat> for Inbox {
+///     fn deliver(&mut self, line: String) {
+///         _ = self.0.send(line);
+///     }
+/// }
+///
+/// #[tokio::main]
+/// async fn main() -> Result<(), Box<dyn std::error::Error>> {
+///     let network = Network::new();
+///     let (host, first) = Host::new(Chat::default(), (), 16);
+///     tokio::spawn(drive(host, network.join(NodeId(1)), NoStorage, Tokio));
+///
+///     let (sender, mut lines) = unbounded_channel();
+///     let (host, _second) = Host::new(Chat::default(), Inbox(sender), 16);
+///     tokio::spawn(drive(host, network.join(NodeId(2)), NoStorage, Tokio));
+///
+///     first.with(|chat, _application, _now| chat.say(NodeId(2), "hello"))?.await?;
+///     assert_eq!(lines.recv().await.as_deref(), Some("n1 says hello"));
+///     Ok(())
+/// }
+/// ```
 pub async fn drive<P, A>(
     mut host: Host<P, A>,
     transport: impl Transport,

@@ -1,35 +1,4 @@
 //! The format of frames in a byte stream, with a length and a checksum.
-//!
-//! ```text
-//! offset  bytes  field    meaning
-//!      0      4  length   bytes from offset 8 to the end, at least 16
-//!      4      4  crc      CRC-32 (ISO-HDLC) of the 4 length bytes, then of every byte from 8 on
-//!      8      1  version  1
-//!      9      1  kind     see below
-//!     10      2  flags    0, or 1 in a request: a trace stands before its body
-//!     12      4  budget   of a request: ms left to answer it, 0 = no limit
-//!     16      8  id       of a request, and of its response, failure or cancel; else 0
-//!     24      .  body
-//!
-//! kind          body
-//!  1 hello      see `hello.rs`
-//!  2 message    any bytes
-//!  3 request    any bytes
-//!  4 response   u16 status | any bytes
-//!  5 failure    u8 reason | u32 ms after which to try again, 0 = unknown
-//!  6 cancel     empty
-//!  7 credit     u32 bytes | u32 requests
-//!  8 ping       empty
-//! 10 goaway     u8 reason | u64 epoch or 0 | UTF-8 text of at most 256 bytes
-//! 11 batch      for each request: u32 length of its body | u64 id | u32 budget | body;
-//!               at most 64 KiB together
-//!
-//! trace         u8 version, 0 | 16 bytes trace id | 8 bytes span id | u8 flags
-//!               | u16 length of the tracestate | tracestate
-//! ```
-//!
-//! Integers are little-endian. The length is checked before memory is reserved. `Tcp` sends only
-//! the kinds 1, 2 and 8, which every version knows. A body is never split into several frames.
 
 mod body;
 mod decoder;
@@ -45,6 +14,41 @@ pub(crate) use hello::{Extension, Greeting};
 pub use hello::{Hello, HelloError};
 
 /// A frame in a byte stream.
+///
+/// [`Decoder`] reads frames, and has an example.
+///
+/// # Format
+///
+/// ```text
+/// offset  bytes  field    meaning
+///      0      4  length   bytes from offset 8 to the end, at least 16
+///      4      4  crc      CRC-32 (ISO-HDLC) of the 4 length bytes, then of every byte from 8 on
+///      8      1  version  1
+///      9      1  kind     see below
+///     10      2  flags    0, or 1 in a request: a trace stands before its body
+///     12      4  budget   of a request: ms left to answer it, 0 = no limit
+///     16      8  id       of a request, and of its response, failure or cancel; else 0
+///     24      .  body
+///
+/// kind          body
+///  1 hello      see `Hello`
+///  2 message    any bytes
+///  3 request    any bytes
+///  4 response   u16 status | any bytes
+///  5 failure    u8 reason | u32 ms after which to try again, 0 = unknown
+///  6 cancel     empty
+///  7 credit     u32 bytes | u32 requests
+///  8 ping       empty
+/// 10 goaway     u8 reason | u64 epoch or 0 | UTF-8 text of at most 256 bytes
+/// 11 batch      for each request: u32 length of its body | u64 id | u32 budget | body;
+///               at most 64 KiB together
+///
+/// trace         u8 version, 0 | 16 bytes trace id | 8 bytes span id | u8 flags
+///               | u16 length of the tracestate | tracestate
+/// ```
+///
+/// Integers are little-endian. The length is checked before memory is reserved. `Tcp` sends only
+/// the kinds 1, 2 and 8, which every version knows. A body is never split into several frames.
 #[derive(Clone, Debug, Eq, PartialEq)]
 #[non_exhaustive]
 pub enum Frame {

@@ -11,7 +11,8 @@ use thiserror::Error;
 
 use crate::queue::{PushError, Queue};
 
-/// A core, its application, and the commands that wait for both. [`drive`](crate::drive) runs it.
+/// A core, its application, and the commands that wait for both. [`drive`](crate::drive) runs it,
+/// and has an example.
 #[derive(Debug)]
 pub struct Host<P, A> {
     pub(crate) core: P,
@@ -22,6 +23,56 @@ pub struct Host<P, A> {
 /// Sends commands to a core that a driver runs. Cheap to clone.
 ///
 /// Commands run in order, one at a time, in the task of the driver. They must not block.
+///
+/// # Examples
+///
+/// ```
+/// # use std::convert::Infallible;
+/// # use quorate_transport::quorate_core::{FetchId, OutputOf, WriteId};
+/// # use quorate_transport::{Instant, Protocol};
+/// use quorate_transport::quorate_core::NoStorage;
+/// use quorate_transport::{CommandError, Host, Network, NodeId, Tokio, drive};
+///
+/// /// A core, whose implementation of `Protocol` is left out here.
+/// struct Counter {
+///     count: u64,
+/// }
+/// # impl Protocol for Counter {
+/// #     type Message = Infallible;
+/// #     type Record = Infallible;
+/// #     type Query = Infallible;
+/// #     type Answer = Infallible;
+/// #     type Delivery = Infallible;
+/// #     type Event = Infallible;
+/// #     fn handle_message(&mut self, _: Instant, _: NodeId, _: Infallible) {}
+/// #     fn handle_persisted(&mut self, _: Instant, _: WriteId) {}
+/// #     fn handle_fetched(&mut self, _: Instant, _: FetchId, _: Infallible) {}
+/// #     fn handle_timeout(&mut self, _: Instant) {}
+/// #     fn poll_output(&mut self) -> Option<OutputOf<Self>> {
+/// #         None
+/// #     }
+/// #     fn poll_timeout(&self) -> Option<Instant> {
+/// #         None
+/// #     }
+/// # }
+///
+/// #[tokio::main]
+/// async fn main() -> Result<(), CommandError> {
+///     let (host, handle) = Host::new(Counter { count: 0 }, (), 16);
+///     let driver = tokio::spawn(drive(host, Network::new().join(NodeId(1)), NoStorage, Tokio));
+///
+///     // Commands run in order, even if their results are dropped.
+///     drop(handle.with(|counter, _application, _now| counter.count += 1)?);
+///     let count = handle.with(|counter, _application, _now| counter.count)?.await?;
+///     assert_eq!(count, 1);
+///
+///     // Once the driver has ended, commands are refused.
+///     driver.abort();
+///     assert!(driver.await.is_err());
+///     assert_eq!(handle.with(|_, _, _| ()).err(), Some(CommandError::Closed));
+///     Ok(())
+/// }
+/// ```
 #[doc(alias = "singular update queue")]
 pub struct Handle<P, A> {
     commands: Arc<Queue<Command<P, A>>>,

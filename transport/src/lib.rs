@@ -2,6 +2,17 @@
 //!
 //! Start with [`rpc`] for calls, or with [`drive`] to run a protocol. The format of frames is
 //! documented at [`Frame`].
+//!
+//! [`Client`]: crate::rpc::Client
+//! [`Gate`]: crate::tcp::Gate
+//! [`NotSent`]: crate::rpc::RequestError::NotSent
+//! [`Rejected`]: crate::rpc::RequestError::Rejected
+//! [`Request::certificate`]: crate::rpc::Request::certificate
+//! [`Server`]: crate::rpc::Server
+//! [`Server::close`]: crate::rpc::Server::close
+//! [`Tcp`]: crate::tcp::Tcp
+//! [`Tcp::try_set_peer`]: crate::tcp::Tcp::try_set_peer
+//! [`Unknown`]: crate::rpc::RequestError::Unknown
 
 mod address;
 mod alarm;

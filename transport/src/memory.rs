@@ -15,6 +15,29 @@ use crate::queue::Queue;
 /// dropped. Frames on links that are [`cut`](Self::cut) and frames to nodes that are not in the
 /// network are lost, and so are the waiting frames of a node that joins again. For faults in
 /// virtual time, use quorate-sim.
+///
+/// # Examples
+///
+/// ```
+/// use quorate_transport::{Closed, Network, NodeId, Transport};
+///
+/// #[tokio::main]
+/// async fn main() -> Result<(), Closed> {
+///     let network = Network::new();
+///     let first = network.join(NodeId(1));
+///     let second = network.join(NodeId(2));
+///
+///     network.cut(NodeId(1), NodeId(2));
+///     first.send(NodeId(2), "lost".into()).await;
+///     network.heal();
+///     first.send(NodeId(2), "hello".into()).await;
+///
+///     let (from, frame) = second.recv().await?;
+///     assert_eq!(from, NodeId(1));
+///     assert_eq!(frame, "hello");
+///     Ok(())
+/// }
+/// ```
 #[derive(Clone, Debug, Default)]
 pub struct Network {
     inboxes: Arc<Mutex<BTreeMap<NodeId, Inbox>>>,

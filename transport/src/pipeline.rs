@@ -1,12 +1,4 @@
 //! Requests that are sent without waiting for the responses to earlier ones.
-//!
-//! Source: Joshi, "Patterns of Distributed Systems" (2023), "Request Pipeline".
-//!
-//! ```text
-//! start a b c    finish c    finish a    lose b
-//! Order::Any     Ok(c)       Ok(a)       Err(b)
-//! Order::Sent    -           Ok(a)       Err(b) Err(c)
-//! ```
 
 use std::collections::BTreeMap;
 
@@ -15,6 +7,14 @@ use std::collections::BTreeMap;
 /// Each item that was started is reported once: as `Ok` if it is finished, and as `Err` if its
 /// outcome is unknown. It keeps its place in the window until then. Operations take O(log n) time
 /// for each item that they report.
+///
+/// ```text
+/// start a b c    finish c    finish a    lose b
+/// Order::Any     Ok(c)       Ok(a)       Err(b)
+/// Order::Sent    -           Ok(a)       Err(b) Err(c)
+/// ```
+///
+/// Source: Joshi, "Patterns of Distributed Systems" (2023), "Request Pipeline".
 ///
 /// # Examples
 ///

@@ -59,9 +59,10 @@ pub struct Config {
     /// The number of the cluster. Connections from nodes of other clusters are rejected. Default:
     /// 0.
     pub cluster: u64,
-    /// A number that must increase with every start of this node. Of two connections from one peer,
-    /// the one with the greater epoch is kept. A good value is the milliseconds since 1970, shifted
-    /// left by 16.
+    /// The generation: a number that must increase with every start of this node. Of two
+    /// connections from one peer, the one with the greater epoch is kept. A good value is the
+    /// milliseconds since 1970, shifted left by 16.
+    #[doc(alias = "generation")]
     pub epoch: u64,
     /// The length of the longest frame that is sent or received. Default: 8 MiB.
     pub max_frame_bytes: u32,
@@ -142,6 +143,37 @@ pub struct BindError {
 }
 
 /// A [`Transport`] over TCP. Cheap to clone.
+///
+/// The [module](self) shows which node dials. Pass a `Tcp` to [`drive`](crate::drive), or send
+/// frames yourself.
+///
+/// # Examples
+///
+/// ```
+/// use std::collections::BTreeMap;
+///
+/// use quorate_transport::tcp::{Config, Tcp};
+/// use quorate_transport::{NodeId, Tokio, Transport};
+///
+/// #[tokio::main]
+/// async fn main() -> Result<(), Box<dyn std::error::Error>> {
+///     // Real nodes have fixed ports, and list their peers in the configuration.
+///     let listen = "127.0.0.1:0".parse()?;
+///     let generation = 1;
+///     let config = |id| Config::new(NodeId(id), listen, BTreeMap::new(), generation);
+///     let first = Tcp::start(Tokio, config(1))?;
+///     let second = Tcp::start(Tokio, config(2))?;
+///     second.set_peer(NodeId(1), first.local_address());
+///     first.set_peer(NodeId(2), second.local_address());
+///
+///     // The frame waits until the connection is made.
+///     first.send(NodeId(2), "hello".into()).await;
+///     let (from, frame) = second.recv().await?;
+///     assert_eq!(from, NodeId(1));
+///     assert_eq!(frame, "hello");
+///     Ok(())
+/// }
+/// ```
 #[derive(Clone, Debug)]
 pub struct Tcp {
     shared: Arc<Shared>,

@@ -16,6 +16,21 @@ use crate::clock::Clock;
 /// A timer with its own thread, which ends when the last clone is dropped.
 ///
 /// Use it for drivers on plain threads, each in a `block_on`.
+///
+/// # Examples
+///
+/// ```
+/// use std::time::Duration;
+///
+/// use futures::executor::block_on;
+/// use quorate_transport::{ThreadTimer, Timer};
+///
+/// let timer = ThreadTimer::start()?;
+/// let deadline = timer.now() + Duration::from_millis(5);
+/// block_on(timer.sleep_until(deadline));
+/// assert!(timer.now() >= deadline);
+/// # Ok::<(), std::io::Error>(())
+/// ```
 #[derive(Clone, Debug)]
 pub struct ThreadTimer {
     clock: Clock,

@@ -1,9 +1,5 @@
 //! Mutual TLS, by rustls.
 //!
-//! The side that dials checks that the certificate is valid for the host in the address. The side
-//! that accepts checks that the authority has signed the certificate. A `Tcp` also checks it
-//! against the host that its own table has for the node in the hello.
-//!
 //! `load.rs` and `pem.rs` read the certificates of this process. `trust.rs` decides how long the
 //! certificate of a peer counts.
 
@@ -43,10 +39,22 @@ pub(crate) use trust::Trust;
 /// The certificates of one process, for the field `tls` of [`rpc::Config`](crate::rpc::Config) and
 /// [`tcp::Config`](crate::tcp::Config).
 ///
+/// The side that dials checks that the certificate is valid for the host in the address. The side
+/// that accepts checks that the authority has signed the certificate. A `Tcp` also checks it
+/// against the host that its own table has for the node in the hello.
+///
 /// A connection ends when the certificate of its peer expires. In the minute before, a client moves
 /// its calls to a new connection, which gets the renewed certificate of the peer.
 ///
-/// Clones share the certificates, and only clones are equal.
+/// ```text
+/// handshake ---- trusted ----+---- retiring: no new requests ----+ the connection ends
+///                            a minute before                     the certificate expires
+/// ```
+///
+/// A connection that begins within the last minute does not retire, because the next one would get
+/// the same certificate.
+///
+/// Clones share the certificates, and only clones are equal. `Tls::from_pem` has an example.
 #[derive(Clone)]
 pub struct Tls {
     shared: Arc<Shared>,

@@ -1,17 +1,17 @@
 //! The trace that a request belongs to, and its HTTP headers.
-//!
-//! Source: W3C, "Trace Context Level 2" (2024), section 3.
-//!
-//! ```text
-//! traceparent   version - trace id - span id - flags      2, 32, 16 and 2 lower-case hex digits
-//! tracestate    key=value,key=value                       at most 32 members
-//! ```
 
 /// A W3C trace context. It joins the requests of one operation across services.
 ///
 /// [`Client::call_in`](crate::rpc::Client::call_in) passes it on unchanged. A service that records
 /// spans of its own replaces `span_id` first. A context with an id of zeros is invalid, and is not
 /// passed on.
+///
+/// ```text
+/// traceparent   version - trace id - span id - flags      2, 32, 16 and 2 lower-case hex digits
+/// tracestate    key=value,key=value                       at most 32 members
+/// ```
+///
+/// Source: W3C, "Trace Context Level 2" (2024), section 3.
 ///
 /// # Examples
 ///

@@ -1,7 +1,5 @@
 //! Requests that wait for their responses, each until its deadline.
 //!
-//! Source: Joshi, "Patterns of Distributed Systems" (2023), "Request Waiting List".
-//!
 //! ```text
 //! id           u32 generation | u32 slot        a slot gets another generation for each value
 //! in_order     deadlines that were inserted in ascending order, as with a fixed timeout
@@ -24,6 +22,8 @@ use quorate_core::Instant;
 /// keeps its memory, and reads no clock.
 ///
 /// Operations take O(1) time on average if deadlines ascend, and otherwise O(log n).
+///
+/// Source: Joshi, "Patterns of Distributed Systems" (2023), "Request Waiting List".
 ///
 /// # Examples
 ///

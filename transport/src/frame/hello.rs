@@ -1,27 +1,4 @@
 //! The first frame of a connection, with which the nodes identify themselves.
-//!
-//! ```text
-//! offset  bytes  field            meaning
-//!      0      4  magic            "QRT1"
-//!      4      1  lowest version   of the frame format that the sender knows
-//!      5      1  highest version
-//!      6      2  -                0
-//!      8      8  node             the sender
-//!     16      8  cluster          must be that of the receiver
-//!     24      8  epoch            increases with every connection of the sender
-//!     32      4  max_frame_bytes  the longest frame that the sender accepts
-//!     36      4  max_requests     the limit of open requests, 0 = none allowed
-//!     40      4  window_bytes     the limit for the bodies of open requests, 0 = no limit
-//!     44      8  features         0
-//!     52      8  start            `tcp::Config::epoch` of the sender
-//!     60      8  acceptor         the node that the dialer expects, or the sender if it accepted
-//!     68      .  credentials      from the gate of the sender, at most 160 bytes
-//! ```
-//!
-//! Only a node with a gate sends the bytes from offset 52 on. Other receivers ignore them.
-//!
-//! Clients and servers of `rpc` have the node `u64::MAX`. Their `max_frame_bytes` is 17 KiB more
-//! than the longest body that they accept, which leaves room for any trace.
 
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use quorate_core::NodeId;
@@ -30,6 +7,31 @@ use thiserror::Error;
 use super::VERSION;
 
 /// The first frame that each side of a connection sends.
+///
+/// # Format
+///
+/// ```text
+/// offset  bytes  field            meaning
+///      0      4  magic            "QRT1"
+///      4      1  lowest version   of the frame format that the sender knows
+///      5      1  highest version
+///      6      2  -                0
+///      8      8  node             the sender
+///     16      8  cluster          must be that of the receiver
+///     24      8  epoch            increases with every connection of the sender
+///     32      4  max_frame_bytes  the longest frame that the sender accepts
+///     36      4  max_requests     the limit of open requests, 0 = none allowed
+///     40      4  window_bytes     the limit for the bodies of open requests, 0 = no limit
+///     44      8  features         0
+///     52      8  start            the generation of the sender: its `tcp::Config::epoch`
+///     60      8  acceptor         the node that the dialer expects, or the sender if it accepted
+///     68      .  credentials      from the gate of the sender, at most 160 bytes
+/// ```
+///
+/// Only a node with a gate sends the bytes from offset 52 on. Other receivers ignore them.
+///
+/// Clients and servers of `rpc` have the node `u64::MAX`. Their `max_frame_bytes` is 17 KiB more
+/// than the longest body that they accept, which leaves room for any trace.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Hello {
     /// The sender.

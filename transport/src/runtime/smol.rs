@@ -17,6 +17,25 @@ use crate::clock::Clock;
 /// It has threads of its own, so it also serves programs without an async runtime: any `block_on`
 /// can wait for a call. The variable `SMOL_THREADS` sets their number; the default is 1. All values
 /// of `Smol` and `Tokio` in a process have the same clock.
+///
+/// # Examples
+///
+/// A call from a program without an async runtime:
+///
+/// ```
+/// use std::time::Duration;
+///
+/// use futures::executor::block_on;
+/// use quorate_transport::Smol;
+/// use quorate_transport::rpc::{Client, Request, Server};
+///
+/// let echo = |request: Request| async move { request.body };
+/// let server = Server::start(Smol, "127.0.0.1:0".parse()?, echo)?;
+/// let client = Client::new(Smol, server.address());
+/// let response = block_on(client.call("hello", Duration::from_secs(5)))?;
+/// assert_eq!(response.body, "hello");
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Smol;
 

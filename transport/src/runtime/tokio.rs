@@ -22,6 +22,8 @@ use crate::clock::Clock;
 /// all methods but `now` panic outside of a tokio runtime.
 ///
 /// In a runtime whose clock is paused, `Tokio` follows that clock, as [`TokioTimer`] does.
+///
+/// [`Client`](crate::rpc::Client) and [`drive`](crate::drive) have examples with this runtime.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Tokio;
 

@@ -1,12 +1,6 @@
 //! Connects to the addresses of one peer. A silent address does not delay the others.
 //!
-//! Source: Schinazi and Pauly, "Happy Eyeballs Version 2" (RFC 8305, 2017), section 5.
-//!
-//! ```text
-//! db:7100       lookup --+-- connect to its first IP address ------------------ time limit
-//!                        +--- 250 ms --- connect to its second one --> stream
-//! every 3 s              lookup and connect again, while the first attempts continue
-//! ```
+//! The documentation of `rpc::Client` has the diagram and the source.
 //!
 //! The time limit applies to each IP address, and starts after the lookup. The first attempts are
 //! for slow links. The repeated ones find a name that has moved, and a host that has returned: the

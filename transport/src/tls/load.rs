@@ -85,9 +85,51 @@ impl Tls {
     /// program also has the default provider, its own `ClientConfig::builder()` panics. Call
     /// `CryptoProvider::install_default` first, or use the feature `rustls-0_23-no-provider`.
     ///
+    /// Source: Josefsson and Leonard, "Textual Encodings of PKIX, PKCS, and CMS Structures"
+    /// (RFC 7468, 2015), section 2.
+    ///
     /// # Errors
     ///
     /// [`TlsError`] names the argument that cannot be used.
+    ///
+    /// # Examples
+    ///
+    /// A real program reads its three texts from files. This one makes them with the crate `rcgen`.
+    ///
+    /// ```
+    /// use std::time::Duration;
+    ///
+    /// use quorate_transport::rpc::{Client, Config, Request, Server};
+    /// use quorate_transport::{Tls, Tokio};
+    /// use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
+    ///
+    /// #[tokio::main]
+    /// async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    ///     let mut params = CertificateParams::default();
+    ///     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    ///     params.distinguished_name.push(DnType::CommonName, "root");
+    ///     let authority = CertifiedIssuer::self_signed(params, KeyPair::generate()?)?;
+    ///     let key = KeyPair::generate()?;
+    ///     let params = CertificateParams::new(["127.0.0.1".to_owned()])?;
+    ///     let certificate = params.signed_by(&key, &authority)?;
+    ///
+    ///     let mut config = Config::default();
+    ///     config.tls = Some(Tls::from_pem(
+    ///         authority.pem().as_bytes(),
+    ///         certificate.pem().as_bytes(),
+    ///         key.serialize_pem().as_bytes(),
+    ///     )?);
+    ///
+    ///     let service = |request: Request| async move {
+    ///         if request.certificate.is_some() { "verified" } else { "anonymous" }
+    ///     };
+    ///     let address = "127.0.0.1:0".parse()?;
+    ///     let server = Server::with_config(Tokio, address, service, config.clone())?;
+    ///     let client = Client::with_config(Tokio, server.address(), config);
+    ///     assert_eq!(client.call("hello", Duration::from_secs(5)).await?.body, "verified");
+    ///     Ok(())
+    /// }
+    /// ```
     pub fn from_pem(authority: &[u8], certificate: &[u8], key: &[u8]) -> Result<Self, TlsError> {
         #[expect(deprecated, reason = "ring lacks post-quantum keys, but builds without cmake")]
         let provider = Arc::new(ring::default_provider());

@@ -1,8 +1,5 @@
 //! Finds the blocks in PEM texts, as editors, shells and environment variables deliver them.
 //!
-//! Source: Josefsson and Leonard, "Textual Encodings of PKIX, PKCS, and CMS Structures" (RFC 7468,
-//! 2015), section 2.
-//!
 //! ```text
 //! any text   -----BEGIN LABEL-----   base64   -----END LABEL-----   any text
 //! ```

@@ -1,12 +1,5 @@
-//! Decides how long an open connection may rely on the certificate of its peer.
-//!
-//! ```text
-//! handshake ---- trusted ----+---- retiring: no new requests ----+ the connection ends
-//!                            a minute before                     the certificate expires
-//! ```
-//!
-//! A connection that begins within the last minute does not retire, because the next one would get
-//! the same certificate.
+//! Decides how long an open connection may rely on the certificate of its peer. The
+//! documentation of `Tls` has the diagram.
 
 use std::sync::Arc;
 use std::time::Duration;
