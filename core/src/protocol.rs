@@ -1,12 +1,4 @@
 //! The interface of every protocol core, and the five kinds of output that its driver carries out.
-//!
-//! ```text
-//!   handle_message   ---> +------------+ ---> Send     to another node
-//!   handle_persisted ---> |            | ---> Persist  answered by handle_persisted
-//!   handle_fetched   ---> |  Protocol  | ---> Fetch    answered by handle_fetched
-//!   handle_timeout   ---> |            | ---> Deliver  to the application, in order
-//!   commands         ---> +------------+ ---> Event    may be ignored
-//! ```
 
 use std::convert::Infallible;
 use std::fmt;
@@ -23,10 +15,77 @@ use crate::Instant;
 /// `now` must not decrease from call to call. A core reads an earlier value as the latest one that
 /// it was given.
 ///
+/// ```text
+///   handle_message   ---> +------------+ ---> Send     to another node
+///   handle_persisted ---> |            | ---> Persist  answered by handle_persisted
+///   handle_fetched   ---> |  Protocol  | ---> Fetch    answered by handle_fetched
+///   handle_timeout   ---> |            | ---> Deliver  to the application, in order
+///   commands         ---> +------------+ ---> Event    may be ignored
+/// ```
+///
 /// # Panics
 ///
 /// If the driver reports a write or a fetch that was never requested, or a fetch twice. Such a
 /// driver is broken, and to continue would lose data.
+///
+/// # Examples
+///
+/// A backup stores each number that it receives, and acknowledges it once it is durable. With
+/// [`send`](crate::Outputs::send) instead of `send_when_durable`, a crash could lose an
+/// acknowledged number. The last lines do the work of a driver such as `quorate_transport::drive`.
+///
+/// ```
+/// use std::convert::Infallible;
+///
+/// use quorate_core::{FetchId, Instant, NodeId, Output, OutputOf, Outputs, Protocol, WriteId};
+///
+/// #[derive(Default)]
+/// struct Backup {
+///     outputs: Outputs<OutputOf<Self>>,
+/// }
+///
+/// impl Protocol for Backup {
+///     type Message = u64;
+///     type Record = u64;
+///     type Query = Infallible;
+///     type Answer = Infallible;
+///     type Delivery = Infallible;
+///     type Event = Infallible;
+///
+///     fn handle_message(&mut self, _now: Instant, from: NodeId, number: u64) {
+///         self.outputs.persist(number);
+///         self.outputs.send_when_durable(from, number);
+///     }
+///
+///     fn handle_persisted(&mut self, _now: Instant, write: WriteId) {
+///         self.outputs.handle_persisted(write);
+///     }
+///
+///     fn handle_fetched(&mut self, _now: Instant, _fetch: FetchId, answer: Infallible) {
+///         match answer {}
+///     }
+///
+///     fn handle_timeout(&mut self, _now: Instant) {}
+///
+///     fn poll_output(&mut self) -> Option<OutputOf<Self>> {
+///         self.outputs.poll()
+///     }
+///
+///     fn poll_timeout(&self) -> Option<Instant> {
+///         None
+///     }
+/// }
+///
+/// let now = Instant::default();
+/// let mut backup = Backup::default();
+/// backup.handle_message(now, NodeId(2), 7);
+/// assert_eq!(backup.poll_output(), Some(Output::Persist { write: WriteId(1), record: 7 }));
+/// assert_eq!(backup.poll_output(), None); // the acknowledgment waits for the disk
+///
+/// // The driver has written and synced the record.
+/// backup.handle_persisted(now, WriteId(1));
+/// assert_eq!(backup.poll_output(), Some(Output::Send { to: NodeId(2), message: 7 }));
+/// ```
 pub trait Protocol {
     /// A message between nodes.
     type Message;

@@ -16,6 +16,13 @@ use crate::{Certainty, DecodeError, WriteId};
 /// While a sync runs, records can be appended and queries answered. A storage whose sync blocks
 /// should run it on a thread of its own, because the driver sends heartbeats meanwhile.
 ///
+/// ```text
+/// start    replay() --> the records of former runs, which restore the core
+/// Persist  append(#1), append(#2) --> sync() returns #2 --> Protocol::handle_persisted(#2)
+/// Fetch    fetch(query) returns the answer --------------> Protocol::handle_fetched
+/// later    compact(#2) drops #1, once Protocol::first_needed is #2
+/// ```
+///
 /// # Durability
 ///
 /// A record may become durable before it is synced. After a crash, the storage holds all synced
@@ -27,6 +34,64 @@ use crate::{Certainty, DecodeError, WriteId};
 /// After [`StorageError::Failed`], the storage accepts no more records. Only `sync` and
 /// `save_mark` fail with [`StorageError::Full`]. The appended records then stay in memory, and the
 /// next sync tries to write them again.
+///
+/// # Examples
+///
+/// A storage for tests, which keeps its records in memory. `quorate_wal::RecordStore` keeps them on
+/// a disk, and `quorate_sim::kit::storage` checks an implementation against this contract.
+///
+/// ```
+/// use std::convert::Infallible;
+/// use std::pin::pin;
+/// use std::sync::Mutex;
+/// use std::task::{Context, Poll, Waker};
+///
+/// use quorate_core::{Storage, StorageError, WriteId};
+///
+/// #[derive(Default)]
+/// struct InMemory {
+///     records: Mutex<Vec<String>>,
+/// }
+///
+/// impl Storage<String> for InMemory {
+///     type Query = Infallible;
+///     type Answer = Infallible;
+///
+///     fn replay(&self) -> impl Iterator<Item = Result<String, StorageError>> {
+///         std::iter::empty() // memory has no records of former runs
+///     }
+///
+///     fn append(&self, write: WriteId, record: String) -> Result<(), StorageError> {
+///         let mut records = self.records.lock().expect("no thread panicked");
+///         assert_eq!(write.0, records.len() as u64 + 1, "writes have no gaps");
+///         records.push(record);
+///         Ok(())
+///     }
+///
+///     async fn sync(&self) -> Result<WriteId, StorageError> {
+///         let count = self.records.lock().expect("no thread panicked").len();
+///         Ok(WriteId(count as u64))
+///     }
+///
+///     async fn fetch(&self, query: Infallible) -> Result<Infallible, StorageError> {
+///         match query {}
+///     }
+///
+///     async fn compact(&self, _before: WriteId) -> Result<(), StorageError> {
+///         Ok(()) // a storage may keep more records than it must
+///     }
+/// }
+///
+/// let storage = InMemory::default();
+/// storage.append(WriteId(1), "term=1".to_owned())?;
+/// storage.append(WriteId(2), "vote=n1".to_owned())?;
+///
+/// // A driver awaits the sync. This one is ready at once, and covers both writes.
+/// let mut sync = pin!(storage.sync());
+/// let synced = sync.as_mut().poll(&mut Context::from_waker(Waker::noop()));
+/// assert!(matches!(synced, Poll::Ready(Ok(WriteId(2)))));
+/// # Ok::<(), StorageError>(())
+/// ```
 #[expect(clippy::missing_errors_doc, reason = "one contract for all methods, above")]
 pub trait Storage<R>: Send + Sync {
     /// A request to read stored data; [`Infallible`] if the core reads none.

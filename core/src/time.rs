@@ -7,6 +7,24 @@ use thiserror::Error;
 use crate::Instant;
 
 /// A monotonic clock that can wait.
+///
+/// # Examples
+///
+/// `quorate-transport` has timers for tokio, smol and threads, and `quorate-sim` has a virtual one.
+///
+/// ```
+/// use std::time::Duration;
+///
+/// use quorate_core::{Instant, Timer};
+///
+/// /// Waits for `pause`, with the timer of any runtime or of a simulation.
+/// async fn pause_for(timer: &impl Timer, pause: Duration) -> Instant {
+///     let deadline = timer.now() + pause;
+///     timer.sleep_until(deadline).await;
+///     assert!(timer.now() >= deadline);
+///     deadline
+/// }
+/// ```
 pub trait Timer: Send + Sync {
     /// Returns the current time, which never decreases.
     fn now(&self) -> Instant;

@@ -1,12 +1,4 @@
 //! The binary format of messages and records.
-//!
-//! ```text
-//! ()           nothing
-//! u64          8 bytes, little-endian
-//! Bytes        the length as a varint, and the bytes
-//! String       the same, of UTF-8
-//! Infallible   has no values, so decoding always fails
-//! ```
 
 use std::convert::Infallible;
 
@@ -15,10 +7,53 @@ use thiserror::Error;
 
 use crate::varint;
 
-/// A value with a binary format. The format is documented at the top of the module that implements
-/// it, and never changes once it is released.
+/// A value with a binary format. Each type documents its format, which never changes once it is
+/// released.
 ///
 /// A value carries neither its length nor a checksum: the frame around it does.
+///
+/// This crate implements these formats:
+///
+/// ```text
+/// ()           nothing
+/// u64          8 bytes, little-endian
+/// Bytes        the length as a varint, and the bytes
+/// String       the same, of UTF-8
+/// Infallible   has no values, so decoding always fails
+/// ```
+///
+/// # Examples
+///
+/// ```
+/// use bytes::{Bytes, BytesMut};
+/// use quorate_core::{DecodeError, Wire};
+///
+/// #[derive(Debug, PartialEq)]
+/// struct Deposit {
+///     account: String,
+///     cents: u64,
+/// }
+///
+/// impl Wire for Deposit {
+///     fn encode(&self, out: &mut BytesMut) {
+///         self.account.encode(out);
+///         self.cents.encode(out);
+///     }
+///
+///     fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
+///         let account = String::decode(input)?;
+///         let cents = u64::decode(input)?;
+///         Ok(Self { account, cents })
+///     }
+/// }
+///
+/// let deposit = Deposit { account: "ada".to_owned(), cents: 250 };
+/// let mut out = BytesMut::new();
+/// deposit.encode(&mut out);
+/// let frame = out.freeze();
+/// assert_eq!(Deposit::decode(&mut frame.clone()), Ok(deposit));
+/// assert!(Deposit::decode(&mut frame.slice(..6)).is_err()); // a truncated frame
+/// ```
 pub trait Wire: Sized {
     /// Appends the encoded value to `out`.
     fn encode(&self, out: &mut BytesMut);
