@@ -85,6 +85,23 @@ pub enum Durability {
 
 /// What opening does if the tail is torn, or the log is damaged. A torn tail is a group of records
 /// whose write was interrupted by a crash; none of them was acknowledged.
+///
+/// With [`Salvage`](Self::Salvage), each kind of damage has this effect:
+///
+/// ```text
+/// payload damaged   the head has the position of the record, so it can be restored there
+/// head damaged      the next undamaged head is searched; the records between are lost
+/// header damaged    sequence and salt follow from the name, and the log id from other headers
+/// segment missing   its records are lost
+/// compacted         the footer lists the records, so gaps are no losses
+/// ```
+///
+/// If the footer of a compacted segment is damaged, all indexes in a gap with a damaged frame count
+/// as lost. If its file was cut off directly after a record, the missing records look like removed
+/// ones.
+///
+/// A damaged head may have been a truncation, followed by records that replaced older ones. Older
+/// records are *doubtful* if the damage is long enough for that, unless a footer excludes it.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 #[non_exhaustive]
 pub enum Recovery {

@@ -1,21 +1,4 @@
 //! A log of entries with terms, for Raft and similar protocols.
-//!
-//! ```text
-//! boundary  entries                      state of the `Wal`         record of the `Wal`
-//!  3@3      4@4  5@5  6@5                 0  7  "ENTRIES"            0  8  term, u64
-//!   |        |                            7  1  version 1            8  n  data
-//!   |        first_index                  8  8  index of the boundary
-//!   last compacted entry                 16  8  term of the boundary
-//!                                        24  n  the caller's state
-//! ```
-//!
-//! Entries are written as `index@term`. Integers are little-endian. The boundary changes in the
-//! same batch as the low-water mark of the log, so after any crash it is the entry before the first
-//! one.
-//!
-//! Source: Ongaro and Ousterhout, "In Search of an Understandable Consensus Algorithm" (2014),
-//! section 5.3 for conflicting entries, section 7 for the boundary. Left out: a cache of terms;
-//! `term` reads the entry.
 
 use std::fmt;
 use std::io;
@@ -41,10 +24,29 @@ use crate::recovery::Recovered;
 /// All methods return the content of the log, durable or not. There is no second copy in memory
 /// that could differ from it after a full disk.
 ///
+/// ```text
+/// boundary  entries                      state of the `Wal`         record of the `Wal`
+///  3@3      4@4  5@5  6@5                 0  7  "ENTRIES"            0  8  term, u64
+///   |        |                            7  1  version 1            8  n  data
+///   |        first_index                  8  8  index of the boundary
+///   last compacted entry                 16  8  term of the boundary
+///                                        24  n  the caller's state
+/// ```
+///
+/// Entries are written as `index@term`. Integers are little-endian. The boundary changes in the
+/// same batch as the low-water mark of the log, so after any crash it is the entry before the first
+/// one.
+///
+/// Source: Ongaro and Ousterhout, "In Search of an Understandable Consensus Algorithm" (2014),
+/// section 5.3 for conflicting entries, section 7 for the boundary. Left out: a cache of terms;
+/// `term` reads the entry.
+///
 /// # Invariants
 ///
 /// `boundary().index` is one less than `first_index()`. Only this type changes the log: see
 /// [`WriteError::Owned`].
+///
+#[doc = include_str!("entry_log.md")]
 pub struct EntryLog<D: Disk = Directory> {
     wal: Wal<D>,
     /// The boundary of a damaged, read-only log whose state is older than its low-water mark.

@@ -1,17 +1,4 @@
-//! The format of the files, version 1.
-//!
-//! ```text
-//! {sequence:020}.wal            header | state | frame frame .. | Seal | trailer
-//!                               header | state | frame frame .. | zeros          the last segment
-//! {first:020}-{last:020}.g{generation}.wal
-//!                               header | state | Data Data .. | Seal | trailer   compacted
-//! {sequence:020}.wal.tmp        a segment that is being created; removed when the log is opened
-//! {sequence:020}-{offset}.cut   a torn tail that recovery cut off
-//! LOCK                          empty; locked while the log is open
-//! MARK, MARK.tmp, DOUBT         the number of synced records, and whether some may be lost
-//! {index:020}.snapshot          a snapshot; `.tmp` until it is complete
-//! SNAPSHOTS                     empty; locked while the snapshots are open
-//! ```
+//! The format of the files, version 1. The documentation of `Wal` lists the files.
 //!
 //! Sequences begin with 1, have no gaps, and are never reused. Integers are little-endian. All
 //! parts start at a multiple of 8, and padding is zero. Checksums are CRC-32/ISO-HDLC with a start

@@ -1,9 +1,4 @@
 //! A log as the storage of a protocol core.
-//!
-//! ```text
-//! write      1      2      3        since the store was opened, without gaps
-//! index  base+1 base+2 base+3       in the log, so no table is needed
-//! ```
 
 use std::collections::VecDeque;
 use std::convert::Infallible;
@@ -32,6 +27,11 @@ use crate::sync_mark::{Marking, SyncMark};
 /// A thread writes and syncs, so that [`Storage::sync`] never blocks its executor. All records that
 /// are appended between two syncs share the second one.
 ///
+/// ```text
+/// write      1      2      3        since the store was opened, without gaps
+/// index  base+1 base+2 base+3       in the log, so no table is needed
+/// ```
+///
 /// # Invariants
 ///
 /// Only the store appends to the log. The write `w` is therefore the record `base + w` of the log.
@@ -41,6 +41,29 @@ use crate::sync_mark::{Marking, SyncMark};
 /// If the disk is full, the log drops records, but the store keeps the encoded records until they
 /// are durable. The next [`Storage::sync`] appends them again with the same indexes. Until then,
 /// [`read`](Self::read) returns them from memory, and [`wal`](Self::wal) does not have them.
+///
+/// # Examples
+///
+/// A driver such as `quorate_transport::drive` makes these calls for a core.
+///
+/// ```
+/// use futures::executor::block_on;
+/// use quorate_wal::quorate_core::{Storage as _, WriteId};
+/// use quorate_wal::{Config, RecordStore};
+///
+/// let directory = tempfile::tempdir()?;
+/// let (store, _) = RecordStore::<String>::open(directory.path(), Config::default())?;
+/// store.append(WriteId(1), "term=1".to_owned())?;
+/// store.append(WriteId(2), "vote=n1".to_owned())?;
+/// assert_eq!(block_on(store.sync())?, WriteId(2)); // one sync for both writes
+/// store.close()?;
+///
+/// // After a restart, the records restore the core.
+/// let (store, _) = RecordStore::<String>::open(directory.path(), Config::default())?;
+/// let records = store.replay().collect::<Result<Vec<String>, _>>()?;
+/// assert_eq!(records, ["term=1", "vote=n1"]);
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
 pub struct RecordStore<R, D: Disk = Directory> {
     wal: Wal<D>,
     /// The index of the first write since the store was opened.
@@ -102,6 +125,14 @@ impl<R: Wire, D: Disk + 'static> RecordStore<R, D> {
     ///
     /// A bad tail after the mark is cut. Unless it looks like an incomplete write, the store is
     /// then [in doubt](Storage::is_in_doubt), also after restarts.
+    ///
+    /// The log alone cannot tell a corrupted last record from a write that a crash has interrupted.
+    ///
+    /// ```text
+    /// the log ends before MARK                         synced records are lost: refuse to open
+    /// the first bad frame is incomplete                cut it
+    /// any other bad tail, or MARK cannot be read       create DOUBT, then cut
+    /// ```
     ///
     /// # Errors
     ///

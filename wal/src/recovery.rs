@@ -1,23 +1,6 @@
 //! Opening a log: finding its files and its end, and repairing a torn tail.
 //!
-//! ```text
-//! lock -> choose the files -> check headers and their chain -> read the last segment up to X
-//!                                                                      |
-//!           a frame after X certifies bytes after X? -- yes --> `OpenError::Corrupt`
-//!                                                                      | no
-//!     copy [X, ..) to a .cut file and [0, X) to a new segment, sync <- torn, or whole
-//! ```
-//!
-//! X is the start of the first damaged or incomplete batch. A crash leaves such a batch only in the
-//! last group that was written, and the frames of that group certify only the bytes before it. If a
-//! frame certifies bytes after X, the batch at X was durable once, and is damaged.
-//!
-//! All files are read before anything is changed. After a crash during the changes, X is the same.
-//!
-//! Damage in the last synced group cannot be distinguished from a torn write if nothing follows it,
-//! and the loss of the whole last file is not detected. `Wal::close` writes a Mark, after which no
-//! group is without a certificate. Replicas narrow both gaps with a file beside the log: see
-//! [`sync_mark`].
+//! The documentation of `Wal` describes the steps, and `sync_mark` the files of replicas.
 
 mod choose;
 mod doubt;

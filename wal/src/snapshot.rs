@@ -1,17 +1,4 @@
 //! Snapshots, which contain the result of all records up to an index, so that these can be removed.
-//!
-//! ```text
-//! create .. append .. finish      write {index}.snapshot.tmp, sync, rename, sync the folder, then
-//!                                 remove all snapshots but the newest N
-//! install                         move the low-water mark of the log up to the snapshot
-//! newest                          find the newest undamaged snapshot
-//! ```
-//!
-//! A crash at any step leaves the earlier snapshots. `format/snapshot.rs` describes the files.
-//!
-//! Source: Joshi, "Patterns of Distributed Systems" (2023), "Low-Water Mark", "Snapshot-based";
-//! Ongaro and Ousterhout, "In Search of an Understandable Consensus Algorithm" (2014), section 7.
-//! Left out: incremental snapshots. The caller decides about the content.
 
 mod error;
 mod reader;
@@ -49,10 +36,49 @@ use crate::recovery::is_read_only;
 /// own, syncs of snapshots and of the log do not wait for each other. The store is a handle of the
 /// log, which stays open until the store is dropped.
 ///
+/// ```text
+/// create .. append .. finish      write {index}.snapshot.tmp, sync, rename, sync the folder, then
+///                                 remove all snapshots but the newest N
+/// install                         move the low-water mark of the log up to the snapshot
+/// newest                          find the newest undamaged snapshot
+/// ```
+///
+/// A crash at any step leaves the earlier snapshots. `docs/FORMAT.md` in the repository describes
+/// the files.
+///
+/// Source: Joshi, "Patterns of Distributed Systems" (2023), "Low-Water Mark", "Snapshot-based";
+/// Ongaro and Ousterhout, "In Search of an Understandable Consensus Algorithm" (2014), section 7.
+/// Left out: incremental snapshots. The caller decides about the content.
+///
 /// # Invariants
 ///
 /// Each snapshot in [`indexes`](Self::indexes) is durable and never changes. A log that was
 /// truncated by [`install`](Self::install) begins at most one record after the newest snapshot.
+///
+/// # Examples
+///
+/// ```
+/// use std::io::Read as _;
+///
+/// use quorate_wal::{Config, Index, Memory, SnapshotConfig, Snapshots, Wal};
+///
+/// let (wal, _) = Wal::open_on(Memory::new(), Config::default())?;
+/// let snapshots = Snapshots::open_on(Memory::new(), &wal, SnapshotConfig::default())?;
+/// wal.append_batch(["add 1", "add 2", "add 4"])?.wait()?;
+///
+/// let mut writer = snapshots.create(Index(2), b"")?;
+/// writer.append(b"sum 3")?;
+/// writer.finish()?;
+/// snapshots.install(Index(2))?;
+///
+/// // To restore the state, read the newest snapshot, and then the records after it.
+/// let mut reader = snapshots.newest()?.reader.ok_or("no snapshot")?;
+/// let mut state = String::new();
+/// reader.read_to_string(&mut state)?;
+/// assert_eq!(state, "sum 3");
+/// assert_eq!(wal.records(reader.index().plus(1)..).count(), 1);
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
 pub struct Snapshots<D: Disk = Directory> {
     inner: Arc<Inner<D>>,
 }

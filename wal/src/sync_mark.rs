@@ -1,13 +1,5 @@
 //! Two files beside the log of a replica: how far it was synced, and whether it is in doubt.
 //!
-//! The log alone cannot tell a corrupted last record from a write that a crash has interrupted.
-//!
-//! ```text
-//! the log ends before MARK                         synced records are lost: refuse to open
-//! the first bad frame is incomplete                cut it
-//! any other bad tail, or MARK cannot be read       create DOUBT, then cut
-//! ```
-//!
 //! A mark is a lower bound, so a stale one is harmless. Only the name of `DOUBT` counts, so it
 //! needs no space on a full disk, and has no bit that can flip.
 

@@ -15,6 +15,21 @@ use crate::index::Index;
 ///
 /// In a replicated log, a conflict is resolved by one batch, which removes the conflicting records
 /// and appends those of the leader.
+///
+/// # Examples
+///
+/// ```
+/// use quorate_wal::{Batch, Config, Index, Memory, Wal};
+///
+/// let (wal, _) = Wal::open_on(Memory::new(), Config::default())?;
+/// wal.append_batch(["a", "b", "c"])?.wait()?;
+///
+/// // After a crash, the log has either a, b and c, or a and x.
+/// wal.write(Batch::new().truncate_suffix(Index(2)).append("x"))?.wait()?;
+/// assert_eq!(wal.read(Index(2))?.ok_or("no record")?, "x");
+/// assert_eq!(wal.next_index(), Index(3));
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct Batch {
     pub(crate) truncate_suffix: Option<Index>,

@@ -26,6 +26,13 @@ use crate::sync_mark::{Marking, SyncMark};
 /// Records are written by the callers that wait for an [`Ack`] or call [`sync`](Self::sync). The
 /// first one writes all records that have been appended, syncs once, and wakes the others.
 ///
+/// ```text
+/// index   1 2 3 | 4 5 6 7 | 8 9 |
+///               ^         ^     ^ next_index
+///               |         durable_end: a crash may lose 8 and 9
+///               first_index: 1 to 3 are truncated
+/// ```
+///
 /// # Invariants
 ///
 /// `first_index <= durable_end <= next_index`, except between a truncation and its sync, when
@@ -38,6 +45,8 @@ use crate::sync_mark::{Marking, SyncMark};
 ///
 /// Source: Mohan et al., "ARIES" (1992), section 1.1, for the log; `DeWitt` et al., "Implementation
 /// Techniques for Main Memory Database Systems" (1984), section 5.2, for the group commit.
+///
+#[doc = include_str!("wal.md")]
 #[doc(alias = "commit log")]
 #[doc(alias = "journal")]
 pub struct Wal<D: Disk = Directory> {

@@ -1,27 +1,4 @@
 //! Compaction by key, which keeps only the newest record of each key.
-//!
-//! ```text
-//! records    1:a 2:b 3:a | 4:c 5:- 6:b | 7:a -b    index:key; 5 has no key, the last deletes b
-//! compacted              4:c 5:- |       7:a -b    indexes do not change
-//! later                  4:c 5:- |       7:a       the tombstone is old, and no older b is left
-//! ```
-//!
-//! A compaction works in *windows* of records, from the oldest to the newest. It collects the
-//! newest record of each key until the memory for keys is full. Then it removes all older records
-//! of these keys, in the window and before it, beginning with the oldest segment. The next window
-//! follows.
-//!
-//! A tombstone is removed like any record if its key has a newer one. Otherwise, it is removed when
-//! its segment has been sealed long enough, as for [`Retention`](crate::Retention). All older
-//! records of its key were removed before, durably, because segments are written in order.
-//! Tombstones after the oldest snapshot stay, because that snapshot may contain what they delete.
-//!
-//! Small neighboring segments are merged. A segment with waiting tombstones is not merged with a
-//! later one, because the tombstones would get its age.
-//!
-//! Source: Kreps et al., "Kafka" (2011); Apache Kafka, "Log Compaction" (design documentation,
-//! 4.8), for windows, tombstones and their retention; KIP-534 for tombstones that never got old
-//! enough. Left out: the active segment, which is compacted after it is sealed.
 
 mod error;
 mod idle;
@@ -54,7 +31,33 @@ pub enum Keyed<'a> {
     Tombstone(Cow<'a, [u8]>),
 }
 
-/// The options of a compaction.
+/// The options of a compaction by key, which keeps only the newest record of each key. See
+/// [`Wal::compact`].
+///
+/// ```text
+/// records    1:a 2:b 3:a | 4:c 5:- 6:b | 7:a -b    index:key; 5 has no key, the last deletes b
+/// compacted              4:c 5:- |       7:a -b    indexes do not change
+/// later                  4:c 5:- |       7:a       the tombstone is old, and no older b is left
+/// ```
+///
+/// A compaction works in *windows* of records, from the oldest to the newest. It collects the
+/// newest record of each key until the memory for keys is full. Then it removes all older records
+/// of these keys, in the window and before it, beginning with the oldest segment. The next window
+/// follows.
+///
+/// A tombstone is removed like any record if its key has a newer one. Otherwise, it is removed when
+/// its segment has been sealed long enough, as for [`Retention`](crate::Retention). All older
+/// records of its key were removed before, durably, because segments are written in order.
+/// Tombstones after the oldest snapshot stay, because that snapshot may contain what they delete.
+///
+/// Small neighboring segments are merged. A segment with waiting tombstones is not merged with a
+/// later one, because the tombstones would get its age.
+///
+/// Source: Kreps et al., "Kafka" (2011); Apache Kafka, "Log Compaction" (design documentation,
+/// 4.8), for windows, tombstones and their retention; KIP-534 for tombstones that never got old
+/// enough. Left out: the active segment, which is compacted after it is sealed.
+///
+#[doc = include_str!("compact.md")]
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 #[expect(clippy::exhaustive_structs, reason = "made by callers, with `..Default::default()`")]
 pub struct Compaction {

@@ -14,6 +14,22 @@ use crate::log::Wal;
 ///
 /// It does not prevent [`Wal::truncate_suffix`]. It is a handle of the log, which stays open until
 /// the hold is dropped.
+///
+/// # Examples
+///
+/// ```
+/// use quorate_wal::{Config, Index, Memory, Wal, WriteError};
+///
+/// let (wal, _) = Wal::open_on(Memory::new(), Config::default())?;
+/// wal.append_batch(["a", "b", "c"])?.wait()?;
+///
+/// let backup = wal.hold(Index(2));
+/// assert!(matches!(wal.truncate_prefix(Index(3)), Err(WriteError::Held { .. })));
+/// drop(backup);
+/// wal.truncate_prefix(Index(3))?;
+/// assert_eq!(wal.first_index(), Index(3));
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
 #[must_use = "the records are kept only until this is dropped"]
 pub struct Hold<D: Disk = Directory> {
     wal: Wal<D>,

@@ -1,18 +1,7 @@
 //! Copying the undamaged records of a log into a new one.
 //!
-//! ```text
-//! damaged  1 2 3 x 5 6
-//! copy     1 2 3            ends before the damage, because 5 would get the index 4
-//! salvage  1 2 3 - 5 6      leaves a gap at 4, like a compaction
-//! ```
-//!
-//! Damage below the low-water mark has no effect, because these records are not copied.
-//!
 //! Gaps of a compaction are no damage. They are first filled with empty records of 24 bytes, which
 //! a compaction of the copy removes at the end.
-//!
-//! Batches are copied as a whole or not at all. If a truncation after the damage removes the
-//! damaged records, copying continues. A torn tail is left out, as by opening.
 
 mod copy;
 mod low_water;

@@ -1,21 +1,4 @@
 //! Removing old records by their number, size and age.
-//!
-//! ```text
-//! segments   |  1..40  |  41..90  |  91..120  | 121..  active
-//! sealed     |  10:00  |  11:00   |  12:00    |
-//! mark             41        91         121       the possible low-water marks
-//! ```
-//!
-//! The low-water mark moves to the start of a segment, so that all files below it are freed. The
-//! oldest segment is removed if one of the three limits allows it. The active one always stays.
-//!
-//! A Seal has the last wall time that the log got from its caller, which may be too early. A
-//! segment therefore counts as sealed at the first time that the log got afterwards. In a reopened
-//! log, the next higher time in a later Seal counts, or else the next time from the caller. Records
-//! are thus never removed too early, and longer kept if the clock was set back.
-//!
-//! Source: Joshi, "Patterns of Distributed Systems" (2023), "Low-Water Mark", "Time-based"; Kreps
-//! et al., "Kafka: a Distributed Messaging System for Log Processing" (2011), section 3.1.
 
 use std::time::Duration;
 
@@ -32,6 +15,39 @@ use crate::log::{State, Wal};
 
 /// Which old records are removed. A segment is removed if one of the limits allows it. With `None`
 /// in all fields, everything is kept.
+///
+/// ```text
+/// segments   |  1..40  |  41..90  |  91..120  | 121..  active
+/// sealed     |  10:00  |  11:00   |  12:00    |
+/// mark             41        91         121       the possible low-water marks
+/// ```
+///
+/// The low-water mark moves to the start of a segment, so that all files below it are freed. The
+/// oldest segment is removed if one of the three limits allows it. The active one always stays.
+///
+/// A Seal has the last wall time that the log got from its caller, which may be too early. A
+/// segment therefore counts as sealed at the first time that the log got afterwards. In a reopened
+/// log, the next higher time in a later Seal counts, or else the next time from the caller. Records
+/// are thus never removed too early, and longer kept if the clock was set back.
+///
+/// Source: Joshi, "Patterns of Distributed Systems" (2023), "Low-Water Mark", "Time-based"; Kreps
+/// et al., "Kafka: a Distributed Messaging System for Log Processing" (2011), section 3.1.
+///
+/// # Examples
+///
+/// ```
+/// use quorate_wal::{Config, Index, Memory, Retention, Wal};
+///
+/// let (wal, _) = Wal::open_on(Memory::new(), Config::default())?;
+/// wal.append_batch(["a", "b"])?.wait()?;
+/// wal.roll()?; // seals the segment, as reaching `Config::segment_bytes` does
+/// wal.append_batch(["c", "d"])?.wait()?;
+///
+/// let policy = Retention { records: Some(2), ..Retention::default() };
+/// let wall_ms = 1_800_000_000_000;
+/// assert_eq!(wal.retain(&policy, wall_ms)?, Index(3));
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 #[expect(clippy::exhaustive_structs, reason = "made by callers, with `..Default::default()`")]
 pub struct Retention {

@@ -1,19 +1,4 @@
 //! Following the end of the log as it grows.
-//!
-//! ```text
-//! records   1 2 3 4 5 | 6 7 8        durable | written
-//! Durable             ^ waits here
-//! Written                     ^ waits here
-//! truncate_suffix(4)      returns `Truncated { end: 4 }`, and continues with the new record 4
-//! ```
-//!
-//! Readers do not poll. An append wakes those that see written records, and a sync wakes the
-//! others. Each read checks before and after whether the log was truncated, so that no truncated
-//! record is returned.
-//!
-//! Source: Hunt et al., "ZooKeeper: Wait-free Coordination for Internet-scale Systems" (2010),
-//! section 2.1, for notifications instead of polling. Left out: following a log from another
-//! process.
 
 use std::fmt;
 use std::pin::Pin;
@@ -82,6 +67,40 @@ pub enum TailError {
 ///
 /// A tail writes nothing: records become durable only if a caller waits for them. It is a handle of
 /// the log, which stays open until the tail is dropped.
+///
+/// ```text
+/// records   1 2 3 4 5 | 6 7 8        durable | written
+/// Durable             ^ waits here
+/// Written                     ^ waits here
+/// truncate_suffix(4)      returns `Truncated { end: 4 }`, and continues with the new record 4
+/// ```
+///
+/// Readers do not poll. An append wakes those that see written records, and a sync wakes the
+/// others. Each read checks before and after whether the log was truncated, so that no truncated
+/// record is returned.
+///
+/// Source: Hunt et al., "ZooKeeper: Wait-free Coordination for Internet-scale Systems" (2010),
+/// section 2.1, for notifications instead of polling. Left out: following a log from another
+/// process.
+///
+/// # Examples
+///
+/// ```
+/// use std::time::Duration;
+///
+/// use quorate_wal::{Config, Index, Memory, Visible, Wal};
+///
+/// let (wal, _) = Wal::open_on(Memory::new(), Config::default())?;
+/// let mut tail = wal.tail(Index(1), Visible::Durable);
+/// let ack = wal.append("a")?;
+/// assert_eq!(tail.next_timeout(Duration::ZERO)?, None); // not durable yet
+///
+/// ack.wait()?;
+/// let (index, record) = tail.next_timeout(Duration::ZERO)?.ok_or("no record")?;
+/// assert_eq!(index, Index(1));
+/// assert_eq!(record, "a");
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
 #[must_use = "a tail returns records only when it is called"]
 pub struct Tail<D: Disk = Directory> {
     wal: Wal<D>,

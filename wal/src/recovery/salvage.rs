@@ -1,22 +1,8 @@
-//! Reading the undamaged parts of a damaged log, and listing the lost ones.
-//!
-//! ```text
-//! payload damaged   the head has the position of the record, so it can be restored there
-//! head damaged      the next undamaged head is searched; the records between are lost
-//! header damaged    sequence and salt follow from the name, and the log id from other headers
-//! segment missing   its records are lost
-//! compacted         the footer lists the records, so gaps are no losses
-//! ```
+//! Reading the undamaged parts of a damaged log, and listing the lost ones. The documentation of
+//! `Recovery` lists the kinds of damage.
 //!
 //! The index of the next frame shows the effect of a damaged truncation. If more than payloads is
 //! damaged, the log is read-only, because the last segment could not be sealed correctly.
-//!
-//! If the footer of a compacted segment is damaged, all indexes in a gap with a damaged frame count
-//! as lost. If its file was cut off directly after a record, the missing records look like removed
-//! ones.
-//!
-//! A damaged head may have been a truncation, followed by records that replaced older ones. Older
-//! records are *doubtful* if the damage is long enough for that, unless a footer excludes it.
 
 use std::io;
 use std::ops::Range;

@@ -31,6 +31,17 @@ use crate::recovery::{Examined, choose, examine};
 /// several logs, sort them into separate folders first. Open `to` with the limits of the damaged
 /// log, so that its longest record and batch fit.
 ///
+/// ```text
+/// damaged  1 2 3 x 5 6
+/// copy     1 2 3            ends before the damage, because 5 would get the index 4
+/// salvage  1 2 3 - 5 6      leaves a gap at 4, like a compaction
+/// ```
+///
+/// Damage below the low-water mark has no effect, because these records are not copied.
+///
+/// Batches are copied as a whole or not at all. If a truncation after the damage removes the
+/// damaged records, copying continues. A torn tail is left out, as by opening.
+///
 /// # Errors
 ///
 /// See [`CopyError`].
