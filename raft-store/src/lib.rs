@@ -1,4 +1,10 @@
 #![doc = include_str!("../README.md")]
+//!
+//! [`NodeId`]: quorate_core::NodeId
+//! [`Raft`]: quorate_consensus::raft::Raft
+//! [`open`]: crate::RaftStore::open
+//! [`open_marked`]: crate::RaftStore::open_marked
+//! [`restore`]: crate::RaftStore::restore
 
 mod error;
 mod positions;

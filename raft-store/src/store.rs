@@ -1,18 +1,4 @@
 //! The storage of a Raft node.
-//!
-//! ```text
-//! wal index   1          2            3            4               5              6
-//! record      term=1     [1@1 2@1]    [3@1 4@1]    snapshot 2@1    snapshot, end  compact to 3
-//! kept                                ^ from the first needed entry or the first piece on
-//! ```
-//!
-//! One log has all records in the order of their writes, including snapshots. Once a snapshot is
-//! durable, the driver reports which records are no longer needed. They are removed, except entries
-//! that followers may still request. The state of the log (`Wal::state`) keeps the information that
-//! would be lost with them: the hard state at that position, and the index of the first entry.
-//!
-//! The log has a thread for syncs. Another thread reads and removes records, so that a slow disk
-//! does not delay heartbeats.
 
 use std::io;
 use std::path::Path;
@@ -31,6 +17,58 @@ use crate::worker::Worker;
 
 /// The storage of one Raft node. Clones share the same log. Dropping the last one closes the log
 /// as a crash would: records that were not synced are lost.
+///
+/// ```text
+/// wal index   1          2            3            4               5              6
+/// record      term=1     [1@1 2@1]    [3@1 4@1]    snapshot 2@1    snapshot, end  compact to 3
+/// kept                                ^ from the first needed entry or the first piece on
+/// ```
+///
+/// One log has all records in the order of their writes, including snapshots. Once a snapshot is
+/// durable, the driver reports which records are no longer needed. They are removed, except entries
+/// that followers may still request. The state of the log (`Wal::state`) keeps the information that
+/// would be lost with them: the hard state at that position, and the index of the first entry.
+///
+/// The log has a thread for syncs. Another thread reads and removes records, so that a slow disk
+/// does not delay heartbeats.
+///
+/// # Examples
+///
+/// A node keeps its term across a restart. The loop does the work of `quorate_transport::drive`.
+///
+/// ```
+/// use futures::executor::block_on;
+/// use quorate_consensus::raft::{Config, Raft};
+/// use quorate_consensus::{Instant, Membership, NodeId};
+/// use quorate_core::{Output, Protocol as _, Storage as _};
+/// use quorate_raft_store::RaftStore;
+///
+/// let directory = tempfile::tempdir()?;
+/// let config = Config::new(NodeId(1));
+/// let seed = 42;
+/// let now = Instant::default();
+///
+/// let (store, _) = RaftStore::open(directory.path(), quorate_wal::Config::default())?;
+/// assert!(store.restore(config.clone(), seed, now)?.is_none()); // the directory is new
+/// let mut raft = Raft::new(config.clone(), Membership::of([NodeId(1)]), seed, now)?;
+///
+/// // Run the node up to its first deadline, and store all records that it writes.
+/// let now = raft.poll_timeout().unwrap_or(now);
+/// raft.handle_timeout(now);
+/// while let Some(output) = raft.poll_output() {
+///     if let Output::Persist { write, record } = output {
+///         store.append(write, record)?;
+///         let durable = block_on(store.sync())?;
+///         raft.handle_persisted(now, durable);
+///     }
+/// }
+/// drop(store);
+///
+/// let (store, _) = RaftStore::open(directory.path(), quorate_wal::Config::default())?;
+/// let restored = store.restore(config, seed, now)?.ok_or("the records are lost")?;
+/// assert_eq!(restored.status().term, raft.status().term);
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
 #[derive(Debug)]
 pub struct RaftStore<D: Disk + 'static = Directory> {
     shared: Arc<Shared<D>>,
