@@ -1,15 +1,5 @@
 //! Clocks with a known error, and two uses of them: commit wait, and reads with an uncertainty
 //! window.
-//!
-//! ```text
-//!            contains the true time          commit at `latest`   ready
-//! wall  ----[earliest ----- latest]------------------|-----------------|---->
-//!                                                    timestamp < earliest
-//! ```
-//!
-//! Source: Corbett et al., "Spanner" (OSDI 2012), sections 3 and 4.1.2 (commit wait). Reports,
-//! their status, and the error that grows between them follow AWS `ClockBound`. The uncertainty
-//! window follows `CockroachDB` ("Living Without Atomic Clocks", 2016).
 
 use std::fmt;
 use std::time::Duration;
@@ -24,6 +14,53 @@ use crate::timestamp::NANOS_PER_MILLI;
 /// Computes the error bound of a clock at any time from the occasional reports of a daemon.
 ///
 /// There is no bound before the first report.
+///
+/// Source: AWS `ClockBound`, for reports, their status, and the error that grows between them.
+///
+/// # Examples
+///
+/// The error grows by 50 us in each second after the report:
+///
+/// ```
+/// use std::time::Duration;
+/// use quorate_clocks::{BoundTracker, Instant, SyncReport, SyncStatus, Wall};
+///
+/// let now = Instant::from_nanos(5_000_000_000);
+/// let mut tracker = BoundTracker::default();
+/// tracker.report(SyncReport {
+///     as_of: now,
+///     bound: Duration::from_micros(300), // see the crate's front page
+///     max_drift_ppb: 50_000,
+///     void_after: now + Duration::from_secs(600),
+///     status: SyncStatus::Synchronized,
+/// })?;
+/// let bound = tracker.bound(now + Duration::from_secs(10), Wall(1_700_000_000_000_000_000))?;
+/// assert_eq!(bound.latest.0 - bound.earliest.0, 2 * 800_000);
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
+///
+/// A report of AWS `ClockBound` counts from boot. [`SyncReport::rebase`] converts its times:
+///
+/// ```
+/// use std::time::Duration;
+/// use quorate_clocks::{BoundTracker, Instant, SyncReport, SyncStatus, Wall};
+///
+/// // A report of `ClockBound`, 25 hours after boot.
+/// let report = SyncReport {
+///     as_of: Instant::from_nanos(90_000_000_000_000),
+///     bound: Duration::from_micros(300),
+///     max_drift_ppb: 50_000,
+///     void_after: Instant::from_nanos(91_000_000_000_000),
+///     status: SyncStatus::Synchronized,
+/// };
+/// let now = Instant::from_nanos(5_000_000_000); // `now()` of your timer, read first
+/// let since_boot = Instant::from_nanos(90_002_000_000_000); // `CLOCK_MONOTONIC`, 2 s later
+/// let mut tracker = BoundTracker::default();
+/// tracker.report(report.rebase(now, since_boot))?;
+/// let bound = tracker.bound(now, Wall(1_700_000_000_000_000_000))?;
+/// assert_eq!(bound.latest.0 - bound.earliest.0, 2 * 400_000);
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct BoundTracker {
     report: Option<SyncReport>,
@@ -195,6 +232,14 @@ fn earlier(now: Instant, age: Duration) -> Instant {
 /// only when the wait is over. Store the timestamp with its nanoseconds: [`Timestamp::floor`] is
 /// the same for two commits in the same millisecond.
 ///
+/// ```text
+///            contains the true time          commit at `latest`   ready
+/// wall  ----[earliest ----- latest]------------------|-----------------|---->
+///                                                    timestamp < earliest
+/// ```
+///
+/// Source: Corbett et al., "Spanner" (OSDI 2012), sections 3 and 4.1.2.
+///
 /// # Examples
 ///
 /// ```
@@ -261,6 +306,8 @@ impl CommitWait {
 ///
 /// A version with a slightly later timestamp than the read may have been written before the read
 /// began, by a node whose clock is ahead. The read must then be restarted at a later time.
+///
+/// Source: `CockroachDB`, "Living Without Atomic Clocks" (2016).
 ///
 /// # Examples
 ///

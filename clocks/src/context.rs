@@ -1,14 +1,4 @@
 //! Causal contexts: sets of seen versions that may have gaps.
-//!
-//! ```text
-//! {a: 1-3, 5; b: 1-2}     a:4 is missing: it is still on its way, or was never sent here
-//!
-//! bytes  count, then for each id, ascending: id (8, little-endian), number of ranges (from 1),
-//!        then for each range: gap before it (0 only before the first), length (from 1)
-//! ```
-//!
-//! Source: Almeida, Shoker and Baquero, "Delta State Replicated Data Types" (2018), section 7.2,
-//! which describes the compact form of causal contexts.
 
 use std::cmp::Ordering;
 use std::fmt;
@@ -23,6 +13,18 @@ use crate::{Dot, VersionVector};
 
 /// A set of [`Dot`]s, stored as ranges. A set without gaps takes as much memory as a
 /// [`VersionVector`].
+///
+/// ```text
+/// {a: 1-3, 5; b: 1-2}     a:4 is missing: it is still on its way, or was never sent here
+///
+/// bytes  count, then for each id, ascending: id (8, little-endian), number of ranges (from 1),
+///        then for each range: gap before it (0 only before the first), length (from 1)
+/// ```
+///
+/// Source: Almeida, Shoker and Baquero, "Delta State Replicated Data Types" (2018), section 7.2,
+/// which describes the compact form of causal contexts.
+///
+/// With the feature `serde`, it is serialized as `[[id, first, last], ..]`.
 ///
 /// # Invariants
 ///

@@ -1,13 +1,4 @@
 //! Dotted versions: the name of a version, and a version vector of the versions before it.
-//!
-//! ```text
-//! (a:3, {a:2, b:1})    the third write at a, by a writer that had seen a:1, a:2 and b:1
-//! ```
-//!
-//! Comparing two of them takes a single look-up. Pruning is safe: it can only make versions look
-//! concurrent that were not.
-//!
-//! Source: Preguica et al., "Dotted Version Vectors" (2010).
 
 use std::cmp::Ordering;
 use std::fmt;
@@ -22,6 +13,17 @@ use crate::{Dot, VersionVector};
 ///
 /// Two dotted versions are equal if they name the same version, even if their pasts were pruned
 /// differently.
+///
+/// ```text
+/// (a:3, {a:2, b:1})    the third write at a, by a writer that had seen a:1, a:2 and b:1
+/// ```
+///
+/// Comparing two of them takes a single look-up. Pruning is safe: it can only make versions look
+/// concurrent that were not.
+///
+/// Source: Preguica et al., "Dotted Version Vectors" (2010).
+///
+/// With the feature `serde`, it is serialized as `[dot, vector]`.
 ///
 /// # Examples
 ///

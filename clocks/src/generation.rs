@@ -1,14 +1,5 @@
 //! The generation clock: a number that increases with each new leader. Messages of former leaders
 //! are recognized by their smaller number.
-//!
-//! ```text
-//! advance      -> 5, not in use before it is durable
-//! persisted(5) -> current is 5
-//! observe(4) -> Stale       observe(5) -> Current       observe(6) -> Newer: persist 6 first
-//! ```
-//!
-//! Source: Joshi, "Patterns of Distributed Systems" (2023), Generation Clock. `Term` of
-//! `quorate-consensus` is one, built into its protocol.
 
 use std::cmp::Ordering;
 use std::fmt;
@@ -19,6 +10,15 @@ use quorate_core::{DecodeError, Wire};
 use crate::lamport::Exhausted;
 
 /// The current generation of a node, which recognizes messages of former leaders.
+///
+/// ```text
+/// advance      -> 5, not in use before it is durable
+/// persisted(5) -> current is 5
+/// observe(4) -> Stale       observe(5) -> Current       observe(6) -> Newer: persist 6 first
+/// ```
+///
+/// Source: Joshi, "Patterns of Distributed Systems" (2023), Generation Clock. `Term` of
+/// `quorate-consensus` is one, built into its protocol.
 ///
 /// # Examples
 ///

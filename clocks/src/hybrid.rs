@@ -1,19 +1,4 @@
 //! The hybrid logical clock: its time never decreases, and stays close to the wall clock.
-//!
-//! Source: Kulkarni et al., "Logical Physical Clocks" (2014), figure 5. Here, time and count are
-//! one number, so the next stamp is `last + 1`: a full count carries into the time, which the paper
-//! leaves open. The ceiling is a durable limit above which no stamp is issued, so that a restarted
-//! clock begins after it. It comes from the restart protocol of `CockroachDB`. Here, it also limits
-//! the remote stamps that are accepted.
-//!
-//! ```text
-//!           last    floor(wall)    ceiling
-//! tick    ----|----------|------------|---->   next = max(floor(wall), last + 1), if that is at
-//!                                              most the ceiling; a wall clock that has just passed
-//!                                              the ceiling is read as the ceiling
-//! observe ----|----r1----|----r2------|-r3->   r1: accepted; r2: accepted if at most `max_ahead`
-//!                                              after the wall; r3: needs a higher durable ceiling
-//! ```
 
 mod builder;
 mod clock;

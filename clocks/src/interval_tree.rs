@@ -1,14 +1,4 @@
 //! Interval tree clocks: causality among nodes that join and leave, without assigning ids.
-//!
-//! ```text
-//! seed                 1        owns the whole interval
-//! fork           (1,0)   (0,1)  two halves, each of which can be forked again
-//! event           0 -> (0,1,0)  raises the count above the part that the clock owns
-//! join                 1        two clocks become one again
-//! ```
-//!
-//! Source: Almeida, Baquero and Fonte, "Interval Tree Clocks" (2008), section 5. Here, trees are
-//! stored as vectors and processed without recursion, so a deep tree cannot overflow the stack.
 
 mod nodes;
 mod tree;
@@ -32,6 +22,18 @@ use crate::lamport::Exhausted;
 ///
 /// `==` also compares the parts that two clocks own. Use [`compare`](Self::compare) to compare only
 /// their events.
+///
+/// ```text
+/// seed                 1        owns the whole interval
+/// fork           (1,0)   (0,1)  two halves, each of which can be forked again
+/// event           0 -> (0,1,0)  raises the count above the part that the clock owns
+/// join                 1        two clocks become one again
+/// ```
+///
+/// Source: Almeida, Baquero and Fonte, "Interval Tree Clocks" (2008), section 5. Here, trees are
+/// stored as vectors and processed without recursion, so a deep tree cannot overflow the stack.
+///
+/// With the feature `serde`, it is serialized as `[byte, ..]`: the bytes of its `Wire` format.
 ///
 /// # Examples
 ///

@@ -1,9 +1,4 @@
 //! The Lamport clock: every event has a greater number than the events that could have caused it.
-//!
-//! Source: Lamport, "Time, Clocks, and the Ordering of Events in a Distributed System" (1978),
-//! rules IR1 and IR2. [`Stamp`](crate::Stamp) is the total order by node from the same paper.
-//! Unlike in the paper, a message can advance the clock only up to a limit: otherwise, a single
-//! message with a number near 2^64 would use up the clock.
 
 use std::fmt;
 
@@ -12,6 +7,11 @@ use quorate_core::{DecodeError, Wire};
 use thiserror::Error;
 
 /// A counter of events, in which an effect always has a greater number than its causes.
+///
+/// Source: Lamport, "Time, Clocks, and the Ordering of Events in a Distributed System" (1978),
+/// rules IR1 and IR2. [`Stamp`](crate::Stamp) is the total order by node from the same paper.
+/// Unlike in the paper, a message can advance the clock only up to a limit: otherwise, a single
+/// message with a number near 2^64 would use up the clock.
 ///
 /// # Examples
 ///

@@ -1,12 +1,5 @@
-//! `Serialize` and `Deserialize` for types whose fields must be checked when they are read.
-//!
-//! ```text
-//! vector     [[id, counter], ..]
-//! context    [[id, first, last], ..]
-//! siblings   [[id, counter, [value, ..]], ..]
-//! version    [dot, vector]
-//! tree       [byte, ..], the bytes of its `Wire` format
-//! ```
+//! `Serialize` and `Deserialize` for types whose fields must be checked when they are read. The
+//! documentation of each type has its form.
 
 use bytes::{Bytes, BytesMut};
 use quorate_core::Wire as _;

@@ -1,16 +1,4 @@
 //! Dotted version vector sets: the values of one key that were not overwritten yet.
-//!
-//! ```text
-//! a:2[v2,v1] b:1[]    two writes at a, both live; one at b, which was overwritten
-//!     |  +-- version a:1
-//!     +----- version a:2; the versions follow from the positions, and are not stored
-//!
-//! bytes  count, then for each id, ascending: id (8, little-endian), counter (varint, from 1),
-//!        number of values (varint, at most the counter), the values, newest first
-//! ```
-//!
-//! Source: Almeida et al., "Scalable and Accurate Causality Tracking for Eventually Consistent
-//! Stores" (2014).
 
 use std::fmt;
 
@@ -26,6 +14,20 @@ use crate::{Dot, VersionVector, dotted};
 /// A client reads [`values`](Self::values) and [`context`](Self::context), and passes that context
 /// to its next write. The write then replaces exactly the values that the client has seen.
 /// Concurrent writes by two clients leave two siblings; the number does not keep growing.
+///
+/// ```text
+/// a:2[v2,v1] b:1[]    two writes at a, both live; one at b, which was overwritten
+///     |  +-- version a:1
+///     +----- version a:2; the versions follow from the positions, and are not stored
+///
+/// bytes  count, then for each id, ascending: id (8, little-endian), counter (varint, from 1),
+///        number of values (varint, at most the counter), the values, newest first
+/// ```
+///
+/// Source: Almeida et al., "Scalable and Accurate Causality Tracking for Eventually Consistent
+/// Stores" (2014).
+///
+/// With the feature `serde`, it is serialized as `[[id, counter, [value, ..]], ..]`.
 ///
 /// # Examples
 ///

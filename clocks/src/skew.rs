@@ -1,22 +1,5 @@
 //! Finding wrong clocks: [`SkewMonitor`] compares the wall clocks of several nodes, and
 //! [`JumpMonitor`] notices when the local wall clock is set.
-//!
-//! ```text
-//! local wall clock    sent ------------------------ received
-//! peer's wall clock              remote
-//!             remote - received <= offset <= remote - sent
-//! ```
-//!
-//! Each measurement gives an interval for the offset of a peer's clock; the local clock has the
-//! offset 0. The offset at which most intervals overlap is taken as correct. A clock is suspect if
-//! it is more than `max_skew` away from this offset.
-//!
-//! Source: Marzullo and Owicki, "Maintaining the Time in a Distributed System" (1985). Unlike in
-//! the paper, intervals are widened by the allowed difference between correct clocks. Otherwise,
-//! two precise measurements of correct clocks would contradict each other.
-//!
-//! Use the wall clocks of peers, never their hybrid stamps. A single fast clock pushes the hybrid
-//! clocks of all nodes ahead, so all of them would look fast.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -31,6 +14,23 @@ use crate::source::nanos;
 /// The monitor only reports. Its caller may alert the operator, and ignore peers with the verdict
 /// [`Suspect`](Verdict::Suspect). A node with the verdict [`SelfSuspect`](Verdict::SelfSuspect)
 /// should stop issuing timestamps.
+///
+/// ```text
+/// local wall clock    sent ------------------------ received
+/// peer's wall clock              remote
+///             remote - received <= offset <= remote - sent
+/// ```
+///
+/// Each measurement gives an interval for the offset of a peer's clock; the local clock has the
+/// offset 0. The offset at which most intervals overlap is taken as correct. A clock is suspect if
+/// it is more than `max_skew` away from this offset.
+///
+/// Source: Marzullo and Owicki, "Maintaining the Time in a Distributed System" (1985). Unlike in
+/// the paper, intervals are widened by the allowed difference between correct clocks. Otherwise,
+/// two precise measurements of correct clocks would contradict each other.
+///
+/// Use the wall clocks of peers, never their hybrid stamps. A single fast clock pushes the hybrid
+/// clocks of all nodes ahead, so all of them would look fast.
 ///
 /// # Examples
 ///

@@ -1,8 +1,4 @@
-//! Ids of 64 bits that sort by time: `41 bits of milliseconds | 10 of worker | 12 of sequence`.
-//!
-//! Source: Twitter's Snowflake (2010). There, a worker whose sequence is full waits for the next
-//! millisecond. Here, the sequence carries into the milliseconds, as in
-//! [`HybridClock`](crate::HybridClock), so no call waits.
+//! Ids of 64 bits that sort by time.
 
 use quorate_core::TimeSource;
 use thiserror::Error;
@@ -15,6 +11,27 @@ use crate::timestamp::NANOS_PER_MILLI;
 ///
 /// If a worker is restarted within a millisecond, or its wall clock is set back before the restart,
 /// it may issue ids again. Wait before the restart, or give the worker another number.
+///
+/// ```text
+/// 41 bits of milliseconds | 10 bits of worker | 12 bits of sequence
+/// ```
+///
+/// Source: Twitter's Snowflake (2010). There, a worker whose sequence is full waits for the next
+/// millisecond. Here, the sequence carries into the milliseconds, as in
+/// [`HybridClock`](crate::HybridClock), so no call waits.
+///
+/// # Examples
+///
+/// ```
+/// use quorate_clocks::{SnowflakeIds, SystemSource};
+///
+/// let epoch_millis = 1_700_000_000_000; // the same on all workers
+/// let ids = SnowflakeIds::new(SystemSource::default(), epoch_millis, 7)?;
+/// let first = ids.next_id()?;
+/// assert!(ids.next_id()? > first);
+/// assert_eq!((first >> 12) & 1023, 7); // the worker
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
 #[derive(Debug)]
 pub struct SnowflakeIds<S> {
     source: S,

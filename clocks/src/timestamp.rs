@@ -1,15 +1,4 @@
 //! Hybrid timestamps: milliseconds and a counter in one 64-bit number, which sorts by time.
-//!
-//! ```text
-//! bit 63                                        16 15             0
-//!     | milliseconds since 1970-01-01 UTC         | count          |
-//! ```
-//!
-//! The binary format is big-endian, so keys that begin with a timestamp sort by time. Timestamps
-//! last until the year 10889.
-//!
-//! Source: Kulkarni et al., "Logical Physical Clocks" (2014), section 6, which packs both into the
-//! 64 bits of an NTP timestamp.
 
 use std::fmt;
 use std::str::FromStr;
@@ -19,6 +8,28 @@ use quorate_core::{DecodeError, NodeId, Wall, Wire};
 use thiserror::Error;
 
 /// A point in hybrid time. Its text format is `1469918176385.7`: milliseconds, then the count.
+///
+/// ```text
+/// bit 63                                        16 15             0
+///     | milliseconds since 1970-01-01 UTC         | count          |
+/// ```
+///
+/// The binary format is big-endian, so keys that begin with a timestamp sort by time. Timestamps
+/// last until the year 10889.
+///
+/// Source: Kulkarni et al., "Logical Physical Clocks" (2014), section 6, which packs both into the
+/// 64 bits of an NTP timestamp.
+///
+/// # Examples
+///
+/// ```
+/// use quorate_clocks::Timestamp;
+///
+/// let stamp = Timestamp::from_parts(1_469_918_176_385, 7).expect("before the year 10889");
+/// assert_eq!(stamp.to_string(), "1469918176385.7");
+/// let next = stamp.next().expect("not the last timestamp");
+/// assert!(stamp.to_be_bytes() < next.to_be_bytes());
+/// ```
 #[derive(Clone, Copy, Debug, Default, Eq, Hash, Ord, PartialEq, PartialOrd)]
 #[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
 pub struct Timestamp(u64);

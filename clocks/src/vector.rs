@@ -1,18 +1,5 @@
 //! Version vectors and vector clocks: one counter per replica, which show whether one history
 //! includes another.
-//!
-//! ```text
-//! {a:2, b:1} < {a:2, b:3}       {a:2, b:1} | {a:1, b:3}: concurrent
-//!
-//! bytes  count, then for each id, ascending: id (8, little-endian), counter (varint, from 1)
-//! ```
-//!
-//! Source: Parker et al., "Detection of Mutual Inconsistency in Distributed Systems" (1983), for
-//! versions; Fidge (1988) and Mattern (1989), for events.
-//!
-//! Version vectors cannot be pruned safely, so there is no method for it. `{a:5, b:1}` without `a`
-//! would be less than `{a:3, b:1}`, and the newer value would be dropped. Use
-//! [`DottedVersion::prune`](crate::DottedVersion::prune) instead.
 
 use std::cmp::Ordering;
 use std::fmt;
@@ -28,6 +15,20 @@ use crate::lamport::Exhausted;
 /// `a < b` if `b` includes all versions in `a`, and more. `partial_cmp` returns `None` if each has
 /// a version that the other lacks. Comparing and merging take O(n) time. Up to four replicas need
 /// no allocation.
+///
+/// ```text
+/// {a:2, b:1} < {a:2, b:3}       {a:2, b:1} | {a:1, b:3}: concurrent
+///
+/// bytes  count, then for each id, ascending: id (8, little-endian), counter (varint, from 1)
+/// ```
+///
+/// Version vectors cannot be pruned safely, so there is no method for it. `{a:5, b:1}` without `a`
+/// would be less than `{a:3, b:1}`, and the newer value would be dropped. Use
+/// [`DottedVersion::prune`](crate::DottedVersion::prune) instead.
+///
+/// Source: Parker et al., "Detection of Mutual Inconsistency in Distributed Systems" (1983).
+///
+/// With the feature `serde`, it is serialized as `[[id, counter], ..]`.
 ///
 /// # Invariants
 ///
@@ -326,6 +327,8 @@ impl<I: fmt::Display> fmt::Display for Dot<I> {
 ///
 /// It works like a [`VersionVector`], but counts events instead of versions. A node counts each of
 /// its events, and sends the clock with each message.
+///
+/// Source: Fidge (1988) and Mattern (1989).
 ///
 /// # Examples
 ///

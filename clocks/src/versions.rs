@@ -1,15 +1,5 @@
 //! Versioned values: reads at a past time, until the old versions are collected.
 //!
-//! ```text
-//! key k     2:v   4:w   6:deleted          collect(4) drops 2:v
-//! reads       at 3: v   at 5: w   at 6: -   collect(7) drops all
-//! ```
-//!
-//! The *mark* is the earliest time that can still be read.
-//!
-//! Source: Reed, "Naming and Synchronization in a Decentralized Computer System" (1978), for
-//! versions by time; etcd's `mvcc` for the semantics of revisions.
-//!
 //! Each key has a chain of versions. The collector only visits keys whose chain has garbage.
 
 mod chain;
@@ -36,6 +26,16 @@ pub use self::revisions::{
 ///
 /// Reads are repeatable if every write has a later timestamp than all reads before it. Transactions
 /// that cannot guarantee this must check [`newest`](Self::newest).
+///
+/// ```text
+/// key k     2:v   4:w   6:deleted          collect(4) drops 2:v
+/// reads       at 3: v   at 5: w   at 6: -   collect(7) drops all
+/// ```
+///
+/// The *mark* is the earliest time that can still be read.
+///
+/// Source: Reed, "Naming and Synchronization in a Decentralized Computer System" (1978), for
+/// versions by time; etcd's `mvcc` for the semantics of revisions.
 ///
 /// # Examples
 ///

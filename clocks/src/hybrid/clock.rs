@@ -14,6 +14,24 @@ use crate::sync::{AtomicU64, Ordering};
 /// A hybrid clock that threads share without a lock. A stamp costs one reading of the time source
 /// and one compare-and-swap.
 ///
+/// Stamps never decrease, and stay close to the wall clock. [`now`](Self::now) issues a stamp (a
+/// tick), and [`observe`](Self::observe) takes one from a peer. The *ceiling* is a durable limit
+/// above which no stamp is issued, so that a restarted clock begins after it.
+///
+/// ```text
+///           last    floor(wall)    ceiling
+/// tick    ----|----------|------------|---->   next = max(floor(wall), last + 1), if that is at
+///                                              most the ceiling; a wall clock that has just passed
+///                                              the ceiling is read as the ceiling
+/// observe ----|----r1----|----r2------|-r3->   r1: accepted; r2: accepted if at most `max_ahead`
+///                                              after the wall; r3: needs a higher durable ceiling
+/// ```
+///
+/// Source: Kulkarni et al., "Logical Physical Clocks" (2014), figure 5. Here, time and count are
+/// one number, so the next stamp is `last + 1`: a full count carries into the time, which the paper
+/// leaves open. The ceiling comes from the restart protocol of `CockroachDB`. Here, it also limits
+/// the remote stamps that are accepted.
+///
 /// # Invariants
 ///
 /// - No stamp is issued twice. Each stamp is later than all stamps that the same thread has got
@@ -28,6 +46,24 @@ use crate::sync::{AtomicU64, Ordering};
 /// let clock = HybridClock::builder(SystemSource::default()).build()?;
 /// let first = clock.now()?;
 /// assert!(first < clock.now()?);
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
+///
+/// An answer has a later stamp than its request, even if the wall clock of the receiver is behind:
+///
+/// ```
+/// use quorate_clocks::{HybridClock, ManualSource, Wall};
+///
+/// let wall_nanos = 1_700_000_000_000_000_000;
+/// let sender = HybridClock::builder(ManualSource::new(Wall(wall_nanos))).build()?;
+/// let behind = ManualSource::new(Wall(wall_nanos - 100_000_000)); // by 100 ms
+/// let receiver = HybridClock::builder(behind).build()?;
+///
+/// let request = sender.now()?;
+/// receiver.observe(request)?;
+/// let answer = receiver.now()?;
+/// assert!(answer > request);
+/// assert_eq!(answer.millis(), request.millis()); // only the count has grown
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 #[doc(alias = "Hlc")]

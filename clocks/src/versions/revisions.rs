@@ -1,13 +1,4 @@
 //! Versions by revision: one counter for the whole store, as in etcd.
-//!
-//! ```text
-//! batch   revision   changes
-//! put k=v     2      2.0 put k        create 2, mod 2, version 1
-//! put k=w     3      3.0 put k        create 2, mod 3, version 2
-//!   del j            3.1 delete j
-//! del k       4      4.0 delete k
-//! put k=x     5      5.0 put k        create 5, mod 5, version 1
-//! ```
 
 mod batch;
 
@@ -24,6 +15,15 @@ pub use self::batch::Batch;
 use super::chain::Chain;
 
 /// A map that keeps the past values of its keys, by revision.
+///
+/// ```text
+/// batch   revision   changes
+/// put k=v     2      2.0 put k        create 2, mod 2, version 1
+/// put k=w     3      3.0 put k        create 2, mod 3, version 2
+///   del j            3.1 delete j
+/// del k       4      4.0 delete k
+/// put k=x     5      5.0 put k        create 5, mod 5, version 1
+/// ```
 ///
 /// # Examples
 ///
