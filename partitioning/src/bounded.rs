@@ -1,6 +1,4 @@
 //! Consistent hashing with bounded loads: no node gets much more than its share.
-//!
-//! Source: Mirrokni, Thorup and Zadimoghaddam, "Consistent Hashing with Bounded Loads" (2018).
 
 use std::collections::BTreeMap;
 
@@ -14,6 +12,8 @@ use crate::{BuildError, Node, Placement};
 /// A node is full if it holds `factor * (m + 1) * w / W` slots, rounded up. Here `m` is the number
 /// of slots that are held at all nodes, `w` the weight of the node, and `W` the weight of all
 /// nodes.
+///
+/// Source: Mirrokni, Thorup and Zadimoghaddam, "Consistent Hashing with Bounded Loads" (2018).
 ///
 /// # Examples
 ///

@@ -1,13 +1,4 @@
 //! Distributes the partitions of topics among the members of a consumer group.
-//!
-//! ```text
-//! fill       members keep the partitions that they claim; the others go to the subscriber with the
-//!            fewest partitions
-//! balance    partitions move from members with more to subscribers that have at least two fewer
-//! give back  two members swap partitions, if one of them gets back a partition that it claims
-//! ```
-//!
-//! Source: Apache Kafka, KIP-54 (sticky), KIP-429 (cooperative).
 
 mod table;
 
@@ -102,6 +93,15 @@ pub struct GroupAssignment {
 /// If several topics or several members have the same id, only the first one counts. Subscriptions
 /// to unknown topics are ignored. Takes about O(n log n) time for n partitions and claims. In bad
 /// cases, that is multiplied by the number of different subscriptions.
+///
+/// ```text
+/// fill       members keep the partitions that they claim; the others go to the subscriber with the
+///            fewest partitions
+/// balance    partitions move from members with more to subscribers that have at least two fewer
+/// give back  two members swap partitions, if one of them gets back a partition that it claims
+/// ```
+///
+/// Source: Apache Kafka, KIP-54 (sticky), KIP-429 (cooperative).
 ///
 /// # Examples
 ///

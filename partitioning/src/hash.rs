@@ -1,11 +1,4 @@
 //! Hashes of keys, which give the same results on every platform and in every release.
-//!
-//! `std::hash::Hash` cannot be used for placements. Its input to the hasher depends on the width of
-//! `usize` and on the byte order of the platform, and `DefaultHasher` may be another algorithm in
-//! the next release of the standard library.
-//!
-//! Sources: Collet, xxHash specification 0.1.1 and XXH3; Appleby, `MurmurHash3` (2011), as Apache
-//! Cassandra 3.11 has it; Jones, `libketama` (2007).
 
 #[cfg(feature = "ketama")]
 mod ketama;
@@ -21,6 +14,10 @@ pub use self::ketama::Ketama;
 ///
 /// Equal names, settings and bytes must give equal tokens, in every release and on every platform.
 /// A hash with fewer than 64 bits must use the high bits of the token.
+///
+/// `std::hash::Hash` cannot be used for placements. Its input to the hasher depends on the width of
+/// `usize` and on the byte order of the platform, and `DefaultHasher` may be another algorithm in
+/// the next release of the standard library.
 pub trait KeyHash: Copy {
     /// The name of the algorithm, such as `"xxh3-64"`. An encoded ring contains it, so that a ring
     /// of another hash is rejected. It has at most 255 bytes.
@@ -31,10 +28,14 @@ pub trait KeyHash: Copy {
 }
 
 /// XXH3 with 64 bits. Use it unless other software must compute the same tokens.
+///
+/// Source: Collet, XXH3.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub struct Xxh3;
 
 /// XXH64. More languages have a library for it than for XXH3.
+///
+/// Source: Collet, xxHash specification 0.1.1.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub struct Xxh64 {
     /// The seed. Different seeds give different placements.
@@ -47,6 +48,8 @@ pub struct Xxh64 {
 /// or greater, the result differs from that of other `MurmurHash3` libraries.
 ///
 /// The tokens of these databases are signed: see [`token`](Self::token).
+///
+/// Source: Appleby, `MurmurHash3` (2011), as Apache Cassandra 3.11 has it.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub struct CassandraMurmur3;
 

@@ -38,6 +38,42 @@ use crate::mover::{Message, Order, Stats, Task};
 /// - The epoch of a partition never decreases, and no order of an epoch is followed by an earlier
 ///   one. This also holds across restarts.
 /// - Every task that is reported to the mover is durable.
+///
+/// # Leases
+///
+/// With [`Config::serve_lease`], a host serves only for that time after it last heard from the
+/// mover.
+///
+/// ```text
+/// mover   Greeting          writes its term   Renewed            may let another node serve
+///             \             /                    \                           |
+/// host         `--> Ask ---'                      `--> serves       | stops  |
+///                   |<------------------- lease ------------------->|        |
+///                                                |<----- lease + 10 % ------>|
+/// ```
+///
+/// The lease of the host begins with its request, and that of the mover with its answer. The host
+/// therefore stops before the mover lets another node serve.
+///
+/// Source: Gray and Cheriton, "Leases" (SOSP 1989).
+///
+/// # Examples
+///
+/// A new host refuses all writes. In the example of [`Mover`](crate::Mover), it gets a partition.
+///
+/// ```
+/// use quorate_partitioning::host::{Config, Refusal};
+/// use quorate_partitioning::quorate_core::Instant;
+/// use quorate_partitioning::{Host, PartitionId};
+///
+/// let now = Instant::default();
+/// let seed = 42; // must be different at each start
+/// let host = Host::new(Config::new(64), [], seed, now);
+///
+/// // Before every write, check the epoch that the client sent.
+/// let checked = host.check(now, PartitionId(7), 1);
+/// assert_eq!(checked, Err(Refusal::Elsewhere { owner: None }));
+/// ```
 #[derive(Clone, Debug, PartialEq)]
 pub struct Host {
     config: Config,

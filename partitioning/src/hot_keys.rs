@@ -1,7 +1,4 @@
 //! Finds the keys that are requested most, in bounded memory.
-//!
-//! Source: Metwally, Agrawal and El Abbadi, "Efficient Computation of Frequent and Top-k Elements
-//! in Data Streams" (2005), Space-Saving.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroUsize;
@@ -13,6 +10,9 @@ use bytes::Bytes;
 /// After `n` observations, every key that was observed more than `n / capacity` times has a
 /// counter. No count is too high by more than `n / capacity`. An observation takes O(log capacity)
 /// time. At most `capacity` keys are in memory.
+///
+/// Source: Metwally, Agrawal and El Abbadi, "Efficient Computation of Frequent and Top-k Elements
+/// in Data Streams" (2005), Space-Saving.
 ///
 /// # Examples
 ///

@@ -1,6 +1,4 @@
 //! Jump consistent hash: maps tokens to buckets without any memory.
-//!
-//! Source: Lamping and Veach, "A Fast, Minimal Memory, Consistent Hash Algorithm" (2014).
 
 use std::num::NonZeroU32;
 
@@ -12,6 +10,8 @@ use std::num::NonZeroU32;
 ///
 /// The function uses two floating-point operations. IEEE 754 defines their results exactly, so that
 /// they are the same on every platform.
+///
+/// Source: Lamping and Veach, "A Fast, Minimal Memory, Consistent Hash Algorithm" (2014).
 ///
 /// # Examples
 ///

@@ -14,6 +14,18 @@ use crate::{BuildError, ChangeError, KeyHash, Memento, Node, Placement, Preferen
 ///
 /// The bucket of a node depends on all earlier changes and on their order. Processes agree only if
 /// they make the same changes in the same order, or use a copy.
+///
+/// # Examples
+///
+/// ```
+/// use quorate_partitioning::{JumpNodes, Node, Placement as _, Xxh3};
+///
+/// let mut shards = JumpNodes::new(Xxh3, (1..=4).map(Node::new))?;
+/// let owner = shards.owner(b"user:17");
+/// shards.remove(owner)?;
+/// assert_ne!(shards.owner(b"user:17"), owner);
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct JumpNodes<H = Xxh3> {
     buckets: Memento,

@@ -1,7 +1,4 @@
 //! A lookup table that nodes fill in turns, each in its own order.
-//!
-//! Source: Eisenbud et al., "Maglev: A Fast and Reliable Software Network Load Balancer" (2016),
-//! 3.4.
 
 use quorate_core::NodeId;
 use twox_hash::XxHash64;
@@ -17,6 +14,11 @@ use crate::{BuildError, KeyHash, Node, Placement, PreferenceList, Xxh3};
 ///
 /// A lookup costs the hash of the key and one cache line. The table takes 2 bytes for each entry,
 /// and is built in about O(size log size) time.
+///
+/// The nodes fill a lookup table in turns, each in its own order.
+///
+/// Source: Eisenbud et al., "Maglev: A Fast and Reliable Software Network Load Balancer" (2016),
+/// 3.4.
 ///
 /// # Examples
 ///

@@ -1,18 +1,4 @@
 //! Jump consistent hash in which any bucket can be removed.
-//!
-//! ```text
-//! 5 buckets              [0] [1] [2] [3] [4]
-//! remove(1)              [0]  .  [2] [3] [4]     left[1] = 4: its keys move to the other 4 buckets
-//! remove(3)              [0]  .  [2]  .  [4]     left[3] = 3: its keys move to the other 3 buckets
-//! restore(), 3 times     returns 3, 1 and 5
-//! ```
-//!
-//! The keys of a removed bucket are hashed again, to a number below `left`. That number may belong
-//! to a bucket `b` that was removed earlier. Then bucket `left[b]`, which was the last one at that
-//! time, stands in for it.
-//!
-//! Source: Coluzzi, Brocco, Antonucci and Leidi, "`MementoHash`: A Stateful, Minimal Memory,
-//! Best Performing Consistent Hash Algorithm" (2023).
 
 use std::num::NonZeroU32;
 
@@ -25,6 +11,20 @@ use crate::placement::{index, number};
 /// A set of numbered buckets, of which any can be removed.
 ///
 /// Once a bucket was removed, this takes about 4 bytes for each bucket. Before, it takes no memory.
+///
+/// ```text
+/// 5 buckets              [0] [1] [2] [3] [4]
+/// remove(1)              [0]  .  [2] [3] [4]     left[1] = 4: its keys move to the other 4 buckets
+/// remove(3)              [0]  .  [2]  .  [4]     left[3] = 3: its keys move to the other 3 buckets
+/// restore(), 3 times     returns 3, 1 and 5
+/// ```
+///
+/// The keys of a removed bucket are hashed again, to a number below `left`. That number may belong
+/// to a bucket `b` that was removed earlier. Then bucket `left[b]`, which was the last one at that
+/// time, stands in for it.
+///
+/// Source: Coluzzi, Brocco, Antonucci and Leidi, "`MementoHash`: A Stateful, Minimal Memory,
+/// Best Performing Consistent Hash Algorithm" (2023).
 ///
 /// # Examples
 ///

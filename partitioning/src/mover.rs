@@ -65,6 +65,57 @@ use crate::PartitionId;
 ///
 /// - The step of a partition changes only while its last record is durable.
 /// - The epochs of a partition only increase, and each belongs to one node.
+///
+/// # Leases
+///
+/// The lease of a host begins when the host sends its request. The mover writes its term to the
+/// store after the request has arrived, and renews the lease only when that write is durable. If
+/// there were a newer mover, the store would have refused the write.
+///
+/// A new mover therefore knows that all leases of its predecessors expire one lease after its own
+/// start. It waits for another tenth of a lease, because clocks differ in their rate.
+///
+/// # Examples
+///
+/// A partition gets its first owner. The example `partitioning_move` in the repository also moves
+/// it, and the [module](crate::mover) has a diagram of the steps.
+///
+/// ```
+/// use quorate_partitioning::quorate_core::{Instant, Output, Protocol as _};
+/// use quorate_partitioning::{Host, Mover, NodeId, PartitionId, host, mover};
+///
+/// const MOVER: NodeId = NodeId(9);
+/// const HOST: NodeId = NodeId(1);
+/// let now = Instant::default();
+/// let partition = PartitionId(7);
+///
+/// // Term 1, and no records of an earlier mover.
+/// let mut mover = Mover::new(mover::Config::new(64), 1, [HOST], [], now)?;
+/// let mut host = Host::new(host::Config::new(64), [], 42, now);
+/// let epoch = mover.place(now, partition, HOST)?;
+/// assert!(host.check(now, partition, epoch).is_err()); // the order has not arrived yet
+///
+/// // This loop stands in for the network and the disks.
+/// loop {
+///     if let Some(output) = mover.poll_output() {
+///         match output {
+///             Output::Send { message, .. } => host.handle_message(now, MOVER, message),
+///             Output::Persist { write, .. } => mover.handle_persisted(now, write),
+///             _ => {}
+///         }
+///     } else if let Some(output) = host.poll_output() {
+///         match output {
+///             Output::Send { message, .. } => mover.handle_message(now, HOST, message),
+///             Output::Persist { write, .. } => host.handle_persisted(now, write),
+///             _ => {}
+///         }
+///     } else {
+///         break;
+///     }
+/// }
+/// assert_eq!(host.check(now, partition, epoch), Ok(()));
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
 #[derive(Clone, Debug, PartialEq)]
 pub struct Mover {
     config: Config,

@@ -1,8 +1,4 @@
 //! Maps keys to numbered partitions, if the number of partitions is fixed.
-//!
-//! Sources: Apache Kafka, `Utils.murmur2` and `BuiltInPartitioner` (KIP-794); Redis Cluster
-//! specification, "Key distribution model"; Lamping and Veach, "A Fast, Minimal Memory, Consistent
-//! Hash Algorithm" (2014).
 
 mod crc16;
 mod murmur2;
@@ -21,6 +17,19 @@ use crate::{KeyHash, jump};
 pub struct PartitionId(pub u32);
 
 /// A function from keys to partitions.
+///
+/// # Examples
+///
+/// ```
+/// use std::num::NonZeroU32;
+///
+/// use quorate_partitioning::{Partitioner as _, RedisSlots};
+///
+/// // Keys with the same tag in braces are in the same partition.
+/// let partitions = NonZeroU32::new(12).expect("not 0");
+/// let cart = RedisSlots.partition(b"{user:17}.cart", partitions);
+/// assert_eq!(RedisSlots.partition(b"{user:17}.orders", partitions), cart);
+/// ```
 pub trait Partitioner {
     /// Returns the partition of `key`, a number below `partitions`.
     fn partition(&self, key: &[u8], partitions: NonZeroU32) -> PartitionId;
@@ -29,6 +38,8 @@ pub trait Partitioner {
 /// The partitioner that the Java client of Kafka uses for records with a key.
 ///
 /// Nearly all keys move if the number of partitions changes.
+///
+/// Source: Apache Kafka, `Utils.murmur2`.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub struct KafkaMurmur2;
 
@@ -39,6 +50,8 @@ pub struct KafkaMurmur2;
 /// primary with the same number. The range of partition `k` of `n`, with `k` from 1, ends with slot
 /// `round(k * 16384 / n) - 1`. With 78 primaries or more, the ranges of `redis-cli` may differ by
 /// one slot, because it computes in single precision.
+///
+/// Source: Redis Cluster specification, "Key distribution model".
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub struct RedisSlots;
 
@@ -46,11 +59,15 @@ pub struct RedisSlots;
 ///
 /// If a partition is added, it gets an equal part of the keys of each other partition, and no other
 /// key moves.
+///
+/// Source: Lamping and Veach, "A Fast, Minimal Memory, Consistent Hash Algorithm" (2014).
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub struct JumpPartitioner<H>(pub H);
 
 /// A partitioner for records without a key. All records get the same partition until
 /// [`roll`](Self::roll) is called, so that they fill batches.
+///
+/// Source: Apache Kafka, `BuiltInPartitioner` (KIP-794).
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct StickyPartition {
     random: SplitMix64,

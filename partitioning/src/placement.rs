@@ -13,6 +13,18 @@ use crate::hash::rehash;
 ///
 /// Equal nodes, settings and keys give equal answers on every platform. The order in which the
 /// nodes were given does not matter.
+///
+/// # Examples
+///
+/// ```
+/// use quorate_partitioning::{Node, Placement as _, Ring};
+///
+/// let ring = Ring::hashed(160).nodes((1..=5).map(Node::new)).build()?;
+/// let replicas = ring.preference_list(b"user:17", 3);
+/// assert_eq!(replicas.len(), 3);
+/// assert_eq!(replicas[0], ring.owner(b"user:17"));
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
 pub trait Placement {
     /// Returns the node that owns `key`.
     fn owner(&self, key: &[u8]) -> NodeId;

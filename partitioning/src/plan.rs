@@ -1,16 +1,5 @@
 //! Plans the moves from the present placement of partitions to a balanced one, with as little
 //! copying as possible.
-//!
-//! ```text
-//! keep      replicas stay where they are, if their node and zone allow it
-//! fill      missing replicas go to the nodes that are furthest below their target
-//! balance   replicas move from nodes above their target to nodes below it, if necessary through
-//!           a chain of other nodes
-//! lead      leaders are balanced among the replicas, which copies nothing
-//! ```
-//!
-//! Left out: plans that consider the size or the load of partitions. With many small partitions,
-//! both even out.
 
 mod balance;
 mod batches;
@@ -107,6 +96,17 @@ pub enum PlanError {
 /// Each node gets its share by weight, to within one partition, unless zones or the number of
 /// replicas prevent it. Planning again from the result moves nothing. Takes about
 /// O(partitions x nodes) time.
+///
+/// ```text
+/// keep      replicas stay where they are, if their node and zone allow it
+/// fill      missing replicas go to the nodes that are furthest below their target
+/// balance   replicas move from nodes above their target to nodes below it, if necessary through
+///           a chain of other nodes
+/// lead      leaders are balanced among the replicas, which copies nothing
+/// ```
+///
+/// Left out: plans that consider the size or the load of partitions. With many small partitions,
+/// both even out.
 ///
 /// # Errors
 ///

@@ -1,12 +1,4 @@
 //! A division of all keys into ranges, and the nodes that hold each range.
-//!
-//! ```text
-//!          split at m                merge
-//!  [a, z) ------------> [a, m) [m, z) ---> [a, z)
-//!   @1.1                 @2.1   @2.1        @3.1     epoch: version.replicas
-//! ```
-//!
-//! Sources: Chang et al., "Bigtable" (2006), 5.1; the region epochs of `TiKV`.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -64,6 +56,14 @@ pub struct Descriptor {
 ///
 /// With `n` ranges, all methods take O(log n) time, except for [`scan`](Self::scan) and
 /// [`iter`](Self::iter).
+///
+/// ```text
+///          split at m                merge
+///  [a, z) ------------> [a, m) [m, z) ---> [a, z)
+///   @1.1                 @2.1   @2.1        @3.1     epoch: version.replicas
+/// ```
+///
+/// Sources: Chang et al., "Bigtable" (2006), 5.1; the region epochs of `TiKV`.
 ///
 /// # Examples
 ///

@@ -1,7 +1,4 @@
 //! Highest random weight: each node gets a random score for a key, and the highest score wins.
-//!
-//! Sources: Thaler and Ravishankar, "Using Name-Based Mappings to Increase Hit Rates" (1998);
-//! Schindelhauer and Schomaker, "Weighted Distributed Hash Tables" (2005), for weights.
 
 use std::cmp::Ordering;
 
@@ -16,6 +13,11 @@ use crate::{BuildError, KeyHash, Node, Placement, PreferenceList, Xxh3};
 ///
 /// Processes with the same nodes agree. A node that joins or leaves moves only its own keys. Zones
 /// are ignored. A lookup takes O(nodes) time, one or two nanoseconds for each node.
+///
+/// Each node gets a pseudorandom score for a key, and the highest score wins.
+///
+/// Sources: Thaler and Ravishankar, "Using Name-Based Mappings to Increase Hit Rates" (1998);
+/// Schindelhauer and Schomaker, "Weighted Distributed Hash Tables" (2005), for weights.
 ///
 /// # Examples
 ///

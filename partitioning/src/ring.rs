@@ -1,19 +1,4 @@
-//! Consistent hashing: nodes have points on a ring of 2^64 tokens. Each token belongs to the node
-//! of the next point.
-//!
-//! ```text
-//! point    0 ----- 17:n2 ------ 40:n1 --- 52:n2 ---------- 90:n3 ----> 2^64, which is 0 again
-//! owner       n2          n1         n2            n3             n2
-//! ```
-//!
-//! A token at which a point lies belongs to that point. If two nodes have a point at the same
-//! token, the node with the lower id owns it, and the other node takes over when that one is
-//! removed.
-//!
-//! Sources: Karger et al., "Consistent Hashing and Random Trees" (1997); `DeCandia` et al.,
-//! "Dynamo: Amazon's Highly Available Key-value Store" (2007), 4.2 and 6.2.
-//!
-//! Left out: changes in place. Methods such as [`Ring::with_node`] return a new ring.
+//! Consistent hashing with virtual nodes.
 
 mod allocated;
 mod build;
@@ -39,10 +24,41 @@ use crate::{BuildError, ChangeError, KeyHash, Node, Placement, PreferenceList, W
 ///
 /// A lookup costs the hash of the key and one or two cache lines. A point takes at most 16 bytes.
 ///
+/// Nodes have points on a ring of 2^64 tokens. Each token belongs to the node of the next point.
+///
+/// ```text
+/// point    0 ----- 17:n2 ------ 40:n1 --- 52:n2 ---------- 90:n3 ----> 2^64, which is 0 again
+/// owner       n2          n1         n2            n3             n2
+/// ```
+///
+/// A token at which a point lies belongs to that point. If two nodes have a point at the same
+/// token, the node with the lower id owns it, and the other node takes over when that one is
+/// removed.
+///
+/// Sources: Karger et al., "Consistent Hashing and Random Trees" (1997); `DeCandia` et al.,
+/// "Dynamo: Amazon's Highly Available Key-value Store" (2007), 4.2 and 6.2.
+///
+/// Left out: changes in place. Methods such as [`Ring::with_node`] return a new ring.
+///
 /// # Invariants
 ///
 /// - Points are sorted by their tokens, and then by the ids of their nodes.
 /// - Nodes are sorted by their ids, and at least one has a point.
+///
+/// # Binary format
+///
+/// Nodes use this format to share a ring, and to check that they have the same one.
+///
+/// ```text
+/// version u8 = 1 | length of the name u8 | name of the hash | check u64
+/// source u8: 1 hashed, 2 allocated, 3 given | per_node u32 | weight_unit u32 | replicas u8
+/// number of nodes u32 | for each: id u64 | weight u32 | has a zone u8: 0 or 1 | zone u32, if 1
+/// number of points u32 | for each: token u64 | node u32, as an index of the nodes
+/// checksum u64: XXH64 with the seed 0, of all bytes before it
+/// ```
+///
+/// Numbers are big-endian. `check` is the hash of the name of the hash. It detects that the reader
+/// uses another seed, or another version of the algorithm.
 ///
 /// # Examples
 ///
@@ -106,6 +122,18 @@ impl Ring {
     /// The points depend on the order in which nodes were added and removed. Build the ring once,
     /// and share it in its binary format, by [`Wire`](quorate_core::Wire). Adding a node takes
     /// about 100 us for each token, and more if the fullest nodes have many points.
+    ///
+    /// The points of a node are added one by one. Each one divides a range of a node that holds
+    /// much more than its share, at the token that brings both nodes closest to their shares:
+    ///
+    /// ```text
+    ///   .. --- a ------------- b --- ..      b holds too much, as the first or as a later replica
+    ///   .. --- a --- new ----- b --- ..      new gets the tokens between a and new, and replaces b
+    ///                                        in the preference lists of some ranges before them
+    /// ```
+    ///
+    /// Source: Apache Cassandra, CASSANDRA-7032 (2015), for the measure of evenness. Cassandra
+    /// divides a range in the middle, while this method computes the best token.
     pub const fn allocated(tokens_per_node: u32, replicas: u8) -> RingBuilder {
         let per_node = tokens_per_node;
         RingBuilder::new(Source::Allocated { per_node, weight_unit: 1, replicas })

@@ -1,6 +1,4 @@
 //! The ranges that a client knows, and their update by the refusals of servers.
-//!
-//! Source: the region cache of `TiKV`'s client.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
@@ -21,6 +19,8 @@ use crate::{Descriptor, RangeId};
 ///
 /// A description that is older than the known one changes nothing. With `n` ranges, a method takes
 /// O(log n) time, and O(k log n) if `k` ranges are replaced or have expired.
+///
+/// Source: the region cache of `TiKV`'s client.
 ///
 /// # Examples
 ///

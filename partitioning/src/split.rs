@@ -1,6 +1,4 @@
 //! Decides when and where to split a range.
-//!
-//! Source: `CockroachDB`, load-based splitting (2019).
 
 use std::time::Duration;
 
@@ -17,6 +15,21 @@ use crate::KeyRange;
 ///
 /// An observation increments a counter. While the load is too high, it also compares the key with
 /// 20 samples.
+///
+/// Source: `CockroachDB`, load-based splitting (2019).
+///
+/// # Examples
+///
+/// ```
+/// use quorate_partitioning::quorate_core::Instant;
+/// use quorate_partitioning::{Split, SplitConfig, SplitDecider};
+///
+/// let now = Instant::default();
+/// let mut decider = SplitDecider::new(SplitConfig::default(), 42);
+/// decider.observe(now, b"user:17"); // for each request
+/// assert_eq!(decider.decide(now, 100 << 20), None);
+/// assert_eq!(decider.decide(now, 600 << 20), Some(Split::InTheMiddle)); // above 512 MiB
+/// ```
 #[derive(Clone, Debug)]
 pub struct SplitDecider {
     config: SplitConfig,

@@ -9,6 +9,8 @@ use super::KeyHash;
 /// To build the ring of these clients, pass the points of [`Ketama::points`] to
 /// [`Ring::with_tokens`].
 ///
+/// Source: Jones, `libketama` (2007).
+///
 /// [`Ring::with_tokens`]: crate::Ring::with_tokens
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub struct Ketama;

@@ -1,17 +1,4 @@
 //! The lease of a host: the time for which it may serve after it last heard from the mover.
-//!
-//! ```text
-//! mover   Greeting          writes its term   Renewed            may let another node serve
-//!             \             /                    \                           |
-//! host         `--> Ask ---'                      `--> serves       | stops  |
-//!                   |<------------------- lease ------------------->|        |
-//!                                                |<----- lease + 10 % ------>|
-//! ```
-//!
-//! The lease of the host begins with its request, and that of the mover with its answer. The host
-//! therefore stops before the mover lets another node serve.
-//!
-//! Source: Gray and Cheriton, "Leases" (SOSP 1989).
 
 use std::collections::VecDeque;
 use std::time::Duration;

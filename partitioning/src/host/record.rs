@@ -1,9 +1,4 @@
 //! The records of a host, and their binary format.
-//!
-//! ```text
-//! 1  term u64, node u64     Controller     all numbers are little-endian
-//! 2  task                   Done           the format of `Task` in messages
-//! ```
 
 use std::fmt;
 
@@ -14,6 +9,13 @@ use crate::mover::{Task, put};
 
 /// A record of a [`Host`](super::Host). Only the last record of each partition and the last
 /// [`Controller`](Self::Controller) count.
+///
+/// # Binary format
+///
+/// ```text
+/// 1  term u64, node u64     Controller     all numbers are little-endian
+/// 2  task                   Done           the format of `Task` in messages
+/// ```
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 #[expect(clippy::exhaustive_enums, reason = "bytes of another kind are refused")]
 pub enum Record {

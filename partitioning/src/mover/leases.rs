@@ -1,11 +1,4 @@
 //! The leases that a mover grants: when it may renew one, and when a lease has expired for certain.
-//!
-//! The lease of a host begins when the host sends its request. The mover writes its term to the
-//! store after the request has arrived, and renews the lease only when that write is durable. If
-//! there were a newer mover, the store would have refused the write.
-//!
-//! A new mover therefore knows that all leases of its predecessors expire one lease after its own
-//! start. It waits for another tenth of a lease, because clocks differ in their rate.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

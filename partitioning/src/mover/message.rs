@@ -1,16 +1,4 @@
 //! The messages between a mover and its hosts, and their binary format.
-//!
-//! ```text
-//! 1  term u64, task                Order       all numbers are little-endian
-//! 2  progress, task                Report
-//! 3  term u64                      Greeting
-//! 4  number u64                    Ask
-//! 5  term u64, number u64          Renewed
-//! 6  term u64                      Deposed
-//!
-//! task      partition u32, epoch u64, order u8, number u64: a node, a position, or 0
-//! progress  is known u8: 0 or 1, number u64: 0 if it is not known
-//! ```
 
 use std::fmt;
 
@@ -20,6 +8,20 @@ use quorate_core::{DecodeError, NodeId, Wire};
 use crate::PartitionId;
 
 /// A message between a [`Mover`](crate::Mover) and a [`Host`](crate::Host).
+///
+/// # Binary format
+///
+/// ```text
+/// 1  term u64, task                Order       all numbers are little-endian
+/// 2  progress, task                Report
+/// 3  term u64                      Greeting
+/// 4  number u64                    Ask
+/// 5  term u64, number u64          Renewed
+/// 6  term u64                      Deposed
+///
+/// task      partition u32, epoch u64, order u8, number u64: a node, a position, or 0
+/// progress  is known u8: 0 or 1, number u64: 0 if it is not known
+/// ```
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 #[expect(clippy::exhaustive_enums, reason = "bytes of another kind are refused")]
 pub enum Message {

@@ -1,15 +1,4 @@
 //! The records of a mover, and their binary format.
-//!
-//! ```text
-//! 1  term u64                                                     Term       little-endian
-//! 2  node u64                                                     Lost
-//! 3  partition u32, owner u64, epoch u64, newest u64              Place
-//!    step u8, to u64: 0 settled, 1 copying, 2 fencing, 3 starting
-//!    outcome u8, epoch u64: 0 if there was no move
-//!    leftovers u16, of each: node u64, epoch u64, is fenced u8
-//! ```
-//!
-//! The record of a partition has its whole state. Only the last record of each partition counts.
 
 use std::fmt;
 
@@ -20,6 +9,19 @@ use super::{Delivery, put};
 use crate::PartitionId;
 
 /// A record of a [`Mover`](super::Mover).
+///
+/// # Binary format
+///
+/// ```text
+/// 1  term u64                                                     Term       little-endian
+/// 2  node u64                                                     Lost
+/// 3  partition u32, owner u64, epoch u64, newest u64              Place
+///    step u8, to u64: 0 settled, 1 copying, 2 fencing, 3 starting
+///    outcome u8, epoch u64: 0 if there was no move
+///    leftovers u16, of each: node u64, epoch u64, is fenced u8
+/// ```
+///
+/// The record of a partition has its whole state. Only the last record of each partition counts.
 #[derive(Clone, Debug, Eq, PartialEq)]
 #[expect(clippy::exhaustive_enums, reason = "bytes of another kind are refused")]
 pub enum Record {

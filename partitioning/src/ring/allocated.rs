@@ -1,16 +1,4 @@
-//! Chooses points that even out the load of nodes.
-//!
-//! The points of a node are added one by one. Each one divides a range of a node that holds much
-//! more than its share, at the token that brings both nodes closest to their shares:
-//!
-//! ```text
-//!   .. --- a ------------- b --- ..      b holds too much, as the first or as a later replica
-//!   .. --- a --- new ----- b --- ..      new gets the tokens between a and new, and replaces b in
-//!                                        the preference lists of some ranges before them
-//! ```
-//!
-//! Source: Apache Cassandra, CASSANDRA-7032 (2015), for the measure of evenness. Cassandra divides
-//! a range in the middle, while this module computes the best token.
+//! Chooses points that even out the load of nodes, as `Ring::allocated` describes.
 
 use smallvec::SmallVec;
 

@@ -1,16 +1,4 @@
-//! The binary format of a ring. It is used to share a ring, and to check that two nodes have the
-//! same.
-//!
-//! ```text
-//! version u8 = 1 | length of the name u8 | name of the hash | check u64
-//! source u8: 1 hashed, 2 allocated, 3 given | per_node u32 | weight_unit u32 | replicas u8
-//! number of nodes u32 | for each: id u64 | weight u32 | has a zone u8: 0 or 1 | zone u32, if 1
-//! number of points u32 | for each: token u64 | node u32, as an index of the nodes
-//! checksum u64: XXH64 with the seed 0, of all bytes before it
-//! ```
-//!
-//! Numbers are big-endian. `check` is the hash of the name of the hash. It detects that the reader
-//! uses another seed, or another version of the algorithm.
+//! The binary format of a ring. The documentation of `Ring` has its layout.
 
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use quorate_core::{DecodeError, NodeId, Wire, take_bytes};
