@@ -1,14 +1,4 @@
 //! A deadline for a call, with all its attempts.
-//!
-//! ```text
-//! now      per_try                          deadline
-//!  |---------|                                 |     the first attempt may take `per_try`
-//!                    |---------|               |     so may the second
-//!                                        |-----|     the third has only the time that remains
-//! ```
-//!
-//! A request carries the remaining time and not the deadline itself, because the clocks of two
-//! nodes have different origins.
 
 use std::fmt;
 use std::time::Duration;
@@ -21,6 +11,16 @@ use crate::config::END_OF_TIME;
 /// the call depends on.
 ///
 /// The greatest [`Instant`] means that there is no deadline.
+///
+/// ```text
+/// now      per_try                          deadline
+///  |---------|                                 |     the first attempt may take `per_try`
+///                    |---------|               |     so may the second
+///                                        |-----|     the third has only the time that remains
+/// ```
+///
+/// A request carries the remaining time and not the deadline itself, because the clocks of two
+/// nodes have different origins.
 ///
 /// # Examples
 ///

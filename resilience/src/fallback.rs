@@ -1,6 +1,4 @@
 //! The last successful answer, for when a call fails.
-//!
-//! Source: Nottingham, RFC 5861 (2010), section 4, "The stale-if-error Cache-Control Extension".
 
 use std::time::Duration;
 
@@ -10,6 +8,8 @@ use crate::sync::Mutex;
 
 /// Stores the last successful answer, and returns it when a later call fails. For a constant
 /// fallback, use [`Result::unwrap_or`].
+///
+/// Source: Nottingham, RFC 5861 (2010), section 4, "The stale-if-error Cache-Control Extension".
 ///
 /// # Examples
 ///

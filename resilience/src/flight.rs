@@ -1,16 +1,4 @@
 //! Single flight: one call for all concurrent callers with the same key.
-//!
-//! ```text
-//!   a  run(k) --> leads ----- call() ---> answer ----+---> a
-//!   b       run(k) --> waits ........................+---> b
-//!   c            run(k) --> waits ...................+---> c
-//!
-//!   if a is dropped: b leads, and makes its own call
-//!   if a panics:     b and c get LeaderPanicked
-//! ```
-//!
-//! Source: Go, `golang.org/x/sync/singleflight`. Unlike in Go, the other callers still get an
-//! answer if the caller that made the call gives up.
 
 use std::collections::BTreeMap;
 use std::future::poll_fn;
@@ -27,6 +15,18 @@ use crate::sync::Mutex;
 ///
 /// This is not a cache: a caller that arrives after the answer makes a new call. A mutex is locked
 /// for a few steps at the beginning and at the end of a call, never while it runs.
+///
+/// ```text
+///   a  run(k) --> leads ----- call() ---> answer ----+---> a
+///   b       run(k) --> waits ........................+---> b
+///   c            run(k) --> waits ...................+---> c
+///
+///   if a is dropped: b leads, and makes its own call
+///   if a panics:     b and c get LeaderPanicked
+/// ```
+///
+/// Source: Go, `golang.org/x/sync/singleflight`. Unlike in Go, the other callers still get an
+/// answer if the caller that made the call gives up.
 ///
 /// # Examples
 ///

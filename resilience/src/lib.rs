@@ -1,4 +1,18 @@
 #![doc = include_str!("../README.md")]
+//!
+//! [`Aimd`]: crate::adaptive::Aimd
+//! [`Allowance::minimum_per_second`]: crate::retry::Allowance::minimum_per_second
+//! [`Attempt::until`]: crate::retry::Attempt::until
+//! [`Budget`]: crate::retry::Budget
+//! [`Gradient2`]: crate::adaptive::Gradient2
+//! [`Jitter`]: crate::retry::Jitter
+//! [`Outliers`]: crate::health::Outliers
+//! [`PowerOfTwo`]: crate::balance::PowerOfTwo
+//! [`Prober`]: crate::health::Prober
+//! [`Rendezvous`]: crate::balance::Rendezvous
+//! [`StaticStride`]: crate::balance::StaticStride
+//! [`Vegas`]: crate::adaptive::Vegas
+//! [`retry_blocking`]: crate::retry::retry_blocking
 
 pub mod adaptive;
 pub mod balance;

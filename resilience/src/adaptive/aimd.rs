@@ -1,7 +1,4 @@
 //! A limit that grows by one for each successful call, and shrinks by a tenth for each late one.
-//!
-//! Source: Chiu and Jain, "Analysis of the Increase and Decrease Algorithms for Congestion
-//! Avoidance" (1989).
 
 use std::ops::RangeInclusive;
 use std::time::Duration;
@@ -15,6 +12,11 @@ use crate::config::lasts;
 /// Late calls usually come in groups, and each of them takes a tenth off the limit. The limit
 /// therefore varies widely, and many clients together use less of the callee than with the other
 /// algorithms.
+///
+/// The limit grows by one for each successful call.
+///
+/// Source: Chiu and Jain, "Analysis of the Increase and Decrease Algorithms for Congestion
+/// Avoidance" (1989).
 ///
 /// # Examples
 ///

@@ -1,13 +1,4 @@
 //! A limit that shrinks while calls take longer than on average, and grows slowly otherwise.
-//!
-//! ```text
-//!   gradient = long / rtt, clamped to 0.5 .. 1      long: the average duration of calls
-//!   limit    = 0.8 * limit + 0.2 * (gradient * limit + 4)
-//! ```
-//!
-//! The computation uses only `+ - * /`, whose results are equal to the last bit on every platform.
-//!
-//! Source: Netflix, concurrency-limits (2018), `Gradient2Limit`, without its tolerance.
 
 use std::ops::RangeInclusive;
 
@@ -20,6 +11,15 @@ use crate::config::nanos;
 /// The limit settles where calls take a little longer than they would alone. If a callee becomes
 /// slower permanently, the average adapts, and the limit recovers. A dropped call counts as one
 /// that took twice the average, but does not change the average.
+///
+/// ```text
+///   gradient = long / rtt, clamped to 0.5 .. 1      long: the average duration of calls
+///   limit    = 0.8 * limit + 0.2 * (gradient * limit + 4)
+/// ```
+///
+/// The computation uses only `+ - * /`, whose results are equal to the last bit on every platform.
+///
+/// Source: Netflix, concurrency-limits (2018), `Gradient2Limit`, without its tolerance.
 ///
 /// # Examples
 ///

@@ -1,10 +1,4 @@
 //! A limit that keeps a few calls queued at the callee: enough that it is never idle.
-//!
-//! If a call takes `shortest` without a queue, and takes `rtt` now, then `limit * (1 - shortest /
-//! rtt)` of `limit` calls are queued.
-//!
-//! Source: Brakmo and Peterson, "TCP Vegas" (1995), section 3.2; Netflix, concurrency-limits
-//! (2018).
 
 use std::ops::RangeInclusive;
 
@@ -18,6 +12,12 @@ use crate::config::nanos;
 ///
 /// The shortest duration is measured again after 15 to 30 times as many calls as the limit, because
 /// the callee or its calls may have changed.
+///
+/// If a call takes `shortest` without a queue, and takes `rtt` now, then `limit * (1 - shortest /
+/// rtt)` of `limit` calls are queued.
+///
+/// Source: Brakmo and Peterson, "TCP Vegas" (1995), section 3.2; Netflix, concurrency-limits
+/// (2018).
 ///
 /// # Examples
 ///

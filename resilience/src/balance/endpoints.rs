@@ -54,6 +54,27 @@ pub struct Rules {
 ///
 /// - Each tier has at least one endpoint, and each endpoint of a tier has a positive weight.
 /// - Tiers are sorted by priority, and the endpoints of a tier by node.
+///
+/// # Examples
+///
+/// ```
+/// use quorate_resilience::balance::{RoundRobin, Rules};
+/// use quorate_resilience::quorate_core::NodeId;
+/// use quorate_resilience::{Balancer, Endpoint, Endpoints, Instant, Outcome};
+///
+/// let now = Instant::default();
+/// let all = || (1..=3).map(|id| Endpoint::new(NodeId(id)));
+/// let endpoints = Endpoints::new(all());
+///
+/// // The health check of n2 fails.
+/// let endpoints = endpoints.successor(now, &Rules::default(), all(), |node| node != NodeId(2));
+/// let balancer = RoundRobin::new(7);
+/// for _ in 0..4 {
+///     let pick = balancer.pick(&endpoints, now, None).expect("two are healthy");
+///     assert_ne!(pick.node(), NodeId(2));
+///     balancer.complete(pick, now, Outcome::Success);
+/// }
+/// ```
 #[derive(Clone, Debug, Default)]
 pub struct Endpoints {
     tiers: Box<[Tier]>,

@@ -1,12 +1,4 @@
 //! A balancer that prefers the endpoint with the lowest expected latency.
-//!
-//! ```text
-//! estimate  |\        a slow answer raises the estimate at once; then the estimate decays,
-//!           | `--.__  by half in each half-life
-//!           |_/     ``--..__
-//! ```
-//!
-//! Source: Finagle, "Aperture Load Balancers" and `PeakEwma` (2015).
 
 use std::time::Duration;
 
@@ -26,6 +18,14 @@ use crate::config::{lasts, nanos};
 /// does not lower the estimate.
 ///
 /// Each call takes O(1) and three short locks.
+///
+/// ```text
+/// estimate  |\        a slow answer raises the estimate at once; then the estimate decays,
+///           | `--.__  by half in each half-life
+///           |_/     ``--..__
+/// ```
+///
+/// Source: Finagle, "Aperture Load Balancers" and `PeakEwma` (2015).
 #[derive(Debug)]
 pub struct PeakEwma {
     config: EwmaConfig,

@@ -1,18 +1,4 @@
 //! How calls are shared among priorities.
-//!
-//! ```text
-//!   healthy, %   health = min(100, 1.4 * healthy)   calls, %
-//!   100  100     100 100                            100   0    the first priority gets all calls
-//!    50   50      70  70                             70  30    the second one gets the rest
-//!    25   25      35  35                             50  50    the sum of healths is below 100:
-//!                                                              calls are shared in proportion
-//! ```
-//!
-//! If every priority is in panic, calls are shared by the number of endpoints, whatever their
-//! health.
-//!
-//! Source: Envoy, "Load Balancing: Priority levels". Because of the factor 1.4, a priority can lose
-//! a quarter of its endpoints before the next one receives calls.
 
 use quorate_core::SplitMix64;
 
@@ -24,6 +10,20 @@ use crate::sync::{AtomicU64, Ordering};
 ///
 /// If no endpoint is healthy, the first priority gets all calls. [`Endpoints`] differs in this
 /// case: it shares the calls by the number of endpoints.
+///
+/// ```text
+///   healthy, %   health = min(100, 1.4 * healthy)   calls, %
+///   100  100     100 100                            100   0    the first priority gets all calls
+///    50   50      70  70                             70  30    the second one gets the rest
+///    25   25      35  35                             50  50    the sum of healths is below 100:
+///                                                              calls are shared in proportion
+/// ```
+///
+/// If every priority is in panic, calls are shared by the number of endpoints, whatever their
+/// health.
+///
+/// Source: Envoy, "Load Balancing: Priority levels". Because of the factor 1.4, a priority can lose
+/// a quarter of its endpoints before the next one receives calls.
 ///
 /// # Examples
 ///

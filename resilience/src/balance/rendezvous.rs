@@ -1,7 +1,4 @@
 //! A balancer that always chooses the same endpoint for a key: rendezvous hashing.
-//!
-//! Sources: Thaler and Ravishankar, "Using Name-Based Mappings to Increase Hit Rates" (1998);
-//! Collet, XXH3, for the hash of a node.
 
 use quorate_core::{Instant, NodeId};
 
@@ -17,6 +14,9 @@ use super::{Balancer, Endpoints, Pick};
 ///
 /// `quorate_partitioning::Rendezvous` places keys on the same nodes if all weights are equal and
 /// the `key` given here is the `Xxh3` hash of the key.
+///
+/// Sources: Thaler and Ravishankar, "Using Name-Based Mappings to Increase Hit Rates" (1998);
+/// Collet, XXH3, for the hash of a node.
 #[doc(alias = "source IP hash")]
 #[doc(alias = "highest random weight")]
 #[derive(Debug)]

@@ -1,14 +1,4 @@
 //! Subsets of endpoints, for clients that cannot connect to all of them.
-//!
-//! ```text
-//! 10 endpoints, 3 for each client
-//! round 0   without endpoint 0     5 8 2 | 7 1 9 | 4 6 3     clients 0, 1, 2
-//! round 1   without endpoint 1     3 0 7 | 9 4 2 | 8 5 6     clients 3, 4, 5
-//! ```
-//!
-//! Source: Beyer et al., "Site Reliability Engineering" (2016), chapter 20, "A Subset Selection
-//! Algorithm: Deterministic Subsetting". Unlike in the book, the endpoints that are left over in
-//! a round change from round to round, so that each is left out equally often.
 
 use quorate_core::SplitMix64;
 
@@ -22,6 +12,16 @@ use super::Endpoint;
 /// otherwise each failure would change the subsets of all clients.
 ///
 /// This takes O(n log n) for n endpoints.
+///
+/// ```text
+/// 10 endpoints, 3 for each client
+/// round 0   without endpoint 0     5 8 2 | 7 1 9 | 4 6 3     clients 0, 1, 2
+/// round 1   without endpoint 1     3 0 7 | 9 4 2 | 8 5 6     clients 3, 4, 5
+/// ```
+///
+/// Source: Beyer et al., "Site Reliability Engineering" (2016), chapter 20, "A Subset Selection
+/// Algorithm: Deterministic Subsetting". Unlike in the book, the endpoints that are left over in
+/// a round change from round to round, so that each is left out equally often.
 ///
 /// # Examples
 ///

@@ -1,9 +1,4 @@
 //! Balancers that draw: a random endpoint, or the better of two random endpoints.
-//!
-//! The better of two is nearly as good as the best of all. In addition, clients with the same
-//! information do not all choose the same endpoint.
-//!
-//! Source: Mitzenmacher, "The Power of Two Choices in Randomized Load Balancing" (2001).
 
 use quorate_core::{Instant, SplitMix64};
 
@@ -19,6 +14,11 @@ pub struct Random(Chance);
 /// Draws two endpoints, and chooses the one with fewer calls in progress, relative to its weight.
 /// If they are equal, it draws again, with a probability in proportion to the weight. Each call
 /// takes O(1), without a lock.
+///
+/// The better of two is nearly as good as the best of all. In addition, clients with the same
+/// information do not all choose the same endpoint.
+///
+/// Source: Mitzenmacher, "The Power of Two Choices in Randomized Load Balancing" (2001).
 #[doc(alias = "p2c")]
 #[derive(Debug)]
 pub struct PowerOfTwo(Chance);

@@ -1,12 +1,4 @@
 //! Balancers that choose the endpoints in turn, in proportion to their weights.
-//!
-//! ```text
-//! weights 5 1 1    Smooth         a a b a c a a
-//!                  StaticStride   a c a a b a a
-//! ```
-//!
-//! Sources: `nginx`, `ngx_http_upstream_round_robin.c` (2012), for `Smooth`; gRPC, proposal A58
-//! (2023), "Static Stride Scheduler".
 
 use quorate_core::{Instant, NodeId, SplitMix64};
 
@@ -19,6 +11,12 @@ use crate::sync::Mutex;
 /// sum of the weights. Endpoints with large weights are spread evenly over the round.
 ///
 /// Each call takes O(n) for n endpoints, with a mutex locked.
+///
+/// ```text
+/// weights 5 1 1    a a b a c a a
+/// ```
+///
+/// Source: `nginx`, `ngx_http_upstream_round_robin.c` (2012).
 #[derive(Debug)]
 pub struct Smooth {
     turns: Turns,
@@ -45,6 +43,12 @@ struct Current {
 ///
 /// Each call takes O(1) for similar weights, and O(greatest weight / mean weight) otherwise,
 /// without a lock.
+///
+/// ```text
+/// weights 5 1 1    a c a a b a a
+/// ```
+///
+/// Source: gRPC, proposal A58 (2023), "Static Stride Scheduler".
 #[derive(Debug, Default)]
 pub struct StaticStride(Turns);
 

@@ -1,18 +1,5 @@
 //! Outlier detection: nodes whose calls fail more often than those of others are not called for a
 //! while.
-//!
-//! ```text
-//! success rates, %                                    ejected below
-//! 100 100 100 100  50     mean 90, sigma 20           90 - 1.9 * 20 = 52
-//! 100 100 100   0   0     mean 60, sigma 49           60 - 1.9 * 49 < 0, so no node is ejected
-//! 100 100 100   0   0     median 100, deviation 0     100 - 3 * 2 = 94
-//! ```
-//!
-//! Two failing nodes of five increase sigma so much that neither is detected. They do not change
-//! the median.
-//!
-//! Sources: Envoy, "Outlier detection"; Leys et al., "Detecting outliers: Do not use standard
-//! deviation around the mean, use absolute deviation around the median" (2013).
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -27,6 +14,19 @@ use crate::sync::Mutex;
 /// Ejects nodes whose calls fail too often. All callers report their results to one `Outliers`.
 ///
 /// Each method locks a mutex.
+///
+/// ```text
+/// success rates, %                                    ejected below
+/// 100 100 100 100  50     mean 90, sigma 20           90 - 1.9 * 20 = 52
+/// 100 100 100   0   0     mean 60, sigma 49           60 - 1.9 * 49 < 0, so no node is ejected
+/// 100 100 100   0   0     median 100, deviation 0     100 - 3 * 2 = 94
+/// ```
+///
+/// Two failing nodes of five increase sigma so much that neither is detected. They do not change
+/// the median.
+///
+/// Sources: Envoy, "Outlier detection"; Leys et al., "Detecting outliers: Do not use standard
+/// deviation around the mean, use absolute deviation around the median" (2013).
 ///
 /// # Examples
 ///

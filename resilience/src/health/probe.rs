@@ -1,14 +1,4 @@
 //! Active health checks: each node is probed at regular intervals.
-//!
-//! ```text
-//!            3 consecutive probes fail
-//!      Up ------------------------------> Down <--- a new node; its first probe decides alone
-//!       ^                                  |
-//!       +----------------------------------+
-//!            2 consecutive probes succeed
-//! ```
-//!
-//! Source: Envoy, "Health checking"; `HAProxy`, `rise` and `fall`.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -26,6 +16,16 @@ use crate::config::{lasts, lasts_within, nanos};
 
 /// Decides when to probe each node, and which nodes are up. The driver carries out the probes, for
 /// example as a request or a TCP connection.
+///
+/// ```text
+///            3 consecutive probes fail
+///      Up ------------------------------> Down <--- a new node; its first probe decides alone
+///       ^                                  |
+///       +----------------------------------+
+///            2 consecutive probes succeed
+/// ```
+///
+/// Source: Envoy, "Health checking"; `HAProxy`, `rise` and `fall`.
 ///
 /// # Invariants
 ///

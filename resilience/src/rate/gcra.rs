@@ -1,21 +1,4 @@
 //! The generic cell rate algorithm (GCRA): a token bucket whose state is one number.
-//!
-//! ```text
-//!                 now                 now + tolerance
-//!   ---------------|------------------------|----------> time
-//!                        ^ arrival
-//!                  |-----|                              cells that were taken and not refilled yet
-//!                        |------------------|           cells that are available now
-//! ```
-//!
-//! Each cell moves `arrival` forward by one interval. When `now` has reached `arrival`, all cells
-//! are available again.
-//!
-//! Times are in ticks of 1/5 to 1/8 ns, so that the interval can be a whole number of ticks. With
-//! three cells per second, for example, the interval is exactly 2,000,000,000 ticks of 1/6 ns. If
-//! no length of a tick fits, the interval is rounded up, by less than 1/8 ns.
-//!
-//! Source: ITU-T I.371 (2004), annex A, "virtual scheduling algorithm".
 
 use std::time::Duration;
 
@@ -31,6 +14,25 @@ use crate::sync::{AtomicU64, Mutex, Ordering};
 /// The rate never exceeds the quota, and is lower by less than 1/8 ns per cell. A check costs a
 /// compare-exchange if there are enough cells, and a few atomic loads otherwise. The limit works
 /// for 70 years from the origin of the clock; from then on, no cells are refilled.
+///
+/// The generic cell rate algorithm (GCRA) is a token bucket whose state is one number, `arrival`:
+///
+/// ```text
+///                 now                 now + tolerance
+///   ---------------|------------------------|----------> time
+///                        ^ arrival
+///                  |-----|                              cells that were taken and not refilled yet
+///                        |------------------|           cells that are available now
+/// ```
+///
+/// Each cell moves `arrival` forward by one interval. When `now` has reached `arrival`, all cells
+/// are available again.
+///
+/// Times are in ticks of 1/5 to 1/8 ns, so that the interval can be a whole number of ticks. With
+/// three cells per second, for example, the interval is exactly 2,000,000,000 ticks of 1/6 ns. If
+/// no length of a tick fits, the interval is rounded up, by less than 1/8 ns.
+///
+/// Source: ITU-T I.371 (2004), annex A, "virtual scheduling algorithm".
 ///
 /// # Examples
 ///

@@ -1,7 +1,4 @@
 //! A rate limit for each key, such as a user, an address or a tenant.
-//!
-//! Only a hash and a time are stored for each key. Once the time has passed, the key has all its
-//! cells again, and its entry is reused when a new key needs room. No cleanup task is needed.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -26,6 +23,9 @@ use crate::sync::{AtomicU64, Mutex, Ordering};
 /// A check locks one of 64 mutexes. Each key takes about 50 bytes, regardless of its length. Two
 /// keys share their cells if their 64-bit hashes are equal. With a million keys, the probability
 /// that any two of them do is 1 in 37 million.
+///
+/// Only a hash and a time are stored for each key. Once the time has passed, the key has all its
+/// cells again, and its entry is reused when a new key needs room. No cleanup task is needed.
 ///
 /// # Examples
 ///

@@ -1,14 +1,4 @@
 //! A rate limit that holds in every period of time, wherever the period begins.
-//!
-//! ```text
-//!     |<------------- per ------------->|
-//!   |-+-+-+-+-+-+-+-+-+-+-+-+-+-+-+-+-|        16 full buckets, and the current one
-//!    ^ expires with its bucket         ^ now
-//! ```
-//!
-//! A fixed window admits up to twice the limit around its end. Counting a part of the previous
-//! window, as many limiters do, can exceed the limit too, because it is unknown when in that window
-//! the cells were taken. Here, a cell counts until its whole bucket has expired.
 
 use std::time::Duration;
 
@@ -25,6 +15,16 @@ use crate::sync::Mutex;
 /// All cells can be taken at once; [`Gcra`](super::Gcra) permits at most `burst`. A cell is
 /// available again after the period, plus up to 1/16 of it. A check locks a mutex, and takes at
 /// most 17 steps.
+///
+/// ```text
+///     |<------------- per ------------->|
+///   |-+-+-+-+-+-+-+-+-+-+-+-+-+-+-+-+-|        16 full buckets, and the current one
+///    ^ expires with its bucket         ^ now
+/// ```
+///
+/// A fixed window admits up to twice the limit around its end. Counting a part of the previous
+/// window, as many limiters do, can exceed the limit too, because it is unknown when in that window
+/// the cells were taken. Here, a cell counts until its whole bucket has expired.
 ///
 /// # Examples
 ///

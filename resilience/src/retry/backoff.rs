@@ -1,18 +1,4 @@
 //! Delays between attempts: exponential backoff with jitter.
-//!
-//! ```text
-//! step     min(cap, base * factor^(n - 1)) before attempt n + 1
-//! None     [step]
-//! Full     [0 .............. step]
-//! Equal    [     step / 2 .. step]
-//! Decorrelated   [base .......... 3 * the last delay], at most cap
-//! Proportional        [step - p .. step + p]
-//! ```
-//!
-//! Without jitter, clients that failed at the same time retry at the same time. `Full` causes the
-//! fewest calls; with `Decorrelated`, all clients succeed a little sooner.
-//!
-//! Source: Brooker, "Exponential Backoff And Jitter" (AWS Architecture Blog, 2015).
 
 use std::time::Duration;
 
@@ -22,6 +8,20 @@ use crate::ConfigError;
 use crate::config::{lasts, lasts_within, nanos, within};
 
 /// A sequence of growing delays with jitter. Equal seeds give equal delays.
+///
+/// ```text
+/// step     min(cap, base * factor^(n - 1)) before attempt n + 1
+/// None     [step]
+/// Full     [0 .............. step]
+/// Equal    [     step / 2 .. step]
+/// Decorrelated   [base .......... 3 * the last delay], at most cap
+/// Proportional        [step - p .. step + p]
+/// ```
+///
+/// Without jitter, clients that failed at the same time retry at the same time. `Full` causes the
+/// fewest calls; with `Decorrelated`, all clients succeed a little sooner.
+///
+/// Source: Brooker, "Exponential Backoff And Jitter" (AWS Architecture Blog, 2015).
 ///
 /// # Examples
 ///

@@ -1,21 +1,5 @@
 //! A budget that limits how many calls are repeated to a share of all calls. A callee that is down
 //! then receives hardly more calls than usual.
-//!
-//! ```text
-//!            now / slot length
-//!                  v
-//! deposits   | 12 | 9 | 14 | .. | 11 |    10 slots, each an atomic count
-//! withdrawn  |  2 | 0 |  3 | .. |  1 |    11 slots, in a mutex
-//!
-//! a call may be repeated if    withdrawn + 1 <= ratio * deposits + minimum
-//! ```
-//!
-//! A deposit counts for 0.9 to 1.0 times the `ttl`, and a withdrawal for 1.0 to 1.1 times. In any
-//! period of length `ttl`, there are therefore never more withdrawals than the deposits of
-//! such a period permit.
-//!
-//! Source: Finagle, `RetryBudget`; Beyer et al., "Site Reliability Engineering" (2016), chapter 21,
-//! "Deciding to Retry".
 
 use std::time::Duration;
 
@@ -28,6 +12,22 @@ use crate::sync::{AtomicU64, Mutex, Ordering};
 /// Permits a share of all calls to be repeated. All callers of a callee share one budget.
 ///
 /// A deposit costs a compare-exchange, and a withdrawal locks a mutex.
+///
+/// ```text
+///            now / slot length
+///                  v
+/// deposits   | 12 | 9 | 14 | .. | 11 |    10 slots, each an atomic count
+/// withdrawn  |  2 | 0 |  3 | .. |  1 |    11 slots, in a mutex
+///
+/// a call may be repeated if    withdrawn + 1 <= ratio * deposits + minimum
+/// ```
+///
+/// A deposit counts for 0.9 to 1.0 times the `ttl`, and a withdrawal for 1.0 to 1.1 times. In any
+/// period of length `ttl`, there are therefore never more withdrawals than the deposits of
+/// such a period permit.
+///
+/// Source: Finagle, `RetryBudget`; Beyer et al., "Site Reliability Engineering" (2016), chapter 21,
+/// "Deciding to Retry".
 ///
 /// # Examples
 ///

@@ -1,20 +1,4 @@
 //! Controlled delay: detects an overload by the time that requests spend in a queue.
-//!
-//! ```text
-//!   time in queue
-//!      |      /\    /\/\/\/\/\/\/\    requests are refused, more and more often,
-//!      |     /  \  /      ^  ^ ^^^    until the time is below the target again
-//!      |----/----\/---------------- target
-//!      |               |<->|
-//!      +------------- interval ---> time
-//! ```
-//!
-//! A burst that is served within an interval is not an overload, however long its requests wait.
-//!
-//! The pause after refusal number n of an overload is `interval / sqrt(n)`. If an overload begins
-//! within 16 intervals of the last one, n continues from the number of refusals of that one.
-//!
-//! Source: Nichols and Jacobson, "Controlling Queue Delay" (2012); RFC 8289 (2018), section 5.5.
 
 use std::time::Duration;
 
@@ -27,6 +11,22 @@ use crate::config::{lasts, nanos};
 /// it was in the queue.
 ///
 /// The default is a target of 5 ms and an interval of 100 ms.
+///
+/// ```text
+///   time in queue
+///      |      /\    /\/\/\/\/\/\/\    requests are refused, more and more often,
+///      |     /  \  /      ^  ^ ^^^    until the time is below the target again
+///      |----/----\/---------------- target
+///      |               |<->|
+///      +------------- interval ---> time
+/// ```
+///
+/// A burst that is served within an interval is not an overload, however long its requests wait.
+///
+/// The pause after refusal number n of an overload is `interval / sqrt(n)`. If an overload begins
+/// within 16 intervals of the last one, n continues from the number of refusals of that one.
+///
+/// Source: Nichols and Jacobson, "Controlling Queue Delay" (2012); RFC 8289 (2018), section 5.5.
 ///
 /// # Examples
 ///

@@ -1,23 +1,4 @@
 //! The service of all guards that admit or reject a call.
-//!
-//! ```text
-//!   poll_ready --> enter --> Rejected --------------------> call --> Rejected
-//!                    |
-//!                    v leave
-//!                  inner poll_ready --> Pending: the leave is released
-//!                    |
-//!                    v ready
-//!                  poll_ready returns ---> call --> begin --> inner call --> end
-//!                    |                                          |
-//!                    v dropped: the leave is released           v dropped: the leave is released
-//! ```
-//!
-//! No leave is held while the inner service is not ready. Otherwise waiting services would use up a
-//! limit without making calls.
-//!
-//! tower requires that a service which was ready stays ready until `call`. A rejection in
-//! `poll_ready` is therefore kept for the next `call`, even if the gate would admit the call by
-//! then: the inner service may not be ready.
 
 use std::fmt;
 use std::pin::Pin;
@@ -68,6 +49,27 @@ pub trait Judge<V, E>: Gate {
 /// A ready inner service may hold resources for the next call, such as a permit. If that call is
 /// rejected, the inner service is replaced by a clone of itself, so that the resources are
 /// released.
+///
+/// A [leave](Gate::Leave) is the permission of the gate to make one call.
+///
+/// ```text
+///   poll_ready --> enter --> Rejected --------------------> call --> Rejected
+///                    |
+///                    v leave
+///                  inner poll_ready --> Pending: the leave is released
+///                    |
+///                    v ready
+///                  poll_ready returns ---> call --> begin --> inner call --> end
+///                    |                                          |
+///                    v dropped: the leave is released           v dropped: the leave is released
+/// ```
+///
+/// No leave is held while the inner service is not ready. Otherwise waiting services would use up a
+/// limit without making calls.
+///
+/// tower requires that a service which was ready stays ready until `call`. A rejection in
+/// `poll_ready` is therefore kept for the next `call`, even if the gate would admit the call by
+/// then: the inner service may not be ready.
 #[derive(Debug)]
 pub struct GuardService<S, G: Gate> {
     inner: S,
