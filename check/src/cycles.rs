@@ -1,11 +1,5 @@
 //! Finds cycles of dependencies between transactions.
 //!
-//! ```text
-//! T1 --ww--> T2 --rw--> T3          G-single: a cycle of three transactions, in which one
-//!  ^                     |          edge is a read that did not see a write
-//!  +---------wr----------+
-//! ```
-//!
 //! The strongly connected components over all edges are found first. If no component has two or
 //! more nodes, there is no cycle, and a valid history needs nothing else. Otherwise, a
 //! breadth-first search within the components finds a shortest cycle of each kind.

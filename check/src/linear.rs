@@ -1,28 +1,4 @@
 //! Linearizability: one order of all operations explains what each of them returned.
-//!
-//! ```text
-//! process 1  |-- write 1 --|                     an order: write 1, write 2, read -> 2
-//! process 2         |-------- write 2 --------|
-//! process 3                     |- read -> 2 -|
-//! ```
-//!
-//! The checker is a depth-first search. It takes an operation that no other one must precede, and
-//! continues if the model allows its result in the current state. If no operation fits, it takes
-//! the last one back. It remembers every set of taken operations with the state that they led to,
-//! and enters no such pair twice. Three rules save work:
-//!
-//! - If a history is split by key, the keys are searched in turns, with a growing budget. A hard
-//!   key cannot hide a violation of another one.
-//! - Reads are taken as early as possible, and later places are not tried, because reads change no
-//!   state. This holds only for operations that change *no* state at all. A write of the current
-//!   value must wait for its turn, because it may be needed later.
-//! - Operations with an unknown outcome are tried last, and only if they change the state. A pair
-//!   is not entered again if it was entered before with fewer of these operations.
-//!
-//! Source: Wing and Gong, "Testing and verifying concurrent objects" (1993); Lowe, "Testing for
-//! linearizability" (2017), for remembering pairs; Horn and Kroening, "Faster linearizability
-//! checking via P-compositionality" (2015), for splitting by key. The turns and the rules for
-//! unknown outcomes are our own.
 
 mod links;
 mod memo;
@@ -41,6 +17,32 @@ use super::{Keyed, Model};
 use crate::history::History;
 
 /// Checks whether histories of the model `M` are linearizable.
+///
+/// A history is linearizable if one order of all operations explains what each of them returned.
+///
+/// ```text
+/// process 1  |-- write 1 --|                     an order: write 1, write 2, read -> 2
+/// process 2         |-------- write 2 --------|
+/// process 3                     |- read -> 2 -|
+/// ```
+///
+/// The checker is a depth-first search. It takes an operation that no other one must precede, and
+/// continues if the model allows its result in the current state. If no operation fits, it takes
+/// the last one back. It remembers every set of taken operations with the state that they led to,
+/// and enters no such pair twice. Three rules save work:
+///
+/// - If a history is split by key, the keys are searched in turns, with a growing budget. A hard
+///   key cannot hide a violation of another one.
+/// - Reads are taken as early as possible, and later places are not tried, because reads change no
+///   state. This holds only for operations that change *no* state at all. A write of the current
+///   value must wait for its turn, because it may be needed later.
+/// - Operations with an unknown outcome are tried last, and only if they change the state. A pair
+///   is not entered again if it was entered before with fewer of these operations.
+///
+/// Source: Wing and Gong, "Testing and verifying concurrent objects" (1993); Lowe, "Testing for
+/// linearizability" (2017), for remembering pairs; Horn and Kroening, "Faster linearizability
+/// checking via P-compositionality" (2015), for splitting by key. The turns and the rules for
+/// unknown outcomes are our own.
 ///
 /// # Examples
 ///

@@ -1,6 +1,4 @@
 //! A lock that gives each holder a fencing token.
-//!
-//! Source: Burrows, "The Chubby lock service" (2006), 2.4: the sequencer grows with each holder.
 
 use std::fmt;
 
@@ -11,6 +9,8 @@ use crate::history::{Value, Vocabulary, Words};
 /// at least 1, and numbers may be skipped.
 ///
 /// If the token of an acquisition is unknown, the model assumes the smallest possible one.
+///
+/// Source: Burrows, "The Chubby lock service" (2006), 2.4: the sequencer grows with each holder.
 #[derive(Clone, Copy, Debug, Default)]
 #[expect(clippy::exhaustive_structs, reason = "there is nothing to configure")]
 pub struct Lock;

@@ -1,6 +1,4 @@
 //! A register that counts its changes, like a key of etcd.
-//!
-//! Source: the register workload of Jepsen's etcd test, with values `[version value]`.
 
 use std::fmt;
 
@@ -10,6 +8,8 @@ use crate::history::{Value, Vocabulary, Words};
 
 /// A register with compare-and-set, whose results have a version. The version is initially 0, and
 /// each change adds 1.
+///
+/// Source: the register workload of Jepsen's etcd test, with values `[version value]`.
 #[derive(Clone, Copy, Debug, Default)]
 #[expect(clippy::exhaustive_structs, reason = "there is nothing to configure")]
 pub struct Versioned;

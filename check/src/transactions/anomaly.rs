@@ -123,6 +123,14 @@ impl fmt::Display for AnomalyKind {
 }
 
 /// An anomaly that was found in a history.
+///
+/// Many anomalies are cycles of dependencies between transactions:
+///
+/// ```text
+/// T1 --ww--> T2 --rw--> T3          G-single: a cycle of three transactions, in which one
+///  ^                     |          edge is a read that did not see a write
+///  +---------wr----------+
+/// ```
 #[derive(Clone, Debug, Eq, PartialEq)]
 #[non_exhaustive]
 pub struct Anomaly {
