@@ -1,10 +1,4 @@
 //! The clocks of a node: a monotonic one for timers, and a wall clock.
-//!
-//! ```text
-//! local = offset + elapsed * rate                monotonic: timers, and `now` of every call
-//! wall  = true time + error + wander             a `TimeSource`: may jump
-//! bound = wall - margin ..= wall + margin        contains the true time, unless it is broken
-//! ```
 
 mod wander;
 
@@ -62,6 +56,12 @@ impl LocalClock {
 ///
 /// The clocks of a [`World`](crate::World) advance with its time. A clock from [`new`](Self::new)
 /// advances only when [`advance`](Self::advance) is called.
+///
+/// ```text
+/// local = offset + elapsed * rate                monotonic: timers, and `now` of every call
+/// wall  = true time + error + wander             a `TimeSource`: may jump
+/// bound = wall - margin ..= wall + margin        contains the true time, unless it is broken
+/// ```
 ///
 /// # Examples
 ///

@@ -1,17 +1,4 @@
-//! Random decisions without a shared stream. Each decision is a function of the seed, its subject,
-//! and the number of earlier decisions of the same kind.
-//!
-//! ```text
-//! stream  = mix(seed, purpose, subject)  "losses from n1 to n2", "crashes of n3"
-//! draw(n) = mix(stream, n)               the n-th decision of that kind
-//! ```
-//!
-//! Removing a fault or a message from a run therefore does not change decisions about other
-//! subjects. All arithmetic uses integers: the last bit of a floating-point logarithm differs
-//! between platforms, and a single bit can change a run.
-//!
-//! Source: the finalizer is that of Steele, Lea and Flood, "Fast Splittable Pseudorandom Number
-//! Generators" (2014).
+//! Random decisions without a shared stream.
 
 use std::fmt;
 use std::ops::Range;
@@ -21,6 +8,21 @@ use serde::{Deserialize, Serialize};
 
 /// Returns a pseudorandom number that depends on `seed`, `stream` and `counter`. Takes a few
 /// nanoseconds.
+///
+/// All random decisions of a simulation come from this function. Each depends only on the seed, its
+/// subject, and the number of earlier decisions of the same kind:
+///
+/// ```text
+/// stream  = mix(seed, purpose, subject)  "losses from n1 to n2", "crashes of n3"
+/// draw(n) = mix(stream, n)               the n-th decision of that kind
+/// ```
+///
+/// Removing a fault or a message from a run therefore does not change decisions about other
+/// subjects. All arithmetic uses integers: the last bit of a floating-point logarithm differs
+/// between platforms, and a single bit can change a run.
+///
+/// Source: the finalizer is that of Steele, Lea and Flood, "Fast Splittable Pseudorandom Number
+/// Generators" (2014).
 ///
 /// # Examples
 ///

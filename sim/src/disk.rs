@@ -1,20 +1,4 @@
 //! An in-memory disk that loses data in crashes as real disks do, and fails on command.
-//!
-//! ```text
-//!             write_all_at, set_len           create_new, rename, remove
-//!                     |                                  |
-//! volatile   content + unsynced changes       entries + unsynced changes
-//!                     | sync_data                        | sync_dir
-//! durable           image                              entries
-//!
-//! crash: each unsynced change is kept, dropped or torn; the result is durable, and readers see it
-//! ```
-//!
-//! Source: Pillai et al., "All File Systems Are Not Created Equal" (OSDI 2014), for the data that
-//! survives a crash; Rebello et al., "Can Applications Recover from fsync Failures?" (ATC 2020),
-//! for failed syncs. A torn write damages only the bytes that it wrote, even within a sector.
-//! Databases call this powersafe overwrite. Other durable data changes only if it rots, or if a
-//! write is misdirected.
 
 mod fault;
 mod file;
@@ -39,6 +23,22 @@ use crate::decision::{mix, scale};
 /// A simulated folder of files that fails on command. Clones are the same disk.
 ///
 /// The disk has no clock and makes no random decisions of its own: equal calls give equal contents.
+///
+/// ```text
+///             write_all_at, set_len           create_new, rename, remove
+///                     |                                  |
+/// volatile   content + unsynced changes       entries + unsynced changes
+///                     | sync_data                        | sync_dir
+/// durable           image                              entries
+///
+/// crash: each unsynced change is kept, dropped or torn; the result is durable, and readers see it
+/// ```
+///
+/// Source: Pillai et al., "All File Systems Are Not Created Equal" (OSDI 2014), for the data that
+/// survives a crash; Rebello et al., "Can Applications Recover from fsync Failures?" (ATC 2020),
+/// for failed syncs. A torn write damages only the bytes that it wrote, even within a sector.
+/// Databases call this powersafe overwrite. Other durable data changes only if it rots, or if a
+/// write is misdirected.
 ///
 /// # Examples
 ///

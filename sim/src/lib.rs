@@ -1,4 +1,10 @@
 #![doc = include_str!("../README.md")]
+//!
+//! [`Runtime`]: quorate_core::Runtime
+//! [`Storage`]: quorate_core::Storage
+//! [`TimeSource`]: quorate_core::TimeSource
+//! [`Timer`]: quorate_core::Timer
+//! [`Transport`]: quorate_core::Transport
 
 mod bandwidth;
 mod byte_limit;

@@ -1,11 +1,4 @@
 //! Simulated links. There is one for each ordered pair of nodes, with its own random decisions.
-//!
-//! ```text
-//! send --> cut? --> queue full? --> loss? --> rate --> delay --> clogged? --> order --> arrives
-//!            |           |            |
-//!          lost        lost         lost; on a stream, the connection breaks: messages in transit
-//!                                   in both directions are lost, and each end notices it later
-//! ```
 
 use crate::bandwidth::{Bandwidth, Throttle};
 use crate::decision::{Delay, Ratio, scale};

@@ -12,6 +12,17 @@
 //! its clients. After the last operation, partitions end and the nodes have time to recover.
 //! Finally, each node is read once more. The same programs also run under Maelstrom.
 //!
+//! Node programs can use these services:
+//!
+//! | service | requests | guarantee |
+//! |---|---|---|
+//! | `lin-kv` | `read`, `write`, `cas` | linearizable |
+//! | `seq-kv` | the same | sequential: a node may read old values, but never older than before |
+//! | `lww-kv` | the same | eventually consistent: three replicas, on which the last write wins |
+//! | `lin-tso` | `ts` | increasing numbers |
+//!
+//! The seed decides which of the allowed values a store returns.
+//!
 //! Processes run in real time, so a seed repeats the random choices, but not the run. All resources
 //! have limits. A program that exceeds one ends the run, and the report names it: see
 //! [`MisdeedKind`]. After a run, or a panic, all processes are ended. On Unix, this includes the
@@ -51,6 +62,18 @@ use crate::check::transactions::ConsistencyModel;
 use crate::history::lines;
 
 /// The configuration of a run: the program, the number of nodes, and the operations of the clients.
+///
+/// # Ending the programs
+///
+/// To end a node, its input is closed first. If the program does not exit within the grace period,
+/// it is killed. This also happens when a run panics.
+///
+/// On Unix, each program leads a process group of its own. The rest of the group is killed with it,
+/// including processes that a script has started. Only processes that have left the group remain.
+/// The groups are killed with the program `kill`, because the standard library has no function for
+/// it, and this crate uses no `unsafe` code. If `kill` is missing, only the programs themselves are
+/// ended. A Ctrl-C in a terminal does not reach the groups. If the run itself is killed, the
+/// programs only notice the end of their input.
 ///
 /// # Examples
 ///

@@ -1,11 +1,4 @@
-//! A simulated network for code that is not a [`System`](crate::System), such as a driver with its
-//! transport, or any code that reads and writes bytes. Its links are those of a
-//! [`World`](crate::World).
-//!
-//! ```text
-//! Endpoint    frame --> link: loss, repeat, reorder, delay, cut --> inbox --> frame
-//! ByteStream  bytes --> split --> link: delay, flipped bits, reset --> bytes, split again
-//! ```
+//! A simulated network for code that is not a `System`. Its links are those of a `World`.
 
 mod bytes;
 mod runtime;
@@ -34,6 +27,23 @@ use crate::time::VirtualTime;
 ///
 /// The seed and the [`Knobs`] decide about faults, independently for each link. Damaged frames are
 /// lost, because a transport must detect and drop them.
+///
+/// Use it for code that is not a [`System`](crate::System), such as a driver with its transport, or
+/// any code that reads and writes bytes.
+///
+/// ```text
+/// Endpoint    frame --> link: loss, repeat, reorder, delay, cut --> inbox --> frame
+/// ByteStream  bytes --> split --> link: delay, flipped bits, reset --> bytes, split again
+/// ```
+///
+/// Each ordered pair of nodes has a link, here and in a [`World`](crate::World):
+///
+/// ```text
+/// send --> cut? --> queue full? --> loss? --> rate --> delay --> clogged? --> order --> arrives
+///            |           |            |
+///          lost        lost         lost; on a stream, the connection breaks: messages in transit
+///                                   in both directions are lost, and each end notices it later
+/// ```
 ///
 /// # Examples
 ///

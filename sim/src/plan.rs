@@ -1,17 +1,4 @@
 //! The plan of a run: which faults occur, when, how often and for how long.
-//!
-//! ```text
-//! seed, Setting --swarm--> Plan { knobs: decided anew for each message, sync and output
-//!                                 faults: begin and end at fixed times }
-//!                           |  ^
-//!                   to_json |  | from_json: the file can be replayed after the code has changed
-//!                           v  |
-//!                        plan.json
-//! ```
-//!
-//! Source: Groce et al., "Swarm Testing" (ISSTA 2012). Runs in which each kind of fault is randomly
-//! on or off find more mistakes than runs with all of them on. The ranges follow the design notes
-//! of `FoundationDB` and `TigerBeetle`, scaled to runs of seconds.
 
 mod family;
 mod fault;
@@ -38,10 +25,37 @@ use crate::client::OpId;
 /// Make one with [`calm`](Self::calm) or [`draw`](Self::draw), and change the fields that a test
 /// needs. With the same code, equal plans give equal runs.
 ///
+/// ```text
+/// seed, Setting --swarm--> Plan { knobs: decided anew for each message, sync and output
+///                                 faults: begin and end at fixed times }
+///                           |  ^
+///                   to_json |  | from_json: the file can be replayed after the code has changed
+///                           v  |
+///                        plan.json
+/// ```
+///
+/// Source: Groce et al., "Swarm Testing" (ISSTA 2012). Runs in which each kind of fault is randomly
+/// on or off find more mistakes than runs with all of them on. The ranges follow the design notes
+/// of `FoundationDB` and `TigerBeetle`, scaled to runs of seconds.
+///
 /// # Invariants
 ///
 /// [`from_json`](Self::from_json) checks the ranges of all fields. A world panics if its plan is
 /// out of range.
+///
+/// # Examples
+///
+/// ```
+/// use quorate_sim::Plan;
+///
+/// let plan = Plan::calm(3).with_seed(7).with_clients(2);
+/// assert_eq!(plan.count_faults(), 0);
+///
+/// // A file with this text repeats the run.
+/// let replayed = Plan::from_json(&plan.to_json())?;
+/// assert_eq!(replayed.seed, 7);
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
 #[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]

@@ -44,6 +44,30 @@ pub use self::event::{Event, Kind, Why};
 pub use self::read::ReadError;
 
 /// The events of a run, with all information that pictures need.
+///
+/// # Examples
+///
+/// ```
+/// use quorate_sim::Recording;
+/// use quorate_sim::recording::{Event, Kind};
+///
+/// let plan = serde_json::json!({ "loss": "1 %" });
+/// let mut recording = Recording::new("a vote", 7, plan).node(1, "n1").node(2, "n2");
+/// let (class, text) = ("Vote".to_owned(), "term 2".to_owned());
+/// let send = Kind::Send { id: 1, to: 2, class: class.clone(), text: text.clone() };
+/// recording.push(Event::new(1_000_000, 1, send));
+/// recording.push(Event::new(4_000_000, 2, Kind::Recv { id: 1, from: 1, class, text }));
+///
+/// let html = recording.to_html(); // a page with a filter: no network, one file
+/// let svg = recording.to_svg(); // the same picture alone
+/// let log = recording.to_shiviz(); // vector clocks, for ShiViz
+/// assert!(log.ends_with("n2 {\"n1\":1,\"n2\":1}\nrecv #1 from n1: Vote: term 2\n"));
+///
+/// let mut file = Vec::new();
+/// recording.write(&mut file)?;
+/// assert_eq!(Recording::read(file.as_slice())?, recording);
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
 #[derive(Clone, Debug, PartialEq)]
 #[non_exhaustive]
 pub struct Recording {

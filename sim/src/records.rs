@@ -1,11 +1,5 @@
 //! A storage that keeps records in memory, and survives simulated crashes. Protocol tests use it
 //! because it is fast.
-//!
-//! ```text
-//! append --> [ durable ........ | unsynced ..... ]
-//! sync   --> [ durable ........................ ]
-//! crash  --> [ durable ........ | a prefix ]        the kept prefix is durable afterwards
-//! ```
 
 use std::fmt;
 use std::future::{Future, ready};
@@ -21,6 +15,12 @@ use crate::decision::scale;
 /// A crash keeps a random prefix of the unsynced records. A sync fails with [`StorageError::Full`]
 /// while the disk of the node is full. To test other failures, use a storage over a
 /// [`Disk`](crate::Disk).
+///
+/// ```text
+/// append --> [ durable ........ | unsynced ..... ]
+/// sync   --> [ durable ........................ ]
+/// crash  --> [ durable ........ | a prefix ]        the kept prefix is durable afterwards
+/// ```
 pub struct Records<P: Protocol> {
     pub(crate) log: Arc<Mutex<Log<P::Record>>>,
     pub(crate) answer: fn(&[P::Record], P::Query) -> P::Answer,

@@ -1,19 +1,4 @@
 //! Shrinks a plan that fails to a shorter one that fails for the same reason.
-//!
-//! ```text
-//! cut the time after the failure -> whole families -> faults -> sooner -> clients, operations
-//!        ^                                                                        |
-//!        |  until no step succeeds, or the budget is used up                      v
-//!        +------------------------------------- delays to constants, halves <- nodes
-//! ```
-//!
-//! A shorter plan counts only if its run has the same [`Fingerprint`]. Otherwise, shrinking could
-//! end at another mistake. Because each decision has a key of its own, removing a part of a plan
-//! changes few other decisions. If the failure depended on one of these, another seed may cause it
-//! again.
-//!
-//! Source: Zeller and Hildebrandt, "Simplifying and Isolating Failure-Inducing Input" (2002), for
-//! removing smaller and smaller parts.
 
 use std::time::Duration;
 

@@ -1,11 +1,4 @@
 //! A suite: runs one system with many seeds, and checks in each run that its laws hold.
-//!
-//! ```text
-//! seed --Setting--> Plan --World--> faults --> heal --> progress --> agreement --> judges
-//!                    ^                 |          |          |            |           |
-//!                    |                 +----------+----------+---- Violation ---------+
-//!                    +--- shrink, as long as the fingerprint is equal ---+
-//! ```
 
 mod judge;
 mod report;
@@ -32,9 +25,58 @@ use crate::world::{Workload, World};
 
 /// A system with the laws that it must keep, and the faults under which it must keep them.
 ///
+/// ```text
+/// seed --Setting--> Plan --World--> faults --> heal --> progress --> agreement --> judges
+///                    ^                 |          |          |            |           |
+///                    |                 +----------+----------+---- Violation ---------+
+///                    +--- shrink, as long as the fingerprint is equal ---+
+/// ```
+///
 /// # Examples
 ///
-/// See the [crate's front page](crate).
+/// A [`Law`] checks that no ticket is issued twice, whenever the node crashes. The
+/// [front page](crate) has a suite that checks linearizability.
+///
+/// ```
+/// use std::collections::BTreeSet;
+///
+/// use quorate_sim::{Law, Reply, Suite};
+///
+/// #[derive(Clone, Default)]
+/// struct Unique {
+///     issued: BTreeSet<u64>,
+/// }
+///
+/// impl Law<Tickets> for Unique {
+///     fn name(&self) -> &'static str {
+///         "unique tickets"
+///     }
+///
+///     fn completed(
+///         &mut self,
+///         _: OpId,
+///         _: &&'static str,
+///         reply: &Reply<u64>,
+///     ) -> Result<(), String> {
+///         let Reply::Ok(number) = reply else { return Ok(()) };
+///         let is_new = self.issued.insert(*number);
+///         if is_new { Ok(()) } else { Err(format!("ticket {number} was issued twice")) }
+///     }
+/// }
+///
+/// Suite::new("tickets_are_unique", Tickets)
+///     .nodes(1..=1)
+///     .spare(|_| 0) // clients need all nodes,
+///     .adjust(|plan| plan.max_down = 1) // but the only one may crash for a while
+///     .clients(4)
+///     .operations(25)
+///     .workload(|_| "take a ticket")
+///     .law(Unique::default())
+///     .seeds(0..10)
+///     .run(); // panics if a law is broken
+///
+#[doc = include_str!("../docs/tickets.txt")]
+/// ```
 pub struct Suite<S: System> {
     name: &'static str,
     system: Arc<S>,

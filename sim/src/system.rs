@@ -21,7 +21,21 @@ use crate::records::{Log, Records};
 ///
 /// # Examples
 ///
-/// See the [crate's front page](crate).
+/// A system with one node, and a run in which its clients take tickets. A [`Suite`](crate::Suite)
+/// runs it with many seeds and faults.
+///
+/// ```
+/// use quorate_sim::{Plan, Suite};
+///
+/// let suite = Suite::new("tickets", Tickets).workload(|_| "take a ticket");
+/// let mut plan = Plan::calm(1).with_clients(2);
+/// plan.operations = 5;
+/// let mut world = suite.world(plan);
+/// world.run_for(std::time::Duration::from_secs(5)).expect("no law is broken");
+/// assert!(world.node(NodeId(1)).is_some_and(|node| node.core.last > 0));
+///
+#[doc = include_str!("../docs/tickets.txt")]
+/// ```
 pub trait System: Sized + Sync + 'static {
     /// The protocol of every node.
     type Core: Protocol<

@@ -1,12 +1,5 @@
 //! Virtual time for futures. Time advances to the next scheduled event once no future can make
 //! progress.
-//!
-//! ```text
-//! run: poll the future until it is no longer woken
-//!        |                                  ^
-//!        v                                  |
-//!      advance to the next scheduled event, and run it: wake a task, or deliver a frame
-//! ```
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -29,6 +22,13 @@ use crate::decision::nanos;
 /// without events therefore takes no real time. With a [`Network`](crate::Network) and a
 /// [`Disk`](crate::Disk), a driver runs with the same code as in production, but deterministically
 /// from a seed.
+///
+/// ```text
+/// run: poll the future until it is no longer woken
+///        |                                  ^
+///        v                                  |
+///      advance to the next scheduled event, and run it: wake a task, or deliver a frame
+/// ```
 ///
 /// # Examples
 ///

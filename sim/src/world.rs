@@ -1,18 +1,4 @@
-//! The event loop of a simulation. It takes one event at a time, in virtual time, and carries out
-//! everything that follows from it before the next one.
-//!
-//! ```text
-//!   queue --pop--> handle_message, handle_persisted, handle_fetched, handle_timeout, invoke
-//!     ^                                   |
-//!     |                             poll_output, one by one; the power may fail before each
-//!     |                                   |
-//!     +--- Send: network      Persist: storage, sync      Fetch: later, in any order
-//!                             Deliver, Event: System      then: Law::check
-//! ```
-//!
-//! Source: Zhou et al., "`FoundationDB`" (SIGMOD 2021), section 4, for simulation as a method of
-//! development. Unlike in that simulator, each random decision has a key of its own instead of
-//! taking the next number of one stream: see [`mix`](crate::mix).
+//! The event loop of a simulation.
 
 mod clients;
 mod drain;
@@ -54,9 +40,49 @@ use crate::violation::{Phase, Violation, panic_message};
 /// The nodes start with the first call that runs the world. After a [`Violation`], the world keeps
 /// the state in which the violation was found, for inspection. Do not run it any further.
 ///
+/// A world takes one event at a time, in virtual time, and carries out everything that follows from
+/// it before the next one:
+///
+/// ```text
+///   queue --pop--> handle_message, handle_persisted, handle_fetched, handle_timeout, invoke
+///     ^                                   |
+///     |                             poll_output, one by one; the power may fail before each
+///     |                                   |
+///     +--- Send: network      Persist: storage, sync      Fetch: later, in any order
+///                             Deliver, Event: System      then: Law::check
+/// ```
+///
+/// Source: Zhou et al., "`FoundationDB`" (SIGMOD 2021), section 4, for simulation as a method of
+/// development. Unlike in that simulator, each random decision has a key of its own instead of
+/// taking the next number of one stream: see [`mix`](crate::mix).
+///
 /// # Determinism
 ///
 /// Equal systems, plans and calls give equal runs. Compare their [`Trace::digest`] to check this.
+///
+/// # Examples
+///
+/// A number that was durable survives a power cut:
+///
+/// ```
+/// use std::time::Duration;
+///
+/// use quorate_sim::{Plan, Violation, World};
+///
+/// fn main() -> Result<(), Violation> {
+///     let id = NodeId(1);
+///     let mut world = World::<Tickets>::new(Tickets, Plan::calm(1));
+///     assert_eq!(world.with(id, |node| node.core.issue())?, 1);
+///     world.run_for(Duration::from_secs(1))?; // the sync ends
+///
+///     world.crash(id)?;
+///     world.restart(id)?;
+///     assert_eq!(world.with(id, |node| node.core.issue())?, 2);
+///     Ok(())
+/// }
+///
+#[doc = include_str!("../docs/tickets.txt")]
+/// ```
 pub struct World<S: System> {
     system: Arc<S>,
     laws: Vec<Box<dyn Law<S>>>,

@@ -1,9 +1,4 @@
 //! Errors of wall clocks that change with time.
-//!
-//! ```text
-//! Linear      _.-'      Periodic  /\  /\       Irregular  ./\_/'\.
-//!          .-'                   /  \/  \                         \/
-//! ```
 
 use std::fmt;
 
@@ -16,6 +11,11 @@ use crate::decision::{mix, scale};
 /// The bound of the clock grows with the error. It contains the true time unless the bound is
 /// [broken](crate::Clock::break_bound). A clock whose error falls faster than time passes runs
 /// backwards.
+///
+/// ```text
+/// Linear      _.-'      Periodic  /\  /\       Irregular  ./\_/'\.
+///          .-'                   /  \/  \                         \/
+/// ```
 ///
 /// # Examples
 ///

@@ -1,9 +1,4 @@
 //! Messages of Maelstrom's protocol. Each one is a JSON object on its own line.
-//!
-//! ```text
-//! {"src":"c1","dest":"n1","body":{"type":"echo","msg_id":1,"echo":"hello"}}
-//! {"src":"n1","dest":"c1","body":{"type":"echo_ok","in_reply_to":1,"echo":"hello"}}
-//! ```
 
 use std::fmt;
 use std::io::{self, BufRead, Read as _};
@@ -12,6 +7,11 @@ use serde::Deserialize;
 use serde_json::{Map, Value};
 
 /// A message between nodes, clients and services. `Display` writes its line without the line end.
+///
+/// ```text
+/// {"src":"c1","dest":"n1","body":{"type":"echo","msg_id":1,"echo":"hello"}}
+/// {"src":"n1","dest":"c1","body":{"type":"echo_ok","in_reply_to":1,"echo":"hello"}}
+/// ```
 #[derive(Clone, Debug, Eq, PartialEq)]
 #[expect(clippy::exhaustive_structs, reason = "the protocol defines these fields")]
 pub struct Message {

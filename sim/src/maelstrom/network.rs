@@ -1,7 +1,4 @@
 //! The simulated network between nodes: delays and partitions.
-//!
-//! Messages between a client and its node have no delay and are never lost. Messages between nodes
-//! and services have the same delay as those between nodes. Partitions do not affect services.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -14,6 +11,9 @@ use super::journal::Journal;
 use super::message::Message;
 
 /// The delays of messages between servers.
+///
+/// Messages between a client and its node have no delay and are never lost. Messages between nodes
+/// and services have the same delay as those between nodes. Partitions do not affect services.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 #[expect(clippy::exhaustive_structs, reason = "a mean and a shape")]
 pub struct Latency {

@@ -5,16 +5,6 @@
 //! run <-- said, bounded -- reader <- stdout --    |
 //!         last lines    <- stderr thread <--------+
 //! ```
-//!
-//! To end a node, its input is closed first. If the program does not exit within the grace period,
-//! it is killed. This also happens when a run panics.
-//!
-//! On Unix, each program leads a process group of its own. The rest of the group is killed with it,
-//! including processes that a script has started. Only processes that have left the group remain.
-//! The groups are killed with the program `kill`, because the standard library has no function for
-//! it, and this crate uses no `unsafe` code. If `kill` is missing, only the programs themselves are
-//! ended. A Ctrl-C in a terminal does not reach the groups. If the run itself is killed, the
-//! programs only notice the end of their input.
 
 use std::collections::VecDeque;
 use std::ffi::OsString;

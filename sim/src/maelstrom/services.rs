@@ -1,13 +1,4 @@
 //! The services that node programs can use: three key-value stores, and a timestamp oracle.
-//!
-//! | service | requests | guarantee |
-//! |---|---|---|
-//! | `lin-kv` | `read`, `write`, `cas` | linearizable |
-//! | `seq-kv` | the same | sequential: a node may read old values, but never older than before |
-//! | `lww-kv` | the same | eventually consistent: three replicas, on which the last write wins |
-//! | `lin-tso` | `ts` | increasing numbers |
-//!
-//! The seed decides which of the allowed values a store returns.
 
 use std::collections::{BTreeMap, VecDeque};
 

@@ -1,18 +1,4 @@
 //! The workloads: the operations of clients, and the checks of their histories.
-//!
-//! | workload | operations | check |
-//! |---|---|---|
-//! | `echo` | `echo` | each reply has the text of its request |
-//! | `unique-ids` | `generate` | no id is returned twice |
-//! | `broadcast` | `broadcast`, `read` | final reads have all acknowledged values |
-//! | `g-set` | `add`, `read` | the same |
-//! | `g-counter`, `pn-counter` | `add`, `read` | final reads return a possible sum |
-//! | `lin-kv` | `read`, `write`, `cas` | [`Linearizable`](crate::check::Linearizable), by key |
-//! | `kafka` | `send`, `poll`, `commit_offsets`, `list_committed_offsets` | [`log`] |
-//! | `txn-list-append`, `txn-rw-register` | `txn` | [`transactions`] |
-//!
-//! [`log`]: crate::check::log
-//! [`transactions`]: crate::check::transactions
 
 mod counter;
 mod echo;
@@ -37,6 +23,20 @@ use crate::check::transactions::ConsistencyModel;
 use crate::history::{Value, Vocabulary, Words, lines};
 
 /// The kind of service that a node program implements.
+///
+/// | workload | operations | check |
+/// |---|---|---|
+/// | `echo` | `echo` | each reply has the text of its request |
+/// | `unique-ids` | `generate` | no id is returned twice |
+/// | `broadcast` | `broadcast`, `read` | final reads have all acknowledged values |
+/// | `g-set` | `add`, `read` | the same |
+/// | `g-counter`, `pn-counter` | `add`, `read` | final reads return a possible sum |
+/// | `lin-kv` | `read`, `write`, `cas` | [`Linearizable`](crate::check::Linearizable), by key |
+/// | `kafka` | `send`, `poll`, `commit_offsets`, `list_committed_offsets` | [`log`] |
+/// | `txn-list-append`, `txn-rw-register` | `txn` | [`transactions`] |
+///
+/// [`log`]: crate::check::log
+/// [`transactions`]: crate::check::transactions
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 #[non_exhaustive]
 pub enum Workload {

@@ -1,10 +1,4 @@
 //! Simulated processes, for code that is generic over a [`Runtime`].
-//!
-//! ```text
-//! spawn, wake   an event at the present time, which polls the task
-//! connect       link --> the listener gets its end --> link --> the caller gets the other end
-//! crash         connections break, ports are free, tasks are dropped
-//! ```
 
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
@@ -29,6 +23,12 @@ use crate::time::VirtualTime;
 /// of the network.
 ///
 /// A task that never ends keeps its network in memory, until [`crash`](Self::crash) drops it.
+///
+/// ```text
+/// spawn, wake   an event at the present time, which polls the task
+/// connect       link --> the listener gets its end --> link --> the caller gets the other end
+/// crash         connections break, ports are free, tasks are dropped
+/// ```
 ///
 /// # Examples
 ///

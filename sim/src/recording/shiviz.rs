@@ -1,18 +1,4 @@
 //! Writes a recording as a log with vector clocks, which `ShiViz` can draw.
-//!
-//! Source: Mattern, "Virtual Time and Global States of Distributed Systems" (1988), section 5;
-//! Beschastnikh et al., "Debugging Distributed Systems" (2016), for the tool.
-//!
-//! ```text
-//! (?<host>\S*) (?<clock>{.*})\n(?<event>.*)
-//!
-//! n1 {"n1":1}
-//! send #1 to n2: Vote: term 2
-//! n2 {"n1":1,"n2":1}
-//! recv #1 from n1: Vote: term 2
-//! ```
-//!
-//! Events without a node or client are left out, because they have no causal order.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
@@ -32,6 +18,20 @@ impl Recording {
     /// Hosts have the names of the nodes without white space. If two names are equal, a number is
     /// appended. Takes time and memory in proportion to the number of messages times the number of
     /// hosts.
+    ///
+    /// Source: Mattern, "Virtual Time and Global States of Distributed Systems" (1988), section 5;
+    /// Beschastnikh et al., "Debugging Distributed Systems" (2016), for the tool.
+    ///
+    /// ```text
+    /// (?<host>\S*) (?<clock>{.*})\n(?<event>.*)
+    ///
+    /// n1 {"n1":1}
+    /// send #1 to n2: Vote: term 2
+    /// n2 {"n1":1,"n2":1}
+    /// recv #1 from n1: Vote: term 2
+    /// ```
+    ///
+    /// Events without a node or client are left out, because they have no causal order.
     #[must_use]
     pub fn to_shiviz(&self) -> String {
         let layout = Layout::new(self);

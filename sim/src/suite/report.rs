@@ -12,6 +12,23 @@ use crate::violation::Violation;
 /// `Display` writes the message of a test: the end of the trace, the law, the sizes before and
 /// after shrinking, the plan, the paths of the files, and the command that replays the run.
 /// [`Suite::run`](crate::Suite::run) says which folder the files are in.
+///
+/// # Shrinking
+///
+/// ```text
+/// cut the time after the failure -> whole families -> faults -> sooner -> clients, operations
+///        ^                                                                        |
+///        |  until no step succeeds, or the budget is used up                      v
+///        +------------------------------------- delays to constants, halves <- nodes
+/// ```
+///
+/// A shorter plan counts only if its run has the same [`Fingerprint`](crate::Fingerprint).
+/// Otherwise, shrinking could end at another mistake. Because each decision has a key of its own,
+/// removing a part of a plan changes few other decisions. If the failure depended on one of these,
+/// another seed may cause it again.
+///
+/// Source: Zeller and Hildebrandt, "Simplifying and Isolating Failure-Inducing Input" (2002), for
+/// removing smaller and smaller parts.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Failure {
