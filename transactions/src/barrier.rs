@@ -1,6 +1,4 @@
 //! Decides whether a service runs the try, confirm or cancel of a transaction.
-//!
-//! Source: Helland, "Life beyond Distributed Transactions" (2007), for tentative operations.
 
 use quorate_core::DecodeError;
 
@@ -21,6 +19,8 @@ use quorate_core::DecodeError;
 /// | confirmed | `AlreadyDone` | `AlreadyDone` | `Refused` |
 /// | cancelled | `AlreadyDone` | `Refused` | `AlreadyDone` |
 /// | cancelled before try | `Suspended` | `Refused` | `AlreadyDone` |
+///
+/// Source: Helland, "Life beyond Distributed Transactions" (2007), for tentative operations.
 ///
 /// # Examples
 ///
@@ -75,7 +75,21 @@ pub enum Gate {
 impl Barrier {
     /// Returns whether `operation` may run, and notes that it has arrived.
     pub const fn enter(&mut self, operation: Operation) -> Gate {
-        let (gate, next) = TABLE[self.0 as usize][operation as usize];
+        let (gate, next) = match (self.0, operation) {
+            (UNSEEN, Operation::Try) => (Gate::Run, TRIED),
+            // The cancel has overtaken its try, which must not run when it arrives.
+            (UNSEEN, Operation::Cancel) => (Gate::NullCancel, CANCELLED_BEFORE_TRY),
+            (CANCELLED_BEFORE_TRY, Operation::Try) => (Gate::Suspended, self.0),
+            // The reservation is used or released, once.
+            (TRIED, Operation::Confirm) => (Gate::Run, CONFIRMED),
+            (TRIED, Operation::Cancel) => (Gate::Run, CANCELLED),
+            // A repeat of a request that has arrived before.
+            (TRIED | CONFIRMED | CANCELLED, Operation::Try)
+            | (CONFIRMED, Operation::Confirm)
+            | (CANCELLED | CANCELLED_BEFORE_TRY, Operation::Cancel) => (Gate::AlreadyDone, self.0),
+            // A confirm without a reservation, or a cancel after the confirm.
+            _ => (Gate::Refused, self.0),
+        };
         self.0 = next;
         gate
     }
@@ -91,16 +105,16 @@ impl TryFrom<u8> for Barrier {
     type Error = DecodeError;
 
     fn try_from(found: u8) -> Result<Self, DecodeError> {
-        let row = TABLE.get(usize::from(found));
-        row.map(|_| Self(found)).ok_or(DecodeError::UnknownKind { field: "barrier", found })
+        if found > CANCELLED_BEFORE_TRY {
+            return Err(DecodeError::UnknownKind { field: "barrier", found });
+        }
+        Ok(Self(found))
     }
 }
 
-/// The table in the documentation of [`Barrier`], with the next row for each cell.
-const TABLE: [[(Gate, u8); 3]; 5] = [
-    [(Gate::Run, 1), (Gate::Refused, 0), (Gate::NullCancel, 4)],
-    [(Gate::AlreadyDone, 1), (Gate::Run, 2), (Gate::Run, 3)],
-    [(Gate::AlreadyDone, 2), (Gate::AlreadyDone, 2), (Gate::Refused, 2)],
-    [(Gate::AlreadyDone, 3), (Gate::Refused, 3), (Gate::AlreadyDone, 3)],
-    [(Gate::Suspended, 4), (Gate::Refused, 4), (Gate::AlreadyDone, 4)],
-];
+/// The states of a [`Barrier`], as they are stored.
+const UNSEEN: u8 = 0;
+const TRIED: u8 = 1;
+const CONFIRMED: u8 = 2;
+const CANCELLED: u8 = 3;
+const CANCELLED_BEFORE_TRY: u8 = 4;

@@ -18,18 +18,26 @@ use crate::wire::Field;
 pub(crate) struct Journal<A> {
     pub(crate) last_write: WriteId,
     pub(crate) durable: WriteId,
-    /// The number of records since the state was last written anew, including those of former runs.
+    /// The number of records since the last rewrite of the state, also of former generations.
     pub(crate) record_count: usize,
     pub(crate) first_needed: WriteId,
-    /// The last sequence number of former runs. The write `w` has the number `replayed + w`.
+    /// The last sequence number of former generations. Write `w` has the number `replayed + w`.
     replayed: u64,
     /// The replay had all sequence numbers from this one to `replayed`.
     contiguous_from: u64,
     /// The sequence number of the first record that a restart needs.
     needed_from: u64,
+    /// The pending compactions, oldest first.
     cuts: VecDeque<Cut>,
-    /// The actions, each after the write that it waits for.
-    actions: VecDeque<(WriteId, A)>,
+    /// The waiting actions, in the order of their writes.
+    actions: VecDeque<Waiting<A>>,
+}
+
+/// An action that may run once `write` is durable.
+#[derive(Clone, Debug, Eq, PartialEq)]
+struct Waiting<A> {
+    write: WriteId,
+    action: A,
 }
 
 /// The place of a record in its log. Records of format version 1 have none.
@@ -37,7 +45,7 @@ pub(crate) struct Journal<A> {
 /// Its format is `sequence`, and `sequence - first_needed`.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(crate) struct Position {
-    /// The number of the record, from 1, across all runs.
+    /// The number of the record, from 1, across all generations.
     pub(crate) sequence: u64,
     /// The number of the first record that a restart needs, if this one is the last.
     pub(crate) first_needed: u64,
@@ -65,11 +73,12 @@ impl<A> Journal<A> {
         }
     }
 
-    /// Notes a record of a former run.
+    /// Notes a record of a former generation.
     pub(crate) fn note_replayed(&mut self, position: Option<Position>) {
         self.record_count += 1;
         let Some(Position { sequence, first_needed }) = position else { return };
         if sequence.saturating_sub(self.replayed) > 1 {
+            // A gap. It is harmless if a later record declares the missing ones obsolete.
             self.contiguous_from = sequence;
         }
         self.replayed = self.replayed.max(sequence);
@@ -90,7 +99,7 @@ impl<A> Journal<A> {
 
     /// Makes `action` wait for all writes so far.
     pub(crate) fn after_write(&mut self, action: A) {
-        self.actions.push_back((self.last_write, action));
+        self.actions.push_back(Waiting { write: self.last_write, action });
     }
 
     /// Makes the next record declare all records up to and including `last` obsolete. The storage
@@ -110,15 +119,16 @@ impl<A> Journal<A> {
             self.first_needed = cut.first_needed;
             self.cuts.pop_front();
         }
-        let ready = self.actions.partition_point(|(write, _)| *write <= durable);
-        self.actions.drain(..ready).map(|(_, action)| action).collect()
+        let ready = self.actions.partition_point(|waiting| waiting.write <= durable);
+        self.actions.drain(..ready).map(|waiting| waiting.action).collect()
     }
 
-    /// Returns the sequence number of the last record that the replay needed and lacked.
+    /// Returns the sequence number of the last needed record that is missing from the log.
     pub(crate) fn missing(&self) -> Option<u64> {
         (self.contiguous_from > self.needed_from).then(|| self.contiguous_from - 1)
     }
 
+    /// Returns the sequence number of a write of this generation.
     pub(crate) const fn sequence_of(&self, write: WriteId) -> u64 {
         self.replayed.saturating_add(write.0)
     }

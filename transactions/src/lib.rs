@@ -1,4 +1,21 @@
 #![doc = include_str!("../README.md")]
+//!
+//! [`StepError::Refused`]: crate::saga::StepError::Refused
+//! [`Task::barrier_key`]: crate::saga::Task::barrier_key
+//! [`Task::key`]: crate::saga::Task::key
+//! [`Record::sequence`]: crate::saga::Record::sequence
+//! [`Config::salvage`]: crate::saga::Config::salvage
+//! [`Config::wall_clock`]: crate::receiver::Config::wall_clock
+//! [`Event::Mixed`]: crate::two_phase::Event::Mixed
+//! [`Orphaned`]: crate::two_phase::Event::Orphaned
+//! [`LostVote`]: crate::two_phase::Event::LostVote
+//! [`checkpoint`]: crate::TwoPhaseCommit::checkpoint
+//! [`in_doubt`]: crate::TwoPhaseCommit::in_doubt
+//! [`resolve`]: crate::TwoPhaseCommit::resolve
+//! [`forget`]: crate::TwoPhaseCommit::forget
+//! [`Full`]: crate::receiver::Full
+//! [`Abandon`]: crate::saga::Resolution::Abandon
+//! [`Config`]: crate::saga::Config
 
 mod barrier;
 mod fingerprint;

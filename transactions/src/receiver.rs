@@ -60,8 +60,8 @@ pub struct Receiver {
     entries: BTreeMap<Bytes, Entry>,
     /// The length of all keys and answers.
     bytes: usize,
-    /// The keys from the records of former runs. Their clock is the time for which this receiver
-    /// and those before it have run, so it jumps forward while records are restored.
+    /// The keys from the records of earlier generations. Their clock is the running time of all
+    /// generations together, so it jumps forward while records are restored.
     inherited: Timeline,
     /// All other finished keys. Their clock is the time for which this receiver has run.
     local: Timeline,
@@ -142,8 +142,10 @@ impl Receiver {
         let key = key.as_ref();
         self.advance(now);
         if let Some(entry) = self.entries.get(key) {
+            if entry.fingerprint != fingerprint {
+                return Ok(Begin::Mismatch);
+            }
             return Ok(match &entry.finished {
-                _ if entry.fingerprint != fingerprint => Begin::Mismatch,
                 Some(finished) => Begin::Replay(finished.answer.clone()),
                 None => Begin::InFlight,
             });
@@ -178,15 +180,15 @@ impl Receiver {
         let fingerprint = entry.fingerprint;
         let answer = answer.into();
         self.advance(now);
-        self.name_clock(now, &key);
+        self.ensure_clock_id(now, &key);
         let finished = Finished { answer: answer.clone(), at: self.local.now, is_inherited: false };
         let stamp = Some(self.stamp(&finished));
         self.insert(key.clone(), Entry { fingerprint, finished: Some(finished) });
         Ok(Record { key, fingerprint, answer, stamp })
     }
 
-    /// Makes the key of a request new again that was refused before it ran. Returns `false`, and
-    /// changes nothing, if the key is not in flight.
+    /// Frees the key of a request that was refused before it ran, so that a repeat may run. Returns
+    /// `false`, and changes nothing, if the key is not in flight.
     pub fn release(&mut self, key: impl AsRef<[u8]>) -> bool {
         let is_in_flight = self.entries.get(key.as_ref()).is_some_and(|it| it.finished.is_none());
         if is_in_flight {
@@ -203,10 +205,14 @@ impl Receiver {
     pub fn restore(&mut self, now: Instant, record: Record) {
         let Record { key, fingerprint, answer, stamp } = record;
         self.advance(now);
-        let inherited_at = stamp.map_or(Some(self.inherited.now), |stamp| self.adopt(stamp));
+        let inherited_at = match stamp {
+            Some(stamp) => self.adopt(stamp),
+            // Format version 1 has no time.
+            None => Some(self.inherited.now),
+        };
         let at = inherited_at.unwrap_or(self.local.now);
         let finished = Finished { answer, at, is_inherited: inherited_at.is_some() };
-        // A key has a second record if it was used again after its retention.
+        // A key has a second record if it was used again after its retention. The newer one wins.
         let known = self.entries.get(&key).and_then(|entry| entry.finished.as_ref());
         if known.is_none_or(|known| self.age(known) >= self.age(&finished)) {
             self.insert(key, Entry { fingerprint, finished: Some(finished) });
@@ -231,6 +237,7 @@ impl Receiver {
     /// Moves the clock to the time of a restored record. Returns when its key was finished, or
     /// `None` if the record has the times of another clock.
     fn adopt(&mut self, stamp: Stamp) -> Option<Instant> {
+        // The wall clock and the running time cannot be compared.
         if self.config.wall_clock != (stamp.clock_id == WALL_CLOCK) {
             return None;
         }
@@ -238,17 +245,20 @@ impl Receiver {
         if self.config.wall_clock {
             return Some(stamp.finished_at.min(*clock));
         }
-        if *self.clock_id.get_or_insert(stamp.clock_id) != stamp.clock_id {
+        // The first restored record determines the clock.
+        let clock_id = *self.clock_id.get_or_insert(stamp.clock_id);
+        if clock_id != stamp.clock_id {
             return None;
         }
         *clock = stamp.written_at.max(*clock);
         self.restored_until = self.restored_until.max(stamp.written_at);
-        // Only the records prove an age. The clock of this receiver may be ahead of theirs.
+        // The clock may have run on since the newest record. That time does not add to the age of
+        // this key, so the key is shifted by it.
         Some(stamp.finished_at + clock.saturating_duration_since(self.restored_until))
     }
 
-    /// Gives the clock an id, unless it continues that of a former run.
-    fn name_clock(&mut self, now: Instant, key: &[u8]) {
+    /// Gives the clock an id, unless it continues that of an earlier generation.
+    fn ensure_clock_id(&mut self, now: Instant, key: &[u8]) {
         if self.clock_id.is_none() {
             let id = self.id_from_keys().unwrap_or_else(|| fingerprint(now.as_nanos(), key));
             self.clock_id = Some(id);
@@ -261,6 +271,7 @@ impl Receiver {
         Some(fingerprint(0, key))
     }
 
+    /// Returns the times for the record of a key, by the clock that the next generation continues.
     fn stamp(&self, finished: &Finished) -> Stamp {
         let own_id = self.clock_id.or_else(|| self.id_from_keys());
         let clock_id = own_id.filter(|_| !self.config.wall_clock).unwrap_or(WALL_CLOCK);
@@ -275,6 +286,7 @@ impl Receiver {
         timeline.now.as_nanos().saturating_sub(finished.at.as_nanos())
     }
 
+    /// Advances both clocks to `now`, and drops the keys whose retention has ended.
     fn advance(&mut self, now: Instant) {
         // The clocks begin at 0 with the first call, or are the wall clock.
         let origin = if self.config.wall_clock { Instant::default() } else { now };
@@ -345,7 +357,7 @@ struct Finished {
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 struct Timeline {
     now: Instant,
-    /// Each key after the time at which it was finished.
+    /// The keys, ordered by the time at which they were finished.
     keys: BTreeSet<(Instant, Bytes)>,
 }
 
@@ -353,7 +365,8 @@ impl Timeline {
     /// Returns the oldest key, if its retention has ended.
     fn expired(&self, retention: Duration) -> Option<Bytes> {
         let (finished_at, key) = self.keys.first()?;
-        (self.now.saturating_duration_since(*finished_at) >= retention).then(|| key.clone())
+        let age = self.now.saturating_duration_since(*finished_at);
+        if age >= retention { Some(key.clone()) } else { None }
     }
 }
 

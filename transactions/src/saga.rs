@@ -12,21 +12,23 @@
 //!    +------- undo, in reverse order                    all are undone: Outcome::Undone
 //! ```
 //!
-//! A step starts when the results of all steps before it are durable. Each result is one record. A
-//! start is none, so each step without a result runs again after a crash.
+//! A step starts when the results of all steps before it are durable. Each result is one record.
+//! The start of a step is not written, so each step without a result runs again after a crash.
 //!
 //! After a refusal or a cancellation, the saga turns back: no step starts, and running steps are
-//! awaited. Then each step that may have had an effect is undone. After the pivot, a saga only goes
-//! forward.
+//! awaited. Then each step that may have had an effect is undone: its *undo*, also called its
+//! compensation, runs. After the pivot, a saga only goes forward.
 //!
 //! The module provides no isolation: other sagas see the effects of steps that are undone later.
 
 mod attempt;
 mod config;
 mod definition;
+mod delivery;
 #[cfg(feature = "driver")]
 mod guard;
 mod instance;
+mod operator;
 mod progress;
 mod record;
 mod recovery;
@@ -43,11 +45,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_core::{FetchId, Instant, NodeId, OutputOf, Outputs, Protocol, WriteId};
+use quorate_core::{Deadlines, FetchId, Instant, NodeId, OutputOf, Outputs, Protocol, WriteId};
 
 pub use self::config::{CommandError, Config, ConfigError, StartError};
 pub use self::definition::{Definition, DefinitionError};
 use self::definition::{Graph, hash};
+pub use self::delivery::{Delivery, Event, Outcome, Resolution};
 use self::instance::Instance;
 pub use self::progress::{Progress, StepState};
 pub use self::record::Record;
@@ -56,8 +59,6 @@ use self::record::{Change, End, Entry, Finished, Header};
 pub use self::run::{OpenError, Sagas};
 pub use self::task::{Failure, StepError, Task};
 use crate::journal::Journal;
-use crate::retry::Deadlines;
-use crate::wire::display_as_debug;
 
 /// Decides which steps of which sagas run. It is a protocol core without messages: its driver runs
 /// each delivered [`Task`], and reports the result with [`complete`](Self::complete). Most programs
@@ -69,19 +70,59 @@ use crate::wire::display_as_debug;
 /// - A task or an outcome is delivered only after the records that cause it are durable.
 /// - A step has at most one running attempt whose result is accepted.
 /// - A finished saga stays known for [`Config::retention`].
+///
+/// # Two executors on one log
+///
+/// Each generation of an executor, which is one start of its process, first writes a *claim*. The
+/// first record with a sequence number wins, and a greater [`Config::owner`] always wins. Recovery
+/// and the running executors apply this rule to the same log, so they agree on the winner. Below,
+/// `A7` is the record of executor A with the sequence number 7.
+///
+/// ```text
+/// A7  A8  B9 claim  A9  B10        B has read A8 and claimed first: A9 is late, and A stops
+/// A7  A8  A9  B9 claim  A10        B has not read A9: its claim is late, and B stops
+/// ```
+///
+/// # Examples
+///
+/// ```
+/// use quorate_transactions::Instant;
+/// use quorate_transactions::quorate_core::{Output, Protocol as _};
+/// use quorate_transactions::saga::{Config, Definition, Delivery, Executor, Outcome, SagaId};
+///
+/// let now = Instant::default();
+/// let order = Definition::new("order").step("reserve", &[]);
+/// let mut executor = Executor::new(Config::new([order]), [], now)?;
+/// executor.start(now, SagaId(1), "order", "a book")?;
+///
+/// let mut outcomes = Vec::new();
+/// while let Some(output) = executor.poll_output() {
+///     match output {
+///         // A real driver first appends the record to its log, and syncs it.
+///         Output::Persist { write, .. } => executor.handle_persisted(now, write),
+///         Output::Deliver(Delivery::Run(task)) => executor.complete(now, &task, Ok("ok".into()))?,
+///         Output::Deliver(Delivery::Finished { outcome, .. }) => outcomes.push(outcome),
+///         _ => {}
+///     }
+/// }
+/// assert_eq!(outcomes, [Outcome::Done("ok".into())]);
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
 #[derive(Clone, Debug, PartialEq)]
 pub struct Executor {
     config: Config,
-    /// Tells the records of this run from those of other runs.
+    /// The id of this generation, which tells its records from those of other generations.
     writer: u64,
-    /// All definitions by their hash, and the last one of each name.
+    /// All definitions by their hash.
     graphs: BTreeMap<u128, Arc<Graph>>,
+    /// The last definition of each name, which new sagas use.
     newest_graphs: BTreeMap<String, Arc<Graph>>,
     open: BTreeMap<SagaId, Instance>,
     /// The open sagas that wait for an operator.
     parked: BTreeSet<SagaId>,
-    known: BTreeMap<SagaId, Known>,
-    /// The finished sagas, oldest first.
+    /// The finished sagas within their retention.
+    known: BTreeMap<SagaId, Retained>,
+    /// The keys of `known`, oldest first.
     by_age: VecDeque<SagaId>,
     /// The number of the last saga. An id may be used again after its retention, a number never.
     last_number: u64,
@@ -89,10 +130,11 @@ pub struct Executor {
     bytes: usize,
     /// The number of changes of all open sagas.
     change_count: usize,
+    /// The end of the backoff of each step whose last attempt has failed.
     deadlines: Deadlines<StepId>,
-    journal: Journal<Durable>,
+    journal: Journal<AfterWrite>,
     outputs: Outputs<OutputOf<Self>>,
-    /// For how long this executor and those before it have run. Retention is measured by it.
+    /// The running time of all generations together. Retention is measured by it.
     uptime: Instant,
     /// The last uptime that a record has.
     written_uptime: Instant,
@@ -103,84 +145,31 @@ pub struct Executor {
 #[derive(Clone, Copy, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 pub struct SagaId(pub u128);
 
-/// The end of a saga.
-#[derive(Clone, Debug, Eq, PartialEq)]
-#[expect(clippy::exhaustive_enums, reason = "a caller must handle every end")]
-pub enum Outcome {
-    /// All steps are done. The bytes are the output of the step that was added last.
-    Done(Bytes),
-    /// No effect is left. The bytes are the message of the refused step, or `cancelled`, or a text
-    /// that names the step that has used up its attempts.
-    Undone(Bytes),
-    /// The saga is neither done nor undone, and waits for a [`Resolution`]. An undo has used up its
-    /// attempts, a retryable step was refused, an output is too long, an operator has parked it, or
-    /// its definition or a record is missing. An abandoned saga keeps this outcome, but is no
-    /// longer among the [`parked`](Executor::parked) ones.
-    Parked,
-}
-
-/// What an operator does with all steps for which a saga is parked.
-#[derive(Clone, Copy, Debug, Eq, PartialEq)]
-#[non_exhaustive]
-pub enum Resolution {
-    /// The failed undos or steps run again, with new attempts.
-    Retry,
-    /// The failed undos count as done. The operator has removed their effects by hand.
-    Skip,
-    /// The parked pivot or retryable steps count as done, without an output.
-    Forward,
-    /// The saga ends as it is. Results of its running steps are no longer accepted.
-    Abandon,
-    /// The saga turns back at its parked pivot, or is [corrupt](Progress::is_corrupt) before its
-    /// pivot is done. All undoable steps are undone. First make sure at the service of the pivot
-    /// that it has had no effect, and that a late request is refused.
-    Undo,
-}
-
-/// What the driver of an [`Executor`] must handle.
-#[derive(Clone, Debug, Eq, PartialEq)]
-#[expect(clippy::exhaustive_enums, reason = "a driver must handle every kind")]
-#[expect(missing_docs, reason = "the variants describe their fields")]
-pub enum Delivery {
-    /// Run the task, concurrently with others, and call [`Executor::complete`] once.
-    Run(Task),
-    /// The saga `id` has ended, and its `outcome` is durable.
-    Finished { id: SagaId, outcome: Outcome },
-    /// The saga `id` waits for an operator, because `step` has failed. `step` is `None` if the
-    /// definition or a record is missing. Each restart delivers this again.
-    Parked { id: SagaId, step: Option<String> },
-}
-
-/// A notification of an [`Executor`].
-#[derive(Clone, Copy, Debug, Eq, PartialEq)]
-#[non_exhaustive]
-pub enum Event {
-    /// A `submit`, `cancel`, `park` or `resume` of this saga is durable. Each of these commands
-    /// causes one event, in their order.
-    Recorded(SagaId),
-}
-
 /// A step of a saga.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
 struct StepId {
     id: SagaId,
+    /// The number of the saga, which tells it from an earlier one with the same id.
     number: u64,
+    /// The position of the step in its definition.
     index: usize,
 }
 
 /// A finished saga within its retention.
 #[derive(Clone, Debug, PartialEq)]
-struct Known {
+struct Retained {
     finished: Finished,
     number: u64,
     /// The write that its outcome waits for.
     write: WriteId,
 }
 
-/// What continues once a record is durable.
+/// An action that waits until a record is durable.
 #[derive(Clone, Debug, Eq, PartialEq)]
-enum Durable {
+enum AfterWrite {
+    /// Deliver the first attempt of the step or of its undo.
     Launch(StepId),
+    /// Report [`Event::Recorded`].
     Recorded(SagaId),
 }
 
@@ -208,9 +197,12 @@ impl Executor {
         }
         self.advance(now);
         let known = self.known.get(&id).map(|known| known.finished.fingerprint);
-        if let Some(first) = known.or_else(|| self.open.get(&id).map(|it| it.fingerprint)) {
-            let is_repeat = first == hash(&[name.as_bytes(), &input]);
-            return if is_repeat { Ok(self.outcome(id)) } else { Err(StartError::Mismatch) };
+        if let Some(first) = known.or_else(|| self.open.get(&id).map(|saga| saga.fingerprint)) {
+            // The id is in use. Only the same name and input make this call a repeat.
+            if first != hash(&[name.as_bytes(), &input]) {
+                return Err(StartError::Mismatch);
+            }
+            return Ok(self.outcome(id));
         }
         let graph = self.newest_graphs.get(name);
         let graph = graph.ok_or_else(|| StartError::NoDefinition(name.to_owned()))?;
@@ -261,69 +253,19 @@ impl Executor {
         self.end_attempt(now, task, result.map_err(Failure::from))
     }
 
-    /// Turns the saga `id` back. [`Event::Recorded`] follows.
-    ///
-    /// # Errors
-    ///
-    /// [`CommandError`] if the saga is not open, has turned back, or has done all steps before its
-    /// pivot.
-    pub fn cancel(&mut self, now: Instant, id: SagaId) -> Result<(), CommandError> {
-        self.command(now, id, Change::Cancelled)
-    }
-
-    /// Parks the saga `id` at the pivot, the retryable steps or the undos that it runs, so that
-    /// [`resume`](Self::resume) can end it. Their running attempts may still take effect, but their
-    /// results are not accepted. [`Event::Recorded`] follows.
-    ///
-    /// # Errors
-    ///
-    /// [`CommandError`] if the saga is not open, or runs none of these. Before its pivot, use
-    /// [`cancel`](Self::cancel).
-    pub fn park(&mut self, now: Instant, id: SagaId) -> Result<(), CommandError> {
-        let saga = self.open.get(&id).ok_or(CommandError::NotOpen)?;
-        let number = saga.number;
-        let steps = saga.parkable();
-        if steps.is_empty() {
-            return Err(CommandError::NothingToPark);
-        }
-        self.advance(now);
-        for index in steps {
-            self.deadlines.remove(StepId { id, number, index });
-            self.end_step(id, index, End::Parked);
-        }
-        self.report_recorded(id);
-        Ok(())
-    }
-
-    /// Continues or ends the parked saga `id`. [`Event::Recorded`] follows.
-    ///
-    /// # Errors
-    ///
-    /// [`CommandError`] if the saga is not parked, or the resolution does not suit it.
-    pub fn resume(&mut self, now: Instant, id: SagaId, to: Resolution) -> Result<(), CommandError> {
-        self.command(now, id, Change::Resumed(to))
-    }
-
-    /// Returns the sagas that wait for an operator.
-    pub fn parked(&self) -> impl Iterator<Item = SagaId> {
-        self.parked.iter().copied()
-    }
-
     /// Returns the outcome of `id`, if the saga is parked or finished, and that is durable.
     fn outcome(&self, id: SagaId) -> Option<Outcome> {
         if let Some(known) = self.known.get(&id) {
-            return self.outputs.is_durable(known.write).then(|| known.finished.outcome.clone());
+            if !self.outputs.is_durable(known.write) {
+                return None;
+            }
+            return Some(known.finished.outcome.clone());
         }
-        let saga = self.open.get(&id).filter(|saga| saga.is_parked())?;
-        self.outputs.is_durable(saga.parked_by).then_some(Outcome::Parked)
-    }
-
-    fn command(&mut self, now: Instant, id: SagaId, change: Change) -> Result<(), CommandError> {
-        self.open.get(&id).ok_or(CommandError::NotOpen)?.permits(&change)?;
-        self.advance(now);
-        self.change(id, change);
-        self.report_recorded(id);
-        Ok(())
+        let saga = self.open.get(&id)?;
+        if saga.is_parked() && self.outputs.is_durable(saga.parked_write) {
+            return Some(Outcome::Parked);
+        }
+        None
     }
 
     /// Causes [`Event::Recorded`] once all writes so far are durable.
@@ -331,10 +273,11 @@ impl Executor {
         if self.outputs.is_durable(self.journal.last_write) {
             self.outputs.event(Event::Recorded(id));
         } else {
-            self.journal.after_write(Durable::Recorded(id));
+            self.journal.after_write(AfterWrite::Recorded(id));
         }
     }
 
+    /// Ends a step or its undo without an output or a message.
     fn end_step(&mut self, id: SagaId, index: usize, end: End) {
         self.change(id, Change::Step { index, end, bytes: Bytes::new() });
     }
@@ -350,7 +293,8 @@ impl Executor {
         let has_turned_back = was_forward && saga.reason.is_some();
         let parked_step = saga.parked_name(change.step());
         if parked_step.is_some() {
-            saga.parked_by = WriteId(self.journal.last_write.0 + 1);
+            // The next write is the record of this change.
+            saga.parked_write = WriteId(self.journal.last_write.0 + 1);
         }
         if saga.is_parked() {
             self.parked.insert(id);
@@ -365,7 +309,7 @@ impl Executor {
         }
         self.continue_saga(id, ready);
         if has_turned_back {
-            // Pausing steps do not wait for the end of their pause.
+            // Steps in backoff get no further attempt, so the undos need not wait for them.
             for index in 0..step_count {
                 self.end_pause(StepId { id, number, index });
             }
@@ -378,7 +322,7 @@ impl Executor {
         let number = saga.number;
         let Some(finished) = saga.finished(self.uptime) else {
             for index in ready {
-                self.journal.after_write(Durable::Launch(StepId { id, number, index }));
+                self.journal.after_write(AfterWrite::Launch(StepId { id, number, index }));
             }
             return;
         };
@@ -393,10 +337,11 @@ impl Executor {
         self.remember(id, number, finished);
     }
 
+    /// Keeps a finished saga for its retention, so that a repeated start gets its outcome.
     fn remember(&mut self, id: SagaId, number: u64, finished: Finished) {
         self.bytes += finished.bytes();
         self.by_age.push_back(id);
-        self.known.insert(id, Known { finished, number, write: self.journal.last_write });
+        self.known.insert(id, Retained { finished, number, write: self.journal.last_write });
     }
 
     fn persist(&mut self, id: SagaId, number: u64, entry: Entry) {
@@ -416,7 +361,8 @@ impl Executor {
         if now > self.now {
             self.uptime = self.uptime + now.saturating_duration_since(self.now);
             self.now = now;
-            // Otherwise, an executor that finishes nothing would lose this time at each restart.
+            // Write the uptime now and then. Otherwise an executor that finishes no saga would lose
+            // its uptime at each restart, and its finished sagas would never expire.
             let interval = (self.config.retention / UPTIME_RECORDS).max(Duration::from_secs(1));
             if !self.known.is_empty() && self.written_uptime + interval <= self.uptime {
                 self.persist_uptime();
@@ -450,8 +396,8 @@ impl Protocol for Executor {
         self.advance(now);
         for action in actions {
             match action {
-                Durable::Launch(step) => self.launch(step),
-                Durable::Recorded(id) => self.outputs.event(Event::Recorded(id)),
+                AfterWrite::Launch(step) => self.launch(step),
+                AfterWrite::Recorded(id) => self.outputs.event(Event::Recorded(id)),
             }
         }
         self.rewrite_if_due();
@@ -465,7 +411,8 @@ impl Protocol for Executor {
 
     fn handle_timeout(&mut self, now: Instant) {
         self.advance(now);
-        for step in self.deadlines.due(self.now) {
+        let due: Vec<StepId> = self.deadlines.due(self.now).copied().collect();
+        for step in due {
             self.end_pause(step);
         }
     }
@@ -475,11 +422,9 @@ impl Protocol for Executor {
     }
 
     fn poll_timeout(&self) -> Option<Instant> {
-        self.deadlines.next()
+        self.deadlines.earliest()
     }
 }
-
-display_as_debug!(Delivery, Event);
 
 /// The greatest number of records of the uptime within one retention.
 const UPTIME_RECORDS: u32 = 64;

@@ -1,13 +1,4 @@
 //! Recognizes repeated requests by numbers that clients give them.
-//!
-//! Source: Kafka's KIP-98, "Exactly Once Delivery and Transactional Messaging" (2017); Ongaro,
-//! "Consensus: Bridging Theory and Practice" (2014), section 6.3, for the removal of clients.
-//!
-//! ```text
-//! Sessions    the version 1, max_clients, and a list of the sessions, oldest use first
-//! session     client, last_use, epoch, and a list of batches
-//! batch       first, last, answer
-//! ```
 
 use std::collections::BTreeMap;
 
@@ -24,6 +15,21 @@ use crate::wire::{Field, take_version};
 /// A new client replaces the one that has executed nothing for the longest time, if there are too
 /// many. That client is [`Expired`](Offer::Expired) afterwards. Only its batch with the number 0
 /// cannot be told from the first one of a new client, so that batch should have no effect.
+///
+/// A client's *epoch*, as Kafka calls it, is its generation: it rises when the client restarts.
+///
+/// Source: Kafka's KIP-98, "Exactly Once Delivery and Transactional Messaging" (2017); Ongaro,
+/// "Consensus: Bridging Theory and Practice" (2014), section 6.3, for the removal of clients.
+///
+/// # Format
+///
+/// ```text
+/// Sessions    the version 1, max_clients, and a list of the sessions, oldest use first
+/// session     client, last_use, epoch, and a list of batches
+/// batch       first, last, answer
+/// ```
+///
+/// The version is one byte, and other numbers are varints. Bytes and lists begin with their length.
 ///
 /// # Examples
 ///
@@ -68,6 +74,7 @@ pub enum Offer {
 #[derive(Clone, Debug, Eq, PartialEq)]
 struct Session {
     client: u64,
+    /// A counter that orders the sessions by their last executed batch.
     last_use: u64,
     epoch: u16,
     /// One to [`BATCHES_MAX`] batches, oldest first.
@@ -92,23 +99,31 @@ impl Sessions {
     ///
     /// A client numbers its requests from 0 in each epoch, and continues with 0 after 2^31 - 1. A
     /// client that has lost its numbers begins a higher epoch.
+    #[doc(alias = "generation")]
     pub fn offer(&mut self, client: u64, epoch: u16, first: u32, count: u32) -> Offer {
         if first >= NUMBERS || !(1..NUMBERS).contains(&count) {
             return Offer::Invalid;
         }
         let last = (first + (count - 1)) % NUMBERS;
         let session = self.sessions.get(&client);
-        let batches = session.filter(|it| it.epoch == epoch).map_or(&[][..], |it| &it.batches);
-        if let Some(batch) = batches.iter().find(|it| it.first == first && it.last == last) {
+        let batches: &[Batch] = match session {
+            Some(session) if session.epoch == epoch => &session.batches,
+            // A new client, or another epoch, has no batches yet.
+            _ => &[],
+        };
+        if let Some(batch) = batches.iter().find(|batch| batch.first == first && batch.last == last)
+        {
             return Offer::Duplicate(batch.answer.clone());
         }
-        let follows = first == batches.last().map_or(0, |batch| (batch.last + 1) % NUMBERS);
-        match session {
-            None if !follows => return Offer::Expired,
-            Some(session) if epoch < session.epoch => return Offer::Fenced,
-            _ if !follows => return Offer::OutOfOrder,
-            _ => {}
+        if session.is_some_and(|session| epoch < session.epoch) {
+            return Offer::Fenced;
         }
+        let expected = batches.last().map_or(0, |batch| (batch.last + 1) % NUMBERS);
+        if first != expected {
+            // An unknown client that does not begin with 0 was removed for lack of room.
+            return if session.is_none() { Offer::Expired } else { Offer::OutOfOrder };
+        }
+        // Keep the newest batches, and leave room for this one.
         let mut batches = batches[batches.len().saturating_sub(BATCHES_MAX - 1)..].to_vec();
         batches.push(Batch { first, last, answer: Bytes::new() });
         let last_use = self.by_use.last_key_value().map_or(0, |(newest, _)| newest + 1);
@@ -125,6 +140,7 @@ impl Sessions {
         true
     }
 
+    /// Adds or replaces a session, and removes the least recently used one above the limit.
     fn insert(&mut self, session: Session) {
         self.by_use.insert(session.last_use, session.client);
         if let Some(old) = self.sessions.insert(session.client, session) {
@@ -152,10 +168,11 @@ impl Wire for Sessions {
         take_version(input, 1)?;
         let mut all = Self::new(usize::take(input)?);
         for (count, session) in Vec::<Session>::take(input)?.into_iter().enumerate() {
+            // The bounds keep the arithmetic of `offer` from overflowing.
             let is_valid = (1..=BATCHES_MAX).contains(&session.batches.len())
                 && session.batches.iter().all(|it| it.first.max(it.last) < NUMBERS)
                 && all.by_use.last_key_value().is_none_or(|(newest, _)| *newest < session.last_use)
-                && session.last_use < 1 << 63;
+                && session.last_use < (1 << 63);
             all.insert(session);
             // A repeated client, or one too many, has replaced another.
             if !is_valid || all.sessions.len() == count {

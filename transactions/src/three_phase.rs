@@ -18,12 +18,6 @@
 //! A coordinator may crash when only some participants have `PreCommit`. They pass it on before
 //! they commit, and the others wait long enough for that. This rule replaces the election of a new
 //! coordinator in the paper.
-//!
-//! ```text
-//! message    1, id, body
-//! body       1, nodes, work | 2, decision     CanCommit, Vote
-//!            3 | 4 | 5 | 6                    PreCommit, Acknowledge, DoCommit, DoAbort
-//! ```
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
@@ -31,15 +25,17 @@ use std::fmt;
 
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use quorate_core::{
-    DecodeError, FetchId, Instant, NodeId, Output, OutputOf, Outputs, Protocol, Wire, WriteId,
+    Deadlines, DecodeError, FetchId, Instant, NodeId, Output, OutputOf, Outputs, Protocol, Wire,
+    WriteId,
 };
 
 use crate::Decision::{self, Abort, Commit};
-use crate::retry::Deadlines;
-use crate::two_phase::Role::{self, Coordinator, Participant};
-use crate::two_phase::{CommandError, CommitError, Config, Delivery, Handled, Status, first_start};
-use crate::wire::{Field, take_version};
-use crate::{TransactionId as Id, Vote};
+use crate::two_phase::Role::{Coordinator, Participant};
+use crate::two_phase::{
+    CommandError, CommitError, Config, Delivery, Handled, Key, Status, first_generation,
+};
+use crate::wire::{Field, Quoted, take_version};
+use crate::{TransactionId, Vote};
 
 /// The coordinator and the participant of one node.
 ///
@@ -47,13 +43,38 @@ use crate::{TransactionId as Id, Vote};
 /// is the longest time from any message to its answer, and must be equal at all nodes. A node that
 /// starts again has forgotten its transactions. Give it another [`Config::seed`], so that it does
 /// not use their ids again.
+///
+/// # Examples
+///
+/// One node is both the coordinator and the only participant, so no message leaves its core.
+///
+/// ```
+/// use quorate_transactions::quorate_core::{Output, Protocol as _};
+/// use quorate_transactions::two_phase::{Config, Delivery};
+/// use quorate_transactions::{Instant, NodeId, ThreePhaseCommit, Vote};
+///
+/// let now = Instant::default();
+/// let mut core = ThreePhaseCommit::new(Config::new(NodeId(1)));
+/// core.commit(now, [(NodeId(1), "add 5".into())])?;
+///
+/// let mut applied = Vec::new();
+/// while let Some(output) = core.poll_output() {
+///     match output {
+///         Output::Deliver(Delivery::Prepare { id, work }) => core.vote(now, id, Vote::Yes(work))?,
+///         Output::Deliver(Delivery::Commit { redo, .. }) => applied.push(redo),
+///         _ => {}
+///     }
+/// }
+/// assert_eq!(applied, ["add 5"]);
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
 #[doc(alias = "3PC")]
 #[derive(Clone, Debug, PartialEq)]
 pub struct ThreePhaseCommit {
     config: Config,
     /// The id of the last transaction that this node has begun.
-    last_id: Option<Id>,
-    open: BTreeMap<Key, Open>,
+    last_id: Option<TransactionId>,
+    open: BTreeMap<Key, OpenTransaction>,
     deadlines: Deadlines<Key>,
     outputs: Outputs<OutputOf<Self>>,
     ignored: u64,
@@ -61,9 +82,19 @@ pub struct ThreePhaseCommit {
 }
 
 /// A message between two [`ThreePhaseCommit`] cores.
+///
+/// # Format
+///
+/// ```text
+/// message    1, id, body
+/// body       1, nodes, work | 2, decision     CanCommit, Vote
+///            3 | 4 | 5 | 6                    PreCommit, Acknowledge, DoCommit, DoAbort
+/// ```
+///
+/// The fields are encoded as in a [`two_phase::Message`](crate::two_phase::Message).
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Message {
-    id: Id,
+    id: TransactionId,
     body: Body,
 }
 
@@ -73,17 +104,20 @@ enum Body {
     CanCommit(Vec<NodeId>, Bytes),
     /// The vote of the participant.
     Vote(Decision),
+    /// All have voted yes. A participant that has this message commits even without `DoCommit`.
     PreCommit,
+    /// The answer to `PreCommit`.
     Acknowledge,
     DoCommit,
     DoAbort,
 }
 
-type Key = (Id, Role);
-
+/// The state of one role in a transaction.
 #[derive(Clone, Debug, Default, PartialEq)]
-struct Open {
+struct OpenTransaction {
+    /// All participants.
     nodes: Vec<NodeId>,
+    /// Whether `PreCommit` was sent or received. A timeout then commits instead of aborting.
     has_pre_commit: bool,
     /// At the coordinator: the participants that have answered in this phase.
     answered: BTreeSet<NodeId>,
@@ -115,16 +149,18 @@ impl ThreePhaseCommit {
         &mut self,
         now: Instant,
         work: impl IntoIterator<Item = (NodeId, Bytes)>,
-    ) -> Result<Id, CommitError> {
+    ) -> Result<TransactionId, CommitError> {
         let work = self.config.collect(work)?;
         self.now = self.now.max(now);
         let Config { node: coordinator, seed, .. } = self.config;
         let id = match self.last_id {
-            Some(last) => Id { number: last.number + 1, ..last },
-            None => Id { coordinator, start: first_start(seed, self.now), number: 1 },
+            Some(last) => TransactionId { number: last.number + 1, ..last },
+            None => {
+                TransactionId { coordinator, start: first_generation(seed, self.now), number: 1 }
+            }
         };
         let nodes = Vec::from_iter(work.keys().copied());
-        if self.begin((id, Coordinator), nodes.clone(), 1) == Handled::Ignored {
+        if self.begin(Key::coordinator(id), nodes.clone(), 1) == Handled::Ignored {
             return Err(CommitError::Full);
         }
         self.last_id = Some(id);
@@ -140,10 +176,15 @@ impl ThreePhaseCommit {
     /// # Errors
     ///
     /// [`CommandError`] if no vote is due.
-    pub fn vote(&mut self, now: Instant, id: Id, vote: Vote) -> Result<(), CommandError> {
+    pub fn vote(
+        &mut self,
+        now: Instant,
+        id: TransactionId,
+        vote: Vote,
+    ) -> Result<(), CommandError> {
         self.now = self.now.max(now);
         let error = CommandError::Status(id, self.status(id));
-        let key = (id, Participant);
+        let key = Key::participant(id);
         let open = self.open.get_mut(&key).filter(|it| it.redo.is_none()).ok_or(error)?;
         let decision = if vote == Vote::No { Abort } else { Commit };
         if let Vote::Yes(redo) = vote {
@@ -157,10 +198,12 @@ impl ThreePhaseCommit {
 
     /// Returns what this node knows about `id`. A decided transaction is `Unknown`.
     #[must_use]
-    pub fn status(&self, id: Id) -> Status {
-        match self.open.get(&(id, Participant)) {
-            _ if self.open.contains_key(&(id, Coordinator)) => Status::Active,
-            Some(Open { redo: Some(_), .. }) => Status::Prepared,
+    pub fn status(&self, id: TransactionId) -> Status {
+        if self.open.contains_key(&Key::coordinator(id)) {
+            return Status::Active;
+        }
+        match self.open.get(&Key::participant(id)) {
+            Some(OpenTransaction { redo: Some(_), .. }) => Status::Prepared,
             Some(_) => Status::Working,
             None => Status::Unknown,
         }
@@ -174,20 +217,23 @@ impl ThreePhaseCommit {
 
     fn receive(&mut self, from: NodeId, Message { id, body }: Message) -> Handled {
         let is_answer = matches!(body, Body::Vote(_) | Body::Acknowledge);
-        let key = (id, if is_answer { Coordinator } else { Participant });
-        let is_order = from == id.coordinator && !is_answer;
+        let key = if is_answer { Key::coordinator(id) } else { Key::participant(id) };
+        let is_from_coordinator = from == id.coordinator && !is_answer;
         if let Body::CanCommit(nodes, work) = body {
             // Each participant may wait for two round trips, and pass `PreCommit` on in a third.
             let round_trips = u32::try_from(3 * nodes.len()).unwrap_or(u32::MAX);
-            if !is_order || self.begin(key, nodes, round_trips) == Handled::Ignored {
+            if !is_from_coordinator || self.begin(key, nodes, round_trips) == Handled::Ignored {
                 return Handled::Ignored;
             }
             self.outputs.deliver(Delivery::Prepare { id, work });
             return Handled::Accepted;
         }
-        let open = self.open.get_mut(&key).filter(|it| is_order || it.nodes.contains(&from));
-        let Some(open) = open else { return Handled::Ignored };
+        let Some(open) = self.open.get_mut(&key) else { return Handled::Ignored };
+        if !is_from_coordinator && !open.nodes.contains(&from) {
+            return Handled::Ignored;
+        }
         match (body, open.has_pre_commit) {
+            // At the coordinator: an answer of the present phase. The last one ends that phase.
             (Body::Vote(Commit), false) | (Body::Acknowledge, true) => {
                 open.answered.insert(from);
                 let is_last = open.answered.len() == open.nodes.len();
@@ -200,50 +246,61 @@ impl ThreePhaseCommit {
                     self.send_to_all(key, &Body::PreCommit);
                 }
             }
+            // At a participant: all have voted yes. Another participant may have passed this on.
             (Body::PreCommit, false) if open.redo.is_some() => {
                 open.has_pre_commit = true;
                 self.deadlines.set(key, self.now + self.config.vote_timeout.saturating_mul(2));
                 self.outputs.send(id.coordinator, Message { id, body: Body::Acknowledge });
             }
-            (Body::DoCommit, _) if is_order && open.redo.is_some() => self.decide(key, Commit),
-            (Body::DoAbort, false) if is_order => self.decide(key, Abort),
+            // At a participant: the coordinator has decided. No abort can follow `PreCommit`.
+            (Body::DoCommit, _) if is_from_coordinator && open.redo.is_some() => {
+                self.decide(key, Commit);
+            }
+            (Body::DoAbort, false) if is_from_coordinator => self.decide(key, Abort),
+            // At the coordinator: one no aborts the transaction.
             (Body::Vote(Abort), false) => self.decide(key, Abort),
+            // The message is repeated, or does not fit the phase.
             _ => return Handled::Ignored,
         }
         Handled::Accepted
     }
 
-    /// Opens a transaction, unless it is open or there is no room.
+    /// Opens a transaction, unless it is open or there is no room. It times out after
+    /// `round_trips` times `vote_timeout`.
     fn begin(&mut self, key: Key, nodes: Vec<NodeId>, round_trips: u32) -> Handled {
         if self.open.len() >= self.config.max_transactions || self.open.contains_key(&key) {
             return Handled::Ignored;
         }
-        self.open.insert(key, Open { nodes, ..Open::default() });
+        self.open.insert(key, OpenTransaction { nodes, ..OpenTransaction::default() });
         self.deadlines.set(key, self.now + self.config.vote_timeout.saturating_mul(round_trips));
         Handled::Accepted
     }
 
-    fn decide(&mut self, key @ (id, role): Key, decision: Decision) {
-        let is_commit = decision == Commit;
-        if role == Coordinator {
-            self.send_to_all(key, if is_commit { &Body::DoCommit } else { &Body::DoAbort });
+    /// Ends one role in a transaction. A coordinator also sends the decision to all participants.
+    fn decide(&mut self, key: Key, decision: Decision) {
+        let id = key.id;
+        if key.role == Coordinator {
+            let body = if decision == Commit { Body::DoCommit } else { Body::DoAbort };
+            self.send_to_all(key, &body);
+            self.remove(key);
+            self.outputs.deliver(Delivery::Decided { id, decision });
+            return;
         }
         let delivery = match self.remove(key).and_then(|open| open.redo) {
-            _ if role == Coordinator => Delivery::Decided { id, decision },
-            Some(redo) if is_commit => Delivery::Commit { id, redo },
+            Some(redo) if decision == Commit => Delivery::Commit { id, redo },
             _ => Delivery::Abort { id },
         };
         self.outputs.deliver(delivery);
     }
 
-    fn remove(&mut self, key: Key) -> Option<Open> {
-        self.deadlines.remove(key);
+    fn remove(&mut self, key: Key) -> Option<OpenTransaction> {
+        self.deadlines.remove(&key);
         self.open.remove(&key)
     }
 
     fn send_to_all(&mut self, key: Key, body: &Body) {
         for to in &self.open[&key].nodes {
-            self.outputs.send(*to, Message { id: key.0, body: body.clone() });
+            self.outputs.send(*to, Message { id: key.id, body: body.clone() });
         }
     }
 }
@@ -269,9 +326,11 @@ impl Protocol for ThreePhaseCommit {
 
     fn handle_timeout(&mut self, now: Instant) {
         self.now = self.now.max(now);
-        for key in self.deadlines.due(self.now) {
+        let due: Vec<Key> = self.deadlines.due(self.now).copied().collect();
+        for key in due {
             let has_pre_commit = self.open[&key].has_pre_commit;
-            if has_pre_commit && key.1 == Participant {
+            if has_pre_commit && key.role == Participant {
+                // The coordinator may have crashed before all participants had `PreCommit`.
                 self.send_to_all(key, &Body::PreCommit);
             }
             self.decide(key, if has_pre_commit { Commit } else { Abort });
@@ -281,14 +340,17 @@ impl Protocol for ThreePhaseCommit {
     fn poll_output(&mut self) -> Option<OutputOf<Self>> {
         loop {
             match self.outputs.poll()? {
-                Output::Send { to, message } if to == self.config.node => self.receive(to, message),
+                // A message between the two roles of this node never reaches the driver.
+                Output::Send { to, message } if to == self.config.node => {
+                    self.receive(to, message);
+                }
                 output => return Some(output),
-            };
+            }
         }
     }
 
     fn poll_timeout(&self) -> Option<Instant> {
-        self.deadlines.next()
+        self.deadlines.earliest()
     }
 }
 
@@ -334,11 +396,17 @@ impl fmt::Display for Message {
         let id = self.id;
         match &self.body {
             Body::CanCommit(nodes, work) => {
-                write!(f, "CanCommit {id} work={work:?} among")?;
-                nodes.iter().try_for_each(|node| write!(f, " {node}"))
+                write!(f, "CanCommit transaction={id} work={} among", Quoted(work))?;
+                for node in nodes {
+                    write!(f, " {node}")?;
+                }
+                Ok(())
             }
-            Body::Vote(decision) => write!(f, "Vote {id} {decision}"),
-            body => write!(f, "{body:?} {id}"),
+            Body::Vote(decision) => write!(f, "Vote {decision} transaction={id}"),
+            Body::PreCommit => write!(f, "PreCommit transaction={id}"),
+            Body::Acknowledge => write!(f, "Acknowledge transaction={id}"),
+            Body::DoCommit => write!(f, "DoCommit transaction={id}"),
+            Body::DoAbort => write!(f, "DoAbort transaction={id}"),
         }
     }
 }

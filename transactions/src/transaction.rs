@@ -1,26 +1,25 @@
 //! The ids, votes and decisions of atomic commit protocols.
-//!
-//! ```text
-//! TransactionId    coordinator, start, number; on its own, after the version 1
-//! Decision         0 for abort, 1 for commit
-//! ```
 
 use std::fmt;
 
-use bytes::{BufMut as _, Bytes, BytesMut};
+use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use quorate_core::{DecodeError, NodeId, Wire};
 
-use crate::wire::{Field, display_as_debug, put_one_of, take_one_of, take_version};
+use crate::wire::{Field, take_version};
 
-/// Identifies a transaction in a cluster. It is printed as `n1.3.17`, and can be stored by `Wire`.
+/// Identifies a transaction in a cluster.
+///
+/// It is printed as `n1.3.17`: the coordinator n1, in its generation 3, has begun its transaction
+/// 17. The [`Wire`] format is the version 1 as one byte, and the three fields as varints.
 #[derive(Clone, Copy, Eq, Hash, Ord, PartialEq, PartialOrd)]
 pub struct TransactionId {
     /// The node that began the transaction, and decides it.
     pub coordinator: NodeId,
-    /// A number that rises by one with each start of that node. The first value depends on the log:
-    /// see [`Config::seed`](crate::two_phase::Config::seed).
+    /// The generation of the coordinator, which rises by one each time that node starts. The first
+    /// value depends on the log: see [`Config::seed`](crate::two_phase::Config::seed).
+    #[doc(alias = "generation")]
     pub start: u64,
-    /// The position among the transactions of that start, from 1.
+    /// The position among the transactions of that generation, from 1.
     pub number: u64,
 }
 
@@ -78,18 +77,38 @@ impl Wire for TransactionId {
 
 impl Field for Decision {
     fn put(&self, out: &mut BytesMut) {
-        put_one_of(self, &[Self::Abort, Self::Commit], out);
+        out.put_u8(match self {
+            Self::Abort => 0,
+            Self::Commit => 1,
+        });
     }
 
     fn take(input: &mut Bytes) -> Result<Self, DecodeError> {
-        take_one_of("Decision", &[Self::Abort, Self::Commit], input)
+        match input.try_get_u8()? {
+            0 => Ok(Self::Abort),
+            1 => Ok(Self::Commit),
+            found => Err(DecodeError::UnknownKind { field: "Decision", found }),
+        }
     }
 }
 
-display_as_debug!(TransactionId, Decision);
-
 impl fmt::Debug for TransactionId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(self, f)
+    }
+}
+
+impl fmt::Display for TransactionId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}.{}.{}", self.coordinator, self.start, self.number)
+    }
+}
+
+impl fmt::Display for Decision {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Abort => "Abort",
+            Self::Commit => "Commit",
+        })
     }
 }

@@ -7,7 +7,7 @@
 //! coordinator                                 participant
 //! commit     -- Prepare { id, work } ------>  Delivery::Prepare; the application calls `vote`
 //!                                             writes Prepared { id, branch, redo }
-//!            <-- Vote { id, branch } -------  once it is durable; repeated until the decision
+//!            <-- Yes { id, branch } --------  once it is durable; repeated until the decision
 //! all yes    writes Committed { id, branches }
 //!            once it is durable: Delivery::Decided, and
 //!            -- Decide { id, branch } ----->  writes Decided { id, branch }
@@ -21,15 +21,49 @@
 //! delivers the work again. Each yes vote therefore has a new number, its *branch*. The coordinator
 //! has committed the first branch only, and aborts the second.
 //!
-//! A core says nothing about a start or a branch that is not durable in its own log. So the log may
-//! be replicated: `Storage::append` proposes a record to Raft, `sync` waits until it is committed,
-//! and each new leader starts a core from the log. The storage must refuse the writes of a replaced
-//! core, as Raft does: see [`Record::sequence`].
-//!
-//! A node that has lost its log decides and acknowledges nothing that the former log has promised.
-//! It reports [`Event::Orphaned`] or [`Event::LostVote`], and serves new transactions.
+//! A *generation* is one start of a node. A node sends no message until its generation, and the
+//! vote or decision in the message, are durable. So the log may be replicated: `Storage::append`
+//! proposes a record to Raft, `sync` waits until it is committed, and each new leader starts a core
+//! from the log. The storage must refuse the writes of a replaced core, as Raft does: see
+//! [`Record::sequence`].
 //!
 //! The module provides no isolation. The application locks what it has voted on.
+//!
+//! # Repeated messages
+//!
+//! On a slow link, an unanswered message is usually still in a queue, and a repeat would only make
+//! that queue longer. So a node sends a probe through the same queue, and waits for its echo.
+//!
+//! ```text
+//! Prepare, Commit    overdue -> probe -> echo: it has arrived, or is lost -> a pause for the vote
+//!                            -> probe -> echo: the answer is not on its way -> repeat
+//! Yes                overdue -> probe -> echo: repeat if the coordinator has decided
+//! ```
+//!
+//! A short message is as cheap as a probe. It is repeated at once if no other one is overdue. A
+//! peer gets at most one such repeat or probe in each `min_pause`, however many transactions wait
+//! for it.
+//!
+//! If the time for votes ends without an answer to long work, the link is *jammed*: its queue may
+//! be so long that all later work would be aborted before it arrives. Further long work is held
+//! back until an echo shows that the queue is empty.
+//!
+//! # Lost logs
+//!
+//! A coordinator without its log would presume that its commits were aborted. A participant without
+//! its log would acknowledge commits that it has never applied. So each new log takes its
+//! generations and branches from a range of its own, and a node decides nothing outside its range.
+//! It reports [`Event::Orphaned`] or [`Event::LostVote`] instead, and serves new transactions.
+//!
+//! ```text
+//! log          generations                         branches
+//! 0            1, 2, ..                            1, 2, ..
+//! 482910375    482910375000001, 482910375000002    482910375000000001, ..
+//! ```
+//!
+//! The range follows from [`Config::seed`] and the time of the first start, so two logs may share
+//! one. To detect that, the first generation of a log remembers its first requests and votes, and
+//! compares the messages of its peers with them.
 
 mod config;
 mod coordinator;
@@ -41,17 +75,20 @@ mod wire;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::convert::Infallible;
+use std::fmt;
 
 use bytes::Bytes;
-use quorate_core::{FetchId, Instant, NodeId, Output, OutputOf, Outputs, Protocol, WriteId};
+use quorate_core::{
+    Deadlines, FetchId, Instant, NodeId, Output, OutputOf, Outputs, Protocol, WriteId,
+};
 
 pub use self::config::{CommandError, CommitError, Config, ConfigError};
-pub(crate) use self::lost_log::first_start;
-use self::wire::{Body, PROBE_START};
+pub(crate) use self::lost_log::first_generation;
+use self::wire::{Body, PROBE_GENERATION};
 pub use self::wire::{Message, Record};
 use crate::journal::Journal;
-use crate::retry::{Deadlines, pause};
-use crate::wire::display_as_debug;
+use crate::retry::pause;
+use crate::wire::Quoted;
 use crate::{Decision, TransactionId};
 
 /// The coordinator and the participant of one node. Messages between the two stay in the core.
@@ -62,40 +99,79 @@ use crate::{Decision, TransactionId};
 /// # Invariants
 ///
 /// - A yes vote, a commit and an acknowledgement are sent only after their record is durable.
-/// - No message is sent before the start of the node is durable.
+/// - No message is sent before the generation of the node is durable.
 /// - Each [`Delivery::Prepare`] that is not answered with no or read-only is followed by one
 ///   `Commit` or `Abort`, before the next `Prepare` with that id.
+///
+/// # Examples
+///
+/// Node 1 coordinates a transaction in which node 2 takes part. The loop stands for their drivers.
+///
+/// ```
+/// use quorate_transactions::quorate_core::{Output, Protocol as _};
+/// use quorate_transactions::two_phase::{Config, Delivery};
+/// use quorate_transactions::{Instant, NodeId, TwoPhaseCommit, Vote};
+///
+/// let now = Instant::default();
+/// let mut nodes = std::collections::BTreeMap::new();
+/// for node in [NodeId(1), NodeId(2)] {
+///     nodes.insert(node, TwoPhaseCommit::new(Config::new(node), [], now)?);
+/// }
+/// nodes.get_mut(&NodeId(1)).unwrap().commit(now, [(NodeId(2), "add 5".into())])?;
+///
+/// let mut applied = Vec::new();
+/// while let Some((node, output)) =
+///     nodes.iter_mut().find_map(|(node, core)| Some((*node, core.poll_output()?)))
+/// {
+///     let core = nodes.get_mut(&node).unwrap();
+///     match output {
+///         Output::Send { to, message } => {
+///             nodes.get_mut(&to).unwrap().handle_message(now, node, message);
+///         }
+///         // A real driver first appends the record to its log, and syncs it.
+///         Output::Persist { write, .. } => core.handle_persisted(now, write),
+///         Output::Deliver(Delivery::Prepare { id, work }) => core.vote(now, id, Vote::Yes(work))?,
+///         Output::Deliver(Delivery::Commit { redo, .. }) => applied.push(redo),
+///         _ => {}
+///     }
+/// }
+/// assert_eq!(applied, ["add 5"]);
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
 #[doc(alias("2PC", "atomic commit"))]
 #[derive(Clone, Debug, PartialEq)]
 pub struct TwoPhaseCommit {
     config: Config,
     /// The counters of this node, as its next record of them will have them.
     counters: wire::Counters,
-    /// This node, its start, and the number of its last transaction in that start.
+    /// This node, its generation, and the number of its last transaction in that generation.
     last_id: TransactionId,
-    /// The write that makes that start durable. Until then, a crash would make the next start use
-    /// the same ids.
-    started: WriteId,
-    /// The transactions of this start with lower numbers are decided.
+    /// The write that makes the generation durable. Until then, a crash would make the next
+    /// generation use the same ids.
+    generation_write: WriteId,
+    /// All transactions of this generation with lower numbers are decided.
     undecided_from: u64,
-    first_run: Option<lost_log::FirstRun>,
-    /// The commits that name a vote of another log, and whether each was reported.
-    lost_votes: BTreeMap<TransactionId, bool>,
-    /// The transactions that this node coordinates, and the length of their work without a vote.
+    /// `Some` only in the first generation of a log.
+    first_messages: Option<lost_log::FirstMessages>,
+    /// The commits that name a vote which this log does not have.
+    lost_votes: BTreeMap<TransactionId, lost_log::LostVote>,
+    /// The open transactions that this node coordinates.
     transactions: BTreeMap<TransactionId, coordinator::Transaction>,
+    /// The length of the work in `transactions` that has no vote yet.
     work_bytes: usize,
     /// Committed transactions that all participants have acknowledged since the last record.
     ended: Vec<TransactionId>,
-    /// The transactions in which this node takes part, and the length of their work or redo.
-    branches: BTreeMap<TransactionId, participant::Open>,
+    /// The open transactions in which this node is a participant.
+    branches: BTreeMap<TransactionId, participant::OpenBranch>,
+    /// The length of the work or the redo in `branches`.
     redo_bytes: usize,
-    /// The newest commits that no checkpoint covers. The first `delivered` of them are delivered.
+    /// The newest commits of this participant that no checkpoint covers, oldest first.
     commits: VecDeque<log::Commit>,
+    /// The number of `commits` that are delivered.
     delivered: usize,
-    /// The last write and the last commit before the open transactions were written anew, until a
-    /// checkpoint covers that commit.
-    rewritten_after: Option<(WriteId, u64)>,
-    deadlines: Deadlines<(TransactionId, Role)>,
+    /// The last rewrite of the open transactions, until a checkpoint allows its compaction.
+    pending_rewrite: Option<log::Rewrite>,
+    deadlines: Deadlines<Key>,
     links: links::Links,
     /// Finished transactions, removed once their last record is durable.
     journal: Journal<TransactionId>,
@@ -139,13 +215,13 @@ pub enum Event {
     /// This participant has voted yes, but the coordinator has lost the log that began the
     /// transaction. The participant stays in doubt: start the coordinator on that log, or call
     /// [`resolve`](TwoPhaseCommit::resolve) at the participant. The participant reports this once
-    /// in each run, and the coordinator at each repeat of the vote. A coordinator that a successor
-    /// has replaced on a shared log may report it, too, before its next write fails.
+    /// in each generation, and the coordinator at each repeat of the vote. A coordinator that was
+    /// replaced on a shared log may report it, too, before its next write fails.
     Orphaned(TransactionId, NodeId),
     /// The transaction is committed, but this participant has lost the log with its vote and its
     /// redo. The coordinator keeps the transaction: start the participant on that log, or repair
     /// its data and call [`forget`](TwoPhaseCommit::forget) there. The participant reports this
-    /// once in each run, and the coordinator at each repeat of the commit.
+    /// once in each generation, and the coordinator at each repeat of the commit.
     LostVote(TransactionId, NodeId),
 }
 
@@ -182,6 +258,23 @@ pub struct Stats {
     pub lost_logs: u64,
 }
 
+/// A transaction, and one role of this node in it. A node can have both roles.
+#[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
+pub(crate) struct Key {
+    pub(crate) id: TransactionId,
+    pub(crate) role: Role,
+}
+
+impl Key {
+    pub(crate) const fn coordinator(id: TransactionId) -> Self {
+        Self { id, role: Role::Coordinator }
+    }
+
+    pub(crate) const fn participant(id: TransactionId) -> Self {
+        Self { id, role: Role::Participant }
+    }
+}
+
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub(crate) enum Role {
     Coordinator,
@@ -199,8 +292,13 @@ impl TwoPhaseCommit {
     /// Returns what this node knows about `id`. If it has both roles, the coordinator answers.
     #[must_use]
     pub fn status(&self, id: TransactionId) -> Status {
-        match (self.transaction_status(id), self.branch_status(id)) {
-            (Status::Unknown, status) | (_, status @ Status::Mixed) | (status, _) => status,
+        let as_coordinator = self.transaction_status(id);
+        let as_participant = self.branch_status(id);
+        // Only the participant knows of a conflict with an operator, which must not be hidden.
+        if as_coordinator == Status::Unknown || as_participant == Status::Mixed {
+            as_participant
+        } else {
+            as_coordinator
         }
     }
 
@@ -210,37 +308,58 @@ impl TwoPhaseCommit {
         self.stats
     }
 
-    fn receive(&mut self, from: NodeId, Message { id, body }: Message) -> Handled {
-        let is_order = id.coordinator == from;
-        let is_own = id.coordinator == self.config.node;
+    /// Passes a message to the role that it is meant for.
+    fn receive(&mut self, from: NodeId, message: Message) -> Handled {
+        let Message { id, body } = message;
+        let is_from_coordinator = id.coordinator == from;
+        let is_coordinator = id.coordinator == self.config.node;
+        let is_probe = id.start == PROBE_GENERATION;
         match body {
-            Body::Yes(probe) if is_own && id.start == PROBE_START => self.handle_probe(from, probe),
-            Body::Echo { probe, last_number } if is_order && self.links.has_sent(probe) => {
-                let last = TransactionId { number: last_number, ..id };
-                self.handle_echo(from, probe, Some([id, last]));
+            // A probe, which is encoded as a yes vote so that nodes of format version 1 answer it.
+            Body::Yes(probe) if is_coordinator && is_probe => {
+                self.handle_probe(from, probe);
+                Handled::Accepted
             }
-            // A node of format version 1 has taken a probe for a vote.
-            Body::Decide(probe, _) if id.start == PROBE_START => {
-                if !is_order || !self.links.has_sent(probe) {
+            // The answer to a probe of this node.
+            Body::Echo { probe, last_number }
+                if is_from_coordinator && self.links.has_sent(probe) =>
+            {
+                let last = TransactionId { number: last_number, ..id };
+                self.handle_echo(from, probe, Some(&(id..=last)));
+                Handled::Accepted
+            }
+            // A node of format version 1 has taken a probe for a vote. Its abort is the echo.
+            Body::Decide(probe, _) if is_probe => {
+                if !is_from_coordinator || !self.links.has_sent(probe) {
                     return Handled::Ignored;
                 }
                 self.handle_echo(from, probe, None);
+                Handled::Accepted
             }
-            Body::Prepare(work) if is_order => return self.handle_prepare(id, work),
-            Body::Decide(branch, it) if is_order => return self.handle_decide(id, branch, it),
-            Body::Orphaned if is_order => return self.handle_orphaned(id),
-            Body::Yes(_) | Body::RepeatedYes { .. } | Body::No | Body::ReadOnly if is_own => {
-                return self.handle_vote(from, id, &body);
+            // Phase 1 at the participant: the coordinator asks for a vote.
+            Body::Prepare(work) if is_from_coordinator => self.handle_prepare(id, work),
+            // Phase 2 at the participant: the coordinator has decided.
+            Body::Decide(branch, decision) if is_from_coordinator => {
+                self.handle_decide(id, branch, decision)
             }
-            Body::Acknowledge | Body::Mixed | Body::LostVote if is_own => {
-                return self.handle_acknowledge(from, id, &body);
+            // The coordinator has lost its log, and cannot decide.
+            Body::Orphaned if is_from_coordinator => self.handle_orphaned(id),
+            // Phase 1 at the coordinator: a participant has voted.
+            Body::Yes(_) | Body::RepeatedYes { .. } | Body::No | Body::ReadOnly
+                if is_coordinator =>
+            {
+                self.handle_vote(from, id, &body)
             }
-            _ => return Handled::Ignored,
+            // Phase 2 at the coordinator: a participant answers the decision.
+            Body::Acknowledge | Body::Mixed | Body::LostVote if is_coordinator => {
+                self.handle_acknowledge(from, id, &body)
+            }
+            // The sender or this node lacks the role that the message requires.
+            _ => Handled::Ignored,
         }
-        Handled::Accepted
     }
 
-    /// Sends `message` once `write` is durable, and the start of this node.
+    /// Sends `message` once `write` and the generation of this node are durable.
     fn send(&mut self, to: NodeId, message: Message, write: WriteId) {
         if self.outputs.len() >= self.config.max_outputs {
             self.stats.dropped_over_limit += 1;
@@ -253,11 +372,19 @@ impl TwoPhaseCommit {
 
     /// Returns whether a message that depends on `write` leaves at once.
     fn may_send(&self, write: WriteId) -> bool {
-        self.outputs.is_durable(write.max(self.started))
+        self.outputs.is_durable(write.max(self.generation_write))
     }
 
-    /// Returns when a message about `id` is repeated that was sent `attempts` times.
+    /// Moves the deadline of `key` to `at`, if it has a later one.
+    fn bring_deadline_forward(&mut self, key: Key, at: Instant) {
+        if self.deadlines.get(&key).is_some_and(|deadline| deadline > at) {
+            self.deadlines.set(key, at);
+        }
+    }
+
+    /// Returns the time of the next repeat of a message about `id`, after `attempts` pauses.
     fn repeat_at(&self, id: TransactionId, attempts: u32) -> Instant {
+        // Each transaction has its own jitter, so that repeats do not come in bursts.
         let seed = id.coordinator.0.rotate_left(48) ^ id.start.rotate_left(32) ^ id.number;
         self.now + pause(self.config.min_pause, self.config.max_pause, seed, attempts)
     }
@@ -282,6 +409,7 @@ impl Protocol for TwoPhaseCommit {
         self.now = self.now.max(now);
         self.outputs.handle_persisted(write);
         self.remove_finished_branches(write);
+        // Without unapplied commits, the log can be compacted without a call of `checkpoint`.
         if self.counters.applied == self.counters.commit {
             self.rewrite(self.config.checkpoint_after);
         }
@@ -295,7 +423,8 @@ impl Protocol for TwoPhaseCommit {
 
     fn handle_timeout(&mut self, now: Instant) {
         self.now = self.now.max(now);
-        for (id, role) in self.deadlines.due(self.now) {
+        let due: Vec<Key> = self.deadlines.due(self.now).copied().collect();
+        for Key { id, role } in due {
             match role {
                 Role::Coordinator => self.handle_transaction_deadline(id),
                 Role::Participant => self.handle_branch_deadline(id),
@@ -306,16 +435,46 @@ impl Protocol for TwoPhaseCommit {
     fn poll_output(&mut self) -> Option<OutputOf<Self>> {
         loop {
             // Commits come first: before their acknowledgements, and before the next `Prepare`.
-            match self.next_commit().map(Output::Deliver).or_else(|| self.outputs.poll())? {
-                Output::Send { to, message } if to == self.config.node => self.receive(to, message),
+            if let Some(commit) = self.next_commit() {
+                return Some(Output::Deliver(commit));
+            }
+            match self.outputs.poll()? {
+                // A message between the two roles of this node never reaches the driver.
+                Output::Send { to, message } if to == self.config.node => {
+                    self.receive(to, message);
+                }
                 output => return Some(output),
-            };
+            }
         }
     }
 
     fn poll_timeout(&self) -> Option<Instant> {
-        self.deadlines.next()
+        self.deadlines.earliest()
     }
 }
 
-display_as_debug!(Delivery, Event);
+impl fmt::Display for Delivery {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Prepare { id, work } => {
+                write!(f, "Prepare transaction={id} work={}", Quoted(work))
+            }
+            Self::Commit { id, redo } => write!(f, "Commit transaction={id} redo={}", Quoted(redo)),
+            Self::Abort { id } => write!(f, "Abort transaction={id}"),
+            Self::InDoubt { id, redo } => {
+                write!(f, "InDoubt transaction={id} redo={}", Quoted(redo))
+            }
+            Self::Decided { id, decision } => write!(f, "Decided {decision} transaction={id}"),
+        }
+    }
+}
+
+impl fmt::Display for Event {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Mixed(id, node) => write!(f, "Mixed transaction={id} participant={node}"),
+            Self::Orphaned(id, node) => write!(f, "Orphaned transaction={id} participant={node}"),
+            Self::LostVote(id, node) => write!(f, "LostVote transaction={id} participant={node}"),
+        }
+    }
+}

@@ -1,4 +1,4 @@
-//! The parts of which the binary formats of this crate are made.
+//! The fields that the binary formats of this crate consist of, and how payloads are printed.
 //!
 //! ```text
 //! u16, u32, u64, usize, NodeId, Instant    a varint
@@ -7,15 +7,20 @@
 //! Vec                                      the count as a varint, and the items
 //! ```
 //!
-//! Each message and each record begins with its version as one byte. The module of its type
-//! documents the rest.
+//! Each message and each record begins with its version as one byte. The documentation of its type
+//! has the rest of the layout.
+
+use std::fmt;
 
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use quorate_core::{DecodeError, Instant, NodeId, Wire as _, varint};
 
-/// A part of a format.
+/// A value within a message or a record. Unlike a `Wire` type, it has no version of its own.
 pub(crate) trait Field: Sized {
+    /// Appends the value to `out`.
     fn put(&self, out: &mut BytesMut);
+
+    /// Removes one value from the front of `input`.
     fn take(input: &mut Bytes) -> Result<Self, DecodeError>;
 }
 
@@ -28,38 +33,41 @@ pub(crate) fn take_version(input: &mut Bytes, newest: u8) -> Result<u8, DecodeEr
     Ok(found)
 }
 
-/// Reads a byte that is a position in `values`.
-pub(crate) fn take_one_of<T: Copy>(
-    field: &'static str,
-    values: &[T],
-    input: &mut Bytes,
-) -> Result<T, DecodeError> {
-    let found = input.try_get_u8()?;
-    values.get(usize::from(found)).copied().ok_or(DecodeError::UnknownKind { field, found })
+/// Reads a varint that must fit into a type with at most 64 bits.
+fn take_narrow<T: TryFrom<u64>>(input: &mut Bytes) -> Result<T, DecodeError> {
+    let found = u64::take(input)?;
+    T::try_from(found).map_err(|_| DecodeError::OutOfRange { field: "number", found })
 }
 
-/// Writes the position of `value` in `values` as a byte.
-pub(crate) fn put_one_of<T: PartialEq>(value: &T, values: &[T], out: &mut BytesMut) {
-    let position = (0..).zip(values).find(|(_, other)| *other == value);
-    out.put_u8(position.expect("the list has all values of the type").0);
+impl Field for u16 {
+    fn put(&self, out: &mut BytesMut) {
+        varint::put(u64::from(*self), out);
+    }
+
+    fn take(input: &mut Bytes) -> Result<Self, DecodeError> {
+        take_narrow(input)
+    }
 }
 
-macro_rules! varint_fields {
-    ($($type:ty),*) => {$(
-        impl Field for $type {
-            fn put(&self, out: &mut BytesMut) {
-                varint::put(u64::try_from(*self).expect("it has at most 64 bits"), out);
-            }
+impl Field for u32 {
+    fn put(&self, out: &mut BytesMut) {
+        varint::put(u64::from(*self), out);
+    }
 
-            fn take(input: &mut Bytes) -> Result<Self, DecodeError> {
-                let found = u64::take(input)?;
-                found.try_into().map_err(|_| DecodeError::OutOfRange { field: "number", found })
-            }
-        }
-    )*};
+    fn take(input: &mut Bytes) -> Result<Self, DecodeError> {
+        take_narrow(input)
+    }
 }
 
-varint_fields!(u16, u32, usize);
+impl Field for usize {
+    fn put(&self, out: &mut BytesMut) {
+        varint::put(u64::try_from(*self).expect("a usize has at most 64 bits"), out);
+    }
+
+    fn take(input: &mut Bytes) -> Result<Self, DecodeError> {
+        take_narrow(input)
+    }
+}
 
 impl Field for u64 {
     fn put(&self, out: &mut BytesMut) {
@@ -116,8 +124,8 @@ impl Field for Bytes {
         self.encode(out);
     }
 
-    /// Payloads are kept for long, so they must not share a large buffer of the log or the
-    /// transport.
+    /// Copies the bytes. A payload may live long, and a slice would keep the whole buffer of the
+    /// log or the transport alive.
     fn take(input: &mut Bytes) -> Result<Self, DecodeError> {
         Ok(Self::copy_from_slice(&Self::decode(input)?))
     }
@@ -132,19 +140,16 @@ impl<T: Field> Field for Vec<T> {
     }
 
     fn take(input: &mut Bytes) -> Result<Self, DecodeError> {
-        (0..varint::take_count("count", 1, input)?).map(|_| T::take(input)).collect()
+        let count = varint::take_count("count", 1, input)?;
+        (0..count).map(|_| T::take(input)).collect()
     }
 }
 
-/// Implements `Display` as the `Debug` of one line, for public types whose fields have names.
-macro_rules! display_as_debug {
-    ($($type:ty),*) => {$(
-        impl std::fmt::Display for $type {
-            fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-                write!(f, "{self:?}")
-            }
-        }
-    )*};
-}
+/// Prints a payload in quotes. Bytes that are not printable ASCII are escaped.
+pub(crate) struct Quoted<'a>(pub(crate) &'a [u8]);
 
-pub(crate) use display_as_debug;
+impl fmt::Display for Quoted<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "\"{}\"", self.0.escape_ascii())
+    }
+}

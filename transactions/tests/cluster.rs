@@ -60,14 +60,24 @@ pub(crate) struct Site<P: Core> {
 impl<P: Core> Cluster<P> {
     /// Starts a coordinator and its participants, whose first records are durable.
     pub(crate) fn new(participants: usize, adjust: fn(&mut Config)) -> Self {
-        let site = |_| {
-            let (core, durable, pending, vote, holds_work, decisions) = Default::default();
-            Site { core, durable, pending, vote, holds_work, decisions }
+        let site = |_| Site {
+            core: None,
+            durable: Vec::new(),
+            pending: Vec::new(),
+            vote: None,
+            holds_work: false,
+            decisions: BTreeMap::new(),
         };
         let sites = (0..=participants).map(site).collect();
         let id = TransactionId { coordinator: NodeId(0), start: 0, number: 0 };
-        let (messages, now, lines) = Default::default();
-        let mut cluster = Self { sites, messages, now, id, lines, adjust };
+        let mut cluster = Self {
+            sites,
+            messages: VecDeque::new(),
+            now: Instant::default(),
+            id,
+            lines: Vec::new(),
+            adjust,
+        };
         for node in 0..=participants {
             cluster.restart(node);
             cluster.persist(node);
@@ -196,8 +206,9 @@ impl<P: Core> Cluster<P> {
                 }
                 Output::Deliver(Delivery::Prepare { id, .. }) => {
                     let vote = if site.holds_work { site.vote.clone() } else { Some(Vote::No) };
-                    vote.into_iter()
-                        .for_each(|vote| site.answer(self.now, id, vote).expect("it is due"));
+                    if let Some(vote) = vote {
+                        site.answer(self.now, id, vote).expect("the vote is due");
+                    }
                 }
                 Output::Deliver(Delivery::Commit { id, .. }) => site.note(id, Decision::Commit),
                 Output::Deliver(Delivery::Abort { id }) => site.note(id, Decision::Abort),
@@ -241,7 +252,8 @@ impl<P: Core> Cluster<P> {
     /// Delivers, repeats or drops the oldest message from `from` to `to`.
     fn carry(&mut self, verb: &str, from: usize, to: usize) {
         let Some(at) = self.messages.iter().position(|it| (it.0, it.1) == (from, to)) else {
-            return self.lines.push("nothing".into());
+            self.lines.push(format!("no message from n{from} to n{to} is in flight"));
+            return;
         };
         let message = decode(self.messages[at].2.clone());
         if verb != "repeat" {

@@ -164,7 +164,7 @@ fn saga_command(solo: &mut Solo, words: &[&str]) -> Outcome<Outcome<Option<Strin
     let result = match *words {
         ["start"] => {
             let outcome = executor.start(now, ID, "saga", "input").map_err(Into::into);
-            return Ok(outcome.map(|outcome| outcome.map(|it| format!("{it:?}"))));
+            return Ok(outcome.map(|outcome| outcome.map(|it| format!("known outcome: {it}"))));
         }
         ["tree"] => return Ok(Ok(executor.progress(ID).map(|it| format!("{it:#}")))),
         ["done", step] => solo.complete(step, false, Ok(step.to_uppercase().into())),

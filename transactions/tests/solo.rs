@@ -27,10 +27,19 @@ pub(crate) struct Solo {
 
 impl Solo {
     pub(crate) fn new(config: Config) -> Self {
-        let (durable, pending, run_start, running, finished, now, lines) = Default::default();
+        let now = Instant::default();
         let executor = Executor::new(config.clone(), [], now).expect("the settings are valid");
-        let mut solo =
-            Self { config, executor, durable, pending, run_start, running, finished, now, lines };
+        let mut solo = Self {
+            config,
+            executor,
+            durable: Vec::new(),
+            pending: Vec::new(),
+            run_start: 0,
+            running: Vec::new(),
+            finished: Vec::new(),
+            now,
+            lines: None,
+        };
         solo.sync();
         solo
     }
@@ -113,7 +122,9 @@ impl Solo {
 
     pub(crate) fn drain(&mut self) {
         while let Some(output) = self.executor.poll_output() {
-            self.lines.iter_mut().for_each(|lines| lines.push(output.to_string()));
+            if let Some(lines) = &mut self.lines {
+                lines.push(output.to_string());
+            }
             match output {
                 Output::Persist { write, record } => {
                     self.pending.push((write, decode(encode(&record))));

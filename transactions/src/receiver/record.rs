@@ -1,18 +1,24 @@
 //! The record of a finished request, and its binary format.
-//!
-//! ```text
-//! version 1    1, key, fingerprint, answer
-//! version 2    2, key, fingerprint, answer, clock_id, written_at, written_at - finished_at
-//! ```
+
+use std::fmt;
 
 use bytes::{BufMut as _, Bytes, BytesMut};
 use quorate_core::{DecodeError, Instant, Wire};
 
-use crate::wire::{Field, take_version};
+use crate::wire::{Field, Quoted, take_version};
 
 /// The key, the fingerprint, the answer and the age of a finished request. It is stored by `Wire`.
 ///
 /// Two records are equal if they differ only in their age.
+///
+/// # Format
+///
+/// ```text
+/// version 1    1, key, fingerprint, answer
+/// version 2    2, key, fingerprint, answer, clock_id, written_at, written_at - finished_at
+/// ```
+///
+/// The version is one byte, and other numbers are varints. Bytes begin with their length.
 #[derive(Clone, Debug, Eq)]
 pub struct Record {
     pub(super) key: Bytes,
@@ -67,5 +73,12 @@ impl Wire for Record {
             finished_at.ok_or(DecodeError::OutOfRange { field: "age", found: age })?;
         let stamp = Stamp { clock_id, finished_at, written_at };
         Ok(Self { key, fingerprint, answer, stamp: Some(stamp) })
+    }
+}
+
+impl fmt::Display for Record {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "finished key={} fingerprint={}", Quoted(&self.key), self.fingerprint)?;
+        write!(f, " answer={}", Quoted(&self.answer))
     }
 }

@@ -23,24 +23,30 @@ impl Executor {
         }
         let index = task.index;
         let has_undo = saga.graph.steps[index].kind == Kind::Undoable;
+        // A refusal proves that the step has had no effect only if no attempt came before.
         let is_first = task.attempt == 1 && !saga.steps[index].is_restored;
         let max_bytes = self.config.max_output_bytes;
         match result {
+            // An undo has succeeded. No step needs its output.
             Ok(_) if task.is_undo => self.end_step(task.id, index, End::Done),
+            // A step has succeeded, and its output fits into a record.
             Ok(bytes) if bytes.len() <= max_bytes => {
                 self.change(task.id, Change::Step { index, end: End::Done, bytes });
             }
+            // The output is too long. After its last attempt, the step is undone.
             Ok(_) if has_undo => self.fail_attempt(task, Failure::TooLarge),
-            // This step would be repeated without end, and always return the same output.
+            // A step without an undo would be repeated without end, so its saga is parked.
             Ok(_) => self.end_step(task.id, index, End::TooLarge),
             // An undo must succeed in the end, so its refusal is only a failed attempt.
             Err(Failure::Refused(message)) if task.is_undo => {
                 self.fail_attempt(task, Failure::Refused(cut(message, MESSAGE_BYTES_MAX)));
             }
+            // The service has refused the step, which ends it.
             Err(Failure::Refused(message)) => {
                 let end = if is_first { End::Refused } else { End::RefusedLate };
                 self.change(task.id, Change::Step { index, end, bytes: cut(message, max_bytes) });
             }
+            // The effect is unknown, so the attempt is repeated.
             Err(failure) => self.fail_attempt(task, failure),
         }
         Ok(())
@@ -48,14 +54,19 @@ impl Executor {
 
     /// Delivers the next attempt of a step at once, if the step is pausing.
     pub(super) fn end_pause(&mut self, step: StepId) {
-        if self.deadlines.remove(step) {
+        if self.deadlines.remove(&step).is_some() {
             self.launch(step);
         }
     }
 
     /// Delivers the next attempt of a step or of its undo.
-    pub(super) fn launch(&mut self, StepId { id, number, index }: StepId) {
-        let Some(saga) = self.open.get_mut(&id).filter(|it| it.number == number) else { return };
+    pub(super) fn launch(&mut self, step_id: StepId) {
+        let StepId { id, number, index } = step_id;
+        let Some(saga) = self.open.get_mut(&id) else { return };
+        if saga.number != number {
+            // The saga has ended, and a later one has its id.
+            return;
+        }
         let is_stopped = saga.is_stopped(index);
         let step = &mut saga.steps[index];
         if !step.is_active || step.is_running {
@@ -63,8 +74,10 @@ impl Executor {
             return;
         }
         if is_stopped && step.attempts != 0 {
+            // The saga has turned back after an attempt with unknown effect, which needs an undo.
             self.end_step(id, index, End::Exhausted);
         } else if is_stopped && !step.is_restored {
+            // The saga has turned back before any attempt, so there is nothing to undo.
             self.end_step(id, index, End::NotRun);
         } else {
             step.attempts = step.attempts.saturating_add(1);
@@ -80,11 +93,14 @@ impl Executor {
         let saga = self.open.get_mut(&id).expect("the caller has found the saga");
         saga.steps[index].last_error = Some(Box::new(failure));
         let limit = if task.is_undo { config.undo_attempts } else { config.step_attempts };
+        // The pivot and retryable steps are repeated without a limit.
         let is_limited = saga.graph.steps[index].kind == Kind::Undoable;
         if saga.is_stopped(index) || (is_limited && attempt >= limit) {
-            return self.end_step(id, index, End::Exhausted);
+            self.end_step(id, index, End::Exhausted);
+            return;
         }
         saga.steps[index].is_running = false;
+        // Each step has its own jitter, so that repeats do not come in bursts.
         let seed = number.rotate_left(32) ^ index as u64;
         let at = self.now + pause(config.min_pause, config.max_pause, seed, attempt);
         self.deadlines.set(StepId { id, number, index }, at);

@@ -17,7 +17,8 @@ use self::DefinitionError::{Misplaced, Repeated, Steps, Unknown};
 /// Try-confirm-cancel (TCC) is a saga whose pivot has no work:
 ///
 /// ```
-/// use quorate_transactions::saga::Definition;
+/// use quorate_transactions::Instant;
+/// use quorate_transactions::saga::{Config, Definition, Executor};
 ///
 /// let order = Definition::new("order")
 ///     .step("reserve stock", &[])
@@ -25,6 +26,7 @@ use self::DefinitionError::{Misplaced, Repeated, Steps, Unknown};
 ///     .pivot("decide", &["reserve stock", "reserve credit"])
 ///     .retryable("confirm stock", &["decide"])
 ///     .retryable("confirm credit", &["decide"]);
+/// assert!(Executor::new(Config::new([order]), [], Instant::default()).is_ok());
 /// ```
 #[derive(Clone, Debug, Eq, PartialEq)]
 #[must_use = "a definition does nothing before it is in a `Config`"]
@@ -82,7 +84,9 @@ pub(super) struct Graph {
 pub(super) struct Vertex {
     pub(super) name: String,
     pub(super) kind: Kind,
+    /// The steps that this one comes directly after, in ascending order.
     pub(super) after: Vec<usize>,
+    /// The steps that this one comes directly before.
     pub(super) before: Vec<usize>,
 }
 
@@ -121,45 +125,73 @@ impl Definition {
         }
         let mut graph = Graph { name: self.name.clone(), ..Graph::default() };
         graph.hash = hash(&[self.name.as_bytes()]);
-        for (index, NamedStep { name, kind, after: names }) in self.steps.iter().enumerate() {
-            let mut after = Vec::new();
-            for name in names {
-                let earlier = *graph.positions.get(name).ok_or_else(|| Unknown(name.clone()))?;
-                if graph.steps[earlier].before.last() == Some(&index) {
-                    return Err(Repeated(name.clone()));
-                }
-                graph.steps[earlier].before.push(index);
-                after.push(earlier);
+        for step in &self.steps {
+            graph.push(step)?;
+        }
+        graph.pivot = graph.steps.iter().position(|step| step.kind == Kind::Pivot);
+        for (index, step) in graph.steps.iter().enumerate() {
+            if !graph.is_well_placed(index) {
+                return Err(Misplaced(step.name.clone()));
             }
-            if graph.positions.insert(name.clone(), index).is_some() {
+        }
+        Ok(graph)
+    }
+}
+
+impl Graph {
+    /// Adds a step with its edges, and includes it in the hash.
+    fn push(&mut self, step: &NamedStep) -> Result<(), DefinitionError> {
+        let index = self.steps.len();
+        let mut after = Vec::new();
+        for name in &step.after {
+            let earlier = *self.positions.get(name).ok_or_else(|| Unknown(name.clone()))?;
+            // The list names a step twice if that step already has an edge to this one.
+            if self.steps[earlier].before.last() == Some(&index) {
                 return Err(Repeated(name.clone()));
             }
-            after.sort_unstable();
-            let edges: Vec<u8> = after.iter().flat_map(|it| (*it as u64).to_le_bytes()).collect();
-            let parts = [&graph.hash.to_le_bytes(), name.as_bytes(), &[*kind as u8], &edges];
-            graph.hash = hash(&parts);
-            graph.steps.push(Vertex { name: name.clone(), kind: *kind, after, before: Vec::new() });
+            self.steps[earlier].before.push(index);
+            after.push(earlier);
         }
-        graph.pivot = graph.steps.iter().position(|it| it.kind == Kind::Pivot);
-        // Without cycles, it is enough that each step has a neighbor on a path to the pivot.
-        let has_other = |list: &[usize], kind| list.iter().any(|it| graph.steps[*it].kind != kind);
-        let misplaced = graph.steps.iter().enumerate().find(|(index, it)| match it.kind {
-            Kind::Undoable => graph.pivot.is_some() && !has_other(&it.before, Kind::Retryable),
-            Kind::Pivot => graph.pivot != Some(*index),
-            Kind::Retryable => !has_other(&it.after, Kind::Undoable),
-        });
-        misplaced.map(|(_, step)| Misplaced(step.name.clone())).map_or(Ok(graph), Err)
+        let NamedStep { name, kind, .. } = step;
+        if self.positions.insert(name.clone(), index).is_some() {
+            return Err(Repeated(name.clone()));
+        }
+        after.sort_unstable();
+        let edges: Vec<u8> = after.iter().flat_map(|edge| (*edge as u64).to_le_bytes()).collect();
+        let parts = [&self.hash.to_le_bytes(), name.as_bytes(), &[*kind as u8], &edges];
+        self.hash = hash(&parts);
+        self.steps.push(Vertex { name: name.clone(), kind: *kind, after, before: Vec::new() });
+        Ok(())
+    }
+
+    /// Returns whether a step is on the right side of the pivot. The graph has no cycles, so it is
+    /// enough that each step has a neighbor on a path to the pivot.
+    fn is_well_placed(&self, index: usize) -> bool {
+        let step = &self.steps[index];
+        let kind_of = |neighbor: &usize| self.steps[*neighbor].kind;
+        match step.kind {
+            Kind::Undoable if self.pivot.is_none() => true,
+            // The step leads to the pivot, directly or through another undoable step.
+            Kind::Undoable => step.before.iter().any(|next| kind_of(next) != Kind::Retryable),
+            Kind::Pivot => self.pivot == Some(index),
+            // The step follows the pivot, directly or through another retryable step.
+            Kind::Retryable => step.after.iter().any(|earlier| kind_of(earlier) != Kind::Undoable),
+        }
     }
 }
 
 /// Returns the FNV-1a hash with 128 bits of `parts`, each after its length in 8 little-endian
 /// bytes.
 pub(super) fn hash(parts: &[&[u8]]) -> u128 {
-    let mut hash = 0x6c62_272e_07bb_0142_62b8_2175_6295_c58d;
+    let mut hash = FNV_OFFSET_BASIS;
     for part in parts {
         for byte in (part.len() as u64).to_le_bytes().iter().chain(*part) {
-            hash = (hash ^ u128::from(*byte)).wrapping_mul(1 << 88 | 0x13b);
+            hash = (hash ^ u128::from(*byte)).wrapping_mul(FNV_PRIME);
         }
     }
     hash
 }
+
+/// The parameters of FNV with 128 bits.
+const FNV_OFFSET_BASIS: u128 = 0x6c62_272e_07bb_0142_62b8_2175_6295_c58d;
+const FNV_PRIME: u128 = (1 << 88) | 0x13b;

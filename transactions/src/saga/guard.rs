@@ -1,12 +1,5 @@
-//! Stops [`Sagas`](super::Sagas) if another process writes its log, and the storage allows that.
-//!
-//! ```text
-//! append, sync --> replay --> is this process still the writer? --> yes: the records are durable
-//!                                                               --> no: the storage fails
-//! ```
-//!
-//! A task or an outcome waits for its sync, so a replaced executor stops before it acts. A replay
-//! costs as much as the log is long, so long logs are read less often than after each sync.
+//! Stops [`Sagas`](super::Sagas) if another process has taken over its log. This is for
+//! storages that do not refuse a second writer. `Sagas::over` describes the check.
 
 use std::convert::Infallible;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -28,13 +21,14 @@ pub(super) struct Guarded<'a, S, T> {
     budget: Mutex<Option<Budget>>,
 }
 
-/// How an executor finds itself in the log.
+/// The values by which an executor recognizes its own records in the log.
 #[derive(Clone, Copy)]
 pub(super) struct Identity {
     pub(super) owner: u64,
+    /// The id of its generation.
     pub(super) writer: u64,
     /// The number of records of format version 1 that it has restored.
-    pub(super) unnumbered: usize,
+    pub(super) version_1_records: usize,
 }
 
 /// The cause of the storage error with which a replaced executor ends.
@@ -48,7 +42,7 @@ where
     T: Timer,
 {
     pub(super) fn new(storage: S, timer: &'a T, identity: Identity, rereads_log: bool) -> Self {
-        let budget = Budget { cost: 0, credit: 0, since: timer.now(), has_seen_itself: false };
+        let budget = Budget { cost: 0, credit: 0, since: timer.now(), has_seen_own_record: false };
         Self { storage, timer, identity, budget: Mutex::new(rereads_log.then_some(budget)) }
     }
 
@@ -59,45 +53,52 @@ where
         if !budget.spend(self.timer.now()) {
             return false;
         }
-        // A storage need not support a second replay.
-        let reading = catch_unwind(AssertUnwindSafe(|| self.read())).unwrap_or_default();
-        budget.cost = reading.cost;
-        budget.has_seen_itself |= reading.has_own_record;
-        if !budget.has_seen_itself {
+        // A storage may panic at a second replay. That counts as a replay without records.
+        let replay = catch_unwind(AssertUnwindSafe(|| self.read())).unwrap_or_default();
+        budget.cost = replay.cost;
+        budget.has_seen_own_record |= replay.has_own_record;
+        if !budget.has_seen_own_record {
             // The replay does not show new records, so it will never show those of another process.
             *guard = None;
             return false;
         }
-        reading.is_replaced
+        replay.is_replaced
     }
 
-    fn read(&self) -> Reading {
-        let Identity { owner, writer, unnumbered } = self.identity;
-        let mut reading = Reading::default();
+    /// Replays the log, and looks for a process that has replaced this executor.
+    fn read(&self) -> Replay {
+        let Identity { owner, writer, version_1_records } = self.identity;
+        let mut replay = Replay::default();
         let mut writers = Writers::default();
-        let mut unnumbered_count = 0;
-        // After an error, for example during a compaction, the records so far still tell the truth.
+        let mut version_1_count = 0;
+        // After an error, for example during a compaction, the records so far are still valid.
         for record in self.storage.replay().map_while(Result::ok) {
-            reading.cost += cost(&record);
+            replay.cost += cost(&record);
             let last_sequence = writers.last_sequence;
             let verdict = writers.judge(&record);
             match record.header {
                 Some(header) if header.writer == writer => {
-                    // A greater owner keeps the log, but must read the records that it has missed.
-                    let is_claim = record.entry == Entry::Owner && !reading.has_own_record;
-                    reading.is_replaced |= is_claim && header.position.sequence <= last_sequence;
-                    reading.has_own_record = true;
+                    // Records were appended between the restore and the claim of this executor. It
+                    // must start again to read them, even if it is the greater owner.
+                    let is_claim = record.entry == Entry::Owner && !replay.has_own_record;
+                    if is_claim && header.position.sequence <= last_sequence {
+                        replay.is_replaced = true;
+                    }
+                    replay.has_own_record = true;
                 }
-                // An executor that writes format version 1 never stops by itself.
+                // An executor of format version 1 never stops by itself. If it has written since
+                // the restore, this executor stops instead.
                 None if verdict == Verdict::Counts => {
-                    unnumbered_count += 1;
-                    reading.is_replaced |= reading.has_own_record || unnumbered_count > unnumbered;
+                    version_1_count += 1;
+                    if replay.has_own_record || version_1_count > version_1_records {
+                        replay.is_replaced = true;
+                    }
                 }
                 _ => {}
             }
         }
-        reading.is_replaced |= writers.owner > owner || writers.is_replaced(writer);
-        reading
+        replay.is_replaced |= writers.owner > owner || writers.is_replaced(writer);
+        replay
     }
 }
 
@@ -152,8 +153,10 @@ struct Budget {
     cost: u64,
     /// The credit from the syncs since then.
     credit: u64,
+    /// The time of the last replay.
     since: Instant,
-    has_seen_itself: bool,
+    /// Whether any replay has shown a record of this executor.
+    has_seen_own_record: bool,
 }
 
 impl Budget {
@@ -171,8 +174,9 @@ impl Budget {
     }
 }
 
+/// The result of one replay of the log.
 #[derive(Default)]
-struct Reading {
+struct Replay {
     cost: u64,
     has_own_record: bool,
     is_replaced: bool,

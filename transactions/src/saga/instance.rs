@@ -14,8 +14,8 @@ use super::{CommandError, Failure, Outcome, Resolution, SagaId, StepState, Task}
 ///
 /// # Invariants
 ///
-/// - `active` is the number of steps that are active, and `parked` that of the steps
-///   that wait for an operator.
+/// - `active_count` is the number of active steps, and `parked_count` that of the steps that
+///   wait for an operator.
 /// - Undos begin when the saga has turned back and no step is active.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct Instance {
@@ -27,25 +27,27 @@ pub(super) struct Instance {
     input: Bytes,
     /// The hash by which a repeated start is told from another saga with the same id.
     pub(super) fingerprint: u128,
-    /// Why the saga has turned back.
+    /// Why the saga has turned back. `None` while it goes forward.
     pub(super) reason: Option<Bytes>,
     is_undoing: bool,
     is_abandoned: bool,
     /// Whether the history may be wrong. No step runs then, until an operator has decided.
     pub(super) is_corrupt: bool,
-    active: usize,
-    parked: usize,
+    active_count: usize,
+    parked_count: usize,
     /// The last write that has parked a step.
-    pub(super) parked_by: WriteId,
+    pub(super) parked_write: WriteId,
     /// The steps that the current change has made due.
     ready: Vec<usize>,
 }
 
+/// One step of an open saga. Once the undos begin, the flags and counts are those of its undo.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct Step {
     pub(super) state: StepState,
     /// Whether an attempt runs, or waits for a write or for the end of a pause.
     pub(super) is_active: bool,
+    /// Whether an attempt is delivered, and has no result.
     pub(super) is_running: bool,
     /// Whether the step or its undo waits for an operator.
     is_parked: bool,
@@ -54,7 +56,7 @@ pub(super) struct Step {
     has_effect: bool,
     /// The number of steps, or later of undos, that must end before this one starts.
     blockers: usize,
-    /// The attempts in this run of the executor.
+    /// The attempts in this generation of the executor.
     pub(super) attempts: u32,
     /// Whether the step may have run before this executor started.
     pub(super) is_restored: bool,
@@ -62,35 +64,43 @@ pub(super) struct Step {
     pub(super) last_error: Option<Box<Failure>>,
 }
 
+/// The error for a change that no executor makes in this state. Only a corrupt log has one.
+#[derive(Debug)]
+pub(super) struct InvalidChange;
+
 impl Instance {
     pub(super) fn new(number: u64, graph: Arc<Graph>) -> Self {
-        let step = |after: &Vec<_>| Step { blockers: after.len(), ..Step::default() };
-        let steps = graph.steps.iter().map(|vertex| step(&vertex.after)).collect();
+        let new_step = |vertex: &Vertex| Step { blockers: vertex.after.len(), ..Step::default() };
+        let steps = graph.steps.iter().map(new_step).collect();
         Self { number, graph, steps, ..Self::default() }
     }
 
-    /// Applies a change, and returns the steps whose next attempt is due because of it. Returns
-    /// `None` if no executor makes this change in this state.
-    pub(super) fn apply(&mut self, change: Change) -> Option<Vec<usize>> {
+    /// Applies a change, and returns the steps whose next attempt is due because of it.
+    pub(super) fn apply(&mut self, change: Change) -> Result<Vec<usize>, InvalidChange> {
         match &change {
+            // The saga begins with the steps that come after no other step.
             Change::Started { name, input, .. } if self.history.is_empty() => {
                 self.fingerprint = hash(&[name.as_bytes(), input]);
                 self.input = input.clone();
-                self.ready.extend((0..self.steps.len()).filter(|it| self.steps[*it].blockers == 0));
+                self.ready
+                    .extend((0..self.steps.len()).filter(|index| self.steps[*index].blockers == 0));
             }
+            // These two changes need no definition.
             Change::Resumed(Resolution::Abandon) => self.is_abandoned = true,
             Change::Corrupt => self.is_corrupt = true,
             // Without its definition, a saga only keeps its changes.
             _ if self.steps.is_empty() => {}
             Change::Step { index, end, bytes } => self.end_step(*index, *end, bytes.clone())?,
-            _ if self.permits(&change).is_err() => return None,
+            // All other changes are commands, which must be permitted in this state.
+            _ if self.permits(&change).is_err() => return Err(InvalidChange),
             Change::Resumed(Resolution::Undo) => self.undo_all(),
             Change::Resumed(_) if self.is_corrupt => self.trust_history(),
             Change::Resumed(resolution) => self.resume(*resolution),
             // `permits` has refused a second start.
             Change::Cancelled | Change::Started { .. } => self.reason = Some(CANCELLED.into()),
         }
-        let is_idle = self.active == 0 && self.ready.is_empty();
+        // A saga that has turned back begins its undos when its last step has ended.
+        let is_idle = self.active_count == 0 && self.ready.is_empty();
         if self.reason.is_some() && !self.is_undoing && is_idle {
             self.begin_undo();
         }
@@ -102,18 +112,20 @@ impl Instance {
             step.is_active = true;
             step.attempts = 0;
         }
-        self.active += self.ready.len();
+        self.active_count += self.ready.len();
         self.history.push(change);
-        Some(std::mem::take(&mut self.ready))
+        Ok(std::mem::take(&mut self.ready))
     }
 
     /// Checks whether an operator may make `change`.
     pub(super) fn permits(&self, change: &Change) -> Result<(), CommandError> {
         let pivot = self.graph.pivot.map(|pivot| self.steps[pivot].state);
+        // A pivot that has started may have had an effect, which nothing can undo.
         let may_turn_back = self.reason.is_none()
             && !self.is_corrupt
             && pivot.is_none_or(|state| state == StepState::Waiting);
         match change {
+            // Abandoning is the only command that works without the definition.
             Change::Resumed(Resolution::Abandon) if self.is_parked() => Ok(()),
             _ if self.steps.is_empty() => Err(CommandError::NoDefinition),
             Change::Resumed(resolution) if self.is_parked() && self.suits(*resolution) => Ok(()),
@@ -130,24 +142,31 @@ impl Instance {
             Resolution::Retry | Resolution::Abandon => true,
             Resolution::Skip => self.is_undoing && !self.is_corrupt,
             Resolution::Forward => !self.is_undoing && !self.is_corrupt,
+            // A saga can turn back only if its pivot is not done.
             Resolution::Undo if self.is_corrupt => {
-                pivot.is_none_or(|it| it.state != StepState::Done)
+                pivot.is_none_or(|pivot| pivot.state != StepState::Done)
             }
-            Resolution::Undo => pivot.is_some_and(|it| it.is_parked),
+            Resolution::Undo => pivot.is_some_and(|pivot| pivot.is_parked),
         }
     }
 
     pub(super) const fn is_parked(&self) -> bool {
-        self.parked > 0 || self.is_corrupt || self.steps.is_empty()
+        self.parked_count > 0 || self.is_corrupt || self.steps.is_empty()
     }
 
     /// Returns the active steps that `cancel` cannot end: the pivot, retryable steps and undos.
     pub(super) fn parkable(&self) -> Vec<usize> {
-        let is_parkable = |index: &usize| {
-            let is_forced = self.is_undoing || self.graph.steps[*index].kind != Kind::Undoable;
-            self.steps[*index].is_active && is_forced && !self.is_corrupt
-        };
-        (0..self.steps.len()).filter(is_parkable).collect()
+        let mut parkable = Vec::new();
+        if self.is_corrupt {
+            return parkable;
+        }
+        for (index, step) in self.steps.iter().enumerate() {
+            let must_succeed = self.is_undoing || self.graph.steps[index].kind != Kind::Undoable;
+            if step.is_active && must_succeed {
+                parkable.push(index);
+            }
+        }
+        parkable
     }
 
     /// Returns the name of the first of `steps` that waits for an operator.
@@ -161,8 +180,15 @@ impl Instance {
         self.reason.is_some() && self.steps[index].state == StepState::Started
     }
 
+    /// Returns the present attempt of a step or of its undo.
     pub(super) fn task(&self, id: SagaId, index: usize) -> Task {
-        let steps = self.graph.steps[index].after.iter().chain([&index]);
+        // The task gets the outputs of the steps directly before it. An undo also gets its own.
+        let mut outputs = Vec::new();
+        for &source in self.graph.steps[index].after.iter().chain([&index]) {
+            if let Some(output) = &self.steps[source].output {
+                outputs.push((source, output.clone()));
+            }
+        }
         Task {
             id,
             number: self.number,
@@ -171,22 +197,24 @@ impl Instance {
             is_undo: self.is_undoing,
             attempt: self.steps[index].attempts,
             input: self.input.clone(),
-            outputs: steps.filter_map(|it| Some((*it, self.steps[*it].output.clone()?))).collect(),
+            outputs,
         }
     }
 
     /// Returns whether `task` is the running attempt of its step.
     pub(super) fn is_running(&self, task: &Task) -> bool {
-        let step = self.steps.get(task.index).filter(|it| it.is_running);
-        step.is_some_and(|it| it.attempts == task.attempt)
-            && (self.number, self.is_undoing) == (task.number, task.is_undo)
+        let Some(step) = self.steps.get(task.index) else { return false };
+        step.is_running
+            && step.attempts == task.attempt
+            && self.number == task.number
+            && self.is_undoing == task.is_undo
     }
 
     /// Returns what is kept of the saga, if nothing is left to do.
     pub(super) fn finished(&self, at: Instant) -> Option<Finished> {
         let outcome = match &self.reason {
             _ if self.is_abandoned => Outcome::Parked,
-            _ if self.active > 0 || self.is_parked() => return None,
+            _ if self.active_count > 0 || self.is_parked() => return None,
             Some(reason) => Outcome::Undone(reason.clone()),
             None => Outcome::Done(self.steps.last()?.output.clone().unwrap_or_default()),
         };
@@ -195,26 +223,32 @@ impl Instance {
     }
 
     /// Applies the end of a step or of an undo.
-    fn end_step(&mut self, index: usize, end: End, bytes: Bytes) -> Option<()> {
-        let step = self.steps.get_mut(index).filter(|it| it.is_active)?;
+    fn end_step(&mut self, index: usize, end: End, bytes: Bytes) -> Result<(), InvalidChange> {
+        let step = self.steps.get_mut(index).ok_or(InvalidChange)?;
+        if !step.is_active {
+            return Err(InvalidChange);
+        }
         let Vertex { name, kind, .. } = &self.graph.steps[index];
         step.is_active = false;
         step.is_running = false;
+        // The cases below replace this state unless the task has failed.
         step.state = if self.is_undoing { StepState::UndoFailed } else { StepState::Failed };
         step.note_end(end, &bytes);
-        self.active -= 1;
+        self.active_count -= 1;
         let is_stuck = *kind != Kind::Undoable && matches!(end, End::TooLarge | End::Parked);
         match (end, kind) {
+            // An undo has succeeded, which may unblock the undos of earlier steps.
             (End::Done, _) if self.is_undoing => self.succeed(index, StepState::Undone),
+            // A step has succeeded, which may unblock later steps.
             (End::Done, _) => {
                 step.output = Some(bytes);
                 step.has_effect = *kind == Kind::Undoable;
                 self.succeed(index, StepState::Done);
             }
-            // The saga can go neither forward nor back.
+            // The saga can go neither forward nor back, so it waits for an operator.
             _ if self.is_undoing || *kind == Kind::Retryable || is_stuck => {
                 step.is_parked = true;
-                self.parked += 1;
+                self.parked_count += 1;
             }
             // The saga turns back. An earlier attempt of the refused step may have had an effect.
             (End::Refused | End::RefusedLate, _) => {
@@ -226,10 +260,11 @@ impl Instance {
                 step.has_effect = true;
                 self.reason.get_or_insert_with(|| format!("no attempt is left for {name}").into());
             }
+            // The saga has turned back before the first attempt of this step.
             (End::NotRun, _) if self.reason.is_some() => step.state = StepState::Waiting,
-            _ => return None,
+            _ => return Err(InvalidChange),
         }
-        Some(())
+        Ok(())
     }
 
     /// Makes each undo wait for those of the steps after it. A step has started only if all steps
@@ -254,7 +289,9 @@ impl Instance {
             return;
         }
         let Vertex { after, before, .. } = &self.graph.steps[index];
-        for &next in if self.is_undoing { after } else { before } {
+        // Undos follow the edges backward.
+        let unblocked = if self.is_undoing { after } else { before };
+        for &next in unblocked {
             self.steps[next].blockers -= 1;
             if self.steps[next].blockers == 0 {
                 self.ready.push(next);
@@ -262,14 +299,16 @@ impl Instance {
         }
     }
 
+    /// Applies `Retry`, `Skip` or `Forward` to each parked step.
     fn resume(&mut self, resolution: Resolution) {
-        self.parked = 0;
+        self.parked_count = 0;
         for index in 0..self.steps.len() {
             let step = &mut self.steps[index];
             if !step.is_parked {
                 continue;
             }
             step.is_parked = false;
+            // Back to the state before the undo or the retry: a step with an output was done.
             step.state = if step.output.is_some() { StepState::Done } else { StepState::Failed };
             match resolution {
                 Resolution::Skip => self.succeed(index, StepState::Skipped),
@@ -289,8 +328,8 @@ impl Instance {
                 step.state = StepState::Failed;
             }
         }
-        self.active = 0;
-        self.parked = 0;
+        self.active_count = 0;
+        self.parked_count = 0;
         self.is_corrupt = false;
         self.reason.get_or_insert_with(|| CANCELLED.into());
         self.begin_undo();
@@ -299,8 +338,8 @@ impl Instance {
     /// Continues a corrupt saga from the changes that it has.
     fn trust_history(&mut self) {
         self.is_corrupt = false;
-        self.active = 0;
-        self.ready.extend((0..self.steps.len()).filter(|it| self.steps[*it].is_active));
+        self.active_count = 0;
+        self.ready.extend((0..self.steps.len()).filter(|index| self.steps[*index].is_active));
         self.resume(Resolution::Retry);
     }
 }

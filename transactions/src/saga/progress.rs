@@ -147,22 +147,28 @@ impl Progress {
     /// Draws the steps. A stack replaces recursion, because a saga may be thousands of steps deep.
     fn draw(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let steps = &self.graph.steps;
+        // The parent of a step is the last step that it comes after. `None` is the root.
         let mut children = BTreeMap::<Option<usize>, Vec<usize>>::new();
         for (index, step) in steps.iter().enumerate() {
             children.entry(step.after.last().copied()).or_default().push(index);
         }
-        let push_children = |stack: &mut Vec<_>, parent: Option<usize>, indent: &str| {
-            for (from_end, child) in children.get(&parent).into_iter().flatten().rev().enumerate() {
-                stack.push((*child, from_end == 0, indent.to_owned()));
+        let push_children = |stack: &mut Vec<TreeLine>, parent: Option<usize>, indent: &str| {
+            let Some(siblings) = children.get(&parent) else { return };
+            // In reverse, so that the first child is popped first.
+            for &index in siblings.iter().rev() {
+                let is_last = siblings.last() == Some(&index);
+                stack.push(TreeLine { index, is_last, indent: indent.to_owned() });
             }
         };
         let mut stack = Vec::new();
         push_children(&mut stack, None, "");
-        while let Some((index, is_last, indent)) = stack.pop() {
+        while let Some(TreeLine { index, is_last, indent }) = stack.pop() {
             let (branch, below) = if is_last { ("`-- ", "    ") } else { ("|-- ", "|   ") };
             write!(f, "\n{indent}{branch}{}: {}", steps[index].name, self.states[index])?;
-            for other in steps[index].after.iter().rev().skip(1).rev() {
-                write!(f, ", also after {}", steps[*other].name)?;
+            if let Some((_parent, others)) = steps[index].after.split_last() {
+                for other in others {
+                    write!(f, ", also after {}", steps[*other].name)?;
+                }
             }
             push_children(&mut stack, Some(index), &(indent + below));
         }
@@ -172,11 +178,12 @@ impl Progress {
 
 impl fmt::Display for Progress {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let outcome = self.outcome.as_ref().map_or("running", |outcome| match outcome {
-            Outcome::Done(_) => "done",
-            Outcome::Undone(_) => "undone",
-            Outcome::Parked => "parked",
-        });
+        let outcome = match self.outcome {
+            None => "running",
+            Some(Outcome::Done(_)) => "done",
+            Some(Outcome::Undone(_)) => "undone",
+            Some(Outcome::Parked) => "parked",
+        };
         if f.alternate() {
             write!(f, "saga {}: {outcome}", self.id.0)?;
             return self.draw(f);
@@ -190,8 +197,15 @@ impl fmt::Display for Progress {
 
 impl fmt::Display for StepState {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let names = ["waiting", "started", "done", "failed", "undone", "undo-failed", "skipped"];
-        f.write_str(names[*self as usize])
+        f.write_str(match self {
+            Self::Waiting => "waiting",
+            Self::Started => "started",
+            Self::Done => "done",
+            Self::Failed => "failed",
+            Self::Undone => "undone",
+            Self::UndoFailed => "undo-failed",
+            Self::Skipped => "skipped",
+        })
     }
 }
 
@@ -199,4 +213,12 @@ impl fmt::Display for StepState {
 struct Attempts {
     count: u32,
     last_error: Option<Failure>,
+}
+
+/// A step that [`Progress::draw`] has yet to print.
+struct TreeLine {
+    index: usize,
+    /// Whether the step is the last child of its parent.
+    is_last: bool,
+    indent: String,
 }

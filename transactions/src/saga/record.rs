@@ -1,23 +1,4 @@
 //! The records of an executor, and their binary format.
-//!
-//! ```text
-//! version 1    1, owner, id, number, entry
-//! version 2    2, owner, position, writer, sequence - confirmed, id, number, entry
-//!
-//! entry        0                                           an executor starts
-//!              1, position, change
-//!              2, hash, fingerprint, at, states, outcome   the saga is finished
-//!              3, uptime
-//! change       0, name, hash, input                        started
-//!              1, step, end, bytes
-//!              2                                           cancelled
-//!              3, resolution
-//!              4                                           corrupt
-//! outcome      0, output | 1, message | 2                  done, undone, parked
-//! ```
-//!
-//! An end, a resolution and a state are one byte: a position in [`ENDS`], [`RESOLUTIONS`] or
-//! [`STATES`].
 
 use std::fmt;
 
@@ -26,16 +7,43 @@ use quorate_core::{DecodeError, Instant, Wire};
 
 use super::{Outcome, Resolution, SagaId, StepState};
 use crate::journal::Position;
-use crate::wire::{Field, put_one_of, take_one_of, take_version};
+use crate::wire::{Field, Quoted, take_version};
 
 /// A record of an [`Executor`](super::Executor).
+///
+/// # Format
+///
+/// ```text
+/// version 1    1, owner, id, number, entry
+/// version 2    2, owner, sequence, sequence - first needed sequence, generation,
+///                 sequence - last durable sequence, id, number, entry
+///
+/// entry        0                                           the claim of a new generation
+///              1, position, change
+///              2, hash, fingerprint, at, states, outcome   the saga is finished
+///              3, uptime
+/// change       0, name, hash, input                        started
+///              1, step, end, bytes
+///              2                                           cancelled
+///              3, resolution
+///              4                                           corrupt
+/// outcome      0, output | 1, message | 2                  done, undone, parked
+///
+/// end          0 to 6: done, refused, refused late, exhausted, not run, too large, parked
+/// resolution   0 to 4: retry, skip, forward, abandon, undo
+/// state        0 to 6: waiting, started, done, failed, undone, undo failed, skipped
+/// ```
+///
+/// Versions and kinds are one byte. The id, the hash and the fingerprint are 16 bytes in
+/// little-endian order, and other numbers are varints. Bytes and lists begin with their length.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Record {
+    /// The fencing token of the executor.
     pub(super) owner: u64,
     /// `None` in format version 1.
     pub(super) header: Option<Header>,
     pub(super) id: SagaId,
-    /// The number of the saga. An entry without a saga has that of the last one.
+    /// The number of the saga. A claim or an uptime has the number of the last saga.
     pub(super) number: u64,
     pub(super) entry: Entry,
 }
@@ -43,7 +51,7 @@ pub struct Record {
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(super) struct Header {
     pub(super) position: Position,
-    /// The run that has written the record.
+    /// The id of the generation that has written the record.
     pub(super) writer: u64,
     /// The last sequence number that the writer knew to be durable, and may have acted on.
     pub(super) confirmed: u64,
@@ -51,7 +59,7 @@ pub(super) struct Header {
 
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub(super) enum Entry {
-    /// The first record of each run, by which it claims the log.
+    /// The first record of each generation, by which it claims the log.
     Owner,
     /// The change with this position among those of its saga, from 0.
     Change {
@@ -84,9 +92,11 @@ pub(super) enum Change {
     Corrupt,
 }
 
+/// How a step or its undo has ended.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(super) enum End {
     Done,
+    /// The first attempt was refused, so the step has had no effect.
     Refused,
     /// The step is refused, but an earlier attempt may have had an effect.
     RefusedLate,
@@ -103,7 +113,9 @@ pub(super) enum End {
 /// What is kept of a finished saga. It needs neither the changes nor the definition.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub(super) struct Finished {
+    /// The hash of the definition.
     pub(super) hash: u128,
+    /// The hash of the name and the input, by which a repeated start is recognized.
     pub(super) fingerprint: u128,
     /// The uptime of the executors at its end.
     pub(super) at: Instant,
@@ -112,8 +124,8 @@ pub(super) struct Finished {
 }
 
 impl Record {
-    /// Returns the number of the record in its log, from 1 and across all runs, or `None` for a
-    /// record of format version 1.
+    /// Returns the number of the record in its log, from 1 and across all generations, or `None`
+    /// for a record of format version 1.
     ///
     /// A storage that several processes can open must fail an append unless this number is greater
     /// than all that it has, for example by a unique key in a table. Of two executors, the second
@@ -126,6 +138,7 @@ impl Record {
 }
 
 impl Change {
+    /// Returns the length that counts towards `max_bytes`.
     pub(super) const fn bytes(&self) -> usize {
         match self {
             Self::Started { input: bytes, .. } | Self::Step { bytes, .. } => bytes.len(),
@@ -140,6 +153,7 @@ impl Change {
 }
 
 impl Finished {
+    /// Returns the length that counts towards `max_bytes`.
     pub(super) const fn bytes(&self) -> usize {
         let (Outcome::Done(bytes) | Outcome::Undone(bytes)) = &self.outcome else { return 0 };
         self.states.len() + bytes.len()
@@ -229,13 +243,13 @@ impl Field for Change {
             Self::Step { index, end, bytes } => {
                 out.put_u8(1);
                 index.put(out);
-                put_one_of(end, &ENDS, out);
+                end.put(out);
                 bytes.put(out);
             }
             Self::Cancelled => out.put_u8(2),
             Self::Resumed(resolution) => {
                 out.put_u8(3);
-                put_one_of(resolution, &RESOLUTIONS, out);
+                resolution.put(out);
             }
             Self::Corrupt => out.put_u8(4),
         }
@@ -250,11 +264,11 @@ impl Field for Change {
             },
             1 => Self::Step {
                 index: Field::take(input)?,
-                end: take_one_of("End", &ENDS, input)?,
+                end: End::take(input)?,
                 bytes: Field::take(input)?,
             },
             2 => Self::Cancelled,
-            3 => Self::Resumed(take_one_of("Resolution", &RESOLUTIONS, input)?),
+            3 => Self::Resumed(Resolution::take(input)?),
             4 => Self::Corrupt,
             found => return Err(DecodeError::UnknownKind { field: "Change", found }),
         })
@@ -295,70 +309,135 @@ impl Field for Finished {
     }
 }
 
-impl Field for StepState {
+impl Field for End {
     fn put(&self, out: &mut BytesMut) {
-        put_one_of(self, &STATES, out);
+        out.put_u8(match self {
+            Self::Done => 0,
+            Self::Refused => 1,
+            Self::RefusedLate => 2,
+            Self::Exhausted => 3,
+            Self::NotRun => 4,
+            Self::TooLarge => 5,
+            Self::Parked => 6,
+        });
     }
 
     fn take(input: &mut Bytes) -> Result<Self, DecodeError> {
-        take_one_of("StepState", &STATES, input)
+        Ok(match input.try_get_u8()? {
+            0 => Self::Done,
+            1 => Self::Refused,
+            2 => Self::RefusedLate,
+            3 => Self::Exhausted,
+            4 => Self::NotRun,
+            5 => Self::TooLarge,
+            6 => Self::Parked,
+            found => return Err(DecodeError::UnknownKind { field: "End", found }),
+        })
+    }
+}
+
+impl Field for Resolution {
+    fn put(&self, out: &mut BytesMut) {
+        out.put_u8(match self {
+            Self::Retry => 0,
+            Self::Skip => 1,
+            Self::Forward => 2,
+            Self::Abandon => 3,
+            Self::Undo => 4,
+        });
+    }
+
+    fn take(input: &mut Bytes) -> Result<Self, DecodeError> {
+        Ok(match input.try_get_u8()? {
+            0 => Self::Retry,
+            1 => Self::Skip,
+            2 => Self::Forward,
+            3 => Self::Abandon,
+            4 => Self::Undo,
+            found => return Err(DecodeError::UnknownKind { field: "Resolution", found }),
+        })
+    }
+}
+
+impl Field for StepState {
+    fn put(&self, out: &mut BytesMut) {
+        out.put_u8(match self {
+            Self::Waiting => 0,
+            Self::Started => 1,
+            Self::Done => 2,
+            Self::Failed => 3,
+            Self::Undone => 4,
+            Self::UndoFailed => 5,
+            Self::Skipped => 6,
+        });
+    }
+
+    fn take(input: &mut Bytes) -> Result<Self, DecodeError> {
+        Ok(match input.try_get_u8()? {
+            0 => Self::Waiting,
+            1 => Self::Started,
+            2 => Self::Done,
+            3 => Self::Failed,
+            4 => Self::Undone,
+            5 => Self::UndoFailed,
+            6 => Self::Skipped,
+            found => return Err(DecodeError::UnknownKind { field: "StepState", found }),
+        })
     }
 }
 
 impl fmt::Display for Record {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "owner={} ", self.owner)?;
-        if let Some(sequence) = self.sequence() {
-            write!(f, "sequence={sequence} ")?;
-        }
         let id = self.id.0;
         match &self.entry {
-            Entry::Owner => write!(f, "claim"),
-            Entry::Change { position, change } => write!(f, "saga {id} change {position} {change}"),
-            Entry::Finished(Finished { at, outcome, .. }) => {
-                write!(f, "saga {id} finished at={at} {outcome:?}")
+            Entry::Owner => write!(f, "claim of the log")?,
+            Entry::Change { position, change } => {
+                write!(f, "saga {id} change {position}: {change}")?
             }
-            Entry::Uptime(uptime) => write!(f, "uptime {uptime}"),
+            Entry::Finished(Finished { at, outcome, .. }) => {
+                write!(f, "saga {id} finished at {at}: {outcome}")?;
+            }
+            Entry::Uptime(uptime) => write!(f, "uptime {uptime}")?,
         }
+        write!(f, " (owner={}", self.owner)?;
+        if let Some(sequence) = self.sequence() {
+            write!(f, " sequence={sequence}")?;
+        }
+        write!(f, ")")
     }
 }
 
 impl fmt::Display for Change {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Started { name, input, .. } => write!(f, "started {name:?} input={input:?}"),
-            Self::Step { index, end, bytes } => write!(f, "step {index} {end:?} {bytes:?}"),
+            Self::Started { name, input, .. } => {
+                write!(f, "started definition={} input={}", Quoted(name.as_bytes()), Quoted(input))
+            }
+            Self::Step { index, end, bytes } => {
+                // The record does not say whether the task was the step or its undo.
+                write!(f, "task of step {index} {end}")?;
+                if !bytes.is_empty() {
+                    write!(f, ", answer {}", Quoted(bytes))?;
+                }
+                Ok(())
+            }
             Self::Cancelled => write!(f, "cancelled"),
-            Self::Resumed(resolution) => write!(f, "resumed {resolution:?}"),
-            Self::Corrupt => write!(f, "corrupt"),
+            Self::Resumed(resolution) => write!(f, "resumed with {resolution}"),
+            Self::Corrupt => write!(f, "marked as corrupt"),
         }
     }
 }
 
-const ENDS: [End; 7] = [
-    End::Done,
-    End::Refused,
-    End::RefusedLate,
-    End::Exhausted,
-    End::NotRun,
-    End::TooLarge,
-    End::Parked,
-];
-
-const RESOLUTIONS: [Resolution; 5] = [
-    Resolution::Retry,
-    Resolution::Skip,
-    Resolution::Forward,
-    Resolution::Abandon,
-    Resolution::Undo,
-];
-
-const STATES: [StepState; 7] = [
-    StepState::Waiting,
-    StepState::Started,
-    StepState::Done,
-    StepState::Failed,
-    StepState::Undone,
-    StepState::UndoFailed,
-    StepState::Skipped,
-];
+impl fmt::Display for End {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Done => "succeeded",
+            Self::Refused => "was refused",
+            Self::RefusedLate => "was refused after an attempt with unknown effect",
+            Self::Exhausted => "has no attempt left",
+            Self::NotRun => "never ran",
+            Self::TooLarge => "returned too long an output",
+            Self::Parked => "was stopped by an operator",
+        })
+    }
+}

@@ -1,19 +1,10 @@
 //! Restores an executor from its records, and writes them anew when most are obsolete.
-//!
-//! Each change has its position in its saga, and counts only directly after the one before it. So
-//! records may be repeated, and the log may begin anywhere before the last complete rewrite.
-//!
-//! ```text
-//! a sequence number is missing             an error, because any saga may have lost a change
-//! a saga lacks a position, or has two      that saga is parked as corrupt
-//! a replaced writer has continued          the open sagas in its late records are parked
-//! ```
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use quorate_core::{Instant, Outputs, WriteId};
+use quorate_core::{Deadlines, Instant, Outputs, WriteId};
 
 use super::definition::Graph;
 use super::instance::Instance;
@@ -21,12 +12,20 @@ use super::record::{Change, Entry, Finished};
 use super::writers::{Verdict, Writers};
 use super::{Config, ConfigError, Delivery, Executor, Record, SagaId};
 use crate::journal::Journal;
-use crate::retry::Deadlines;
 
 impl Executor {
     /// Starts an executor from all `records` of its log, which are none at the first start. Open
     /// sagas continue. A saga whose definition is missing, or does not fit its records, is parked.
     /// Takes O(records) time.
+    ///
+    /// Each change has its position in its saga, and counts only directly after the one before it.
+    /// So records may be repeated, and the log may begin anywhere before the last complete rewrite.
+    ///
+    /// | defect of the log | result |
+    /// |---|---|
+    /// | a sequence number is missing | an error, because any saga may have lost a change |
+    /// | a saga lacks a position, or has two changes at one | that saga is parked as corrupt |
+    /// | a replaced executor has continued | the open sagas in its late records are parked |
     ///
     /// # Errors
     ///
@@ -40,8 +39,8 @@ impl Executor {
         Self::with_writer(config, None, records, now)
     }
 
-    /// Starts an executor whose records name `writer`. The default is its first sequence number,
-    /// which is equal for two executors that start at the same time.
+    /// Starts an executor whose generation has the id `writer`. The default is its first sequence
+    /// number, which is equal for two executors that start at the same time.
     pub(super) fn with_writer(
         config: Config,
         writer: Option<u64>,
@@ -56,12 +55,12 @@ impl Executor {
         let mut open = Vec::new();
         for (id, mut saga) in sagas {
             match saga.finished.take() {
-                Some(finished) => known.push((id, saga.number, finished)),
+                Some(finished) => known.push(StoredOutcome { id, number: saga.number, finished }),
                 None => open.push((id, saga)),
             }
         }
-        known.sort_by_key(|(.., finished)| finished.at);
-        for (id, number, finished) in known {
+        known.sort_by_key(|saga| saga.finished.at);
+        for StoredOutcome { id, number, finished } in known {
             executor.remember(id, number, finished);
         }
         // No task runs before this record is durable, so a replaced owner runs none.
@@ -71,13 +70,14 @@ impl Executor {
         }
         executor.advance(now);
         if executor.journal.missing().is_some() {
+            // `salvage` has accepted a gap. After a rewrite, the next start needs no older record.
             executor.rewrite();
         }
         Ok(executor)
     }
 
-    /// Writes all sagas anew if most records are obsolete, so that a parked one does not keep the
-    /// log.
+    /// Rewrites the log if most records are obsolete. Otherwise one parked saga would prevent the
+    /// compaction of all later records.
     pub(super) fn rewrite_if_due(&mut self) {
         let needed = self.change_count + self.known.len();
         if self.journal.record_count > self.config.rewrite_after.max(2 * needed + REWRITE_RECORDS) {
@@ -85,10 +85,12 @@ impl Executor {
         }
     }
 
+    /// Writes all sagas anew, and declares the older records obsolete.
     fn rewrite(&mut self) {
         let last = self.journal.last_write;
         self.journal.record_count = 0;
         self.persist_uptime();
+        // Each map is taken out while it is written, because `persist` borrows the executor.
         let open = std::mem::take(&mut self.open);
         for (id, saga) in &open {
             self.persist_history(*id, saga);
@@ -146,7 +148,7 @@ impl Executor {
     fn read(&mut self, records: impl Iterator<Item = Record>) -> Result<StoredSagas, ConfigError> {
         let mut sagas = StoredSagas::new();
         let mut writers = Writers::default();
-        let mut rivals = BTreeMap::<u64, Rival>::new();
+        let mut replaced_writers = BTreeMap::<u64, ReplacedWriter>::new();
         for record in records {
             self.last_number = self.last_number.max(record.number);
             match writers.judge(&record) {
@@ -157,13 +159,16 @@ impl Executor {
                     }
                     store(&mut sagas, record);
                 }
+                // A lower owner has written this record after a takeover.
                 Verdict::Fenced => self.journal.note_replayed(None),
+                // Another process of the same owner has written it after losing the log. If that
+                // process has continued, services may have seen its tasks.
                 Verdict::Late { writer, has_acted } => {
                     self.journal.note_replayed(None);
-                    let rival = rivals.entry(writer).or_default();
-                    rival.has_acted |= has_acted;
-                    rival.wrote_after = writers.last_sequence;
-                    store(&mut rival.sagas, record);
+                    let replaced = replaced_writers.entry(writer).or_default();
+                    replaced.has_acted |= has_acted;
+                    replaced.wrote_after = writers.last_sequence;
+                    store(&mut replaced.sagas, record);
                 }
             }
         }
@@ -178,25 +183,26 @@ impl Executor {
                 saga.is_disputed = true;
             }
         }
-        for rival in rivals.into_values() {
-            // The records before the last rewrite may be compacted at any time, so they never
-            // count.
-            if rival.has_acted && rival.wrote_after >= writers.first_needed {
-                self.merge(rival, &mut sagas);
+        for replaced in replaced_writers.into_values() {
+            // A conflict before the last rewrite is settled. Its records may be compacted at any
+            // time, so they must not matter.
+            if replaced.has_acted && replaced.wrote_after >= writers.first_needed {
+                self.merge(replaced, &mut sagas);
             }
         }
         Ok(sagas)
     }
 
     /// Adds the sagas of a replaced writer that has continued. The open ones will be parked.
-    fn merge(&mut self, rival: Rival, sagas: &mut StoredSagas) {
-        for (id, mut theirs) in rival.sagas {
+    fn merge(&mut self, replaced: ReplacedWriter, sagas: &mut StoredSagas) {
+        for (id, mut theirs) in replaced.sagas {
             if let Some(finished) = &mut theirs.finished {
                 finished.at = finished.at.min(self.uptime);
             }
-            sagas.entry(id).or_insert(theirs).is_disputed = true;
+            let saga = sagas.entry(id).or_insert(theirs);
+            saga.is_disputed = true;
         }
-        // The next rewrite stores the merged sagas, and ends the dispute. It is due at once.
+        // A huge count forces a rewrite, which stores the merged sagas and ends the conflict.
         self.journal.record_count = usize::MAX / 2;
     }
 
@@ -244,13 +250,17 @@ impl Executor {
         let replay_with = |graph: Arc<Graph>| {
             let mut saga = Instance::new(stored.number, graph);
             for change in &stored.history {
-                saga.apply(change.clone())?;
+                saga.apply(change.clone()).ok()?;
             }
             Some(saga)
         };
-        let missing = || Arc::new(Graph { name: name.clone(), hash: *hash, ..Graph::default() });
-        let graph = self.graphs.get(hash);
-        graph.cloned().and_then(replay_with).or_else(|| replay_with(missing()))
+        if let Some(graph) = self.graphs.get(hash)
+            && let Some(saga) = replay_with(Arc::clone(graph))
+        {
+            return Some(saga);
+        }
+        // A graph without steps parks the saga, and keeps its changes for a later start.
+        replay_with(Arc::new(Graph { name: name.clone(), hash: *hash, ..Graph::default() }))
     }
 }
 
@@ -268,15 +278,24 @@ struct Stored {
     finished: Option<Finished>,
 }
 
+/// A finished saga from the log.
+struct StoredOutcome {
+    id: SagaId,
+    number: u64,
+    finished: Finished,
+}
+
 /// The late records of one replaced writer.
 #[derive(Default)]
-struct Rival {
+struct ReplacedWriter {
     sagas: StoredSagas,
+    /// Whether the writer has continued after a late record, and so may have run tasks.
     has_acted: bool,
     /// The last sequence number that counted before its last record.
     wrote_after: u64,
 }
 
+/// Adds a record to its saga.
 fn store(sagas: &mut StoredSagas, record: Record) {
     let Record { id, number, entry, .. } = record;
     if matches!(entry, Entry::Owner | Entry::Uptime(_)) {
@@ -287,6 +306,7 @@ fn store(sagas: &mut StoredSagas, record: Record) {
         // The id is used again after its retention.
         *saga = Stored { number, ..Stored::default() };
     }
+    // Skip the records of an earlier saga with this id, and repeats after the end.
     if number < saga.number || saga.finished.is_some() {
         return;
     }
@@ -296,6 +316,7 @@ fn store(sagas: &mut StoredSagas, record: Record) {
             if position == saga.history.len() {
                 saga.history.push(change);
             } else if saga.history.get(position).is_some_and(|first| *first != change) {
+                // Two different changes have one position. An equal one is only a repeat.
                 saga.is_disputed = true;
             }
         }

@@ -1,9 +1,4 @@
-//! Runs the tasks of an executor as futures.
-//!
-//! ```text
-//! Sagas --commands--> drive: Executor, Storage --tasks--> slots --> concurrent attempts
-//!       <--outcomes--                          <-results-
-//! ```
+//! The driver of an executor, which runs its tasks as futures.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::convert::Infallible;
@@ -25,9 +20,62 @@ use super::slots::Slots;
 use super::{CommandError, Config, ConfigError, Delivery, Event, Executor, Failure, Outcome};
 use super::{Progress, Record, Resolution, SagaId, StartError, StepError, Task};
 
-/// Starts and inspects sagas. It is cheap to clone. See the [example](crate) of the crate.
+/// Runs sagas, and starts and inspects them. It is a handle, and cheap to clone.
+///
+/// [`over`](Self::over) returns the handle and a future. The future drives an [`Executor`], writes
+/// its records to a storage, and calls your function for each [`Task`]: one attempt of a step or of
+/// its undo. The [module](super) explains the order of steps and undos.
+///
+/// ```text
+///          start, cancel, ..   +----------+   tasks    +-------------+   act(task)
+///  Sagas --------------------> | Executor | ---------> | at most     | ------------> services
+///        <-------------------- |          | <--------- | max_running | <------------
+///              outcomes        +----------+  results   +-------------+
+///                                   | records: durable before the next task or outcome
+///                                   v
+///                                Storage
+/// ```
+///
+/// # Examples
+///
+/// The card is declined, so the flight is cancelled.
+///
+/// ```
+/// use std::sync::mpsc;
+///
+/// use bytes::Bytes;
+/// use quorate_transactions::saga::{Config, Definition, Outcome, SagaId, Sagas, StepError, Task};
+/// use quorate_transport::TokioTimer;
+/// use quorate_wal::RecordStore;
+///
+/// async fn act(requests: mpsc::Sender<&'static str>, task: Task) -> Result<Bytes, StepError> {
+///     let request = match task.step() {
+///         "flight" if task.is_undo() => "cancel flight",
+///         "flight" => "book flight",
+///         _ => return Err(StepError::Refused("card declined".into())),
+///     };
+///     requests.send(request).map_err(|_| StepError::Unknown)?;
+///     Ok(Bytes::new())
+/// }
+///
+/// #[tokio::main]
+/// async fn main() -> Result<(), Box<dyn std::error::Error>> {
+///     let trip = Definition::new("trip").step("flight", &[]).pivot("card", &["flight"]);
+///     let directory = tempfile::tempdir()?;
+///     let (log, _) = RecordStore::open(directory.path(), quorate_wal::Config::default())?;
+///     let (requests, airline) = mpsc::channel();
+///     let act = move |task| act(requests.clone(), task);
+///     let (sagas, running) = Sagas::over(Config::new([trip]), log, TokioTimer::new(), act)?;
+///     tokio::spawn(running);
+///
+///     let outcome = sagas.start(SagaId(17), "trip", "Ada to Oslo").await?;
+///     assert_eq!(outcome, Outcome::Undone("card declined".into()));
+///     assert_eq!(Vec::from_iter(airline.try_iter()), ["book flight", "cancel flight"]);
+///     Ok(())
+/// }
+/// ```
 #[derive(Clone, Debug)]
-pub struct Sagas(Handle<Executor, Callers>);
+pub struct Sagas(Handle<Executor, Dispatcher>);
 
 /// Why [`Sagas`] cannot start. Nothing has run, and nothing was written.
 #[derive(Debug, Error)]
@@ -41,13 +89,19 @@ pub enum OpenError {
     Storage(#[from] StorageError),
 }
 
-type Attempted = Result<Bytes, Failure>;
+/// A task that has ended, with its result.
+#[derive(Clone)]
+struct Attempt {
+    task: Task,
+    result: Result<Bytes, Failure>,
+}
 
 /// Passes tasks to the attempts, and outcomes to the callers that wait for them.
-struct Callers {
+struct Dispatcher {
     slots: Slots,
     /// The tasks that have got a slot.
     tasks: mpsc::UnboundedSender<Task>,
+    /// The callers of `start` that wait for the outcome of each saga.
     outcomes: BTreeMap<SagaId, Vec<oneshot::Sender<Outcome>>>,
     /// The callers that wait for [`Event::Recorded`], in the order of their commands.
     recorded: VecDeque<oneshot::Sender<()>>,
@@ -69,6 +123,11 @@ impl Sagas {
     /// Of two processes on one log, one must stop. A `RecordStore` locks its directory. Other
     /// storages should refuse a [`Record::sequence`] that they have already.
     ///
+    /// ```text
+    /// append, sync --> replay --> is this process still the writer? --> yes: tasks may run
+    ///                                                               --> no: the future ends
+    /// ```
+    ///
     /// For a storage that does neither, the future calls `replay` again after a sync, and ends with
     /// a storage error if it finds that it is replaced. This check is exact while the log has up to
     /// 256 records. A longer log is read once for each 256 records per sync and 2,000 records per
@@ -86,7 +145,7 @@ impl Sagas {
     ) -> Result<(Self, impl Future<Output = Result<(), DriveError>> + Send), OpenError> {
         let Config { attempt_timeout, max_open, rereads_log, .. } = config;
         let (tasks, queue) = mpsc::unbounded();
-        let callers = Callers {
+        let dispatcher = Dispatcher {
             slots: Slots::new(&config),
             tasks,
             outcomes: BTreeMap::new(),
@@ -94,18 +153,23 @@ impl Sagas {
             is_storage_full: false,
         };
         let (executor, identity) = restore(config, &storage, timer.now())?;
-        let (host, handle) = Host::new(executor, callers, max_open.max(BATCH));
+        let (host, handle) = Host::new(executor, dispatcher, max_open.max(BATCH_MAX));
         let sagas = Self(handle.clone());
         let running = async move {
+            // Each task that has got a slot becomes a future with a timeout.
             let attempts = queue.map(|task: Task| {
                 let begun = std::panic::catch_unwind(AssertUnwindSafe(|| act(task.clone())));
-                let limit = timer.sleep_until(timer.now() + attempt_timeout);
-                attempt(begun.ok(), limit).map(|result| (task, result))
+                let timeout = timer.sleep_until(timer.now() + attempt_timeout);
+                await_attempt(begun.ok(), timeout).map(|result| Attempt { task, result })
             });
-            let results = attempts.buffer_unordered(usize::MAX).ready_chunks(BATCH);
+            // The slots limit the concurrency, so the buffer needs no limit of its own.
+            let results = attempts.buffer_unordered(usize::MAX).ready_chunks(BATCH_MAX);
             let reported = results.for_each(|batch| report(batch, &handle, &timer)).boxed();
+
+            // An executor sends no messages, so its transport is an empty network.
+            let transport = Network::new().join(NodeId(0));
             let storage = Guarded::new(storage, &timer, identity, rereads_log);
-            let driven = drive(host, Network::new().join(NodeId(0)), storage, Borrowed(&timer));
+            let driven = drive(host, transport, storage, BorrowedTimer(&timer));
             future::try_join(driven, reported.map(Ok)).await.map(drop)
         };
         Ok((sagas, running))
@@ -125,17 +189,20 @@ impl Sagas {
         name: &str,
         input: impl Into<Bytes>,
     ) -> Result<Outcome, CallError<StartError>> {
-        let (name, input) = (name.to_owned(), input.into());
+        let name = name.to_owned();
+        let input = input.into();
         let (caller, outcome) = oneshot::channel();
-        let call = self.0.with(move |executor, callers, now| {
+        let call = self.0.with(move |executor, dispatcher, now| {
             let known = executor.start(now, id, &name, input)?;
-            callers.await_outcome(id, caller);
+            dispatcher.await_outcome(id, caller);
             if let Some(outcome) = known {
-                callers.deliver(Delivery::Finished { id, outcome });
+                // A repeated start of a finished or parked saga. No delivery will follow.
+                dispatcher.deliver(Delivery::Finished { id, outcome });
             }
             Ok(())
         });
-        call?.await?.map_err(CallError::Refused)?;
+        let answer = call?.await?;
+        answer.map_err(CallError::Refused)?;
         outcome.await.map_err(|_| CallError::Ended)
     }
 
@@ -155,7 +222,8 @@ impl Sagas {
     ) -> Result<(), CallError<StartError>> {
         let name = name.to_owned();
         let input = input.into();
-        self.record(move |executor, now| executor.submit(now, id, &name, input).map(drop)).await
+        self.run_durably(move |executor, now| executor.submit(now, id, &name, input).map(drop))
+            .await
     }
 
     /// Turns a saga back, and waits until that is durable. Its undos run afterwards.
@@ -164,7 +232,7 @@ impl Sagas {
     ///
     /// [`CallError`] with a [`CommandError`] if the saga cannot be cancelled.
     pub async fn cancel(&self, id: SagaId) -> Result<(), CallError<CommandError>> {
-        self.record(move |executor, now| executor.cancel(now, id)).await
+        self.run_durably(move |executor, now| executor.cancel(now, id)).await
     }
 
     /// Parks a saga whose pivot, retryable step or undo keeps failing, and waits until that is
@@ -174,7 +242,7 @@ impl Sagas {
     ///
     /// [`CallError`] with a [`CommandError`] if the saga runs none of these.
     pub async fn park(&self, id: SagaId) -> Result<(), CallError<CommandError>> {
-        self.record(move |executor, now| executor.park(now, id)).await
+        self.run_durably(move |executor, now| executor.park(now, id)).await
     }
 
     /// Continues or ends a parked saga, and waits until that is durable.
@@ -184,7 +252,7 @@ impl Sagas {
     /// [`CallError`] with a [`CommandError`] if the saga is not parked, or the resolution does not
     /// suit it.
     pub async fn resume(&self, id: SagaId, to: Resolution) -> Result<(), CallError<CommandError>> {
-        self.record(move |executor, now| executor.resume(now, id, to)).await
+        self.run_durably(move |executor, now| executor.resume(now, id, to)).await
     }
 
     /// Returns the state of a saga, or `None` if it is unknown.
@@ -222,29 +290,32 @@ impl Sagas {
     ///
     /// [`CallError`] if too many commands are waiting, or the driver has ended.
     pub async fn is_storage_full(&self) -> Result<bool, CallError<Infallible>> {
-        Ok(self.0.with(|_, callers, _| callers.is_storage_full)?.await?)
+        Ok(self.0.with(|_, dispatcher, _| dispatcher.is_storage_full)?.await?)
     }
 
     /// Runs a command that causes [`Event::Recorded`], and waits for that event.
-    async fn record<E: Send + 'static>(
+    async fn run_durably<E: Send + 'static>(
         &self,
         command: impl FnOnce(&mut Executor, Instant) -> Result<(), E> + Send + 'static,
     ) -> Result<(), CallError<E>> {
         let (caller, recorded) = oneshot::channel();
-        let call = self.0.with(move |executor, callers, now| {
+        let call = self.0.with(move |executor, dispatcher, now| {
             command(executor, now)?;
-            callers.recorded.push_back(caller);
+            dispatcher.recorded.push_back(caller);
             Ok(())
         });
-        call?.await?.map_err(CallError::Refused)?;
+        let answer = call?.await?;
+        answer.map_err(CallError::Refused)?;
         recorded.await.map_err(|_| CallError::Ended)
     }
 }
 
-impl Callers {
+impl Dispatcher {
+    /// Adds a caller that waits for the outcome of `id`.
     fn await_outcome(&mut self, id: SagaId, caller: oneshot::Sender<Outcome>) {
         let waiting = self.outcomes.entry(id).or_default();
-        // Only when the list would grow, so that a call takes constant time on average.
+        // Drop the callers that have given up, but only when the list is full. With the room that
+        // is reserved then, the amortized cost is constant.
         if waiting.len() == waiting.capacity() {
             waiting.retain(|caller| !caller.is_canceled());
             waiting.reserve(waiting.len());
@@ -266,10 +337,13 @@ impl Callers {
     }
 }
 
-impl Application<Executor> for Callers {
+impl Application<Executor> for Dispatcher {
     fn deliver(&mut self, delivery: Delivery) {
         let (id, outcome) = match delivery {
-            Delivery::Run(task) => return self.slots.push(task),
+            Delivery::Run(task) => {
+                self.slots.push(task);
+                return;
+            }
             Delivery::Finished { id, outcome } => (id, outcome),
             Delivery::Parked { id, .. } => (id, Outcome::Parked),
         };
@@ -302,15 +376,19 @@ fn restore(
     storage: &impl Storage<Record>,
     now: Instant,
 ) -> Result<(Executor, Identity), OpenError> {
-    // Two processes may start at the same time from the same records. The fixed bit keeps the
-    // length of the records, and so the course of a simulation, independent of chance.
-    let writer = RandomState::new().hash_one(now) >> 23 | 1 << 41;
-    let mut identity = Identity { owner: config.owner, writer, unnumbered: 0 };
+    // The id of the generation is random, because two processes may start at the same time from the
+    // same records. Its highest bit is set, so that records have the same length in each run of a
+    // simulation.
+    let random = RandomState::new().hash_one(now) >> (u64::BITS - WRITER_RANDOM_BITS);
+    let writer = (1 << WRITER_RANDOM_BITS) | random;
+    let mut identity = Identity { owner: config.owner, writer, version_1_records: 0 };
+    // The records are streamed. A read error ends the stream, and is returned before any error that
+    // the missing records cause.
     let mut failure = None;
     let records = storage.replay().map_while(|record| match record {
         Ok(record) => {
             if record.header.is_none() {
-                identity.unnumbered += 1;
+                identity.version_1_records += 1;
             }
             Some(record)
         }
@@ -326,38 +404,39 @@ fn restore(
     Ok((executor?, identity))
 }
 
-/// Reports results to the executor. They must not be lost if callers have filled the queue.
-async fn report(batch: Vec<(Task, Attempted)>, to: &Handle<Executor, Callers>, timer: &impl Timer) {
-    let command = move |executor: &mut Executor, callers: &mut Callers, now| {
-        for (task, result) in batch {
-            callers.slots.release(&task);
+/// Reports results to the executor. A result must not be lost, so this waits while the queue of
+/// commands is full.
+async fn report(batch: Vec<Attempt>, handle: &Handle<Executor, Dispatcher>, timer: &impl Timer) {
+    let command = move |executor: &mut Executor, dispatcher: &mut Dispatcher, now| {
+        for Attempt { task, result } in batch {
+            dispatcher.slots.release(&task);
             // An operator may have parked or ended the saga meanwhile.
             _ = executor.end_attempt(now, &task, result);
         }
-        callers.dispatch(executor);
+        dispatcher.dispatch(executor);
     };
-    while let Err(quorate_transport::CommandError::Full { .. }) = to.with(command.clone()) {
+    while let Err(quorate_transport::CommandError::Full { .. }) = handle.with(command.clone()) {
         timer.sleep_until(timer.now() + FULL_PAUSE).await;
     }
 }
 
 /// Returns the result of one attempt. `begun` is `None` if `act` has panicked.
-async fn attempt(
+async fn await_attempt(
     begun: Option<impl Future<Output = Result<Bytes, StepError>>>,
-    limit: impl Future,
-) -> Attempted {
+    timeout: impl Future,
+) -> Result<Bytes, Failure> {
     let acting = AssertUnwindSafe(begun.ok_or(Failure::Panicked)?).catch_unwind();
-    match select(pin!(acting), pin!(limit)).await {
+    match select(pin!(acting), pin!(timeout)).await {
         Either::Left((Ok(result), _)) => result.map_err(Failure::from),
-        Either::Left((Err(_), _)) => Err(Failure::Panicked),
+        Either::Left((Err(_panic), _)) => Err(Failure::Panicked),
         Either::Right(_) => Err(Failure::TimedOut),
     }
 }
 
 /// A timer that the driver shares with the attempts.
-struct Borrowed<'a, T>(&'a T);
+struct BorrowedTimer<'a, T>(&'a T);
 
-impl<T: Timer> Timer for Borrowed<'_, T> {
+impl<T: Timer> Timer for BorrowedTimer<'_, T> {
     fn now(&self) -> Instant {
         self.0.now()
     }
@@ -367,8 +446,11 @@ impl<T: Timer> Timer for Borrowed<'_, T> {
     }
 }
 
+/// The random bits in the id of a generation. With one fixed bit, they fill a varint of 6 bytes.
+const WRITER_RANDOM_BITS: u32 = 41;
+
 /// The greatest number of results in one command.
-const BATCH: usize = 1024;
+const BATCH_MAX: usize = 1024;
 
 /// The time after which results are reported again, if the queue of commands was full.
 const FULL_PAUSE: Duration = Duration::from_millis(1);

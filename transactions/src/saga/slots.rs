@@ -4,11 +4,12 @@ use std::collections::{BTreeMap, VecDeque};
 
 use super::{Config, Task};
 
-/// The tasks that wait for a slot. The executor limits them, because each step has one attempt.
+/// The tasks that wait for a slot. Their number is bounded, because a step of a saga has at most
+/// one attempt at a time.
 ///
 /// # Invariants
 ///
-/// `turns` has each lane once that has a waiting task and is below its limit.
+/// A lane is in `turns`, once, exactly if it has a waiting task and is below its limit.
 pub(super) struct Slots {
     free: usize,
     max_per_lane: usize,
@@ -26,6 +27,7 @@ impl Slots {
         }
     }
 
+    /// Queues a task behind the others of its step.
     pub(super) fn push(&mut self, task: Task) {
         let id = LaneId::of(&task);
         let lane = self.lanes.entry(id).or_default();
@@ -51,12 +53,14 @@ impl Slots {
         Some(task)
     }
 
+    /// Frees the slot of a task that [`pop`](Self::pop) has returned.
     pub(super) fn release(&mut self, task: &Task) {
         let id = LaneId::of(task);
         let lane = self.lanes.get_mut(&id).expect("lanes are never removed");
         if !lane.waiting.is_empty() && lane.running == self.max_per_lane {
             self.turns.push_back(id);
         }
+        debug_assert!(lane.running > 0, "a task without a slot is released");
         lane.running -= 1;
         self.free += 1;
     }
@@ -75,6 +79,7 @@ impl LaneId {
     }
 }
 
+/// The tasks of one step of one definition, across all sagas.
 #[derive(Default)]
 struct Lane {
     running: usize,

@@ -17,8 +17,10 @@ use super::definition::{Graph, hash};
 #[derive(Clone, Eq, PartialEq)]
 pub struct Task {
     pub(super) id: SagaId,
+    /// The number of the saga, which tells it from an earlier one with the same id.
     pub(super) number: u64,
     pub(super) graph: Arc<Graph>,
+    /// The position of the step in `graph`.
     pub(super) index: usize,
     pub(super) is_undo: bool,
     pub(super) attempt: u32,
@@ -156,5 +158,12 @@ impl fmt::Debug for Task {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let direction = if self.is_undo { "undo" } else { "step" };
         write!(f, "saga {} {direction} {} attempt={}", self.id.0, self.step(), self.attempt)
+    }
+}
+
+impl fmt::Display for Task {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let what = if self.is_undo { "undo of step" } else { "step" };
+        write!(f, "saga {}: {what} {}, attempt {}", self.id.0, self.step(), self.attempt)
     }
 }

@@ -1,13 +1,6 @@
-//! Decides which records count if several executors have written one log.
-//!
-//! ```text
-//! log    A7  A8  B9 claim  A9  B10        B has read A8 and claimed first: A9 is late, and A stops
-//! log    A7  A8  A9  B9 claim  A10        B has not read A9: its claim is late, and B stops
-//! ```
-//!
-//! The first record with a sequence number wins, as in a storage that refuses the second one. A
-//! greater owner always wins. Recovery and the running executors apply the same rule to the same
-//! log, so they agree on the winner.
+//! Decides which records count if several executors have written one log. The documentation of
+//! `Executor` has the rule. An *owner* is the fencing token from the `Config`, and a *writer* is
+//! the id of one generation of an executor.
 
 use std::collections::BTreeMap;
 
@@ -21,24 +14,22 @@ pub(super) struct Writers {
     /// The greatest `sequence` and `first_needed` in the records that count.
     pub(super) last_sequence: u64,
     pub(super) first_needed: u64,
-    /// The writers since the last claim that counts, and the others, each with the last sequence
-    /// number that counts for it.
+    /// The writers since the last valid claim, each with its last sequence number.
     current: BTreeMap<u64, u64>,
+    /// The writers that have lost the log, each with its last sequence number that counts.
     replaced: BTreeMap<u64, u64>,
 }
 
 /// The judgment of a record.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(super) enum Verdict {
+    /// The record is part of the state.
     Counts,
     /// A greater owner has taken the log over.
     Fenced,
     /// Another writer of this owner has the log. `has_acted` is set if the record shows that its
     /// writer has not stopped at an earlier late record.
-    Late {
-        writer: u64,
-        has_acted: bool,
-    },
+    Late { writer: u64, has_acted: bool },
 }
 
 impl Writers {
@@ -47,6 +38,7 @@ impl Writers {
         if record.owner < self.owner {
             return Verdict::Fenced;
         }
+        // A greater owner always wins, whatever its sequence numbers are.
         let is_takeover = record.owner > self.owner;
         if is_takeover {
             self.owner = record.owner;
@@ -70,9 +62,11 @@ impl Writers {
             }
         }
         match self.replaced.get(&writer) {
+            // The writer has appended this record after it lost the log.
             Some(&end) if sequence > end => Verdict::Late { writer, has_acted: confirmed > end },
             // The storage repeats a record.
             Some(_) => Verdict::Counts,
+            // The writer has the log.
             None => {
                 let end = self.current.entry(writer).or_default();
                 *end = sequence.max(*end);

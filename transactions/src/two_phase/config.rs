@@ -119,6 +119,7 @@ impl Config {
         work: impl IntoIterator<Item = (NodeId, Bytes)>,
     ) -> Result<BTreeMap<NodeId, Bytes>, CommitError> {
         let mut by_node = BTreeMap::new();
+        // One item above the limit proves the error, and the iterator may be endless.
         for (node, work) in work.into_iter().take(self.max_participants.saturating_add(1)) {
             if work.len() > self.max_work_bytes {
                 return Err(CommitError::TooLarge(self.max_work_bytes));
@@ -127,7 +128,9 @@ impl Config {
                 return Err(CommitError::Repeated(node));
             }
         }
-        let is_valid = (1..=self.max_participants).contains(&by_node.len());
-        is_valid.then_some(by_node).ok_or(CommitError::Participants(self.max_participants))
+        if by_node.is_empty() || by_node.len() > self.max_participants {
+            return Err(CommitError::Participants(self.max_participants));
+        }
+        Ok(by_node)
     }
 }

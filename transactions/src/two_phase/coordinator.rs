@@ -7,8 +7,8 @@ use quorate_core::{Instant, NodeId, WriteId};
 
 use super::lost_log::Origin;
 use super::wire::{ANY_BRANCH, Body, Entry, Message, NO_FINGERPRINT};
-use super::{CommandError, CommitError, Config, Delivery, Event, Handled, Role, Status};
-use crate::{Decision, TransactionId as Id, TwoPhaseCommit};
+use super::{CommandError, CommitError, Config, Delivery, Event, Handled, Key, Status};
+use crate::{Decision, TransactionId, TwoPhaseCommit};
 
 /// An open transaction at its coordinator. It is committed if no vote is missing.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -19,6 +19,7 @@ pub(super) struct Transaction {
     pub(super) branches: BTreeMap<NodeId, u64>,
     /// The write of the commit.
     pub(super) write: WriteId,
+    /// The time at which the transaction aborts if a vote is missing.
     pub(super) votes_until: Instant,
     /// The number of pauses for the requests for votes, or later for the commit.
     pub(super) attempts: u32,
@@ -26,7 +27,7 @@ pub(super) struct Transaction {
 
 impl Transaction {
     /// Returns the record of the commit, if no vote is missing.
-    pub(super) fn commit_entry(&self, id: Id) -> Option<Entry> {
+    pub(super) fn commit_entry(&self, id: TransactionId) -> Option<Entry> {
         if !self.unvoted.is_empty() {
             return None;
         }
@@ -50,7 +51,7 @@ impl TwoPhaseCommit {
     ///
     /// After a crash, only commits are reported. A caller that has got no decision finds it in the
     /// data of a participant. If the crash comes before the first write of this core is durable,
-    /// nothing was sent, and the next start may use the same ids.
+    /// nothing was sent, and the next generation may use the same ids.
     ///
     /// # Errors
     ///
@@ -59,7 +60,7 @@ impl TwoPhaseCommit {
         &mut self,
         now: Instant,
         work: impl IntoIterator<Item = (NodeId, Bytes)>,
-    ) -> Result<Id, CommitError> {
+    ) -> Result<TransactionId, CommitError> {
         let unvoted = self.config.collect(work)?;
         let bytes = self.work_bytes + unvoted.values().map(Bytes::len).sum::<usize>();
         let Config { max_transactions, max_bytes, .. } = self.config;
@@ -72,8 +73,8 @@ impl TwoPhaseCommit {
         let id = self.last_id;
         let votes_until = self.now + self.config.vote_timeout;
         self.transactions.insert(id, Transaction { unvoted, votes_until, ..Default::default() });
-        self.note_asked(id);
-        self.send_orders(id);
+        self.remember_requests(id);
+        self.send_first_requests(id);
         Ok(id)
     }
 
@@ -82,7 +83,7 @@ impl TwoPhaseCommit {
     /// # Errors
     ///
     /// [`CommandError`] if the transaction is unknown, or its commit is written or being written.
-    pub fn abort(&mut self, now: Instant, id: Id) -> Result<(), CommandError> {
+    pub fn abort(&mut self, now: Instant, id: TransactionId) -> Result<(), CommandError> {
         if self.transactions.get(&id).is_none_or(|it| it.unvoted.is_empty()) {
             return Err(CommandError::Status(id, self.transaction_status(id)));
         }
@@ -92,34 +93,40 @@ impl TwoPhaseCommit {
     }
 
     /// Aborts `id` if its time for votes has ended. Otherwise, its unanswered messages are overdue.
-    pub(super) fn handle_transaction_deadline(&mut self, id: Id) {
+    pub(super) fn handle_transaction_deadline(&mut self, id: TransactionId) {
         let Some(open) = self.transactions.get(&id) else { return };
         if !open.unvoted.is_empty() && open.votes_until <= self.now {
-            for (node, work) in open.unvoted.iter().filter(|(node, _)| **node != self.config.node) {
-                self.links.note_timeout(self.now, *node, work.len());
+            for (node, work) in &open.unvoted {
+                if *node != self.config.node {
+                    self.links.note_timeout(self.now, *node, work.len());
+                }
             }
-            return self.end_without_record(id, Decision::Abort);
+            self.end_without_record(id, Decision::Abort);
+            return;
         }
         // A message that still waits for the disk cannot be lost.
         if self.may_send(open.write) {
             for node in open.awaited() {
                 let bytes = self.transactions[&id].unvoted.get(&node).map_or(0, Bytes::len);
-                if self.may_repeat(node, (id, Role::Coordinator), bytes) {
-                    self.send_order(id, node);
+                if self.may_repeat(node, Key::coordinator(id), bytes) {
+                    self.send_request(id, node);
                 }
             }
         }
-        self.begin_pause(id);
+        self.schedule_repeat(id);
     }
 
     /// Sends `node` its work, or later the commit, if its answer is missing.
-    pub(super) fn send_order(&mut self, id: Id, node: NodeId) {
+    pub(super) fn send_request(&mut self, id: TransactionId, node: NodeId) {
         let Some(open) = self.transactions.get(&id) else { return };
         let body = match (open.unvoted.get(&node), open.branches.get(&node)) {
+            // Phase 1: the vote of `node` is missing.
             (Some(work), _) => Body::Prepare(work.clone()),
+            // Phase 2: all have voted, and the acknowledgement of `node` is missing.
             (None, Some(branch)) if open.unvoted.is_empty() => {
                 Body::Decide(*branch, Decision::Commit)
             }
+            // `node` has answered in the present phase.
             (None, _) => return,
         };
         self.send(node, Message { id, body }, open.write);
@@ -127,53 +134,67 @@ impl TwoPhaseCommit {
 
     /// Sends `node` work that was held back, or aborts if half of the time for votes has passed.
     /// Otherwise the oldest work would arrive too late, and delay all the rest as much.
-    pub(super) fn release_work(&mut self, id: Id, node: NodeId) {
+    pub(super) fn release_work(&mut self, id: TransactionId, node: NodeId) {
         let Some(open) = self.transactions.get(&id) else { return };
         if open.votes_until < self.now + self.config.vote_timeout / 2 {
-            return self.end_without_record(id, Decision::Abort);
+            self.end_without_record(id, Decision::Abort);
+            return;
         }
-        self.send_order(id, node);
+        self.send_request(id, node);
     }
 
-    pub(super) fn handle_vote(&mut self, from: NodeId, id: Id, vote: &Body) -> Handled {
+    /// Counts a vote. A yes vote for a decided transaction is answered with the decision.
+    pub(super) fn handle_vote(&mut self, from: NodeId, id: TransactionId, vote: &Body) -> Handled {
         let (branch, hash) = match *vote {
             Body::Yes(branch) => (branch, NO_FINGERPRINT),
             Body::RepeatedYes { branch, fingerprint } => (branch, fingerprint),
+            // No and read-only leave no branch that could wait for a decision.
             _ => return self.count_vote(from, id, vote),
         };
         match self.origin_of_vote(from, id, hash) {
             Origin::ThisLog => {}
-            // The vote may be meant for a core that has replaced this one, and may have committed.
-            // A repeat shows that no such core answers.
+            // The vote may be meant for a successor of this core, which may have committed it.
+            // Only a repeated vote shows that no successor answers.
             Origin::SameRange if *vote == Body::Yes(branch) => return Handled::Ignored,
+            // A lost log has asked for the vote. Presuming an abort could contradict that log.
             origin => {
                 self.handle_orphan(from, id, origin);
                 return Handled::Accepted;
             }
         }
         let decision = match self.transactions.get(&id) {
+            // The transaction still collects votes.
             Some(open) if !open.unvoted.is_empty() => {
                 return self.count_vote(from, id, &Body::Yes(branch));
             }
             // While the commit is being written, a crash decides whether it counts.
             Some(open) if !self.outputs.is_durable(open.write) => return Handled::Ignored,
+            // The participant has missed the commit of this branch.
             Some(open) if open.branches.get(&from) == Some(&branch) => Decision::Commit,
             // The transaction is aborted, or a late `Prepare` has made a second branch.
             _ => Decision::Abort,
         };
-        self.send(from, Message { id, body: Body::Decide(branch, decision) }, self.started);
+        let body = Body::Decide(branch, decision);
+        self.send(from, Message { id, body }, self.generation_write);
         Handled::Accepted
     }
 
     /// Handles the answer of a participant to a decision.
-    pub(super) fn handle_acknowledge(&mut self, from: NodeId, id: Id, body: &Body) -> Handled {
+    pub(super) fn handle_acknowledge(
+        &mut self,
+        from: NodeId,
+        id: TransactionId,
+        body: &Body,
+    ) -> Handled {
         let is_committed = self.transaction_status(id) == Status::Committed;
         let is_awaited = is_committed && self.transactions[&id].branches.contains_key(&from);
         match body {
+            // The participant cannot apply the commit. The transaction stays open for its repair.
             Body::LostVote if is_awaited => {
                 self.stats.lost_logs += 1;
                 self.outputs.event(Event::LostVote(id, from));
             }
+            // `Acknowledge` or `Mixed`: the participant needs the commit no longer.
             _ if is_awaited => self.count_acknowledgement(from, id),
             // An aborted transaction is forgotten at once, so its `Mixed` cannot be checked.
             Body::Mixed if !is_committed && id <= self.last_id => {}
@@ -186,69 +207,76 @@ impl TwoPhaseCommit {
     }
 
     /// Tells the application and the participants, once the commit of `id` is durable.
-    pub(super) fn announce_commit(&mut self, id: Id) {
+    pub(super) fn announce_commit(&mut self, id: TransactionId) {
         self.outputs.deliver_when_durable(Delivery::Decided { id, decision: Decision::Commit });
-        self.send_orders(id);
+        self.send_first_requests(id);
     }
 
     /// Aborts `id` if it lacks the vote of `node`, and does not tell that node.
-    pub(super) fn abort_without(&mut self, id: Id, node: NodeId) {
+    pub(super) fn abort_without(&mut self, id: TransactionId, node: NodeId) {
         if self.stop_asking(id, node) == Handled::Accepted {
             self.end_without_record(id, Decision::Abort);
         }
     }
 
-    /// Returns the first id of this start that is undecided or unused. Each transaction is passed
-    /// over only once.
-    pub(super) fn oldest_undecided(&mut self) -> Id {
-        let first = Id { number: self.undecided_from, ..self.last_id };
+    /// Returns the first id of this generation that is undecided or unused. The search continues
+    /// from its last result, so it visits each decided transaction once.
+    pub(super) fn oldest_undecided(&mut self) -> TransactionId {
+        let first = TransactionId { number: self.undecided_from, ..self.last_id };
         let mut ids = self.transactions.range(first..).map(|(id, _)| *id);
         let active = ids.find(|id| self.transaction_status(*id) == Status::Active);
-        self.undecided_from = active.map_or(self.last_id.number + 1, |id| id.number);
-        Id { number: self.undecided_from, ..self.last_id }
+        self.undecided_from = match active {
+            Some(id) => id.number,
+            None => self.last_id.number + 1,
+        };
+        TransactionId { number: self.undecided_from, ..self.last_id }
     }
 
-    pub(super) fn transaction_status(&self, id: Id) -> Status {
+    pub(super) fn transaction_status(&self, id: TransactionId) -> Status {
         let Some(open) = self.transactions.get(&id) else { return Status::Unknown };
         let is_committed = open.unvoted.is_empty() && self.outputs.is_durable(open.write);
         if is_committed { Status::Committed } else { Status::Active }
     }
 
-    /// Sends the requests for votes, or the commit, for the first time in this run.
-    fn send_orders(&mut self, id: Id) {
+    /// Sends the requests for votes, or the commit, for the first time in this generation.
+    fn send_first_requests(&mut self, id: TransactionId) {
         for node in self.transactions[&id].awaited() {
             let bytes = self.transactions[&id].unvoted.get(&node).map_or(0, Bytes::len);
-            if !self.holds_back(node, id, bytes) {
-                self.send_order(id, node);
+            if !self.hold_back_if_jammed(node, id, bytes) {
+                self.send_request(id, node);
             }
         }
-        self.begin_pause(id);
+        self.schedule_repeat(id);
     }
 
-    fn begin_pause(&mut self, id: Id) {
+    /// Sets the next deadline of `id`: the end of its backoff, or of its time for votes.
+    fn schedule_repeat(&mut self, id: TransactionId) {
         let open = self.transactions.get_mut(&id).expect("the caller has found the transaction");
         open.attempts = open.attempts.saturating_add(1);
-        let attempts = open.attempts;
-        let votes_until = (!open.unvoted.is_empty()).then_some(open.votes_until);
-        let repeat_at = self.repeat_at(id, attempts);
-        let at = votes_until.map_or(repeat_at, |until| repeat_at.min(until));
-        self.deadlines.set((id, Role::Coordinator), at);
+        let Transaction { attempts, votes_until, .. } = *open;
+        let lacks_votes = !open.unvoted.is_empty();
+        let mut at = self.repeat_at(id, attempts);
+        if lacks_votes {
+            at = at.min(votes_until);
+        }
+        self.deadlines.set(Key::coordinator(id), at);
     }
 
     /// Drops the work of `node`. Returns `Ignored` if its vote is not missing.
-    fn stop_asking(&mut self, id: Id, node: NodeId) -> Handled {
+    fn stop_asking(&mut self, id: TransactionId, node: NodeId) -> Handled {
         let work = self.transactions.get_mut(&id).and_then(|open| open.unvoted.remove(&node));
         let Some(work) = work else { return Handled::Ignored };
         self.work_bytes -= work.len();
-        self.links.answered(node, (id, Role::Coordinator));
+        self.links.answered(node, Key::coordinator(id));
         Handled::Accepted
     }
 
-    fn count_vote(&mut self, from: NodeId, id: Id, vote: &Body) -> Handled {
+    /// Counts the first vote of `from`, and decides if the vote is a no or the last one.
+    fn count_vote(&mut self, from: NodeId, id: TransactionId, vote: &Body) -> Handled {
         if self.stop_asking(id, from) == Handled::Ignored {
             return Handled::Ignored;
         }
-        let open = self.transactions.get_mut(&id).expect("it has just lacked a vote");
+        let open = self.transactions.get_mut(&id).expect("`stop_asking` has found the transaction");
         if let Body::Yes(branch) = vote {
             open.branches.insert(from, *branch);
         }
@@ -258,31 +286,41 @@ impl TwoPhaseCommit {
             // All participants have only read, so none of them will ask for the decision.
             self.end_without_record(id, Decision::Commit);
         } else if let Some(entry) = open.commit_entry(id) {
+            // The last vote has arrived. The transaction commits when this record is durable.
             self.write(entry);
             self.announce_commit(id);
         }
         Handled::Accepted
     }
 
-    fn count_acknowledgement(&mut self, from: NodeId, id: Id) {
+    /// Counts an acknowledgement, and ends the transaction with the last one.
+    fn count_acknowledgement(&mut self, from: NodeId, id: TransactionId) {
         let open = self.transactions.get_mut(&id).expect("the caller has found the transaction");
+        debug_assert!(open.unvoted.is_empty(), "{id} is acknowledged before its last vote");
         open.branches.remove(&from);
-        self.links.answered(from, (id, Role::Coordinator));
+        self.links.answered(from, Key::coordinator(id));
         if open.branches.is_empty() {
             self.transactions.remove(&id);
-            self.deadlines.remove((id, Role::Coordinator));
+            self.deadlines.remove(&Key::coordinator(id));
             self.ended.push(id);
         }
     }
 
-    fn end_without_record(&mut self, id: Id, decision: Decision) {
+    /// Ends `id` with an abort, or with a commit in which all have only read. Neither needs a
+    /// record, because an unknown transaction is presumed to be aborted.
+    fn end_without_record(&mut self, id: TransactionId, decision: Decision) {
         let open = self.transactions.remove(&id).expect("the caller has found the transaction");
-        self.deadlines.remove((id, Role::Coordinator));
+        self.deadlines.remove(&Key::coordinator(id));
+        debug_assert!(
+            decision == Decision::Abort || open.branches.is_empty(),
+            "{id} has a yes vote, so its commit needs a record"
+        );
         self.work_bytes -= open.unvoted.values().map(Bytes::len).sum::<usize>();
         self.outputs.deliver(Delivery::Decided { id, decision });
         for node in open.unvoted.into_keys().chain(open.branches.into_keys()) {
-            self.links.answered(node, (id, Role::Coordinator));
-            self.send(node, Message { id, body: Body::Decide(ANY_BRANCH, decision) }, self.started);
+            self.links.answered(node, Key::coordinator(id));
+            let body = Body::Decide(ANY_BRANCH, decision);
+            self.send(node, Message { id, body }, self.generation_write);
         }
     }
 }

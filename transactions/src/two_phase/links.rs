@@ -1,29 +1,14 @@
-//! Decides when an unanswered message is repeated.
-//!
-//! On a slow link, an unanswered message is usually still in a queue, and a repeat would only make
-//! that queue longer. So a node sends a probe through the same queue, and waits for its echo.
-//!
-//! ```text
-//! Prepare, Commit    overdue -> probe -> echo: it has arrived, or is lost -> a pause for the vote
-//!                            -> probe -> echo: the answer is not on its way -> repeat
-//! Yes                overdue -> probe -> echo: repeat if the coordinator has decided
-//! ```
-//!
-//! A short message is as cheap as a probe. It is repeated at once if no other one is overdue. A
-//! peer gets at most one such repeat or probe in each `min_pause`, however many transactions wait
-//! for it.
-//!
-//! If the time for votes ends without an answer to long work, the link is *jammed*: its queue may
-//! be so long that all later work would be aborted before it arrives. Further long work is held
-//! back until an echo shows that the queue is empty.
+//! Decides when an unanswered message is repeated. The documentation of the parent module has the
+//! rules for probes, echoes and jammed links.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use quorate_core::{Instant, NodeId};
 
-use super::Role;
-use super::wire::{Body, Message, PROBE_START};
+use super::wire::{Body, Message, PROBE_GENERATION};
+use super::{Key, Role};
 use crate::{TransactionId, TwoPhaseCommit};
 
 /// The overdue messages of a node.
@@ -33,9 +18,7 @@ pub(super) struct Links {
     last_probe: u64,
 }
 
-/// The message of this node in one role of a transaction.
-type Key = (TransactionId, Role);
-
+/// The overdue messages to one peer. Each role in a transaction has at most one.
 #[derive(Clone, Debug, Default, PartialEq)]
 struct Link {
     /// The time before which the peer gets no probe, and no repeat without an echo.
@@ -43,13 +26,13 @@ struct Link {
     /// The first probe whose echo ends the jam. `None` if the link is not jammed.
     jammed_until: Option<u64>,
     overdue: BTreeMap<Key, Overdue>,
-    /// The same keys, each after its `first_probe`.
+    /// The keys of `overdue`, ordered by their `first_probe`.
     by_probe: BTreeSet<(u64, Key)>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 struct Overdue {
-    /// The first probe whose echo says something about the message.
+    /// The first probe that is sent after the message. Echoes of earlier probes prove nothing.
     first_probe: u64,
     next_step: Step,
 }
@@ -59,6 +42,7 @@ struct Overdue {
 enum Step {
     /// The message has arrived or is lost. Its answer gets a pause, and another probe follows.
     Pause,
+    /// The message or its answer is lost, so the message is sent again.
     Repeat,
     /// The message was held back, and is sent for the first time.
     Release,
@@ -69,30 +53,37 @@ impl TwoPhaseCommit {
     /// whether to repeat it now. Otherwise, an echo decides.
     pub(super) fn may_repeat(&mut self, to: NodeId, key: Key, bytes: usize) -> bool {
         let link = self.links.link(self.now, to);
-        let is_alone = link.overdue.keys().all(|other| *other == key);
-        let is_open = link.quiet_until <= self.now;
-        if is_open {
+        let is_only_overdue = link.overdue.keys().all(|other| *other == key);
+        let may_send = link.quiet_until <= self.now;
+        if may_send {
             link.quiet_until = self.now + self.config.min_pause;
         }
-        if is_open && is_alone && bytes <= SHORT_BYTES {
+        if may_send && is_only_overdue && bytes <= SHORT_BYTES {
+            // One short message is as cheap as a probe.
             link.remove(key);
             return true;
         }
         self.links.note_overdue(self.now, to, key);
-        if is_open {
+        if may_send {
             self.send_probe(to);
         }
         false
     }
 
     /// Holds work of `bytes` back if the link to `to` is jammed. Returns whether it has done so.
-    pub(super) fn holds_back(&mut self, to: NodeId, id: TransactionId, bytes: usize) -> bool {
+    pub(super) fn hold_back_if_jammed(
+        &mut self,
+        to: NodeId,
+        id: TransactionId,
+        bytes: usize,
+    ) -> bool {
         let Some(link) = self.links.links.get_mut(&to) else { return false };
-        let Some(first_probe) = link.jammed_until.filter(|_| bytes > SHORT_BYTES) else {
+        let Some(first_probe) = link.jammed_until else { return false };
+        if bytes <= SHORT_BYTES {
             return false;
-        };
+        }
         let needs_probe = link.overdue.is_empty() || link.quiet_until <= self.now;
-        link.insert((id, Role::Coordinator), Overdue { first_probe, next_step: Step::Release });
+        link.insert(Key::coordinator(id), Overdue { first_probe, next_step: Step::Release });
         if needs_probe {
             link.quiet_until = self.now + self.config.min_pause;
             self.send_probe(to);
@@ -113,35 +104,40 @@ impl TwoPhaseCommit {
         self.send(from, Message { id, body }, self.journal.last_write);
     }
 
-    /// Repeats the messages whose loss an echo shows. `undecided` has the first and the last id
-    /// that the peer may not have decided, or is `None` if the peer knows only format version 1.
+    /// Repeats the messages whose loss an echo shows. `undecided` has the ids that the peer may
+    /// not have decided, or is `None` if the peer knows only format version 1.
     pub(super) fn handle_echo(
         &mut self,
         from: NodeId,
         probe: u64,
-        undecided: Option<[TransactionId; 2]>,
+        undecided: Option<&RangeInclusive<TransactionId>>,
     ) {
         let min_pause = self.config.min_pause;
-        for ((id, role), step) in self.links.take_due(self.now, min_pause, from, probe) {
+        for (Key { id, role }, step) in self.links.take_due(self.now, min_pause, from, probe) {
             match (role, undecided) {
+                // The jam has ended, so the work that was held back can leave.
                 (Role::Coordinator, _) if step == Step::Release => self.release_work(id, from),
-                (Role::Coordinator, _) => self.send_order(id, from),
+                // The request or its answer is lost.
+                (Role::Coordinator, _) => self.send_request(id, from),
                 // The coordinator waits for other votes, or will ask for this one again.
-                (Role::Participant, Some([first, last])) if (first..=last).contains(&id) => {}
+                (Role::Participant, Some(undecided)) if undecided.contains(&id) => {}
+                // The coordinator has decided, and its decision is lost.
                 (Role::Participant, Some(_)) => self.repeat_vote(id),
+                // Format version 1 cannot read a repeated vote.
                 (Role::Participant, None) => self.send_plain_vote(id),
             }
         }
         // The next probe is sent at a deadline, which may be far away after a long outage.
         if let Some(key) = self.links.first_overdue(from) {
-            self.deadlines.set_at_most(key, self.now + min_pause);
+            self.bring_deadline_forward(key, self.now + min_pause);
         }
     }
 
     fn send_probe(&mut self, to: NodeId) {
         self.links.last_probe += 1;
-        let id = TransactionId { coordinator: to, start: PROBE_START, number: 0 };
-        self.send(to, Message { id, body: Body::Yes(self.links.last_probe) }, self.started);
+        let id = TransactionId { coordinator: to, start: PROBE_GENERATION, number: 0 };
+        let body = Body::Yes(self.links.last_probe);
+        self.send(to, Message { id, body }, self.generation_write);
     }
 }
 
@@ -169,7 +165,8 @@ impl Links {
         let first_probe = self.last_probe + 1;
         let link = self.link(now, peer);
         if !link.overdue.contains_key(&key) {
-            let next_step = if key.1 == Role::Participant { Step::Repeat } else { Step::Pause };
+            // A participant may need time to answer, so a coordinator waits for a second echo.
+            let next_step = if key.role == Role::Participant { Step::Repeat } else { Step::Pause };
             link.insert(key, Overdue { first_probe, next_step });
         }
     }
@@ -184,7 +181,9 @@ impl Links {
     ) -> Vec<(Key, Step)> {
         let mut due = Vec::new();
         let Some(link) = self.links.get_mut(&peer) else { return due };
-        link.jammed_until.take_if(|first_probe| *first_probe <= probe);
+        if link.jammed_until.is_some_and(|first_probe| first_probe <= probe) {
+            link.jammed_until = None;
+        }
         while let Some(&(first_probe, key)) = link.by_probe.first()
             && first_probe <= probe
         {
@@ -204,8 +203,9 @@ impl Links {
         self.links.get(&peer)?.by_probe.first().map(|(_, key)| *key)
     }
 
+    /// Returns the link to `peer`, which is added if it is missing.
     fn link(&mut self, now: Instant, peer: NodeId) -> &mut Link {
-        // Only when the number has doubled, so that a call takes constant time on average.
+        // Drop idle links only when the count has doubled, so that the amortized cost is constant.
         if self.links.len().is_power_of_two() && !self.links.contains_key(&peer) {
             self.links.retain(|_, link| link.quiet_until > now || !link.overdue.is_empty());
         }

@@ -10,14 +10,13 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
-use quorate_core::{Instant, Outputs, WriteId};
+use quorate_core::{Deadlines, Instant, Outputs, WriteId};
 
 use super::coordinator::Transaction;
 use super::links::Links;
 use super::wire::{Branch, Counters, Entry, Phase, Record};
 use super::{CommandError, Config, ConfigError, Delivery, Stats};
 use crate::journal::Journal;
-use crate::retry::Deadlines;
 use crate::{Decision, TransactionId, TwoPhaseCommit};
 
 /// A commit of this participant. It is delivered once its write is durable.
@@ -28,6 +27,14 @@ pub(super) struct Commit {
     /// The redo, until it is delivered.
     redo: Bytes,
     write: WriteId,
+}
+
+/// The state of the log just before the open transactions were written anew.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(super) struct Rewrite {
+    /// The records up to this write are obsolete once the application has applied `last_commit`.
+    last_write: WriteId,
+    last_commit: u64,
 }
 
 impl TwoPhaseCommit {
@@ -49,9 +56,9 @@ impl TwoPhaseCommit {
             config,
             counters: Counters::default(),
             last_id: TransactionId { coordinator: config.node, start: 0, number: 0 },
-            started: WriteId(1),
+            generation_write: WriteId(1),
             undecided_from: 0,
-            first_run: None,
+            first_messages: None,
             lost_votes: BTreeMap::new(),
             transactions: BTreeMap::new(),
             work_bytes: 0,
@@ -60,7 +67,7 @@ impl TwoPhaseCommit {
             redo_bytes: 0,
             commits: VecDeque::new(),
             delivered: 0,
-            rewritten_after: None,
+            pending_rewrite: None,
             deadlines: Deadlines::new(),
             links: Links::default(),
             journal: Journal::new(),
@@ -72,14 +79,17 @@ impl TwoPhaseCommit {
         if core.journal.record_count == 0 {
             core.begin_log();
         }
+        // A new generation, so that no transaction id is used twice.
         core.last_id.start = core.last_id.start.saturating_add(1);
         core.persist(Entry::Started(config.node, core.counters));
+        // As a participant, take the locks again, and ask for missing decisions.
         for (id, open) in core.branches.clone() {
             if open.branch.phase == Phase::Prepared {
                 core.outputs.deliver(Delivery::InDoubt { id, redo: open.branch.redo });
             }
-            core.report(id);
+            core.report_phase(id);
         }
+        // As a coordinator, complete the commits. All other transactions are presumed aborted.
         for id in Vec::from_iter(core.transactions.keys().copied()) {
             core.announce_commit(id);
         }
@@ -125,6 +135,7 @@ impl TwoPhaseCommit {
         if self.delivered < self.config.max_transactions {
             self.delivered += 1;
         } else {
+            // Only the newest commits are kept for `checkpoint`, which bounds the memory.
             self.commits.pop_front();
         }
         Some(delivery)
@@ -134,21 +145,25 @@ impl TwoPhaseCommit {
     /// since the last time, and if that costs less than these records did.
     pub(super) fn rewrite(&mut self, min_records: usize) {
         let cost = self.transactions.len() + self.branches.len() + self.redo_bytes / RECORD_BYTES;
-        if self.rewritten_after.is_some() || self.journal.record_count <= cost.max(min_records) {
+        if self.pending_rewrite.is_some() || self.journal.record_count <= cost.max(min_records) {
             return;
         }
         self.persist_ended();
-        self.rewritten_after = Some((self.journal.last_write, self.counters.commit));
+        self.pending_rewrite = Some(Rewrite {
+            last_write: self.journal.last_write,
+            last_commit: self.counters.commit,
+        });
         let mut entries = vec![Entry::Started(self.config.node, self.counters)];
         entries.extend(self.transactions.iter().filter_map(|(id, open)| open.commit_entry(*id)));
         for (id, open) in &self.branches {
-            if OPEN.contains(&open.branch.phase) {
+            if OPEN_PHASES.contains(&open.branch.phase) {
                 entries.push(Entry::Branch { id: *id, branch: open.branch.clone(), commit: 0 });
             }
         }
         let count = entries.len();
         for (position, entry) in (1..).zip(entries) {
             if position == count {
+                // Only the last record of the rewrite may declare the older records obsolete.
                 self.cut_if_applied(self.counters.applied);
             }
             self.persist(entry);
@@ -156,11 +171,14 @@ impl TwoPhaseCommit {
         self.journal.record_count = 0;
     }
 
-    /// Makes the next record end the need for those before the last rewrite, if the commits up to
-    /// `applied` include all of theirs.
+    /// Makes the next record declare the records before the last rewrite obsolete, if the
+    /// application has `applied` all commits among them.
     fn cut_if_applied(&mut self, applied: u64) {
-        if let Some((last, _)) = self.rewritten_after.take_if(|(_, commit)| *commit <= applied) {
-            self.journal.cut_with_next_write(last);
+        if let Some(rewrite) = self.pending_rewrite
+            && rewrite.last_commit <= applied
+        {
+            self.pending_rewrite = None;
+            self.journal.cut_with_next_write(rewrite.last_write);
         }
     }
 
@@ -183,8 +201,9 @@ impl TwoPhaseCommit {
         self.outputs.persist(Record { start: self.last_id.start, position, entry });
     }
 
+    /// Restores the state from the records of former generations.
     fn replay(&mut self, records: impl IntoIterator<Item = Record>) -> Result<(), ConfigError> {
-        let mut phases = BTreeMap::new();
+        let mut phases = BTreeMap::<u64, Phase>::new();
         for Record { start, position, entry } in records {
             if let Entry::Started(node, _) = entry
                 && node != self.config.node
@@ -198,8 +217,8 @@ impl TwoPhaseCommit {
             }
             self.journal.note_replayed(position);
             if let Entry::Branch { branch, .. } = &entry {
-                // `None`, for a branch without a record so far, is less than each phase.
-                if Some(&branch.phase) <= phases.get(&branch.number) {
+                // Phases only advance, so a record that does not advance its branch is a repeat.
+                if phases.get(&branch.number).is_some_and(|last| branch.phase <= *last) {
                     continue;
                 }
                 phases.insert(branch.number, branch.phase);
@@ -208,6 +227,7 @@ impl TwoPhaseCommit {
             self.apply(entry);
             self.remove_finished_branches(WriteId(0));
         }
+        // Each commit after the last checkpoint must have been found, together with its redo.
         let unapplied = self.counters.commit.checked_sub(self.counters.applied);
         if self.journal.missing().is_some() || unapplied != Some(self.commits.len() as u64) {
             return Err(ConfigError::Incomplete);
@@ -220,6 +240,7 @@ impl TwoPhaseCommit {
         let write = self.journal.last_write;
         let counters = &mut self.counters;
         match entry {
+            // A new generation or a checkpoint. Records may be repeated, so counters only rise.
             Entry::Started(_, Counters { first_branch, branch, commit, applied }) => {
                 counters.first_branch = counters.first_branch.max(first_branch);
                 counters.branch = counters.branch.max(branch);
@@ -229,6 +250,7 @@ impl TwoPhaseCommit {
                 self.commits.drain(..covered);
                 self.delivered = self.delivered.saturating_sub(covered);
             }
+            // The coordinator keeps a commit until all participants have acknowledged it.
             Entry::Committed { id, nodes, branches } => {
                 let branches = nodes.into_iter().zip(branches).collect();
                 self.transactions.insert(id, Transaction { branches, write, ..Default::default() });
@@ -238,15 +260,18 @@ impl TwoPhaseCommit {
                     self.transactions.remove(&id);
                 }
             }
+            // A branch of this participant has a new phase.
             Entry::Branch { id, branch, commit: number } => {
                 counters.branch = counters.branch.max(branch.number);
                 counters.commit = counters.commit.max(number);
                 let is_commit = number > counters.applied;
-                if !OPEN.contains(&branch.phase) {
+                if !OPEN_PHASES.contains(&branch.phase) {
+                    // The branch is finished, and is removed once this record is durable.
                     self.journal.after_write(id);
                 }
-                let old = self.put_branch(id, branch).filter(|old| old.phase == Phase::Prepared);
-                if let Some(Branch { redo, .. }) = old.filter(|_| is_commit) {
+                let old = self.put_branch(id, branch);
+                // The record of a commit has no redo. The redo is that of the yes vote.
+                if is_commit && let Some(Branch { phase: Phase::Prepared, redo, .. }) = old {
                     self.commits.push_back(Commit { number, id, redo, write });
                 }
             }
@@ -254,8 +279,8 @@ impl TwoPhaseCommit {
     }
 }
 
-/// The phases that a restart needs.
-const OPEN: std::ops::Range<Phase> = Phase::Prepared..Phase::Decided(Decision::Abort);
+/// The phases that a restart needs: `Prepared`, `Resolved` and `Mixed`.
+const OPEN_PHASES: std::ops::Range<Phase> = Phase::Prepared..Phase::Decided(Decision::Abort);
 
 /// The length of redo whose write costs about as much as one more record.
 const RECORD_BYTES: usize = 1024;

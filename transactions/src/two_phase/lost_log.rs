@@ -1,16 +1,4 @@
-//! Finds out that a node runs on another log than the one that its peers know.
-//!
-//! A coordinator without its log would presume that its commits were aborted. A participant without
-//! its log would acknowledge commits that it has never applied. So each new log takes its starts
-//! and its branches from a range of its own, and a node decides nothing outside its range.
-//!
-//! ```text
-//! log 0            starts 1, 2, ..                            branches 1, 2, ..
-//! log 482910375    starts 482910375000001, 482910375000002    branches 482910375000000001, ..
-//! ```
-//!
-//! The range follows from the seed and the time of the first start, so two logs may share one. For
-//! that case, the first run of a log remembers its first requests and votes, and compares.
+//! Detects that a node has lost its log. The documentation of the parent module has the method.
 
 use std::collections::BTreeMap;
 
@@ -19,15 +7,16 @@ use quorate_core::{Instant, NodeId};
 use super::wire::{Body, Entry, Message, NO_FINGERPRINT};
 use super::{Event, Handled};
 use crate::fingerprint::fingerprint;
-use crate::{TransactionId as Id, TwoPhaseCommit};
+use crate::{TransactionId, TwoPhaseCommit};
 
-/// The messages that the first run of a log has sent. No other run can have sent anything.
+/// The first requests and votes of the first generation of a log. The log has no earlier ones, so
+/// a message that contradicts them belongs to another log.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(super) struct FirstRun {
+pub(super) struct FirstMessages {
     /// The fingerprint of the work, by the number of the transaction and the participant.
     asked: BTreeMap<(u64, NodeId), u64>,
     /// The transaction of each branch.
-    voted: BTreeMap<u64, Id>,
+    voted: BTreeMap<u64, TransactionId>,
 }
 
 /// The log to which a number in a message belongs.
@@ -36,128 +25,150 @@ pub(super) enum Origin {
     ThisLog,
     /// A former log with the same range, or a core that has replaced this one on the same log.
     SameRange,
+    /// A former log with another range.
     OtherRange,
+}
+
+/// The state of a commit that names a vote which this log does not have.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(super) enum LostVote {
+    /// The commit has arrived once, and may be meant for a successor of this core.
+    Suspected,
+    /// The event is out, and the node waits for its operator.
+    Reported,
 }
 
 impl TwoPhaseCommit {
     /// Chooses the ranges of a log without records.
     pub(super) fn begin_log(&mut self) {
         let log = log_id(self.config.seed, self.now);
-        self.last_id.start = log * STARTS_PER_LOG;
+        self.last_id.start = log * GENERATIONS_PER_LOG;
         self.counters.first_branch = log * BRANCHES_PER_LOG;
         self.counters.branch = self.counters.first_branch;
-        self.first_run = Some(FirstRun::default());
+        self.first_messages = Some(FirstMessages::default());
     }
 
-    pub(super) fn note_asked(&mut self, id: Id) {
-        let Some(first_run) = &mut self.first_run else { return };
-        if first_run.asked.len() < REMEMBERED_MAX {
+    pub(super) fn remember_requests(&mut self, id: TransactionId) {
+        let Some(first_messages) = &mut self.first_messages else { return };
+        if first_messages.asked.len() < REMEMBERED_MAX {
             for (node, work) in &self.transactions[&id].unvoted {
-                first_run.asked.insert((id.number, *node), fingerprint(0, work));
+                first_messages.asked.insert((id.number, *node), fingerprint(0, work));
             }
         }
     }
 
-    pub(super) fn note_voted(&mut self, id: Id, branch: u64) {
-        if let Some(first_run) = &mut self.first_run
-            && first_run.voted.len() < REMEMBERED_MAX
+    pub(super) fn remember_vote(&mut self, id: TransactionId, branch: u64) {
+        if let Some(first_messages) = &mut self.first_messages
+            && first_messages.voted.len() < REMEMBERED_MAX
         {
-            first_run.voted.insert(branch, id);
+            first_messages.voted.insert(branch, id);
         }
     }
 
     /// Returns the log that has asked `from` for a yes vote on the work with `hash`.
-    pub(super) fn origin_of_vote(&self, from: NodeId, id: Id, hash: u64) -> Origin {
+    pub(super) fn origin_of_vote(&self, from: NodeId, id: TransactionId, hash: u64) -> Origin {
         let open = self.transactions.get(&id);
-        if open.is_none() && id.start.abs_diff(self.last_id.start) >= STARTS_PER_LOG {
+        if open.is_none() && id.start.abs_diff(self.last_id.start) >= GENERATIONS_PER_LOG {
             return Origin::OtherRange;
         }
-        let work = open.and_then(|open| open.unvoted.get(&from));
-        let asked = self.first_run.as_ref().map(|first_run| &first_run.asked);
-        let last_asked = asked.and_then(BTreeMap::last_key_value).map(|((number, _), _)| *number);
-        let is_own = match (work, asked) {
-            _ if id > self.last_id => false,
-            (Some(work), _) => hash == NO_FINGERPRINT || hash == fingerprint(0, work),
-            // `None < Some`, so this needs a remembered transaction.
-            (None, Some(asked))
-                if id.start == self.last_id.start && Some(id.number) <= last_asked =>
-            {
-                let own_hash = asked.get(&(id.number, from));
-                own_hash.is_some_and(|own| hash == NO_FINGERPRINT || hash == *own)
-            }
-            (None, _) => true,
+        let is_own = if id > self.last_id {
+            // This log has not used the id yet.
+            false
+        } else if let Some(work) = open.and_then(|open| open.unvoted.get(&from)) {
+            // The vote is awaited, but it must be for the same work.
+            hash == NO_FINGERPRINT || hash == fingerprint(0, work)
+        } else {
+            self.may_have_asked(from, id, hash)
         };
         if is_own { Origin::ThisLog } else { Origin::SameRange }
     }
 
-    /// Leaves a vote undecided that another log has asked for, and tells both operators.
-    pub(super) fn handle_orphan(&mut self, from: NodeId, id: Id, origin: Origin) {
+    /// Returns `false` if the remembered requests prove that this log has not sent `from` the work
+    /// with `hash` in `id`.
+    fn may_have_asked(&self, from: NodeId, id: TransactionId, hash: u64) -> bool {
+        let Some(FirstMessages { asked, .. }) = &self.first_messages else { return true };
+        let Some(&(last_remembered, _)) = asked.keys().next_back() else { return true };
+        if id.start != self.last_id.start || id.number > last_remembered {
+            return true;
+        }
+        asked.get(&(id.number, from)).is_some_and(|own| hash == NO_FINGERPRINT || hash == *own)
+    }
+
+    /// Handles a vote that another log has asked for. It stays undecided, and both nodes report it.
+    pub(super) fn handle_orphan(&mut self, from: NodeId, id: TransactionId, origin: Origin) {
         if origin == Origin::SameRange {
             self.abort_without(id, from);
             self.change_range();
         }
         self.stats.lost_logs += 1;
         self.outputs.event(Event::Orphaned(id, from));
-        self.send(from, Message { id, body: Body::Orphaned }, self.started);
+        self.send(from, Message { id, body: Body::Orphaned }, self.generation_write);
     }
 
     /// Returns the log that has voted for `id` with `branch`.
-    pub(super) fn origin_of_branch(&self, id: Id, branch: u64) -> Origin {
+    pub(super) fn origin_of_branch(&self, id: TransactionId, branch: u64) -> Origin {
         let last = self.counters.branch;
         if branch <= self.counters.first_branch || branch.saturating_sub(last) >= BRANCHES_PER_LOG {
             return Origin::OtherRange;
         }
-        let voted = self.first_run.as_ref().and_then(|first_run| first_run.voted.get(&branch));
+        let voted = self
+            .first_messages
+            .as_ref()
+            .and_then(|first_messages| first_messages.voted.get(&branch));
+        // This log has not used the number yet, or has used it for another transaction, or has
+        // found the vote missing before.
         let is_foreign = branch > last
             || voted.is_some_and(|own| *own != id)
             || self.lost_votes.contains_key(&id);
         if is_foreign { Origin::SameRange } else { Origin::ThisLog }
     }
 
-    /// Leaves a commit unacknowledged that names the vote of another log. The coordinator thus
-    /// keeps it, and can still complete it if that log comes back.
-    pub(super) fn handle_lost_vote(&mut self, id: Id, origin: Origin) -> Handled {
-        let was_reported = self.lost_votes.get(&id).copied();
-        if was_reported.is_none() && self.lost_votes.len() >= self.config.max_transactions {
+    /// Handles a commit that names the vote of another log. Without an acknowledgement, the
+    /// coordinator keeps the commit, and can still complete it if that log comes back.
+    pub(super) fn handle_lost_vote(&mut self, id: TransactionId, origin: Origin) -> Handled {
+        let known = self.lost_votes.get(&id).copied();
+        if known.is_none() && self.lost_votes.len() >= self.config.max_transactions {
             self.stats.dropped_over_limit += 1;
             return Handled::Accepted;
         }
-        if was_reported.is_none() && origin == Origin::SameRange {
+        if known.is_none() && origin == Origin::SameRange {
             // The commit may be meant for a successor of this core. A repeat shows that none
             // answers.
-            self.lost_votes.insert(id, false);
+            self.lost_votes.insert(id, LostVote::Suspected);
             return Handled::Ignored;
         }
-        self.lost_votes.insert(id, true);
-        if was_reported != Some(true) {
+        self.lost_votes.insert(id, LostVote::Reported);
+        if known != Some(LostVote::Reported) {
             self.stats.lost_logs += 1;
             self.outputs.event(Event::LostVote(id, self.config.node));
         }
-        self.send(id.coordinator, Message { id, body: Body::LostVote }, self.started);
+        self.send(id.coordinator, Message { id, body: Body::LostVote }, self.generation_write);
         Handled::Accepted
     }
 
     /// Continues in a later range, so that no id of the present one is used again or presumed to be
     /// aborted, also after a restart.
     fn change_range(&mut self) {
+        // At least two ranges, so that `origin_of_vote` finds each old id a whole range away.
         let distance = 2 + log_id(self.last_id.start, self.now);
-        let log = self.last_id.start / STARTS_PER_LOG + distance;
-        self.last_id.start = log.saturating_mul(STARTS_PER_LOG).saturating_add(1);
+        let log = self.last_id.start / GENERATIONS_PER_LOG + distance;
+        self.last_id.start = log.saturating_mul(GENERATIONS_PER_LOG).saturating_add(1);
         self.last_id.number = 0;
         self.undecided_from = 0;
-        if let Some(first_run) = &mut self.first_run {
-            first_run.asked.clear();
+        if let Some(first_messages) = &mut self.first_messages {
+            first_messages.asked.clear();
         }
         self.write(Entry::Started(self.config.node, self.counters));
-        self.started = self.journal.last_write;
+        self.generation_write = self.journal.last_write;
     }
 }
 
-/// Returns the first start of a node that begins at `now` without a log.
-pub(crate) fn first_start(seed: u64, now: Instant) -> u64 {
-    log_id(seed, now) * STARTS_PER_LOG + 1
+/// Returns the first generation of a node that starts at `now` without a log.
+pub(crate) fn first_generation(seed: u64, now: Instant) -> u64 {
+    log_id(seed, now) * GENERATIONS_PER_LOG + 1
 }
 
+/// Returns the number of the range of a new log.
 fn log_id(seed: u64, now: Instant) -> u64 {
     if seed == 0 && now.as_nanos() == 0 {
         // Short ids for tests and examples.
@@ -169,8 +180,8 @@ fn log_id(seed: u64, now: Instant) -> u64 {
 /// The number of ranges, and their sizes. They are powers of ten, so that printed ids are readable.
 /// A log that outgrows its range of branches only risks sharing numbers with another log.
 const LOGS: u64 = 1_000_000_000;
-const STARTS_PER_LOG: u64 = 1_000_000;
+const GENERATIONS_PER_LOG: u64 = 1_000_000;
 const BRANCHES_PER_LOG: u64 = 1_000_000_000;
 
-/// The number of requests, and of votes, that the first run remembers.
+/// The number of requests, and of votes, that the first generation remembers.
 const REMEMBERED_MAX: usize = 1024;

@@ -3,17 +3,17 @@
 use bytes::Bytes;
 use quorate_core::{Instant, WriteId};
 
-use super::lost_log::Origin;
+use super::lost_log::{LostVote, Origin};
 use super::wire::Phase::{self, Decided, Forgotten, Mixed, Prepared, Resolved, Working};
 use super::wire::{ANY_BRANCH, Body, Branch, Entry, Message, NO_FINGERPRINT};
-use super::{CommandError, Delivery, Event, Handled, Role, Status};
+use super::{CommandError, Delivery, Event, Handled, Key, Status};
 use crate::Decision::{self, Abort, Commit};
 use crate::fingerprint::fingerprint;
-use crate::{TransactionId as Id, TwoPhaseCommit, Vote};
+use crate::{TransactionId, TwoPhaseCommit, Vote};
 
 /// A branch, with the write of its phase. A finished branch stays until that write is durable.
 #[derive(Clone, Debug, PartialEq)]
-pub(super) struct Open {
+pub(super) struct OpenBranch {
     pub(super) branch: Branch,
     write: WriteId,
     /// The number of pauses since the vote.
@@ -31,9 +31,15 @@ impl TwoPhaseCommit {
     ///
     /// [`CommandError`] if no vote is due, or the redo is too long. The first is normal, because an
     /// abort may overtake the vote: ignore it, and wait for the next delivery.
-    pub fn vote(&mut self, now: Instant, id: Id, vote: Vote) -> Result<(), CommandError> {
-        let branch = self.branch(id, |it| it.branch.phase == Working)?;
+    pub fn vote(
+        &mut self,
+        now: Instant,
+        id: TransactionId,
+        vote: Vote,
+    ) -> Result<(), CommandError> {
+        let branch = self.require_branch(id, |open| open.branch.phase == Working)?;
         let fingerprint = branch.fingerprint;
+        // The redo replaces the work, so the length of the work counts as free.
         let room = self.config.max_bytes.saturating_sub(self.redo_bytes - branch.redo.len());
         let room = room.min(self.config.max_work_bytes);
         self.now = self.now.max(now);
@@ -43,12 +49,12 @@ impl TwoPhaseCommit {
                 let number = self.counters.branch.saturating_add(1);
                 let branch = Branch { number, phase: Prepared, redo, fingerprint };
                 self.write(Entry::Branch { id, branch, commit: 0 });
-                self.note_voted(id, number);
+                self.remember_vote(id, number);
                 self.send_plain_vote(id);
-                self.begin_branch_pause(id);
+                self.schedule_vote_repeat(id);
             }
-            Vote::No => self.leave(id, Body::No),
-            Vote::ReadOnly => self.leave(id, Body::ReadOnly),
+            Vote::No => self.end_with_vote(id, Body::No),
+            Vote::ReadOnly => self.end_with_vote(id, Body::ReadOnly),
         }
         Ok(())
     }
@@ -68,10 +74,15 @@ impl TwoPhaseCommit {
     /// # Errors
     ///
     /// [`CommandError`] if the transaction is not [`in_doubt`](Self::in_doubt).
-    pub fn resolve(&mut self, now: Instant, id: Id, to: Decision) -> Result<(), CommandError> {
-        self.branch(id, |open| self.is_in_doubt(open))?;
+    pub fn resolve(
+        &mut self,
+        now: Instant,
+        id: TransactionId,
+        to: Decision,
+    ) -> Result<(), CommandError> {
+        self.require_branch(id, |open| self.is_in_doubt(open))?;
         self.now = self.now.max(now);
-        self.enter(id, Resolved(to));
+        self.enter_phase(id, Resolved(to));
         if to == Abort {
             self.outputs.deliver_when_durable(Delivery::Abort { id });
         }
@@ -87,34 +98,38 @@ impl TwoPhaseCommit {
     /// # Errors
     ///
     /// [`CommandError`] if no operator has resolved the transaction here, and its vote is not lost.
-    pub fn forget(&mut self, now: Instant, id: Id) -> Result<(), CommandError> {
-        if self.lost_votes.get(&id) == Some(&true) {
+    pub fn forget(&mut self, now: Instant, id: TransactionId) -> Result<(), CommandError> {
+        if self.lost_votes.get(&id) == Some(&LostVote::Reported) {
             self.lost_votes.remove(&id);
-            self.send(id.coordinator, Message { id, body: Body::Mixed }, self.started);
+            self.send(id.coordinator, Message { id, body: Body::Mixed }, self.generation_write);
             return Ok(());
         }
-        self.branch(id, |it| matches!(it.branch.phase, Resolved(_) | Mixed(_)))?;
+        self.require_branch(id, |open| matches!(open.branch.phase, Resolved(_) | Mixed(_)))?;
         self.now = self.now.max(now);
-        self.enter(id, Forgotten(Abort));
+        self.enter_phase(id, Forgotten(Abort));
         Ok(())
     }
 
     /// Returns the transactions for which this node has voted yes, and knows no decision.
-    pub fn in_doubt(&self) -> impl Iterator<Item = Id> {
+    pub fn in_doubt(&self) -> impl Iterator<Item = TransactionId> {
         self.branches.iter().filter(|(_, open)| self.is_in_doubt(open)).map(|(id, _)| *id)
     }
 
-    pub(super) fn handle_prepare(&mut self, id: Id, work: Bytes) -> Handled {
+    /// Delivers new work to the application, or handles a repeated request for a vote.
+    pub(super) fn handle_prepare(&mut self, id: TransactionId, work: Bytes) -> Handled {
         let fingerprint = fingerprint(0, &work);
         if let Some(open) = self.branches.get_mut(&id) {
-            if ![fingerprint, NO_FINGERPRINT].contains(&open.branch.fingerprint) {
-                // The coordinator uses the id again. The repeated vote shows it the other work.
+            let known = open.branch.fingerprint;
+            if known != fingerprint && known != NO_FINGERPRINT {
+                // The same id with other work: the coordinator has lost its log. The fingerprint
+                // in the repeated vote lets the coordinator detect that, too.
                 self.repeat_vote(id);
                 return self.handle_orphaned(id);
             }
             if open.is_waiting() && self.outputs.is_durable(open.write) {
+                // The coordinator lacks the vote. The deadline repeats it once for all copies.
                 open.is_asked_again = true;
-                self.deadlines.set_at_most((id, Role::Participant), self.now);
+                self.bring_deadline_forward(Key::participant(id), self.now);
             }
             return Handled::Ignored;
         }
@@ -125,14 +140,21 @@ impl TwoPhaseCommit {
             return Handled::Accepted;
         }
         self.put_branch(id, Branch { number: 0, phase: Working, redo: work.clone(), fingerprint });
-        self.deadlines.set((id, Role::Participant), self.now + self.config.vote_timeout);
+        self.deadlines.set(Key::participant(id), self.now + self.config.vote_timeout);
         self.outputs.deliver(Delivery::Prepare { id, work });
         Handled::Accepted
     }
 
-    pub(super) fn handle_decide(&mut self, id: Id, number: u64, decision: Decision) -> Handled {
+    /// Applies the decision of the coordinator to the branch `number` of `id`.
+    pub(super) fn handle_decide(
+        &mut self,
+        id: TransactionId,
+        number: u64,
+        decision: Decision,
+    ) -> Handled {
         let open = self.branches.get(&id);
         let open = match number {
+            // Invalid: a commit always names its branch.
             ANY_BRANCH if decision == Commit => return Handled::Ignored,
             // The abort of a whole transaction may concern another one with the same id.
             ANY_BRANCH => open.filter(|open| !open.is_orphaned),
@@ -140,33 +162,45 @@ impl TwoPhaseCommit {
         };
         let last_write = self.journal.last_write;
         match (open.map(|open| open.branch.phase), decision) {
+            // A commit for a branch that is not open here.
             (None, Commit) => match self.origin_of_branch(id, number) {
-                // The branch is finished. A core that was replaced never completes its last write.
-                Origin::ThisLog => self.tell(id, Body::Acknowledge, last_write),
+                // The branch is finished, and its acknowledgement was lost. Waiting for the last
+                // write keeps a replaced core silent, because that write never completes.
+                Origin::ThisLog => self.send_to_coordinator(id, Body::Acknowledge, last_write),
+                // A lost log has given the vote, so this node cannot apply the commit.
                 origin => return self.handle_lost_vote(id, origin),
             },
+            // An abort has overtaken the vote. Nothing was written, so no record is needed.
             (Some(Working), _) => {
                 self.remove_branch(id);
                 self.outputs.deliver(Delivery::Abort { id });
             }
-            (Some(Prepared), Commit) => self.enter(id, Decided(Commit)),
-            // If a crash takes this record, the participant asks again and gets the same answer.
+            // The commit is delivered and acknowledged once its record is durable.
+            (Some(Prepared), Commit) => self.enter_phase(id, Decided(Commit)),
+            // The abort is delivered at once. If a crash loses its record, the participant asks
+            // again and gets the same answer.
             (Some(Prepared), Abort) => {
-                self.enter(id, Decided(Abort));
+                self.enter_phase(id, Decided(Abort));
                 self.outputs.deliver(Delivery::Abort { id });
             }
-            (Some(Resolved(own)), _) if own == decision => self.enter(id, Forgotten(own)),
-            (Some(Resolved(own)), _) => self.enter(id, Mixed(own)),
-            (Some(Mixed(Abort)), Commit) => self.tell(id, Body::Mixed, last_write),
+            // An operator has decided here, and the coordinator agrees.
+            (Some(Resolved(own)), _) if own == decision => self.enter_phase(id, Forgotten(own)),
+            // The coordinator disagrees. The operator's decision stays, because it is applied.
+            (Some(Resolved(own)), _) => self.enter_phase(id, Mixed(own)),
+            // The coordinator repeats its commit, so the report of the conflict was lost.
+            (Some(Mixed(Abort)), Commit) => self.send_to_coordinator(id, Body::Mixed, last_write),
+            // A repeated decision, or the abort of an unknown branch.
             _ => return Handled::Ignored,
         }
         Handled::Accepted
     }
 
     /// Notes that the present log of the coordinator has not begun `id`.
-    pub(super) fn handle_orphaned(&mut self, id: Id) -> Handled {
-        let open = self.branches.get_mut(&id).filter(|it| it.is_waiting() && !it.is_orphaned);
-        let Some(open) = open else { return Handled::Ignored };
+    pub(super) fn handle_orphaned(&mut self, id: TransactionId) -> Handled {
+        let Some(open) = self.branches.get_mut(&id) else { return Handled::Ignored };
+        if !open.is_waiting() || open.is_orphaned {
+            return Handled::Ignored;
+        }
         open.is_orphaned = true;
         self.stats.lost_logs += 1;
         self.outputs.event(Event::Orphaned(id, self.config.node));
@@ -174,15 +208,16 @@ impl TwoPhaseCommit {
     }
 
     /// Gives up work without a vote, or handles a vote whose decision is overdue.
-    pub(super) fn handle_branch_deadline(&mut self, id: Id) {
+    pub(super) fn handle_branch_deadline(&mut self, id: TransactionId) {
         let Some(open) = self.branches.get_mut(&id) else { return };
         if open.branch.phase == Working {
             self.outputs.deliver(Delivery::Abort { id });
-            return self.leave(id, Body::No);
+            self.end_with_vote(id, Body::No);
+            return;
         }
         let is_asked_again = std::mem::take(&mut open.is_asked_again);
-        let Open { write, attempts, is_orphaned, .. } = *open;
-        let key = (id, Role::Participant);
+        let OpenBranch { write, attempts, is_orphaned, .. } = *open;
+        let key = Key::participant(id);
         if is_asked_again && !is_orphaned {
             self.send_plain_vote(id);
         } else if self.may_send(write) && self.may_repeat(id.coordinator, key, 0) {
@@ -191,48 +226,55 @@ impl TwoPhaseCommit {
                 self.probe_for(id.coordinator, key);
             }
         }
-        self.begin_branch_pause(id);
+        self.schedule_vote_repeat(id);
     }
 
     /// Tells the coordinator the phase of a branch after its vote, once that phase is durable.
-    pub(super) fn report(&mut self, id: Id) {
+    pub(super) fn report_phase(&mut self, id: TransactionId) {
         let Some(open) = self.branches.get(&id) else { return };
         let write = open.write;
         match open.branch.phase {
+            // The decision of the coordinator is missing. A repeated vote asks for it.
             Prepared | Resolved(_) => {
                 self.repeat_vote(id);
-                self.begin_branch_pause(id);
+                self.schedule_vote_repeat(id);
             }
+            // Both nodes must report the conflict to their operators.
             Mixed(_) => {
                 self.outputs.event(Event::Mixed(id, self.config.node));
-                self.tell(id, Body::Mixed, write);
+                self.send_to_coordinator(id, Body::Mixed, write);
             }
-            Decided(Commit) | Forgotten(Commit) => self.tell(id, Body::Acknowledge, write),
+            // The coordinator keeps a commit until it is acknowledged.
+            Decided(Commit) | Forgotten(Commit) => {
+                self.send_to_coordinator(id, Body::Acknowledge, write);
+            }
+            // No vote yet, or an abort, which the coordinator has already forgotten.
             Working | Decided(Abort) | Forgotten(Abort) => {}
         }
     }
 
-    pub(super) fn repeat_vote(&mut self, id: Id) {
-        let Some(open) = self.branches.get(&id).filter(|it| it.is_waiting()) else { return };
+    /// Sends the yes vote again, with the fingerprint of its work, if the decision is missing.
+    pub(super) fn repeat_vote(&mut self, id: TransactionId) {
+        let Some(open) = self.branches.get(&id).filter(|open| open.is_waiting()) else { return };
         let Branch { number, fingerprint, .. } = open.branch;
-        self.tell(id, Body::RepeatedYes { branch: number, fingerprint }, open.write);
+        self.send_to_coordinator(id, Body::RepeatedYes { branch: number, fingerprint }, open.write);
     }
 
-    /// Sends the vote without the fingerprint. Another log could take it for a vote of its own, so
-    /// this is only for a direct answer, and for a coordinator that knows no other form.
-    pub(super) fn send_plain_vote(&mut self, id: Id) {
-        let open = self.branches.get(&id).filter(|it| it.is_waiting() && !it.is_orphaned);
+    /// Sends the yes vote without the fingerprint. A coordinator with a new log could count it for
+    /// other work, so it is sent only as the answer to a `Prepare`, or to format version 1.
+    pub(super) fn send_plain_vote(&mut self, id: TransactionId) {
+        let open = self.branches.get(&id).filter(|open| open.is_waiting() && !open.is_orphaned);
         let Some(open) = open else { return };
-        self.tell(id, Body::Yes(open.branch.number), open.write);
+        self.send_to_coordinator(id, Body::Yes(open.branch.number), open.write);
     }
 
     /// Stores `branch` with the last write, and returns the branch that it replaces.
-    pub(super) fn put_branch(&mut self, id: Id, branch: Branch) -> Option<Branch> {
+    pub(super) fn put_branch(&mut self, id: TransactionId, branch: Branch) -> Option<Branch> {
         let is_orphaned = self.branches.get(&id).is_some_and(|old| old.is_orphaned);
         let old = self.remove_branch(id);
         self.redo_bytes += branch.redo.len();
         let write = self.journal.last_write;
-        let open = Open { branch, write, attempts: 0, is_asked_again: false, is_orphaned };
+        let open = OpenBranch { branch, write, attempts: 0, is_asked_again: false, is_orphaned };
         self.branches.insert(id, open);
         old
     }
@@ -244,66 +286,77 @@ impl TwoPhaseCommit {
         }
     }
 
-    pub(super) fn branch_status(&self, id: Id) -> Status {
+    pub(super) fn branch_status(&self, id: TransactionId) -> Status {
         let Some(open) = self.branches.get(&id) else { return Status::Unknown };
-        match (open.branch.phase, self.outputs.is_durable(open.write)) {
-            (Working, _) | (Prepared, false) => Status::Working,
-            (Prepared, _) | (Resolved(_) | Decided(Commit), false) => Status::Prepared,
-            (Resolved(Commit) | Decided(Commit), _) => Status::Committed,
-            (Resolved(Abort) | Decided(Abort), _) => Status::Aborted,
-            (Mixed(_), _) => Status::Mixed,
-            (Forgotten(_), _) => Status::Unknown,
+        let is_durable = self.outputs.is_durable(open.write);
+        match open.branch.phase {
+            // A vote, a commit and the decision of an operator count only once they are durable.
+            Prepared if !is_durable => Status::Working,
+            Resolved(_) | Decided(Commit) if !is_durable => Status::Prepared,
+            Working => Status::Working,
+            Prepared => Status::Prepared,
+            Resolved(Commit) | Decided(Commit) => Status::Committed,
+            Resolved(Abort) | Decided(Abort) => Status::Aborted,
+            Mixed(_) => Status::Mixed,
+            Forgotten(_) => Status::Unknown,
         }
     }
 
-    fn remove_branch(&mut self, id: Id) -> Option<Branch> {
+    fn remove_branch(&mut self, id: TransactionId) -> Option<Branch> {
         let branch = self.branches.remove(&id)?.branch;
-        self.deadlines.remove((id, Role::Participant));
-        self.links.answered(id.coordinator, (id, Role::Participant));
+        self.deadlines.remove(&Key::participant(id));
+        self.links.answered(id.coordinator, Key::participant(id));
         self.redo_bytes -= branch.redo.len();
         Some(branch)
     }
 
-    fn begin_branch_pause(&mut self, id: Id) {
+    fn schedule_vote_repeat(&mut self, id: TransactionId) {
         let open = self.branches.get_mut(&id).expect("the caller has found the branch");
         open.attempts = open.attempts.saturating_add(1);
         let attempts = open.attempts;
-        self.deadlines.set((id, Role::Participant), self.repeat_at(id, attempts));
+        self.deadlines.set(Key::participant(id), self.repeat_at(id, attempts));
     }
 
     /// Writes a phase after the vote, and reports it.
-    fn enter(&mut self, id: Id, phase: Phase) {
+    fn enter_phase(&mut self, id: TransactionId, phase: Phase) {
         let Branch { number, fingerprint, .. } = self.branches[&id].branch;
+        debug_assert!(phase > self.branches[&id].branch.phase, "the phase of {id} goes back");
         let branch = Branch { number, phase, redo: Bytes::new(), fingerprint };
         let is_commit = matches!(phase, Resolved(Commit) | Decided(Commit));
         let commit = if is_commit { self.counters.commit.saturating_add(1) } else { 0 };
         self.write(Entry::Branch { id, branch, commit });
-        self.report(id);
+        self.report_phase(id);
     }
 
     /// Ends a branch with a vote that needs no record.
-    fn leave(&mut self, id: Id, vote: Body) {
+    fn end_with_vote(&mut self, id: TransactionId, vote: Body) {
         self.remove_branch(id);
-        self.tell(id, vote, self.started);
+        self.send_to_coordinator(id, vote, self.generation_write);
     }
 
     /// Sends a message to the coordinator of `id`, once `write` is durable.
-    fn tell(&mut self, id: Id, body: Body, write: WriteId) {
+    fn send_to_coordinator(&mut self, id: TransactionId, body: Body, write: WriteId) {
         self.send(id.coordinator, Message { id, body }, write);
     }
 
-    /// Returns the branch of `id`, if it `fits`.
-    fn branch(&self, id: Id, fits: impl Fn(&Open) -> bool) -> Result<&Branch, CommandError> {
-        let open = self.branches.get(&id).filter(|open| fits(open));
-        open.map(|it| &it.branch).ok_or_else(|| CommandError::Status(id, self.branch_status(id)))
+    /// Returns the branch of `id` if it `fits` a command, and otherwise the error of that command.
+    fn require_branch(
+        &self,
+        id: TransactionId,
+        fits: impl Fn(&OpenBranch) -> bool,
+    ) -> Result<&Branch, CommandError> {
+        match self.branches.get(&id) {
+            Some(open) if fits(open) => Ok(&open.branch),
+            _ => Err(CommandError::Status(id, self.branch_status(id))),
+        }
     }
 
-    fn is_in_doubt(&self, open: &Open) -> bool {
+    fn is_in_doubt(&self, open: &OpenBranch) -> bool {
         open.branch.phase == Prepared && self.outputs.is_durable(open.write)
     }
 }
 
-impl Open {
+impl OpenBranch {
     /// Returns whether the branch has voted yes, and lacks the decision of the coordinator.
     const fn is_waiting(&self) -> bool {
         matches!(self.branch.phase, Prepared | Resolved(_))

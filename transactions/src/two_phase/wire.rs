@@ -1,26 +1,4 @@
 //! The messages and records of two-phase commit, and their binary formats.
-//!
-//! ```text
-//! message      version, id, body            the lowest version that has the body
-//! body, 1      1, work                      Prepare
-//!              2, branch                    Yes
-//!              3 | 4                        No, ReadOnly
-//!              5, branch, decision          Decide
-//!              6 | 7                        Acknowledge, Mixed
-//! body, 2      8, branch, fingerprint       RepeatedYes
-//!              9, probe, last_number        Echo
-//!              10 | 11                      Orphaned, LostVote
-//!
-//! record       1, start, entry | 2, start, position, entry
-//! entry        1, node, branch, commit, applied; in version 2 also first_branch
-//!              2, id, nodes, branches
-//!              3, ids
-//!              4, id, number, phase, redo, commit; in version 2 also fingerprint
-//! phase        0 | 1                        Working, Prepared
-//!              2 to 5, decision             Resolved, Mixed, Decided, Forgotten
-//! ```
-//!
-//! A node that knows only version 1 drops the other messages, and no decision depends on them.
 
 use std::fmt;
 
@@ -28,10 +6,29 @@ use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use quorate_core::{DecodeError, NodeId, Wire};
 
 use crate::journal::Position;
-use crate::wire::{Field, take_version};
+use crate::wire::{Field, Quoted, take_version};
 use crate::{Decision, TransactionId};
 
 /// A message between two [`TwoPhaseCommit`](super::TwoPhaseCommit) cores.
+///
+/// # Format
+///
+/// ```text
+/// message      version, id, body            the lowest version that has the body
+/// id           coordinator, generation, number
+/// body, 1      1, work                      Prepare
+///              2, branch                    Yes; in generation 0, a probe with its number
+///              3 | 4                        No, ReadOnly
+///              5, branch, decision          Decide; the decision is 0 for abort, 1 for commit
+///              6 | 7                        Acknowledge, Mixed
+/// body, 2      8, branch, fingerprint       Yes, repeated
+///              9, probe, last_number        Echo
+///              10 | 11                      Orphaned, LostVote
+/// ```
+///
+/// Versions, kinds and decisions are one byte, and other numbers are varints. The work begins with
+/// its length. A node that knows only version 1 drops the other messages, and no decision depends
+/// on them.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Message {
     pub(super) id: TransactionId,
@@ -40,28 +37,26 @@ pub struct Message {
 
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub(super) enum Body {
+    /// Asks a participant to vote on this work.
     Prepare(Bytes),
-    /// The vote of this branch, which also asks for the decision. For an id with the start
-    /// [`PROBE_START`], it is a probe with this number.
+    /// The yes vote with this branch number, which also asks for the decision. If the id has the
+    /// generation [`PROBE_GENERATION`], the message is a probe, and this is the probe's number.
     Yes(u64),
+    /// The participant refuses the work.
     No,
+    /// The participant has changed nothing, and needs no decision.
     ReadOnly,
-    /// The decision for this branch, or the abort of [`ANY_BRANCH`].
+    /// The decision for the branch with this number, or the abort of [`ANY_BRANCH`].
     Decide(u64, Decision),
+    /// The commit is durable at the participant.
     Acknowledge,
     /// An acknowledgement from a participant at which an operator has decided otherwise.
     Mixed,
     /// A yes vote that may be older than the log of the coordinator, so it names its work.
-    RepeatedYes {
-        branch: u64,
-        fingerprint: u64,
-    },
+    RepeatedYes { branch: u64, fingerprint: u64 },
     /// The answer to a probe. Only the transactions from the id of the message to `last_number` may
     /// be undecided.
-    Echo {
-        probe: u64,
-        last_number: u64,
-    },
+    Echo { probe: u64, last_number: u64 },
     /// The log of the coordinator has not begun this transaction.
     Orphaned,
     /// The log of the participant lacks the vote that the commit names.
@@ -69,10 +64,25 @@ pub(super) enum Body {
 }
 
 /// A record of a [`TwoPhaseCommit`](super::TwoPhaseCommit).
+///
+/// # Format
+///
+/// ```text
+/// version 1    1, generation, entry
+/// version 2    2, generation, sequence, sequence - first needed sequence, entry
+///
+/// entry        1, node, branch, commit, applied       Started; version 2 adds first_branch
+///              2, id, nodes, branches                 Committed
+///              3, ids                                 Ended
+///              4, id, branch, phase, redo, commit     a branch; version 2 adds fingerprint
+/// phase        0 | 1                                  Working, Prepared
+///              2 to 5, decision                       Resolved, Mixed, Decided, Forgotten
+/// ```
+///
+/// The fields are encoded as in a [`Message`]. A list begins with the number of its items.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Record {
-    /// The start of the node that wrote it, so that recovery can skip the late records of a core
-    /// that was replaced.
+    /// The generation that wrote the record. Recovery skips the late records of a replaced one.
     pub(super) start: u64,
     /// `None` in format version 1.
     pub(super) position: Option<Position>,
@@ -81,29 +91,24 @@ pub struct Record {
 
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub(super) enum Entry {
-    /// The first record of each start and of each checkpoint.
+    /// The first record of each generation and of each checkpoint.
     Started(NodeId, Counters),
-    /// The participants that have voted yes, and their branches.
-    Committed {
-        id: TransactionId,
-        nodes: Vec<NodeId>,
-        branches: Vec<u64>,
-    },
+    /// The coordinator's decision to commit. `nodes[i]` has voted yes with `branches[i]`.
+    Committed { id: TransactionId, nodes: Vec<NodeId>, branches: Vec<u64> },
+    /// Committed transactions that all participants have acknowledged.
     Ended(Vec<TransactionId>),
     /// The new state of a branch, and the number of the commit that it causes, or 0.
-    Branch {
-        id: TransactionId,
-        branch: Branch,
-        commit: u64,
-    },
+    Branch { id: TransactionId, branch: Branch, commit: u64 },
 }
 
-/// The last numbers of a participant, across all its starts.
+/// The last numbers of a participant, across all its generations.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub(super) struct Counters {
     /// The value of `branch` when the log was new. Branches up to it belong to another log.
     pub(super) first_branch: u64,
+    /// The number of the last yes vote.
     pub(super) branch: u64,
+    /// The number of the last commit.
     pub(super) commit: u64,
     /// The last commit that the application has made durable.
     pub(super) applied: u64,
@@ -121,23 +126,26 @@ pub(super) struct Branch {
     pub(super) fingerprint: u64,
 }
 
-/// The phases of a branch. It never returns to a lesser one.
+/// The phases of a branch. A branch only moves down this list, which recovery relies on.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub(super) enum Phase {
+    /// The application has the work, and has not voted.
     Working,
+    /// The participant has voted yes, and is in doubt.
     Prepared,
     /// An operator has decided. The participant still asks, to compare the two decisions.
     Resolved(Decision),
     /// The operator has decided this, and the coordinator the opposite.
     Mixed(Decision),
+    /// The decision of the coordinator has arrived.
     Decided(Decision),
     /// The decision of the operator is confirmed or forgotten.
     Forgotten(Decision),
 }
 
 impl Record {
-    /// Returns the number of the record in its log, from 1 and across all runs, or `None` for a
-    /// record of format version 1.
+    /// Returns the number of the record in its log, from 1 and across all generations, or `None`
+    /// for a record of format version 1.
     ///
     /// A storage that several processes can open must fail an append unless this number is greater
     /// than all that it has. Of two cores, the second one to write a number then stops.
@@ -163,7 +171,9 @@ impl Wire for Message {
             Body::Orphaned => 10,
             Body::LostVote => 11,
         };
-        out.put_u8(if kind < 8 { 1 } else { 2 });
+        // Kinds 1 to 7 keep version 1, so that old nodes can read them.
+        let version = if kind <= 7 { 1 } else { 2 };
+        out.put_u8(version);
         self.id.put(out);
         out.put_u8(kind);
         match &self.body {
@@ -319,45 +329,85 @@ impl fmt::Display for Message {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let id = self.id;
         match &self.body {
-            Body::Yes(probe) if id.start == PROBE_START => write!(f, "Probe {probe}"),
-            Body::Prepare(work) => write!(f, "Prepare {id} work={work:?}"),
-            Body::Yes(branch) => write!(f, "Yes {id} branch={branch}"),
-            Body::RepeatedYes { branch, .. } => write!(f, "Yes {id} branch={branch} repeated"),
-            Body::Decide(ANY_BRANCH, decision) => write!(f, "{decision} {id}"),
-            Body::Decide(branch, decision) => write!(f, "{decision} {id} branch={branch}"),
-            Body::Echo { probe, last_number } => {
-                write!(f, "Echo {probe} undecided={id}..={last_number}")
+            Body::Prepare(work) => write!(f, "Prepare transaction={id} work={}", Quoted(work)),
+            Body::Yes(probe) if id.start == PROBE_GENERATION => write!(f, "Probe number={probe}"),
+            Body::Yes(branch) => write!(f, "Yes transaction={id} branch={branch}"),
+            Body::RepeatedYes { branch, .. } => {
+                write!(f, "Yes transaction={id} branch={branch} (repeated)")
             }
-            body => write!(f, "{body:?} {id}"),
+            Body::No => write!(f, "No transaction={id}"),
+            Body::ReadOnly => write!(f, "ReadOnly transaction={id}"),
+            Body::Decide(ANY_BRANCH, decision) => write!(f, "Decide {decision} transaction={id}"),
+            Body::Decide(branch, decision) => {
+                write!(f, "Decide {decision} transaction={id} branch={branch}")
+            }
+            Body::Acknowledge => write!(f, "Acknowledge transaction={id}"),
+            Body::Mixed => write!(f, "Mixed transaction={id}"),
+            Body::Echo { probe, last_number } if *last_number < id.number => {
+                write!(f, "Echo probe={probe} undecided=none")
+            }
+            Body::Echo { probe, last_number } => {
+                let last = TransactionId { number: *last_number, ..id };
+                write!(f, "Echo probe={probe} undecided={id} to {last}")
+            }
+            Body::Orphaned => write!(f, "Orphaned transaction={id}"),
+            Body::LostVote => write!(f, "LostVote transaction={id}"),
         }
     }
 }
 
 impl fmt::Display for Record {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "start={} ", self.start)?;
+        write!(f, "{} (generation={}", self.entry, self.start)?;
         if let Some(sequence) = self.sequence() {
-            write!(f, "sequence={sequence} ")?;
+            write!(f, " sequence={sequence}")?;
         }
-        match &self.entry {
-            Entry::Started(node, Counters { branch, commit, applied, .. }) => {
-                write!(f, "Started {node} branch={branch} commit={commit} applied={applied}")
+        write!(f, ")")
+    }
+}
+
+impl fmt::Display for Entry {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Started(node, Counters { branch, commit, applied, .. }) => {
+                write!(f, "Started node={node} last_branch={branch}")?;
+                write!(f, " last_commit={commit} last_applied={applied}")?;
             }
-            Entry::Committed { id, nodes, branches } => {
-                write!(f, "Committed {id}")?;
-                nodes.iter().zip(branches).try_for_each(|(node, it)| write!(f, " {node}={it}"))
+            Self::Committed { id, nodes, branches } => {
+                write!(f, "Committed transaction={id}")?;
+                for (node, branch) in nodes.iter().zip(branches) {
+                    write!(f, ", branch {branch} of {node}")?;
+                }
             }
-            Entry::Ended(ids) => write!(f, "Ended {ids:?}"),
-            Entry::Branch { id, branch: Branch { number, phase, redo, .. }, commit } => {
-                write!(f, "{phase:?} {id} branch={number}")?;
-                if !redo.is_empty() {
-                    write!(f, " redo={redo:?}")?;
+            Self::Ended(ids) => {
+                write!(f, "Ended")?;
+                for id in ids {
+                    write!(f, " transaction={id}")?;
+                }
+            }
+            Self::Branch { id, branch, commit } => {
+                write!(f, "{} transaction={id} branch={}", branch.phase, branch.number)?;
+                if !branch.redo.is_empty() {
+                    write!(f, " redo={}", Quoted(&branch.redo))?;
                 }
                 if *commit != 0 {
-                    write!(f, " commit={commit}")?;
+                    write!(f, " commit_number={commit}")?;
                 }
-                Ok(())
             }
+        }
+        Ok(())
+    }
+}
+
+impl fmt::Display for Phase {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Working => write!(f, "Working"),
+            Self::Prepared => write!(f, "Prepared"),
+            Self::Resolved(decision) => write!(f, "Resolved operator={decision}"),
+            Self::Mixed(decision) => write!(f, "Mixed operator={decision}"),
+            Self::Decided(decision) => write!(f, "Decided {decision}"),
+            Self::Forgotten(decision) => write!(f, "Forgotten {decision}"),
         }
     }
 }
@@ -368,6 +418,6 @@ pub(super) const ANY_BRANCH: u64 = 0;
 /// The fingerprint of a branch from a record of format version 1. It matches any work.
 pub(super) const NO_FINGERPRINT: u64 = 0;
 
-/// The start in the id of a probe. No transaction has it, so a node that knows only version 1
+/// The generation in the id of a probe. No transaction has it, so a node that knows only version 1
 /// answers with an abort for the same number, which serves as its echo.
-pub(super) const PROBE_START: u64 = 0;
+pub(super) const PROBE_GENERATION: u64 = 0;

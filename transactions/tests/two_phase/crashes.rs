@@ -41,15 +41,19 @@ fn all_nodes_agree_after_a_crash_at_any_of_17_points() {
             steps.iter().for_each(|step| run(&mut cluster, step));
             cluster.play(&format!("crash n{node} {how}; restart n{node}")).heal();
             let applies =
-                |node| 0 < count(&cluster, &format!("n{node}: deliver Commit {{ id: n0.1.1"));
+                |node| count(&cluster, &format!("n{node}: deliver Commit transaction=n0.1.1")) > 0;
             let is_commit = expected == Commit;
             assert_eq!(
                 [applies(1), applies(2)],
                 [is_commit && name != "P5", is_commit],
                 "{name} {how}"
             );
-            assert_eq!(0 < count(&cluster, "n0.1.1, decision: Commit"), is_commit, "{name} {how}");
-            assert_eq!(0, count(&cluster, "deliver Abort { id: n0.1.1") * usize::from(is_commit));
+            let is_reported = count(&cluster, "deliver Decided Commit transaction=n0.1.1") > 0;
+            assert_eq!(is_reported, is_commit, "{name} {how}");
+            assert_eq!(
+                0,
+                count(&cluster, "deliver Abort transaction=n0.1.1") * usize::from(is_commit)
+            );
             for core in cluster.sites.iter().flat_map(|site| &site.core) {
                 assert_eq!(core.in_doubt().count(), 0, "{name} {how}");
             }

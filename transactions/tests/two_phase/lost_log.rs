@@ -38,7 +38,7 @@ fn cut_off_n2(cluster: &mut Cluster) {
 fn assert_orphaned(cluster: &mut Cluster, id: TransactionId, case: &str) {
     assert_eq!(Vec::from_iter(cluster.core(2).unwrap().in_doubt()), [id], "{case}");
     assert_eq!(cluster.sites[2].decisions.get(&id), None, "{case}");
-    let event = format!("event Orphaned({id}, NodeId(2))");
+    let event = format!("event Orphaned transaction={id} participant=n2");
     assert_ne!(count(cluster, &format!("n0: {event}")), 0, "{case}");
     assert_ne!(count(cluster, &format!("n2: {event}")), 0, "{case}");
 }
@@ -122,9 +122,15 @@ fn a_participant_with_an_empty_log_acknowledges_no_commit_that_it_has_lost() {
                 let (id, log) = (cluster.id, cluster.sites[2].durable.clone());
                 cluster.play(pause).play("wipe n2; restart n2").play(later_commits).heal();
                 cluster.id = id;
-                assert_eq!(count(&cluster, &format!("n2: event LostVote({id}, NodeId(2))")), 1);
-                assert_ne!(count(&cluster, &format!("n0: event LostVote({id}, NodeId(2))")), 0);
-                assert_eq!(count(&cluster, &format!("n2: -> n0 Acknowledge {id}")), 0);
+                assert_eq!(
+                    count(&cluster, &format!("n2: event LostVote transaction={id} participant=n2")),
+                    1
+                );
+                assert_ne!(
+                    count(&cluster, &format!("n0: event LostVote transaction={id} participant=n2")),
+                    0
+                );
+                assert_eq!(count(&cluster, &format!("n2: -> n0 Acknowledge transaction={id}")), 0);
 
                 if has_log {
                     cluster.sites[2].durable = log;
