@@ -1,5 +1,5 @@
 //! Runs the scripts in `tests/scripts`. Each one shows what the nodes of a cluster send, write and
-//! deliver, in the format of `examples/consensus_script`. The scripts in `register` have the verbs
+//! deliver, in the format of `examples/consensus/script`. The scripts in `register` have the verbs
 //! of `paxos/story.rs`.
 //!
 //! `UPDATE_GOLDENFILES=1 cargo test -p quorate-consensus scripts::` replaces the expected outputs.

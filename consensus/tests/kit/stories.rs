@@ -4,15 +4,15 @@ use std::fmt::Write as _;
 
 use crate::simulation::raft::held;
 
-#[path = "../../../examples/consensus_script/change.rs"]
+#[path = "../../../examples/consensus/script/change.rs"]
 mod change;
-#[path = "../../../examples/consensus_script/node.rs"]
+#[path = "../../../examples/consensus/script/node.rs"]
 mod node;
-#[path = "../../../examples/consensus_script/story.rs"]
+#[path = "../../../examples/consensus/script/story.rs"]
 mod story;
-#[path = "../../../examples/consensus_script/tables.rs"]
+#[path = "../../../examples/consensus/script/tables.rs"]
 mod tables;
-#[path = "../../../examples/consensus_script/words.rs"]
+#[path = "../../../examples/consensus/script/words.rs"]
 mod words;
 
 /// Runs the lines that begin with `> `, and keeps the comments, which begin with `#`.

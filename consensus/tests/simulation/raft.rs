@@ -3,7 +3,7 @@
 mod application;
 pub(crate) mod bridges;
 mod clients;
-#[path = "../../../examples/held.rs"]
+#[path = "../../../examples/shared/held.rs"]
 pub(crate) mod held;
 pub(crate) mod hunts;
 mod laws;
