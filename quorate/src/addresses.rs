@@ -9,8 +9,10 @@ use crate::error::StartError;
 
 /// Checks the addresses of the other founders, without which no cluster is founded.
 pub(crate) fn check_founders(config: &Config) -> Result<(), StartError> {
-    let others = config.peers.iter().filter(|(node, _)| **node != config.node);
-    for (node, address) in others.filter(|(node, _)| config.founders.contains(node)) {
+    for (node, address) in &config.peers {
+        if *node == config.node || !config.founders.contains(node) {
+            continue;
+        }
         if let Err(error) = AddressError::check(address) {
             let address = error.address().to_owned();
             return Err(StartError::Address { node: *node, address, reason: error.reason() });
@@ -26,8 +28,11 @@ pub(crate) fn warnings(config: &Config, local: SocketAddr) -> Vec<String> {
     for (node, address) in &config.peers {
         // A node that no peer dials may leave its port to the system.
         let has_any_port = *node == config.node && address.trim_end().ends_with(":0");
-        if let Some(error) = AddressError::check(address).err().filter(|_| !has_any_port) {
-            let (address, reason) = (error.address(), error.reason());
+        if let Err(error) = AddressError::check(address)
+            && !has_any_port
+        {
+            let address = error.address();
+            let reason = error.reason();
             warnings.push(format!("the address `{address}` of {node} is wrong: {reason}"));
         } else if let Some((other, _)) = config.peers.range(..node).find(|(_, it)| *it == address) {
             warnings.push(format!("{other} and {node} have the same address, `{address}`"));
@@ -36,6 +41,7 @@ pub(crate) fn warnings(config: &Config, local: SocketAddr) -> Vec<String> {
     for founder in config.founders.iter().filter(|it| !config.peers.contains_key(it)) {
         warnings.push(format!("`peers` has no address for the founder {founder}"));
     }
+    // Many systems resolve their own name to a loopback address.
     if let Some(own) = config.peers.get(&config.node)
         && config.listen.is_none()
         && local.ip().is_loopback()

@@ -12,7 +12,7 @@ use futures::future::join_all;
 
 use crate::node::Ending;
 
-/// Dangles once the last clone of a node is dropped.
+/// A weak reference, whose strong count is 0 once the last clone of a node is dropped.
 pub(crate) type Presence = Weak<oneshot::Sender<()>>;
 
 struct Started {

@@ -7,6 +7,9 @@
 //! stored value = [0xc1, form] MessagePack
 //! ```
 //!
+//! *Serde's buffer* is the untyped copy that serde makes for `flatten`, and for untagged and
+//! internally tagged enums. Some types do not read back from it, and it hides ignored fields.
+//!
 //! The prefix is optional, and the first release cannot read it. A value has it if its form needs
 //! it, or if serde may skip a part of it unnoticed: readers then look for lost parts.
 
@@ -76,9 +79,11 @@ pub(crate) fn differs_from_echo<T: Serialize + DeserializeOwned>(
     command: &[u8],
     echo: &[u8],
 ) -> bool {
-    let read = |bytes| fingerprint(&decode_command::<T>(bytes, |_| None).ok()?);
-    // An echo with fields that only the other program knows says nothing.
-    read(echo).is_some_and(|echoed| read(command).is_some_and(|written| written != echoed))
+    let read = |bytes: &[u8]| fingerprint(&decode_command::<T>(bytes, |_| None).ok()?);
+    // An echo with fields that only the other program knows cannot be compared.
+    let Some(echoed) = read(echo) else { return false };
+    let Some(written) = read(command) else { return false };
+    written != echoed
 }
 
 pub(crate) fn has_prefix(bytes: &[u8]) -> bool {

@@ -12,12 +12,35 @@ use quorate_core::NodeId;
 /// fields.
 ///
 /// All nodes need the same `founders`, timeouts, intervals, `lease_reads` and `max_command_bytes`.
+///
+/// # Examples
+///
+/// ```
+/// use std::time::Duration;
+///
+/// use quorate::{Config, NodeId};
+///
+/// let peers = [1, 2, 3].map(|n| (NodeId(n), format!("db-{n}.internal:7100")));
+/// let mut config = Config::new(NodeId(2), "data", peers);
+/// config.listen = Some("0.0.0.0:7100".to_owned());
+/// config.request_timeout = Duration::from_secs(3);
+///
+/// assert_eq!(config.peers[&NodeId(2)], "db-2.internal:7100");
+/// assert_eq!(config.founders.len(), 3);
+/// ```
 #[derive(Clone, Debug, Eq, PartialEq)]
 #[non_exhaustive]
 pub struct Config {
     /// This node. Its number must never be given to another machine.
     pub node: NodeId,
-    /// The directory with the data of this node.
+    /// The directory with the data of this node. Beside the log, it may have these files:
+    ///
+    /// | file | content |
+    /// |---|---|
+    /// | `NODE` | the node whose log is in the directory, such as `n1` |
+    /// | `REPLACED` | exists if the cluster was recovered without this node |
+    /// | `APPLIED` | the greatest index that the node had applied when it ended |
+    /// | `SKIP` | one `index@term` in each line: the entries that the operator wants to skip |
     pub data: PathBuf,
     /// The addresses of all nodes, including this one: `10.0.0.7:7100`, or a name such as
     /// `db-2.internal:7100`.
@@ -62,6 +85,16 @@ pub struct Config {
     pub program: Option<u64>,
     /// The time after which the nodes compare their states again, if there were writes. They also
     /// do so after each start of a member. Each check clones the state. Default: 1 hour.
+    ///
+    /// ```text
+    /// leader       appends an entry that marks the check
+    /// every node   clones its state at this entry, and computes a fingerprint
+    /// members      exchange their fingerprints
+    /// ```
+    ///
+    /// A node that differs from a majority of the voters stops as
+    /// [`Diverged`](crate::StopError::Diverged). The others write a snapshot and drop their logs,
+    /// so that the node receives their state once its directory is emptied.
     pub check_interval: Duration,
 }
 
@@ -112,13 +145,18 @@ impl Config {
 
     /// Returns the identity that version 1 of the formats gave a new cluster.
     pub(crate) fn identity(&self) -> u64 {
-        let founders = self.founders.iter().map(|node| (node, self.peers.get(node)));
-        let texts = founders.map(|(node, address)| format!("{node}={address:?};"));
-        let hash = |hash: u64, byte| (hash ^ u64::from(byte)).wrapping_mul(FNV_PRIME);
-        match self.cluster {
-            Some(cluster) => cluster,
-            None => texts.flat_map(String::into_bytes).fold(FNV_BASIS, hash),
+        if let Some(cluster) = self.cluster {
+            return cluster;
         }
+        // The text is part of the format, including the `Debug` form of the address.
+        let mut hash = FNV_BASIS;
+        for node in &self.founders {
+            let address = self.peers.get(node);
+            for byte in format!("{node}={address:?};").bytes() {
+                hash = (hash ^ u64::from(byte)).wrapping_mul(FNV_PRIME);
+            }
+        }
+        hash
     }
 }
 

@@ -22,6 +22,31 @@ use crate::requests::{Group, Key, Request};
 /// # Panics
 ///
 /// At the first difference, and if a command or the state cannot be written and read back.
+///
+/// # Examples
+///
+/// ```
+/// use quorate::{StateMachine, assert_deterministic};
+/// use serde::{Deserialize, Serialize};
+///
+/// #[derive(Clone, Default, Deserialize, Serialize)]
+/// struct Counter {
+///     // With `#[serde(skip)]`, a snapshot would lose this field, and the check would panic.
+///     total: u64,
+/// }
+///
+/// impl StateMachine for Counter {
+///     type Command = u64;
+///     type Answer = u64;
+///
+///     fn apply(&mut self, amount: u64) -> u64 {
+///         self.total += amount;
+///         self.total
+///     }
+/// }
+///
+/// assert_deterministic::<Counter>([1, 2, 3]);
+/// ```
 pub fn assert_deterministic<S: StateMachine>(commands: impl IntoIterator<Item = S::Command>) {
     let mut state = S::default();
     let mut other = Replicated::<S>::default();

@@ -1,11 +1,6 @@
 //! The files that a node keeps beside its log.
 //!
-//! | file | content |
-//! |---|---|
-//! | `NODE` | the node whose log is in the directory, such as `n1` |
-//! | `REPLACED` | exists if the cluster was recovered without this node |
-//! | `APPLIED` | the greatest index that the node had applied when it ended |
-//! | `SKIP` | one `index@term` in each line: the entries that the operator wants to skip |
+//! The documentation of `Config::data` lists them.
 //!
 //! Each function that writes expects that the caller has opened the log, which locks the directory.
 
@@ -30,8 +25,8 @@ pub(crate) fn check_owner(config: &Config) -> Result<(), StartError> {
 
 /// Returns whether the directory has a segment of a log.
 pub(crate) fn has_log(config: &Config) -> bool {
-    let mut files = fs::read_dir(&config.data).into_iter().flatten().flatten();
-    files.any(|file| file.path().extension().is_some_and(|extension| extension == "wal"))
+    let Ok(files) = fs::read_dir(&config.data) else { return false };
+    files.flatten().any(|file| file.path().extension().is_some_and(|extension| extension == "wal"))
 }
 
 pub(crate) fn write_owner(config: &Config) -> Result<(), StartError> {
@@ -62,7 +57,7 @@ pub(crate) fn raise_applied(config: &Config, applied: Index) -> Result<(), Start
     write(config, APPLIED, &format!("{applied}\n"))
 }
 
-/// Removes the notes that a recovery outdates. It may use the last indexes again.
+/// Removes the notes that a recovery outdates. The recovered cluster may reuse applied indexes.
 pub(crate) fn forget_former_cluster(config: &Config) -> Result<(), StartError> {
     remove(config, REPLACED)?;
     remove(config, APPLIED)
@@ -149,5 +144,5 @@ const REPLACED: &str = "REPLACED";
 const APPLIED: &str = "APPLIED";
 const SKIP: &str = "SKIP";
 
-/// Every reply to a probe has all notes.
+/// The number of notes. Every reply to a probe carries all of them.
 const SKIPS_MAX: usize = 256;

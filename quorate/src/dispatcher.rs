@@ -26,16 +26,16 @@ use crate::threads::Queues;
 /// The application of a node.
 pub(crate) struct Dispatcher<S: StateMachine> {
     place: Place<S>,
-    /// Ends the node. `None` if it was used.
+    /// Ends the node. `None` once the node is ending.
     end: Option<oneshot::Sender<Result<(), StopError>>>,
     environment: Box<dyn Environment>,
     progress: Arc<Progress>,
     bad_frames: u64,
 }
 
-/// Where the state is.
+/// Where the state runs: on the thread of the driver, or on threads of its own.
 enum Place<S: StateMachine> {
-    Here(Box<State<S>>),
+    Inline(Box<State<S>>),
     Threads(Queues<S>),
 }
 
@@ -78,7 +78,7 @@ impl<S: StateMachine> Dispatcher<S> {
         end: oneshot::Sender<Result<(), StopError>>,
         progress: Arc<Progress>,
     ) -> Self {
-        let place = Place::Here(Box::new(State::new(Arc::clone(&progress))));
+        let place = Place::Inline(Box::new(State::new(Arc::clone(&progress))));
         Self { place, end: Some(end), environment: Box::new(()), progress, bad_frames: 0 }
     }
 
@@ -99,9 +99,9 @@ impl<S: StateMachine> Dispatcher<S> {
             return;
         }
         match &mut self.place {
-            Place::Here(state) => match state.run(task) {
-                Ok(work) => {
-                    for work in work {
+            Place::Inline(state) => match state.run(task) {
+                Ok(follow_ups) => {
+                    for work in follow_ups {
                         work.run().pass_to(relay, now);
                     }
                 }
@@ -126,7 +126,7 @@ impl<S: StateMachine> Dispatcher<S> {
     /// Returns the last applied entry and the state, if it is on this thread.
     pub(crate) fn state(&self) -> Option<(Index, &S)> {
         match &self.place {
-            Place::Here(state) => Some(state.get()),
+            Place::Inline(state) => Some(state.get()),
             Place::Threads(_) => None,
         }
     }

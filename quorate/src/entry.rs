@@ -97,11 +97,11 @@ impl Wire for Entry {
         };
         input.advance(1);
         let entry = match form {
-            WRITE => {
-                return Ok(Self::Write(decode_key(Group::Node, input)?, std::mem::take(input)));
-            }
-            WRITE_ONCE => {
-                return Ok(Self::Write(decode_key(Group::Client, input)?, std::mem::take(input)));
+            WRITE | WRITE_ONCE => {
+                let group = if form == WRITE { Group::Node } else { Group::Client };
+                let key = decode_key(group, input)?;
+                // The command is the rest of the entry.
+                Self::Write(key, std::mem::take(input))
             }
             MEMBER => Self::Member(decode_key(Group::Node, input)?, Member::decode(input)?),
             CLUSTER => Self::Cluster(input.try_get_u64_le()?),
@@ -117,8 +117,10 @@ impl Wire for Entry {
             }
             found => return Err(DecodeError::UnknownKind { field: "form", found }),
         };
-        let end = DecodeError::Mismatch { field: "end of the entry" };
-        if input.is_empty() { Ok(entry) } else { Err(end) }
+        if !input.is_empty() {
+            return Err(DecodeError::Mismatch { field: "end of the entry" });
+        }
+        Ok(entry)
     }
 }
 

@@ -66,19 +66,25 @@ impl State {
 
     /// Returns why a peer without an identity is refused. Its credentials are `None` if it runs an
     /// older version.
-    fn objection(&self, theirs: Option<&Credentials>, is_dialed: bool) -> Option<Reason> {
+    fn refusal(&self, theirs: Option<&Credentials>, is_dialed: bool) -> Option<Reason> {
         match (&self.own, theirs) {
-            (Credentials::Member(own), None) => own.is_random().then_some(Reason::OldVersion),
-            (Credentials::Member(own), Some(Credentials::Empty { name })) => {
-                if own.is_allowed_by(*name) {
-                    (!is_dialed).then_some(Reason::EmptyCaller)
-                } else {
-                    Some(Reason::OtherName { name: *name })
-                }
+            // An older version cannot store a random identity.
+            (Credentials::Member(own), None) if own.is_random() => Some(Reason::OldVersion),
+            // The empty peer is configured for a cluster with another name.
+            (Credentials::Member(own), Some(Credentials::Empty { name }))
+                if !own.is_allowed_by(*name) =>
+            {
+                Some(Reason::OtherName { name: *name })
             }
-            (Credentials::Empty { name: Some(own) }, Some(Credentials::Empty { name })) => {
-                name.is_some_and(|name| name != *own).then_some(Reason::OtherName { name: *name })
+            // Any empty node can claim the id of a member. Only its address proves it.
+            (Credentials::Member(_), Some(Credentials::Empty { .. })) if !is_dialed => {
+                Some(Reason::EmptyCaller)
             }
+            // Both nodes are empty, and have different cluster names.
+            (
+                Credentials::Empty { name: Some(own) },
+                Some(Credentials::Empty { name: Some(name) }),
+            ) if name != own => Some(Reason::OtherName { name: Some(*name) }),
             _ => None,
         }
     }
@@ -92,25 +98,33 @@ impl Gate for IdentityGate {
     }
 
     fn admits(&self, node: NodeId, credentials: Option<Bytes>, is_dialed: bool) -> bool {
-        // Later versions may append further bytes.
-        let Ok(theirs) = credentials.map(|mut bytes| Credentials::decode(&mut bytes)).transpose()
-        else {
-            return false;
+        let theirs = match credentials {
+            // Later versions may append further bytes.
+            Some(mut bytes) => match Credentials::decode(&mut bytes) {
+                Ok(theirs) => Some(theirs),
+                Err(_) => return false,
+            },
+            None => None,
         };
         let mut state = self.state();
         let Some(Credentials::Member(identity)) = theirs else {
-            let Some(reason) = state.objection(theirs.as_ref(), is_dialed) else { return true };
+            // The peer is empty, or runs an older version.
+            let Some(reason) = state.refusal(theirs.as_ref(), is_dialed) else { return true };
             state.report(Contact::Refused { node, is_dialed, reason });
             return false;
         };
         let is_admitted = match state.own {
+            // Both nodes are members: they need the same identity.
             Credentials::Member(ref own) if own.id == identity.id => return true,
             Credentials::Member(_) => false,
+            // This node is empty, and configured for a cluster with another name.
             Credentials::Empty { name } if !identity.is_allowed_by(name) => false,
+            // A member refuses empty callers, so this dial only finds its cluster.
             Credentials::Empty { .. } if is_dialed => {
                 state.found.insert(node, identity.id);
                 false
             }
+            // A member calls. Its cluster must be one that a configured peer belongs to.
             Credentials::Empty { .. } => {
                 !self.has_other_peers || state.found.values().any(|id| *id == identity.id)
             }

@@ -32,7 +32,7 @@ pub(crate) struct Header {
     pub(crate) max_clients: u32,
 }
 
-/// The knowledge of a node that is no part of the replicated state.
+/// The facts that a node stores although they are no part of the replicated state.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub(crate) struct Label {
     /// The id is 0 in a snapshot of version 1 whose log did not have the identity yet.

@@ -1,7 +1,7 @@
 //! The identity of a cluster, which keeps its nodes and data apart from those of all others.
 //!
 //! ```text
-//! identity      u64 id | varint generation | name | varint count | u64 former id, ..
+//! identity      u64 id | varint revision | name | varint count | u64 former id, ..
 //! name          u8 0, or u8 1 and u64
 //! credentials   u8 0 | name         an empty node, with the name in its configuration
 //!               u8 1 | identity     a node of a cluster
@@ -18,15 +18,15 @@ pub struct Identity {
     /// The number in every message. Never 0, which stands for an empty node.
     pub(crate) id: u64,
     /// 0 if `id` is computed from the configuration, as in version 1 of the formats. Otherwise, it
-    /// is random, and each recovery raises the generation.
-    pub(crate) generation: u64,
+    /// is random, and each recovery raises the revision.
+    pub(crate) revision: u64,
     /// `Config::cluster` of the founders.
     pub(crate) name: Option<u64>,
     /// The ids before the last recoveries, newest first.
     former: Vec<u64>,
 }
 
-/// The claim of a node in handshakes and in replies to probes.
+/// The cluster that a node names in handshakes and in replies to probes.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub(crate) enum Credentials {
     Empty { name: Option<u64> },
@@ -36,19 +36,19 @@ pub(crate) enum Credentials {
 impl Identity {
     /// Returns the identity of a cluster that was founded with version 1 of the formats.
     pub(crate) const fn computed(id: u64) -> Self {
-        Self { id, generation: 0, name: None, former: Vec::new() }
+        Self { id, revision: 0, name: None, former: Vec::new() }
     }
 
     /// Returns the identity of a new cluster.
     pub(crate) fn draw(random: u64, name: Option<u64>) -> Self {
-        Self { id: random.max(1), generation: 1, name, former: Vec::new() }
+        Self { id: random.max(1), revision: 1, name, former: Vec::new() }
     }
 
     /// Returns the identity that replaces this one in a recovery.
     pub(crate) fn successor(&self, random: u64, name: Option<u64>) -> Self {
         let former = [self.id].into_iter().chain(self.former.iter().copied());
         Self {
-            generation: self.generation.saturating_add(1),
+            revision: self.revision.saturating_add(1),
             former: former.take(FORMER_MAX).collect(),
             ..Self::draw(random, self.name.or(name))
         }
@@ -56,7 +56,7 @@ impl Identity {
 
     /// Returns whether the identity is random. All members then read version 2 of the formats.
     pub(crate) const fn is_random(&self) -> bool {
-        self.generation > 0
+        self.revision > 0
     }
 
     /// Returns whether a node with `name` as its `Config::cluster` may belong to this cluster.
@@ -73,7 +73,7 @@ impl Identity {
 impl Wire for Identity {
     fn encode(&self, out: &mut BytesMut) {
         out.put_u64_le(self.id);
-        varint::put(self.generation, out);
+        varint::put(self.revision, out);
         encode_option(self.name, out);
         varint::put(self.former.len() as u64, out);
         for id in &self.former {
@@ -86,7 +86,7 @@ impl Wire for Identity {
         if id == 0 {
             return Err(DecodeError::OutOfRange { field: "identity", found: id });
         }
-        let generation = varint::take("generation", input)?;
+        let revision = varint::take("revision", input)?;
         let name = decode_option("name", input)?;
         let count = varint::take_count("former identities", 8, input)?;
         if count > FORMER_MAX {
@@ -94,7 +94,7 @@ impl Wire for Identity {
             return Err(DecodeError::OutOfRange { field: "former identities", found });
         }
         let former = (0..count).map(|_| input.try_get_u64_le()).collect::<Result<_, _>>()?;
-        Ok(Self { id, generation, name, former })
+        Ok(Self { id, revision, name, former })
     }
 }
 

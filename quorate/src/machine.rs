@@ -11,11 +11,73 @@ use serde::de::DeserializeOwned;
 /// so it reads no clock, no file and no random number, and sends nothing. Put such values into the
 /// command. [`assert_deterministic`](crate::assert_deterministic) finds mistakes in a test.
 ///
-/// Commands, answers and the state are stored with the names of their fields. A new field with
-/// `#[serde(default)]` and a new variant of an enum can read old data. During a rolling upgrade, a
-/// command that uses them is refused as [`NotUpgraded`](crate::WriteError::NotUpgraded) until all
-/// nodes can read it. A new field counts as unused while it has its default, and that is `None`,
-/// `false`, zero or empty.
+/// # Stored values
+///
+/// Commands, answers and the state are stored as MessagePack, with the names of their fields. Serde
+/// does not promise that a value reads back, so a node decodes each command and snapshot before it
+/// stores them. A command that does not read back is refused as
+/// [`Unreadable`](crate::WriteError::Unreadable).
+///
+/// # Rolling upgrades
+///
+/// A new field with `#[serde(default)]` and a new variant of an enum can read old data. While the
+/// [programs](crate::Config::program) of the members differ, each command gets a *trial*:
+///
+/// ```text
+/// writer --> command --> each member with another program: reads it, and does not apply it
+///                          all read it without a loss:  the command is written
+///                          one does not:                the command is refused as NotUpgraded
+/// ```
+///
+/// So a command that uses a new field or variant is refused as
+/// [`NotUpgraded`](crate::WriteError::NotUpgraded) until all nodes can read it. A new field counts
+/// as unused while it has its default, and that is `None`, `false`, zero or empty. A silent member
+/// takes no part in a trial. Otherwise, restarting the last old node would stop all writes.
+///
+/// # Examples
+///
+/// A state is a plain type, so its tests need no node. [`Node`](crate::Node) replicates it.
+///
+/// ```
+/// use std::collections::BTreeMap;
+///
+/// use quorate::{StateMachine, assert_deterministic};
+/// use serde::{Deserialize, Serialize};
+///
+/// /// The guest of each reserved seat.
+/// #[derive(Clone, Default, Deserialize, Serialize)]
+/// struct Seats(BTreeMap<u32, String>);
+///
+/// #[derive(Deserialize, Serialize)]
+/// enum Command {
+///     Reserve { seat: u32, guest: String },
+///     Cancel { seat: u32 },
+/// }
+///
+/// impl StateMachine for Seats {
+///     type Command = Command;
+///     /// Whether the command has changed the state.
+///     type Answer = bool;
+///
+///     fn apply(&mut self, command: Command) -> bool {
+///         match command {
+///             Command::Reserve { seat, .. } if self.0.contains_key(&seat) => false,
+///             Command::Reserve { seat, guest } => {
+///                 self.0.insert(seat, guest);
+///                 true
+///             }
+///             Command::Cancel { seat } => self.0.remove(&seat).is_some(),
+///         }
+///     }
+/// }
+///
+/// let reserve = |guest: &str| Command::Reserve { seat: 7, guest: guest.to_owned() };
+/// let mut seats = Seats::default();
+/// assert!(seats.apply(reserve("Ada")));
+/// assert!(!seats.apply(reserve("Bob")));
+///
+/// assert_deterministic::<Seats>([reserve("Ada"), Command::Cancel { seat: 7 }, reserve("Bob")]);
+/// ```
 pub trait StateMachine: Clone + Default + Serialize + DeserializeOwned + Send + 'static {
     /// A change of the state.
     type Command: Serialize + DeserializeOwned + Send + 'static;

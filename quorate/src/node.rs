@@ -1,26 +1,22 @@
 //! A node of a cluster, as users see it.
 
+mod members;
+mod read;
+mod write;
+
 use std::fmt;
-use std::num::NonZeroU32;
-use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::Duration;
 
-use bytes::Bytes;
 use futures::FutureExt as _;
 use futures::channel::oneshot;
 use futures::future::{BoxFuture, Shared};
-use quorate_consensus::raft::ReadPolicy;
-use quorate_core::{Instant, NodeId};
-use quorate_transport::tcp::AddressError;
+use quorate_core::Instant;
 use quorate_transport::{Handle, Host};
 
 use crate::closing::Presence;
-use crate::codec;
 use crate::config::Config;
 use crate::dispatcher::{Dispatcher, Environment, Progress};
-use crate::entry::Member;
 use crate::error::{ReadError, StartError, StopError, WriteError};
 use crate::machine::StateMachine;
 use crate::relay::{Content, Relay};
@@ -33,8 +29,89 @@ use crate::threads::Queues;
 
 /// A node that replicates the state `S`. Cheap to clone.
 ///
+/// Every node accepts writes and reads. A write goes to the leader of Raft, which appends it to the
+/// replicated log. Once a majority has synced the entry, each node applies it to its own state.
+///
+/// ```text
+///  caller        this node               leader                  other nodes
+///    | write        |                       |                         |
+///    |------------->| command               |                         |
+///    |              |---------------------->| entry                   |
+///    |              |<----------------------|------------------------>|
+///    |              | synced                |                  synced |
+///    |              |---------------------->|<------------------------|
+///    |              |             committed | committed               |
+///    |              |<----------------------|------------------------>|
+///    |       answer | apply                 | apply                   | apply
+///    |<-------------|                       |                         |
+/// ```
+///
+/// The node repeats a command if it is lost, or if the leader changes. The log may therefore have a
+/// command several times, but a replicated deduplication table lets only the first copy be applied.
+///
+/// | task | methods |
+/// |---|---|
+/// | start | [`start`](Self::start); [`over`](Self::over) with another storage or transport |
+/// | write | [`write`](Self::write), [`write_once`](Self::write_once) |
+/// | read | [`read`](Self::read), [`read_stale`](Self::read_stale), [`wait_for`](Self::wait_for) |
+/// | change members | [`add`](Self::add), [`remove`](Self::remove) |
+/// | operate | [`status`](Self::status), [`stop`](Self::stop), [`stopped`](Self::stopped) |
+///
 /// Dropping the last clone stops the node without a handover: nothing acknowledged is lost. A
 /// following [`start`](Self::start) in this process waits until the port and the log are closed.
+///
+/// Source: Ongaro, "Consensus: Bridging Theory and Practice" (2014), chapter 6.
+///
+/// # Threads
+///
+/// After [`start`](Self::start), the code of `S` runs on these threads, so it delays no heartbeat:
+///
+/// | thread | task |
+/// |---|---|
+/// | `quorate-state` | applies entries, and runs reads |
+/// | `quorate-trials` | reads the commands of other programs, also while the state is busy |
+/// | `quorate-snapshot` | encodes one snapshot, or computes one fingerprint |
+///
+/// # Examples
+///
+/// A cluster of one node. The examples of the methods use the same `Counter`, and the
+/// [front page](crate) starts three nodes.
+///
+/// ```
+/// use quorate::{Config, Node, NodeId, StateMachine, found_alone};
+/// use serde::{Deserialize, Serialize};
+///
+/// #[derive(Clone, Default, Deserialize, Serialize)]
+/// struct Counter {
+///     total: u64,
+/// }
+///
+/// impl StateMachine for Counter {
+///     type Command = u64;
+///     type Answer = u64;
+///
+///     fn apply(&mut self, amount: u64) -> u64 {
+///         self.total += amount;
+///         self.total
+///     }
+/// }
+///
+/// #[tokio::main]
+/// async fn main() -> Result<(), Box<dyn std::error::Error>> {
+///     let directory = tempfile::tempdir()?;
+///     let config = Config::new(NodeId(1), directory.path(), [(NodeId(1), "127.0.0.1:0")]);
+///     // Once in the life of the cluster, and not at each start.
+///     found_alone(&config)?;
+///     let node = Node::<Counter>::start(config).await?;
+///
+///     assert_eq!(node.write(2).await?, 2);
+///     assert_eq!(node.write(3).await?, 5);
+///     assert_eq!(node.read(|counter| counter.total).await?, 5);
+///
+///     node.stop().await;
+///     Ok(())
+/// }
+/// ```
 pub struct Node<S: StateMachine> {
     shared: Arc<Inner<S>>,
 }
@@ -67,7 +144,7 @@ pub struct RequestKey {
     pub number: u64,
 }
 
-/// A new node, and what runs it.
+/// A new node, and the parts of the future that runs it.
 pub(crate) struct Parts<S: StateMachine> {
     pub(crate) node: Node<S>,
     pub(crate) runner: Runner<S>,
@@ -120,184 +197,26 @@ impl<S: StateMachine> Node<S> {
         Ok(Parts { node: Self { shared }, runner: Runner { host, end, dropped, progress }, ended })
     }
 
-    /// Applies `command` on every node, and returns the answer of the state. Every node accepts
-    /// writes. The command is applied once, even if the leader changes meanwhile.
-    ///
-    /// Concurrent calls are applied in any order. To keep an order, await each call before the next
-    /// one. If the future is dropped, the command may still be written.
-    ///
-    /// # Errors
-    ///
-    /// [`WriteError`]. Only after [`Unknown`](WriteError::Unknown) may the command have been
-    /// written.
-    pub async fn write(&self, command: S::Command) -> Result<S::Answer, WriteError> {
-        let content = Content::Command(self.encode(&command)?);
-        self.request(|relay, now| relay.write(now, content), Caller::Write).await
-    }
-
-    /// Like [`write`](Self::write), for a client that may repeat its request at any node, also
-    /// after [`WriteError::Unknown`]. The command is applied once for each `key`.
-    ///
-    /// A client has one open request at a time, and the numbers of its requests rise. The last
-    /// 100,000 clients are remembered, unless [`set_max_clients`](Self::set_max_clients) changes
-    /// this. The repeat of a forgotten client is applied again.
-    ///
-    /// This does not suit idempotency keys, such as a random key in each HTTP request: each key
-    /// would be a client, and be forgotten within seconds under load. Keep such keys in the state
-    /// instead, in a `Receiver` of `quorate-transactions`, which remembers them for a given time.
-    ///
-    /// # Errors
-    ///
-    /// [`WriteError`]. It is [`Unknown`](WriteError::Unknown) if the client has written a later
-    /// request already.
-    pub async fn write_once(
-        &self,
-        key: RequestKey,
-        command: S::Command,
-    ) -> Result<S::Answer, WriteError> {
-        let command = self.encode(&command)?;
-        let RequestKey { client, number } = key;
-        let open = move |relay: &mut Relay, now| relay.write_once(now, client, number, command);
-        self.request(open, Caller::Write).await
-    }
-
-    /// Reads the state of this node, which contains every write that was acknowledged before this
-    /// call, at any node.
-    ///
-    /// # Errors
-    ///
-    /// [`ReadError`] if there is no leader, or if too many requests are open.
-    ///
-    /// # Panics
-    ///
-    /// If `read` panics.
-    pub async fn read<R: Send + 'static>(
-        &self,
-        read: impl FnOnce(&S) -> R + Send + 'static,
-    ) -> Result<R, ReadError> {
-        self.read_with(ReadPolicy::Lease, read).await
-    }
-
-    /// Reads the present state of this node, without a message to other nodes. The state may lack
-    /// writes of the last `max_age`.
-    ///
-    /// # Errors
-    ///
-    /// [`ReadError::TooOld`] if the state may be older. After a start, the state is too old for
-    /// every `max_age` until the node has caught up with a leader once. A read with
-    /// [`Duration::MAX`] waits for this during the first two election timeouts.
-    ///
-    /// # Panics
-    ///
-    /// If `read` panics.
-    pub async fn read_stale<R: Send + 'static>(
-        &self,
-        max_age: Duration,
-        read: impl FnOnce(&S) -> R + Send + 'static,
-    ) -> Result<R, ReadError> {
-        self.read_with(ReadPolicy::Stale { max_age, max_lag: u64::MAX }, read).await
-    }
-
-    /// Waits until `read` returns a value. Calls it now and after every change of the state of this
-    /// node. Changes that follow each other closely may be seen as one.
-    ///
-    /// Sends no message, and has no timeout: drop the future to stop waiting. After a start, the
-    /// first call waits until this node has heard of a leader and of all that was written before.
-    ///
-    /// # Errors
-    ///
-    /// [`ReadError::Stopped`] if the node stops.
-    ///
-    /// # Panics
-    ///
-    /// If `read` panics.
-    pub async fn wait_for<R: Send + 'static>(
-        &self,
-        mut read: impl FnMut(&S) -> Option<R> + Send + 'static,
-    ) -> Result<R, ReadError> {
-        let (sender, result) = oneshot::channel();
-        let mut sender = Some(sender);
-        let watch = Box::new(move |state: Option<&S>| {
-            if sender.as_ref().is_none_or(oneshot::Sender::is_canceled) {
-                return true;
-            }
-            let Some(state) = state else { return false };
-            let seen = catch_unwind(AssertUnwindSafe(|| read(state))).transpose();
-            let Some(seen) = seen else { return false };
-            if let Some(sender) = sender.take() {
-                _ = sender.send(seen);
-            }
-            true
-        });
-        self.give(|_, _| Task::Watch(watch))?;
-        finish(result.await.map_err(|_| ReadError::Stopped)?)
-    }
-
-    /// Adds `node` to the cluster, and waits until it votes. For a member, changes its address.
-    ///
-    /// Start the node with empty [`founders`](Config::founders), before or after this call. It
-    /// votes once it has the state. A node that was removed, and still has its data, must be added
-    /// before it is started. If the node is removed before it votes, this ends as well.
-    ///
-    /// The wait has no time limit, because a large state takes long. Meanwhile,
-    /// [`Status::peer_problems`] says if the node cannot be reached.
-    ///
-    /// # Errors
-    ///
-    /// [`WriteError`]. After [`Unknown`](WriteError::Unknown), call this again.
-    pub async fn add(&self, node: NodeId, address: impl ToString) -> Result<(), WriteError> {
-        let address = address.to_string();
-        let (bytes, max) = (address.len(), ADDRESS_BYTES_MAX);
-        if bytes > max {
-            return Err(WriteError::TooLarge { bytes, max });
-        }
-        if self.shared.uses_tcp {
-            self.check_address(node, &address).await?;
-        }
-        let member = Member { node, is_added: true, address };
-        self.change(Content::Member { member, is_forced: false }).await
-    }
-
-    /// Removes `node` from the cluster. It ends with [`StopError::Removed`].
-    ///
-    /// # Errors
-    ///
-    /// [`WriteError::NoMajority`] if the voters that remain and answer would be no majority: remove
-    /// the failed members first. After [`Unknown`](WriteError::Unknown), call this again. It then
-    /// returns [`ChangeError::Unknown`](quorate_consensus::raft::ChangeError::Unknown) if the node
-    /// is already removed.
-    pub async fn remove(&self, node: NodeId) -> Result<(), WriteError> {
-        self.remove_member(node, false).await
-    }
-
-    /// Like [`remove`](Self::remove), even if the cluster then has no leader until a failed member
-    /// returns.
-    ///
-    /// # Errors
-    ///
-    /// As for [`remove`](Self::remove), except [`WriteError::NoMajority`].
-    pub async fn force_remove(&self, node: NodeId) -> Result<(), WriteError> {
-        self.remove_member(node, true).await
-    }
-
-    /// Sets how many clients of [`write_once`](Self::write_once) the cluster remembers. Default:
-    /// 100,000. The limit is part of the replicated state, so one call changes it on all nodes.
-    ///
-    /// Each client takes about 300 bytes of memory. Stored answers have a limit of 16 MiB together;
-    /// a repeat whose answer is gone ends as [`Unknown`](WriteError::Unknown).
-    ///
-    /// # Errors
-    ///
-    /// [`WriteError`]. After [`Unknown`](WriteError::Unknown), call this again.
-    pub async fn set_max_clients(&self, count: NonZeroU32) -> Result<(), WriteError> {
-        self.change(Content::MaxClients(count)).await
-    }
-
-    /// Returns the state of this node.
+    /// Returns the status of this node, for monitoring.
     ///
     /// # Errors
     ///
     /// [`ReadError::Stopped`] if the node has stopped.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// use quorate::{Node, ReadError, StateMachine};
+    ///
+    /// async fn is_healthy<S: StateMachine>(node: &Node<S>) -> Result<bool, ReadError> {
+    ///     let status = node.status().await?;
+    ///     for problem in &status.peer_problems {
+    ///         // For example: n2 does not answer: check that it runs, and its address
+    ///         eprintln!("{problem}");
+    ///     }
+    ///     Ok(status.raft.leader.is_some() && status.peer_problems.is_empty())
+    /// }
+    /// ```
     pub async fn status(&self) -> Result<Status, ReadError> {
         let status = self.inspect(|relay, dispatcher| dispatcher.status(relay)).await;
         let mut status = status.ok_or(ReadError::Stopped)?;
@@ -307,6 +226,17 @@ impl<S: StateMachine> Node<S> {
 
     /// Stops the node: hands leadership over, waits for open requests for at most an election
     /// timeout, and closes the log. The directory can then be used again.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// use quorate::{Node, ReadError, StateMachine};
+    ///
+    /// async fn shut_down<S: StateMachine>(node: &Node<S>) {
+    ///     node.stop().await;
+    ///     assert_eq!(node.status().await, Err(ReadError::Stopped));
+    /// }
+    /// ```
     pub async fn stop(&self) {
         _ = self.shared.handle.with(|relay, _, now| relay.stop(now));
         _ = self.stopped().await;
@@ -317,6 +247,24 @@ impl<S: StateMachine> Node<S> {
     /// # Errors
     ///
     /// Why it has ended, unless [`stop`](Self::stop) was called.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// use std::process::ExitCode;
+    ///
+    /// use quorate::{Node, StateMachine, StopError};
+    ///
+    /// async fn serve<S: StateMachine>(node: &Node<S>) -> ExitCode {
+    ///     match node.stopped().await {
+    ///         Ok(()) | Err(StopError::Removed) => ExitCode::SUCCESS,
+    ///         Err(error) => {
+    ///             eprintln!("{error}");
+    ///             ExitCode::FAILURE
+    ///         }
+    ///     }
+    /// }
+    /// ```
     pub async fn stopped(&self) -> Result<(), StopError> {
         self.ending().await
     }
@@ -333,27 +281,6 @@ impl<S: StateMachine> Node<S> {
         &self.shared.handle
     }
 
-    async fn check_address(&self, node: NodeId, address: &str) -> Result<(), WriteError> {
-        if let Err(error) = AddressError::check(address) {
-            let (address, reason) = (error.address().to_owned(), error.reason().to_owned());
-            return Err(WriteError::Address { address, reason });
-        }
-        let refused = |reason| Err(WriteError::Address { address: address.to_owned(), reason });
-        let wanted = address.to_owned();
-        let user = self.inspect(move |relay, _| relay.member_at(&wanted, node)).await;
-        match user.ok_or(WriteError::Stopped)? {
-            Some(other) => refused(format!("the member {other} runs there")),
-            None => Ok(()),
-        }
-    }
-
-    async fn remove_member(&self, node: NodeId, is_forced: bool) -> Result<(), WriteError> {
-        let address = self.inspect(move |relay, _| relay.removable_address(node)).await;
-        let address = address.ok_or(WriteError::Stopped)??;
-        let member = Member { node, is_added: false, address };
-        self.change(Content::Member { member, is_forced }).await
-    }
-
     async fn change(&self, content: Content) -> Result<(), WriteError> {
         self.request(|relay, now| relay.write(now, content), Caller::Change).await
     }
@@ -365,20 +292,6 @@ impl<S: StateMachine> Node<S> {
     ) -> Option<R> {
         let call = self.shared.handle.with(|relay, dispatcher, _| inspect(relay, dispatcher));
         call.ok()?.await.ok()
-    }
-
-    /// Encodes a command, and checks that it reads back.
-    fn encode(&self, command: &S::Command) -> Result<Bytes, WriteError> {
-        let is_upgraded = self.shared.progress.is_upgraded.load(Ordering::Relaxed);
-        let encoded = codec::encode_for_members(command, is_upgraded).map_err(|error| {
-            *self.command_error() = Some(error.to_string());
-            WriteError::Unreadable
-        })?;
-        let (bytes, max) = (encoded.len(), self.shared.max_command_bytes);
-        if bytes > max {
-            return Err(WriteError::TooLarge { bytes, max });
-        }
-        Ok(encoded)
     }
 
     fn command_error(&self) -> MutexGuard<'_, Option<String>> {
@@ -407,42 +320,7 @@ impl<S: StateMachine> Node<S> {
             Err(_) => Err(WriteError::Unknown),
         }
     }
-
-    async fn read_with<R: Send + 'static>(
-        &self,
-        policy: ReadPolicy,
-        read: impl FnOnce(&S) -> R + Send + 'static,
-    ) -> Result<R, ReadError> {
-        let limit = self.shared.max_requests;
-        let (reply, result) =
-            Reply::new(&self.shared.open, limit).ok_or(ReadError::Full { limit })?;
-        let call = Box::new(move |state: Result<&S, ReadError>| {
-            reply.send(state.map(|state| catch_unwind(AssertUnwindSafe(|| read(state)))));
-        });
-        self.give(move |relay, now| Task::Read(relay.read(now, policy), call))?;
-        finish(result.await.map_err(|_| ReadError::Stopped)??)
-    }
-
-    /// Passes a task to the state.
-    fn give(
-        &self,
-        task: impl FnOnce(&mut Relay, Instant) -> Task<S> + Send + 'static,
-    ) -> Result<(), ReadError> {
-        let given = self.shared.handle.with(move |relay, dispatcher, now| {
-            let task = task(relay, now);
-            dispatcher.give(relay, now, task);
-        });
-        given.map(drop).map_err(|_| ReadError::Stopped)
-    }
 }
-
-/// Returns what a closure has returned, or continues its panic.
-fn finish<R>(result: std::thread::Result<R>) -> Result<R, ReadError> {
-    result.map_or_else(|panic| resume_unwind(panic), Ok)
-}
-
-/// The length of the longest address.
-const ADDRESS_BYTES_MAX: usize = 1024;
 
 impl<S: StateMachine> Clone for Node<S> {
     fn clone(&self) -> Self {

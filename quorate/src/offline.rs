@@ -33,6 +33,22 @@ use crate::start::{log_config, random, time_since_1970};
 ///
 /// [`StartError::NotEmpty`] if the directory has the data of a node. Other variants if the node is
 /// running, or if the directory cannot be written.
+///
+/// # Examples
+///
+/// ```
+/// use quorate::{Config, NodeId, StartError, found_alone};
+///
+/// fn main() -> Result<(), Box<dyn std::error::Error>> {
+///     let directory = tempfile::tempdir()?;
+///     let mut config = Config::new(NodeId(1), directory.path(), [(NodeId(1), "db-1:7100")]);
+///     config.founders.clear();
+///
+///     found_alone(&config)?;
+///     assert!(matches!(found_alone(&config), Err(StartError::NotEmpty { .. })));
+///     Ok(())
+/// }
+/// ```
 #[doc(alias = "bootstrap")]
 pub fn found_alone(config: &Config) -> Result<(), StartError> {
     directory::check_owner(config)?;
@@ -72,12 +88,29 @@ pub fn found_alone(config: &Config) -> Result<(), StartError> {
 ///
 /// [`StartError`] if the node is running, or if its directory has no data of this node. They may
 /// also be incomplete: then, other nodes were about to fill the directory.
+///
+/// # Examples
+///
+/// ```
+/// use std::error::Error;
+///
+/// use quorate::{Config, Node, NodeId, StateMachine, recover_alone};
+///
+/// async fn recover<S: StateMachine>(config: Config) -> Result<Node<S>, Box<dyn Error>> {
+///     recover_alone(&config)?;
+///     let node = Node::<S>::start(config).await?;
+///     node.add(NodeId(4), "db-4.internal:7100").await?;
+///     node.add(NodeId(5), "db-5.internal:7100").await?;
+///     Ok(node)
+/// }
+/// ```
 pub fn recover_alone(config: &Config) -> Result<(), StartError> {
     let no_data = || StartError::NoData { path: config.data.clone() };
     directory::check_owner(config)?;
     if !directory::has_log(config) {
         return Err(no_data());
     }
+    // A corrupt last record is cut off, although it may have been acknowledged.
     let storage = match open(config, RaftStore::inline_ignoring_mark) {
         Err(StartError::Open { source: OpenError::Corrupt(damage), .. })
             if is_last_record(config, damage) =>
@@ -114,12 +147,32 @@ pub fn recover_alone(config: &Config) -> Result<(), StartError> {
 /// as [`Unknown`](crate::WriteError::Unknown). If a member has applied the command, the node
 /// removes the note, and ends with [`StopError::NotSkipped`](crate::StopError::NotSkipped).
 ///
+/// ```text
+/// entries before the noted one   are applied
+/// the noted entry                waits, with all later ones
+///   a member without the note has applied it:   this node stops
+///   a majority of the voters has the note:      skip, continue, write a snapshot, drop the log
+/// ```
+///
 /// # Errors
 ///
 /// [`StartError::NoCommand`] if the log of this node has no command at `index`, and
 /// [`StartError::Applied`] if the node had applied it when it stopped. A killed node does not know
 /// this, so check the index. Other variants if the node is running, or if its directory has no data
 /// of this node.
+///
+/// # Examples
+///
+/// All nodes have stopped with "applying entry 17 has panicked". Each machine runs:
+///
+/// ```
+/// use quorate::{Config, Index, Node, StartError, StateMachine, skip_entry};
+///
+/// async fn restart<S: StateMachine>(config: Config) -> Result<Node<S>, StartError> {
+///     skip_entry(&config, Index(17))?;
+///     Node::start(config).await
+/// }
+/// ```
 pub fn skip_entry(config: &Config, index: Index) -> Result<(), StartError> {
     directory::check_owner(config)?;
     if !directory::has_log(config) {
@@ -135,10 +188,11 @@ pub fn skip_entry(config: &Config, index: Index) -> Result<(), StartError> {
         }
     });
     let raft = restore(config, records, 0, Instant::default())?.raft;
-    let is_unapplied = |entry: &RaftEntry| {
+    // A later leader may have replaced the entry, or a snapshot may contain it.
+    let is_in_log = |entry: &RaftEntry| {
         raft.term_at(index) == Some(entry.term) && index > raft.status().snapshot_index
     };
-    let Some(entry) = found.filter(is_unapplied).filter(is_command) else {
+    let Some(entry) = found.filter(is_in_log).filter(is_command) else {
         return Err(StartError::NoCommand { path: config.data.clone(), index });
     };
     if index <= directory::read_applied(config) {
@@ -148,6 +202,7 @@ pub fn skip_entry(config: &Config, index: Index) -> Result<(), StartError> {
     skips.retain(|skip| skip.index != index);
     skips.push(entry.id());
     directory::write_skips(config, &skips)?;
+    // No records: this only closes the log.
     append(&storage, Vec::new())
 }
 
@@ -180,10 +235,12 @@ fn recovery_entries(raft: &Raft, identity: Identity, term: Term) -> Vec<RaftEntr
         data(Entry::Restored { identity, micros }),
         Payload::Membership(Arc::new(Membership::of([status.id]))),
     ];
-    // Otherwise, the node would try to add the members that are gone, or to remove itself.
-    let sender = random().into();
+    // The desired members must match. Otherwise, the node would try to add the members that are
+    // gone, or to remove itself.
+    let generation = random().into();
     for (node, number) in raft.membership().nodes().zip(1..) {
-        let key = Key { request: Request { group: Group::Node, sender, number }, oldest: number };
+        let request = Request { group: Group::Node, sender: generation, number };
+        let key = Key { request, oldest: number };
         let member = Member { node, is_added: node == status.id, address: String::new() };
         payloads.push(data(Entry::Member(key, member)));
     }

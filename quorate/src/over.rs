@@ -35,6 +35,29 @@ impl<S: StateMachine> Node<S> {
     /// # Errors
     ///
     /// [`StartError`] if the records cannot be read, or if the configuration is invalid.
+    ///
+    /// # Examples
+    ///
+    /// Nodes in one process, without sockets. The example `node_simulated` runs in virtual time.
+    ///
+    /// ```
+    /// use quorate::{Config, Node, StateMachine};
+    /// use quorate_raft_store::RaftStore;
+    /// use quorate_transport::{Network, TokioTimer};
+    ///
+    /// async fn start_in_process<S: StateMachine>(
+    ///     config: Config,
+    ///     seed: u64,
+    ///     network: &Network,
+    /// ) -> Result<Node<S>, Box<dyn std::error::Error>> {
+    ///     let log = quorate_wal::Config::default();
+    ///     let (storage, _) = RaftStore::open_marked(&config.data, log)?;
+    ///     let transport = network.join(config.node);
+    ///     let (node, running) = Node::over(config, seed, storage, transport, TokioTimer::new())?;
+    ///     tokio::spawn(running);
+    ///     Ok(node)
+    /// }
+    /// ```
     pub fn over(
         config: Config,
         seed: u64,
@@ -46,7 +69,7 @@ impl<S: StateMachine> Node<S> {
         let setup = Setup {
             config: config.clone(),
             program: program::<S>(&config),
-            sender: u128::from(random.next_u64()) << 64 | u128::from(random.next_u64()),
+            generation: u128::from(random.next_u64()) << 64 | u128::from(random.next_u64()),
             seed: random.next_u64(),
             limits: Limits::default(),
             notes: Notes { is_in_doubt: storage.is_in_doubt(), ..Notes::default() },

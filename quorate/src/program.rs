@@ -1,4 +1,4 @@
-//! The number that tells the program of a node from other builds.
+//! The hash that distinguishes the program of a node from other builds.
 
 use std::any::type_name;
 use std::fs::File;

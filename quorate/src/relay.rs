@@ -1,19 +1,13 @@
-//! The protocol of a node: Raft, and what users expect around it.
+//! The protocol of a node: Raft, plus retries of requests, bootstrap, and snapshots.
 //!
-//! ```text
-//! write, read --> open requests --> the leader's Raft --> committed entries --> state
-//!                      ^                                        |
-//!                      +---- repeated until they are delivered -+
-//! ```
-//!
-//! Source: Ongaro, "Consensus: Bridging Theory and Practice" (2014), chapter 6.
+//! The documentation of `Node` shows the path of a request.
 //!
 //! | module | task |
 //! |---|---|
 //! | `start`, `stored` | the start from records, and the identity in them |
 //! | `probes`, `contacts` | what this node knows about its peers, and why it refuses some |
 //! | `bootstrap`, `doubt` | the start without a log, and with a corrupt last record |
-//! | `open`, `vetting`, `reads` | requests, and their conditions |
+//! | `open`, `lane`, `vetting`, `reads` | requests, their windows, and their conditions |
 //! | `members` | adding and removing nodes |
 //! | `saving` | snapshots |
 //! | `checks`, `skips` | comparing states, and skipping a command that panics |
@@ -22,6 +16,7 @@ mod bootstrap;
 mod checks;
 mod contacts;
 mod doubt;
+mod lane;
 mod members;
 mod message;
 mod open;
@@ -45,7 +40,6 @@ use quorate_core::{
 use crate::config::Config;
 use crate::entry::Entry;
 use crate::identity::Identity;
-use crate::status::Status;
 use bootstrap::Bootstrap;
 use checks::Checks;
 use contacts::Contacts;
@@ -60,6 +54,7 @@ use skips::Skips;
 use stored::Stored;
 
 pub(crate) use contacts::Contact;
+pub(crate) use members::ChangeRequest;
 pub use message::Message;
 pub(crate) use message::TrialResult;
 pub(crate) use open::Content;
@@ -75,8 +70,8 @@ pub struct Relay {
     limits: Limits,
     /// The hash of the program that this node runs.
     program: u64,
-    /// Identifies this start of the node.
-    sender: u128,
+    /// A random number for this start of the node. It is the sender of all its requests.
+    generation: u128,
     random: SplitMix64,
     now: Instant,
     started_at: Instant,
@@ -97,9 +92,9 @@ pub struct Relay {
     skips: Skips,
     leader: Option<NodeId>,
     /// When this node last knew a leader.
-    led_at: Instant,
+    leader_seen_at: Instant,
     /// The last term whose leader this node has known.
-    led_term: Term,
+    last_leader_term: Term,
     /// The last entry that was passed to the state.
     delivered: Index,
     /// The last entry that the state has reported as applied.
@@ -112,8 +107,8 @@ pub struct Relay {
     is_upgraded: bool,
     is_disk_full: bool,
     stopping: Stopping,
-    /// When to check open requests, reads and changes.
-    check_at: Instant,
+    /// When the next tick is due.
+    tick_at: Instant,
     outputs: VecDeque<OutputOf<Self>>,
     leader_changes: u64,
     /// The number of messages from other clusters.
@@ -160,32 +155,7 @@ impl Relay {
         self.is_progress_requested = false;
     }
 
-    /// Returns the state of the node. The caller adds what this core does not know.
-    #[must_use]
-    pub fn status(&self) -> Status {
-        Status {
-            raft: self.raft.status(),
-            identity: self.identity.as_ref().map(|identity| identity.id),
-            membership: self.raft.membership().clone(),
-            addresses: self.members.addresses.clone(),
-            applied: self.applied,
-            leader_changes: self.leader_changes,
-            waits_for: self.waits_for(),
-            peer_problems: self.peer_problems(),
-            other_programs: self.other_programs().collect(),
-            warnings: self.bootstrap_warning().into_iter().collect(),
-            is_disk_full: self.is_disk_full,
-            failed_snapshots: self.saving.failures,
-            snapshot_error: self.saving.error.clone(),
-            command_error: None,
-            syncs: 0,
-            torn_bytes: 0,
-            bad_frames: self.foreign_messages,
-            dropped_frames: 0,
-        }
-    }
-
-    /// Returns Raft, or `None` until it is known how this node starts.
+    /// Returns Raft, or `None` during the bootstrap of an empty node.
     #[must_use]
     pub fn raft(&self) -> Option<&Raft> {
         self.bootstrap.is_none().then_some(&self.raft)
@@ -222,7 +192,7 @@ impl Relay {
         holds_for(&membership.voters) && (!membership.is_joint() || holds_for(&membership.outgoing))
     }
 
-    /// Returns the number in the messages of this node.
+    /// Returns the id of the cluster, which every message carries, or 0 if it is unknown.
     fn cluster(&self) -> u64 {
         self.identity.as_ref().map_or(0, |identity| identity.id)
     }
@@ -243,7 +213,7 @@ impl Relay {
     fn hand_over(&mut self) {
         let now = self.now;
         if let Some(raft) = self.raft_mut() {
-            // A follower, and the only node, have nobody to hand over to.
+            // This fails on a follower, and without another voter. Then nothing is to be done.
             _ = raft.transfer_leadership(now, None);
         }
     }
@@ -259,9 +229,9 @@ impl Relay {
         }
     }
 
-    /// Repeats and ends what has waited for too long.
-    fn check(&mut self) {
-        self.check_at = self.now + self.config.heartbeat_interval;
+    /// Runs the retries and timeouts of all modules, once in a heartbeat interval.
+    fn tick(&mut self) {
+        self.tick_at = self.now + self.config.heartbeat_interval;
         self.check_requests();
         self.check_reads();
         self.check_members();
@@ -275,7 +245,7 @@ impl Relay {
         }
     }
 
-    /// Takes the decisions that depend on the replies of the peers.
+    /// Takes the decisions that depend on the replies to probes.
     fn review_peers(&mut self) {
         self.check_bootstrap();
         self.check_founding();
@@ -300,17 +270,18 @@ impl Relay {
         self.notify(Event::Stopped);
     }
 
-    /// Passes an output of Raft on.
-    fn pass_on(&mut self, output: raft::Output) {
+    /// Turns an output of Raft into outputs of this core.
+    fn handle_raft_output(&mut self, output: raft::Output) {
         match output {
             Output::Send { to, message } => self.send(to, Body::Raft(message)),
+            // Writes get new numbers, because this core also writes a record of its own.
             Output::Persist { record, .. } => self.persist(record),
             Output::Fetch { fetch, query } => {
                 self.outputs.push_back(Output::Fetch { fetch, query });
             }
             Output::Deliver(delivery) => {
                 if let Some(delivery) = self.hold_before_skip(delivery) {
-                    self.pass_on_delivery(delivery);
+                    self.handle_raft_delivery(delivery);
                 }
             }
             Output::Event(event) => {
@@ -320,7 +291,8 @@ impl Relay {
         }
     }
 
-    fn pass_on_delivery(&mut self, delivery: raft::Delivery) {
+    /// Passes a delivery of Raft to the state, or to the module that waits for it.
+    fn handle_raft_delivery(&mut self, delivery: raft::Delivery) {
         match delivery {
             raft::Delivery::Committed(entries) => {
                 self.note_committed(&entries);
@@ -347,13 +319,14 @@ impl Relay {
             self.delivered = entry.index;
             let Payload::Data(data) = &entry.payload else { continue };
             match Entry::decode(&mut data.clone()) {
+                // The nodes compare their states at this entry. Only the last such entry counts.
                 Ok(Entry::Cluster(_)) => last_check = Some(entry.index),
                 Ok(entry) => {
                     if let Some(key) = entry.key() {
                         self.settle(key.request);
                     }
                 }
-                // The state reports it.
+                // The state stops the node when it reaches this entry.
                 Err(_) => {}
             }
         }
@@ -367,18 +340,21 @@ impl Relay {
         match event {
             raft::Event::LeaderChanged { leader, term } => {
                 self.leader = leader;
-                self.led_at = self.now;
-                // On a slow link, a follower may lose its leader and find it again.
-                if leader.is_some() && term > self.led_term {
-                    self.led_term = term;
+                self.leader_seen_at = self.now;
+                // A new leader may lack the open requests. A leader of a known term has them: on a
+                // slow link, a follower may lose its leader and find it again.
+                if leader.is_some() && term > self.last_leader_term {
+                    self.last_leader_term = term;
                     self.leader_changes += 1;
                     self.open.repeat_all();
                 }
+                // Reads that have failed for lack of a leader need not wait for the next tick.
                 if leader.is_some() {
                     self.check_reads();
                 }
+                // A new leader changes no members until its state has caught up.
                 if leader == Some(self.config.node) {
-                    self.members.confirmation = Some(self.confirm());
+                    self.members.barrier_read = Some(self.begin_barrier_read());
                 }
             }
             raft::Event::MembershipChanged { index } => self.members.changed_at = index,
@@ -403,18 +379,22 @@ impl Protocol for Relay {
             self.note_caller(from, cluster);
         }
         match body {
-            // Probes and their replies pass between clusters, so that each can name the other one.
+            // Probes and replies pass between clusters, so that the status can name the other one.
             Body::Probe { number } => self.handle_probe(from, number),
             Body::ProbeReply(reply) => self.handle_probe_reply(from, cluster, *reply),
+            // A node without an identity cannot check where a message is from.
             _ if self.identity.is_none() => {}
+            // The message is from another cluster.
             _ if cluster != self.cluster() => self.foreign_messages += 1,
             Body::Raft(message) => {
                 if self.leader == Some(from) {
-                    self.led_at = self.now;
+                    self.leader_seen_at = self.now;
                 }
                 self.raft.handle_message(now, from, message);
             }
+            // A follower forwards its requests.
             Body::Requests(entries) => self.handle_requests(entries),
+            // A writer with another program needs to know whether this one reads its command.
             Body::Trial { request, command } => {
                 self.deliver(Delivery::Trial { writer: from, request, command });
             }
@@ -451,8 +431,8 @@ impl Protocol for Relay {
         if let Some(raft) = self.raft_mut() {
             raft.handle_timeout(now);
         }
-        if self.check_at <= self.now {
-            self.check();
+        if self.tick_at <= self.now {
+            self.tick();
         }
     }
 
@@ -461,14 +441,17 @@ impl Protocol for Relay {
             if let Some(output) = self.outputs.pop_front() {
                 return Some(output);
             }
-            if let Some(node) = self.members.moved.pop_first() {
+            if let Some(node) = self.members.changed_addresses.pop_first() {
                 let address = self.members.addresses.get(&node).cloned().unwrap_or_default();
                 return Some(Output::Event(Event::Address { node, address }));
             }
             if let Some(output) = self.raft_mut().and_then(Protocol::poll_output) {
-                self.pass_on(output);
-            } else if !self.send_requests() {
-                // Replies describe the node after all its writes have been requested.
+                self.handle_raft_output(output);
+                continue;
+            }
+            let has_sent = self.send_requests();
+            if !has_sent {
+                // Replies come last, so that they wait for all writes that have been requested.
                 self.send_probes_and_replies();
                 return self.outputs.pop_front();
             }
@@ -477,6 +460,6 @@ impl Protocol for Relay {
 
     fn poll_timeout(&self) -> Option<Instant> {
         let raft = self.raft().and_then(Protocol::poll_timeout);
-        Some(raft.map_or(self.check_at, |at| at.min(self.check_at)))
+        Some(raft.map_or(self.tick_at, |at| at.min(self.tick_at)))
     }
 }

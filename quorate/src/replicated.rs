@@ -36,7 +36,7 @@ pub(crate) enum Effect<A> {
     None,
     /// The outcome of a write, for the caller that waits for it.
     Answer(Request, Outcome<A>),
-    /// A request has asked for this member. `members` has the latest wish.
+    /// A request has asked for this member. `members` may have a later change of it.
     Member(Request, Member),
     /// A request has changed a setting.
     Set(Request),
@@ -48,8 +48,8 @@ pub(crate) enum Effect<A> {
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub(crate) enum Outcome<A> {
     Answer(A),
-    /// The request was applied before, and its answer is gone. Or it came so late that nobody knows
-    /// whether it was applied.
+    /// The request was applied before, and its answer is gone. Or it came so late that the table no
+    /// longer shows whether it was applied.
     Unknown,
 }
 
@@ -78,7 +78,8 @@ impl<S: StateMachine> Replicated<S> {
     pub(crate) fn apply(&mut self, mut data: Bytes) -> Result<Effect<S::Answer>, Unreadable> {
         match Entry::decode(&mut data)? {
             Entry::Write(key, command) => {
-                Ok(Effect::Answer(key.request, self.apply_once(key, &command)?))
+                let outcome = self.apply_once(key, &command)?;
+                Ok(Effect::Answer(key.request, outcome))
             }
             Entry::Member(key, member) => {
                 match self.requests.look_up(key) {
@@ -86,6 +87,7 @@ impl<S: StateMachine> Replicated<S> {
                         self.requests.store(key, None);
                         self.members.insert(member.node, member.clone());
                     }
+                    // A repeat must not undo a later change.
                     Known::Applied(_) => {}
                     Known::TooOld => return Ok(Effect::Answer(key.request, Outcome::Unknown)),
                 }
@@ -102,9 +104,11 @@ impl<S: StateMachine> Replicated<S> {
                 }
                 Ok(Effect::Set(key.request))
             }
+            // The core handles this entry.
             Entry::Cluster(_) => Ok(Effect::None),
             Entry::Restored { micros, .. } => {
-                // This includes nodes that were being added. The next entry adds the survivor.
+                // A recovery removes all members, also those that were being added. A later entry
+                // adds the survivor again.
                 for member in self.members.values_mut() {
                     member.is_added = false;
                 }
@@ -113,7 +117,8 @@ impl<S: StateMachine> Replicated<S> {
                 Ok(Effect::Restored)
             }
             Entry::Foreign(bytes) => {
-                self.state.apply(S::migrate_command(&bytes).ok_or(Unreadable::Foreign)?);
+                let command = S::migrate_command(&bytes).ok_or(Unreadable::Foreign)?;
+                self.state.apply(command);
                 Ok(Effect::None)
             }
         }
@@ -160,7 +165,8 @@ impl<S: StateMachine> Replicated<S> {
     fn apply_once(&mut self, key: Key, command: &[u8]) -> Result<Outcome<S::Answer>, Unreadable> {
         match self.requests.look_up(key) {
             Known::New => {
-                let answer = self.state.apply(codec::decode_command(command, S::migrate_command)?);
+                let command = codec::decode_command(command, S::migrate_command)?;
+                let answer = self.state.apply(command);
                 // A repeated request has no answer if the answer cannot be stored.
                 self.requests.store(key, codec::encode_answer(&answer));
                 Ok(Outcome::Answer(answer))

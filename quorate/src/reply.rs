@@ -19,11 +19,14 @@ impl<T> Reply<T> {
         open: &Arc<AtomicUsize>,
         limit: usize,
     ) -> Option<(Self, oneshot::Receiver<T>)> {
-        let is_full = limit <= open.fetch_add(1, Ordering::Relaxed);
+        let open_before = open.fetch_add(1, Ordering::Relaxed);
         let (sender, receiver) = oneshot::channel();
         let reply = Self { sender: Some(sender), answer: None, open: Some(Arc::clone(open)) };
-        // A refused reply is dropped here, which lowers the count again.
-        (!is_full).then_some((reply, receiver))
+        if open_before >= limit {
+            // Dropping the reply lowers the count again.
+            return None;
+        }
+        Some((reply, receiver))
     }
 
     /// Makes room for another request, because this one may wait for long.
@@ -53,7 +56,9 @@ impl<T> Drop for Reply<T> {
     fn drop(&mut self) {
         // The caller may open the next request at once.
         self.stop_counting();
-        if let Some((sender, answer)) = self.sender.take().zip(self.answer.take()) {
+        if let Some(sender) = self.sender.take()
+            && let Some(answer) = self.answer.take()
+        {
             // The caller may have dropped its future.
             _ = sender.send(answer);
         }

@@ -1,8 +1,8 @@
 //! The answers to recent requests, so that a repeated request is not applied again.
 //!
 //! All nodes apply the same requests, and therefore have the same table. So its limits are
-//! constants, or are changed by an entry. They hold for two groups of senders: the starts of nodes,
-//! and the clients of `write_once`.
+//! constants, or are changed by an entry. They hold for two groups of senders: the generations of
+//! nodes, and the clients of `write_once`.
 //!
 //! | number of the request | effect |
 //! |---|---|
@@ -13,10 +13,8 @@
 //! ```text
 //! table      varint count | sender, ..             as in a snapshot
 //! sender     u8 group, 0 or 1 | u128 | varint oldest | varint last | varint count | request, ..
-//! request    varint number | varint age | u8 0, or u8 1 and the answer as `Bytes`
+//! request    varint number | varint sequence | u8 0, or u8 1 and the answer as `Bytes`
 //! ```
-//!
-//! Source: Ongaro, "Consensus: Bridging Theory and Practice" (2014), section 6.3.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
@@ -28,6 +26,7 @@ use quorate_core::{DecodeError, Wire, varint};
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub struct Request {
     pub(crate) group: Group,
+    /// The generation of a node, or the number of a client.
     pub(crate) sender: u128,
     pub(crate) number: u64,
 }
@@ -43,7 +42,7 @@ pub(crate) struct Key {
 /// The kinds of senders.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub(crate) enum Group {
-    /// One start of a node.
+    /// A generation of a node: the time from one start to the next.
     Node,
     /// A client of `write_once`.
     Client,
@@ -63,12 +62,12 @@ pub(crate) enum Known {
 impl fmt::Display for Request {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { group, sender, number } = self;
-        let sender_kind = if *group == Group::Node { "node start" } else { "client" };
+        let sender_kind = if *group == Group::Node { "generation" } else { "client" };
         write!(f, "request {number} of {sender_kind} {sender:x}")
     }
 }
 
-/// The table.
+/// The deduplication table.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub(crate) struct Requests {
     /// The number of clients that are remembered at least. Not 0. The header of a snapshot has it.
@@ -76,15 +75,17 @@ pub(crate) struct Requests {
     senders: BTreeMap<(Group, u128), Sender>,
     /// How many senders each group has.
     counts: [usize; 2],
+    /// The size of all stored answers.
     answer_bytes: usize,
-    /// The number of stored requests, which is the age of the next one.
-    age: u64,
+    /// The sequence number of the next request. Those with low numbers are dropped first.
+    next_sequence: u64,
 }
 
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 struct Sender {
+    /// The greatest [`Key::oldest`] of its requests.
     oldest: u64,
-    /// The age of its last request.
+    /// The sequence number of its last request.
     last: u64,
     /// Its applied requests from `oldest` on, in ascending order.
     applied: VecDeque<Applied>,
@@ -93,7 +94,8 @@ struct Sender {
 #[derive(Clone, Debug, Eq, PartialEq)]
 struct Applied {
     number: u64,
-    age: u64,
+    /// The position among the requests of all senders.
+    sequence: u64,
     answer: Option<Bytes>,
 }
 
@@ -104,7 +106,7 @@ impl Default for Requests {
             senders: BTreeMap::new(),
             counts: [0; 2],
             answer_bytes: 0,
-            age: 0,
+            next_sequence: 0,
         }
     }
 }
@@ -120,12 +122,14 @@ impl Requests {
         let Some(sender) = self.senders.get_mut(&(group, sender)) else {
             return Known::New;
         };
-        if sender.oldest < key.oldest {
+        // The sender has received the answers before `key.oldest`.
+        if key.oldest > sender.oldest {
             sender.oldest = key.oldest;
             let kept = sender.applied.partition_point(|it| it.number < key.oldest);
             let dropped = sender.applied.drain(..kept);
             self.answer_bytes -= dropped.map(|it| it.bytes()).sum::<usize>();
         }
+        // The request is a late copy: its sender no longer waits for it, and its record is gone.
         if number < sender.oldest {
             return Known::TooOld;
         }
@@ -138,24 +142,26 @@ impl Requests {
     /// Returns the stored answer of `request`, if it was applied and its answer is kept.
     pub(crate) fn answer(&self, request: Request) -> Option<&Bytes> {
         let sender = self.senders.get(&(request.group, request.sender))?;
-        sender.applied[sender.find(request.number).ok()?].answer.as_ref()
+        let at = sender.find(request.number).ok()?;
+        sender.applied[at].answer.as_ref()
     }
 
     /// Notes that the request `key`, which is [`Known::New`], was applied, with its answer.
     pub(crate) fn store(&mut self, key: Key, answer: Option<Bytes>) {
         let Request { group, sender, number } = key.request;
-        let age = self.age;
-        self.age += 1;
+        let sequence = self.next_sequence;
+        self.next_sequence += 1;
         let sender = self.senders.entry((group, sender)).or_insert_with(|| {
             self.counts[group as usize] += 1;
             Sender { oldest: key.oldest, ..Sender::default() }
         });
-        sender.last = age;
-        let applied = Applied { number, age, answer };
+        sender.last = sequence;
+        let applied = Applied { number, sequence, answer };
         self.answer_bytes += applied.bytes();
         if let Err(at) = sender.find(number) {
             sender.applied.insert(at, applied);
         }
+        // Dropping senders scans the table, so it waits until there are a quarter too many.
         let max_senders = self.max_senders(group);
         if self.counts[group as usize] > max_senders.saturating_add(max_senders / 4) {
             self.drop_senders(group);
@@ -168,20 +174,24 @@ impl Requests {
     /// Returns the number of senders that are remembered at least.
     const fn max_senders(&self, group: Group) -> usize {
         match group {
-            Group::Node => NODE_STARTS_MAX,
+            Group::Node => GENERATIONS_MAX,
             Group::Client => self.max_clients as usize,
         }
     }
 
     /// Drops the senders whose last request is the oldest.
     fn drop_senders(&mut self, group: Group) {
-        let of_group = self.senders.iter().filter(|((it, _), _)| *it == group);
-        let mut ages: Vec<u64> = of_group.map(|(_, sender)| sender.last).collect();
-        ages.sort_unstable();
-        let first_kept = ages[ages.len() - self.max_senders(group)];
+        let mut sequences = Vec::new();
+        for ((sender_group, _), sender) in &self.senders {
+            if *sender_group == group {
+                sequences.push(sender.last);
+            }
+        }
+        sequences.sort_unstable();
+        let first_kept = sequences[sequences.len() - self.max_senders(group)];
         let answer_bytes = &mut self.answer_bytes;
-        self.senders.retain(|(it, _), sender| {
-            let is_kept = *it != group || first_kept <= sender.last;
+        self.senders.retain(|(sender_group, _), sender| {
+            let is_kept = *sender_group != group || sender.last >= first_kept;
             if !is_kept {
                 *answer_bytes -= sender.applied.iter().map(Applied::bytes).sum::<usize>();
             }
@@ -194,18 +204,18 @@ impl Requests {
     fn drop_answers(&mut self) {
         let all = self.senders.values().flat_map(|sender| &sender.applied);
         let mut stored: Vec<_> =
-            all.filter(|it| it.answer.is_some()).map(|it| (it.age, it.bytes())).collect();
+            all.filter(|it| it.answer.is_some()).map(|it| (it.sequence, it.bytes())).collect();
         stored.sort_unstable();
         let mut first_kept = 0;
-        for (age, bytes) in stored {
+        for (sequence, bytes) in stored {
             if self.answer_bytes <= ANSWER_BYTES_MAX / 2 {
                 break;
             }
             self.answer_bytes -= bytes;
-            first_kept = age + 1;
+            first_kept = sequence + 1;
         }
         let all = self.senders.values_mut().flat_map(|sender| &mut sender.applied);
-        for applied in all.filter(|it| it.age < first_kept) {
+        for applied in all.filter(|it| it.sequence < first_kept) {
             applied.answer = None;
         }
     }
@@ -228,7 +238,8 @@ impl Applied {
     }
 }
 
-const NODE_STARTS_MAX: usize = 1024;
+/// The number of generations, of all nodes together, that are remembered at least.
+const GENERATIONS_MAX: usize = 1024;
 
 pub(crate) const DEFAULT_MAX_CLIENTS: u32 = 100_000;
 
@@ -241,13 +252,12 @@ impl Wire for Requests {
         for ((group, id), sender) in &self.senders {
             out.put_u8(*group as u8);
             out.put_u128_le(*id);
-            let count = sender.applied.len() as u64;
-            for number in [sender.oldest, sender.last, count] {
-                varint::put(number, out);
-            }
-            for Applied { number, age, answer } in &sender.applied {
+            varint::put(sender.oldest, out);
+            varint::put(sender.last, out);
+            varint::put(sender.applied.len() as u64, out);
+            for Applied { number, sequence, answer } in &sender.applied {
                 varint::put(*number, out);
-                varint::put(*age, out);
+                varint::put(*sequence, out);
                 out.put_u8(answer.is_some().into());
                 if let Some(answer) = answer {
                     answer.encode(out);
@@ -270,22 +280,22 @@ impl Wire for Requests {
             let mut sender = Sender { oldest, last, applied: VecDeque::new() };
             for _ in 0..varint::take_count("requests", 3, input)? {
                 let number = varint::take("number", input)?;
-                let age = varint::take("age", input)?;
+                let sequence = varint::take("sequence", input)?;
                 let answer = match input.try_get_u8()? {
                     0 => None,
                     // A shared buffer would keep the whole snapshot in memory.
                     1 => Some(Bytes::copy_from_slice(&Bytes::decode(input)?)),
                     found => return Err(DecodeError::UnknownKind { field: "answer", found }),
                 };
-                let applied = Applied { number, age, answer };
+                let applied = Applied { number, sequence, answer };
                 requests.answer_bytes += applied.bytes();
-                requests.age = requests.age.max(age.saturating_add(1));
+                requests.next_sequence = requests.next_sequence.max(sequence.saturating_add(1));
                 sender.applied.push_back(applied);
             }
             if !sender.applied.iter().is_sorted_by(|one, next| one.number < next.number) {
                 return Err(DecodeError::Mismatch { field: "order of the requests" });
             }
-            requests.age = requests.age.max(last.saturating_add(1));
+            requests.next_sequence = requests.next_sequence.max(last.saturating_add(1));
             requests.counts[group as usize] += 1;
             requests.senders.insert((group, id), sender);
         }
@@ -343,7 +353,7 @@ mod tests {
     #[test]
     fn the_clients_that_wrote_last_are_remembered() {
         let mut requests = Requests::default();
-        apply(&mut requests, key(Group::Node, 1, 1, 1), "the first start of a node");
+        apply(&mut requests, key(Group::Node, 1, 1, 1), "the first generation of a node");
         for client in 0..125_001 {
             assert!(apply(&mut requests, key(Group::Client, client, 1, 1), ""));
         }

@@ -1,4 +1,6 @@
-//! The future that runs a node: its driver, and the mark of its storage.
+//! The future that runs a node: its driver, and a timer that saves the mark of its storage.
+//!
+//! The mark is the number of synced records. A start uses it to notice that the log has lost some.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -44,7 +46,8 @@ impl<S: StateMachine> Runner<S> {
             }
         };
         let result = {
-            let mut driving = pin!(drive(host, transport, Lent(&storage), Lent(&timer)).fuse());
+            let mut driving =
+                pin!(drive(host, transport, Borrowed(&storage), Borrowed(&timer)).fuse());
             let mut marking = pin!(keep_marking.fuse());
             // Without `fuse`, a receiver whose sender is gone counts as terminated, and is skipped.
             select_biased! {
@@ -81,9 +84,9 @@ fn storage_failed(error: StorageError) -> StopError {
 }
 
 /// A storage or a timer that the driver shares with the future of the mark.
-struct Lent<'a, T>(&'a T);
+struct Borrowed<'a, T>(&'a T);
 
-impl<T: Storage<Record>> Storage<Record> for Lent<'_, T> {
+impl<T: Storage<Record>> Storage<Record> for Borrowed<'_, T> {
     type Query = T::Query;
     type Answer = T::Answer;
 
@@ -111,7 +114,7 @@ impl<T: Storage<Record>> Storage<Record> for Lent<'_, T> {
     }
 }
 
-impl<T: Timer> Timer for Lent<'_, T> {
+impl<T: Timer> Timer for Borrowed<'_, T> {
     fn now(&self) -> Instant {
         self.0.now()
     }
@@ -121,5 +124,5 @@ impl<T: Timer> Timer for Lent<'_, T> {
     }
 }
 
-/// The loss of older records is detected for certain.
+/// The time between two marks. The loss of records older than this is always detected.
 const MARK_INTERVAL: Duration = Duration::from_secs(1);

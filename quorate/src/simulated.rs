@@ -62,7 +62,7 @@ pub fn start(
     let setup = Setup {
         config: config.clone(),
         program: config.program.unwrap_or_default(),
-        sender: random.next_u64().into(),
+        generation: random.next_u64().into(),
         seed: random.next_u64(),
         limits: options.limits,
         notes: options.notes,
@@ -182,7 +182,7 @@ impl<S: StateMachine> Default for Application<S> {
     }
 }
 
-/// Reads anybody's bytes as an entry, as a snapshot and as a message. What can be read is written,
+/// Reads arbitrary bytes as an entry, as a snapshot and as a message. What can be read is written,
 /// and read again. Returns how many of the three could be read.
 ///
 /// # Panics
@@ -190,24 +190,25 @@ impl<S: StateMachine> Default for Application<S> {
 /// If something is read differently the second time.
 #[must_use]
 pub fn read_back<S: StateMachine>(bytes: &Bytes) -> usize {
-    let is_entry = Entry::decode(&mut bytes.clone()).is_ok_and(|entry| {
+    let mut readable = 0;
+    if let Ok(entry) = Entry::decode(&mut bytes.clone()) {
         assert_eq!(Entry::decode(&mut encoded(&entry)), Ok(entry));
         // The state may not know the command.
         _ = Replicated::<S>::default().apply(bytes.clone());
-        true
-    });
-    let is_snapshot = Replicated::<S>::decode(bytes.clone()).is_ok_and(|state| {
+        readable += 1;
+    }
+    if let Ok(state) = Replicated::<S>::decode(bytes.clone()) {
         let written = state.encode_in_any_form().expect("the state was read");
         let again = Replicated::<S>::decode(written.clone()).expect("it was just written");
         assert_eq!(again.encode_in_any_form().expect("the state was read"), written);
-        true
-    });
+        readable += 1;
+    }
     _ = Credentials::decode(&mut bytes.clone());
-    let is_message = Message::decode(&mut bytes.clone()).is_ok_and(|message| {
+    if let Ok(message) = Message::decode(&mut bytes.clone()) {
         assert_eq!(Message::decode(&mut encoded(&message)), Ok(message));
-        true
-    });
-    [is_entry, is_snapshot, is_message].into_iter().filter(|it| *it).count()
+        readable += 1;
+    }
+    readable
 }
 
 fn encoded(value: &impl Wire) -> Bytes {

@@ -38,9 +38,37 @@ impl<S: StateMachine> Node<S> {
     /// were lost, start it in the same way with an empty directory: the others fill it, before it
     /// votes. Never restore the directory from a copy, because the node would forget its votes.
     ///
+    /// # Bootstrap
+    ///
+    /// A node that has lost its log has forgotten its votes. It could help to elect a leader that
+    /// lacks acknowledged entries, or found a second cluster. An empty node therefore asks all its
+    /// peers for their state before it takes part:
+    ///
+    /// ```text
+    /// replies                                            consequence
+    /// all founders and other peers are empty             the lowest founder draws the identity
+    /// all are empty, or have one identity and no term    the other founders adopt it
+    /// more than half of the members do not know it       it waits to be added
+    /// all members answer, more than half with entries    it has lost its log, and catches up
+    /// any other replies                                  it asks again
+    /// ```
+    ///
     /// # Errors
     ///
     /// See [`StartError`].
+    ///
+    /// # Examples
+    ///
+    /// Each of three machines calls this function with its own number:
+    ///
+    /// ```
+    /// use quorate::{Config, Node, NodeId, StartError, StateMachine};
+    ///
+    /// async fn start<S: StateMachine>(own: u64) -> Result<Node<S>, StartError> {
+    ///     let peers = [1, 2, 3].map(|n| (NodeId(n), format!("db-{n}.internal:7100")));
+    ///     Node::start(Config::new(NodeId(own), "data", peers)).await
+    /// }
+    /// ```
     pub async fn start(config: Config) -> Result<Self, StartError> {
         let node = config.node;
         let address = config.listen.as_ref().or_else(|| config.peers.get(&node));
@@ -53,8 +81,8 @@ impl<S: StateMachine> Node<S> {
             .await
             .map_err(|source| StartError::Listen { address, source })?;
         let timer = TokioTimer::new();
-        let opening = config.clone();
-        let opened = spawn_blocking(move || open::<S>(&opening, timer)).await;
+        let own_config = config.clone();
+        let opened = spawn_blocking(move || open::<S>(&own_config, timer)).await;
         let Opened { relay, storage, torn_bytes } = match opened {
             Ok(opened) => opened?,
             Err(error) if error.is_panic() => resume_unwind(error.into_panic()),
@@ -63,7 +91,7 @@ impl<S: StateMachine> Node<S> {
         };
 
         let log = storage.records().wal().clone();
-        let machine = Machine {
+        let environment = TcpAndLog {
             peers: config.peers.clone(),
             warnings: addresses::warnings(&config, tcp.local_address()),
             network: tcp.clone(),
@@ -72,7 +100,7 @@ impl<S: StateMachine> Node<S> {
             torn_bytes,
         };
         let Parts { node, runner, ended } =
-            Self::assemble(&config, relay, Some(Box::new(machine)))?;
+            Self::assemble(&config, relay, Some(Box::new(environment)))?;
         closing::register(node.presence(), node.ending());
         let handle = node.handle().clone();
         let pass_contacts = contacts.for_each(move |contact| {
@@ -118,7 +146,7 @@ fn open<S>(config: &Config, timer: TokioTimer) -> Result<Opened, StartError> {
     let setup = Setup {
         config: config.clone(),
         program: program::<S>(config),
-        sender: u128::from(random()) << 64 | u128::from(random()),
+        generation: u128::from(random()) << 64 | u128::from(random()),
         seed: random(),
         limits: Limits::default(),
         notes: Notes {
@@ -156,9 +184,9 @@ async fn listen(
 ) -> io::Result<(Tcp, impl Future<Output = ()> + Send + use<>)> {
     let found = lookup_host(address.trim()).await?.next();
     let listen = found.ok_or_else(|| io::Error::other("the name has no address"))?;
-    // The epoch must rise with every start.
-    let epoch = u64::try_from(time_since_1970().as_millis()).unwrap_or(u64::MAX) << 16;
-    let mut settings = tcp::Config::new(config.node, listen, BTreeMap::new(), epoch);
+    // The generation must rise with every start.
+    let generation = u64::try_from(time_since_1970().as_millis()).unwrap_or(u64::MAX) << 16;
+    let mut settings = tcp::Config::new(config.node, listen, BTreeMap::new(), generation);
     settings.cluster = PROTOCOL;
     // A founder that has lost its data listens for an election timeout before it founds a cluster.
     let redial = config.election_timeout.start / PROBES_IN_TIMEOUT;
@@ -172,7 +200,7 @@ async fn listen(
 }
 
 /// The network and the disk of a node.
-struct Machine {
+struct TcpAndLog {
     /// The addresses in the configuration.
     peers: BTreeMap<NodeId, String>,
     warnings: Vec<String>,
@@ -182,7 +210,7 @@ struct Machine {
     torn_bytes: u64,
 }
 
-impl Environment for Machine {
+impl Environment for TcpAndLog {
     fn set_address(&self, node: NodeId, address: &str) {
         match self.peers.get(&node) {
             // The cluster may have moved while this node was down.
@@ -226,5 +254,5 @@ pub(crate) fn random() -> u64 {
     RandomState::new().hash_one(0_u64)
 }
 
-/// Connections of other programs are refused.
+/// Every hello has this number, so that connections of other protocols are refused.
 const PROTOCOL: u64 = u64::from_le_bytes(*b"quorate1");

@@ -10,9 +10,10 @@ use bytes::{Bytes, BytesMut};
 use quorate_consensus::{Entry, Index, Payload};
 
 use crate::dispatcher::Progress;
+use crate::entry::Member;
 use crate::error::{ReadError, StopError, WriteError};
 use crate::machine::StateMachine;
-use crate::relay::Delivery;
+use crate::relay::{ChangeRequest, Delivery};
 use crate::replicated::{Effect, Outcome, Replicated, Unreadable};
 use crate::reply::Reply;
 use crate::requests::Request;
@@ -39,8 +40,9 @@ pub(crate) struct State<S: StateMachine> {
 /// The next task of the state.
 pub(crate) enum Task<S: StateMachine> {
     Deliver(Delivery),
-    /// The caller of a request. It comes before the entry.
+    /// Registers the caller of a request. This task always comes before the entry of the request.
     Call(Request, Caller<S::Answer>),
+    /// Registers the read with this number, which runs at its [`Delivery::Read`].
     Read(u64, ReadCall<S>),
     Watch(Watch<S>),
 }
@@ -55,8 +57,8 @@ pub(crate) enum Caller<A> {
 /// Reads the state, and answers the caller.
 pub(crate) type ReadCall<S> = Box<dyn FnOnce(Result<&S, ReadError>) + Send>;
 
-/// Looks at the state, unless it is too old, and answers the caller if it finds what it waits for.
-/// Returns whether the watch is over, also because the caller has left.
+/// A call of `wait_for`. Its argument is the state, or `None` until the node has caught up. Returns
+/// whether the watch is over, because its condition holds or because its caller is gone.
 pub(crate) type Watch<S> = Box<dyn FnMut(Option<&S>) -> bool + Send>;
 
 impl<S: StateMachine> State<S> {
@@ -94,8 +96,9 @@ impl<S: StateMachine> State<S> {
                 if !watch(self.current()) {
                     self.watches.push(watch);
                 }
+                // While the state does not change, abandoned watches would pile up.
                 if self.watches.len() > self.max_watches {
-                    self.look();
+                    self.run_watches();
                     self.max_watches = MIN_WATCHES.max(2 * self.watches.len());
                 }
             }
@@ -130,15 +133,17 @@ impl<S: StateMachine> State<S> {
                 if let Some(call) = self.reads.remove(&read) {
                     call(outcome.map(|()| &self.replicated.state));
                 } else {
+                    // A read without a caller is a barrier read of the core.
                     self.is_current = true;
-                    self.look();
+                    self.run_watches();
                     work.push(Work::Done(Report::Confirmed(read)));
                 }
             }
             Delivery::Ended { request, error } => self.fail(request, error),
             Delivery::Changed { request } => self.confirm_change(request),
             Delivery::SnapshotDue { at, encoding } => {
-                work.push(Work::Snapshot(at, Box::new(self.replicated.clone()), encoding));
+                let replicated = Box::new(self.replicated.clone());
+                work.push(Work::Snapshot { at, replicated, encoding });
             }
             Delivery::CheckDue { at } => self.check_at = Some(at),
             Delivery::ProgressDue => work.push(Work::Done(Report::Progress(self.applied))),
@@ -158,19 +163,22 @@ impl<S: StateMachine> State<S> {
         for Entry { index, payload, .. } in entries {
             if let Payload::Data(data) = payload {
                 let effect = guarded(index, || self.replicated.apply(data))?;
-                work.extend(self.settle(effect, &mut answers).map(Work::Done));
+                if let Some(report) = self.settle(effect, &mut answers) {
+                    work.push(Work::Done(report));
+                }
             }
             self.applied = index;
-            // An operator finds an entry that never returns by this number.
+            // Stored for each entry, so that the status shows where `apply` hangs.
             self.progress.applied.store(index.0, Ordering::Relaxed);
             if self.check_at == Some(index) {
-                work.push(Work::Check(index, Box::new(self.replicated.state.clone())));
+                let state = Box::new(self.replicated.state.clone());
+                work.push(Work::Check { at: index, state });
             }
         }
         if !answers.is_empty() {
             work.push(Work::Done(Report::Answers(answers)));
         }
-        self.look();
+        self.run_watches();
         Ok(work)
     }
 
@@ -186,21 +194,24 @@ impl<S: StateMachine> State<S> {
             Effect::Answer(request, Outcome::Unknown) => self.fail(request, WriteError::Unknown),
             Effect::Set(request) => self.confirm_change(request),
             Effect::Restored => return Some(self.all_members()),
-            Effect::Member(request, member) => {
-                // Callers repeat a change for which they have waited too long.
-                self.callers.retain(|_, caller| match caller {
-                    Caller::Change(caller) => !caller.is_abandoned(),
-                    Caller::Write(_) => true,
-                });
-                if let Some(Caller::Change(caller)) = self.callers.get_mut(&request) {
-                    caller.stop_counting();
-                }
-                let wanted = self.replicated.members.get(&member.node);
-                let wanted = wanted.cloned().unwrap_or_else(|| member.clone());
-                return Some(Report::Members(Some((request, member)), vec![wanted]));
-            }
+            Effect::Member(request, member) => return Some(self.begin_change(request, member)),
         }
         None
+    }
+
+    /// Asks the core for a change of members whose entry is applied. Its caller goes on waiting.
+    fn begin_change(&mut self, request: Request, member: Member) -> Report<S> {
+        // A change has no timeout, so callers give up and repeat it. Drop those that are gone.
+        self.callers.retain(|_, caller| match caller {
+            Caller::Change(caller) => !caller.is_abandoned(),
+            Caller::Write(_) => true,
+        });
+        if let Some(Caller::Change(caller)) = self.callers.get_mut(&request) {
+            caller.stop_counting();
+        }
+        // If the entry is a late repeat, the state has a newer change of the same node.
+        let desired = self.replicated.members.get(&member.node).unwrap_or(&member).clone();
+        Report::Members { desired: vec![desired], change: Some(ChangeRequest { request, member }) }
     }
 
     fn confirm_change(&mut self, request: Request) {
@@ -241,17 +252,18 @@ impl<S: StateMachine> State<S> {
     }
 
     fn all_members(&self) -> Report<S> {
-        Report::Members(None, self.replicated.members.values().cloned().collect())
+        let desired = self.replicated.members.values().cloned().collect();
+        Report::Members { desired, change: None }
     }
 
     /// Shows a new state to other threads, and to the watches.
     fn publish(&mut self) {
         self.progress.applied.store(self.applied.0, Ordering::Relaxed);
-        self.look();
+        self.run_watches();
     }
 
-    /// Shows the state to the watches.
-    fn look(&mut self) {
+    /// Calls all watches, and drops those that are over.
+    fn run_watches(&mut self) {
         let state = self.is_current.then_some(&self.replicated.state);
         self.watches.retain_mut(|watch| !watch(state));
     }
@@ -272,4 +284,5 @@ fn guarded<T>(index: Index, run: impl FnOnce() -> Result<T, Unreadable>) -> Resu
     }
 }
 
+/// Abandoned watches are not looked for while there are fewer watches.
 const MIN_WATCHES: usize = 64;

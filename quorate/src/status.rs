@@ -8,7 +8,7 @@ use quorate_core::NodeId;
 
 use crate::error::names;
 
-/// The state of a node at one moment.
+/// The status of a node at one moment. [`Node::status`](crate::Node::status) has an example.
 #[derive(Clone, Debug, PartialEq)]
 #[non_exhaustive]
 pub struct Status {

@@ -1,10 +1,6 @@
 //! The threads that run the user's code, so that it delays no heartbeat.
 //!
-//! | thread | task |
-//! |---|---|
-//! | `quorate-state` | applies entries, and runs reads |
-//! | `quorate-trials` | reads the commands of other programs, also while the state is busy |
-//! | `quorate-snapshot` | encodes one snapshot, or computes one fingerprint |
+//! The documentation of `Node` lists them.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -25,17 +21,23 @@ use crate::work::{Report, Work, message_of};
 /// The senders of the queues. The threads end when these are dropped.
 pub(crate) struct Queues<S: StateMachine> {
     tasks: mpsc::Sender<Vec<Task<S>>>,
-    /// Callers, which leave with the next delivery: each message may wake the thread.
+    /// Calls and reads, which are sent with the next delivery. Each send may cost a wakeup.
     callers: Vec<Task<S>>,
-    trials: mpsc::Sender<(Work<S>, usize)>,
+    trials: mpsc::Sender<QueuedTrial<S>>,
     sizes: Arc<Sizes>,
 }
 
 /// The receivers of the queues, whose threads are not started yet.
 pub(crate) struct Threads<S: StateMachine> {
     tasks: mpsc::Receiver<Vec<Task<S>>>,
-    trials: mpsc::Receiver<(Work<S>, usize)>,
+    trials: mpsc::Receiver<QueuedTrial<S>>,
     sizes: Arc<Sizes>,
+}
+
+struct QueuedTrial<S: StateMachine> {
+    work: Work<S>,
+    /// Its share of [`Sizes::trials`].
+    bytes: usize,
 }
 
 /// The bytes that wait in each queue.
@@ -81,7 +83,7 @@ impl<S: StateMachine> Queues<S> {
         if self.sizes.trials.load(Ordering::Relaxed) < QUEUE_BYTES {
             let bytes = command_bytes + size_of::<Work<S>>();
             self.sizes.trials.fetch_add(bytes, Ordering::Relaxed);
-            _ = self.trials.send((work, bytes));
+            _ = self.trials.send(QueuedTrial { work, bytes });
         }
     }
 
@@ -94,10 +96,11 @@ impl<S: StateMachine> Queues<S> {
 impl<S: StateMachine> Threads<S> {
     pub(crate) fn start(self, node: &NodeHandle<S>, progress: Arc<Progress>) -> io::Result<()> {
         let Self { tasks, trials, sizes } = self;
-        let (trial_node, trial_sizes) = (node.clone(), Arc::clone(&sizes));
+        let trial_node = node.clone();
+        let trial_sizes = Arc::clone(&sizes);
         spawn("quorate-trials", move || {
-            for (trial, bytes) in trials {
-                report(trial.run(), &trial_node);
+            for QueuedTrial { work, bytes } in trials {
+                report(work.run(), &trial_node);
                 trial_sizes.trials.fetch_sub(bytes, Ordering::Relaxed);
             }
         })?;
@@ -129,7 +132,9 @@ fn serve<S: StateMachine>(
             finish(work, node);
         }
         let before = queued_bytes.fetch_sub(bytes, Ordering::Relaxed);
-        if (before - bytes..before).contains(&(QUEUE_BYTES / 2)) {
+        let after = before - bytes;
+        // Deliveries resume when the queue has just become half empty.
+        if before > QUEUE_BYTES / 2 && after <= QUEUE_BYTES / 2 {
             _ = node.with(|relay, _, now| relay.resume(now));
         }
     }
@@ -139,7 +144,9 @@ fn serve<S: StateMachine>(
 /// Passes the result of `work` to the core. Work on a clone of the state gets a thread of its own.
 fn finish<S: StateMachine>(work: Work<S>, node: &NodeHandle<S>) {
     let Some(failure) = work.failure("the system cannot start a thread") else {
-        return report(work.run(), node);
+        // Only work that needs a thread has a report for this failure.
+        report(work.run(), node);
+        return;
     };
     let other = node.clone();
     if spawn("quorate-snapshot", move || report(work.run(), &other)).is_err() {

@@ -15,7 +15,8 @@ pub(crate) fn decode_option<T: Wire>(
     field: &'static str,
     input: &mut Bytes,
 ) -> Result<Option<T>, DecodeError> {
-    decode_flag(field, input)?.then(|| T::decode(input)).transpose()
+    let is_some = decode_flag(field, input)?;
+    if is_some { Ok(Some(T::decode(input)?)) } else { Ok(None) }
 }
 
 /// Reads a byte that is 0 or 1.

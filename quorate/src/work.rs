@@ -1,4 +1,4 @@
-//! The work that the state leaves after a task, and its results for the core.
+//! Follow-up work of the state, such as encoding a snapshot, and its results for the core.
 
 use std::any::Any;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -11,22 +11,22 @@ use crate::codec;
 use crate::entry::Member;
 use crate::error::WriteError;
 use crate::machine::StateMachine;
-use crate::relay::{Relay, TrialResult};
+use crate::relay::{ChangeRequest, Relay, TrialResult};
 use crate::replicated::{Encoding, Replicated};
 use crate::reply::Reply;
 use crate::requests::Request;
 
 /// Work that needs no access to the state, so it may run on another thread.
 pub(crate) enum Work<S: StateMachine> {
-    /// Nothing is left but to pass this on.
+    /// The report is complete, and only has to reach the core.
     Done(Report<S>),
     /// Encodes a clone of the state at this entry.
-    Snapshot(Index, Box<Replicated<S>>, Encoding),
+    Snapshot { at: Index, replicated: Box<Replicated<S>>, encoding: Encoding },
     /// Computes the fingerprint of a clone of the state at this entry.
-    Check(Index, Box<S>),
+    Check { at: Index, state: Box<S> },
     /// Reads the command of another node.
     Trial { writer: NodeId, request: Request, command: Bytes },
-    /// Compares a command of this node with what another program has made of it.
+    /// Compares a command of this node with the encoding that another program gives it.
     Echo { reader: NodeId, request: Request, command: Bytes, echo: Bytes },
 }
 
@@ -37,24 +37,20 @@ pub(crate) enum Report<S: StateMachine> {
     Answers(Answers<S>),
     /// The requests of this node that a snapshot contains.
     Answered(Vec<Request>),
-    /// The wanted members, and the request that has asked for one.
-    Members(Option<(Request, Member)>, Vec<Member>),
+    /// The desired members, and the request that waits for one of them.
+    Members { desired: Vec<Member>, change: Option<ChangeRequest> },
     /// The state contains everything that was committed before this read.
     Confirmed(u64),
     /// The last applied entry.
     Progress(Index),
-    Snapshot(Index, Result<Bytes, String>),
-    Fingerprint(Index, Option<u64>),
-    Trial {
-        writer: NodeId,
-        request: Request,
-        result: TrialResult,
-    },
-    Echo {
-        reader: NodeId,
-        request: Request,
-        result: TrialResult,
-    },
+    /// The encoded state after the entry `at`, or why it cannot be encoded.
+    Snapshot { at: Index, bytes: Result<Bytes, String> },
+    /// The fingerprint of the state after the entry `at`, if it has a stable one.
+    Fingerprint { at: Index, fingerprint: Option<u64> },
+    /// The result of [`Work::Trial`], which the core sends to `writer`.
+    Trial { writer: NodeId, request: Request, result: TrialResult },
+    /// The result of [`Work::Echo`], which ends the trial at `reader`.
+    Echo { reader: NodeId, request: Request, result: TrialResult },
 }
 
 /// Dropping this list sends the answers, also if a later entry has failed.
@@ -65,47 +61,29 @@ impl<S: StateMachine> Work<S> {
     pub(crate) fn run(self) -> Report<S> {
         match self {
             Self::Done(report) => report,
-            Self::Snapshot(at, replicated, encoding) => {
-                Report::Snapshot(at, attempt(|| replicated.encode(encoding)))
+            Self::Snapshot { at, replicated, encoding } => {
+                Report::Snapshot { at, bytes: attempt(|| replicated.encode(encoding)) }
             }
-            Self::Check(at, state) => {
-                let fingerprint =
-                    catch_unwind(AssertUnwindSafe(move || codec::fingerprint(&state)));
-                Report::Fingerprint(at, fingerprint.unwrap_or(None))
+            Self::Check { at, state } => {
+                let computed = catch_unwind(AssertUnwindSafe(move || codec::fingerprint(&state)));
+                Report::Fingerprint { at, fingerprint: computed.unwrap_or(None) }
             }
             Self::Trial { writer, request, command } => {
-                let tried = attempt(|| {
-                    codec::try_command(&command, S::migrate_command)?;
-                    Ok::<_, codec::DecodeError>(codec::echo::<S::Command>(&command))
-                });
-                let result = match tried {
-                    Ok(None) => TrialResult::Accepted,
-                    Ok(Some(echo)) => TrialResult::Echo(echo),
-                    Err(reason) => TrialResult::Refused(reason.chars().take(REASON_MAX).collect()),
-                };
-                Report::Trial { writer, request, result }
+                Report::Trial { writer, request, result: run_trial::<S>(&command) }
             }
             Self::Echo { reader, request, command, echo } => {
-                let compared = attempt(|| {
-                    if codec::differs_from_echo::<S::Command>(&command, &echo) {
-                        return Err(LOOKS_EMPTY);
-                    }
-                    Ok(TrialResult::Accepted)
-                });
-                Report::Echo {
-                    reader,
-                    request,
-                    result: compared.unwrap_or_else(TrialResult::Refused),
-                }
+                Report::Echo { reader, request, result: compare_with_echo::<S>(&command, &echo) }
             }
         }
     }
 
-    /// Returns the report for work that cannot run.
+    /// Returns the report for the case that the work gets no thread, or `None` if it needs none.
     pub(crate) fn failure(&self, reason: &str) -> Option<Report<S>> {
         match self {
-            Self::Snapshot(at, ..) => Some(Report::Snapshot(*at, Err(reason.to_owned()))),
-            Self::Check(at, _) => Some(Report::Fingerprint(*at, None)),
+            Self::Snapshot { at, .. } => {
+                Some(Report::Snapshot { at: *at, bytes: Err(reason.to_owned()) })
+            }
+            Self::Check { at, .. } => Some(Report::Fingerprint { at: *at, fingerprint: None }),
             Self::Done(_) | Self::Trial { .. } | Self::Echo { .. } => None,
         }
     }
@@ -114,18 +92,46 @@ impl<S: StateMachine> Work<S> {
 impl<S: StateMachine> Report<S> {
     pub(crate) fn pass_to(self, relay: &mut Relay, now: Instant) {
         match self {
+            // Dropping a reply sends its answer.
             Self::Answers(answers) => drop(answers),
             Self::Answered(requests) => relay.handle_answered(requests),
-            Self::Members(request, members) => relay.want(now, request, members),
+            Self::Members { desired, change } => relay.handle_desired_members(now, desired, change),
             Self::Confirmed(read) => relay.handle_confirmed(now, read),
             Self::Progress(applied) => relay.handle_progress(applied),
-            Self::Snapshot(at, bytes) => relay.save_snapshot(now, at, bytes),
-            Self::Fingerprint(at, fingerprint) => relay.handle_fingerprint(at, fingerprint),
+            Self::Snapshot { at, bytes } => relay.save_snapshot(now, at, bytes),
+            Self::Fingerprint { at, fingerprint } => relay.handle_fingerprint(at, fingerprint),
             Self::Trial { writer, request, result } => relay.answer_trial(writer, request, result),
             Self::Echo { reader, request, result } => {
                 relay.handle_trial_result(reader, request, result);
             }
         }
+    }
+}
+
+/// Checks whether this program reads the `command` of another one without a loss.
+fn run_trial<S: StateMachine>(command: &[u8]) -> TrialResult {
+    let tried = attempt(|| {
+        codec::try_command(command, S::migrate_command)?;
+        Ok::<_, codec::DecodeError>(codec::echo::<S::Command>(command))
+    });
+    match tried {
+        Ok(None) => TrialResult::Accepted,
+        Ok(Some(echo)) => TrialResult::Echo(echo),
+        Err(reason) => TrialResult::Refused(reason.chars().take(REASON_MAX).collect()),
+    }
+}
+
+/// Checks whether `echo`, the encoding of another program, has the same value as `command`.
+fn compare_with_echo<S: StateMachine>(command: &[u8], echo: &[u8]) -> TrialResult {
+    let compared = attempt(|| {
+        if codec::differs_from_echo::<S::Command>(command, echo) {
+            return Err(LOOKS_EMPTY);
+        }
+        Ok(())
+    });
+    match compared {
+        Ok(()) => TrialResult::Accepted,
+        Err(reason) => TrialResult::Refused(reason),
     }
 }
 

@@ -24,7 +24,7 @@ pub(super) struct Written<'a> {
     pub(super) prefixes: Prefixes,
 }
 
-/// What [`Written::read_back`] found.
+/// The result of [`Written::read_back`].
 #[derive(Debug)]
 pub(super) struct ReadBack {
     pub(super) needs_prefix: bool,
@@ -37,24 +37,26 @@ impl Written<'_> {
     pub(super) fn read_back<T: Serialize + DeserializeOwned>(
         self,
     ) -> Result<ReadBack, EncodeError> {
-        let is_released = self.prefixes == Prefixes::Forbidden;
-        if is_released && self.form.is_human_readable() {
+        let is_for_first_release = self.prefixes == Prefixes::Forbidden;
+        if is_for_first_release && self.form.is_human_readable() {
             return Err(Cause::NeedsPrefix.into());
         }
-        let reader = Reader { is_shallow: is_released, ..Reader::of(self.form) };
+        let reader = Reader { is_shallow: is_for_first_release, ..Reader::of(self.form) };
         let reading = reader.read::<T>(self.data)?;
         let value = &reading.value;
-        if is_released && let Some(position) = reading.ignored_field() {
+        if is_for_first_release && let Some(position) = reading.ignored_field() {
             return Err(error_at(value, self.data, position, Cause::UnknownField).into());
         }
         let fingerprint = encoder::hash(value, UNLIMITED, None)?;
         let may_lose = reading.has_buffer || reading.ignored_field().is_some();
         let is_deep = self.encoded.levels >= RELEASED_LEVELS;
-        let needs_prefix = !is_released && (may_lose || is_deep || self.form.is_human_readable());
+        let needs_prefix =
+            !is_for_first_release && (may_lose || is_deep || self.form.is_human_readable());
         if fingerprint == self.encoded.fingerprint {
             return Ok(ReadBack { needs_prefix, difference: None });
         }
-        // The value may still pass below, and readers must then accept it.
+        // The fingerprints differ. An unstable value is stored all the same, so it must pass the
+        // check that readers make on data with a prefix.
         if needs_prefix {
             loss::check(value, self.data, reader, Conversions::after(&reading))?;
         }
@@ -85,7 +87,7 @@ impl Written<'_> {
 
 /// Returns whether a value needs a prefix, or the field that keeps it from being stored. Calls
 /// `outline` for the outline of the original only after a failure.
-pub(super) fn judge(
+pub(super) fn needs_prefix_or_error(
     result: Result<ReadBack, EncodeError>,
     outline: impl FnOnce() -> Outline,
 ) -> Result<bool, EncodeError> {
@@ -105,7 +107,7 @@ pub(super) fn judge(
     }
 }
 
-/// A field that only one of the two values has is seen only from that side.
+/// Returns the innermost field that differs. Each outline finds only its own fields, so both look.
 fn difference(written: &Outline, read: &Outline) -> Path {
     let ours = written.difference(read);
     let theirs = read.difference(written);

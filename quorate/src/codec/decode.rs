@@ -25,7 +25,11 @@ pub(crate) fn try_command<T: Serialize + DeserializeOwned>(
     migrate: impl FnOnce(&[u8]) -> Option<T>,
 ) -> Result<(), DecodeError> {
     let mut is_migrated = false;
-    let value = decode_command(bytes, |data| migrate(data).inspect(|_| is_migrated = true))?;
+    let value = decode_command(bytes, |data| {
+        let migrated = migrate(data);
+        is_migrated = migrated.is_some();
+        migrated
+    })?;
     if is_migrated {
         return Ok(());
     }
@@ -56,21 +60,30 @@ pub(crate) fn decode_state<T: Serialize + DeserializeOwned>(
         return stored.or_migrate(result, migrate);
     }
     match result {
+        // The state was read, but has changed: a byte string may have been taken for a text.
         Ok(reading)
             if reading.has_buffered_bytes
                 && stored.check_unchanged(&reading.value, plain).is_err() =>
         {
             // Only one copy of the state is in memory at a time.
             drop(reading);
-            let rescued = stored.rescue(|value, it| stored.check_unchanged(value, it).is_ok());
-            stored.or_migrate(rescued.map_or_else(|| stored.read(plain), Ok), migrate)
+            let is_unchanged = |value: &T, reader| stored.check_unchanged(value, reader).is_ok();
+            let result = match stored.read_with_sequences(is_unchanged) {
+                Some(reading) => Ok(reading),
+                None => stored.read(plain),
+            };
+            stored.or_migrate(result, migrate)
         }
         Ok(reading) => stored.or_migrate(Ok(reading), migrate),
+        // The state cannot be read as it is. A migration has priority over sequences.
         Err(error) => {
             let is_whole = |value: &T, reader| {
                 loss::check(value, stored.data, reader, Conversions::Allowed).is_ok()
             };
-            migrate(stored.data).or_else(|| Some(stored.rescue(is_whole)?.value)).ok_or(error)
+            if let Some(migrated) = migrate(stored.data) {
+                return Ok(migrated);
+            }
+            stored.read_with_sequences(is_whole).map(|reading| reading.value).ok_or(error)
         }
     }
 }
@@ -110,8 +123,8 @@ impl<'a> Stored<'a> {
         Ok(reading)
     }
 
-    /// Returns the value that was read, unless it has failed or dropped an empty field and
-    /// `migrate` reads the data.
+    /// Returns the value in `result`, or that of `migrate`. The migration is tried if the reading
+    /// has failed, or has ignored an empty field.
     fn or_migrate<T>(
         self,
         result: Result<Reading<T>, DecodeError>,
@@ -140,14 +153,18 @@ impl<'a> Stored<'a> {
     }
 
     /// Returns the first reading with sequences for buffered bytes that `is_right` accepts.
-    fn rescue<T: Serialize + DeserializeOwned>(
+    fn read_with_sequences<T: Serialize + DeserializeOwned>(
         self,
         is_right: impl Fn(&T, Reader) -> bool,
     ) -> Option<Reading<T>> {
-        let ways = [BufferedBytes::Sequences, BufferedBytes::SequencesExceptUuids];
-        ways.into_iter().find_map(|buffered_bytes| {
+        for buffered_bytes in [BufferedBytes::Sequences, BufferedBytes::SequencesExceptUuids] {
             let reader = Reader { buffered_bytes, ..Reader::default() };
-            self.read(reader).ok().filter(|reading| is_right(&reading.value, reader))
-        })
+            if let Ok(reading) = self.read::<T>(reader)
+                && is_right(&reading.value, reader)
+            {
+                return Some(reading);
+            }
+        }
+        None
     }
 }

@@ -6,7 +6,7 @@ use bytes::{Bytes, BytesMut};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::check::{ReadBack, Written, judge};
+use super::check::{ReadBack, Written, needs_prefix_or_error};
 use super::encoder::{self, Limits};
 use super::error::{Cause, EncodeError};
 use super::form::{Form, NEVER_USED, Prefixes};
@@ -44,8 +44,9 @@ fn write_command<T: Serialize + DeserializeOwned>(
 ) -> Result<(), EncodeError> {
     let encoded = encoder::write(value, form, COMMAND, out, None)?;
     let written = Written { data: out, encoded, form, prefixes };
-    let needs_prefix =
-        judge(written.read_back_on_small_stack::<T>(), || Outline::of(value, COMMAND))?;
+    let needs_prefix = needs_prefix_or_error(written.read_back_on_small_stack::<T>(), || {
+        Outline::of(value, COMMAND)
+    })?;
     if needs_prefix {
         output::insert(out, 0, &form.prefix());
     }
@@ -55,7 +56,7 @@ fn write_command<T: Serialize + DeserializeOwned>(
 /// Encodes an answer for the replicated table of requests.
 ///
 /// The table must have the same size on nodes of all releases. So the form is always the first one,
-/// and an answer that does not read back becomes as many bytes that no node can read.
+/// and an answer that does not read back is replaced by unreadable bytes of the same length.
 pub(crate) fn encode_answer<T: Serialize + DeserializeOwned>(value: &T) -> Option<Bytes> {
     with_buffer(|buffer| {
         let form = Form::default();
@@ -98,7 +99,7 @@ fn write_state<T: Serialize + DeserializeOwned>(
     let encoded = encoder::write(&value, form, limits, out, Some(&mut outline))?;
     drop(value);
     let written = Written { data: &out[start..], encoded, form, prefixes };
-    let needs_prefix = judge(written.read_back::<T>(), || outline)?;
+    let needs_prefix = needs_prefix_or_error(written.read_back::<T>(), || outline)?;
     if needs_prefix {
         output::insert(out, start, &form.prefix());
     }

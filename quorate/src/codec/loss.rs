@@ -54,7 +54,8 @@ pub(super) fn check<T: Serialize + DeserializeOwned>(
     drop(again);
     let mut missing = Vec::new();
     for_each_part(data, |part| {
-        if !unmatched.take(part.value, part.name) && !part.is_empty_field {
+        let is_matched = unmatched.take(part.value, part.name);
+        if !is_matched && !part.is_empty_field {
             missing.push(part);
         }
     });
@@ -68,7 +69,7 @@ pub(super) fn check<T: Serialize + DeserializeOwned>(
     let mut probes = Probes { data, reader, expected, conversions, passed: BTreeSet::new() };
     for part in missing {
         let is_renamed = unmatched.take_with_any_name(part.value);
-        if let Err(cause) = probes.judge::<T>(&part, is_renamed) {
+        if let Err(cause) = probes.check_part::<T>(&part, is_renamed) {
             return Err(error_at(value, data, part.range.start, cause));
         }
     }
@@ -87,29 +88,40 @@ fn sum_of_parts(data: &[u8]) -> u64 {
 }
 
 /// Counts the parts of the new encoding, by value and name, that no stored part has matched yet.
-struct Unmatched(BTreeMap<(u64, u64), usize>);
+struct Unmatched(BTreeMap<PartKey, usize>);
+
+/// The hashes of a [`Part`]. The value comes first, so that equal values are adjacent.
+#[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
+struct PartKey {
+    value: u64,
+    name: u64,
+}
 
 impl Unmatched {
     fn of(data: &[u8]) -> Self {
         let mut counts = BTreeMap::new();
-        for_each_part(data, |part| *counts.entry((part.value, part.name)).or_default() += 1);
+        for_each_part(data, |part| {
+            let key = PartKey { value: part.value, name: part.name };
+            *counts.entry(key).or_default() += 1;
+        });
         Self(counts)
     }
 
     /// Removes such a part, and returns whether there was one.
     fn take(&mut self, value: u64, name: u64) -> bool {
-        let Some(count) = self.0.get_mut(&(value, name)) else { return false };
+        let key = PartKey { value, name };
+        let Some(count) = self.0.get_mut(&key) else { return false };
         *count -= 1;
         if *count == 0 {
-            self.0.remove(&(value, name));
+            self.0.remove(&key);
         }
         true
     }
 
     fn take_with_any_name(&mut self, value: u64) -> bool {
-        let found = self.0.range((value, 0)..=(value, u64::MAX)).next();
-        let Some((&(_, name), _)) = found else { return false };
-        self.take(value, name)
+        let any_name = PartKey { value, name: 0 }..=PartKey { value, name: u64::MAX };
+        let Some((&key, _)) = self.0.range(any_name).next() else { return false };
+        self.take(value, key.name)
     }
 }
 
@@ -119,6 +131,7 @@ struct Probes<'a> {
     /// The fingerprint of the value that `data` gives.
     expected: u64,
     conversions: Conversions,
+    /// The questions that a probe has answered with yes.
     passed: BTreeSet<Question>,
 }
 
@@ -135,7 +148,7 @@ enum Question {
 
 impl Probes<'_> {
     /// Fails if the missing `part` is ignored, or converted although this is forbidden.
-    fn judge<T: Serialize + DeserializeOwned>(
+    fn check_part<T: Serialize + DeserializeOwned>(
         &mut self,
         part: &Part,
         is_renamed: bool,
@@ -154,6 +167,7 @@ impl Probes<'_> {
         }
         let is_text = matches!(question, Question::Variant(_));
         let found = self.read_with::<T>(part, if is_text { WRONG_TEXTS[0] } else { WRONG_TYPE });
+        // A wrong part gives the same value, so the program ignores the part.
         if found == Some(self.expected) {
             return Err(Cause::UnknownField);
         }

@@ -14,6 +14,7 @@ use super::error::{Hazard, Path};
 pub(super) struct Outline {
     /// The first one is the whole value.
     fields: Vec<Field>,
+    /// The position in `fields` of the field that is being encoded.
     current: usize,
     /// The open fields below `current` for which there was no room.
     omitted: usize,
@@ -41,6 +42,7 @@ impl Outline {
         outline
     }
 
+    /// Begins the field `name` within the current one.
     pub(super) fn enter(&mut self, name: &str) {
         if self.omitted > 0 {
             self.omitted += 1;
@@ -57,6 +59,7 @@ impl Outline {
         }
     }
 
+    /// Ends the current field, whose value has the digest `value`.
     pub(super) fn leave(&mut self, value: Digest) {
         if self.omitted > 0 {
             self.omitted -= 1;
@@ -83,27 +86,22 @@ impl Outline {
     pub(super) fn difference(&self, other: &Self) -> Path {
         let mut ours = 0;
         let mut theirs = 0;
-        loop {
-            let differing = self.fields[ours].children.iter().find_map(|&child| {
-                let field = &self.fields[child];
-                let counterpart = other.child(theirs, &field.name);
-                let sum = counterpart.map_or(0, |it| other.fields[it].sum);
-                (field.sum != sum).then_some((child, counterpart))
-            });
-            match differing {
-                Some((child, Some(counterpart))) => {
-                    ours = child;
-                    theirs = counterpart;
-                }
-                Some((child, None)) => return self.path(child),
-                None => return self.path(ours),
+        while let Some(child) = self.differing_child(ours, other, theirs) {
+            ours = child;
+            match other.child(theirs, &self.fields[child].name) {
+                Some(counterpart) => theirs = counterpart,
+                None => break,
             }
         }
+        self.path(ours)
     }
 
     /// Returns the field at or below `path` that most probably cannot be read from serde's buffer.
     pub(super) fn worst_hazard(&self, path: &Path) -> Option<(Path, Hazard)> {
-        let start = path.0.iter().try_fold(0, |field, name| self.child(field, name))?;
+        let mut start = 0;
+        for name in &path.0 {
+            start = self.child(start, name)?;
+        }
         let mut worst = start;
         let mut open = vec![start];
         while let Some(field) = open.pop() {
@@ -113,6 +111,19 @@ impl Outline {
             open.extend(self.fields[field].children.iter().rev());
         }
         Some((self.path(worst), self.fields[worst].hazard.get()?))
+    }
+
+    /// Returns the first child of the field `ours` whose values differ from those of the child with
+    /// the same name below the field `theirs` of `other`.
+    fn differing_child(&self, ours: usize, other: &Self, theirs: usize) -> Option<usize> {
+        for &child in &self.fields[ours].children {
+            let field = &self.fields[child];
+            let other_sum = other.child(theirs, &field.name).map_or(0, |it| other.fields[it].sum);
+            if field.sum != other_sum {
+                return Some(child);
+            }
+        }
+        None
     }
 
     fn child(&self, parent: usize, name: &str) -> Option<usize> {

@@ -111,6 +111,7 @@ impl Output<'_> {
     ) -> Result<(), EncodeError> {
         let Some(out) = &mut self.0 else { return Ok(()) };
         let end = out.len();
+        // Encode the header at the end of the buffer, then move it to its position.
         Output(Some(out)).header(header, len)?;
         let mut encoded = [0; 5];
         let encoded = &mut encoded[..out.len() - end];

@@ -1,6 +1,6 @@
 //! Splits MessagePack into parts that can be compared without knowing its type.
 
-use std::ops::Range;
+use std::ops::{ControlFlow, Range};
 
 use super::digest::{Digest, Kind, float_bits, hash_bytes, pair};
 use super::output::{FALSE, FLOAT_32, FLOAT_64, NIL, TRUE};
@@ -28,7 +28,8 @@ pub(super) fn for_each_part(data: &[u8], mut visit: impl FnMut(Part)) {
 /// Returns the keys that lead to the byte at `position`, as far as they are texts.
 pub(super) fn keys_to(data: &[u8], position: usize) -> Vec<&str> {
     let mut keys = Vec::new();
-    Cursor { data, position: 0 }.seek(position, &mut keys);
+    let mut cursor = Cursor { data, position: 0 };
+    _ = cursor.seek(position, &mut keys);
     keys.into_iter().filter_map(|key| str::from_utf8(key).ok()).collect()
 }
 
@@ -78,14 +79,8 @@ impl<'a> Cursor<'a> {
 
     /// Returns the hash of the array. Arrays of numbers are one part, like byte strings.
     fn walk_array(&mut self, len: usize, name: u64, visit: &mut impl FnMut(Part)) -> Option<u64> {
-        let mut ahead = *self;
-        let sum = (0..len).try_fold(0_u64, |sum, _| match ahead.token()? {
-            Token::Number { hash, .. } => Some(sum.wrapping_add(hash)),
-            _ => None,
-        });
-        if sum.is_some() {
-            *self = ahead;
-            return sum;
+        if let Some(sum) = self.sum_of_numbers(len) {
+            return Some(sum);
         }
         for _ in 0..len {
             self.walk(name, false, visit)?;
@@ -93,6 +88,19 @@ impl<'a> Cursor<'a> {
         Some(Digest::new(Kind::Sequence, 0).hash)
     }
 
+    /// Takes the next `len` tokens if all are numbers, and returns the sum of their hashes.
+    fn sum_of_numbers(&mut self, len: usize) -> Option<u64> {
+        let mut ahead = *self;
+        let mut sum = 0_u64;
+        for _ in 0..len {
+            let Token::Number { hash, .. } = ahead.token()? else { return None };
+            sum = sum.wrapping_add(hash);
+        }
+        *self = ahead;
+        Some(sum)
+    }
+
+    /// Visits the parts of `len` entries. Returns `None` at an invalid byte.
     fn walk_map(&mut self, len: usize, name: u64, visit: &mut impl FnMut(Part)) -> Option<()> {
         for _ in 0..len {
             if let Some(key) = self.text() {
@@ -105,27 +113,33 @@ impl<'a> Cursor<'a> {
         Some(())
     }
 
-    /// Passes the next value, unless it has the byte at `target`. Then `keys` leads to this byte,
-    /// and the result is `None`.
-    fn seek(&mut self, target: usize, keys: &mut Vec<&'a [u8]>) -> Option<()> {
-        let token = self.token()?;
+    /// Moves past the next value. Breaks at the byte at `target`, to which `keys` then leads, and
+    /// at an invalid byte.
+    fn seek(&mut self, target: usize, keys: &mut Vec<&'a [u8]>) -> ControlFlow<()> {
+        let Some(token) = self.token() else { return ControlFlow::Break(()) };
         if self.position > target {
-            return None;
+            return ControlFlow::Break(());
         }
         match token {
-            Token::Array(len) => (0..len).try_for_each(|_| self.seek(target, keys)),
-            Token::Map(len) => (0..len).try_for_each(|_| {
-                let outer = keys.len();
-                match self.text() {
-                    Some(key) => keys.push(key),
-                    None => self.seek(target, keys)?,
+            Token::Array(len) => {
+                for _ in 0..len {
+                    self.seek(target, keys)?;
                 }
-                self.seek(target, keys)?;
-                keys.truncate(outer);
-                Some(())
-            }),
-            _ => Some(()),
+            }
+            Token::Map(len) => {
+                for _ in 0..len {
+                    let outer = keys.len();
+                    match self.text() {
+                        Some(key) => keys.push(key),
+                        None => self.seek(target, keys)?,
+                    }
+                    self.seek(target, keys)?;
+                    keys.truncate(outer);
+                }
+            }
+            _ => {}
         }
+        ControlFlow::Continue(())
     }
 
     /// Takes the next token if it is a text.
@@ -136,35 +150,43 @@ impl<'a> Cursor<'a> {
         Some(text)
     }
 
+    /// Takes the next token. Within a range of markers, each one doubles the width of its number.
     fn token(&mut self) -> Option<Token<'a>> {
         let [marker] = self.array()?;
         Some(match marker {
+            // The markers of short values contain the number or the length.
             0x00..=0x7f | 0xe0..=0xff => integer(marker.cast_signed().into()),
             0x80..=0x8f => Token::Map((marker & 0x0f).into()),
             0x90..=0x9f => Token::Array((marker & 0x0f).into()),
             0xa0..=0xbf => Token::Text(self.take((marker & 0x1f).into())?),
             NIL => Token::Nil,
             FALSE | TRUE => Token::Bool(marker == TRUE),
+            // bin 8, 16 and 32
             0xc4..=0xc6 => {
                 let len = self.length(1 << (marker - 0xc4))?;
                 bytes_or_wide_integer(self.take(len)?)
             }
+            // ext 8, 16 and 32; a byte with the type precedes the data
             0xc7..=0xc9 => {
                 let len = self.length(1 << (marker - 0xc7))?;
                 Token::Extension(self.take(len.checked_add(1)?)?)
             }
             FLOAT_32 => float(f32::from_be_bytes(self.array()?).into()),
             FLOAT_64 => float(f64::from_be_bytes(self.array()?)),
+            // uint 8 to 64, then int 8 to 64
             0xcc..=0xcf => integer(self.unsigned(1 << (marker - 0xcc))?.into()),
             0xd0 => integer(i8::from_be_bytes(self.array()?).into()),
             0xd1 => integer(i16::from_be_bytes(self.array()?).into()),
             0xd2 => integer(i32::from_be_bytes(self.array()?).into()),
             0xd3 => integer(i64::from_be_bytes(self.array()?).into()),
+            // fixext 1 to 16
             0xd4..=0xd8 => Token::Extension(self.take(1 + (1 << (marker - 0xd4)))?),
+            // str 8, 16 and 32
             0xd9..=0xdb => {
                 let len = self.length(1 << (marker - 0xd9))?;
                 Token::Text(self.take(len)?)
             }
+            // array 16 and 32, then map 16 and 32
             0xdc | 0xdd => Token::Array(self.length(2 << (marker - 0xdc))?),
             0xde | 0xdf => Token::Map(self.length(2 << (marker - 0xde))?),
             0xc1 => return None,

@@ -24,7 +24,7 @@ pub(super) struct Reading<T> {
     pub(super) value: T,
     /// The position of the name of the first ignored field that is not empty.
     pub(super) unknown_field: Option<usize>,
-    /// The same for fields that are empty.
+    /// The position of the name of the first ignored field that is empty.
     pub(super) empty_field: Option<usize>,
     /// Whether a part went through serde's buffer, where ignored fields are not noticed.
     pub(super) has_buffer: bool,
@@ -91,7 +91,7 @@ pub(super) fn error_at<T: Serialize>(
     let keys = parts::keys_to(data, position);
     let names = keys.iter().enumerate().map(|(index, key)| {
         let is_unknown = cause == Cause::UnknownField && index + 1 == keys.len();
-        let is_shown = outline.has_name(key) || is_unknown && is_identifier(key);
+        let is_shown = outline.has_name(key) || (is_unknown && is_identifier(key));
         if is_shown { (*key).to_owned() } else { "*".to_owned() }
     });
     let path = Path(names.collect());

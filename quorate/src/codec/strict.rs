@@ -46,14 +46,16 @@ pub(super) enum BufferedBytes {
 impl<'de> Seen<'de> {
     /// Adds `name` to the path of the error, if `result` is one.
     fn trace<T, E>(&self, name: Option<&'de str>, result: Result<T, E>) -> Result<T, E> {
-        if result.is_err() {
-            self.error_path.borrow_mut().extend(name);
+        if result.is_err()
+            && let Some(name) = name
+        {
+            self.error_path.borrow_mut().push(name);
         }
         result
     }
 }
 
-/// A part of serde, which works as before and notes what it sees.
+/// Wraps a deserializer, a visitor or an accessor of serde, and records its calls in `seen`.
 pub(super) struct Strict<'a, 'de, T> {
     inner: T,
     seen: &'a Seen<'de>,
@@ -123,8 +125,8 @@ impl<'de, D: Deserializer<'de>> Deserializer<'de> for Strict<'_, 'de, D> {
     }
 }
 
-/// Implements methods that hand on a value.
-macro_rules! hand_on {
+/// Implements methods that pass a value on unchanged.
+macro_rules! forward_value {
     ($($method:ident($type:ty))*) => {$(
         fn $method<E: Error>(self, value: $type) -> Result<V::Value, E> {
             self.inner.$method(value)
@@ -135,7 +137,7 @@ macro_rules! hand_on {
 impl<'de, V: Visitor<'de>> Visitor<'de> for Strict<'_, 'de, V> {
     type Value = V::Value;
 
-    hand_on! {
+    forward_value! {
         visit_bool(bool) visit_char(char) visit_f32(f32) visit_f64(f64)
         visit_i8(i8) visit_i16(i16) visit_i32(i32) visit_i64(i64) visit_i128(i128)
         visit_u8(u8) visit_u16(u16) visit_u32(u32) visit_u64(u64) visit_u128(u128)

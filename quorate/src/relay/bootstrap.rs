@@ -1,21 +1,10 @@
 //! How an empty node founds a cluster, or finds its place in one.
 //!
-//! A node that has lost its log has forgotten its votes, so it could help to elect a leader that
-//! lacks acknowledged entries, or found a second cluster. An empty node therefore probes all its
-//! peers before it takes part.
-//!
-//! ```text
-//! all founders and other peers are empty             the lowest founder draws the identity
-//! all are empty, or have one identity and no term    the other founders adopt it
-//! more than half of the members do not know it       it waits to be added
-//! all members answer, more than half with entries    it has lost its log
-//! any other replies                                  it probes again
-//! ```
-//!
-//! A node that has lost its log does not vote until a leader has sent it everything, nor in the
-//! greatest term of the replies.
+//! The documentation of `Node::start` has the rules. A node that has lost its log also does not
+//! vote in the greatest term of the replies, because it may have voted in that term before.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use quorate_consensus::raft::Raft;
 use quorate_consensus::{Membership, Term};
@@ -32,12 +21,13 @@ use crate::status::{PeerProblem, Reason};
 pub(super) struct Bootstrap {
     /// The nodes without a known address that have sent a message of a cluster.
     pub(super) callers: BTreeSet<NodeId>,
-    /// The nodes that have shown the identity of a cluster that this node may belong to. While
-    /// there is one, this node draws no identity.
+    /// The id of the cluster of each node that has shown one. This node may be a member of such a
+    /// cluster, so it founds none while the map has entries.
     pub(super) clusters_seen: BTreeMap<NodeId, u64>,
+    /// The peers that keep this node from starting.
     pub(super) awaited: Vec<PeerProblem>,
-    /// Whether the node waits for a call of its cluster, and not for certain peers.
-    pub(super) is_uncalled: bool,
+    /// Whether the node has no founders and has found no cluster, so no certain peer is awaited.
+    pub(super) waits_to_be_added: bool,
 }
 
 /// How an empty node starts.
@@ -48,17 +38,14 @@ enum StartMode {
     /// The cluster does not know this node.
     Join(Identity),
     /// The cluster knows this node, which has lost its log. `term` is the greatest of all replies.
-    Refill {
-        identity: Identity,
-        term: Term,
-        members: Membership,
-    },
+    Refill { identity: Identity, term: Term, members: Membership },
+    /// The replies do not suffice, because of these peers.
     Wait(Vec<PeerProblem>),
 }
 
 impl Bootstrap {
     pub(super) fn note_cluster(&mut self, node: NodeId, identity: u64) {
-        if self.clusters_seen.len() < STRANGERS_MAX {
+        if self.clusters_seen.len() < UNKNOWN_NODES_MAX {
             self.clusters_seen.insert(node, identity);
         }
     }
@@ -71,11 +58,11 @@ impl Relay {
         if self.members.addresses.contains_key(&from) {
             return;
         }
-        // Otherwise, only the reply of the caller shows whether its cluster has the right name.
+        // With a cluster name, wait for the caller's reply: only that shows whether the name fits.
         if self.config.cluster.is_none() {
             bootstrap.note_cluster(from, cluster);
         }
-        if bootstrap.callers.len() < STRANGERS_MAX && bootstrap.callers.insert(from) {
+        if bootstrap.callers.len() < UNKNOWN_NODES_MAX && bootstrap.callers.insert(from) {
             self.probes.is_due = true;
         }
     }
@@ -91,7 +78,7 @@ impl Relay {
                 let has_cluster = self.probes.peers().any(|(_, peer)| peer.has_entries());
                 let bootstrap = self.bootstrap.get_or_insert_default();
                 bootstrap.awaited = awaited;
-                bootstrap.is_uncalled = !has_cluster && self.config.founders.is_empty();
+                bootstrap.waits_to_be_added = !has_cluster && self.config.founders.is_empty();
                 return;
             }
             StartMode::Found(identity) => {
@@ -99,6 +86,7 @@ impl Relay {
                 let founders = Membership::of(self.config.founders.iter().copied());
                 (identity.unwrap_or(drawn), Raft::new(config, founders, seed, self.now))
             }
+            // The node has no members until a leader sends them.
             StartMode::Join(identity) => {
                 (identity, Raft::new(config, Membership::default(), seed, self.now))
             }
@@ -130,22 +118,24 @@ impl Relay {
         }
     }
 
-    /// Says what an empty node without founders waits for, because no certain peer is at fault.
+    /// Returns a warning if this node waits to be added, which no `PeerProblem` would show.
     pub(super) fn bootstrap_warning(&self) -> Option<String> {
-        let is_uncalled = self.bootstrap.as_ref().is_some_and(|it| it.is_uncalled);
+        let waits_to_be_added = self.bootstrap.as_ref().is_some_and(|it| it.waits_to_be_added);
         let text = "this node is empty, and has no founders: add it to a cluster, or stop it and \
                     call `found_alone`";
-        is_uncalled.then(|| text.to_owned())
+        waits_to_be_added.then(|| text.to_owned())
     }
 
     fn choose_start(&self, bootstrap: &Bootstrap) -> StartMode {
         let filled: BTreeMap<NodeId, &Peer> =
             self.probes.peers().filter(|(_, peer)| peer.has_entries()).collect();
         if !filled.is_empty() {
+            // A cluster exists already.
             self.find_place(&filled)
         } else if self.config.founders.contains(&self.config.node) {
             self.found_cluster(bootstrap)
         } else {
+            // Only founders may start a cluster.
             StartMode::Wait(self.problems_of(self.other_addresses(), |_| Some(Reason::Empty)))
         }
     }
@@ -162,11 +152,14 @@ impl Relay {
         let filled_voters: Vec<&Peer> =
             voters.iter().filter_map(|node| filled.get(node).copied()).collect();
         let without_own = filled_voters.iter().filter(|peer| !peer.lists(own)).count();
+        // A majority does not list this node, so it is new, or was removed.
         if 2 * without_own > voters.len() {
             return StartMode::Join(identity);
         }
+
+        // This node may be a member that has lost its log. Any voter may know a term in which it
+        // has voted, so all of them must reply, unless this node is no voter.
         let others = || voters.iter().copied().filter(|node| *node != own);
-        // A node that never voted needs no reply of those that may know its votes.
         let was_voter = voters.contains(&own);
         let have_all_answered = others().all(|node| self.peer(node).is_some());
         if 2 * filled_voters.len() > voters.len() && (have_all_answered || !was_voter) {
@@ -183,48 +176,68 @@ impl Relay {
 
     /// Decides whether this founder starts a new cluster, if no peer has entries.
     fn found_cluster(&self, bootstrap: &Bootstrap) -> StartMode {
-        let own = self.config.node;
-        let founders = &self.config.founders;
-        let other_founders = founders.iter().copied().filter(|node| *node != own);
-        let mut awaited = self.problems_of(other_founders, |peer| self.objection_to_founding(peer));
-        // All founders may have lost their logs. Then the later members know the cluster. Programs
-        // also list machines that join later, so the wait has a limit.
         let waited = self.now.saturating_duration_since(self.started_at);
-        if awaited.is_empty() && waited < PATIENCE_HEARTBEATS * self.config.heartbeat_interval {
-            let others = self.other_addresses().chain(bootstrap.callers.iter().copied());
-            let is_open = |node: &NodeId| !founders.contains(node) && !self.is_refused(*node);
-            awaited = self.problems_of(others.filter(is_open), |_| None);
-        }
+        let awaited = self.awaited_for_founding(bootstrap, waited);
         if !awaited.is_empty() {
             return StartMode::Wait(awaited);
         }
+
+        // Another founder may have drawn the identity already.
         match single_identity(&self.probes.peers().collect()) {
-            Ok(Some(identity)) if self.probes.peers().all(|(_, it)| it.reply.term == Term(0)) => {
-                // A node that waits to be added may be left over from an earlier cluster.
-                let has_it =
-                    |node: &NodeId| self.peer(*node).is_some_and(|it| it.identity.is_some());
-                if founders.iter().any(has_it) {
-                    return StartMode::Found(Some(identity));
-                }
+            Ok(Some(identity)) if self.is_founding_in_progress() => {
+                return StartMode::Found(Some(identity));
             }
-            Err(problems) => return StartMode::Wait(problems),
             Ok(_) => {}
+            Err(problems) => return StartMode::Wait(problems),
         }
-        if let Some(lowest) = founders.first().filter(|lowest| **lowest != own) {
-            return StartMode::Wait(vec![PeerProblem { node: *lowest, reason: Reason::Empty }]);
+
+        // Only the lowest founder draws the identity, so that there is only one.
+        if let Some(&lowest) = self.config.founders.first()
+            && lowest != self.config.node
+        {
+            return StartMode::Wait(vec![PeerProblem { node: lowest, reason: Reason::Empty }]);
         }
-        let seen = bootstrap.clusters_seen.iter().map(|(node, identity)| PeerProblem {
-            node: *node,
-            reason: Reason::OtherCluster { identity: *identity },
-        });
-        let seen: Vec<PeerProblem> = seen.collect();
-        // The members of a cluster that this node has forgotten call it within this time.
+
+        // This node may be a member of a cluster that it has forgotten with its log. The members of
+        // such a cluster call it within an election timeout.
+        let mut seen = Vec::new();
+        for (&node, &identity) in &bootstrap.clusters_seen {
+            seen.push(PeerProblem { node, reason: Reason::OtherCluster { identity } });
+        }
         let has_listened = waited >= self.config.election_timeout.start;
         if seen.is_empty() && has_listened { StartMode::Found(None) } else { StartMode::Wait(seen) }
     }
 
+    /// Returns the peers that keep this founder from starting a cluster, `waited` after its start.
+    fn awaited_for_founding(&self, bootstrap: &Bootstrap, waited: Duration) -> Vec<PeerProblem> {
+        let founders = &self.config.founders;
+        let other_founders = founders.iter().copied().filter(|node| *node != self.config.node);
+        let awaited = self.problems_of(other_founders, |peer| self.founder_problem(peer));
+        if !awaited.is_empty() {
+            return awaited;
+        }
+        // If all founders have lost their logs, only the later members know the cluster. But
+        // configurations also list machines that do not run yet, so the wait has a limit.
+        if waited >= OTHER_PEERS_HEARTBEATS * self.config.heartbeat_interval {
+            return Vec::new();
+        }
+        let others = self
+            .other_addresses()
+            .chain(bootstrap.callers.iter().copied())
+            .filter(|node| !founders.contains(node) && !self.is_refused(*node));
+        self.problems_of(others, |_| None)
+    }
+
+    /// Returns whether a founder has an identity, and no election has begun. The identity of a peer
+    /// that is no founder does not count: it may be left over from an earlier cluster.
+    fn is_founding_in_progress(&self) -> bool {
+        let has_identity = |node: &NodeId| self.peer(*node).is_some_and(|it| it.identity.is_some());
+        self.probes.peers().all(|(_, peer)| peer.reply.term == Term(0))
+            && self.config.founders.iter().any(has_identity)
+    }
+
     /// Returns why another founder, which has no entries, is not ready for a new cluster.
-    fn objection_to_founding(&self, peer: &Peer) -> Option<Reason> {
+    fn founder_problem(&self, peer: &Peer) -> Option<Reason> {
         let Some(details) = &peer.reply.details else { return Some(Reason::OldVersion) };
         let founders: BTreeSet<NodeId> = peer.voters().collect();
         match details.credentials {
@@ -238,21 +251,27 @@ impl Relay {
         }
     }
 
-    /// Returns the `nodes` that have not replied, or against whose reply there is an `objection`.
+    /// Returns the `nodes` that have not replied, or in whose reply `find_problem` finds one.
     fn problems_of(
         &self,
         nodes: impl Iterator<Item = NodeId>,
-        objection: impl Fn(&Peer) -> Option<Reason>,
+        find_problem: impl Fn(&Peer) -> Option<Reason>,
     ) -> Vec<PeerProblem> {
-        let problem = |node| {
-            let reason = self.peer(node).map_or(Some(Reason::Silent), &objection)?;
-            Some(PeerProblem { node, reason })
-        };
-        nodes.filter_map(problem).collect()
+        let mut problems = Vec::new();
+        for node in nodes {
+            let reason = match self.peer(node) {
+                Some(peer) => find_problem(peer),
+                None => Some(Reason::Silent),
+            };
+            if let Some(reason) = reason {
+                problems.push(PeerProblem { node, reason });
+            }
+        }
+        problems
     }
 }
 
-/// Returns the identity that some of `peers` have. If there are several, returns who has which.
+/// Returns the identity of those `peers` that have one. If they differ, returns a problem for each.
 fn single_identity(peers: &BTreeMap<NodeId, &Peer>) -> Result<Option<Identity>, Vec<PeerProblem>> {
     let found: Vec<(NodeId, &Identity)> =
         peers.iter().filter_map(|(node, peer)| Some((*node, peer.identity.as_ref()?))).collect();
@@ -268,7 +287,7 @@ fn single_identity(peers: &BTreeMap<NodeId, &Peer>) -> Result<Option<Identity>, 
 }
 
 /// For so many heartbeat intervals, founders wait for peers that are not founders.
-const PATIENCE_HEARTBEATS: u32 = 20;
+const OTHER_PEERS_HEARTBEATS: u32 = 20;
 
 /// The number of unknown callers that an empty node remembers.
-const STRANGERS_MAX: usize = 16;
+const UNKNOWN_NODES_MAX: usize = 16;

@@ -1,13 +1,6 @@
 //! Checks that nodes with the same program have the same state.
 //!
-//! ```text
-//! leader       appends the identity of the cluster: after a member's start, and at intervals
-//! every node   clones its state at this entry, and computes a fingerprint
-//! probes       carry the fingerprints
-//! ```
-//!
-//! A node that differs from a majority of the voters stops. The others write a snapshot and drop
-//! their logs, so that the node receives their state once its directory is emptied.
+//! The documentation of `Config::check_interval` shows the steps. A check is an `Entry::Cluster`.
 
 use bytes::BytesMut;
 use quorate_consensus::Index;
@@ -30,8 +23,16 @@ pub(super) struct Checks {
     proposed: Index,
     /// The last check after which this node has written a snapshot for a node that differs.
     repaired: Index,
-    /// If this node differs: the check, and when the node reports its end.
-    diverged: Option<(Index, Instant)>,
+    /// Set once the state of this node has differed from that of a majority.
+    diverged: Option<Divergence>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Divergence {
+    /// The check that has found it.
+    index: Index,
+    /// When to report [`Event::Diverged`]. `None` once it is reported.
+    report_at: Option<Instant>,
 }
 
 impl Checks {
@@ -70,6 +71,7 @@ impl Relay {
         if self.checks.own == Check::Replaying || self.checks.diverged.is_some() {
             return;
         }
+        // A single node has no peer to compare with, and saves the clone.
         if self.other_members().next().is_none() {
             self.checks.own = Check::Done { index, fingerprint: None };
         } else {
@@ -80,9 +82,9 @@ impl Relay {
 
     /// Proposes a check if one is due, and acts on the results of the last one.
     pub(super) fn check_states(&mut self) {
-        if let Some((index, ends_at)) = self.checks.diverged {
-            if self.now >= ends_at {
-                self.checks.diverged = Some((index, Instant::from_nanos(u64::MAX)));
+        if let Some(Divergence { index, report_at }) = self.checks.diverged {
+            if report_at.is_some_and(|at| self.now >= at) {
+                self.checks.diverged = Some(Divergence { index, report_at: None });
                 self.notify(Event::Diverged { index });
             }
             return;
@@ -117,6 +119,7 @@ impl Relay {
         let mut is_wanted = match own {
             Check::Replaying | Check::Running { .. } => return false,
             Check::Wanted => true,
+            // The periodic check is needless if nothing was written since the last one.
             Check::Done { .. } => {
                 let waited = self.now.saturating_duration_since(seen_at);
                 self.delivered > last_index && waited >= self.config.check_interval
@@ -127,8 +130,9 @@ impl Relay {
             match details.check {
                 // Each check costs a clone of the state, so only one runs at a time.
                 Check::Running { .. } => return false,
-                // Until the member has applied the last check, that one may still serve it.
-                Check::Wanted => is_wanted |= details.applied >= last_index,
+                // A member that has not reached the last check can still take part in that one.
+                Check::Wanted if details.applied < last_index => {}
+                Check::Wanted => is_wanted = true,
                 Check::Replaying | Check::Done { .. } => {}
             }
         }
@@ -143,11 +147,15 @@ impl Relay {
         };
         let mut others = different.iter().filter_map(|it| self.fingerprint_of(it.node, index));
         if others.any(has_majority) {
-            // The node refuses requests at once, and answers probes until its peers have noticed.
-            self.checks.diverged = Some((index, self.now + self.config.election_timeout.start));
+            // A majority has another state. This node refuses requests at once, but answers probes
+            // for a while, so that its peers notice the difference too.
+            let report_at = Some(self.now + self.config.election_timeout.start);
+            self.checks.diverged = Some(Divergence { index, report_at });
             self.stopping = Stopping::Ended;
             self.hand_over();
         } else if !different.is_empty() && has_majority(own) && self.checks.repaired < index {
+            // This node is in the majority. Without the log, an emptied node gets a snapshot, and
+            // does not apply the same entries again.
             self.checks.repaired = index;
             self.saving.drop_log_to(index);
         }

@@ -1,4 +1,4 @@
-//! The peers that this node refuses or cannot reach, and the reasons in its status.
+//! The peers that this node refuses or cannot reach, and the status that names them.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -7,26 +7,20 @@ use quorate_core::{Instant, NodeId};
 
 use super::{Event, Relay};
 use crate::identity::{Credentials, Identity};
-use crate::status::{PeerProblem, Reason};
+use crate::status::{PeerProblem, Reason, Status};
 
-/// A handshake or a reply that has not made its sender a peer. `is_dialed` says whether this node
-/// has asked, at the address of `node`.
+/// A handshake or a probe reply that shows a problem with `node`. `is_dialed` is true if this node
+/// has contacted the address of `node`, and false if `node` has called.
 #[derive(Clone, Debug)]
 pub(crate) enum Contact {
     /// The node has an identity that this node does not have.
-    Cluster {
-        node: NodeId,
-        is_dialed: bool,
-        identity: Identity,
-    },
-    Refused {
-        node: NodeId,
-        is_dialed: bool,
-        reason: Reason,
-    },
+    Cluster { node: NodeId, is_dialed: bool, identity: Identity },
+    /// The node is refused, or cannot be reached.
+    Refused { node: NodeId, is_dialed: bool, reason: Reason },
 }
 
-/// The recent contacts. A caller may have the number of one of this node's peers.
+/// The recent failures. Callers are kept apart, because a caller from another cluster may have the
+/// same id as a peer.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Contacts {
     dialed: BTreeMap<NodeId, Failure>,
@@ -45,8 +39,8 @@ impl Contacts {
         self.dialed.get(&node).is_some_and(|failure| failure.at > time)
     }
 
-    /// Forgets the failures that an admitted reply of `node` outdates. A caller of another cluster
-    /// may have the same number, and stays.
+    /// Forgets the failures of `node` after a valid reply. The failure of a caller from another
+    /// cluster stays, because that caller is another machine with the same id.
     pub(super) fn forget(&mut self, node: NodeId) {
         self.dialed.remove(&node);
         if self.callers.get(&node).is_some_and(|it| it.reason == Reason::EmptyCaller) {
@@ -70,6 +64,31 @@ impl Failure {
 }
 
 impl Relay {
+    /// Returns the status of the node. The caller adds the figures of the disk and the network.
+    #[must_use]
+    pub fn status(&self) -> Status {
+        Status {
+            raft: self.raft.status(),
+            identity: self.identity.as_ref().map(|identity| identity.id),
+            membership: self.raft.membership().clone(),
+            addresses: self.members.addresses.clone(),
+            applied: self.applied,
+            leader_changes: self.leader_changes,
+            waits_for: self.waits_for(),
+            peer_problems: self.peer_problems(),
+            other_programs: self.other_programs().collect(),
+            warnings: self.bootstrap_warning().into_iter().collect(),
+            is_disk_full: self.is_disk_full,
+            failed_snapshots: self.saving.failures,
+            snapshot_error: self.saving.error.clone(),
+            command_error: None,
+            syncs: 0,
+            torn_bytes: 0,
+            bad_frames: self.foreign_messages,
+            dropped_frames: 0,
+        }
+    }
+
     /// Handles a report of the transport.
     pub(crate) fn handle_contact(&mut self, now: Instant, contact: Contact) {
         self.observe(now);
@@ -78,15 +97,17 @@ impl Relay {
     }
 
     pub(super) fn note_contact(&mut self, contact: Contact) {
-        let (node, is_dialed, reason) = match contact {
-            Contact::Refused { node, is_dialed, reason } => (node, is_dialed, reason),
-            // The handshake began before this node got its identity.
-            Contact::Cluster { identity, .. } if identity.id == self.cluster() => return,
-            Contact::Cluster { node, is_dialed, identity } => {
-                (node, is_dialed, self.meet_cluster(node, is_dialed, &identity))
+        match contact {
+            Contact::Refused { node, is_dialed, reason } => {
+                self.contacts.insert(node, is_dialed, Failure { at: self.now, reason });
             }
-        };
-        self.contacts.insert(node, is_dialed, Failure { at: self.now, reason });
+            // The node is from this cluster: the handshake began before this node had its identity.
+            Contact::Cluster { identity, .. } if identity.id == self.cluster() => {}
+            Contact::Cluster { node, is_dialed, identity } => {
+                let reason = self.handle_other_cluster(node, is_dialed, &identity);
+                self.contacts.insert(node, is_dialed, Failure { at: self.now, reason });
+            }
+        }
     }
 
     /// Checks whether a reply with `credentials` is from a peer of this node. The credentials of an
@@ -101,9 +122,10 @@ impl Relay {
         // An empty node without other peers can only learn of its cluster from a caller.
         let is_alone = self.config.peers.keys().all(|peer| *peer == self.config.node);
         let is_caller = self.bootstrap.as_ref().is_some_and(|it| it.callers.contains(&node));
-        let is_asked = is_dialed || (is_alone && is_caller);
+        let is_expected = is_dialed || (is_alone && is_caller);
         let refused = |reason| Err(Contact::Refused { node, is_dialed, reason });
         match (credentials, &self.identity) {
+            // The sender belongs to a cluster, which must be one that this node may belong to.
             (Some(Credentials::Member(identity)), own) => {
                 let fits = match own {
                     Some(own) => own.id == identity.id,
@@ -111,29 +133,32 @@ impl Relay {
                     None if self.bootstrap.is_none() && identity.is_random() => false,
                     None => identity.is_allowed_by(self.config.cluster),
                 };
-                if fits && is_asked {
+                if fits && is_expected {
                     return Ok(());
                 }
                 Err(Contact::Cluster { node, is_dialed, identity: identity.clone() })
             }
+            // The sender is empty, and unknown to this node.
             _ if !is_dialed => refused(Reason::EmptyCaller),
+            // The sender is empty, and configured for a cluster with another name.
             (Some(Credentials::Empty { name }), Some(own)) if !own.is_allowed_by(*name) => {
                 refused(Reason::OtherName { name: *name })
             }
+            // The sender runs an older version, which cannot store the identity of this cluster.
             (None, Some(own)) if own.is_random() => refused(Reason::OldVersion),
             _ => Ok(()),
         }
     }
 
-    /// Returns whether `node` has shown that it is no peer of this node.
+    /// Returns whether `node` was refused because its cluster has another name.
     pub(super) fn is_refused(&self, node: NodeId) -> bool {
         let failure = self.contacts.dialed.get(&node).or_else(|| self.contacts.callers.get(&node));
         failure.is_some_and(|it| matches!(it.reason, Reason::OtherName { .. }))
     }
 
     /// Returns the peers without which this node cannot take part.
-    pub(super) fn waits_for(&self) -> Vec<NodeId> {
-        if self.bootstrap.as_ref().is_some_and(|bootstrap| bootstrap.is_uncalled) {
+    fn waits_for(&self) -> Vec<NodeId> {
+        if self.bootstrap.as_ref().is_some_and(|bootstrap| bootstrap.waits_to_be_added) {
             return Vec::new();
         }
         self.awaited().iter().map(|problem| problem.node).collect()
@@ -150,46 +175,57 @@ impl Relay {
     }
 
     /// Returns each peer that is awaited, silent or refused, with the most specific reason.
-    pub(super) fn peer_problems(&self) -> Vec<PeerProblem> {
-        let mut reasons: BTreeMap<NodeId, Reason> = BTreeMap::new();
-        for node in self.other_members().filter(|node| self.is_silent(*node)) {
-            reasons.insert(node, Reason::Silent);
-        }
-        for (node, _) in self.probes.peers().filter(|(_, peer)| peer.has_gone_back) {
-            reasons.entry(node).or_insert(Reason::LogWentBack);
-        }
-        let known = self.awaited().into_iter().chain(self.state_problems());
-        for PeerProblem { node, reason } in known.chain(self.skip_problems()) {
-            reasons.entry(node).or_insert(reason);
-        }
-        let is_heard = |node| self.peer(node).is_some() && !self.is_silent(node);
+    fn peer_problems(&self) -> Vec<PeerProblem> {
+        let mut reasons = self.reasons_from_probes();
+        // A failed dial says more than silence, and replaces the other reason.
         for (node, failure) in &self.contacts.dialed {
-            // Programs list machines that join later, and need not run yet.
-            let is_needed = reasons.contains_key(node);
+            // Configurations list machines that join later, and need not run yet.
             let is_down = matches!(failure.reason, Reason::Unreachable { .. });
-            let is_outdated =
+            let may_be_down = !reasons.contains_key(node);
+            if is_down && may_be_down {
+                continue;
+            }
+            let was_added =
                 matches!(failure.reason, Reason::NotAdded { .. }) && self.identity.is_some();
-            let is_current = failure.is_recent(self.now) && !is_heard(*node) && !is_outdated;
-            if is_current && (is_needed || !is_down) {
+            if failure.is_recent(self.now) && !self.is_responsive(*node) && !was_added {
                 reasons.insert(*node, failure.reason.clone());
             }
         }
         let mut problems: Vec<PeerProblem> =
             reasons.into_iter().map(|(node, reason)| PeerProblem { node, reason }).collect();
+
+        // Refused callers are listed in addition, because they may have the id of a peer.
         for (node, failure) in &self.contacts.callers {
             let problem = PeerProblem { node: *node, reason: failure.reason.clone() };
-            let is_settled = match failure.reason {
-                // An emptied member calls before it is called.
-                Reason::EmptyCaller => is_heard(*node),
+            let is_resolved = match failure.reason {
+                // A member that has lost its data is refused until this node has dialed it.
+                Reason::EmptyCaller => self.is_responsive(*node),
                 // An empty node is called by the cluster that it is about to join.
                 Reason::OtherCluster { identity } => self.is_own_cluster(identity),
                 _ => false,
             };
-            if failure.is_recent(self.now) && !is_settled && !problems.contains(&problem) {
+            if failure.is_recent(self.now) && !is_resolved && !problems.contains(&problem) {
                 problems.push(problem);
             }
         }
         problems
+    }
+
+    /// Returns the problems that replies, or their absence, show. The first one of a peer counts.
+    fn reasons_from_probes(&self) -> BTreeMap<NodeId, Reason> {
+        let mut reasons = BTreeMap::new();
+        for node in self.other_members().filter(|node| self.is_silent(*node)) {
+            reasons.insert(node, Reason::Silent);
+        }
+        for (node, _) in self.probes.peers().filter(|(_, peer)| peer.has_lost_entries) {
+            reasons.entry(node).or_insert(Reason::LogWentBack);
+        }
+        for problems in [self.awaited(), self.state_problems(), self.skip_problems()] {
+            for PeerProblem { node, reason } in problems {
+                reasons.entry(node).or_insert(reason);
+            }
+        }
+        reasons
     }
 
     /// Returns whether this node has the identity `id`, or is empty and has peers with it.
@@ -199,15 +235,23 @@ impl Relay {
     }
 
     /// Handles a node of a cluster that this node does not belong to, and returns the reason.
-    fn meet_cluster(&mut self, node: NodeId, is_dialed: bool, identity: &Identity) -> Reason {
+    fn handle_other_cluster(
+        &mut self,
+        node: NodeId,
+        is_dialed: bool,
+        identity: &Identity,
+    ) -> Reason {
+        // A former member runs in a cluster that `recover_alone` has made from this one.
         let is_member = is_dialed && self.raft.membership().contains(node);
         if is_member && self.identity.as_ref().is_some_and(|own| identity.replaces(own)) {
             self.notify(Event::Replaced);
         }
         match &mut self.bootstrap {
+            // This node is empty, and configured for a cluster with another name.
             Some(_) if !identity.is_allowed_by(self.config.cluster) => {
                 Reason::OtherName { name: identity.name }
             }
+            // This node is empty, and may be a member of that cluster that has lost its data.
             Some(bootstrap) => {
                 bootstrap.note_cluster(node, identity.id);
                 if is_dialed {
@@ -216,6 +260,7 @@ impl Relay {
                     Reason::OtherCluster { identity: identity.id }
                 }
             }
+            // This node belongs to a cluster already.
             None => Reason::OtherCluster { identity: identity.id },
         }
     }

@@ -1,15 +1,14 @@
-//! Changes of the members.
+//! Adds and removes members.
 //!
-//! ```text
-//! add or remove --> entry --> every node: the wanted member, and its address
-//!                             leader:     changes the membership of Raft, until both agree
-//! ```
+//! A change has two steps. First, an entry records the desired member in the replicated state.
+//! Then the leader changes the membership of Raft until it matches. A new leader therefore finishes
+//! the changes of the previous one.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_consensus::Index;
 use quorate_consensus::raft::{Change, ChangeError, Role};
-use quorate_core::{Instant, NodeId, Output};
+use quorate_consensus::{Index, Membership};
+use quorate_core::{Instant, NodeId};
 
 use super::{Delivery, Event, Relay};
 use crate::entry::Member;
@@ -21,21 +20,36 @@ use crate::requests::Request;
 /// The members that the cluster should have, and the addresses of all nodes.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Members {
-    wanted: BTreeMap<NodeId, Member>,
+    /// The last applied change of each node that was ever added or removed.
+    desired: BTreeMap<NodeId, Member>,
     pub(super) addresses: BTreeMap<NodeId, String>,
-    /// The nodes with new addresses, which the transport does not know yet.
-    pub(super) moved: BTreeSet<NodeId>,
-    /// The changes in the log, and where they are.
-    logged: Vec<(Index, Member)>,
-    /// The changes of this node that are not complete.
-    open: Vec<(Request, Member)>,
+    /// The nodes whose address has changed, which the transport does not know yet.
+    pub(super) changed_addresses: BTreeSet<NodeId>,
+    /// The changes in the log, which may be newer than a snapshot.
+    logged: Vec<LoggedChange>,
+    /// The changes for which a caller at this node waits.
+    pending: Vec<ChangeRequest>,
     /// The index of the current membership of Raft.
     pub(super) changed_at: Index,
-    /// The read that ends once `wanted` contains everything that was committed before this node
-    /// became the leader. Until then, a leader could repeat changes that were taken back.
-    pub(super) confirmation: Option<u64>,
-    /// Set while this node may have been removed. Replies to probes after this one tell it.
-    pub(super) doubted_after: Option<u64>,
+    /// The read that a new leader waits for before it changes members. Until the read ends,
+    /// `desired` may lack committed entries, and the leader could repeat a reverted change.
+    pub(super) barrier_read: Option<u64>,
+    /// Set while this node suspects that it was removed: the number of the last probe before the
+    /// suspicion. Only replies to later probes count.
+    pub(super) removal_suspected_after: Option<u64>,
+}
+
+/// A request to add or to remove a member.
+#[derive(Clone, Debug)]
+pub(crate) struct ChangeRequest {
+    pub(crate) request: Request,
+    pub(crate) member: Member,
+}
+
+#[derive(Clone, Debug)]
+struct LoggedChange {
+    index: Index,
+    member: Member,
 }
 
 impl Members {
@@ -46,16 +60,19 @@ impl Members {
     /// Learns the address in the entry at `index`.
     pub(super) fn learn_entry(&mut self, index: Index, member: Member) {
         self.learn_address(&member);
-        self.logged.push((index, member));
+        self.logged.push(LoggedChange { index, member });
     }
 
     /// Learns the addresses in the snapshot whose last entry is at `last`.
     pub(super) fn learn_snapshot(&mut self, last: Index, header: &Header) {
-        // The log may have newer addresses: a snapshot takes time.
-        let mut logged = std::mem::take(&mut self.logged);
-        logged.retain(|(index, _)| *index > last);
-        for member in header.members.values().chain(logged.iter().map(|(_, member)| member)) {
+        for member in header.members.values() {
             self.learn_address(member);
+        }
+        // Entries that were appended while the snapshot was written have newer addresses.
+        let mut logged = std::mem::take(&mut self.logged);
+        logged.retain(|change| change.index > last);
+        for change in &logged {
+            self.learn_address(&change.member);
         }
         self.logged = logged;
         for (node, address) in &header.label.addresses {
@@ -67,57 +84,63 @@ impl Members {
     pub(super) fn suggest_address(&mut self, node: NodeId, address: &str) {
         if !address.is_empty() && !self.addresses.contains_key(&node) && !self.is_leaving(node) {
             self.addresses.insert(node, address.to_owned());
-            self.moved.insert(node);
+            self.changed_addresses.insert(node);
         }
     }
 
     /// Returns whether the removal of `node` is committed.
     pub(super) fn is_leaving(&self, node: NodeId) -> bool {
-        self.wanted.get(&node).is_some_and(|member| !member.is_added)
+        self.desired.get(&node).is_some_and(|member| !member.is_added)
     }
 
-    fn learn_address(&mut self, Member { node, address, .. }: &Member) {
+    /// Uses the address of `member`, if it has one, even if another one is known.
+    fn learn_address(&mut self, member: &Member) {
+        let Member { node, address, .. } = member;
         if !address.is_empty() && self.addresses.get(node) != Some(address) {
             self.addresses.insert(*node, address.clone());
-            self.moved.insert(*node);
+            self.changed_addresses.insert(*node);
         }
     }
 }
 
 impl Relay {
-    /// Records the desired `members`, and the request that waits for one of them.
-    pub(crate) fn want(
+    /// Records the `desired` members, and the `change` that waits for one of them.
+    pub(crate) fn handle_desired_members(
         &mut self,
         now: Instant,
-        request: Option<(Request, Member)>,
-        members: Vec<Member>,
+        desired: Vec<Member>,
+        change: Option<ChangeRequest>,
     ) {
         self.observe(now);
-        for member in members {
+        for member in desired {
             self.members.learn_address(&member);
-            self.members.wanted.insert(member.node, member);
+            self.members.desired.insert(member.node, member);
         }
-        let sender = self.sender;
-        self.members.open.extend(request.filter(|(request, _)| request.sender == sender));
+        // Requests of other nodes, and of earlier generations of this one, have no caller here.
+        if let Some(change) = change
+            && change.request.sender == self.generation
+        {
+            self.members.pending.push(change);
+        }
         self.check_members();
     }
 
     /// Notes that the state contains everything that was committed before the read `read`.
     pub(crate) fn handle_confirmed(&mut self, now: Instant, read: u64) {
         self.observe(now);
-        if self.members.confirmation == Some(read) {
-            self.members.confirmation = None;
+        if self.members.barrier_read == Some(read) {
+            self.members.barrier_read = None;
             self.check_members();
         }
     }
 
-    /// Returns the last address of a member that can be removed.
+    /// Checks that `node` can be removed, and returns its last known address.
     pub(crate) fn removable_address(&self, node: NodeId) -> Result<String, ChangeError> {
         let membership = self.raft.membership();
         if !membership.contains(node) {
             return Err(ChangeError::Unknown(node));
         }
-        if membership.voters.iter().all(|voter| *voter == node) {
+        if !has_other_voter(membership, node) {
             return Err(ChangeError::LastVoter);
         }
         Ok(self.members.addresses.get(&node).cloned().unwrap_or_default())
@@ -125,89 +148,99 @@ impl Relay {
 
     /// Returns the running member, other than `node`, that has `address`.
     pub(crate) fn member_at(&self, address: &str, node: NodeId) -> Option<NodeId> {
-        let is_running = |other: NodeId| {
-            other == self.config.node || (self.peer(other).is_some() && !self.is_silent(other))
-        };
-        let has_address =
-            |other| self.members.addresses.get(&other).is_some_and(|it| it == address);
-        let mut members = self.raft.membership().nodes();
-        members.find(|other| *other != node && has_address(*other) && is_running(*other))
+        for other in self.raft.membership().nodes() {
+            let has_address = self.members.addresses.get(&other).is_some_and(|it| it == address);
+            let is_running = other == self.config.node || self.is_responsive(other);
+            if other != node && has_address && is_running {
+                return Some(other);
+            }
+        }
+        None
     }
 
-    /// Brings the membership of Raft closer to the wanted one, and ends the complete changes.
+    /// Answers the callers of finished changes. A leader also begins the next change.
     pub(super) fn check_members(&mut self) {
-        let Some(status) = self.raft().map(|raft| raft.status()) else { return };
-        if self.members.changed_at <= status.commit_index && !self.raft.membership().is_joint() {
+        let Some(raft) = self.raft() else { return };
+        let status = raft.status();
+        // An uncommitted membership may be replaced, and a joint one is only half of a change.
+        let is_final =
+            self.members.changed_at <= status.commit_index && !raft.membership().is_joint();
+        if is_final {
             self.end_changes();
             self.forget_removed();
         }
-        if status.role != Role::Leader || self.members.confirmation.is_some() {
-            return;
-        }
-        for Member { node, is_added, .. } in self.members.wanted.values() {
-            let membership = self.raft.membership();
-            let change = match is_added {
-                true if membership.voters.contains(node) || membership.promote.contains(node) => {
-                    continue;
-                }
-                true => Change::Add(*node),
-                false if membership.contains(*node) => Change::Remove(*node),
-                false => continue,
-            };
-            // An error means that another change is in progress, or that the change is impossible
-            // at present. The next check tries again.
-            if self.raft.change_membership(self.now, change).is_ok() {
-                break;
-            }
+        if status.role == Role::Leader && self.members.barrier_read.is_none() {
+            self.begin_next_change();
         }
     }
 
     /// Reports [`Event::Removed`] if more than half of the other members no longer list this node.
+    ///
+    /// Leaders send nothing to a removed node, so the node may never receive its own removal.
     pub(super) fn check_removal(&mut self) {
         let own = self.config.node;
         let membership = self.raft.membership();
-        let silent_for = self.now.saturating_duration_since(self.led_at);
-        let is_led =
-            self.is_leader() || silent_for < SILENT_TIMEOUTS * self.config.election_timeout.end;
-        // A node that waits to be added has no members.
-        if membership.is_empty() || (is_led && membership.contains(own)) {
-            self.members.doubted_after = None;
+        let silent_for = self.now.saturating_duration_since(self.leader_seen_at);
+        let max_silence = SILENT_TIMEOUTS * self.config.election_timeout.end;
+        let has_leader = self.is_leader() || silent_for < max_silence;
+        let waits_to_be_added = membership.is_empty();
+        if waits_to_be_added || (has_leader && membership.contains(own)) {
+            self.members.removal_suspected_after = None;
             return;
         }
-        let after = *self.members.doubted_after.get_or_insert(self.probes.number);
-        let replies = self.other_members().filter_map(|node| self.peer_after(node, after));
-        let without_own = replies.filter(|peer| peer.has_entries() && !peer.lists(own)).count();
-        if 2 * without_own > self.other_members().count() {
-            self.members.doubted_after = None;
+
+        // Older replies may be from before this node was added.
+        let after_probe = *self.members.removal_suspected_after.get_or_insert(self.probes.number);
+        let confirmations = self
+            .other_members()
+            .filter_map(|node| self.peer_after(node, after_probe))
+            .filter(|peer| peer.has_entries() && !peer.lists(own))
+            .count();
+        if 2 * confirmations > self.other_members().count() {
+            self.members.removal_suspected_after = None;
             self.notify(Event::Removed);
         }
     }
 
-    /// Answers the callers whose changes are complete, replaced or impossible.
+    /// Begins at most one change that brings the membership of Raft closer to the desired one.
+    fn begin_next_change(&mut self) {
+        for member in self.members.desired.values() {
+            let Some(change) = needed_change(self.raft.membership(), member) else { continue };
+            // An error means that another change is in progress, or that the change is impossible
+            // at present. The next tick tries again.
+            if self.raft.change_membership(self.now, change).is_ok() {
+                return;
+            }
+        }
+    }
+
+    /// Answers the callers whose changes are complete, reverted or impossible.
     fn end_changes(&mut self) {
+        for change in std::mem::take(&mut self.members.pending) {
+            match self.outcome_of(&change) {
+                Some(outcome) => self.deliver(outcome),
+                None => self.members.pending.push(change),
+            }
+        }
+    }
+
+    /// Returns the answer to `change`, or `None` if its caller must still wait.
+    fn outcome_of(&self, change: &ChangeRequest) -> Option<Delivery> {
+        let request = change.request;
+        let Member { node, is_added, .. } = change.member;
         let membership = self.raft.membership();
-        let Members { wanted, open, .. } = &mut self.members;
-        open.retain(|(request, member)| {
-            let request = *request;
-            let is_complete = match member.is_added {
-                true => membership.voters.contains(&member.node),
-                false => !membership.contains(member.node),
-            };
-            let is_replaced =
-                wanted.get(&member.node).is_none_or(|it| it.is_added != member.is_added);
-            let is_impossible =
-                !member.is_added && membership.voters.iter().all(|it| *it == member.node);
-            let delivery = if is_complete || is_replaced {
-                Delivery::Changed { request }
-            } else if is_impossible {
-                // It is removed as soon as there is another voter.
-                Delivery::Ended { request, error: WriteError::Unknown }
-            } else {
-                return true;
-            };
-            self.outputs.push_back(Output::Deliver(delivery));
-            false
-        });
+        let is_complete =
+            if is_added { membership.voters.contains(&node) } else { !membership.contains(node) };
+        // A later request has asked for the opposite, so this change will never be complete.
+        let is_reverted = self.members.desired.get(&node).is_none_or(|it| it.is_added != is_added);
+        if is_complete || is_reverted {
+            return Some(Delivery::Changed { request });
+        }
+        // The last voter cannot be removed now, but will be as soon as there is another voter.
+        if !is_added && !has_other_voter(membership, node) {
+            return Some(Delivery::Ended { request, error: WriteError::Unknown });
+        }
+        None
     }
 
     /// Stops dialing removed nodes, whose machines may serve another cluster by now. A removed node
@@ -216,14 +249,34 @@ impl Relay {
         if !self.identity.as_ref().is_some_and(Identity::is_random) {
             return;
         }
-        let Members { wanted, addresses, moved, .. } = &mut self.members;
-        for Member { node, is_added, .. } in wanted.values() {
-            let is_gone = !is_added && !self.raft.membership().contains(*node);
-            if is_gone && addresses.remove(node).is_some() {
-                moved.insert(*node);
+        let Members { desired, addresses, changed_addresses, .. } = &mut self.members;
+        for Member { node, is_added, .. } in desired.values() {
+            if *is_added || self.raft.membership().contains(*node) {
+                continue;
+            }
+            if addresses.remove(node).is_some() {
+                changed_addresses.insert(*node);
             }
         }
     }
+}
+
+/// Returns the change that `membership` needs for the `desired` member, if it needs one.
+fn needed_change(membership: &Membership, desired: &Member) -> Option<Change> {
+    let node = desired.node;
+    if desired.is_added {
+        // Raft makes the learners in `promote` voters once they have caught up.
+        let is_added = membership.voters.contains(&node) || membership.promote.contains(&node);
+        if is_added { None } else { Some(Change::Add(node)) }
+    } else if membership.contains(node) {
+        Some(Change::Remove(node))
+    } else {
+        None
+    }
+}
+
+fn has_other_voter(membership: &Membership, node: NodeId) -> bool {
+    membership.voters.iter().any(|voter| *voter != node)
 }
 
 /// After so many election timeouts without a leader, a node asks whether it was removed.

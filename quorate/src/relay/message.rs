@@ -46,6 +46,7 @@ pub(super) enum Body {
     Raft(raft::Message),
     /// Entries for the leader to propose.
     Requests(Vec<Bytes>),
+    /// Asks for a `ProbeReply`.
     Probe {
         number: u64,
     },
@@ -70,7 +71,7 @@ pub(crate) enum TrialResult {
     Echo(Bytes),
 }
 
-/// The state of a node. Everything that it has written before is durable.
+/// The state of a node. The reply leaves only when this state is durable.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct ProbeReply {
     /// The number of the probe.
@@ -84,32 +85,33 @@ pub(super) struct ProbeReply {
     pub(super) details: Option<Details>,
 }
 
+/// The part of a probe reply that version 2 of the formats adds.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Details {
     pub(super) credentials: Credentials,
     /// The term of the last entry.
     pub(super) last_term: Term,
+    /// The hash of the program.
     pub(super) program: u64,
+    /// False while the node is empty, has lost its log, or is in doubt.
     pub(super) can_vote: bool,
     pub(super) applied: Index,
     pub(super) check: Check,
+    /// The entries that the operator has told the node to skip.
     pub(super) skips: Vec<LogId>,
 }
 
-/// The part of a node in the comparison of states.
+/// The progress of a node in the comparison of states.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) enum Check {
     /// The node lacks entries from before its start.
     Replaying,
     /// The node has not taken part in a check since its start.
     Wanted,
-    Running {
-        index: Index,
-    },
-    Done {
-        index: Index,
-        fingerprint: Option<u64>,
-    },
+    /// The node computes the fingerprint of its state after the entry `index`.
+    Running { index: Index },
+    /// The fingerprint is `None` if the state has no stable encoding, or if the node is alone.
+    Done { index: Index, fingerprint: Option<u64> },
 }
 
 impl Wire for Message {
@@ -130,13 +132,7 @@ impl Wire for Message {
             }
             Body::ProbeReply(reply) => {
                 out.put_u8(if reply.details.is_some() { DETAILED_REPLY } else { PROBE_REPLY });
-                out.put_u64_le(reply.number);
-                out.put_u64_le(reply.term.0);
-                out.put_u64_le(reply.last_index.0);
-                encode_list(&reply.members, out);
-                if let Some(details) = &reply.details {
-                    details.encode(out);
-                }
+                reply.encode(out);
             }
             Body::Trial { request, command } => {
                 out.put_u8(TRIAL);
@@ -156,26 +152,18 @@ impl Wire for Message {
         let body = match input.try_get_u8()? {
             RAFT => Body::Raft(raft::Message::decode(input)?),
             REQUESTS => {
-                let count = varint::take_count("requests", 1, input)?;
-                Body::Requests((0..count).map(|_| take_entry(input)).collect::<Result<_, _>>()?)
+                let mut entries = Vec::new();
+                for _ in 0..varint::take_count("requests", 1, input)? {
+                    entries.push(take_entry(input)?);
+                }
+                Body::Requests(entries)
             }
             PROBE => Body::Probe { number: input.try_get_u64_le()? },
-            kind @ (PROBE_REPLY | DETAILED_REPLY) => {
-                let number = input.try_get_u64_le()?;
-                let term = Term(input.try_get_u64_le()?);
-                let last_index = Index(input.try_get_u64_le()?);
-                let count = varint::take_count("members", 10, input)?;
-                let members =
-                    (0..count).map(|_| Member::decode(input)).collect::<Result<_, _>>()?;
-                let details =
-                    (kind == DETAILED_REPLY).then(|| Details::decode(input)).transpose()?;
-                Body::ProbeReply(Box::new(ProbeReply {
-                    number,
-                    term,
-                    last_index,
-                    members,
-                    details,
-                }))
+            PROBE_REPLY => Body::ProbeReply(Box::new(ProbeReply::decode_without_details(input)?)),
+            DETAILED_REPLY => {
+                let mut reply = ProbeReply::decode_without_details(input)?;
+                reply.details = Some(Details::decode(input)?);
+                Body::ProbeReply(Box::new(reply))
             }
             TRIAL => {
                 Body::Trial { request: decode_request(input)?, command: Bytes::decode(input)? }
@@ -187,6 +175,29 @@ impl Wire for Message {
             found => return Err(DecodeError::UnknownKind { field: "kind", found }),
         };
         Ok(Self { cluster, body })
+    }
+}
+
+impl ProbeReply {
+    fn encode(&self, out: &mut BytesMut) {
+        out.put_u64_le(self.number);
+        out.put_u64_le(self.term.0);
+        out.put_u64_le(self.last_index.0);
+        encode_list(&self.members, out);
+        if let Some(details) = &self.details {
+            details.encode(out);
+        }
+    }
+
+    fn decode_without_details(input: &mut Bytes) -> Result<Self, DecodeError> {
+        let number = input.try_get_u64_le()?;
+        let term = Term(input.try_get_u64_le()?);
+        let last_index = Index(input.try_get_u64_le()?);
+        let mut members = Vec::new();
+        for _ in 0..varint::take_count("members", 10, input)? {
+            members.push(Member::decode(input)?);
+        }
+        Ok(Self { number, term, last_index, members, details: None })
     }
 }
 
@@ -311,7 +322,7 @@ impl fmt::Display for Message {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.body {
             Body::Raft(message) => write!(f, "{message}"),
-            Body::Requests(entries) => write!(f, "Requests {}", entries.len()),
+            Body::Requests(entries) => write!(f, "Requests count={}", entries.len()),
             Body::Probe { number } => write!(f, "Probe {number:x}"),
             Body::ProbeReply(reply) => {
                 let ProbeReply { number, term, last_index, members, .. } = &**reply;

@@ -11,19 +11,16 @@
 //!
 //! Short and long requests have a queue and a window each. On a slow link, a short request, such as
 //! the renewal of a lock, then waits for one window of long ones instead of all of them.
-//!
-//! The replies of a follower share a connection with its requests. Its windows therefore follow the
-//! delay of the requests, or its leader would take it for silent.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::num::NonZeroU32;
-use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use quorate_consensus::Index;
 use quorate_consensus::raft::ProposeError;
 use quorate_core::{Instant, NodeId, Wire as _};
 
+use super::lane::{Lane, RoundTrip};
 use super::message::Body;
 use super::vetting::Vetting;
 use super::{Delivery, Relay};
@@ -34,19 +31,17 @@ use crate::requests::{Group, Key, Request};
 /// The open requests of one node.
 #[derive(Clone, Debug, Default)]
 pub(super) struct OpenRequests {
-    /// Requests of this node come first, so the first one is the oldest of them.
+    /// `Group::Node` sorts before `Group::Client`, so the first key is the oldest of that group.
     all: BTreeMap<Request, Open>,
     /// The requests in the stage `Vetted`.
     pub(super) vetted: BTreeMap<Request, Vetting>,
-    /// The requests that have just passed their vetting. They had room in a window meanwhile.
+    /// The requests that have just passed their vetting. They bypass the windows, in which they
+    /// have had room already.
     approved: VecDeque<Request>,
     /// The lanes of short and of long requests.
     lanes: [Lane; 2],
-    /// The index and the size of each long request that this leader has not committed yet. They
-    /// count in the window of their lane.
-    uncommitted: VecDeque<(Index, usize)>,
-    /// A reply of the leader. Once its last entry is applied, each open request that was sent
-    /// before the probe is lost.
+    /// The long requests that this leader has proposed. They count as in flight until their commit.
+    uncommitted: VecDeque<Uncommitted>,
     receipt: Option<Receipt>,
     last_number: u64,
 }
@@ -55,45 +50,43 @@ pub(super) struct OpenRequests {
 struct Open {
     content: Content,
     /// When the request ends without an answer.
-    until: Instant,
+    deadline: Instant,
     stage: Stage,
     /// Whether it has passed its vetting.
     is_approved: bool,
-    /// Whether it may be in a log.
-    has_left: bool,
+    /// Whether it was ever sent or proposed.
+    may_be_in_log: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Stage {
+    /// It waits for a leader, or for room in the window of its lane.
     Queued,
+    /// It waits for the conditions in `vetting`.
     Vetted,
-    /// It was sent to the leader at this time, and after this probe.
-    Sent {
-        at: Instant,
-        probe: u64,
-    },
+    /// It was sent to the leader at the time `at`, after the probe with the number `probe`.
+    Sent { at: Instant, probe: u64 },
     /// It is in the log of this node, which leads.
     Proposed,
 }
 
-#[derive(Clone, Debug)]
-struct Lane {
-    /// The requests to send next. Some may no longer be queued.
-    queue: VecDeque<Request>,
-    /// The size of the requests that are vetted or sent.
-    window_bytes: usize,
-    /// The limit of `window_bytes` while this node follows.
-    max_bytes: usize,
-    /// The fastest request to the present leader, which has waited in no queue.
-    min_delay: Duration,
+#[derive(Clone, Copy, Debug)]
+struct Uncommitted {
+    index: Index,
+    bytes: usize,
 }
 
+/// A probe reply of the leader, which shows the requests that it has received.
+///
+/// A request that was sent before `probe` has arrived before it too, so its entry is at or before
+/// `last_index`. If the request is still open when that entry is applied, it was lost.
 #[derive(Clone, Copy, Debug)]
 struct Receipt {
     probe: u64,
     last_index: Index,
 }
 
+/// The change that a request asks for.
 #[derive(Clone, Debug)]
 pub(crate) enum Content {
     Command(Bytes),
@@ -124,7 +117,8 @@ impl OpenRequests {
         if open.stage == Stage::Vetted {
             self.vetted.remove(&request);
         }
-        self.lanes[open.content.lane()].window_bytes -= open.window_bytes();
+        debug_assert!(!self.vetted.contains_key(&request), "{request} is vetted in another stage");
+        self.lanes[open.content.lane()].in_flight_bytes -= open.in_flight_bytes();
         Some(open)
     }
 
@@ -133,8 +127,7 @@ impl OpenRequests {
         self.receipt = None;
         self.release_committed(Index(u64::MAX));
         for lane in &mut self.lanes {
-            lane.max_bytes = WINDOW_BYTES_MIN;
-            lane.min_delay = Duration::MAX;
+            lane.reset_window();
         }
         self.repeat(|stage| matches!(stage, Stage::Sent { .. } | Stage::Proposed));
     }
@@ -154,19 +147,20 @@ impl OpenRequests {
         }
     }
 
-    fn push(&mut self, request: Request, content: Content, until: Instant) {
+    fn push(&mut self, request: Request, content: Content, deadline: Instant) {
         // A client may repeat its request while this node still works on it.
-        let has_left = self.remove(request).is_some_and(|open| open.has_left);
+        let may_be_in_log = self.remove(request).is_some_and(|open| open.may_be_in_log);
         self.lanes[content.lane()].queue.push_back(request);
-        let open = Open { content, until, stage: Stage::Queued, is_approved: false, has_left };
+        let open =
+            Open { content, deadline, stage: Stage::Queued, is_approved: false, may_be_in_log };
         self.all.insert(request, open);
     }
 
-    /// Queues the requests whose stage `is_lost` before all others, in their order.
+    /// Moves the requests for which `is_lost` holds to the front of their queues, in their order.
     fn repeat(&mut self, is_lost: impl Fn(Stage) -> bool) {
         for (request, open) in self.all.iter_mut().rev().filter(|(_, open)| is_lost(open.stage)) {
             let lane = &mut self.lanes[open.content.lane()];
-            lane.window_bytes -= open.window_bytes();
+            lane.in_flight_bytes -= open.in_flight_bytes();
             lane.queue.push_front(*request);
             open.stage = Stage::Queued;
         }
@@ -175,50 +169,55 @@ impl OpenRequests {
     fn set_stage(&mut self, request: Request, stage: Stage) {
         let Some(open) = self.all.get_mut(&request) else { return };
         let lane = &mut self.lanes[open.content.lane()];
-        lane.window_bytes -= open.window_bytes();
+        lane.in_flight_bytes -= open.in_flight_bytes();
         open.stage = stage;
-        open.has_left |= matches!(stage, Stage::Sent { .. } | Stage::Proposed);
-        lane.window_bytes += open.window_bytes();
+        if matches!(stage, Stage::Sent { .. } | Stage::Proposed) {
+            open.may_be_in_log = true;
+        }
+        lane.in_flight_bytes += open.in_flight_bytes();
     }
 
     /// Notes that this leader has appended `request` at `index`.
     fn note_proposed(&mut self, request: Request, index: Index) {
         self.set_stage(request, Stage::Proposed);
-        let long = self.content(request).filter(|content| content.lane() == LONG);
-        if let Some(bytes) = long.map(Content::bytes) {
-            self.uncommitted.push_back((index, bytes));
-            self.lanes[LONG].window_bytes += bytes;
+        let Some(content) = self.content(request) else { return };
+        if content.lane() == LONG {
+            let bytes = content.bytes();
+            self.uncommitted.push_back(Uncommitted { index, bytes });
+            self.lanes[LONG].in_flight_bytes += bytes;
         }
     }
 
     /// Makes room for further proposals, even if a slow state has not received the earlier ones.
     fn release_committed(&mut self, commit_index: Index) {
-        while let Some(&(index, bytes)) = self.uncommitted.front()
+        while let Some(&Uncommitted { index, bytes }) = self.uncommitted.front()
             && index <= commit_index
         {
             self.uncommitted.pop_front();
-            self.lanes[LONG].window_bytes -= bytes;
+            self.lanes[LONG].in_flight_bytes -= bytes;
         }
     }
 
     /// Returns the next queued request for which there is room. It stays queued until its stage
     /// changes.
     fn next(&mut self, max_bytes: usize, is_leader: bool) -> Option<(Request, &Open)> {
-        let lanes = self.lanes.iter_mut().filter(|lane| {
-            lane.window_bytes < max_bytes && (is_leader || lane.window_bytes < lane.max_bytes)
-        });
-        for queue in [&mut self.approved].into_iter().chain(lanes.map(|lane| &mut lane.queue)) {
-            while let Some(request) = queue.front() {
-                match self.all.get(request) {
-                    Some(open) if open.stage == Stage::Queued => return Some((*request, open)),
-                    _ => queue.pop_front(),
-                };
+        if let Some(found) = first_queued(&mut self.approved, &self.all) {
+            return Some(found);
+        }
+        for lane in &mut self.lanes {
+            if !lane.has_room(max_bytes, is_leader) {
+                continue;
+            }
+            if let Some(found) = first_queued(&mut lane.queue, &self.all) {
+                return Some(found);
             }
         }
         None
     }
 
+    /// Encodes a request as an entry.
     fn entry(&self, request: Request, content: &Content) -> Bytes {
+        // The state drops the stored answers before `oldest`. A client has one open request.
         let oldest = match request.group {
             Group::Node => self.all.first_key_value().map_or(0, |(oldest, _)| oldest.number),
             Group::Client => request.number,
@@ -234,20 +233,9 @@ impl OpenRequests {
     }
 }
 
-impl Default for Lane {
-    fn default() -> Self {
-        Self {
-            queue: VecDeque::new(),
-            window_bytes: 0,
-            max_bytes: WINDOW_BYTES_MIN,
-            min_delay: Duration::MAX,
-        }
-    }
-}
-
 impl Open {
-    /// Returns the size that the request takes of the window of its lane.
-    fn window_bytes(&self) -> usize {
+    /// Returns the bytes that the request adds to those in flight of its lane.
+    fn in_flight_bytes(&self) -> usize {
         match self.stage {
             Stage::Vetted | Stage::Sent { .. } => self.content.bytes(),
             Stage::Queued | Stage::Proposed => 0,
@@ -274,7 +262,7 @@ impl Relay {
     pub(crate) fn write(&mut self, now: Instant, content: Content) -> Request {
         self.open.last_number += 1;
         let number = self.open.last_number;
-        let request = Request { group: Group::Node, sender: self.sender, number };
+        let request = Request { group: Group::Node, sender: self.generation, number };
         self.open(now, request, content);
         request
     }
@@ -284,11 +272,11 @@ impl Relay {
     pub(crate) fn write_once(
         &mut self,
         now: Instant,
-        sender: u128,
+        client: u128,
         number: u64,
         command: Bytes,
     ) -> Request {
-        let request = Request { group: Group::Client, sender, number };
+        let request = Request { group: Group::Client, sender: client, number };
         self.open(now, request, Content::Command(command));
         request
     }
@@ -297,18 +285,12 @@ impl Relay {
     pub(super) fn settle(&mut self, request: Request) {
         let Some(open) = self.open.remove(request) else { return };
         let Stage::Sent { at, .. } = open.stage else { return };
-        let delay = self.now.saturating_duration_since(at);
-        let timeout = self.config.election_timeout.start;
-        let bytes = open.content.bytes();
+        let trip = RoundTrip {
+            bytes: open.content.bytes(),
+            delay: self.now.saturating_duration_since(at),
+        };
         let lane = &mut self.open.lanes[open.content.lane()];
-        lane.min_delay = lane.min_delay.min(delay);
-        let queue_delay = delay - lane.min_delay;
-        if queue_delay > timeout / 2 {
-            lane.max_bytes = lane.max_bytes.saturating_sub(bytes / 2).max(WINDOW_BYTES_MIN);
-        } else if queue_delay < timeout / 4 && !lane.queue.is_empty() {
-            // While requests wait for it, the window doubles with each round trip.
-            lane.max_bytes = (lane.max_bytes + bytes).min(self.limits.sent_bytes);
-        }
+        lane.adapt_window(trip, self.config.election_timeout.start, self.limits.sent_bytes);
     }
 
     /// Closes `requests`, which the state has answered from a snapshot.
@@ -338,7 +320,9 @@ impl Relay {
     pub(super) fn handle_requests(&mut self, entries: Vec<Bytes>) {
         for entry in entries {
             match self.raft.propose(self.now, entry) {
+                // A request that is too large does not affect the next ones.
                 Ok(_) | Err(ProposeError::TooLarge { .. }) => {}
+                // Raft accepts no proposals at present, so the rest would fail too.
                 Err(_) => break,
             }
         }
@@ -353,21 +337,31 @@ impl Relay {
         for request in late {
             self.end(request, error.clone());
         }
-        // A slow link is no reason to repeat a request: the repeat would make it slower.
-        if self.open.receipt.is_none() {
-            let reply = self.leader.and_then(|leader| self.peer(leader)).map(|peer| &peer.reply);
-            self.open.receipt =
-                reply.map(|reply| Receipt { probe: reply.number, last_index: reply.last_index });
+        self.repeat_lost_requests();
+    }
+
+    /// Repeats the requests that a [`Receipt`] shows to be lost. A timer would also repeat those
+    /// that are still on a slow link, and make the link slower.
+    fn repeat_lost_requests(&mut self) {
+        if self.open.receipt.is_none()
+            && let Some(leader) = self.leader
+            && let Some(peer) = self.peer(leader)
+        {
+            let receipt = Receipt { probe: peer.reply.number, last_index: peer.reply.last_index };
+            self.open.receipt = Some(receipt);
         }
-        let applied = self.applied;
-        if let Some(receipt) = self.open.receipt.take_if(|it| it.last_index <= applied) {
-            // On a transport that reorders messages, the probe may have overtaken the request.
-            let patience = self.config.election_timeout.start;
-            self.open.repeat(|stage| match stage {
-                Stage::Sent { at, probe } => probe < receipt.probe && at + patience <= now,
-                _ => false,
-            });
+        let Some(receipt) = self.open.receipt else { return };
+        if receipt.last_index > self.applied {
+            return;
         }
+        self.open.receipt = None;
+        // On a transport that reorders messages, the probe may have overtaken the request.
+        let min_age = self.config.election_timeout.start;
+        let now = self.now;
+        self.open.repeat(|stage| match stage {
+            Stage::Sent { at, probe } => probe < receipt.probe && at + min_age <= now,
+            Stage::Queued | Stage::Vetted | Stage::Proposed => false,
+        });
     }
 
     /// Ends all requests, because the node stops.
@@ -379,21 +373,22 @@ impl Relay {
 
     /// Ends a request with `error`, or as unknown if it may be in a log.
     pub(super) fn end(&mut self, request: Request, error: WriteError) {
-        let Some(Open { has_left, .. }) = self.open.remove(request) else { return };
-        let error = if has_left { WriteError::Unknown } else { error };
+        let Some(Open { may_be_in_log, .. }) = self.open.remove(request) else { return };
+        let error = if may_be_in_log { WriteError::Unknown } else { error };
         self.deliver(Delivery::Ended { request, error });
     }
 
     fn open(&mut self, now: Instant, request: Request, content: Content) {
         self.observe(now);
-        let until = self.now + self.config.request_timeout;
-        self.open.push(request, content, until);
+        let deadline = self.now + self.config.request_timeout;
+        self.open.push(request, content, deadline);
         if self.is_stopping() {
             self.end(request, WriteError::Stopped);
         }
     }
 
-    /// Returns the next request that may be proposed, and its entry. Begins to vet those before it.
+    /// Returns the next request that may be proposed, and its entry. Queued requests that need
+    /// vetting begin it, and are passed over.
     fn next_entry(&mut self, are_all_trusted: bool) -> Option<(Request, Bytes)> {
         let is_leader = self.is_leader();
         while let Some((request, open)) = self.open.next(self.limits.sent_bytes, is_leader) {
@@ -417,14 +412,14 @@ impl Relay {
                     self.open.note_proposed(request, index);
                     has_proposed = true;
                 }
-                // No other node can take over.
+                // The disk is full, and no other node can take over.
                 Err(ProposeError::Stopped) if self.raft.membership().voters.len() == 1 => {
                     self.end(request, WriteError::DiskFull);
                 }
                 Err(ProposeError::TooLarge { bytes, max }) => {
                     self.end(request, WriteError::TooLarge { bytes, max });
                 }
-                // The next output tries again.
+                // The request stays queued, and the next call of `poll_output` tries again.
                 Err(_) => break,
             }
         }
@@ -442,19 +437,33 @@ impl Relay {
             bytes += entry.len();
             entries.push(entry);
         }
-        let has_some = !entries.is_empty();
-        if has_some {
-            self.send(leader, Body::Requests(entries));
+        if entries.is_empty() {
+            return false;
         }
-        has_some
+        self.send(leader, Body::Requests(entries));
+        true
     }
 }
 
+/// Returns the first request in `queue` that is still queued, and drops those before it.
+fn first_queued<'a>(
+    queue: &mut VecDeque<Request>,
+    all: &'a BTreeMap<Request, Open>,
+) -> Option<(Request, &'a Open)> {
+    while let Some(&request) = queue.front() {
+        if let Some(open) = all.get(&request)
+            && open.stage == Stage::Queued
+        {
+            return Some((request, open));
+        }
+        queue.pop_front();
+    }
+    None
+}
+
+/// The positions of the lanes. Short requests leave first.
 const SHORT: usize = 0;
 const LONG: usize = 1;
 
 /// The size of the longest request that overtakes longer ones.
 const SHORT_BYTES_MAX: usize = 4 << 10;
-
-/// The first window of a follower, and its smallest. A longer request is sent alone.
-const WINDOW_BYTES_MIN: usize = 16 << 10;

@@ -33,7 +33,7 @@ pub enum Delivery {
     },
     /// A read may run now, or has failed.
     Read {
-        /// The number of the read. One without a caller succeeds after each start.
+        /// The number of the read. Barrier reads of the node itself have no caller.
         read: u64,
         /// Why it has failed.
         outcome: Result<(), ReadError>,
@@ -144,8 +144,8 @@ impl fmt::Display for Delivery {
             Self::Ended { request, error } => write!(f, "Ended {request}: {error}"),
             Self::Changed { request } => write!(f, "Changed {request}"),
             Self::Skipped(entry) => write!(f, "Skipped {}", entry.id()),
-            Self::SnapshotDue { at, .. } => write!(f, "SnapshotDue {at}"),
-            Self::CheckDue { at } => write!(f, "CheckDue {at}"),
+            Self::SnapshotDue { at, .. } => write!(f, "SnapshotDue at {at}"),
+            Self::CheckDue { at } => write!(f, "CheckDue at {at}"),
             Self::ProgressDue => f.write_str("ProgressDue"),
             Self::Echo { reader, request, .. } => write!(f, "Echo {request} from {reader}"),
             Self::Trial { writer, request, .. } => write!(f, "Trial {request} from {writer}"),
@@ -157,14 +157,17 @@ impl fmt::Display for Event {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Raft(event) => write!(f, "{event}"),
+            Self::Address { node, address } if address.is_empty() => {
+                write!(f, "Address {node} removed")
+            }
             Self::Address { node, address } => write!(f, "Address {node} {address}"),
             Self::Removed => f.write_str("Removed"),
             Self::Identified(identity) => write!(f, "Identified {:#x}", identity.id),
             Self::Upgraded => f.write_str("Upgraded"),
             Self::DoubtEnded => f.write_str("DoubtEnded"),
             Self::Replaced => f.write_str("Replaced"),
-            Self::Diverged { index } => write!(f, "Diverged {index}"),
-            Self::NotSkipped { entry, node } => write!(f, "NotSkipped {entry} by {node}"),
+            Self::Diverged { index } => write!(f, "Diverged at {index}"),
+            Self::NotSkipped { entry, node } => write!(f, "NotSkipped {entry}, applied by {node}"),
             Self::Stopped => f.write_str("Stopped"),
         }
     }

@@ -3,9 +3,11 @@
 //! A node probes the other members three times in an election timeout, and at every heartbeat while
 //! it waits for their replies. A reply leaves when all earlier writes of its sender are durable.
 //!
-//! The numbers of probes rise from a random start, so a reply to an earlier start is recognized,
-//! and a peer notices a restart. Their highest bit is set. Nodes with version 1 of the formats
-//! never set it, so each side gets a reply that it can read.
+//! The numbers of probes rise from a random value in each generation. A node therefore recognizes
+//! replies to its earlier generations, and notices that a peer has restarted.
+//!
+//! The highest bit of the number asks for a reply in version 2 of the formats. Older nodes never
+//! set it, so each side gets a reply that it can read.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -30,8 +32,9 @@ pub(super) struct Probes {
     peers: BTreeMap<NodeId, Peer>,
     /// The last entry that each follower had acknowledged when the last probe was sent.
     acknowledged: BTreeMap<NodeId, Index>,
-    /// The probes of other nodes.
-    unanswered: Vec<(NodeId, u64)>,
+    /// The probes of other nodes, until the driver has taken all other outputs.
+    unanswered: Vec<ReceivedProbe>,
+    /// The replies that wait for a write.
     held: VecDeque<HeldReply>,
 }
 
@@ -44,15 +47,22 @@ pub(super) struct Peer {
     /// When the peer last replied, or showed that it has restarted.
     pub(super) heard_at: Instant,
     /// Whether the peer lacks entries that it had acknowledged before the probe.
-    pub(super) has_gone_back: bool,
+    pub(super) has_lost_entries: bool,
     /// The number of its last probe.
     last_probe: Option<u64>,
-    /// Replies up to this number may be from an earlier start of the peer.
-    outdated_to: u64,
+    /// Replies up to this number may be from an earlier generation of the peer.
+    last_outdated_reply: u64,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct ReceivedProbe {
+    from: NodeId,
+    number: u64,
 }
 
 #[derive(Clone, Debug)]
 struct HeldReply {
+    /// The write that must be durable first.
     after: WriteId,
     to: NodeId,
     message: Message,
@@ -78,7 +88,7 @@ impl Probes {
         self.peers.iter().map(|(node, peer)| (*node, peer))
     }
 
-    /// Drops the replies of peers that have another identity than this node has got.
+    /// Drops the replies of peers that belong to a cluster other than `cluster`.
     pub(super) fn keep_cluster(&mut self, cluster: u64) {
         self.peers.retain(|_, peer| peer.identity.as_ref().is_none_or(|it| it.id == cluster));
     }
@@ -89,9 +99,14 @@ impl Peer {
         self.identity.is_some() && self.reply.last_index > Index::ZERO
     }
 
-    /// Returns whether the reply is from the present start of the peer, as far as this node knows.
+    /// Returns whether the reply is from the newest known generation of the peer.
     pub(super) const fn is_current(&self) -> bool {
-        self.reply.number > self.outdated_to
+        self.reply.number > self.last_outdated_reply
+    }
+
+    /// Returns whether the peer can vote. An older node counts as able if it has entries.
+    pub(super) fn can_vote(&self) -> bool {
+        self.has_entries() && self.reply.details.as_ref().is_none_or(|details| details.can_vote)
     }
 
     /// Returns whether the peer has `node` among its members.
@@ -110,13 +125,13 @@ impl Peer {
         membership
     }
 
-    /// Returns the last entry. An older node names only its current term, which is no less.
+    /// Returns the last entry. For an older node, its current term stands in as an upper bound.
     pub(super) fn last(&self) -> LogId {
         let term = self.reply.details.as_ref().map_or(self.reply.term, |it| it.last_term);
         LogId { term, index: self.reply.last_index }
     }
 
-    /// Returns `None` for an older node.
+    /// Returns the hash of the program, or `None` for an older node.
     pub(super) fn program(&self) -> Option<u64> {
         self.reply.details.as_ref().map(|details| details.program)
     }
@@ -140,6 +155,11 @@ impl Relay {
             || self.contacts.has_failed_since(node, heard_at)
     }
 
+    /// Returns whether `node` has replied, and is not silent.
+    pub(super) fn is_responsive(&self, node: NodeId) -> bool {
+        self.peer(node).is_some() && !self.is_silent(node)
+    }
+
     /// Returns the members that last ran another program.
     pub(super) fn other_programs(&self) -> impl Iterator<Item = NodeId> {
         let differs = |peer: &Peer| peer.program() != Some(self.program);
@@ -151,31 +171,36 @@ impl Relay {
         self.members.addresses.keys().copied().filter(|node| *node != self.config.node)
     }
 
-    /// Plans the next probe if it cannot wait for another heartbeat.
+    /// Schedules a probe if the next tick would be too late for it, or if replies are needed.
     pub(super) fn check_probes(&mut self) {
-        let next_check = self.check_at.saturating_duration_since(self.probes.sent_at);
-        let is_late = next_check > self.config.election_timeout.start / PROBES_IN_TIMEOUT;
-        if is_late || self.is_searching() || self.open.is_vetting() {
+        let age_at_next_tick = self.tick_at.saturating_duration_since(self.probes.sent_at);
+        let is_late = age_at_next_tick > self.config.election_timeout.start / PROBES_IN_TIMEOUT;
+        if is_late || self.needs_replies() || self.open.is_vetting() {
             self.probes.is_due = true;
         }
     }
 
     pub(super) fn handle_probe(&mut self, from: NodeId, number: u64) {
         let wants_details = number & WANTS_DETAILS != 0;
+        // An older node cannot belong to a cluster with a random identity.
         if !wants_details && self.identity.as_ref().is_some_and(Identity::is_random) {
             let reason = Reason::OldVersion;
             self.note_contact(Contact::Refused { node: from, is_dialed: false, reason });
             return;
         }
         let probes = &mut self.probes;
-        // The nodes repeat probes that are dropped.
+        // A probe above the limit is dropped. Its sender probes again.
         if probes.unanswered.len() + probes.held.len() < UNANSWERED_MAX {
-            probes.unanswered.push((from, number));
+            probes.unanswered.push(ReceivedProbe { from, number });
         }
-        let Some(peer) = probes.peers.get_mut(&from).filter(|_| wants_details) else { return };
-        if peer.last_probe.is_some_and(|last| last.abs_diff(number) > PROBES_OF_START_MAX) {
+        // The numbers of older nodes do not show a restart.
+        if !wants_details {
+            return;
+        }
+        let Some(peer) = probes.peers.get_mut(&from) else { return };
+        if peer.last_probe.is_some_and(|last| last.abs_diff(number) > PROBES_IN_GENERATION_MAX) {
             // The peer has restarted, perhaps with another program.
-            peer.outdated_to = probes.number;
+            peer.last_outdated_reply = probes.number;
             peer.heard_at = self.now;
             probes.is_due = true;
         }
@@ -184,7 +209,9 @@ impl Relay {
 
     pub(super) fn handle_probe_reply(&mut self, from: NodeId, cluster: u64, reply: ProbeReply) {
         let is_own = (self.probes.first_number..=self.probes.number).contains(&reply.number);
-        if !is_own || self.peer(from).is_some_and(|peer| peer.reply.number >= reply.number) {
+        let is_outdated = self.peer(from).is_some_and(|peer| peer.reply.number >= reply.number);
+        // The reply is for an earlier generation of this node, or a newer one has overtaken it.
+        if !is_own || is_outdated {
             return;
         }
         let credentials = match &reply.details {
@@ -205,18 +232,18 @@ impl Relay {
         };
         let earlier = self.probes.peers.remove(&from);
         let acknowledged = self.probes.acknowledged.get(&from).copied().unwrap_or_default();
-        // A node that cannot vote knows of its loss, and is being filled.
-        let has_gone_back = reply.number == self.probes.number
+        // A peer that cannot vote has noticed the loss itself, and is catching up.
+        let has_lost_entries = reply.number == self.probes.number
             && reply.last_index < acknowledged
             && reply.details.as_ref().is_some_and(|details| details.can_vote);
         self.contacts.forget(from);
         let peer = Peer {
-            has_gone_back,
+            has_lost_entries,
             reply,
             identity,
             heard_at: self.now,
             last_probe: earlier.as_ref().and_then(|it| it.last_probe),
-            outdated_to: earlier.map_or(0, |it| it.outdated_to),
+            last_outdated_reply: earlier.map_or(0, |it| it.last_outdated_reply),
         };
         self.learn_from(from, &peer);
         self.probes.peers.insert(from, peer);
@@ -225,7 +252,7 @@ impl Relay {
 
     /// Sends the probes that are due, and the replies whose writes are durable.
     pub(super) fn send_probes_and_replies(&mut self) {
-        for (to, number) in std::mem::take(&mut self.probes.unanswered) {
+        for ReceivedProbe { from: to, number } in std::mem::take(&mut self.probes.unanswered) {
             let body = Body::ProbeReply(Box::new(self.describe(number)));
             let message = Message { cluster: self.cluster(), body };
             self.probes.held.push_back(HeldReply { after: self.stored.last_write, to, message });
@@ -249,15 +276,15 @@ impl Relay {
     }
 
     /// Returns whether this node needs replies to take part, or to learn whether it is a member.
-    fn is_searching(&self) -> bool {
+    fn needs_replies(&self) -> bool {
         self.identity.is_none()
             || self.is_asking_for_floor()
-            || self.members.doubted_after.is_some()
+            || self.members.removal_suspected_after.is_some()
     }
 
     fn probed_nodes(&self) -> BTreeSet<NodeId> {
         let mut nodes: BTreeSet<NodeId> = self.other_members().collect();
-        if self.is_searching() || self.raft.membership().is_empty() {
+        if self.needs_replies() || self.raft.membership().is_empty() {
             nodes.extend(self.other_addresses());
         }
         if let Some(bootstrap) = &self.bootstrap {
@@ -274,9 +301,12 @@ impl Relay {
             }
         }
         match (&mut self.bootstrap, &peer.identity) {
+            // This node is empty, and must not found a cluster while the peer has one.
             (Some(bootstrap), Some(identity)) => bootstrap.note_cluster(from, identity.id),
             // The directory of the peer was emptied, so its cluster may be gone.
-            (Some(bootstrap), None) => _ = bootstrap.clusters_seen.remove(&from),
+            (Some(bootstrap), None) => {
+                bootstrap.clusters_seen.remove(&from);
+            }
             // An older version has written the records of this node, which lack the identity.
             (None, Some(identity)) if self.identity.is_none() && peer.has_entries() => {
                 self.identity = Some(identity.clone());
@@ -286,6 +316,7 @@ impl Relay {
         }
     }
 
+    /// Returns the reply of this node to the probe `number`.
     fn describe(&self, number: u64) -> ProbeReply {
         let member = |node, is_added| {
             let address = self.members.addresses.get(&node).cloned().unwrap_or_default();
@@ -327,10 +358,11 @@ impl Relay {
 /// The bit of a probe's number that asks for the details of version 2.
 const WANTS_DETAILS: u64 = 1 << 63;
 
-/// Two numbers that differ by more are from different starts.
-const PROBES_OF_START_MAX: u64 = 1 << 32;
+/// Two numbers that differ by more are from different generations.
+const PROBES_IN_GENERATION_MAX: u64 = 1 << 32;
 
 /// The number of probes, and of dials, in the shortest election timeout.
 pub(crate) const PROBES_IN_TIMEOUT: u32 = 3;
 
+/// The number of replies that may wait for a slow disk.
 const UNANSWERED_MAX: usize = 1024;

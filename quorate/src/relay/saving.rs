@@ -30,21 +30,28 @@ pub(super) struct Saving {
     log_bytes: usize,
     /// The value of `log_bytes` at which the next one is due.
     due_bytes: usize,
-    /// The entry that must leave the log as soon as possible, and all before it.
-    unwanted: Option<Index>,
+    /// Set if the entries up to this one must leave the log as soon as possible.
+    forced_compaction: Option<Index>,
     stage: Stage,
     /// The form of the next attempt.
     form: Form,
-    /// The last entries, up to `kept_bytes`: the last index and the size of each delivery.
-    newest: VecDeque<(Index, usize)>,
+    /// The last deliveries, of about `kept_bytes`. They stay in the log for lagging followers.
+    newest: VecDeque<Batch>,
     newest_bytes: usize,
     /// The last entry before those in `newest`.
-    old_to: Index,
+    last_droppable: Index,
     /// Entries up to this one are dropped after the present snapshot.
-    drop_to: Index,
+    compact_to: Index,
     limits: Limits,
     pub(super) failures: u64,
     pub(super) error: Option<String>,
+}
+
+/// The entries of one delivery.
+#[derive(Clone, Copy, Debug)]
+struct Batch {
+    last_index: Index,
+    bytes: usize,
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -65,13 +72,13 @@ impl Saving {
             random: SplitMix64::new(seed),
             log_bytes: 0,
             due_bytes: 0,
-            unwanted: None,
+            forced_compaction: None,
             stage: Stage::Idle,
             form: Form::default(),
             newest: VecDeque::new(),
             newest_bytes: 0,
-            old_to: Index::ZERO,
-            drop_to: Index::ZERO,
+            last_droppable: Index::ZERO,
+            compact_to: Index::ZERO,
             limits,
             failures: 0,
             error: None,
@@ -85,13 +92,13 @@ impl Saving {
         let Some(last) = entries.last() else { return };
         let bytes = entries.iter().map(Entry::cost_bytes).sum::<usize>();
         self.log_bytes += bytes;
-        self.newest.push_back((last.index, bytes));
+        self.newest.push_back(Batch { last_index: last.index, bytes });
         self.newest_bytes += bytes;
-        while let Some((index, bytes)) = self.newest.front()
-            && self.newest_bytes - bytes >= self.limits.kept_bytes
+        while let Some(&oldest) = self.newest.front()
+            && self.newest_bytes - oldest.bytes >= self.limits.kept_bytes
         {
-            self.old_to = self.old_to.max(*index);
-            self.newest_bytes -= bytes;
+            self.last_droppable = self.last_droppable.max(oldest.last_index);
+            self.newest_bytes -= oldest.bytes;
             self.newest.pop_front();
         }
     }
@@ -103,8 +110,8 @@ impl Saving {
 
     /// Asks for a snapshot without delay, after which the log begins after `index`.
     pub(super) fn drop_log_to(&mut self, index: Index) {
-        self.unwanted = Some(index);
-        self.old_to = self.old_to.max(index);
+        self.forced_compaction = Some(index);
+        self.last_droppable = self.last_droppable.max(index);
     }
 
     /// Plans the next snapshot after one of `bytes`. The random part keeps the nodes from making
@@ -124,48 +131,58 @@ impl Relay {
         self.observe(now);
         self.saving.stage = Stage::Idle;
         match bytes {
-            Ok(bytes) => {
-                self.saving.error = None;
-                // An error means that a leader has sent a newer one.
-                if self.raft.begin_snapshot(at).is_ok() {
-                    self.saving.plan_next(bytes.len());
-                    // A node learns the identity and the addresses from the first piece.
-                    let mut state = bytes.clone();
-                    _ = Header::decode(&mut state);
-                    let piece_bytes = self.limits.piece_bytes.max(bytes.len() - state.len());
-                    self.saving.stage = Stage::Writing { rest: bytes, piece_bytes };
-                    self.write_snapshot();
-                }
-            }
-            Err(error) => match self.saving.form.next(self.prefixes()) {
-                Some(next) => {
-                    self.saving.form = next;
-                    self.check_snapshot();
-                }
-                None => {
-                    self.saving.failures += 1;
-                    self.saving.error = Some(error);
-                    self.saving.form = Form::default();
-                    self.saving.unwanted = None;
-                    self.saving.plan_next(self.saving.due_bytes);
-                }
-            },
+            Ok(bytes) => self.begin_writing(at, bytes),
+            Err(error) => self.handle_encoding_error(error),
         }
+    }
+
+    fn begin_writing(&mut self, at: Index, bytes: Bytes) {
+        self.saving.error = None;
+        if self.raft.begin_snapshot(at).is_err() {
+            // A leader has sent a newer snapshot.
+            return;
+        }
+        self.saving.plan_next(bytes.len());
+        // The first piece has the whole header, from which a node learns identity and addresses.
+        let mut after_header = bytes.clone();
+        _ = Header::decode(&mut after_header);
+        let header_bytes = bytes.len() - after_header.len();
+        let piece_bytes = self.limits.piece_bytes.max(header_bytes);
+        self.saving.stage = Stage::Writing { rest: bytes, piece_bytes };
+        self.write_snapshot();
+    }
+
+    fn handle_encoding_error(&mut self, error: String) {
+        // The state may read back from another form.
+        if let Some(next) = self.saving.form.next(self.prefixes()) {
+            self.saving.form = next;
+            self.check_snapshot();
+            return;
+        }
+        // All forms have failed. The next attempt follows when the log has grown again.
+        self.saving.failures += 1;
+        self.saving.error = Some(error);
+        self.saving.form = Form::default();
+        self.saving.forced_compaction = None;
+        self.saving.plan_next(self.saving.due_bytes);
     }
 
     /// Asks the state for a snapshot if one is due.
     pub(super) fn check_snapshot(&mut self) {
-        let Saving { log_bytes, due_bytes, unwanted, .. } = self.saving;
-        if self.saving.stage != Stage::Idle || (log_bytes < due_bytes && unwanted.is_none()) {
+        let Saving { log_bytes, due_bytes, forced_compaction, .. } = self.saving;
+        let is_due = log_bytes >= due_bytes || forced_compaction.is_some();
+        if self.saving.stage != Stage::Idle || !is_due {
             return;
         }
         let snapshot_index = self.raft.status().snapshot_index;
-        if let Some(index) = unwanted.filter(|index| *index <= snapshot_index) {
+        // The present snapshot covers the entries that must go, so no new one is needed.
+        if let Some(index) = forced_compaction.filter(|index| *index <= snapshot_index) {
             self.raft.compact(self.now, index);
-            self.saving.unwanted = None;
+            self.saving.forced_compaction = None;
             return;
         }
-        let may_wait = unwanted.is_none() && log_bytes < due_bytes.saturating_mul(POSTPONED_LOGS);
+        let may_wait =
+            forced_compaction.is_none() && log_bytes < due_bytes.saturating_mul(POSTPONED_LOGS);
         if self.delivered <= snapshot_index || (may_wait && self.should_postpone_snapshot()) {
             return;
         }
@@ -173,7 +190,7 @@ impl Relay {
         let label = Label { identity, addresses: self.members.addresses.clone() };
         let encoding = Encoding { label, form: self.saving.form, prefixes: self.prefixes() };
         self.saving.stage = Stage::Encoding;
-        self.saving.drop_to = self.saving.old_to;
+        self.saving.compact_to = self.saving.last_droppable;
         self.deliver(Delivery::SnapshotDue { at: self.delivered, encoding });
     }
 
@@ -184,7 +201,7 @@ impl Relay {
         let piece = after.split_to(rest.len().min(*piece_bytes));
         self.saving.stage = match self.raft.write_snapshot(self.now, piece, after.is_empty()) {
             Ok(()) if after.is_empty() => {
-                self.raft.compact(self.now, self.saving.drop_to);
+                self.raft.compact(self.now, self.saving.compact_to);
                 Stage::Idle
             }
             Ok(()) => Stage::Writing { rest: after, piece_bytes: self.limits.piece_bytes },
@@ -206,7 +223,8 @@ impl Relay {
             let heard_at = self.peer(node).map(|peer| peer.heard_at);
             heard_at.is_some_and(|at| self.now < at + patience)
         };
-        let mut lagging = self.raft.peers().filter(|peer| peer.match_index < self.saving.old_to);
+        let mut lagging =
+            self.raft.peers().filter(|peer| peer.match_index < self.saving.last_droppable);
         let is_catching_up = lagging.any(|peer| peer.is_heard || was_heard(peer.node));
         let is_unknown = |node| self.peer(node).is_none() && !self.is_silent(node);
         is_catching_up

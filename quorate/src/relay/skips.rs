@@ -1,11 +1,6 @@
 //! Skips a command that stops every node, once the operator has noted it on a majority of voters.
 //!
-//! ```text
-//! Raft --> entries before it --> state
-//!      --> the noted entry and all later deliveries wait here
-//!          a member without the note has applied it: this node stops
-//!          a majority of voters has the note: skip, continue, snapshot, drop the log
-//! ```
+//! The documentation of `skip_entry` shows the steps.
 
 use std::collections::VecDeque;
 
@@ -25,11 +20,13 @@ pub(super) struct Skips {
 
 #[derive(Clone, Debug)]
 struct Held {
+    /// The noted entry.
     entry: Entry,
+    /// The deliveries after it.
     later: VecDeque<RaftDelivery>,
     since: Instant,
-    /// Replies count if they answer a probe after this one.
-    after: u64,
+    /// Only replies to later probes count.
+    after_probe: u64,
     /// Whether this node has reported that it must stop.
     is_refused: bool,
 }
@@ -58,7 +55,7 @@ impl Relay {
                 entry: entries.remove(at),
                 later: VecDeque::from([RaftDelivery::Committed(later)]),
                 since: self.now,
-                after: self.probes.number,
+                after_probe: self.probes.number,
                 is_refused: false,
             });
             self.probes.is_due = true;
@@ -75,6 +72,7 @@ impl Relay {
             let details = self.peer(*node).and_then(|peer| peer.reply.details.as_ref());
             details.is_some_and(|it| it.applied >= id.index && !it.skips.contains(&id))
         };
+        // Skipping an entry that a member has applied would make the states differ.
         let applier = self.other_members().find(has_applied);
         if let Some(node) = applier {
             self.notify(Event::NotSkipped { entry: id, node });
@@ -86,7 +84,7 @@ impl Relay {
         // Each member that runs gets the time to report that it has applied the entry.
         let is_late = self.now >= held.since + self.config.election_timeout.end;
         let has_replied =
-            |node| self.peer_after(node, held.after).is_some() || self.is_silent(node);
+            |node| self.peer_after(node, held.after_probe).is_some() || self.is_silent(node);
         let are_all_heard = is_late || self.other_members().all(has_replied);
         if are_all_heard && self.is_majority(|node| self.has_note(node, id)) {
             self.skip();
@@ -115,7 +113,7 @@ impl Relay {
         self.deliver(Delivery::Skipped(entry));
         for delivery in later {
             if let Some(delivery) = self.hold_before_skip(delivery) {
-                self.pass_on_delivery(delivery);
+                self.handle_raft_delivery(delivery);
             }
         }
         self.control_deliveries();

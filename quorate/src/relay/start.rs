@@ -28,8 +28,8 @@ pub(crate) struct Setup {
     pub(crate) config: Config,
     /// The hash of the program.
     pub(crate) program: u64,
-    /// A number that is unique to this start.
-    pub(crate) sender: u128,
+    /// A random number that is unique to this start.
+    pub(crate) generation: u128,
     /// The seed of random numbers.
     pub(crate) seed: u64,
     pub(crate) limits: Limits,
@@ -41,7 +41,7 @@ pub(crate) struct Setup {
 pub struct Notes {
     /// Whether the storage may have lost its last records.
     pub is_in_doubt: bool,
-    /// Whether an earlier run has found that the cluster was recovered without this node.
+    /// Whether an earlier generation has found that the cluster was recovered without this node.
     pub is_replaced: bool,
     /// The entries that the operator wants to skip.
     pub skips: Vec<LogId>,
@@ -50,7 +50,7 @@ pub struct Notes {
 /// Sizes that are constants outside of tests.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
-    /// The log may always have this length. To write it again takes less than a second.
+    /// No snapshot is due while the log is shorter. Rewriting it takes less than a second.
     pub min_log_bytes: usize,
     /// The size of the entries that stay in the log for lagging followers.
     pub kept_bytes: usize,
@@ -58,8 +58,7 @@ pub struct Limits {
     pub piece_bytes: usize,
     /// The size of the requests in one message, unless the last one is longer.
     pub message_bytes: usize,
-    /// The greatest size of the short requests that were sent and not delivered, and that of the
-    /// long ones.
+    /// The limit of the bytes in flight, for short requests and again for long ones.
     pub sent_bytes: usize,
 }
 
@@ -97,14 +96,14 @@ impl Relay {
         records: impl Iterator<Item = Result<Record, StorageError>>,
         clock: impl Fn() -> Instant,
     ) -> Result<Self, StartError> {
-        let Setup { config, program, sender, seed, limits, notes } = setup;
+        let Setup { config, program, generation, seed, limits, notes } = setup;
         let mut random = SplitMix64::new(seed);
         let restored = restore(&config, records, random.next_u64(), clock())?;
         let now = clock();
         let is_empty = restored.is_empty();
         let Restored { raft, identity, stored, members } = restored;
         if is_empty && config.founders.contains(&config.node) {
-            // A later start could not report that the founders are too many.
+            // Raft starts later, when no caller could receive an error, so check the founders now.
             let founders = Membership::of(config.founders.iter().copied());
             Raft::new(raft_config(&config), founders, 0, now).map_err(RestoreError::from)?;
         }
@@ -112,7 +111,7 @@ impl Relay {
             config,
             limits,
             program,
-            sender,
+            generation,
             now,
             started_at: now,
             raft,
@@ -129,8 +128,8 @@ impl Relay {
             checks: Checks::new(now),
             skips: Skips::new(notes.skips),
             leader: None,
-            led_at: now,
-            led_term: Term(0),
+            leader_seen_at: now,
+            last_leader_term: Term(0),
             delivered: Index::ZERO,
             applied: Index::ZERO,
             is_progress_requested: false,
@@ -138,7 +137,7 @@ impl Relay {
             is_upgraded: false,
             is_disk_full: false,
             stopping: Stopping::No,
-            check_at: now,
+            tick_at: now,
             outputs: VecDeque::new(),
             leader_changes: 0,
             foreign_messages: 0,
@@ -147,15 +146,16 @@ impl Relay {
         if notes.is_replaced && !is_empty {
             relay.notify(Event::Replaced);
         }
+        // An empty node needs no floor, because the bootstrap keeps it from voting too early.
         if notes.is_in_doubt && is_empty {
             relay.doubt = Some(Doubt::Answered);
         } else if notes.is_in_doubt {
             relay.raft.doubt();
-            relay.doubt = Some(Doubt::FirstRound { after: relay.probes.number });
+            relay.doubt = Some(Doubt::FirstRound { after_probe: relay.probes.number });
         }
         relay.announce_identity();
-        relay.confirm();
-        relay.check();
+        relay.begin_barrier_read();
+        relay.tick();
         Ok(relay)
     }
 }
@@ -169,9 +169,18 @@ pub(crate) fn restore(
 ) -> Result<Restored, StartError> {
     let mut members = Members::new(config.peers.clone());
     let mut stored = Stored::default();
+    // Raft takes plain records, so the first error ends them, and is reported afterwards.
     let mut failed = None;
-    let records = records.map_while(|record| record.map_err(|error| failed = Some(error)).ok());
-    let records = records.inspect(|record| stored.learn(record, &mut members));
+    let records = records.map_while(|result| match result {
+        Ok(record) => {
+            stored.learn(&record, &mut members);
+            Some(record)
+        }
+        Err(error) => {
+            failed = Some(error);
+            None
+        }
+    });
     let raft = Raft::restore(raft_config(config), records, Recovered::default(), seed, now);
     if let Some(error) = failed {
         return Err(error.into());
@@ -181,22 +190,16 @@ pub(crate) fn restore(
         let path = config.data.clone();
         return Err(StartError::OtherNode { path, node: config.node, found: owner.to_string() });
     }
-    // A node that waited to be added, and never heard of a term, owes its cluster nothing.
+    // A node that waited to be added, and never saw a term, has not voted. It counts as empty.
     if raft.status().term == Term(0) && raft.membership().is_empty() {
         stored.has_hard_state = false;
     }
-    let identity = match &stored.identity {
-        _ if !stored.has_hard_state => {
-            // The founders in the records do not count either.
-            raft = Raft::restore(raft_config(config), [], Recovered::default(), seed, now)?;
-            None
-        }
-        Some(identity) => Some(identity.clone()),
-        // Records of version 1 lack the identity until a leader has written it. A node that joins,
-        // or that has lost its log, cannot compute it.
-        None if config.cluster.is_some() => Some(Identity::computed(config.identity())),
-        None if config.founders.is_empty() || raft.status().is_log_lost => None,
-        None => Some(Identity::computed(config.identity())),
+    let identity = if stored.has_hard_state {
+        stored.identity.clone().or_else(|| computed_identity(config, &raft))
+    } else {
+        // An empty node starts anew, without the founders in its records.
+        raft = Raft::restore(raft_config(config), [], Recovered::default(), seed, now)?;
+        None
     };
     if let (Some(identity), Some(cluster)) = (&identity, config.cluster)
         && !identity.is_allowed_by(config.cluster)
@@ -205,6 +208,18 @@ pub(crate) fn restore(
         return Err(StartError::OtherCluster { cluster, found });
     }
     Ok(Restored { raft, identity, stored, members })
+}
+
+/// Returns the identity for records of version 1, which lack it until a leader has written it.
+///
+/// It follows from the name of the cluster, or else from the founders. A node that joins, or that
+/// has lost its log, may not have the original founders, and learns the identity from its peers.
+fn computed_identity(config: &Config, raft: &Raft) -> Option<Identity> {
+    let knows_founders = !config.founders.is_empty() && !raft.status().is_log_lost;
+    if config.cluster.is_none() && !knows_founders {
+        return None;
+    }
+    Some(Identity::computed(config.identity()))
 }
 
 /// Returns the configuration of the Raft in a relay.

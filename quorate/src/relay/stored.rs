@@ -2,7 +2,7 @@
 //!
 //! The log of a new node begins with a label, which has the identity. Every snapshot of the node
 //! repeats it. Older entries and snapshots may have the identity from before a recovery, so the
-//! greatest generation counts.
+//! greatest revision counts.
 
 use quorate_consensus::raft::Record;
 use quorate_consensus::{Index, Payload};
@@ -22,19 +22,27 @@ pub(super) struct Stored {
     pub(super) owner: Option<NodeId>,
     /// Without a hard state, a node has sent no message of a cluster, and counts as empty.
     pub(super) has_hard_state: bool,
-    /// The write of the first hard state; 0 if an earlier run has written it.
+    /// The write of the first hard state; 0 if an earlier generation has written it.
     first_hard_state: WriteId,
     /// Whether the peers may learn the identity.
     is_announced: bool,
-    /// The identity in the snapshot that is being written.
+    /// The id of the cluster in the snapshot that is being written, or 0.
     unfinished_snapshot: u64,
-    /// The identity in the newest snapshot, and its last write.
-    snapshot: (u64, WriteId),
-    /// The number of writes of this run before the first one of Raft.
+    snapshot: NewestSnapshot,
+    /// The number of writes of this generation before the first one of Raft. The numbers of the
+    /// writes of Raft are lower by so much.
     label_writes: u64,
     pub(super) last_write: WriteId,
     pub(super) durable: WriteId,
     pub(super) first_needed: WriteId,
+}
+
+/// The newest complete snapshot.
+#[derive(Clone, Copy, Debug, Default)]
+struct NewestSnapshot {
+    /// The id of the cluster in its header, or 0.
+    cluster: u64,
+    last_write: WriteId,
 }
 
 impl Stored {
@@ -57,6 +65,7 @@ impl Stored {
                 }
             }
             Record::SnapshotChunk { meta, offset, data, last } => {
+                // The first piece has the header.
                 if *offset == 0 {
                     self.unfinished_snapshot = 0;
                     if let Ok(Some(header)) = Header::decode(&mut data.clone()) {
@@ -64,8 +73,12 @@ impl Stored {
                         self.learn_header(header.label.identity, meta.last.index, meta.writer);
                     }
                 }
+                // The label is a snapshot of index 0, and does not count.
                 if *last && meta.last.index > Index::ZERO {
-                    self.snapshot = (self.unfinished_snapshot, self.last_write);
+                    self.snapshot = NewestSnapshot {
+                        cluster: self.unfinished_snapshot,
+                        last_write: self.last_write,
+                    };
                 }
             }
             Record::HardState(_) | Record::Compact { .. } => {}
@@ -74,7 +87,8 @@ impl Stored {
 
     fn learn_header(&mut self, identity: Identity, last: Index, writer: NodeId) {
         if last == Index::ZERO {
-            // A crash before the first hard state leaves a label that a later one replaces.
+            // This is a label. The last one counts: a crash before the first hard state leaves the
+            // node empty, and it may then join another cluster.
             self.identity = Some(identity);
             self.owner = Some(writer);
         } else {
@@ -84,7 +98,7 @@ impl Stored {
     }
 
     fn learn_identity(&mut self, found: Identity) {
-        let is_newer = self.identity.as_ref().is_none_or(|it| found.generation > it.generation);
+        let is_newer = self.identity.as_ref().is_none_or(|it| found.revision > it.revision);
         if is_newer && found.id != 0 {
             self.identity = Some(found);
         }
@@ -94,6 +108,7 @@ impl Stored {
 impl Relay {
     /// Makes `identity` that of this empty node. Call it before Raft has written anything.
     pub(super) fn adopt(&mut self, identity: Identity) {
+        debug_assert!(self.identity.is_none(), "the identity of a node never changes");
         self.probes.keep_cluster(identity.id);
         let label = Label { identity: identity.clone(), addresses: self.members.addresses.clone() };
         self.identity = Some(identity);
@@ -117,18 +132,19 @@ impl Relay {
             self.announce_identity();
         }
         // The label, or the entry of a recovery, is needed until a snapshot has the identity.
-        let (identity, last_write) = self.stored.snapshot;
+        let NewestSnapshot { cluster, last_write } = self.stored.snapshot;
         let first_needed = self.raft.first_needed();
-        if identity == self.cluster() && last_write <= durable && first_needed.0 > 0 {
+        if cluster == self.cluster() && last_write <= durable && first_needed.0 > 0 {
             self.stored.first_needed = WriteId(first_needed.0 + label_writes);
         }
     }
 
     /// Lets the transport and the peers know the identity, once.
     pub(super) fn announce_identity(&mut self) {
-        let Some(identity) = self.identity.as_ref().filter(|_| !self.stored.is_announced) else {
+        if self.stored.is_announced {
             return;
-        };
+        }
+        let Some(identity) = &self.identity else { return };
         self.notify(Event::Identified(identity.clone()));
         self.stored.is_announced = true;
         self.probes.is_due = true;

@@ -6,8 +6,7 @@
 //! | a form of version 2 | no member runs an older version of this crate |
 //! | a removal | the remaining voters that answer are a majority |
 //!
-//! A silent member takes no part in a trial. Otherwise, restarting the last old node of a rolling
-//! upgrade would stop all writes.
+//! The documentation of `StateMachine` explains trials to users.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,6 +14,7 @@ use bytes::Bytes;
 use quorate_core::{Instant, NodeId};
 
 use super::message::{Body, TrialResult};
+use super::probes::Peer;
 use super::{Content, Delivery, Event, Relay};
 use crate::codec;
 use crate::entry::Member;
@@ -26,11 +26,18 @@ use crate::requests::Request;
 #[derive(Clone, Debug)]
 pub(super) struct Vetting {
     began_at: Instant,
-    /// Replies count if they answer a probe after this one.
-    after: u64,
-    /// The members that got a trial: when, and after which probe.
-    asked: BTreeMap<NodeId, (Instant, u64)>,
+    /// Only replies to later probes count.
+    after_probe: u64,
+    /// The last trial that was sent to each member.
+    trials: BTreeMap<NodeId, SentTrial>,
+    /// The members that have read the command without a loss.
     accepted: BTreeSet<NodeId>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct SentTrial {
+    at: Instant,
+    after_probe: u64,
 }
 
 #[derive(Debug)]
@@ -40,7 +47,7 @@ enum Verdict {
     Refuse(WriteError),
 }
 
-/// How a member relates to the commands of this node.
+/// Whether a member is known to read the commands of this node.
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Reader {
     /// It has the same program, or an older version of this crate, which knows no trials.
@@ -81,7 +88,9 @@ impl Relay {
     /// Returns whether `content` must be vetted before it is proposed.
     pub(super) fn needs_vetting(&self, content: &Content, are_all_trusted: bool) -> bool {
         match content {
+            // Some member may run another program, so the command needs trials.
             Content::Command(_) if !are_all_trusted => true,
+            // A removal must leave a working majority, unless it is forced.
             Content::Member { member, is_forced } => !member.is_added && !is_forced,
             Content::Command(_) | Content::MaxClients(_) => self.needs_upgrade(content),
         }
@@ -91,10 +100,11 @@ impl Relay {
     pub(super) fn begin_vetting(&mut self, request: Request) {
         let vetting = Vetting {
             began_at: self.now,
-            after: self.probes.number,
-            asked: BTreeMap::new(),
+            after_probe: self.probes.number,
+            trials: BTreeMap::new(),
             accepted: BTreeSet::new(),
         };
+        // A removal needs fresh replies of the remaining voters.
         if matches!(self.open.content(request), Some(Content::Member { .. })) {
             self.probes.is_due = true;
         }
@@ -115,8 +125,10 @@ impl Relay {
         request: Request,
         result: TrialResult,
     ) {
-        let vetting = self.open.vetted.get_mut(&request);
-        let Some(vetting) = vetting.filter(|it| it.asked.contains_key(&reader)) else { return };
+        let Some(vetting) = self.open.vetted.get_mut(&request) else { return };
+        if !vetting.trials.contains_key(&reader) {
+            return;
+        }
         match result {
             TrialResult::Accepted => {
                 vetting.accepted.insert(reader);
@@ -125,6 +137,7 @@ impl Relay {
             TrialResult::Refused(reason) => {
                 self.end(request, WriteError::NotUpgraded { node: reader, reason });
             }
+            // The reader would write other bytes. Only this program can compare the two values.
             TrialResult::Echo(echo) => {
                 if let Some(Content::Command(command)) = self.open.content(request).cloned() {
                     self.deliver(Delivery::Echo { reader, request, command, echo });
@@ -148,9 +161,12 @@ impl Relay {
         }
     }
 
+    /// Returns whether `content` needs version 2 of the formats, which some member may not read.
     fn needs_upgrade(&self, content: &Content) -> bool {
+        if self.is_upgraded {
+            return false;
+        }
         match content {
-            _ if self.is_upgraded => false,
             Content::Command(command) => codec::has_prefix(command),
             Content::Member { .. } => false,
             Content::MaxClients(_) => true,
@@ -162,6 +178,7 @@ impl Relay {
         self.other_members().find(|node| self.peer(*node).is_none_or(|it| it.program().is_none()))
     }
 
+    /// Refuses a request in version 2 of the formats, or waits for `check_upgrade`.
     fn vet_upgrade(&self) -> Verdict {
         let Some(node) = self.old_member() else { return Verdict::Wait };
         let reason = match self.peer(node) {
@@ -172,7 +189,7 @@ impl Relay {
         Verdict::Refuse(WriteError::NotUpgraded { node, reason: reason.to_owned() })
     }
 
-    /// Sends the trials that are due.
+    /// Passes once all running members, and a majority, read `command`. Sends the missing trials.
     fn vet_command(&mut self, request: Request, command: &Bytes) -> Verdict {
         let Some(vetting) = self.open.vetted.get(&request) else { return Verdict::Wait };
         let accepts = |node| {
@@ -185,33 +202,42 @@ impl Relay {
         if awaited.is_empty() && self.is_majority(accepts) {
             return Verdict::Pass;
         }
-        // A trial is lost if the member has answered a later probe some time ago.
-        let is_due = |node: &NodeId| match vetting.asked.get(node) {
-            _ if self.reader(*node) != Reader::Different => false,
-            Some((at, probe)) => {
-                self.now >= *at + self.config.election_timeout.start
-                    && self.peer_after(*node, *probe).is_some()
-            }
-            None => true,
-        };
-        for node in awaited.into_iter().filter(is_due).collect::<Vec<_>>() {
+        let due: Vec<NodeId> =
+            awaited.into_iter().filter(|node| self.is_trial_due(vetting, *node)).collect();
+        for node in due {
             self.send(node, Body::Trial { request, command: command.clone() });
+            let trial = SentTrial { at: self.now, after_probe: self.probes.number };
             if let Some(vetting) = self.open.vetted.get_mut(&request) {
-                vetting.asked.insert(node, (self.now, self.probes.number));
+                vetting.trials.insert(node, trial);
             }
         }
         Verdict::Wait
     }
 
+    fn is_trial_due(&self, vetting: &Vetting, node: NodeId) -> bool {
+        if self.reader(node) != Reader::Different {
+            return false;
+        }
+        let Some(trial) = vetting.trials.get(&node) else { return true };
+        // The trial counts as lost if it is old, and the member has answered a later probe.
+        self.now >= trial.at + self.config.election_timeout.start
+            && self.peer_after(node, trial.after_probe).is_some()
+    }
+
     fn reader(&self, node: NodeId) -> Reader {
-        let peer = self.peer(node);
-        let is_trusted = peer.is_some_and(|it| it.program().is_none_or(|it| it == self.program));
+        // A reply from before a restart of the peer may name the wrong program.
+        let peer = self.peer(node).filter(|peer| peer.is_current());
+        let is_trusted = |peer: &Peer| peer.program().is_none_or(|it| it == self.program);
+        if peer.is_some_and(is_trusted) {
+            return Reader::Trusted;
+        }
+        if self.is_silent(node) {
+            return Reader::Absent;
+        }
         match peer {
-            Some(peer) if is_trusted && peer.is_current() => Reader::Trusted,
-            _ if self.is_silent(node) => Reader::Absent,
-            Some(peer) if peer.is_current() && peer.identity.is_none() => Reader::Absent,
-            Some(peer) if peer.is_current() => Reader::Different,
-            _ => Reader::Unknown,
+            Some(peer) if peer.identity.is_none() => Reader::Absent,
+            Some(_) => Reader::Different,
+            None => Reader::Unknown,
         }
     }
 
@@ -221,14 +247,14 @@ impl Relay {
         let voters = &self.raft.membership().voters;
         let stays = |node: &NodeId| *node != removed.node && !self.members.is_leaving(*node);
         let remaining: Vec<NodeId> = voters.iter().copied().filter(stays).collect();
-        let can_vote = |node: NodeId| match self.peer_after(node, vetting.after) {
-            _ if node == self.config.node => self.can_vote(),
-            Some(peer) => {
-                peer.has_entries() && peer.reply.details.as_ref().is_none_or(|it| it.can_vote)
+        let can_vote = |node: NodeId| {
+            if node == self.config.node {
+                return self.can_vote();
             }
-            None => false,
+            self.peer_after(node, vetting.after_probe).is_some_and(Peer::can_vote)
         };
         let absent: Vec<NodeId> = remaining.iter().copied().filter(|it| !can_vote(*it)).collect();
+        // Removing a node that does not vote never costs the majority.
         if !voters.contains(&removed.node) || 2 * absent.len() < remaining.len() {
             Verdict::Pass
         } else if self.now < vetting.began_at + self.config.election_timeout.end {

@@ -1,0 +1,135 @@
+//! The methods that add and remove nodes.
+
+use quorate_core::NodeId;
+use quorate_transport::tcp::AddressError;
+
+use super::Node;
+use crate::entry::Member;
+use crate::error::WriteError;
+use crate::machine::StateMachine;
+use crate::relay::Content;
+
+impl<S: StateMachine> Node<S> {
+    /// Adds `node` to the cluster, and waits until it votes. For a member, changes its address.
+    ///
+    /// ```text
+    /// add --> entry --> every node:  learns the new member, and its address
+    ///                   leader:      sends it the state, then makes it a voter
+    /// ```
+    ///
+    /// Start the node with empty [`founders`][founders], before or after this call. It
+    /// votes once it has the state. A node that was removed, and still has its data, must be added
+    /// before it is started. If the node is removed before it votes, this ends as well.
+    ///
+    /// The wait has no time limit, because a large state takes long. Meanwhile,
+    /// [`Status::peer_problems`] says if the node cannot be reached.
+    ///
+    /// # Errors
+    ///
+    /// [`WriteError`]. After [`Unknown`](WriteError::Unknown), call this again.
+    ///
+    /// [founders]: crate::Config::founders
+    /// [`Status::peer_problems`]: crate::Status::peer_problems
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// use quorate::{Config, Node, NodeId, StateMachine, StartError, WriteError};
+    ///
+    /// // On the new machine.
+    /// async fn join<S: StateMachine>(mut config: Config) -> Result<Node<S>, StartError> {
+    ///     config.founders.clear();
+    ///     Node::start(config).await
+    /// }
+    ///
+    /// // On any member.
+    /// async fn grow<S: StateMachine>(member: &Node<S>) -> Result<(), WriteError> {
+    ///     member.add(NodeId(4), "db-4.internal:7100").await
+    /// }
+    /// ```
+    pub async fn add(&self, node: NodeId, address: impl ToString) -> Result<(), WriteError> {
+        let address = address.to_string();
+        if address.len() > ADDRESS_BYTES_MAX {
+            return Err(WriteError::TooLarge { bytes: address.len(), max: ADDRESS_BYTES_MAX });
+        }
+        if self.shared.uses_tcp {
+            self.check_address(node, &address).await?;
+        }
+        let member = Member { node, is_added: true, address };
+        self.change(Content::Member { member, is_forced: false }).await
+    }
+
+    /// Removes `node` from the cluster. It ends with [`Removed`](crate::StopError::Removed).
+    ///
+    /// # Errors
+    ///
+    /// [`WriteError::NoMajority`] if the voters that remain and answer would be no majority: remove
+    /// the failed members first. After [`Unknown`](WriteError::Unknown), call this again. It then
+    /// returns [`ChangeError::Unknown`](quorate_consensus::raft::ChangeError::Unknown) if the node
+    /// is already removed.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// use quorate::{Node, NodeId, StateMachine, WriteError};
+    ///
+    /// async fn replace_failed<S: StateMachine>(member: &Node<S>) -> Result<(), WriteError> {
+    ///     member.remove(NodeId(3)).await?;
+    ///     member.add(NodeId(4), "db-4.internal:7100").await
+    /// }
+    /// ```
+    pub async fn remove(&self, node: NodeId) -> Result<(), WriteError> {
+        self.remove_member(node, false).await
+    }
+
+    /// Like [`remove`](Self::remove), even if the cluster then has no leader until a failed member
+    /// returns.
+    ///
+    /// # Errors
+    ///
+    /// As for [`remove`](Self::remove), except [`WriteError::NoMajority`].
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// use quorate::{Node, NodeId, StateMachine, WriteError};
+    ///
+    /// async fn retire<S: StateMachine>(member: &Node<S>, node: NodeId) -> Result<(), WriteError> {
+    ///     match member.remove(node).await {
+    ///         Err(WriteError::NoMajority { absent }) => {
+    ///             eprintln!("the cluster pauses until enough of {absent:?} run again");
+    ///             member.force_remove(node).await
+    ///         }
+    ///         result => result,
+    ///     }
+    /// }
+    /// ```
+    pub async fn force_remove(&self, node: NodeId) -> Result<(), WriteError> {
+        self.remove_member(node, true).await
+    }
+
+    async fn check_address(&self, node: NodeId, address: &str) -> Result<(), WriteError> {
+        if let Err(error) = AddressError::check(address) {
+            let address = error.address().to_owned();
+            let reason = error.reason().to_owned();
+            return Err(WriteError::Address { address, reason });
+        }
+        let new_address = address.to_owned();
+        let occupant = self.inspect(move |relay, _| relay.member_at(&new_address, node)).await;
+        if let Some(other) = occupant.ok_or(WriteError::Stopped)? {
+            let reason = format!("the member {other} runs there");
+            return Err(WriteError::Address { address: address.to_owned(), reason });
+        }
+        Ok(())
+    }
+
+    async fn remove_member(&self, node: NodeId, is_forced: bool) -> Result<(), WriteError> {
+        let address = self.inspect(move |relay, _| relay.removable_address(node)).await;
+        let address = address.ok_or(WriteError::Stopped)??;
+        let member = Member { node, is_added: false, address };
+        self.change(Content::Member { member, is_forced }).await
+    }
+}
+
+/// The length of the longest address.
+const ADDRESS_BYTES_MAX: usize = 1024;

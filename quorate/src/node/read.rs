@@ -1,0 +1,192 @@
+//! The reads of a node. Their closures run on the thread of the state.
+
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
+use std::time::Duration;
+
+use futures::channel::oneshot;
+use quorate_consensus::raft::ReadPolicy;
+use quorate_core::Instant;
+
+use super::Node;
+use crate::error::ReadError;
+use crate::machine::StateMachine;
+use crate::relay::Relay;
+use crate::reply::Reply;
+use crate::state::Task;
+
+impl<S: StateMachine> Node<S> {
+    /// Reads the state of this node, which contains every write that was acknowledged before this
+    /// call, at any node.
+    ///
+    /// # Errors
+    ///
+    /// [`ReadError`] if there is no leader, or if too many requests are open.
+    ///
+    /// # Panics
+    ///
+    /// If `read` panics.
+    ///
+    /// # Examples
+    ///
+    /// Reads are linearizable, so another node sees the write:
+    ///
+    /// ```
+    /// use quorate::Node;
+    /// # #[derive(Clone, Default, serde::Deserialize, serde::Serialize)]
+    /// # struct Counter { total: u64 }
+    /// # impl quorate::StateMachine for Counter {
+    /// #     type Command = u64;
+    /// #     type Answer = u64;
+    /// #     fn apply(&mut self, amount: u64) -> u64 { self.total += amount; self.total }
+    /// # }
+    ///
+    /// async fn write_then_read(
+    ///     first: &Node<Counter>,
+    ///     second: &Node<Counter>,
+    /// ) -> Result<(), Box<dyn std::error::Error>> {
+    ///     let written = first.write(1).await?;
+    ///     let seen = second.read(|counter| counter.total).await?;
+    ///     assert!(seen >= written);
+    ///     Ok(())
+    /// }
+    /// ```
+    pub async fn read<R: Send + 'static>(
+        &self,
+        read: impl FnOnce(&S) -> R + Send + 'static,
+    ) -> Result<R, ReadError> {
+        self.read_with(ReadPolicy::Lease, read).await
+    }
+
+    /// Reads the present state of this node, without a message to other nodes. The state may lack
+    /// writes of the last `max_age`.
+    ///
+    /// # Errors
+    ///
+    /// [`ReadError::TooOld`] if the state may be older. After a start, the state is too old for
+    /// every `max_age` until the node has caught up with a leader once. A read with
+    /// [`Duration::MAX`] waits for this during the first two election timeouts.
+    ///
+    /// # Panics
+    ///
+    /// If `read` panics.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// use std::time::Duration;
+    ///
+    /// use quorate::{Node, ReadError};
+    /// # #[derive(Clone, Default, serde::Deserialize, serde::Serialize)]
+    /// # struct Counter { total: u64 }
+    /// # impl quorate::StateMachine for Counter {
+    /// #     type Command = u64;
+    /// #     type Answer = u64;
+    /// #     fn apply(&mut self, amount: u64) -> u64 { self.total += amount; self.total }
+    /// # }
+    ///
+    /// async fn recent_total(node: &Node<Counter>) -> Result<u64, ReadError> {
+    ///     match node.read_stale(Duration::from_secs(5), |counter| counter.total).await {
+    ///         // This node lags, so ask the leader.
+    ///         Err(ReadError::TooOld { .. }) => node.read(|counter| counter.total).await,
+    ///         result => result,
+    ///     }
+    /// }
+    /// ```
+    pub async fn read_stale<R: Send + 'static>(
+        &self,
+        max_age: Duration,
+        read: impl FnOnce(&S) -> R + Send + 'static,
+    ) -> Result<R, ReadError> {
+        self.read_with(ReadPolicy::Stale { max_age, max_lag: u64::MAX }, read).await
+    }
+
+    /// Waits until `read` returns a value. Calls it now and after every change of the state of this
+    /// node. Changes that follow each other closely may be seen as one.
+    ///
+    /// Sends no message, and has no timeout: drop the future to stop waiting. After a start, the
+    /// first call waits until this node has heard of a leader and of all that was written before.
+    ///
+    /// # Errors
+    ///
+    /// [`ReadError::Stopped`] if the node stops.
+    ///
+    /// # Panics
+    ///
+    /// If `read` panics.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// use quorate::{Node, ReadError};
+    /// # #[derive(Clone, Default, serde::Deserialize, serde::Serialize)]
+    /// # struct Counter { total: u64 }
+    /// # impl quorate::StateMachine for Counter {
+    /// #     type Command = u64;
+    /// #     type Answer = u64;
+    /// #     fn apply(&mut self, amount: u64) -> u64 { self.total += amount; self.total }
+    /// # }
+    ///
+    /// async fn wait_for_hundred(node: &Node<Counter>) -> Result<(), ReadError> {
+    ///     let total = node.wait_for(|counter| Some(counter.total).filter(|it| *it >= 100)).await?;
+    ///     assert!(total >= 100);
+    ///     Ok(())
+    /// }
+    /// ```
+    pub async fn wait_for<R: Send + 'static>(
+        &self,
+        mut read: impl FnMut(&S) -> Option<R> + Send + 'static,
+    ) -> Result<R, ReadError> {
+        let (sender, result) = oneshot::channel();
+        let mut sender = Some(sender);
+        // Returns whether the watch is over.
+        let watch = Box::new(move |state: Option<&S>| {
+            if sender.as_ref().is_none_or(oneshot::Sender::is_canceled) {
+                return true;
+            }
+            let Some(state) = state else { return false };
+            // A panic ends the watch, and continues in the caller.
+            let seen = catch_unwind(AssertUnwindSafe(|| read(state))).transpose();
+            let Some(seen) = seen else { return false };
+            if let Some(sender) = sender.take() {
+                _ = sender.send(seen);
+            }
+            true
+        });
+        self.give(|_, _| Task::Watch(watch))?;
+        let caught = result.await.map_err(|_| ReadError::Stopped)?;
+        Ok(resume_panic(caught))
+    }
+
+    async fn read_with<R: Send + 'static>(
+        &self,
+        policy: ReadPolicy,
+        read: impl FnOnce(&S) -> R + Send + 'static,
+    ) -> Result<R, ReadError> {
+        let limit = self.shared.max_requests;
+        let (reply, result) =
+            Reply::new(&self.shared.open, limit).ok_or(ReadError::Full { limit })?;
+        let call = Box::new(move |state: Result<&S, ReadError>| {
+            reply.send(state.map(|state| catch_unwind(AssertUnwindSafe(|| read(state)))));
+        });
+        self.give(move |relay, now| Task::Read(relay.read(now, policy), call))?;
+        let outcome = result.await.map_err(|_| ReadError::Stopped)?;
+        Ok(resume_panic(outcome?))
+    }
+
+    /// Passes a task to the state.
+    fn give(
+        &self,
+        task: impl FnOnce(&mut Relay, Instant) -> Task<S> + Send + 'static,
+    ) -> Result<(), ReadError> {
+        let given = self.shared.handle.with(move |relay, dispatcher, now| {
+            let task = task(relay, now);
+            dispatcher.give(relay, now, task);
+        });
+        given.map(drop).map_err(|_| ReadError::Stopped)
+    }
+}
+
+/// Returns the result of a closure, or continues its panic on this thread.
+fn resume_panic<R>(caught: std::thread::Result<R>) -> R {
+    caught.unwrap_or_else(|panic| resume_unwind(panic))
+}
