@@ -36,7 +36,7 @@ pub(crate) struct Cluster<S: StateMachine = Empty> {
 #[derive(Default)]
 pub(crate) struct Disk {
     pub(crate) records: Vec<Record>,
-    /// The number of records of this run.
+    /// The number of records of this generation.
     writes: u64,
 }
 

@@ -6,7 +6,7 @@ mod conformance;
 mod corruption;
 mod deterministic;
 mod faulty;
-#[path = "../../examples/held.rs"]
+#[path = "../../examples/shared/held.rs"]
 mod held;
 mod identity;
 mod lockstep;

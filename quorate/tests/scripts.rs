@@ -89,7 +89,7 @@ pub(crate) enum Command {
     },
     Kill(String),
     Start(String),
-    /// Deletes the folder of a killed node.
+    /// Deletes the directory of a killed node.
     Wipe(String),
     Stop(String),
     /// Cuts the node off from all others, until `heal`.
@@ -117,7 +117,7 @@ pub(crate) struct Cluster {
 }
 
 type Running = Pin<Box<dyn Future<Output = Result<(), StopError>>>>;
-type Told = Result<String, Box<dyn Error>>;
+type Printed = Result<String, Box<dyn Error>>;
 
 impl Cluster {
     pub(crate) fn new() -> Self {
@@ -130,7 +130,9 @@ impl Cluster {
             running: BTreeMap::new(),
             starts: 0,
         };
-        (1..=3).for_each(|id| cluster.start(NodeId(id)).expect("the disk is good"));
+        for id in 1..=3 {
+            cluster.start(NodeId(id)).expect("the disk is good");
+        }
         cluster
     }
 
@@ -238,7 +240,7 @@ impl Cluster {
         self.nodes.get(&id).cloned().ok_or_else(|| format!("{id} is not running").into())
     }
 
-    pub(crate) fn write(&mut self, node: &str, word: String, key: Option<RequestKey>) -> Told {
+    pub(crate) fn write(&mut self, node: &str, word: String, key: Option<RequestKey>) -> Printed {
         let node = self.node(node)?;
         let written = self.run(async move {
             match key {
@@ -249,7 +251,7 @@ impl Cluster {
         Ok(written.map_or_else(|error| refusal(&error), |length| length.to_string()))
     }
 
-    fn read(&mut self, node: &str, max_age: Option<Duration>) -> Told {
+    fn read(&mut self, node: &str, max_age: Option<Duration>) -> Printed {
         let node = self.node(node)?;
         let words = |list: &List| list.0.join(" ");
         let read = self.run(async move {
@@ -280,7 +282,7 @@ impl Cluster {
         Ok(())
     }
 
-    fn change(&mut self, node: NodeId, is_added: bool) -> Told {
+    fn change(&mut self, node: NodeId, is_added: bool) -> Printed {
         let other = self.nodes.iter().find(|(id, _)| **id != node).map(|(_, node)| node.clone());
         let other = other.ok_or("no other node is running")?;
         let changed = self.run(async move {
@@ -293,7 +295,7 @@ impl Cluster {
 impl Runner for Cluster {
     type Command = Command;
 
-    fn run(&mut self, command: &Command, _: &Context) -> Told {
+    fn run(&mut self, command: &Command, _: &Context) -> Printed {
         match command {
             Command::Write { node, word, client, number } => {
                 let key =
