@@ -297,7 +297,9 @@ impl Wire for Requests {
             }
             requests.next_sequence = requests.next_sequence.max(last.saturating_add(1));
             requests.counts[group as usize] += 1;
-            requests.senders.insert((group, id), sender);
+            if requests.senders.insert((group, id), sender).is_some() {
+                return Err(DecodeError::Mismatch { field: "uniqueness of the senders" });
+            }
         }
         Ok(requests)
     }
@@ -328,6 +330,18 @@ mod tests {
         let restored = Requests::decode(&mut bytes).expect("it was encoded");
         assert!(bytes.is_empty());
         restored
+    }
+
+    #[test]
+    fn a_table_that_has_a_sender_twice_is_refused() {
+        let mut requests = Requests::default();
+        apply(&mut requests, key(Group::Node, 7, 1, 1), "yes");
+        let mut once = BytesMut::new();
+        requests.encode(&mut once);
+        // The first byte is the number of senders.
+        let mut twice = Bytes::from([&[2], &once[1..], &once[1..]].concat());
+        let error = Requests::decode(&mut twice).err();
+        assert_eq!(error, Some(DecodeError::Mismatch { field: "uniqueness of the senders" }));
     }
 
     #[test]
