@@ -26,12 +26,13 @@ fn linearizable(c: &mut Criterion) {
 fn history(operations: u64) -> History<RegisterOp, RegisterReturn> {
     let mut history = History::new();
     for round in 1..=operations / 5 {
+        let new_value = i64::try_from(round).unwrap();
         let invoked_at = Instant::from_nanos(10 * round);
         let returned_at = Instant::from_nanos(10 * round + 5);
         let writer = history.start();
-        let write = history.invoke(writer, invoked_at, RegisterOp::Write(round.into()));
+        let write = history.invoke(writer, invoked_at, RegisterOp::Write(new_value.into()));
         let mut reads = Vec::new();
-        for value in [round - 1, round, round - 1, round] {
+        for value in [new_value - 1, new_value, new_value - 1, new_value] {
             let reader = history.start();
             reads.push((history.invoke(reader, invoked_at, RegisterOp::Read), value));
         }

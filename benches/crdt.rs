@@ -24,13 +24,13 @@ fn counters(c: &mut Criterion) {
 fn sets(c: &mut Criterion) {
     let mut group = c.benchmark_group("crdt/set");
     for size in [1_000, 10_000] {
-        let own = set(ReplicaId(1), 0..size);
         let other = set(ReplicaId(2), size / 2..size / 2 + size);
         group.bench_function(BenchmarkId::new("merge", size), |b| {
-            b.iter_batched_ref(|| own.clone(), |own| own.merge(&other), BatchSize::LargeInput);
+            let own = || set(ReplicaId(1), 0..size);
+            b.iter_batched_ref(own, |own| own.merge(&other), BatchSize::LargeInput);
         });
 
-        let mut writer = own.clone();
+        let mut writer = set(ReplicaId(1), 0..size);
         let mut reader = OrSet::new(ReplicaId(2));
         reader.merge(&writer);
         let mut element = 0;
@@ -42,7 +42,7 @@ fn sets(c: &mut Criterion) {
             });
         });
 
-        let file = own.save();
+        let file = other.save();
         group.bench_function(BenchmarkId::new("load", size), |b| {
             b.iter(|| OrSet::<u64>::load(ReplicaId(3), black_box(&file)).unwrap());
         });

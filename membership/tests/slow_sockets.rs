@@ -33,12 +33,12 @@ fn exchange_keys(keys: usize, bytes_per_second: usize) -> usize {
     let link = Link { bytes_per_second, ..Link::default() };
     // Each member is known by the address of a socket of the relay.
     let fronts = [1, 2].map(|node| bind(node).1);
-    let seeds = [fronts[0].local_addr().unwrap()];
+    let seeds = [fronts[0].local_addr().expect("it is bound")];
     let [(first, first_address), (second, second_address)] = [0, 1].map(|at| {
         let (mut config, socket) = bind(at as u64 + 1);
         let address = config.address;
-        config.address = fronts[at].local_addr().unwrap();
-        (Cluster::join(config, socket, &seeds, |_| {}).unwrap(), address)
+        config.address = fronts[at].local_addr().expect("it is bound");
+        (Cluster::join(config, socket, &seeds, |_| {}).expect("the settings are valid"), address)
     });
 
     thread::scope(|scope| {
@@ -46,8 +46,8 @@ fn exchange_keys(keys: usize, bytes_per_second: usize) -> usize {
         scope.spawn(|| link.relay(&fronts[0], |it| fronts[1].send_to(it, first_address).is_ok()));
         scope.spawn(|| link.relay(&fronts[1], |it| fronts[0].send_to(it, second_address).is_ok()));
         for key in 0..keys {
-            first.set(&key.to_string(), vec![1; VALUE_BYTES].into()).unwrap();
-            second.set(&key.to_string(), vec![2; VALUE_BYTES].into()).unwrap();
+            first.set(&key.to_string(), vec![1; VALUE_BYTES].into()).expect("the key fits");
+            second.set(&key.to_string(), vec![2; VALUE_BYTES].into()).expect("the key fits");
         }
         eventually(|| first.keys(NodeId(2)).len() == keys && second.keys(NodeId(1)).len() == keys);
     });
@@ -67,7 +67,7 @@ impl Link {
     /// Passes the datagrams of `socket` to `send`. The buffer of the socket is the queue.
     #[expect(clippy::disallowed_methods, reason = "a real link takes real time")]
     fn relay(&self, socket: &UdpSocket, send: impl Fn(&[u8]) -> bool) {
-        socket.set_read_timeout(Some(Duration::from_millis(50))).unwrap();
+        socket.set_read_timeout(Some(Duration::from_millis(50))).expect("the time is not 0");
         let mut buffer = [0; 2048];
         while !self.is_closed.load(Ordering::Relaxed) {
             let Ok(length) = socket.recv(&mut buffer) else { continue };

@@ -331,7 +331,7 @@ impl Relay {
     /// Ends requests that have waited too long, and repeats those that are lost.
     pub(super) fn check_requests(&mut self) {
         let now = self.now;
-        let late = self.open.all.iter().filter(|(_, open)| open.until <= now);
+        let late = self.open.all.iter().filter(|(_, open)| open.deadline <= now);
         let late: Vec<Request> = late.map(|(request, _)| *request).collect();
         let error = if self.is_disk_full { WriteError::DiskFull } else { WriteError::NoLeader };
         for request in late {

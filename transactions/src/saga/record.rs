@@ -392,7 +392,7 @@ impl fmt::Display for Record {
         match &self.entry {
             Entry::Owner => write!(f, "claim of the log")?,
             Entry::Change { position, change } => {
-                write!(f, "saga {id} change {position}: {change}")?
+                write!(f, "saga {id} change {position}: {change}")?;
             }
             Entry::Finished(Finished { at, outcome, .. }) => {
                 write!(f, "saga {id} finished at {at}: {outcome}")?;
