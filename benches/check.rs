@@ -36,9 +36,9 @@ fn history(operations: u64) -> History<RegisterOp, RegisterReturn> {
             let reader = history.start();
             reads.push((history.invoke(reader, invoked_at, RegisterOp::Read), value));
         }
-        history.ok(write, returned_at, RegisterReturn::Done);
+        _ = history.ok(write, returned_at, RegisterReturn::Done);
         for (read, value) in reads {
-            history.ok(read, returned_at, RegisterReturn::Found(value.into()));
+            _ = history.ok(read, returned_at, RegisterReturn::Found(value.into()));
         }
     }
     history
