@@ -16,16 +16,12 @@ use crate::{Command, Failed, LeaseId, Refused, Txn};
 /// Keeps keys in the store while this process runs and reaches a majority. Dropping it revokes it,
 /// without waiting. After [`lost`](Self::lost), take a new lease and write the keys again.
 ///
-/// The store has no clock. Each grant and each renewal gives the lease the next sequence number.
-/// Every member samples the newest number once a second, and so knows the minimum age of a renewal:
+/// The store has no clock, only a counter: each grant or renewal increments it, and stamps the
+/// lease with the new value. Every member reads the counter once a second. If a member read 9 ten
+/// seconds ago, a lease with a stamp of at most 9 has not been renewed for ten seconds.
 ///
-/// ```text
-/// time            1 s   2 s   3 s  ..  12 s
-/// newest number    7     9     9   ..   12     a lease of 10 s whose number is at most 9 is due
-/// ```
-///
-/// The member then writes [`Command::Expire`]. That command names the number, so it has no effect
-/// if a renewal overtakes it.
+/// Once that age reaches the ttl, the member writes [`Command::Expire`]. The command names the
+/// stamp, so it has no effect if a renewal overtakes it.
 ///
 /// # Examples
 ///
@@ -134,9 +130,15 @@ impl Lease {
         Ok(node.write(command).await??.revision)
     }
 
-    /// Waits until the lease has ended or may end soon: nine tenths of its ttl after the last
-    /// renewal that was answered, or when the member stops. The lease is then revoked. If a command
-    /// revokes it, the next renewal notices that.
+    /// Waits until this process must stop relying on the lease.
+    ///
+    /// Returns at the first of these events:
+    ///
+    /// - Nine tenths of the ttl have passed since the last successful grant or renewal was sent.
+    /// - A renewal finds that the lease has expired, or that a command has revoked it.
+    /// - The member stops.
+    ///
+    /// The member then revokes the lease.
     pub async fn lost(&self) {
         _ = self.lost.clone().await;
     }
@@ -164,8 +166,11 @@ impl Lock {
         self.token
     }
 
-    /// Waits until the lock is lost. Unless this process is suspended, that is before another one
-    /// gets it. If a command deletes the key of the lock, it is as soon as this member knows.
+    /// Waits until the lock is lost.
+    ///
+    /// This method returns before another process gets the lock, unless this process is suspended
+    /// or a command deletes the key of the lock. After such a deletion, it returns as soon as this
+    /// member has applied the command.
     pub async fn lost(&self) {
         self.lease.lost().await;
     }

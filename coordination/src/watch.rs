@@ -51,7 +51,8 @@ pub struct Watch {
     answers: BoxStream<'static, Result<Changes, Failed>>,
     member: Weak<Member>,
     requires_leader: bool,
-    /// Kept when the future of `next` is dropped, so that callers with short timeouts get it too.
+    /// Fires when a check, made once a second, finds this member cut off. The alarm outlives a
+    /// dropped `next`: otherwise a caller whose timeout is below a second could miss every check.
     alarm: Option<Alarm>,
 }
 
@@ -166,8 +167,9 @@ impl Position {
                 return Ok(changes);
             }
             if let Some(waiter) = waiter {
-                // Changes of other keys are skipped, so the watch does not fall behind the history.
                 let first_change = waiter.changed().await?;
+                // The revisions before `first_change` changed only other keys. Skip them, because
+                // they may have been compacted during the wait.
                 self.next = self.next.max(Some(first_change));
             }
         }
@@ -185,7 +187,8 @@ fn read_changes(
     let Some(first) = next else {
         return Ok((present_entries(store, keys)?, None));
     };
-    // Another member may have told the caller a revision that this copy does not have yet.
+    // `first` may be ahead of this copy, if the caller got it from another member. Then read an
+    // empty range, and wait. `advance` keeps the caller's position, so nothing is returned twice.
     let first = first.min(Revision(newest.0 + 1));
     let revision = newest.min(Revision(first.0.saturating_add(REVISIONS_MAX - 1)));
     let changes = store.changes_until(keys, first, revision)?;

@@ -172,12 +172,13 @@ pub trait Crdt: Value {
         Delta::<Self>::hash_entries(entries.map(|entry| entry.cloned()))
     }
 
-    /// Merges a copy that has other content under the same ids. Returns the number of changes on
-    /// which the copies disagreed. Afterwards, `other` merges this value.
+    /// Merges a copy that has different changes under the same dots. Returns the number of such
+    /// dots. Call `other.merge(self)` afterwards, to repair the other copy too.
     ///
-    /// The elements, values and operations of both copies are kept: this value writes them again
-    /// as `id`, which must be new, and keeps this id. Counters keep only one of two conflicting
-    /// totals. [`merge`](Self::merge) alone would keep one side of every conflict.
+    /// This value switches to the replica id `id`, which must never have been used. It writes the
+    /// elements, values and operations of both sides of each conflict again under `id`. Counters
+    /// keep only one of two conflicting totals. [`merge`](Self::merge) alone would keep one side of
+    /// every conflict.
     ///
     /// ```text
     /// one copy     eggs r1.1               two writers have used the id r1
@@ -185,11 +186,15 @@ pub trait Crdt: Value {
     /// repaired     eggs r2.1, tea r2.2     r1.1 is gone, and the repair is a change like any other
     /// ```
     ///
-    /// If only one copy has an entry for a dot, the repair keeps it: an addition wins.
+    /// If both copies have seen a dot and only one has an entry for it, the repair keeps the entry
+    /// only if that copy has seen all changes of the other. Otherwise one of the missing changes
+    /// may be its removal, and the entry is removed as in a merge.
     fn repair(&mut self, other: &Self, id: ReplicaId) -> usize {
         let store = self.store_mut();
         store.set_id(id);
-        // A value keeps no history, so its unsent changes are known only if there are none.
+        // An entry that is gone here but not in `other` is a conflict, unless a change that `other`
+        // lacks has removed it. A value keeps no history, so that can be ruled out only if `other`
+        // has all changes of this value. `None` means that the unsent changes are unknown.
         let other_has_all = dots::is_subset(store.seen(), other.store().seen());
         let unsent = if other_has_all { Some(Context::default()) } else { None };
         let mut conflicts = store.conflicts(other.store(), unsent.as_ref());

@@ -24,8 +24,9 @@ use store::Store;
 /// change of a key, local or not, is delivered as [`Change::Key`]. Keys are not durable.
 ///
 /// Copies are eventually consistent: a reader may skip values, and writes to several keys do not
-/// arrive atomically. A copy that lags may exceed 1 MiB with old and new values together. It then
-/// reports some keys as removed, and fetches them again.
+/// arrive atomically. The keys and values of a member are limited to 1 MiB. A lagging copy holds
+/// both outdated and new values. If they do not fit, it reports some keys as removed, and fetches
+/// them again.
 ///
 /// # Exchanges
 ///
@@ -42,8 +43,8 @@ use store::Store;
 ///  | <- Delta: writes that n1 lacks -- |   n1 starts again at once if it has made progress
 /// ```
 ///
-/// If a delta leaves a backlog, n1 asks only for the rest of it. Meanwhile, its digests claim the
-/// writes that are under way, so that no other node sends them too.
+/// If the missing writes do not fit into one delta, n1 asks n2 for the rest. Meanwhile, n1 tells
+/// other nodes that it has these writes already, so that they do not send them too.
 ///
 /// The flow control of the paper is left out: writers are never slowed down.
 ///
@@ -61,6 +62,9 @@ use store::Store;
 /// A copy below the floor of its peer may have missed removals, and is reset: it fetches all writes
 /// again from version 0. Its old keys stay readable as unconfirmed entries. Once the copy is
 /// complete, the entries that are still unconfirmed are the removed keys.
+///
+/// The horizon of a copy equals its version, except during a reset: then it is the version that the
+/// peer had when the reset began. Only a floor above the horizon starts another reset.
 ///
 /// # Invariants
 ///

@@ -57,13 +57,14 @@ pub(crate) fn raise_applied(config: &Config, applied: Index) -> Result<(), Start
     write(config, APPLIED, &format!("{applied}\n"))
 }
 
-/// Removes the notes that a recovery outdates. The recovered cluster may reuse applied indexes.
+/// Removes the files `REPLACED` and `APPLIED` after a recovery: this node is a member again, and
+/// the recovered cluster may put other entries at indexes that were applied before.
 pub(crate) fn forget_former_cluster(config: &Config) -> Result<(), StartError> {
     remove(config, REPLACED)?;
     remove(config, APPLIED)
 }
 
-/// Removes all notes about a log that was deleted.
+/// Removes the files `REPLACED`, `APPLIED` and `SKIP`, which describe a log that was deleted.
 pub(crate) fn remove_notes(config: &Config) -> Result<(), StartError> {
     forget_former_cluster(config)?;
     remove(config, SKIP)
@@ -89,7 +90,7 @@ pub(crate) fn read_skips(config: &Config) -> Result<Vec<LogId>, StartError> {
     })
 }
 
-/// Replaces the notes. Only the last ones are kept.
+/// Replaces the file `SKIP`. Keeps only the last `SKIPS_MAX` entries.
 pub(crate) fn write_skips(config: &Config, skips: &[LogId]) -> Result<(), StartError> {
     if skips.is_empty() {
         return remove(config, SKIP);
@@ -144,5 +145,5 @@ const REPLACED: &str = "REPLACED";
 const APPLIED: &str = "APPLIED";
 const SKIP: &str = "SKIP";
 
-/// The number of notes. Every reply to a probe carries all of them.
+/// The most entries in the file `SKIP`. All of them must fit into one message to a peer.
 const SKIPS_MAX: usize = 256;

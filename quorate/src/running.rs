@@ -49,7 +49,9 @@ impl<S: StateMachine> Runner<S> {
             let mut driving =
                 pin!(drive(host, transport, Borrowed(&storage), Borrowed(&timer)).fuse());
             let mut marking = pin!(keep_marking.fuse());
-            // Without `fuse`, a receiver whose sender is gone counts as terminated, and is skipped.
+            // A bare `oneshot::Receiver` reports `is_terminated` once its sender is dropped, and
+            // `select_biased!` then skips it. That drop is a signal here, so `fuse` wraps each
+            // receiver: the wrapper is terminated only after it has returned its result.
             select_biased! {
                 result = end.fuse() => result.unwrap_or(Err(StopError::Aborted)),
                 _ = dropped.fuse() => Ok(()),
@@ -69,6 +71,8 @@ impl<S: StateMachine> Runner<S> {
 }
 
 async fn save_mark(storage: &impl Storage<Record>, progress: &Progress) -> Result<(), StopError> {
+    // The storage is "in doubt" after it has cut off a corrupt tail that may have been synced. Once
+    // the node has recovered from its peers, clear that flag. Saving the mark makes this durable.
     if progress.has_doubt_ended.swap(false, Ordering::Relaxed) {
         storage.end_doubt();
     }

@@ -48,8 +48,8 @@ pub enum ConfigError {
     /// disk.
     #[error("{voter} alone is a quorum of {voters} voters")]
     SingleVoter { voter: NodeId, voters: usize },
-    /// The records are of a register that has another number of `voters`, or they lack the first
-    /// needed one. The voters of a register cannot change. Pass the original voters; if the
+    /// The records were written with another number of `voters`, or the record with the accepted
+    /// value is missing. The voters of a register cannot change. Pass the original voters; if the
     /// records are damaged, start without any.
     #[error("the records are incomplete, or were not written with {voters} voters")]
     Records { voters: usize },

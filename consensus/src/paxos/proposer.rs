@@ -2,9 +2,10 @@
 //!
 //! The documentation of [`Register`] has a diagram of the phases.
 //!
-//! An interrupted proposal may still win, because another node may find it and build on it. Each
-//! request therefore keeps its outcome in every round that has proposed it. The field `batches` of
-//! a later proposal tells which of these rounds has won, if any.
+//! An interrupted proposal may still be chosen, because another node may build on it. Each request
+//! therefore stores one outcome for each round that has proposed it. The field `batches` of a later
+//! proposal names the last round of this node whose writes it includes. If the request has an
+//! outcome for that round, that outcome is the true one.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -98,11 +99,12 @@ impl<Q: Quorum> Register<Q> {
         let Message { kind, number, sender } = message;
         let voter = voters::only(position);
 
-        // `Accepted` also promises the next round. It counts for that even after the end of its own
-        // round, because a read quorum may need more voters than a write quorum. An answer to a
-        // former generation of this node does not count: that one may have used the next round.
+        // `Accepted` is also a promise for the next round of this node. Count it even if its own
+        // round has ended: a read quorum may need more voters than the write quorum did.
+        let is_next_promise = kind == Kind::Accepted && sender.promised == self.acceptor.promised;
+        // This generation must have proposed: an earlier one may have used the next round already.
         let has_proposed = self.promised_next != voters::NONE;
-        if has_proposed && kind == Kind::Accepted && sender.promised == self.acceptor.promised {
+        if is_next_promise && has_proposed {
             self.promised_next |= voter;
         }
 
@@ -125,7 +127,8 @@ impl<Q: Quorum> Register<Q> {
                 }
                 self.newest.stage = self.newest.stage.max(sender.stage);
             }
-            // A voter agrees only with the ballot that this node had when the read began.
+            // During a read, `newest.accepted` stays the ballot that this node had accepted when
+            // the read began. Count the voters that have accepted the same ballot.
             (Phase::Reading { agreed, .. }, Kind::Report) => {
                 if sender.has_accepted(self.newest.accepted) {
                     *agreed |= voter;
@@ -239,14 +242,18 @@ impl<Q: Quorum> Register<Q> {
     /// Returns whether a read succeeds if all silent voters join those in `agreed`.
     fn may_still_agree(&self, agreed: Voters) -> bool {
         let silent = !self.answered;
+        // Only a shortcut: if no voter disagrees, `agreed | silent` is all voters.
         agreed == self.answered || self.has_both_quorums(agreed | silent)
     }
 
     /// Begins a read or a round for the waiting requests.
     fn serve_requests(&mut self) {
         let has_writes = self.requests.iter().any(|request| request.value.is_some());
-        // Reads need a round in two cases. After a lost round, the voters would disagree, and the
-        // node would forget the ballot of the winner. An adopted proposal counts for no quorum.
+        // Reads need a round in two cases:
+        // - After a lost round, the voters would disagree. A read would also reset `newest`, and
+        //   with it the winner's ballot, which the next ballot of this node must exceed.
+        // - In the stage `Adopted`, this node has only copied its proposal from another voter, so
+        //   it cannot count itself as having accepted it.
         if has_writes || self.lost_rounds > 0 || self.acceptor.stage == Stage::Adopted {
             self.begin_round();
             return;

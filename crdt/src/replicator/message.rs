@@ -26,7 +26,7 @@ use crate::dots::Context;
 ///               | live, if set | dots and u64 fingerprint of the sample, if set
 ///   3 Changes   report | u64 transfer | varint part | flags: last, for repair | `Bytes`
 ///   4 Next      u64 transfer | varint part
-///   5 Spread    dots | varint count | u64 node that may lack them, .. | u64 hash of the others
+///   5 Spread    dots | varint count | u64 node that may lack them, .. | u64 hash of the holders
 /// report      u64 replica | varint number | u64 fingerprint | u8 whether it is whole | dots
 /// flags       u8, from the lowest bit
 /// ```
@@ -91,17 +91,19 @@ pub(super) struct Have {
     pub(super) question: u64,
     /// The dots of all entries of the sender, if the question asked for them.
     pub(super) live: Option<Context>,
-    /// The sender has postponed a transfer of the receiver, until that of a third node is complete.
+    /// The sender of this message has put the receiver's transfer on hold until a transfer from a
+    /// third node has ended. The receiver need not repeat its transfer meanwhile.
     pub(super) is_deferring: bool,
     /// The sender has found that the two copies have different content.
     pub(super) has_diverged: bool,
     pub(super) sample: Option<Sample>,
 }
 
-/// The fingerprint of the entries that no fresh change has touched.
+/// A fingerprint that leaves out recent changes, so that two copies can be compared while writes
+/// are still on their way.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub(super) struct Sample {
-    /// The dots that are left out.
+    /// The dots of the recent changes, which are left out.
     pub(super) fresh: Context,
     pub(super) fingerprint: u64,
 }
@@ -140,13 +142,15 @@ pub(super) struct Part {
     pub(super) bytes: Bytes,
 }
 
-/// Says which peers of the sender have `dots`, so that the receiver need not ask them.
+/// Says that all peers of the sender have `dots`, apart from those in `except`. The receiver then
+/// need not ask them.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub(super) struct Spread {
     pub(super) dots: Context,
-    /// The peers that may lack them.
+    /// The peers that may lack `dots`.
     pub(super) except: Vec<NodeId>,
-    /// The hash of the sender and its other peers, with their generations.
+    /// The hash of the ids and generations of the holders: the sender and its peers outside
+    /// `except`. The receiver trusts the message only if its own list gives the same hash.
     pub(super) holders_hash: u64,
 }
 

@@ -34,7 +34,8 @@ impl Gossip {
         self.rotate(&mut hashes);
         let differing = hashes.into_iter().find(|theirs| *theirs != self.hash(theirs.range));
         let Some(RangeHash { range, .. }) = differing else { return };
-        let rows: Vec<Row> = self.rows(range).map(|row| self.with_fetched(row)).collect();
+        // Count the writes that `partner` is still sending, so that no peer sends them again.
+        let rows: Vec<Row> = self.rows(range).map(|row| self.as_if_fetched(row)).collect();
         let fitting = self.count_fitting(&rows);
         if fitting == rows.len() {
             self.send(from, Packet::Digest { range: Some(range), rows });
@@ -61,7 +62,9 @@ impl Gossip {
             if !self.is_current(theirs.node, theirs.generation) {
                 continue;
             }
-            // A copy of the local keys must never be ahead of the original.
+            // The peer's copy of the local keys may have a version (`horizon`) that this node never
+            // wrote, for example from an earlier process with the same generation. `overtake` then
+            // jumps past that version, which makes all peers reset their copies.
             if theirs.node == self.node && theirs.horizon > 0 {
                 self.stores.entry(self.node).or_default().overtake(theirs.horizon);
             }
@@ -94,6 +97,7 @@ impl Gossip {
         // The members of which the sender has more writes than this packet holds.
         let unfinished = sections.iter().filter(|section| section.last < section.head);
         let mut backlog: Vec<NodeId> = unfinished.map(|section| section.node).collect();
+        // Count only finished exchanges, so that `MAX_EXCHANGES` does not cut a transfer short.
         if backlog.is_empty() {
             self.exchanges += 1;
         }
@@ -131,8 +135,8 @@ impl Gossip {
         }
     }
 
-    /// Returns `row` as it will be when the running transfer has ended.
-    fn with_fetched(&self, row: Row) -> Row {
+    /// Returns `row` as if the writes that this node is fetching from `partner` had arrived.
+    fn as_if_fetched(&self, row: Row) -> Row {
         if self.fetching.binary_search(&row.node).is_err() {
             return row;
         }
@@ -221,7 +225,8 @@ impl Gossip {
 const MIN_SHARE_BYTES: usize = 256;
 /// A packet rarely has room for the writes of more members.
 const MAX_REQUESTED_MEMBERS: usize = 32;
-/// The exchanges without a backlog in one round. A busy writer would never let a round end.
+/// The most finished exchanges in one round. Without a limit, a busy writer would keep a round
+/// going forever.
 const MAX_EXCHANGES: u64 = 32;
 /// The rounds in a row that a transfer may delay. Without a limit, two nodes with an endless
 /// transfer would never gossip with any other node.

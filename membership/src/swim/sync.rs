@@ -97,10 +97,11 @@ impl Swim {
         // No position has a longer varint than `END`, so the caller can replace it with any other.
         let mut draft = self.draft(Body::Records { position: END }, owed);
         let first_group = usize::try_from(first >> INDEX_BITS).unwrap_or(GROUPS);
+        let old_until = self.now + self.config.forget_after / 2;
         for (group, sum) in sums.iter().enumerate().skip(first_group) {
             for (position, member) in self.table.after_sum(group, *sum) {
                 let is_sent = position < first || owed.contains(&member.node);
-                if is_sent || self.is_old_tombstone(member.node) {
+                if is_sent || self.is_old_tombstone(member.node, old_until) {
                     continue;
                 }
                 let has_room = self.add(&mut draft, member);
@@ -112,11 +113,12 @@ impl Swim {
         (draft, END)
     }
 
-    /// Returns whether `node` has a tombstone in the second half of its life. Such a tombstone is
-    /// not passed on, or it might return to a node that has already forgotten it.
-    fn is_old_tombstone(&self, node: NodeId) -> bool {
+    /// Returns whether `node` has a tombstone in the second half of its life: one that is forgotten
+    /// by `old_until`. Such a tombstone is not passed on, or it might return to a node that has
+    /// already forgotten it.
+    fn is_old_tombstone(&self, node: NodeId, old_until: Instant) -> bool {
         let Some(forget_at) = self.tombstones.rank(node) else { return false };
-        forget_at <= self.now + self.config.forget_after / 2
+        forget_at <= old_until
     }
 
     /// Asks for the rest of a sweep. The records of the packet are merged already.

@@ -36,8 +36,8 @@ pub enum StepError {
     /// The service has refused the step, and has done nothing. The bytes become those of
     /// [`Outcome::Undone`](super::Outcome::Undone).
     ///
-    /// The pivot has no undo. Its service must store a refusal as the answer for this key, so that
-    /// a late copy of the request is refused, too.
+    /// A refused pivot is never undone, so a late copy of its request must not succeed. Its service
+    /// must store the refusal under [`Task::key`], and refuse each repeat.
     #[error("refused: {}", String::from_utf8_lossy(.0))]
     Refused(Bytes),
     /// Any other failure, such as a timeout or a service that is down. The step is repeated.
@@ -138,8 +138,10 @@ impl Task {
         &self.input
     }
 
-    /// Returns the output of a step in the list `after` of this one, or `None` for other steps. An
-    /// undo also gets the output of its own step, unless that step has never succeeded.
+    /// Returns the output of a step that this one directly depends on, or `None` for other steps.
+    ///
+    /// The dependencies are the argument `after` of [`Definition::step`](super::Definition::step).
+    /// An undo also gets the output of its own step, unless that step has never succeeded.
     #[must_use]
     pub fn output_of(&self, step: &str) -> Option<&Bytes> {
         let index = self.graph.positions.get(step)?;

@@ -17,7 +17,7 @@ use crate::{Decision, TransactionId};
 /// message      version, id, body            the lowest version that has the body
 /// id           coordinator, generation, number
 /// body, 1      1, work                      Prepare
-///              2, branch                    Yes; in generation 0, a probe with its number
+///              2, branch                    Yes; if the generation is 0: 2, probe (a ping)
 ///              3 | 4                        No, ReadOnly
 ///              5, branch, decision          Decide; the decision is 0 for abort, 1 for commit
 ///              6 | 7                        Acknowledge, Mixed
@@ -39,8 +39,12 @@ pub struct Message {
 pub(super) enum Body {
     /// Asks a participant to vote on this work.
     Prepare(Bytes),
-    /// The yes vote with this branch number, which also asks for the decision. If the id has the
-    /// generation [`PROBE_GENERATION`], the message is a probe, and this is the probe's number.
+    /// A yes vote, which also asks for the decision. The number identifies the vote at its
+    /// participant: see [`Branch`].
+    ///
+    /// With [`PROBE_GENERATION`] in the id, the message is a probe instead: a numbered ping whose
+    /// `Echo` shows which earlier messages were lost. Probes share the kind of `Yes` so that nodes
+    /// of version 1 answer them, too.
     Yes(u64),
     /// The participant refuses the work.
     No,
@@ -52,10 +56,12 @@ pub(super) enum Body {
     Acknowledge,
     /// An acknowledgement from a participant at which an operator has decided otherwise.
     Mixed,
-    /// A yes vote that may be older than the log of the coordinator, so it names its work.
+    /// A yes vote that is sent again. The coordinator may have lost its log and reused the id, so
+    /// the vote carries the hash of its work.
     RepeatedYes { branch: u64, fingerprint: u64 },
-    /// The answer to a probe. Only the transactions from the id of the message to `last_number` may
-    /// be undecided.
+    /// The answer to a probe. The id of the message is the sender's oldest undecided transaction,
+    /// and `last_number` is the number of the last one that it has begun. No transaction outside
+    /// this range is undecided.
     Echo { probe: u64, last_number: u64 },
     /// The log of the coordinator has not begun this transaction.
     Orphaned,
@@ -82,7 +88,8 @@ pub(super) enum Body {
 /// The fields are encoded as in a [`Message`]. A list begins with the number of its items.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Record {
-    /// The generation that wrote the record. Recovery skips the late records of a replaced one.
+    /// The generation that wrote the record, as in the field `start` of a [`TransactionId`].
+    /// Recovery skips records that an older generation wrote after a newer one had started.
     pub(super) start: u64,
     /// `None` in format version 1.
     pub(super) position: Option<Position>,
@@ -104,7 +111,8 @@ pub(super) enum Entry {
 /// The last numbers of a participant, across all its generations.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub(super) struct Counters {
-    /// The value of `branch` when the log was new. Branches up to it belong to another log.
+    /// The base of this log's branch numbers: its first yes vote gets the next number. Each new log
+    /// chooses its own base. Numbers up to the base belong to another log of this node.
     pub(super) first_branch: u64,
     /// The number of the last yes vote.
     pub(super) branch: u64,
@@ -418,6 +426,7 @@ pub(super) const ANY_BRANCH: u64 = 0;
 /// The fingerprint of a branch from a record of format version 1. It matches any work.
 pub(super) const NO_FINGERPRINT: u64 = 0;
 
-/// The generation in the id of a probe. No transaction has it, so a node that knows only version 1
-/// answers with an abort for the same number, which serves as its echo.
+/// The generation (`TransactionId::start`) that marks a `Yes` as a probe. No transaction has it. A
+/// node that knows only version 1 takes the probe for a vote, and answers with an abort for the
+/// same number. That abort serves as the echo.
 pub(super) const PROBE_GENERATION: u64 = 0;

@@ -163,24 +163,27 @@ impl Client {
         let (caller, mut outcome) = oneshot::channel();
         let until = context.until;
         let call = Call { body, context, caller, place: None, number: 0 };
-        let (id, task_home) = shared.notify(|calls| {
+        // `earlier_home` is the runtime of the connection task before this call, or `None` if there
+        // was no task. In that case, this call spawns the task below, on the current runtime.
+        let (id, earlier_home) = shared.notify(|calls| {
             let id = calls.begin(&shared.config, now, call);
-            let task_home = calls.task_home;
-            // Without a task, this call spawns one below, on the current runtime.
-            if task_home.is_none() {
+            let earlier_home = calls.task_home;
+            if earlier_home.is_none() {
                 calls.task_home = Some(Home::current());
             }
-            (id, task_home)
+            (id, earlier_home)
         });
         // Dropping this future cancels the call. A call without an id has ended already.
         let cancel_on_drop =
             id.map(|id| guard(id, |id| _ = shared.notify(|calls| calls.cancel(id))));
-        if task_home.is_none() {
+        let must_spawn = earlier_home.is_none();
+        if must_spawn {
             spawn(Arc::clone(shared));
         }
         let outcome = match (id, until) {
-            // The runtime of the task may be idle, so the caller watches the deadline too.
-            (Some(id), Some(until)) if task_home.is_some_and(Home::may_be_idle) => {
+            // An earlier call has spawned the task on another runtime, which may be idle. So the
+            // caller watches the deadline too.
+            (Some(id), Some(until)) if earlier_home.is_some_and(Home::may_be_idle) => {
                 let limit = until.saturating_duration_since(now);
                 match Box::pin(within_real_time(limit, &mut outcome)).await {
                     Some(outcome) => outcome,

@@ -114,11 +114,12 @@ impl Window {
         bytes >= FILL_BYTES
     }
 
-    /// Notes that the socket has taken the first `taken` bytes of `out`, which has the rest.
-    /// Removes the requests whose frames have not begun.
+    /// Puts each request back into the queue if the socket has not begun its frame. Call after the
+    /// socket has taken `taken` bytes, which are already removed from `out`.
     pub(super) fn handle_write(&mut self, calls: &mut Calls, out: &mut BytesMut, taken: usize) {
         // Last to first, because only the newest request of a window can be taken back.
         for Encoded { id, offset } in self.encoded.drain(..).rev() {
+            // `offset` is from before the write, so the frame begins at `offset - taken` in `out`.
             if taken <= offset
                 && let Some(call) = self.open.take_back(id)
             {
