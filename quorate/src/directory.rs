@@ -23,21 +23,32 @@ pub(crate) fn check_owner(config: &Config) -> Result<(), StartError> {
     }
 }
 
-/// Returns whether the directory has a segment of a log.
-pub(crate) fn has_log(config: &Config) -> bool {
-    let Ok(files) = fs::read_dir(&config.data) else { return false };
-    files.flatten().any(|file| file.path().extension().is_some_and(|extension| extension == "wal"))
+/// Returns whether the directory has a segment of a log. A directory that cannot be listed is an
+/// error, because a start without a log deletes the other files.
+pub(crate) fn has_log(config: &Config) -> Result<bool, StartError> {
+    let files = match fs::read_dir(&config.data) {
+        Ok(files) => files,
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(false),
+        Err(error) => return Err(failed(config.data.clone())(error)),
+    };
+    for file in files {
+        let path = file.map_err(failed(config.data.clone()))?.path();
+        if path.extension().is_some_and(|extension| extension == "wal") {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 pub(crate) fn write_owner(config: &Config) -> Result<(), StartError> {
-    if config.data.join(NODE).exists() {
+    if exists(config, NODE)? {
         return Ok(());
     }
     write(config, NODE, &format!("{}\n", config.node))
 }
 
-pub(crate) fn is_replaced(config: &Config) -> bool {
-    config.data.join(REPLACED).exists()
+pub(crate) fn is_replaced(config: &Config) -> Result<bool, StartError> {
+    exists(config, REPLACED)
 }
 
 pub(crate) fn write_replaced(config: &Config) -> Result<(), StartError> {
@@ -124,11 +135,16 @@ fn write(config: &Config, name: &str, text: &str) -> Result<(), StartError> {
 }
 
 fn remove(config: &Config, name: &str) -> Result<(), StartError> {
-    let path = config.data.join(name);
-    if !path.exists() {
+    if !exists(config, name)? {
         return Ok(());
     }
+    let path = config.data.join(name);
     fs::remove_file(&path).and_then(|()| sync_directory(config)).map_err(failed(path))
+}
+
+fn exists(config: &Config, name: &str) -> Result<bool, StartError> {
+    let path = config.data.join(name);
+    path.try_exists().map_err(failed(path))
 }
 
 fn sync_directory(config: &Config) -> io::Result<()> {
@@ -147,3 +163,25 @@ const SKIP: &str = "SKIP";
 
 /// The most entries in the file `SKIP`. All of them must fit into one message to a peer.
 const SKIPS_MAX: usize = 256;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::NodeId;
+
+    #[cfg(unix)]
+    #[test]
+    fn a_directory_that_cannot_be_read_is_not_taken_for_an_empty_one() {
+        let parent = tempfile::tempdir().expect("there is room for a directory");
+        let data = parent.path().join("data");
+        let config = Config::new(NodeId(1), &data, [(NodeId(1), "127.0.0.1:0")]);
+        assert!(matches!(has_log(&config), Ok(false)));
+        assert!(matches!(is_replaced(&config), Ok(false)));
+
+        // Unlike a missing permission, a link to itself also stops the superuser.
+        std::os::unix::fs::symlink(&data, &data).expect("the name is free");
+        assert!(matches!(has_log(&config), Err(StartError::Folder { .. })));
+        assert!(matches!(is_replaced(&config), Err(StartError::Folder { .. })));
+        assert!(matches!(remove_notes(&config), Err(StartError::Folder { .. })));
+    }
+}

@@ -107,7 +107,7 @@ pub fn found_alone(config: &Config) -> Result<(), StartError> {
 pub fn recover_alone(config: &Config) -> Result<(), StartError> {
     let no_data = || StartError::NoData { path: config.data.clone() };
     directory::check_owner(config)?;
-    if !directory::has_log(config) {
+    if !directory::has_log(config)? {
         return Err(no_data());
     }
     // A corrupt last record is cut off, although it may have been acknowledged.
@@ -175,7 +175,7 @@ pub fn recover_alone(config: &Config) -> Result<(), StartError> {
 /// ```
 pub fn skip_entry(config: &Config, index: Index) -> Result<(), StartError> {
     directory::check_owner(config)?;
-    if !directory::has_log(config) {
+    if !directory::has_log(config)? {
         return Err(StartError::NoData { path: config.data.clone() });
     }
     let storage = open(config, RaftStore::inline_marked)?;

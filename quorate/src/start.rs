@@ -134,7 +134,7 @@ struct Opened {
 /// Opens and reads the log. Blocks for a time that grows with its size.
 fn open<S>(config: &Config, timer: TokioTimer) -> Result<Opened, StartError> {
     directory::check_owner(config)?;
-    let is_new = !directory::has_log(config);
+    let is_new = !directory::has_log(config)?;
     if is_new {
         addresses::check_founders(config)?;
     }
@@ -151,7 +151,7 @@ fn open<S>(config: &Config, timer: TokioTimer) -> Result<Opened, StartError> {
         limits: Limits::default(),
         notes: Notes {
             is_in_doubt: storage.is_in_doubt(),
-            is_replaced: directory::is_replaced(config),
+            is_replaced: directory::is_replaced(config)?,
             skips: directory::read_skips(config)?,
         },
     };
