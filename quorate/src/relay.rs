@@ -1,6 +1,6 @@
 //! The protocol of a node: Raft, plus retries of requests, bootstrap, and snapshots.
 //!
-//! The documentation of `Node` shows the path of a request.
+//! Source: see `Node`, whose documentation also shows the path of a request.
 //!
 //! | module | task |
 //! |---|---|

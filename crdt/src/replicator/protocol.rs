@@ -1,4 +1,6 @@
 //! The calls of the driver: messages, finished writes and timeouts.
+//!
+//! Source: see [`Replicator`].
 
 use std::convert::Infallible;
 
