@@ -143,11 +143,14 @@ pub(crate) async fn open<R: Runtime>(
         socket.certificate = trust.certificate();
         socket.tls = Some(Box::new(TlsState { trust, activity }));
     }
-    // Only TLS needs the address.
-    _ = dialed;
+    let is_plain_client = dialed.is_some() && socket.certificate.is_none();
     Frame::Hello(own.encode()).encode(&mut socket.out);
     let first = poll_fn(|cx| socket.poll_first_frame(cx, runtime.now()));
-    let first = within(runtime, limit, first).await.ok_or(End::NoHello)??;
+    let first = match within(runtime, limit, first).await.ok_or(End::NoHello)? {
+        Ok(frame) => frame,
+        Err(end) if is_plain_client => return Err(end.with_tls_hint()),
+        Err(end) => return Err(end),
+    };
     let Frame::Hello(body) = first else { return Err(HelloError::NotHello.into()) };
     let greeting = Greeting::decode(body)?;
     let Hello { node, cluster, .. } = greeting.hello;

@@ -36,6 +36,18 @@ pub(crate) enum End {
 }
 
 impl End {
+    /// Adds a hint to a reset that a client without TLS gets in place of a hello. A server with
+    /// TLS closes with unread bytes, and the reset that follows may destroy its alert.
+    pub(super) fn with_tls_hint(self) -> Self {
+        match self {
+            Self::Io(error) if error.kind() == io::ErrorKind::ConnectionReset => {
+                let message = format!("{error} before a hello; the peer may expect TLS");
+                Self::Io(io::Error::new(error.kind(), message))
+            }
+            other => other,
+        }
+    }
+
     /// Returns whether one side has rejected the other.
     pub(crate) const fn is_refusal(&self) -> bool {
         matches!(self, Self::Tls(_) | Self::Hello(_) | Self::NoHello | Self::TooMany(_))
