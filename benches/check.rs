@@ -25,6 +25,10 @@ fn linearizable(c: &mut Criterion) {
 /// old value, and two the new one.
 fn history(operations: u64) -> History<RegisterOp, RegisterReturn> {
     let mut history = History::new();
+    // A register begins without a value.
+    let first_writer = history.start();
+    let write = history.invoke(first_writer, Instant::from_nanos(1), RegisterOp::Write(0.into()));
+    _ = history.ok(write, Instant::from_nanos(2), RegisterReturn::Done);
     for round in 1..=operations / 5 {
         let new_value = i64::try_from(round).unwrap();
         let invoked_at = Instant::from_nanos(10 * round);
