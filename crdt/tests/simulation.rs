@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use quorate_crdt::quorate_core::WriteId;
 use quorate_crdt::{Digest, Event, LwwMap, OrMap, RwSet};
-use quorate_sim::{Faults, Law, Node, NodeId, Nodes, OpId, Reply, Suite, World};
+use quorate_sim::{Faults, Law, Node, NodeId, Nodes, OpId, Plan, Reply, Suite, World};
 
 use document::{Change, Document};
 use member::{Group, Logs, Notice, Path};
@@ -27,6 +27,16 @@ fn copies_have_the_meaning_of_their_events() {
         .must_see(["crash", "power cut", "parts", "full comparison", "spread"])
         .seeds(0..60)
         .run();
+}
+
+/// In this run, n1 holds a delta of each of its peers, and can merge neither.
+#[test]
+fn a_delta_that_waits_in_vain_is_sent_again() {
+    let plan = Plan::from_json(include_str!("simulation/plans/two_waiting_deltas.json"));
+    let suite = suite::<OrMap<u64, u64>>("a_delta_that_waits_in_vain_is_sent_again", Logs::Kept);
+    if let Err(violation) = suite.play(plan.expect("the plan is valid")) {
+        panic!("{violation}");
+    }
 }
 
 /// One node continues from an old copy of its log.

@@ -81,9 +81,14 @@ where
 
     /// Returns whether a transfer of this peer waits for that of a third node.
     pub(super) fn is_deferring(&self, node: NodeId) -> bool {
-        let is_deferred = self.peers.get(&node).is_some_and(|peer| peer.deferred.is_some());
-        self.waiting_deltas.contains_key(&node)
-            || (is_deferred && self.running_transfers().next().is_some())
+        let Some(peer) = self.peers.get(&node) else { return false };
+        let is_receiving = self.running_transfers().next().is_some();
+        if self.waiting_deltas.contains_key(&node) {
+            // The delta may be a late copy of an earlier transfer, whose base never arrives. The
+            // peer must then send its present transfer again.
+            return is_receiving || self.now < peer.last_delta_at + STALLED_AFTER;
+        }
+        peer.deferred.is_some() && is_receiving
     }
 
     /// Handles the first part of a transfer, which replaces any earlier transfer of this peer.
@@ -172,6 +177,9 @@ where
             return;
         }
         self.waiting_deltas.insert(from, delta);
+        if let Some(peer) = self.peers.get_mut(&from) {
+            peer.last_delta_at = self.now;
+        }
         let senders = self.mergeable_senders();
         self.merge_waiting(&senders);
         for sender in senders {
