@@ -23,7 +23,7 @@ pub enum Outcome {
     Parked,
 }
 
-/// What an operator does with all steps for which a saga is parked.
+/// The decision of an operator about all steps for which a saga is parked.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 #[non_exhaustive]
 pub enum Resolution {
@@ -41,7 +41,7 @@ pub enum Resolution {
     Undo,
 }
 
-/// What the driver of an [`Executor`](super::Executor) must handle.
+/// An output that the driver of an [`Executor`](super::Executor) must handle.
 #[derive(Clone, Debug, Eq, PartialEq)]
 #[expect(clippy::exhaustive_enums, reason = "a driver must handle every kind")]
 #[expect(missing_docs, reason = "the variants describe their fields")]
