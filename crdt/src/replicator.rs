@@ -44,6 +44,7 @@ use self::identity::Identity;
 use self::log::{Log, Replayed};
 use self::message::Generation;
 use self::peer::Peer;
+use self::receive::WaitingDelta;
 use self::recent::Recent;
 use self::spread::Spreading;
 use crate::crdt::Crdt;
@@ -175,7 +176,7 @@ pub struct Replicator<T: Crdt> {
     last_change: Option<Dot<ReplicaId>>,
     spreading: Spreading,
     /// The last delta of each peer, while it waits for the changes that it builds on.
-    waiting_deltas: BTreeMap<NodeId, Delta<T>>,
+    waiting_deltas: BTreeMap<NodeId, WaitingDelta<T>>,
     collector: Collector<T::Key>,
     /// The next deadline.
     wake_at: Option<Instant>,

@@ -29,11 +29,13 @@ fn copies_have_the_meaning_of_their_events() {
         .run();
 }
 
-/// In this run, n1 holds a delta of each of its peers, and can merge neither.
+/// In this run, n1 holds a delta of each of its peers, and can merge neither. Both peers replace
+/// their transfers, and both first parts are lost.
 #[test]
-fn a_delta_that_waits_in_vain_is_sent_again() {
+fn a_lost_transfer_is_repeated_while_a_former_one_waits() {
     let plan = Plan::from_json(include_str!("simulation/plans/two_waiting_deltas.json"));
-    let suite = suite::<OrMap<u64, u64>>("a_delta_that_waits_in_vain_is_sent_again", Logs::Kept);
+    let name = "a_lost_transfer_is_repeated_while_a_former_one_waits";
+    let suite = suite::<OrMap<u64, u64>>(name, Logs::Kept);
     if let Err(violation) = suite.play(plan.expect("the plan is valid")) {
         panic!("{violation}");
     }

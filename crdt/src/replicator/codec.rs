@@ -55,12 +55,15 @@ fn put_body(body: &Body, out: &mut BytesMut) {
             varint::put(*question, out);
             put_flags([*wants_whole, *wants_live], out);
         }
-        Body::Have(Have { report, question, live, is_deferring, has_diverged, sample }) => {
+        Body::Have(Have { report, question, live, deferred, has_diverged, sample }) => {
             put_report(report, out);
             varint::put(*question, out);
-            put_flags([live.is_some(), *is_deferring, *has_diverged, sample.is_some()], out);
+            put_flags([live.is_some(), deferred.is_some(), *has_diverged, sample.is_some()], out);
             if let Some(live) = live {
                 live.encode(out);
+            }
+            if let Some(transfer) = deferred {
+                out.put_u64_le(*transfer);
             }
             if let Some(sample) = sample {
                 sample.fresh.encode(out);
@@ -102,14 +105,15 @@ fn take_body(kind: u8, input: &mut Bytes) -> Result<Body, DecodeError> {
         HAVE => {
             let report = take_report(input)?;
             let question = varint::take("question", input)?;
-            let [has_live, is_deferring, has_diverged, has_sample] = take_flags(input)?;
+            let [has_live, has_deferred, has_diverged, has_sample] = take_flags(input)?;
             let live = if has_live { Some(take_context(input)?) } else { None };
+            let deferred = if has_deferred { Some(input.try_get_u64_le()?) } else { None };
             let mut sample = None;
             if has_sample {
                 let fresh = take_context(input)?;
                 sample = Some(Sample { fresh, fingerprint: input.try_get_u64_le()? });
             }
-            Body::Have(Have { report, question, live, is_deferring, has_diverged, sample })
+            Body::Have(Have { report, question, live, deferred, has_diverged, sample })
         }
         CHANGES => {
             let report = Some(take_report(input)?);
@@ -172,7 +176,7 @@ fn take_body_of_version_1(kind: u8, input: &mut Bytes) -> Result<Body, DecodeErr
                     report,
                     question,
                     live,
-                    is_deferring: false,
+                    deferred: None,
                     has_diverged: false,
                     sample: None,
                 })

@@ -22,8 +22,9 @@ use crate::dots::Context;
 ///
 /// version 2   u8 2 | u8 kind | u32 sender's generation | u32 receiver's generation | body
 ///   1 Ask       report | varint question | flags: wants whole, wants live
-///   2 Have      report | varint question | flags: live, deferring, diverged, sample
-///               | live, if set | dots and u64 fingerprint of the sample, if set
+///   2 Have      report | varint question | flags: live, deferred, diverged, sample
+///               | live, if set | u64 deferred transfer, if set
+///               | dots and u64 fingerprint of the sample, if set
 ///   3 Changes   report | u64 transfer | varint part | flags: last, for repair | `Bytes`
 ///   4 Next      u64 transfer | varint part
 ///   5 Spread    dots | varint count | u64 node that may lack them, .. | u64 hash of the holders
@@ -91,9 +92,9 @@ pub(super) struct Have {
     pub(super) question: u64,
     /// The dots of all entries of the sender, if the question asked for them.
     pub(super) live: Option<Context>,
-    /// The sender of this message has put the receiver's transfer on hold until a transfer from a
-    /// third node has ended. The receiver need not repeat its transfer meanwhile.
-    pub(super) is_deferring: bool,
+    /// The transfer of the receiver that is on hold until a transfer from a third node has ended.
+    /// The receiver need not repeat that transfer meanwhile.
+    pub(super) deferred: Option<u64>,
     /// The sender has found that the two copies have different content.
     pub(super) has_diverged: bool,
     pub(super) sample: Option<Sample>,
@@ -202,7 +203,7 @@ impl fmt::Display for Have {
         if let Some(live) = &self.live {
             write!(f, ", live {live}")?;
         }
-        if self.is_deferring {
+        if self.deferred.is_some() {
             f.write_str(", deferred")?;
         }
         if self.has_diverged {

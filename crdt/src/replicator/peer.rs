@@ -49,8 +49,6 @@ pub(super) struct Peer {
     /// The id of a transfer from the peer that is postponed, because a third node is sending some
     /// of the same changes.
     pub(super) deferred: Option<u64>,
-    /// When the last complete delta of the peer arrived.
-    pub(super) last_delta_at: Instant,
     pub(super) comparison: Comparison,
 }
 
@@ -84,7 +82,6 @@ impl Peer {
             part_bytes: FIRST_PART_BYTES.min(config.part_bytes_max()),
             receiving: None,
             deferred: None,
-            last_delta_at: Instant::default(),
             comparison: Comparison::default(),
         }
     }

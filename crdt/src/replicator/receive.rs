@@ -25,6 +25,12 @@ pub(super) struct Receiving {
     last_part_at: Instant,
 }
 
+/// A complete delta that waits for the changes that it builds on.
+pub(super) struct WaitingDelta<T: Crdt> {
+    transfer: u64,
+    delta: Delta<T>,
+}
+
 impl<T: Crdt> Replicator<T>
 where
     Delta<T>: Wire,
@@ -72,23 +78,20 @@ where
                 self.send(from, confirmation);
             }
             // Ordinary changes. The report after their merge confirms them.
-            Some(changes) => self.handle_changes(from, changes),
+            Some(changes) => self.handle_changes(from, transfer, changes),
             // The delta is invalid, and was counted.
             None => {}
         }
         self.resume_deferred();
     }
 
-    /// Returns whether a transfer of this peer waits for that of a third node.
-    pub(super) fn is_deferring(&self, node: NodeId) -> bool {
-        let Some(peer) = self.peers.get(&node) else { return false };
-        let is_receiving = self.running_transfers().next().is_some();
-        if self.waiting_deltas.contains_key(&node) {
-            // The delta may be a late copy of an earlier transfer, whose base never arrives. The
-            // peer must then send its present transfer again.
-            return is_receiving || self.now < peer.last_delta_at + STALLED_AFTER;
+    /// Returns the transfer of this peer that waits for that of a third node.
+    pub(super) fn deferred_transfer(&self, node: NodeId) -> Option<u64> {
+        if let Some(waiting) = self.waiting_deltas.get(&node) {
+            return Some(waiting.transfer);
         }
-        peer.deferred.is_some() && is_receiving
+        let is_receiving = self.running_transfers().next().is_some();
+        self.peers.get(&node)?.deferred.filter(|_| is_receiving)
     }
 
     /// Handles the first part of a transfer, which replaces any earlier transfer of this peer.
@@ -165,7 +168,7 @@ where
     }
 
     /// Merges a complete delta, or keeps it until the changes that it builds on have arrived.
-    fn handle_changes(&mut self, from: NodeId, delta: Delta<T>) {
+    fn handle_changes(&mut self, from: NodeId, transfer: u64, delta: Delta<T>) {
         if !self.check_changes(&delta.dots) {
             return;
         }
@@ -176,10 +179,7 @@ where
             self.send_report(from);
             return;
         }
-        self.waiting_deltas.insert(from, delta);
-        if let Some(peer) = self.peers.get_mut(&from) {
-            peer.last_delta_at = self.now;
-        }
+        self.waiting_deltas.insert(from, WaitingDelta { transfer, delta });
         let senders = self.mergeable_senders();
         self.merge_waiting(&senders);
         for sender in senders {
@@ -192,7 +192,8 @@ where
     /// build on a part of the other one.
     fn mergeable_senders(&self) -> Vec<NodeId> {
         let seen = self.value.store().seen();
-        let mut deltas: Vec<(&NodeId, &Delta<T>)> = self.waiting_deltas.iter().collect();
+        let mut deltas: Vec<(&NodeId, &Delta<T>)> =
+            self.waiting_deltas.iter().map(|(sender, waiting)| (sender, &waiting.delta)).collect();
         // Drop each delta whose base is neither seen nor brought by the remaining deltas, until
         // none is dropped.
         loop {
@@ -213,7 +214,8 @@ where
         let savepoint = store.begin();
         let mut received = Vec::new();
         for sender in senders {
-            if let Some(Delta { dots, entries, .. }) = self.waiting_deltas.remove(sender) {
+            if let Some(waiting) = self.waiting_deltas.remove(sender) {
+                let Delta { dots, entries, .. } = waiting.delta;
                 store.absorb(&dots, entries);
                 received.push((sender, dots));
             }

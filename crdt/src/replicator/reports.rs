@@ -86,7 +86,7 @@ where
     fn answer(&mut self, node: NodeId, question: u64, wants_live: bool) {
         let live = if wants_live { Some(self.live_for_report()) } else { None };
         let report = self.report_for(node);
-        let is_deferring = self.is_deferring(node);
+        let deferred = self.deferred_transfer(node);
         let sample = self.sample_for(node);
         let Some(peer) = self.peers.get_mut(&node) else { return };
         peer.report_at = None;
@@ -94,7 +94,7 @@ where
         let has_diverged = is_unreported && peer.reads_version_2();
         self.send(
             node,
-            Body::Have(Have { report, question, live, is_deferring, has_diverged, sample }),
+            Body::Have(Have { report, question, live, deferred, has_diverged, sample }),
         );
     }
 

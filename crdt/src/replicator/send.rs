@@ -84,7 +84,7 @@ where
     pub(super) fn continue_sending(&mut self, node: NodeId, question: u64, answer: &Have) {
         let Some(peer) = self.peers.get_mut(&node) else { return };
         let Some(live_question) = peer.live_question else {
-            self.repeat_if_lost(node, question, answer.is_deferring);
+            self.repeat_if_lost(node, question, answer.deferred);
             return;
         };
         if let Some(live) = &answer.live
@@ -104,13 +104,15 @@ where
     }
 
     /// Repeats a part or a transfer, if the answer to `question` shows that it has not arrived.
-    fn repeat_if_lost(&mut self, node: NodeId, question: u64, is_deferring: bool) {
+    fn repeat_if_lost(&mut self, node: NodeId, question: u64, deferred: Option<u64>) {
         let Some(peer) = self.peers.get_mut(&node) else { return };
         let Some(sending) = &peer.sending else { return };
         // The question was sent before the part, so its answer says nothing about the part.
         if question <= sending.last_question {
             return;
         }
+        // The peer may hold a former transfer, while the first part of this one was lost.
+        let is_deferring = deferred == Some(sending.transfer);
         let overdue = self.spreading.not_in_transit(&sending.in_transit);
         let needs_relay =
             peer.view.as_ref().is_some_and(|view| dots::intersects(&overdue, &view.pending));
