@@ -23,6 +23,13 @@ fn check_page(tree: &Tree, Package { dir, path, .. }: Package<'_>, findings: &mu
             findings.push(format!("{path}:1: the README lacks `{section}`"));
         }
     }
+    // Rustdoc adds a missing `fn main`, but a user who pastes the program gets an error.
+    if let Some((_, rest)) = page.split_once("```rust")
+        && let Some((program, _)) = rest.split_once("```")
+        && !program.contains("fn main")
+    {
+        findings.push(format!("{path}:1: the first program of the README lacks `fn main`"));
+    }
     if !read("CHANGELOG.md").contains("## [Unreleased]") {
         findings.push(format!("{path}:1: add `CHANGELOG.md`, with `## [Unreleased]`"));
     }
@@ -45,8 +52,8 @@ mod tests {
     use super::super::expect;
     use super::*;
 
-    const PAGE: &str = "# A\n```rust\n```\n## What it promises\n## What it does not do\n\
-        ## Trade-offs\n";
+    const PAGE: &str = "# A\n```rust\nfn main() {}\n```\n## What it promises\n\
+        ## What it does not do\n## Trade-offs\n";
 
     #[test]
     fn each_missing_part_of_a_crate_is_found() {
@@ -63,9 +70,11 @@ mod tests {
         ];
         expect(check, &good, &[]);
         let shorter = PAGE.replace("## Trade-offs", "## Prices");
+        let without_main = PAGE.replace("fn main() {}", "let a = 1;");
         for (at, text, rule) in [
             (1, "## 1.0\n", "add `CHANGELOG.md`"),
             (2, shorter.as_str(), "lacks `## Trade-offs`"),
+            (2, without_main.as_str(), "lacks `fn main`"),
             (4, "//! A.\n", "include the README as the documentation"),
         ] {
             let mut files = good;
