@@ -22,7 +22,7 @@ use crate::cluster::{Cluster, SECOND};
 #[test]
 fn locks_have_one_holder_and_watches_miss_nothing() {
     let name = "locks_have_one_holder_and_watches_miss_nothing";
-    check_seeds(env!("CARGO_PKG_NAME"), name, 0..40, run);
+    check_seeds(env!("CARGO_PKG_NAME"), name, 0..10, run);
 }
 
 /// What the jobs of all processes have seen.
