@@ -10,6 +10,8 @@ use thiserror::Error;
 use crate::TraceContext;
 
 pub use decoder::Decoder;
+#[cfg(any(feature = "tls", feature = "rustls-0_23-no-provider"))]
+pub(crate) use hello::HELLO_BYTES;
 pub(crate) use hello::{Extension, Greeting};
 pub use hello::{Hello, HelloError};
 
@@ -47,8 +49,9 @@ pub use hello::{Hello, HelloError};
 ///               | u16 length of the tracestate | tracestate
 /// ```
 ///
-/// Integers are little-endian. The length is checked before memory is reserved. `Tcp` sends only
-/// the kinds 1, 2 and 8, which every version knows. A body is never split into several frames.
+/// Integers are little-endian. The length is checked before memory is reserved. `Tcp` sends the
+/// kinds 1, 2 and 8, which every version knows, and 10 only over TLS with a domain. A body is never
+/// split into several frames.
 #[derive(Clone, Debug, Eq, PartialEq)]
 #[non_exhaustive]
 pub enum Frame {
@@ -120,7 +123,8 @@ pub enum Frame {
     },
     /// Asks the receiver to send new requests on another connection.
     Goaway {
-        /// A reason, as in [`Failure`](Self::Failure).
+        /// A reason, as in [`Failure`](Self::Failure), or 5 in place of a hello: the sender has
+        /// refused the certificate of the receiver.
         reason: u8,
         /// The epoch of a newer connection, or 0.
         epoch: u64,

@@ -8,6 +8,7 @@
 //! [`NotSent`]: crate::rpc::RequestError::NotSent
 //! [`Rejected`]: crate::rpc::RequestError::Rejected
 //! [`Request::certificate`]: crate::rpc::Request::certificate
+//! [`Request::names`]: crate::rpc::Request::names
 //! [`Server`]: crate::rpc::Server
 //! [`Server::close`]: crate::rpc::Server::close
 //! [`Tcp`]: crate::tcp::Tcp
@@ -52,8 +53,6 @@ pub use runtime::smol::{Smol, SmolTimer};
 pub use runtime::tokio::{Tokio, TokioTimer};
 pub use thread_timer::ThreadTimer;
 #[cfg(any(feature = "tls", feature = "rustls-0_23-no-provider"))]
-pub use tls::Tls;
-#[cfg(feature = "tls")]
-pub use tls::TlsError;
+pub use tls::{Tls, TlsError, TlsStage};
 pub use trace::TraceContext;
 pub use waiting_list::WaitingList;

@@ -10,7 +10,8 @@
 //! a future with a [`Response`]. Three rules hold for services:
 //!
 //! - **The future may be dropped at any `await`**: when the deadline passes, the caller cancels, or
-//!   the connection ends. Spawn work that must not stop half-way.
+//!   the connection ends. The future also pauses while its client leaves 8 MiB of responses unread.
+//!   Spawn work that must not stop half-way.
 //! - **The requests of one connection share one task.** They start in the order in which they were
 //!   sent. Spawn work that computes or blocks for more than a millisecond.
 //! - **Pass the context on**, with [`Client::call_in`]. The next service then gets the remaining

@@ -1,7 +1,7 @@
 //! One connection that carries frames. `Tcp`, `Client` and `Server` all use it.
 //!
 //! ```text
-//! open      TLS, if it is configured; then each side sends a hello
+//! open      TLS, if it is configured and the stage asks for it; then each side sends a hello
 //! read      stream --> buffer of the thread --> decoder --> take_frame
 //! write     out --> stream; a ping if nothing was written for `ping_interval`
 //! check     ends the connection if the peer sends no data, accepts none, or is no longer trusted
@@ -17,12 +17,15 @@
 mod connects;
 mod dial;
 mod end;
+#[cfg(any(feature = "tls", feature = "rustls-0_23-no-provider"))]
+mod secure;
 
 use std::cell::Cell;
 use std::future::poll_fn;
 use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -48,6 +51,9 @@ pub(crate) struct Settings {
     pub(crate) ping_interval: Duration,
     #[cfg(any(feature = "tls", feature = "rustls-0_23-no-provider"))]
     pub(crate) tls: Option<crate::Tls>,
+    /// Whether this side is a `Tcp`, and not a client or a server.
+    #[cfg(any(feature = "tls", feature = "rustls-0_23-no-provider"))]
+    pub(crate) is_node: bool,
 }
 
 /// A connection after its handshakes, and the greeting of its peer.
@@ -58,10 +64,14 @@ pub(crate) struct Socket {
     stream: Stream,
     /// With TLS, the verified certificate of the peer. A side that has dialed always gets one.
     pub(crate) certificate: Option<Bytes>,
+    /// The exact DNS names in `certificate`.
+    pub(crate) names: Arc<[String]>,
     #[cfg(any(feature = "tls", feature = "rustls-0_23-no-provider"))]
     tls: Option<Box<TlsState>>,
     /// Whether the connection will end soon, and should get no new work.
     pub(crate) is_retiring: bool,
+    /// Whether the connection is older than a renewal, and it is its turn to be made again.
+    pub(crate) is_outdated: bool,
     /// When the certificate of the peer has to be checked again.
     check_peer_at: Instant,
     /// The frames that the stream has not taken yet.
@@ -137,23 +147,37 @@ pub(crate) async fn open<R: Runtime>(
     #[cfg(any(feature = "tls", feature = "rustls-0_23-no-provider"))]
     if let Some(tls) = &settings.tls {
         // The state of the handshake is large, and plain connections need no room for it.
-        let handshake = Box::pin(tls.handshake(runtime, socket.stream, dialed, limit));
-        let crate::tls::Secured { stream, trust, activity } = handshake.await?;
-        socket.stream = stream;
-        socket.certificate = trust.certificate();
-        socket.tls = Some(Box::new(TlsState { trust, activity }));
+        socket = Box::pin(socket.secure(runtime, tls, dialed, &settings)).await?;
     }
-    let is_plain_client = dialed.is_some() && socket.certificate.is_none();
-    Frame::Hello(own.encode()).encode(&mut socket.out);
+    #[cfg(any(feature = "tls", feature = "rustls-0_23-no-provider"))]
+    let answers_last = dialed.is_none() && socket.domain().is_some();
+    #[cfg(not(any(feature = "tls", feature = "rustls-0_23-no-provider")))]
+    let answers_last = false;
+    if !answers_last {
+        Frame::Hello(own.encode()).encode(&mut socket.out);
+    }
     let first = poll_fn(|cx| socket.poll_first_frame(cx, runtime.now()));
-    let first = match within(runtime, limit, first).await.ok_or(End::NoHello)? {
-        Ok(frame) => frame,
-        Err(end) if is_plain_client => return Err(end.with_tls_hint()),
-        Err(end) => return Err(end),
+    let first = within(runtime, limit, first).await.ok_or(End::NoHello)?;
+    let body = match first {
+        Ok(Frame::Hello(body)) => body,
+        // Only an authenticated peer may put text into the logs of this side.
+        Ok(Frame::Goaway { text, .. }) if dialed.is_some() && socket.is_encrypted() => {
+            return Err(End::Refused(text.escape_debug().to_string()));
+        }
+        Ok(_) => return Err(HelloError::NotHello.into()),
+        Err(end) if dialed.is_none() => return Err(end),
+        // In TLS 1.3, the handshake of the dialer ends before the peer checks its certificate.
+        Err(end) if socket.is_encrypted() => {
+            return Err(end.with_hint("the peer may require a certificate of another authority"));
+        }
+        Err(end) => return Err(end.with_hint("the peer may expect TLS")),
     };
-    let Frame::Hello(body) = first else { return Err(HelloError::NotHello.into()) };
     let greeting = Greeting::decode(body)?;
     let Hello { node, cluster, .. } = greeting.hello;
+    #[cfg(any(feature = "tls", feature = "rustls-0_23-no-provider"))]
+    if answers_last {
+        socket.answer_hello(runtime, &settings, node).await?;
+    }
     if cluster != own.hello.cluster {
         return Err(HelloError::Cluster { found: cluster, expected: own.hello.cluster }.into());
     }
@@ -173,9 +197,11 @@ impl Socket {
         Self {
             stream,
             certificate: None,
+            names: Arc::default(),
             #[cfg(any(feature = "tls", feature = "rustls-0_23-no-provider"))]
             tls: None,
             is_retiring: false,
+            is_outdated: false,
             check_peer_at: NEVER,
             out: BytesMut::new(),
             decoder: Decoder::new(HELLO_FRAME_BYTES_MAX),
@@ -197,13 +223,14 @@ impl Socket {
         not(any(feature = "tls", feature = "rustls-0_23-no-provider")),
         expect(clippy::needless_pass_by_ref_mut, reason = "only TLS has something to check")
     )]
-    pub(crate) fn check_peer(&mut self, now: Instant) -> Result<(), End> {
+    pub(crate) fn check_peer(&mut self, cx: &Context<'_>, now: Instant) -> Result<(), End> {
         #[cfg(any(feature = "tls", feature = "rustls-0_23-no-provider"))]
         if let Some(tls) = &mut self.tls {
-            self.is_retiring = tls.trust.check(now)?;
+            self.is_retiring = tls.trust.check(cx, now)?;
+            self.is_outdated = tls.trust.is_outdated(now);
             self.check_peer_at = tls.trust.deadline(now);
         }
-        _ = now;
+        _ = (cx, now);
         Ok(())
     }
 
@@ -289,6 +316,15 @@ impl Socket {
         Ok(WRITE_BYTES <= waiting && self.has_room())
     }
 
+    /// Returns whether the connection uses TLS.
+    pub(crate) const fn is_encrypted(&self) -> bool {
+        #[cfg(any(feature = "tls", feature = "rustls-0_23-no-provider"))]
+        if self.tls.is_some() {
+            return true;
+        }
+        false
+    }
+
     /// Returns whether the next write is a ping.
     pub(crate) fn is_idle(&self, now: Instant) -> bool {
         self.out.is_empty() && !self.is_blocked && self.wrote_at + self.ping_interval <= now
@@ -305,6 +341,12 @@ impl Socket {
         let write_at =
             if self.is_blocked { self.stalled_at() } else { self.wrote_at + self.ping_interval };
         write_at.min(self.silent_at).min(self.check_peer_at)
+    }
+
+    /// Returns when a blocked write has made no progress for a round trip and the allowed silence.
+    /// The link may still work, if it is slow and has large buffers.
+    pub(crate) fn stuck_at(&self) -> Instant {
+        if self.is_blocked { self.wrote_at + self.round_trip_timeout } else { NEVER }
     }
 
     /// Returns when a blocked write ends the connection.

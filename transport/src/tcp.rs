@@ -10,6 +10,9 @@
 //!
 //! With a [`Gate`], both nodes dial, and the application decides which connections are used.
 //!
+//! After a renewal of certificates with a domain, the node that has dialed a connection dials its
+//! successor, and uses the old one meanwhile. The other node asks for this with a goaway.
+//!
 //! The time between dials has "decorrelated jitter". It is drawn between the shortest time and
 //! three times the last one, and starts again at the shortest after a stable connection.
 //!
@@ -94,8 +97,9 @@ pub struct Config {
     pub ping_interval: Duration,
     /// The seed of the jitter. Default: `epoch`.
     pub seed: u64,
-    /// The certificates for mutual TLS. All nodes need it, or none. The certificate of each peer
-    /// must be valid for the host in its address. Default: none.
+    /// The certificates for mutual TLS. All nodes need it, or none, unless their stages accept both
+    /// kinds. The certificate of each peer must be valid for the host in its address, or have the
+    /// name of the peer in the domain. Default: none.
     #[cfg(any(feature = "tls", feature = "rustls-0_23-no-provider"))]
     pub tls: Option<crate::Tls>,
 }

@@ -1,13 +1,18 @@
 //! Mutual TLS, by rustls.
 //!
 //! `load.rs` and `pem.rs` read the certificates of this process. `trust.rs` decides how long the
-//! certificate of a peer counts.
+//! certificate of a peer counts. `domain.rs` has the names of nodes, and `renewals.rs` the times at
+//! which connections are made again.
 
 mod certificate;
+mod domain;
+mod error;
 #[cfg(feature = "tls")]
 mod load;
 #[cfg(feature = "tls")]
 mod pem;
+mod renewals;
+mod stage;
 mod stream;
 mod trust;
 
@@ -15,7 +20,7 @@ use std::error::Error;
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Duration;
+use std::time::SystemTime;
 use std::{fmt, io};
 
 use futures_rustls::pki_types::{CertificateDer, ServerName};
@@ -28,12 +33,16 @@ use quorate_core::Runtime;
 
 use crate::address::{self, AddressText};
 use crate::alarm::within;
-use crate::socket::{End, Stream};
+use crate::socket::{End, Settings, Stream};
+use certificate::{Certificate, exact_names};
+use renewals::Schedule;
 use stream::{Encrypted, Watched};
 
-#[cfg(feature = "tls")]
-pub use load::TlsError;
-pub(crate) use stream::Activity;
+pub(crate) use domain::{Domain, check_name};
+pub use error::TlsError;
+pub(crate) use error::likely_cause;
+pub use stage::TlsStage;
+pub(crate) use stream::{Activity, peek};
 pub(crate) use trust::Trust;
 
 /// The certificates of one process, for the field `tls` of [`rpc::Config`](crate::rpc::Config) and
@@ -41,7 +50,8 @@ pub(crate) use trust::Trust;
 ///
 /// The side that dials checks that the certificate is valid for the host in the address. The side
 /// that accepts checks that the authority has signed the certificate. A `Tcp` also checks it
-/// against the host that its own table has for the node in the hello.
+/// against the host that its own table has for the node in the hello. With
+/// [`in_domain`](Self::in_domain), identities are names that do not depend on addresses.
 ///
 /// A connection ends when the certificate of its peer expires. In the minute before, a client moves
 /// its calls to a new connection, which gets the renewed certificate of the peer.
@@ -54,16 +64,20 @@ pub(crate) use trust::Trust;
 /// A connection that begins within the last minute does not retire, because the next one would get
 /// the same certificate.
 ///
-/// Clones share the certificates, and only clones are equal. `Tls::from_pem` has an example.
+/// Clones share the certificates, but each has its own domain and stage. Only clones with the same
+/// domain and stage are equal. `Tls::from_pem` has an example.
 #[derive(Clone)]
 pub struct Tls {
     shared: Arc<Shared>,
+    domain: Option<Domain>,
+    stage: TlsStage,
 }
 
 struct Shared {
     sides: Mutex<Arc<Sides>>,
     /// The number of calls of [`Tls::renew`]. Connections read it in each turn, without the lock.
     renewals: AtomicU64,
+    schedule: Schedule,
 }
 
 struct Sides {
@@ -85,6 +99,8 @@ pub(crate) struct Secured {
     pub(crate) stream: Stream,
     pub(crate) trust: Trust,
     pub(crate) activity: Activity,
+    /// The exact DNS names in the certificate of the peer.
+    pub(crate) names: Arc<[String]>,
 }
 
 impl Tls {
@@ -100,11 +116,44 @@ impl Tls {
     }
 
     fn new(sides: Sides) -> Self {
-        let shared = Shared { sides: Mutex::new(Arc::new(sides)), renewals: AtomicU64::new(0) };
-        Self { shared: Arc::new(shared) }
+        let shared = Shared {
+            sides: Mutex::new(Arc::new(sides)),
+            renewals: AtomicU64::new(0),
+            schedule: Schedule::default(),
+        };
+        Self { shared: Arc::new(shared), domain: None, stage: TlsStage::default() }
+    }
+
+    /// Returns these settings with exact DNS names below `domain` as identities, in place of hosts.
+    /// Nodes on one host then cannot impersonate each other, and addresses may change.
+    ///
+    /// | side | requires of the certificate of its peer |
+    /// |---|---|
+    /// | [`Tcp`](crate::tcp::Tcp) | `n3.DOMAIN` for node 3, before a gate learns of the peer |
+    /// | [`Client`](crate::rpc::Client) | `node.DOMAIN` |
+    /// | [`Server`](crate::rpc::Server) | no name; **its service must check the [`names`]** |
+    ///
+    /// The names are subject alternative names, and are never resolved. Case does not matter.
+    /// Wildcards never match, and the common name does not count.
+    ///
+    /// # Errors
+    ///
+    /// [`TlsError::Domain`] if `domain` is no DNS name such as `orders.internal`.
+    ///
+    /// [`names`]: crate::rpc::Request::names
+    pub fn in_domain(self, domain: &str) -> Result<Self, TlsError> {
+        Ok(Self { domain: Some(Domain::parse(domain)?), ..self })
+    }
+
+    /// Returns these settings with another stage, to turn TLS on in a running cluster. Default:
+    /// [`TlsStage::Require`].
+    #[must_use]
+    pub fn at_stage(self, stage: TlsStage) -> Self {
+        Self { stage, ..self }
     }
 
     /// Replaces the certificates of this value and its clones. New connections use those of `with`.
+    /// The domain and the stage do not change.
     ///
     /// An open connection continues if `with` accepts the certificate of its peer. Otherwise it
     /// serves nothing further, and ends within `ping_interval`.
@@ -112,23 +161,64 @@ impl Tls {
     /// Configurations of rustls check certificates only in a handshake. If `with` has such
     /// configurations, all connections are therefore made again. Running calls have a minute to
     /// finish.
+    ///
+    /// # With a domain
+    ///
+    /// The open connections are made again one at a time, so a wrong certificate shows at once.
+    /// Renew only after a change.
+    ///
+    /// - A `Tcp` renews one link every 200 ms. It uses the old connection until the new one is
+    ///   established, and keeps trying if that one is refused. Frames that are in transit at the
+    ///   switch may be lost. With configurations of rustls, the old one ends after a minute.
+    /// - Clients and servers renew one connection every 20 ms. Running calls finish on the old
+    ///   connection, and further ones wait for the new one.
+    ///
+    /// To replace the authority without a failed call, renew each process three times: with both
+    /// authorities, with its new certificate, and with only the new authority. Begin a step when
+    /// all processes have made their connections again, and the calls on the old ones have ended.
     pub fn renew(&self, with: Self) {
         let sides = with.sides();
         *self.shared.sides.lock() = sides;
         self.shared.renewals.fetch_add(1, Ordering::SeqCst);
+        self.shared.schedule.wake_all();
     }
 
-    /// Runs the handshake, with the time `limit` for each of its two round trips. `dialed` is the
+    /// Returns the exact DNS names in the certificate of this process, in lower case and without
+    /// wildcards. With configurations of rustls, the certificate is that of the client side.
+    #[must_use]
+    pub fn names(&self) -> Vec<String> {
+        self.own_chain().first().map(|der| exact_names(der)).unwrap_or_default()
+    }
+
+    /// Returns the earliest end among the certificate of this process and its intermediate ones.
+    /// Returns `None` if the client side of a configuration of rustls has no certificate.
+    #[must_use]
+    pub fn expires_at(&self) -> Option<SystemTime> {
+        let chain = self.own_chain();
+        let ends = chain.iter().filter_map(|der| Some(Certificate::parse(der).ok()?.not_after));
+        SystemTime::UNIX_EPOCH.checked_add(ends.min()?.unix_duration())
+    }
+
+    pub(crate) const fn stage(&self) -> TlsStage {
+        self.stage
+    }
+
+    /// Runs the handshake, with a time limit for each of its two round trips. `dialed` is the
     /// address of the peer, if this side has dialed it.
     pub(crate) async fn handshake(
         &self,
         runtime: &impl Runtime,
         plain: Stream,
         dialed: Option<&str>,
-        limit: Duration,
+        settings: &Settings,
     ) -> Result<Secured, End> {
-        let name = dialed.map(host).transpose()?;
-        let mut trust = Trust::new(self, name.clone());
+        let limit = settings.handshake_timeout;
+        let required = dialed.and_then(|_| self.name_of_acceptor(settings));
+        let name = match &required {
+            Some(name) => Some(ServerName::try_from(name.clone()).map_err(invalid)?),
+            None => dialed.map(host).transpose()?,
+        };
+        let mut trust = Trust::new(self, name.clone(), settings.is_node);
         let Sides { client, server, .. } = trust.sides();
         let activity = Activity::default();
         let plain = Watched::new(plain, activity.clone());
@@ -144,9 +234,38 @@ impl Tls {
         if result.is_none() && activity.take() {
             result = within(runtime, limit, &mut handshake).await;
         }
-        let stream = result.ok_or(End::NoHello)??;
-        trust.set_chain(runtime.now(), stream.get_ref().1.peer_certificates().unwrap_or_default());
-        Ok(Secured { stream: Box::new(Encrypted(stream)), trust, activity })
+        let stream = match result.ok_or(End::NoHello)? {
+            Ok(stream) => Encrypted(stream),
+            Err(error) if dialed.is_some() => {
+                return Err(End::from(error).with_hint("the peer may not use TLS"));
+            }
+            Err(error) => return Err(error.into()),
+        };
+        let chain = stream.0.get_ref().1.peer_certificates().unwrap_or_default();
+        let names = chain.first().map(|der| exact_names(der)).unwrap_or_default();
+        trust.set_chain(runtime.now(), chain);
+        // Rustls has checked the name too, but accepts wildcards.
+        if let Some(required) = &required {
+            check_name(&names, required).map_err(End::Identity)?;
+        }
+        Ok(Secured { stream: Box::new(stream), trust, activity, names: names.into() })
+    }
+
+    /// Returns the name that a dialer with `settings` requires, if there is a domain.
+    fn name_of_acceptor(&self, settings: &Settings) -> Option<String> {
+        let domain = self.domain.as_ref()?;
+        match settings.peer {
+            Some(node) if settings.is_node => Some(domain.node_name(node)),
+            _ => Some(domain.server_name()),
+        }
+    }
+
+    /// Returns the certificates that this process shows when it dials.
+    fn own_chain(&self) -> Vec<CertificateDer<'static>> {
+        let client = &self.sides().client;
+        let algorithms = client.crypto_provider().signature_verification_algorithms;
+        let own = client.client_auth_cert_resolver.resolve(&[], &algorithms.supported_schemes());
+        own.map(|own| own.cert.clone()).unwrap_or_default()
     }
 
     fn sides(&self) -> Arc<Sides> {
@@ -189,6 +308,8 @@ fn invalid(error: impl Into<Box<dyn Error + Send + Sync>>) -> io::Error {
 impl PartialEq for Tls {
     fn eq(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.shared, &other.shared)
+            && self.domain == other.domain
+            && self.stage == other.stage
     }
 }
 
@@ -200,6 +321,9 @@ impl std::panic::RefUnwindSafe for Tls {}
 
 impl fmt::Debug for Tls {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Tls").finish_non_exhaustive()
+        f.debug_struct("Tls")
+            .field("domain", &self.domain)
+            .field("stage", &self.stage)
+            .finish_non_exhaustive()
     }
 }

@@ -177,7 +177,7 @@ impl Greeting {
 }
 
 const MAGIC: &[u8] = b"QRT1";
-const HELLO_BYTES: usize = 52;
+pub(crate) const HELLO_BYTES: usize = 52;
 
 /// Receivers refuse hello frames above 256 bytes.
 const CREDENTIALS_BYTES_MAX: usize = 160;

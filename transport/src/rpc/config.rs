@@ -29,8 +29,8 @@ pub struct Config {
     /// Client: the size of the bodies of calls without an outcome. Default: 64 MiB.
     pub max_call_bytes: usize,
     /// Server: the number of connections. Further ones are closed. Each one can hold an incomplete
-    /// request of `max_body_bytes`, and up to `max_requests` responses that its client has not
-    /// read. Default: 1,024.
+    /// request of `max_body_bytes`, and responses that its client has not read: 8 MiB, and two
+    /// more of `max_body_bytes`. Default: 1,024.
     pub max_connections: usize,
     /// The time limit for each round trip while a connection is made: one to connect, one for the
     /// hellos, and two for TLS. The lookup of a name may take 30 s besides. On a slow link, a round
@@ -44,7 +44,8 @@ pub struct Config {
     pub min_backoff: Duration,
     /// Client: the longest time between attempts to connect. Default: 2 s.
     pub max_backoff: Duration,
-    /// The certificates for mutual TLS. Both sides need it, or neither. Default: none.
+    /// The certificates for mutual TLS. Both sides need it, or neither, unless the stage of the
+    /// server accepts both kinds. Default: none.
     #[cfg(any(feature = "tls", feature = "rustls-0_23-no-provider"))]
     pub tls: Option<crate::Tls>,
 }
@@ -70,6 +71,8 @@ impl Config {
             ping_interval: self.ping_interval,
             #[cfg(any(feature = "tls", feature = "rustls-0_23-no-provider"))]
             tls: self.tls.clone(),
+            #[cfg(any(feature = "tls", feature = "rustls-0_23-no-provider"))]
+            is_node: false,
         }
     }
 }

@@ -211,9 +211,9 @@ impl Connection {
     /// Reads answers, and writes requests. Returns the time of the next turn.
     fn exchange(&mut self, cx: &mut Context<'_>, now: Instant) -> Result<Instant, End> {
         let Self { shared, socket, window, .. } = self;
-        socket.check_peer(now)?;
-        // A connection whose certificate expires soon closes as it does after a goaway.
-        if socket.is_retiring {
+        socket.check_peer(cx, now)?;
+        // A connection whose certificates expire or were renewed closes as it does after a goaway.
+        if socket.is_retiring || socket.is_outdated {
             window.is_closing = true;
         }
 

@@ -53,7 +53,8 @@ pub enum Cause {
     /// The connection or the runtime of the client has ended. The next call connects again.
     #[error("the connection has ended")]
     Disconnected,
-    /// The service has panicked, or its response was too long.
+    /// The service has panicked, or its response was too long. Or the server has dropped the
+    /// request, because 8 MiB of responses waited and the connection took none of them for long.
     #[error("the service has panicked, or its response is too long")]
     Failed,
 }

@@ -1,6 +1,7 @@
 //! The argument and the result of a service.
 
 use std::net::{Ipv4Addr, SocketAddr};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_core::Instant;
@@ -18,8 +19,12 @@ pub struct Request {
     pub context: Context,
     /// The address of the client.
     pub from: SocketAddr,
-    /// With TLS, the verified certificate of the client, in DER.
+    /// With TLS, the verified certificate of the client, in DER. With `Tls::from_pem` or a domain,
+    /// only clients that use plain text have none.
     pub certificate: Option<Bytes>,
+    /// The exact DNS names in `certificate`, in lower case. Wildcards and the common name are left
+    /// out. Empty without TLS.
+    pub names: Arc<[String]>,
 }
 
 /// The result of a service. Texts and bytes convert into a response with the status 0.
@@ -47,7 +52,13 @@ impl Request {
     /// Makes a request from `127.0.0.1`, without deadline and trace, for the tests of a service.
     pub fn new(body: impl Into<Bytes>) -> Self {
         let from = (Ipv4Addr::LOCALHOST, 0).into();
-        Self { body: body.into(), context: Context::default(), from, certificate: None }
+        Self {
+            body: body.into(),
+            context: Context::default(),
+            from,
+            certificate: None,
+            names: Arc::default(),
+        }
     }
 }
 

@@ -7,6 +7,9 @@
 //!
 //! A future is dropped at the moment at which its request ends, so the next request never runs
 //! while a cancelled one still holds a lock or memory.
+//!
+//! The size of a response is unknown until its future is ready. While the answers are above their
+//! limit, woken requests are therefore deferred: they are not polled.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
@@ -31,7 +34,11 @@ pub(super) struct Running<'a> {
     deadlines: BTreeSet<(Instant, u64)>,
     woken: Arc<Woken>,
     /// Responses and failures, in the order in which they are to be sent.
-    pub(super) answers: VecDeque<Frame>,
+    answers: VecDeque<Frame>,
+    /// The size of the bodies in `answers`.
+    answer_bytes: usize,
+    /// Whether `woken` has requests that were not polled because of `answer_bytes`.
+    pub(super) has_deferred: bool,
     max_response_bytes: usize,
     /// The greatest value of `Started::turn`.
     last_turn: u64,
@@ -103,7 +110,7 @@ impl<'a> Running<'a> {
         let mut run = Started { server, future, waker, bytes, until, turn, ending };
         // A request that ends in its first poll never enters the maps.
         if let Some(answer) = run.poll(id, self.max_response_bytes) {
-            self.answers.push_back(answer);
+            self.push_answer(answer);
         } else {
             self.deadlines.insert((until, id));
             self.requests.insert(id, run);
@@ -127,12 +134,17 @@ impl<'a> Running<'a> {
         run.ending = ending;
     }
 
-    /// Polls each request that was woken, once.
+    /// Polls each request that was woken, once, for as long as the answers have room.
     ///
     /// The requests take turns at being the first. On tokio, they share the budget of one task, and
     /// once a busy request has used it up, the timers and channels of all others return `Pending`.
     pub(super) fn poll_woken(&mut self, cx: &Context<'_>) {
         self.woken.task.register(cx.waker());
+        if !self.has_room() {
+            self.has_deferred = !self.woken.ids.lock().is_empty();
+            return;
+        }
+        self.has_deferred = false;
         let ids = std::mem::take(&mut *self.woken.ids.lock());
         if ids.is_empty() {
             return;
@@ -146,7 +158,12 @@ impl<'a> Running<'a> {
             run.turn = self.last_turn;
         }
         for id in ids.into_iter().filter(|id| *id != first) {
-            self.poll(id);
+            if self.has_room() {
+                self.poll(id);
+            } else {
+                self.woken.ids.lock().insert(id);
+                self.has_deferred = true;
+            }
         }
     }
 
@@ -155,7 +172,44 @@ impl<'a> Running<'a> {
         let Some(answer) = run.poll(id, self.max_response_bytes) else { return };
         let ending = run.ending;
         self.end(id, ending);
+        self.push_answer(answer);
+    }
+
+    fn push_answer(&mut self, answer: Frame) {
+        self.answer_bytes += body_bytes(&answer);
         self.answers.push_back(answer);
+    }
+
+    /// Removes the oldest answer.
+    pub(super) fn pop_answer(&mut self) -> Option<Frame> {
+        let answer = self.answers.pop_front()?;
+        self.answer_bytes -= body_bytes(&answer);
+        Some(answer)
+    }
+
+    /// Drops the deferred requests, and answers each with a failure.
+    pub(super) fn fail_deferred(&mut self) {
+        self.has_deferred = false;
+        let ids = std::mem::take(&mut *self.woken.ids.lock());
+        for id in ids {
+            if self.has(id) {
+                self.end(id, Ending::Unknown);
+                self.push_answer(Frame::Failure { id, reason: FAILED, retry_after_ms: 0 });
+            }
+        }
+    }
+
+    pub(super) fn shrink_to_fit(&mut self) {
+        self.answers.shrink_to_fit();
+    }
+
+    /// Returns whether there are deferred requests, and room for their answers.
+    pub(super) const fn can_resume(&self) -> bool {
+        self.has_deferred && self.has_room()
+    }
+
+    const fn has_room(&self) -> bool {
+        self.answer_bytes < ANSWER_BYTES_MAX
     }
 
     pub(super) fn has(&self, id: u64) -> bool {
@@ -165,6 +219,13 @@ impl<'a> Running<'a> {
     /// Returns the earliest deadline, which may be [`NEVER`].
     pub(super) fn deadline(&self) -> Instant {
         self.deadlines.first().map_or(NEVER, |(at, _)| *at)
+    }
+}
+
+fn body_bytes(answer: &Frame) -> usize {
+    match answer {
+        Frame::Response { body, .. } => body.len(),
+        _ => 0,
     }
 }
 
@@ -207,3 +268,6 @@ impl Drop for Started<'_> {
         }
     }
 }
+
+/// The size of the unsent responses of a connection at which its requests are deferred.
+const ANSWER_BYTES_MAX: usize = 8 << 20;

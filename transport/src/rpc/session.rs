@@ -4,7 +4,8 @@
 //! a request may have waited in the socket beyond its deadline, and only its cancel shows that.
 //!
 //! While the socket does not take the answers, the session starts nothing. It still reads a little:
-//! the pings of the client tell a slow link from a broken one.
+//! the pings of the client tell a slow link from a broken one. Requests that run already may have
+//! large responses too, so `Running` stops polling them while many bytes wait.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::convert::Infallible;
@@ -24,7 +25,7 @@ use super::error::{DRAINING, LATE, OVERLOADED};
 use super::running::{Ending, Running};
 use super::server::{Grace, SIDE, Shared, Ticket};
 use super::{Context, Request};
-use crate::alarm::{AT_ONCE, take_turns};
+use crate::alarm::{AT_ONCE, NEVER, take_turns};
 use crate::frame::{Frame, FrameError, KIND_REQUEST};
 use crate::socket::{self, End, Socket, report_begin};
 
@@ -93,9 +94,10 @@ impl<R: Runtime> Session<'_, R> {
     /// Returns the time of the next turn.
     fn turn(&mut self, cx: &mut task::Context<'_>) -> Result<Instant, End> {
         let now = self.runtime.now();
-        self.socket.check_peer(now)?;
+        self.socket.check_peer(cx, now)?;
         let is_closing = self.server.closing.peek().is_some_and(Result::is_ok);
-        if !self.has_sent_goaway && (is_closing || self.socket.is_retiring) {
+        let is_replaced = self.socket.is_retiring || self.socket.is_outdated;
+        if !self.has_sent_goaway && (is_closing || is_replaced) {
             // The client closes the connection, because only it knows that no request is under way.
             Frame::Goaway { reason: DRAINING, epoch: 0, text: String::new() }
                 .encode(&mut self.socket.out);
@@ -105,7 +107,7 @@ impl<R: Runtime> Session<'_, R> {
         self.running.expire(now);
         if self.socket.is_idle(now) {
             self.arrived.shrink_to_fit();
-            self.running.answers.shrink_to_fit();
+            self.running.shrink_to_fit();
         }
         // The socket comes before the services. On tokio, a busy service uses up the budget of
         // this task, and the socket then waits until the next poll.
@@ -122,9 +124,12 @@ impl<R: Runtime> Session<'_, R> {
             self.handle_frame(frame, arrived_at);
         }
         self.running.poll_woken(cx);
+        if now >= self.drops_deferred_at() {
+            self.running.fail_deferred();
+        }
         self.answer_and_start()?;
         let has_new_room = self.socket.write(cx, now)?;
-        if has_new_room {
+        if has_new_room || self.running.can_resume() {
             return Ok(AT_ONCE);
         }
         // One more read costs less than one more turn, and usually finds nothing.
@@ -134,7 +139,13 @@ impl<R: Runtime> Session<'_, R> {
                 return Ok(AT_ONCE);
             }
         }
-        Ok(self.socket.deadline().min(self.running.deadline()))
+        Ok(self.socket.deadline().min(self.running.deadline()).min(self.drops_deferred_at()))
+    }
+
+    /// Returns when to drop the requests that wait for room for their responses. They may hold
+    /// locks for which the requests of other clients wait.
+    fn drops_deferred_at(&self) -> Instant {
+        if self.running.has_deferred { self.socket.stuck_at() } else { NEVER }
     }
 
     /// Returns whether the session has room for further frames of the client.
@@ -152,7 +163,9 @@ impl<R: Runtime> Session<'_, R> {
             };
             let context = Context { until, trace };
             let certificate = self.socket.certificate.clone();
-            self.arrived.push_back((id, Request { body, context, from: self.from, certificate }));
+            let names = Arc::clone(&self.socket.names);
+            let request = Request { body, context, from: self.from, certificate, names };
+            self.arrived.push_back((id, request));
         };
         match frame {
             Frame::Request { id, budget_ms, body } => push(id, budget_ms, body, None),
@@ -181,7 +194,7 @@ impl<R: Runtime> Session<'_, R> {
     /// Encodes answers and starts requests, until there are none or the socket has no room.
     fn answer_and_start(&mut self) -> Result<(), FrameError> {
         while self.socket.has_room() {
-            if let Some(answer) = self.running.answers.pop_front() {
+            if let Some(answer) = self.running.pop_answer() {
                 answer.encode(&mut self.socket.out);
             } else if let Some((id, request)) = self.arrived.pop_front() {
                 self.start(id, request)?;

@@ -186,6 +186,8 @@ mod tests {
             ping_interval: LIMIT,
             #[cfg(any(feature = "tls", feature = "rustls-0_23-no-provider"))]
             tls: None,
+            #[cfg(any(feature = "tls", feature = "rustls-0_23-no-provider"))]
+            is_node: true,
         }
     }
 

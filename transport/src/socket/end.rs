@@ -7,6 +7,8 @@ use thiserror::Error;
 
 use crate::address::AddressError;
 use crate::frame::{FrameError, HelloError};
+#[cfg(any(feature = "tls", feature = "rustls-0_23-no-provider"))]
+use crate::tls::likely_cause;
 
 /// Why a connection has ended, or was never established.
 #[derive(Debug, Error)]
@@ -15,8 +17,14 @@ pub(crate) enum End {
     Io(io::Error),
     #[error(transparent)]
     Address(AddressError),
-    #[error("TLS failed: {0}")]
+    #[error("TLS failed: {0}{cause}", cause = likely_cause(.0))]
     Tls(io::Error),
+    #[cfg(any(feature = "tls", feature = "rustls-0_23-no-provider"))]
+    #[error("cannot accept the peer: {0}")]
+    Identity(String),
+    /// The peer has sent this reason in place of its hello.
+    #[error("the peer has refused this side: {0}")]
+    Refused(String),
     #[error(transparent)]
     Frame(#[from] FrameError),
     #[error(transparent)]
@@ -36,13 +44,15 @@ pub(crate) enum End {
 }
 
 impl End {
-    /// Adds a hint to a reset that a client without TLS gets in place of a hello. A server with
-    /// TLS closes with unread bytes, and the reset that follows may destroy its alert.
-    pub(super) fn with_tls_hint(self) -> Self {
+    /// Adds `hint` if a dialer has lost the connection before a hello. A peer that refuses a
+    /// handshake closes with unread bytes, and the reset that follows may destroy its alert.
+    pub(crate) fn with_hint(self, hint: &str) -> Self {
+        use io::ErrorKind::{BrokenPipe, ConnectionReset, UnexpectedEof};
         match self {
-            Self::Io(error) if error.kind() == io::ErrorKind::ConnectionReset => {
-                let message = format!("{error} before a hello; the peer may expect TLS");
-                Self::Io(io::Error::new(error.kind(), message))
+            Self::Io(error)
+                if matches!(error.kind(), BrokenPipe | ConnectionReset | UnexpectedEof) =>
+            {
+                Self::Io(io::Error::new(error.kind(), format!("{error} before a hello; {hint}")))
             }
             other => other,
         }
@@ -50,7 +60,13 @@ impl End {
 
     /// Returns whether one side has rejected the other.
     pub(crate) const fn is_refusal(&self) -> bool {
-        matches!(self, Self::Tls(_) | Self::Hello(_) | Self::NoHello | Self::TooMany(_))
+        match self {
+            #[cfg(any(feature = "tls", feature = "rustls-0_23-no-provider"))]
+            Self::Identity(_) => true,
+            Self::Tls(_) | Self::Refused(_) | Self::Hello(_) => true,
+            Self::NoHello | Self::TooMany(_) => true,
+            _ => false,
+        }
     }
 
     pub(crate) const fn is_bad_frame(&self) -> bool {
@@ -85,6 +101,11 @@ pub(super) fn report_accept_error(error: &io::Error) {
     _ = error;
 }
 
+#[cfg(not(any(feature = "tls", feature = "rustls-0_23-no-provider")))]
+const fn likely_cause(_: &io::Error) -> &'static str {
+    ""
+}
+
 impl From<io::Error> for End {
     fn from(error: io::Error) -> Self {
         // Sockets never report invalid data. Rustls does, for certificates and for other protocols.
@@ -98,7 +119,11 @@ impl From<End> for io::Error {
             End::Io(error) => return error,
             End::Address(error) => return Self::new(io::ErrorKind::InvalidInput, error),
             End::NoHello | End::Silence => io::ErrorKind::TimedOut,
-            End::Tls(_) | End::Frame(_) | End::Hello(_) => io::ErrorKind::InvalidData,
+            #[cfg(any(feature = "tls", feature = "rustls-0_23-no-provider"))]
+            End::Identity(_) => io::ErrorKind::InvalidData,
+            End::Tls(_) | End::Refused(_) | End::Frame(_) | End::Hello(_) => {
+                io::ErrorKind::InvalidData
+            }
             _ => io::ErrorKind::ConnectionAborted,
         };
         Self::new(kind, end)

@@ -6,13 +6,14 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use futures::channel::oneshot;
 use futures::future::{Either, select};
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use futures::{FutureExt as _, TryFutureExt as _, select_biased};
 use quorate_core::{NodeId, Runtime};
 
 use super::peer::{Origin, Peer};
-use super::session::{SIDE, Session};
+use super::session::{Renewal, SIDE, Session};
 use super::{Config, Shared};
 use crate::address::{self, AddressText};
 use crate::alarm::within;
@@ -70,30 +71,65 @@ impl Shared {
         }
     }
 
-    /// Tries the addresses of a peer until it answers at one of them, and runs that connection.
-    /// Returns how long the connection has lasted, or 0 if there was none.
+    /// Connects to a peer, and runs that connection and its successors. Returns how long they have
+    /// lasted, or 0 if there was none.
     async fn dial(&self, runtime: &impl Runtime, peer: &Peer) -> Duration {
+        let Some(mut dialed) = self.attempt(runtime, peer).await else { return Duration::ZERO };
+        let began = runtime.now();
+        while let Some(successor) = self.run_dialed(runtime, peer, dialed).await {
+            dialed = successor;
+        }
+        runtime.now().saturating_duration_since(began)
+    }
+
+    /// Runs a connection until it ends, or has a successor after a renewal of certificates.
+    async fn run_dialed(
+        &self,
+        runtime: &impl Runtime,
+        peer: &Peer,
+        dialed: Dialed,
+    ) -> Option<Dialed> {
+        let Dialed { socket, hello, origin, round } = dialed;
+        let (request, requested) = oneshot::channel();
+        let session = Session::new(self, peer, socket, hello, Renewal::Dial(request));
+        let count = |end| self.count_end(&end, &peer.node);
+        let mut session = pin!(session.run(runtime, origin, round).unwrap_or_else(count));
+        if let Either::Left(_) = select(&mut session, requested).await {
+            return None;
+        }
+        loop {
+            // An earlier change of the address must not end the attempt, which uses the new one.
+            peer.redial.try_pop();
+            match select(&mut session, Box::pin(self.attempt(runtime, peer))).await {
+                // The peer closes the old connection as soon as it has accepted the new one.
+                Either::Left(((), attempt)) => return attempt.await,
+                Either::Right((Some(successor), _)) => return Some(successor),
+                // A certificate may be wrong. The old connection is used until that is corrected.
+                Either::Right((None, _)) => {}
+            }
+            let pause = self.config.max_backoff.max(STABLE_AFTER);
+            if within(runtime, pause, &mut session).await.is_some() {
+                return None;
+            }
+        }
+    }
+
+    /// Tries the addresses of a peer until it answers at one of them.
+    async fn attempt(&self, runtime: &impl Runtime, peer: &Peer) -> Option<Dialed> {
         let addresses = peer.address();
         if addresses.0.is_empty() {
-            return Duration::ZERO;
+            return None;
         }
         self.stats.lock().dials += 1;
         let connecting = self.connect(runtime, peer.node, &addresses);
-        let dialed = match select(pin!(connecting), pin!(peer.redial.pop())).await {
+        match select(pin!(connecting), pin!(peer.redial.pop())).await {
             Either::Left((dialed, _)) => dialed,
             // The address or the credentials have changed, or the peer was removed.
             Either::Right(_) => {
                 peer.dial_at_once();
                 None
             }
-        };
-        let Some(Dialed { socket, hello, origin, round }) = dialed else { return Duration::ZERO };
-        let began = runtime.now();
-        if let Err(end) = Session::new(self, peer, socket, hello).run(runtime, origin, round).await
-        {
-            self.count_end(&end, &peer.node);
         }
-        runtime.now().saturating_duration_since(began)
     }
 
     /// Returns the first connection to `node` that this node may use.
@@ -142,7 +178,7 @@ impl Shared {
         let (socket, Greeting { hello, extension, .. }) =
             socket::open(runtime, stream, None, self.settings(0, None)).await?;
         #[cfg(any(feature = "tls", feature = "rustls-0_23-no-provider"))]
-        if self.config.tls.is_some() {
+        if socket.needs_host_check() {
             let address = self.peers.read().get(&hello.node).map(|peer| peer.address());
             let address = address.ok_or(HelloError::Node { found: hello.node })?;
             crate::tls::check_host(socket.certificate.as_deref(), &address)?;
@@ -154,7 +190,8 @@ impl Shared {
         };
         let peer = peer.ok_or(HelloError::Node { found: hello.node })?;
         let origin = Origin { start, dialer: hello.node, epoch: hello.epoch };
-        let ended = Session::new(self, &peer, socket, hello).run(runtime, origin, round).await;
+        let session = Session::new(self, &peer, socket, hello, Renewal::SendGoaway);
+        let ended = session.run(runtime, origin, round).await;
         self.forget_if_unused(&peer);
         ended
     }
@@ -220,6 +257,8 @@ impl Shared {
             ping_interval: self.config.ping_interval,
             #[cfg(any(feature = "tls", feature = "rustls-0_23-no-provider"))]
             tls: self.config.tls.clone(),
+            #[cfg(any(feature = "tls", feature = "rustls-0_23-no-provider"))]
+            is_node: true,
         }
     }
 }

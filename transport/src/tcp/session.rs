@@ -5,6 +5,7 @@ use std::task::{Context, Poll};
 
 use bytes::Bytes;
 use futures::FutureExt as _;
+use futures::channel::oneshot;
 use quorate_core::{Instant, NodeId, Runtime};
 
 use super::peer::{Origin, Peer};
@@ -23,6 +24,17 @@ pub(super) struct Session<'a> {
     hello: Hello,
     /// A message for which the inbox has no room.
     held: Option<Waiting<(NodeId, Bytes)>>,
+    renewal: Renewal,
+}
+
+/// The way in which a connection asks for its successor, which only its dialer can make.
+pub(super) enum Renewal {
+    /// This node has dialed, and dials again after a message on this channel.
+    Dial(oneshot::Sender<()>),
+    /// The peer has dialed, and dials again after a goaway.
+    SendGoaway,
+    /// The connection has asked already.
+    Requested,
 }
 
 impl<'a> Session<'a> {
@@ -31,8 +43,9 @@ impl<'a> Session<'a> {
         peer: &'a Peer,
         socket: Socket,
         hello: Hello,
+        renewal: Renewal,
     ) -> Self {
-        Self { shared, peer, socket, hello, held: None }
+        Self { shared, peer, socket, hello, held: None, renewal }
     }
 
     /// Exchanges frames until the connection ends. Fails if the peer has a better connection.
@@ -58,10 +71,13 @@ impl<'a> Session<'a> {
                 return Err(End::Replaced);
             }
             let now = runtime.now();
-            self.socket.check_peer(now)?;
+            self.socket.check_peer(cx, now)?;
             if self.socket.is_retiring {
                 // Frames have no answers to wait for.
                 return Err(End::Replaced);
+            }
+            if self.socket.is_outdated {
+                self.request_successor();
             }
             let has_more = self.send(cx, now)?;
             let has_read = self.receive(cx, now)?;
@@ -69,6 +85,19 @@ impl<'a> Session<'a> {
         });
         *end = turns.await;
         Ok(())
+    }
+
+    /// Asks for a new connection, once. This one continues until the new one replaces it.
+    fn request_successor(&mut self) {
+        match std::mem::replace(&mut self.renewal, Renewal::Requested) {
+            // The receiver lives for as long as this session.
+            Renewal::Dial(dialer) => _ = dialer.send(()),
+            Renewal::SendGoaway => {
+                let goaway = Frame::Goaway { reason: CLOSING, epoch: 0, text: String::new() };
+                goaway.encode(&mut self.socket.out);
+            }
+            Renewal::Requested => {}
+        }
     }
 
     /// Returns whether further frames can be written at once.
@@ -104,6 +133,12 @@ impl<'a> Session<'a> {
                     let bytes = body.len();
                     self.held = Some(Waiting::new((self.hello.node, body), bytes));
                 }
+                // The peer has renewed its certificates.
+                Some((Frame::Goaway { .. }, _))
+                    if self.socket.is_encrypted() && matches!(self.renewal, Renewal::Dial(_)) =>
+                {
+                    self.request_successor();
+                }
                 Some(_) => {}
                 None => return self.socket.read(cx, now),
             }
@@ -112,3 +147,6 @@ impl<'a> Session<'a> {
 }
 
 pub(super) const SIDE: &str = "node";
+
+/// The reason in a goaway, as `Frame::Failure` lists it.
+const CLOSING: u8 = 2;

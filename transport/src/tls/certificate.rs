@@ -14,6 +14,7 @@ use der::asn1::{AnyRef, GeneralizedTime, UtcTime};
 use der::{
     DateTime, Decode as _, ErrorKind, Reader as _, SliceReader, Tag, TagNumber, Tagged as _,
 };
+use futures_rustls::pki_types::DnsName;
 
 /// Some fields of a certificate. Nothing about them is verified.
 #[cfg_attr(not(feature = "tls"), expect(dead_code, reason = "only `from_pem` needs all fields"))]
@@ -59,6 +60,29 @@ impl<'a> Certificate<'a> {
     }
 }
 
+/// Returns the DNS names among the subject alternative names (section 4.2.1.6), in lower case and
+/// without wildcards. A malformed certificate has none.
+pub(super) fn exact_names(der: &[u8]) -> Vec<String> {
+    let mut names = Vec::new();
+    for name in alternative_names(der).unwrap_or_default() {
+        // `DnsName` refuses wildcards.
+        if name.tag() == DNS_NAME_TAG
+            && let Ok(name) = DnsName::try_from(name.value())
+        {
+            names.push(name.as_ref().to_ascii_lowercase());
+        }
+    }
+    names
+}
+
+fn alternative_names(der: &[u8]) -> der::Result<Vec<AnyRef<'_>>> {
+    let [signed, _, _] = items(AnyRef::from_der(der)?)?[..] else { return malformed() };
+    let Some(extensions) = items(signed)?.into_iter().find(|it| it.tag() == EXTENSIONS_TAG) else {
+        return Ok(Vec::new());
+    };
+    extension_items(AnyRef::from_der(extensions.value())?, SUBJECT_ALTERNATIVE_NAME)
+}
+
 fn items(sequence: AnyRef<'_>) -> der::Result<Vec<AnyRef<'_>>> {
     let mut reader = SliceReader::new(sequence.value())?;
     let mut items = Vec::new();
@@ -70,16 +94,21 @@ fn items(sequence: AnyRef<'_>) -> der::Result<Vec<AnyRef<'_>>> {
 
 /// Returns the flag `cA` of the basic constraints (section 4.2.1.9).
 fn is_authority(extensions: AnyRef<'_>) -> der::Result<bool> {
+    let constraints = extension_items(extensions, BASIC_CONSTRAINTS)?;
+    let flag = constraints.first().filter(|first| first.tag() == Tag::Boolean);
+    Ok(flag.is_some_and(|flag| flag.value() != [0]))
+}
+
+/// Returns the items in the value of the extension `wanted`, or none if it is absent.
+fn extension_items<'a>(extensions: AnyRef<'a>, wanted: &[u8]) -> der::Result<Vec<AnyRef<'a>>> {
     for extension in items(extensions)? {
         if let [id, .., value] = items(extension)?[..]
-            && id.value() == BASIC_CONSTRAINTS
+            && id.value() == wanted
         {
-            let constraints = items(AnyRef::from_der(value.value())?)?;
-            let flag = constraints.first().filter(|first| first.tag() == Tag::Boolean);
-            return Ok(flag.is_some_and(|flag| flag.value() != [0]));
+            return items(AnyRef::from_der(value.value())?);
         }
     }
-    Ok(false)
+    Ok(Vec::new())
 }
 
 fn date(field: AnyRef<'_>) -> der::Result<DateTime> {
@@ -96,6 +125,10 @@ fn malformed<T>() -> der::Result<T> {
 
 const VERSION_TAG: Tag = Tag::ContextSpecific { constructed: true, number: TagNumber(0) };
 const EXTENSIONS_TAG: Tag = Tag::ContextSpecific { constructed: true, number: TagNumber(3) };
+const DNS_NAME_TAG: Tag = Tag::ContextSpecific { constructed: false, number: TagNumber(2) };
+
+/// The object identifier 2.5.29.17.
+const SUBJECT_ALTERNATIVE_NAME: &[u8] = &[0x55, 0x1d, 0x11];
 
 /// The object identifier 2.5.29.19.
 const BASIC_CONSTRAINTS: &[u8] = &[0x55, 0x1d, 0x13];

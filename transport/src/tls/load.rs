@@ -17,25 +17,7 @@ use futures_rustls::rustls::{self, ClientConfig, RootCertStore, ServerConfig};
 use thiserror::Error;
 
 use super::certificate::Certificate;
-use super::{Sides, Tls, Verify, pem};
-
-/// Why PEM texts cannot be used. Each variant names the argument to correct. No error quotes any
-/// part of the texts.
-#[derive(Debug, Error)]
-#[non_exhaustive]
-pub enum TlsError {
-    /// The authority has no certificate, or an invalid one.
-    #[error("cannot use the certificate of the authority: {0}")]
-    Authority(Box<dyn Error + Send + Sync>),
-    /// The certificate of this process is missing, damaged or not the first one. Or it is one that
-    /// every peer would refuse: it has expired, is valid only in more than an hour, has X.509
-    /// version 1, or is that of an authority.
-    #[error("cannot use the certificate: {0}")]
-    Certificate(Box<dyn Error + Send + Sync>),
-    /// The private key is missing, encrypted or invalid, or it belongs to another certificate.
-    #[error("cannot use the private key with this certificate: {0}")]
-    Key(Box<dyn Error + Send + Sync>),
-}
+use super::{Sides, Tls, TlsError, Verify, pem};
 
 /// A mistake in one certificate of a text.
 #[derive(Debug, Error)]
@@ -75,8 +57,8 @@ impl Tls {
     ///
     /// `authority` has the certificates that this process trusts. Their dates are not checked.
     /// `certificate` is its own, followed by any intermediate ones. It must name the host by which
-    /// peers reach this process, and be valid for clients and for servers if the process is both,
-    /// as each `Tcp` is.
+    /// peers reach this process, or have the names that [`in_domain`](Self::in_domain) lists. It
+    /// must be valid for clients and for servers if the process is both, as each `Tcp` is.
     ///
     /// The texts may have any line ends, none, or `\n` in their place, as environment variables do.
     /// Text around the blocks is ignored.

@@ -8,10 +8,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll};
 
 use futures::FutureExt as _;
-use futures::io::{AsyncRead, AsyncWrite};
+use futures::io::{AsyncRead, AsyncReadExt as _, AsyncWrite};
 use futures_rustls::TlsStream;
 
-use crate::socket::Stream;
+use crate::socket::{End, Stream};
 
 /// The stream above rustls. Dropping it sends `close_notify` (RFC 8446, section 6.1), if the socket
 /// has room for it.
@@ -22,15 +22,27 @@ pub(super) struct Encrypted(pub(super) TlsStream<Watched>);
 pub(super) struct Watched {
     stream: Stream,
     activity: Activity,
+    /// A byte that was taken from `stream`, and that the next read returns.
+    peeked: Option<u8>,
 }
 
 /// Says whether bytes have arrived at a [`Watched`] stream.
 #[derive(Clone, Default)]
 pub(crate) struct Activity(Arc<AtomicBool>);
 
+/// Waits for the first byte of `stream`. Returns that byte, and a stream that still begins with it.
+pub(crate) async fn peek(mut stream: Stream) -> Result<(u8, Stream), End> {
+    let mut first = [0];
+    if stream.read(&mut first).await? == 0 {
+        return Err(End::Closed);
+    }
+    let stream = Watched { stream, activity: Activity::default(), peeked: Some(first[0]) };
+    Ok((first[0], Box::new(stream)))
+}
+
 impl Watched {
     pub(super) const fn new(stream: Stream, activity: Activity) -> Self {
-        Self { stream, activity }
+        Self { stream, activity, peeked: None }
     }
 }
 
@@ -86,6 +98,12 @@ impl AsyncRead for Watched {
         cx: &mut Context<'_>,
         into: &mut [u8],
     ) -> Poll<io::Result<usize>> {
+        if let Some(first) = into.first_mut()
+            && let Some(peeked) = self.peeked.take()
+        {
+            *first = peeked;
+            return Poll::Ready(Ok(1));
+        }
         let polled = Pin::new(&mut self.stream).poll_read(cx, into);
         if let Poll::Ready(Ok(1..)) = polled {
             self.activity.0.store(true, Ordering::Relaxed);

@@ -2,15 +2,17 @@
 //! documentation of `Tls` has the diagram.
 
 use std::sync::Arc;
+use std::task::Context;
 use std::time::Duration;
 
 use bytes::Bytes;
 use der::DateTime;
+use futures::task::AtomicWaker;
 use futures_rustls::pki_types::{CertificateDer, ServerName};
 use quorate_core::Instant;
 
 use super::certificate::Certificate;
-use super::{Sides, Tls, invalid};
+use super::{Domain, Sides, Tls, invalid};
 use crate::alarm::NEVER;
 use crate::socket::End;
 
@@ -32,11 +34,17 @@ pub(crate) struct Trust {
     notice: Duration,
     /// When the connection ends, because new settings cannot check `chain`.
     replaced_at: Instant,
+    /// With a domain, a renewal wakes the task of the connection.
+    task: Option<Arc<AtomicWaker>>,
+    /// Whether the connection is between two nodes.
+    is_link: bool,
+    /// When the connection is to be made again, after a renewal with a domain.
+    outdated_at: Instant,
 }
 
 impl Trust {
     /// Takes the present settings of `tls`, for a handshake.
-    pub(super) fn new(tls: &Tls, name: Option<ServerName<'static>>) -> Self {
+    pub(super) fn new(tls: &Tls, name: Option<ServerName<'static>>, is_link: bool) -> Self {
         // In this order, a concurrent renewal causes a needless check, and is never missed.
         let renewals = tls.renewals();
         let sides = tls.sides();
@@ -51,6 +59,9 @@ impl Trust {
             read_wall_clock_at: NEVER,
             notice: Duration::ZERO,
             replaced_at: NEVER,
+            task: tls.domain.is_some().then(|| tls.shared.schedule.subscribe()),
+            is_link,
+            outdated_at: NEVER,
         }
     }
 
@@ -67,7 +78,10 @@ impl Trust {
     }
 
     /// Fails if the connection must end. Otherwise returns whether it is retiring.
-    pub(crate) fn check(&mut self, now: Instant) -> Result<bool, End> {
+    pub(crate) fn check(&mut self, cx: &Context<'_>, now: Instant) -> Result<bool, End> {
+        if let Some(task) = &self.task {
+            task.register(cx.waker());
+        }
         let renewals = self.tls.renewals();
         if renewals != self.renewals {
             self.renewals = renewals;
@@ -84,13 +98,25 @@ impl Trust {
         if now >= self.replaced_at {
             return Err(End::Replaced);
         }
-        Ok(self.replaced_at != NEVER || now >= self.retires_at())
+        // With a domain, the connection waits for `outdated_at` instead.
+        let is_replaced = self.replaced_at != NEVER && self.domain().is_none();
+        Ok(is_replaced || now >= self.retires_at())
     }
 
-    /// Returns when the result of [`check`](Self::check) changes after `now`, without a renewal.
+    /// Returns whether it is the turn of this connection to be made again.
+    pub(crate) fn is_outdated(&self, now: Instant) -> bool {
+        now >= self.outdated_at
+    }
+
+    /// Returns when a result of the two methods above changes after `now`, without a renewal.
     pub(crate) fn deadline(&self, now: Instant) -> Instant {
         let retires_at = self.retires_at();
-        self.replaced_at.min(if now < retires_at { retires_at } else { self.expires_at })
+        let at = self.replaced_at.min(if now < retires_at { retires_at } else { self.expires_at });
+        if self.is_outdated(now) { at } else { at.min(self.outdated_at) }
+    }
+
+    pub(crate) const fn domain(&self) -> Option<&Domain> {
+        self.tls.domain.as_ref()
     }
 
     /// Returns the certificate of the peer itself.
@@ -112,6 +138,9 @@ impl Trust {
             Some(verify) => verify(&self.chain, self.name.as_ref()).map_err(invalid)?,
             // Only the handshake of a new connection can check the peer.
             None => self.replaced_at = self.replaced_at.min(now + NOTICE),
+        }
+        if self.domain().is_some() && self.outdated_at == NEVER {
+            self.outdated_at = self.tls.shared.schedule.reserve(now, self.is_link);
         }
         Ok(())
     }
