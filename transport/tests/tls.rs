@@ -1,7 +1,10 @@
 //! Certificates that are valid, missing, expired or of another host, in virtual time.
 
+mod domains;
 mod ending;
 mod loading;
+mod renewing;
+mod stages;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -246,4 +249,25 @@ fn a_certificate_is_checked_for_the_host_in_each_form_of_an_address() {
             });
         }
     }
+}
+
+/// Checks the events that a subscriber of this thread adds to `lines`, and removes them.
+#[cfg(feature = "tracing")]
+pub(crate) fn assert_refusals_have_events(lines: &parking_lot::Mutex<Vec<String>>) {
+    let authority = Authority::new();
+    let foreign = domains::in_domain(authority.trusting(&Authority::new().sign_labels(&["n1"])));
+    let cases = [
+        (Some(authority.member(&["n3"])), "cannot accept the peer: the certificate lacks the name"),
+        (Some(foreign), "an authority that this side does not trust"),
+        (None, "the peer does not use TLS"),
+    ];
+    let earlier = std::mem::take(&mut *lines.lock());
+    for (dialer, reason) in cases {
+        domains::dial(dialer, Some(authority.member(&["n2"])));
+        let lines = std::mem::take(&mut *lines.lock());
+        let is_event =
+            |it: &String| it.starts_with("WARN connection refused") && it.contains(reason);
+        assert!(lines.iter().any(is_event), "{lines:?}");
+    }
+    *lines.lock() = earlier;
 }

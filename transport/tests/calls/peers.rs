@@ -137,6 +137,56 @@ fn a_client_that_reads_nothing_is_served_no_further_and_then_disconnected() {
     }
 }
 
+/// Returns a server that answers `tea` at once, and other requests after a second with 1 MiB.
+fn slow_and_large<R: Runtime>(place: &Place<R>) -> Server {
+    let large = Bytes::from(vec![7; 1 << 20]);
+    let inner = place.clone();
+    place.server(move |request: Request| {
+        let place = inner.clone();
+        let large = large.clone();
+        async move {
+            if request.body == "tea" {
+                return request.body;
+            }
+            place.sleep(1000).await;
+            large
+        }
+    })
+}
+
+/// All requests start before the first response exists.
+#[test]
+fn running_requests_of_a_client_that_reads_nothing_make_only_a_few_mib_of_responses() {
+    simulate(async |place| {
+        let server = slow_and_large(&place);
+        let batch = Frame::Batch((1..=500).map(|id| (id, 0, Bytes::new())).collect());
+        let mut socket = send(&place, &server, &stream(u64::MAX, [batch])).await;
+        for seconds in 1..=30 {
+            place.sleep(1000).await;
+            _ = socket.write_all(&stream(u64::MAX, [Frame::Ping { id: 0 }])[76..]).await;
+            assert!(server.stats().responses <= 10 + 1, "{:?}", server.stats());
+            if seconds == 5 {
+                answers(&place.client(server.address())).await;
+                assert!(server.stats().open >= 490, "{:?}", server.stats());
+            }
+        }
+        // The connection is still open, but its requests hold no locks and no places.
+        assert_eq!(server.stats().open, 0);
+    });
+}
+
+/// Simulated sockets are too slow for this many bytes.
+#[tokio::test]
+async fn a_client_that_reads_gets_all_of_many_large_responses() {
+    let place = Place::new(quorate_transport::Tokio);
+    let server = slow_and_large(&place);
+    let client = place.client(server.address());
+    let calls = (0..20).map(|_| client.call("large", PATIENCE));
+    for outcome in futures::future::join_all(calls).await {
+        assert_eq!(outcome.map(|it| it.body.len()).expect("it is only deferred"), 1 << 20);
+    }
+}
+
 #[test]
 fn a_server_whose_answers_wait_reads_only_a_few_further_requests() {
     simulate(async |place| {

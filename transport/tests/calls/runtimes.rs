@@ -242,6 +242,9 @@ fn tracing_has_an_event_for_each_connection() {
     ];
     assert_eq!(sorted, expected);
 
+    #[cfg(feature = "tls")]
+    crate::tls::assert_refusals_have_events(&lines);
+
     simulate(async |place| {
         let nodes = [1, 2].map(|node| {
             let config = tcp::Config::new(NodeId(node), ([0; 4], 0).into(), [].into(), 1);

@@ -21,7 +21,10 @@ fn texts() -> [String; 3] {
     ]
 }
 
-fn intermediate(root: &Authority, change: impl FnOnce(&mut CertificateParams)) -> Authority {
+pub(super) fn intermediate(
+    root: &Authority,
+    change: impl FnOnce(&mut CertificateParams),
+) -> Authority {
     let mut params = CertificateParams::default();
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     params.distinguished_name.push(DnType::CommonName, "intermediate");
