@@ -50,6 +50,7 @@ pub enum Payload {
 #[doc(alias = "offset")]
 #[doc(alias = "lsn")]
 #[derive(Clone, Copy, Debug, Default, Eq, Hash, Ord, PartialEq, PartialOrd)]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
 pub struct Index(pub u64);
 
 /// The period of one leader, which is also the number of its election. 0 is before the first
@@ -57,6 +58,7 @@ pub struct Index(pub u64);
 #[doc(alias = "epoch")]
 #[doc(alias = "generation clock")]
 #[derive(Clone, Copy, Debug, Default, Eq, Hash, Ord, PartialEq, PartialOrd)]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
 pub struct Term(pub u64);
 
 /// Identifies an entry. If two logs contain an entry with the same id, they are equal up to that
@@ -65,6 +67,7 @@ pub struct Term(pub u64);
 /// Ids are ordered by term first, then by index (Raft, section 5.4.1): of two logs, the one whose
 /// last entry has the greater id is more up to date. Printed as `index@term`.
 #[derive(Clone, Copy, Debug, Default, Eq, Hash, Ord, PartialEq, PartialOrd)]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
 pub struct LogId {
     /// The term of the leader that appended the entry.
     pub term: Term,

@@ -43,6 +43,7 @@ pub use change::{Change, ChangeError, Members};
 #[doc(alias = "ConfState")]
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 #[non_exhaustive]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
 pub struct Membership {
     /// The nodes that vote in elections, and whose acknowledgements commit entries.
     pub voters: BTreeSet<NodeId>,
@@ -66,6 +67,8 @@ pub struct Membership {
 /// The size of the quorums.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 #[non_exhaustive]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
+#[cfg_attr(feature = "serde", serde(rename_all = "snake_case"))]
 pub enum Rule {
     /// More than half of the voters.
     #[default]

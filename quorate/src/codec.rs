@@ -28,6 +28,7 @@ mod outline;
 mod output;
 mod parts;
 mod reader;
+mod remote;
 mod strict;
 #[cfg(test)]
 mod tests;
@@ -41,6 +42,7 @@ pub(crate) use self::encode::{encode_answer, encode_command, encode_state};
 use self::encoder::Limits;
 pub(crate) use self::error::{DecodeError, EncodeError};
 pub(crate) use self::form::{Form, Prefixes};
+pub(crate) use self::remote::{decode_reply, with_stack_for};
 
 /// Returns a hash of the calls that `value` makes to a serializer, which is equal on all platforms.
 ///

@@ -1,5 +1,7 @@
 //! The configuration of a node.
 
+mod error;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::path::PathBuf;
@@ -7,6 +9,8 @@ use std::time::Duration;
 
 use quorate_consensus::raft;
 use quorate_core::NodeId;
+
+pub use error::ConfigError;
 
 /// The configuration of a [`Node`](crate::Node). Make it with [`Config::new`], and change single
 /// fields.
@@ -39,6 +43,7 @@ pub struct Config {
     /// |---|---|
     /// | `NODE` | the node whose log is in the directory, such as `n1` |
     /// | `REPLACED` | exists if the cluster was recovered without this node |
+    /// | `RESTORING` | exists until a [`restore`](crate::restore) has finished |
     /// | `APPLIED` | the greatest index that the node had applied when it ended |
     /// | `SKIP` | one `index@term` in each line: the entries that the operator wants to skip |
     pub data: PathBuf,
@@ -55,6 +60,16 @@ pub struct Config {
     /// The address at which this node listens. Default: its own entry in `peers`. Set it if the
     /// address is another one inside a container.
     pub listen: Option<String>,
+    /// The address at which this node answers [`Client`](crate::Client)s. Default: none, so the
+    /// port stays closed.
+    pub client_address: Option<String>,
+    /// Whether clients without TLS may call from other machines. They have all rights, so set this
+    /// only in a private network. Default: no, so `client_address` must be on loopback.
+    pub trusts_network: bool,
+    /// The certificates for mutual TLS on both ports. Default: none, so anyone who reaches a port
+    /// can write.
+    #[cfg(feature = "tls")]
+    pub tls: Option<crate::TlsConfig>,
     /// The name of the cluster. A node that sets it refuses directories and clusters with another
     /// name. All founders need the same one. Default: none.
     ///
@@ -114,6 +129,10 @@ impl Config {
             founders: peers.keys().copied().collect(),
             peers,
             listen: None,
+            client_address: None,
+            trusts_network: false,
+            #[cfg(feature = "tls")]
+            tls: None,
             cluster: None,
             request_timeout: Duration::from_secs(10),
             max_requests: 4096,
@@ -160,7 +179,7 @@ impl Config {
     }
 }
 
-const COMMAND_BYTES_MAX: usize = 4 << 20;
+pub(crate) const COMMAND_BYTES_MAX: usize = 4 << 20;
 
 /// The constants of the hash FNV-1a.
 const FNV_BASIS: u64 = 0xcbf2_9ce4_8422_2325;

@@ -1,10 +1,12 @@
 //! A check for users' tests.
 
 use bytes::BytesMut;
+use quorate_consensus::Index;
 use quorate_core::Wire as _;
 
 use crate::codec::{self, Prefixes};
 use crate::entry::Entry;
+use crate::follow::Followers;
 use crate::machine::StateMachine;
 use crate::replicated::{Effect, Outcome, Replicated};
 use crate::requests::{Group, Key, Request};
@@ -68,7 +70,7 @@ pub fn assert_deterministic<S: StateMachine>(commands: impl IntoIterator<Item = 
         other = Replicated::decode(snapshot)
             .unwrap_or_else(|error| fail("the state cannot be read back", &error));
         let applied = other
-            .apply(entry.freeze())
+            .apply(Index(1), entry.freeze(), &mut Followers::new())
             .unwrap_or_else(|error| fail("the command cannot be read back", &error));
         let Effect::Answer(_, Outcome::Answer(other_answer)) = applied else {
             unreachable!("each command is a new request")

@@ -13,8 +13,12 @@ use quorate_consensus::{Index, LogId, Term};
 use crate::config::Config;
 use crate::error::StartError;
 
-/// Checks that the directory is not that of another node. Changes nothing.
+/// Checks that the directory is not that of another node, or of an unfinished restore. Changes
+/// nothing.
 pub(crate) fn check_owner(config: &Config) -> Result<(), StartError> {
+    if exists(config, RESTORING)? {
+        return Err(StartError::HalfRestored { path: config.data.clone() });
+    }
     match read(config, NODE)? {
         Some(found) if found != config.node.to_string() => {
             Err(StartError::OtherNode { path: config.data.clone(), node: config.node, found })
@@ -53,6 +57,14 @@ pub(crate) fn is_replaced(config: &Config) -> Result<bool, StartError> {
 
 pub(crate) fn write_replaced(config: &Config) -> Result<(), StartError> {
     write(config, REPLACED, "The cluster was recovered without this node.\n")
+}
+
+pub(crate) fn begin_restore(config: &Config) -> Result<(), StartError> {
+    write(config, RESTORING, "A restore has not finished. Empty the directory, and repeat it.\n")
+}
+
+pub(crate) fn end_restore(config: &Config) -> Result<(), StartError> {
+    remove(config, RESTORING)
 }
 
 /// Returns 0 if the index is unknown.
@@ -158,6 +170,7 @@ fn failed(path: PathBuf) -> impl FnOnce(io::Error) -> StartError {
 
 const NODE: &str = "NODE";
 const REPLACED: &str = "REPLACED";
+const RESTORING: &str = "RESTORING";
 const APPLIED: &str = "APPLIED";
 const SKIP: &str = "SKIP";
 

@@ -7,11 +7,11 @@
 //!   +-- hold, resume <------+ too long, short again
 //! ```
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
 use futures::channel::oneshot;
-use quorate_consensus::Index;
+use quorate_consensus::{Index, raft};
 use quorate_core::{Instant, NodeId};
 use quorate_transport::Application;
 
@@ -48,6 +48,20 @@ pub(crate) struct Progress {
     pub(crate) is_upgraded: AtomicBool,
     /// Whether the storage may forget its doubt.
     pub(crate) has_doubt_ended: AtomicBool,
+    /// The lowest stamp with which the state would apply a new write of a remote client.
+    pub(crate) floor: AtomicU64,
+    pub(crate) identity: OnceLock<Identity>,
+    leader: Mutex<Option<NodeId>>,
+}
+
+impl Progress {
+    pub(crate) fn leader(&self) -> Option<NodeId> {
+        *self.leader.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn set_leader(&self, leader: Option<NodeId>) {
+        *self.leader.lock().unwrap_or_else(PoisonError::into_inner) = leader;
+    }
 }
 
 /// The network and the disk, apart from messages and records.
@@ -150,9 +164,15 @@ impl<S: StateMachine> Application<Relay> for Dispatcher<S> {
 
     fn event(&mut self, event: Event) {
         match event {
+            Event::Raft(raft::Event::LeaderChanged { leader, .. }) => {
+                self.progress.set_leader(leader);
+            }
             Event::Raft(_) => {}
             Event::Address { node, address } => self.environment.set_address(node, &address),
-            Event::Identified(identity) => self.environment.set_identity(identity),
+            Event::Identified(identity) => {
+                self.progress.identity.get_or_init(|| identity.clone());
+                self.environment.set_identity(identity);
+            }
             Event::Upgraded => self.progress.is_upgraded.store(true, Ordering::Relaxed),
             Event::DoubtEnded => self.progress.has_doubt_ended.store(true, Ordering::Relaxed),
             Event::Removed => self.finish(Err(StopError::Removed)),

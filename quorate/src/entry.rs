@@ -7,23 +7,24 @@
 //!                                131 cluster       u64: the identity of the cluster
 //!                                132 restored      identity | u64 microseconds since 1970
 //!                                133 max_clients   key | u32, not 0
+//!                                134 batch         key | batch; the key only finds the caller
 //!                                0 to 127          not written by a node of this crate
 //! key        u128 sender | u64 number | u64 oldest open number
-//! member     u64 node | u8 1 = added, 0 = removed | address
+//! member     u64 node | u8 0 = removed, 1 = added, 2 = added as a read replica | address
 //! ```
 //!
 //! Integers are little-endian. An address is a `String` as in `quorate_core::Wire`. Changes of
-//! members have a key, because a late repeat would otherwise undo a later change. The forms 132 and
-//! 133 belong to version 2.
+//! members have a key, because a late repeat would otherwise undo a later change. The forms from
+//! 132 on, and read replicas, belong to version 2.
 
 use std::num::NonZeroU32;
 
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use quorate_core::{DecodeError, NodeId, Wire};
 
+use crate::batch::Batch;
 use crate::identity::Identity;
 use crate::requests::{Group, Key, Request};
-use crate::wire::decode_flag;
 
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub(crate) enum Entry {
@@ -37,6 +38,8 @@ pub(crate) enum Entry {
     Restored { identity: Identity, micros: u64 },
     /// The number of clients of `write_once` that the cluster remembers.
     MaxClients(Key, NonZeroU32),
+    /// Commands of a remote client.
+    Batch(Key, Batch),
     /// An entry of an older program, which `StateMachine::migrate_command` reads.
     Foreign(Bytes),
 }
@@ -48,16 +51,45 @@ pub(crate) struct Member {
     pub(crate) node: NodeId,
     /// Whether it was added. Otherwise, it was removed.
     pub(crate) is_added: bool,
+    /// Whether it was added as a read replica, which never votes.
+    pub(crate) is_reader: bool,
     /// Its last known address.
     pub(crate) address: String,
+}
+
+impl Member {
+    /// Returns a voter that was added, or a node that was removed.
+    pub(crate) const fn new(node: NodeId, is_added: bool, address: String) -> Self {
+        Self { node, is_added, is_reader: false, address }
+    }
+
+    pub(crate) const fn reader(node: NodeId, address: String) -> Self {
+        Self { node, is_added: true, is_reader: true, address }
+    }
+
+    pub(crate) const fn is_voter(&self) -> bool {
+        self.is_added && !self.is_reader
+    }
 }
 
 impl Entry {
     /// Returns the key of the request, if the entry is one.
     pub(crate) const fn key(&self) -> Option<Key> {
         match self {
-            Self::Write(key, _) | Self::Member(key, _) | Self::MaxClients(key, _) => Some(*key),
+            Self::Write(key, _)
+            | Self::Member(key, _)
+            | Self::MaxClients(key, _)
+            | Self::Batch(key, _) => Some(*key),
             Self::Cluster(_) | Self::Restored { .. } | Self::Foreign(_) => None,
+        }
+    }
+
+    /// Returns whether a node of the release 6f20824 would stop at this entry.
+    pub(crate) const fn needs_version_2(&self) -> bool {
+        match self {
+            Self::Member(_, member) => member.is_reader,
+            Self::Restored { .. } | Self::MaxClients(..) | Self::Batch(..) => true,
+            Self::Write(..) | Self::Cluster(_) | Self::Foreign(_) => false,
         }
     }
 }
@@ -85,6 +117,7 @@ impl Wire for Entry {
                 encode_key(*key, out);
                 out.put_u32_le(count.get());
             }
+            Self::Batch(key, batch) => encode_batch(*key, batch, out),
             Self::Foreign(bytes) => out.extend_from_slice(bytes),
         }
     }
@@ -115,6 +148,7 @@ impl Wire for Entry {
                 let zero = DecodeError::OutOfRange { field: "max_clients", found: 0 };
                 Self::MaxClients(key, count.ok_or(zero)?)
             }
+            BATCH => Self::Batch(decode_key(Group::Node, input)?, Batch::decode(input)?),
             found => return Err(DecodeError::UnknownKind { field: "form", found }),
         };
         if !input.is_empty() {
@@ -130,6 +164,13 @@ pub(crate) fn encode_write(key: Key, command: &[u8], out: &mut BytesMut) {
     out.put_u8(if key.request.group == Group::Node { WRITE } else { WRITE_ONCE });
     encode_key(key, out);
     out.extend_from_slice(command);
+}
+
+/// Encodes [`Entry::Batch`].
+pub(crate) fn encode_batch(key: Key, batch: &Batch, out: &mut BytesMut) {
+    out.put_u8(BATCH);
+    encode_key(key, out);
+    batch.encode(out);
 }
 
 fn encode_key(Key { request, oldest }: Key, out: &mut BytesMut) {
@@ -148,14 +189,18 @@ fn decode_key(group: Group, input: &mut Bytes) -> Result<Key, DecodeError> {
 impl Wire for Member {
     fn encode(&self, out: &mut BytesMut) {
         out.put_u64_le(self.node.0);
-        out.put_u8(self.is_added.into());
+        out.put_u8(if self.is_reader { 2 } else { self.is_added.into() });
         self.address.encode(out);
     }
 
     fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
         let node = NodeId(input.try_get_u64_le()?);
-        let is_added = decode_flag("member", input)?;
-        Ok(Self { node, is_added, address: String::decode(input)? })
+        match input.try_get_u8()? {
+            0 => Ok(Self::new(node, false, String::decode(input)?)),
+            1 => Ok(Self::new(node, true, String::decode(input)?)),
+            2 => Ok(Self::reader(node, String::decode(input)?)),
+            found => Err(DecodeError::UnknownKind { field: "member", found }),
+        }
     }
 }
 
@@ -165,5 +210,6 @@ const MEMBER: u8 = 130;
 const CLUSTER: u8 = 131;
 const RESTORED: u8 = 132;
 const MAX_CLIENTS: u8 = 133;
+const BATCH: u8 = 134;
 
 const KEY_BYTES: usize = 32;

@@ -11,6 +11,8 @@ use quorate_core::{Certainty, NodeId, StorageError};
 use quorate_wal::OpenError;
 use thiserror::Error;
 
+use crate::config::ConfigError;
+
 /// Why a write has no answer.
 #[derive(Clone, Debug, Eq, Error, PartialEq)]
 #[non_exhaustive]
@@ -71,6 +73,12 @@ pub enum WriteError {
         address: String,
         /// The mistake.
         reason: String,
+    },
+    /// The leader is not the one that [`transfer`](crate::Node::transfer) has asked for.
+    #[error("the leadership has not moved: {reason}")]
+    NotTransferred {
+        /// The obstacle.
+        reason: &'static str,
     },
     /// The node has stopped. Nothing was written.
     #[error("the node has stopped")]
@@ -177,6 +185,21 @@ pub enum StartError {
         /// The directory.
         path: PathBuf,
     },
+    /// A [`restore`](crate::restore) into the directory was interrupted.
+    #[error("a restore into {path} has not finished: empty the directory, and repeat it")]
+    HalfRestored {
+        /// The directory.
+        path: PathBuf,
+    },
+    /// The port for clients would accept anyone who reaches it from another machine.
+    #[error(
+        "without TLS, the port for clients must be on loopback, and {address} is not: require \
+         TLS, or set `trusts_network`"
+    )]
+    Exposed {
+        /// [`Config::client_address`](crate::Config::client_address).
+        address: String,
+    },
     /// [`skip_entry`](crate::skip_entry) has found no command at the index. The log ends before it,
     /// a snapshot contains it, or the entry is no command.
     #[error("the log in {path} has no command at index {index}: start this node without a note")]
@@ -209,6 +232,9 @@ pub enum StartError {
     /// The configuration is invalid, or the log is not that of one node.
     #[error(transparent)]
     Restore(#[from] RestoreError),
+    /// The certificates cannot be used.
+    #[error(transparent)]
+    Config(#[from] ConfigError),
     /// The system cannot start a thread.
     #[error("cannot start a thread")]
     Thread(#[source] io::Error),

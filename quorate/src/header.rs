@@ -30,6 +30,8 @@ pub(crate) struct Header {
     pub(crate) members: BTreeMap<NodeId, Member>,
     /// The number of clients of `write_once` that the cluster remembers.
     pub(crate) max_clients: u32,
+    /// Whether the snapshot has version 2, also if the header alone would not need it.
+    pub(crate) is_version_2: bool,
 }
 
 /// The facts that a node stores although they are no part of the replicated state.
@@ -48,8 +50,12 @@ impl Label {
 
     /// Returns the first record of the log of `node`.
     pub(crate) fn into_record(self, node: NodeId) -> Record {
-        let header =
-            Header { label: self, members: BTreeMap::new(), max_clients: DEFAULT_MAX_CLIENTS };
+        let header = Header {
+            label: self,
+            members: BTreeMap::new(),
+            max_clients: DEFAULT_MAX_CLIENTS,
+            is_version_2: true,
+        };
         let mut data = BytesMut::new();
         header.encode_version_2(&mut data);
         let meta =
@@ -60,7 +66,9 @@ impl Label {
 
 impl Header {
     pub(crate) fn encode(&self, out: &mut BytesMut) {
-        if self.label.identity.is_random() || self.max_clients != DEFAULT_MAX_CLIENTS {
+        let has_new_fields =
+            self.label.identity.is_random() || self.max_clients != DEFAULT_MAX_CLIENTS;
+        if self.is_version_2 || has_new_fields {
             self.encode_version_2(out);
             return;
         }
@@ -76,7 +84,8 @@ impl Header {
             return Ok(None);
         }
         input.advance(MAGIC.len());
-        let (label, max_clients) = match input.try_get_u8()? {
+        let version = input.try_get_u8()?;
+        let (label, max_clients) = match version {
             1 => (Label::of(Identity::computed(input.try_get_u64_le()?)), DEFAULT_MAX_CLIENTS),
             2 => {
                 let identity = Identity::decode(input)?;
@@ -94,7 +103,7 @@ impl Header {
             let member = Member::decode(input)?;
             members.insert(member.node, member);
         }
-        Ok(Some(Self { label, members, max_clients }))
+        Ok(Some(Self { label, members, max_clients, is_version_2: version == 2 }))
     }
 
     fn encode_version_2(&self, out: &mut BytesMut) {

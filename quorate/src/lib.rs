@@ -1,6 +1,10 @@
 #![doc = include_str!("../README.md")]
 
 mod addresses;
+mod backup;
+mod batch;
+mod calls;
+mod client;
 mod closing;
 mod codec;
 mod config;
@@ -9,34 +13,52 @@ mod directory;
 mod dispatcher;
 mod entry;
 mod error;
+mod follow;
 mod gate;
 mod header;
+mod health;
 mod identity;
 mod machine;
 mod node;
 mod offline;
 mod over;
 mod program;
+mod query;
 mod relay;
 mod replicated;
 mod reply;
 mod requests;
 mod running;
+mod security;
+mod service;
+#[cfg(feature = "toml")]
+mod settings;
 #[doc(hidden)]
 pub mod simulated;
 mod start;
 mod state;
 mod status;
 mod threads;
+#[cfg(feature = "tls")]
+mod tls;
 mod wire;
 mod work;
 
-pub use config::Config;
+pub use backup::{Backup, BackupError, BackupInfo, restore, verify_backup};
+pub use client::{Client, ClientConfig, ClientError, Right};
+pub use config::{Config, ConfigError};
 pub use deterministic::assert_deterministic;
 pub use error::{ReadError, StartError, StopError, WriteError};
+pub use follow::{Applied, Commands, FollowError};
+pub use health::Health;
 pub use machine::StateMachine;
 pub use node::{Node, RequestKey};
 pub use offline::{found_alone, recover_alone, skip_entry};
+pub use query::Query;
 pub use quorate_consensus::{self, Index, NodeId};
 pub use quorate_core;
+#[cfg(feature = "tls")]
+pub use quorate_transport::TlsStage;
 pub use status::{PeerProblem, Reason, Status};
+#[cfg(feature = "tls")]
+pub use tls::TlsConfig;

@@ -1,5 +1,7 @@
 //! A node of a cluster, as users see it.
 
+mod backup;
+mod health;
 mod members;
 mod read;
 mod write;
@@ -11,7 +13,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use futures::FutureExt as _;
 use futures::channel::oneshot;
 use futures::future::{BoxFuture, Shared};
-use quorate_core::Instant;
+use quorate_core::{Instant, NodeId};
 use quorate_transport::{Handle, Host};
 
 use crate::closing::Presence;
@@ -23,6 +25,7 @@ use crate::relay::{Content, Relay};
 use crate::reply::Reply;
 use crate::requests::Request;
 use crate::running::Runner;
+use crate::service::Service;
 use crate::state::{Caller, Task};
 use crate::status::Status;
 use crate::threads::Queues;
@@ -54,8 +57,11 @@ use crate::threads::Queues;
 /// | start | [`start`](Self::start); [`over`](Self::over) with another storage or transport |
 /// | write | [`write`](Self::write), [`write_once`](Self::write_once) |
 /// | read | [`read`](Self::read), [`read_stale`](Self::read_stale), [`wait_for`](Self::wait_for) |
-/// | change members | [`add`](Self::add), [`remove`](Self::remove) |
-/// | operate | [`status`](Self::status), [`stop`](Self::stop), [`stopped`](Self::stopped) |
+/// | feed other systems | [`follow`](Self::follow) |
+/// | answer a [`Client`](crate::Client) | [`serve`](Self::serve) |
+/// | members | [`add`](Self::add), [`add_reader`](Self::add_reader), [`remove`](Self::remove) |
+/// | operate | [`status`](Self::status), [`health`](Self::health), [`backup`](Self::backup) |
+/// | end | [`transfer`](Self::transfer), [`stop`](Self::stop), [`stopped`](Self::stopped) |
 ///
 /// Dropping the last clone stops the node without a handover: nothing acknowledged is lost. A
 /// following [`start`](Self::start) in this process waits until the port and the log are closed.
@@ -114,9 +120,13 @@ use crate::threads::Queues;
 /// ```
 pub struct Node<S: StateMachine> {
     shared: Arc<Inner<S>>,
+    /// Dropped with the last `Node` of the user, which stops the driver. The clones that answer
+    /// clients have none.
+    alive: Option<Arc<oneshot::Sender<()>>>,
 }
 
 struct Inner<S: StateMachine> {
+    id: NodeId,
     handle: Handle<Relay, Dispatcher<S>>,
     ending: Ending,
     progress: Arc<Progress>,
@@ -127,8 +137,7 @@ struct Inner<S: StateMachine> {
     /// Whether addresses are those of TCP. Other transports have their own.
     uses_tcp: bool,
     command_error: Mutex<Option<String>>,
-    /// Dropped with the last `Node`, which stops the driver.
-    alive: Arc<oneshot::Sender<()>>,
+    service: Service<S>,
 }
 
 /// Ready once the node has ended.
@@ -183,6 +192,7 @@ impl<S: StateMachine> Node<S> {
             }
         };
         let shared = Arc::new(Inner {
+            id: config.node,
             handle,
             // Without a result, the future of the node was dropped, or has panicked.
             ending: result.map(|result| result.unwrap_or(Err(StopError::Aborted))).boxed().shared(),
@@ -192,9 +202,10 @@ impl<S: StateMachine> Node<S> {
             max_command_bytes: config.allowed_command_bytes(),
             uses_tcp,
             command_error: Mutex::default(),
-            alive: Arc::new(alive),
+            service: Service::new(config),
         });
-        Ok(Parts { node: Self { shared }, runner: Runner { host, end, dropped, progress }, ended })
+        let node = Self { shared, alive: Some(Arc::new(alive)) };
+        Ok(Parts { node, runner: Runner { host, end, dropped, progress }, ended })
     }
 
     /// Returns the status of this node, for monitoring.
@@ -221,6 +232,7 @@ impl<S: StateMachine> Node<S> {
         let status = self.inspect(|relay, dispatcher| dispatcher.status(relay)).await;
         let mut status = status.ok_or(ReadError::Stopped)?;
         status.command_error.clone_from(&self.command_error());
+        status.refused_calls = self.shared.service.refused_calls();
         Ok(status)
     }
 
@@ -274,7 +286,28 @@ impl<S: StateMachine> Node<S> {
     }
 
     pub(crate) fn presence(&self) -> Presence {
-        Arc::downgrade(&self.shared.alive)
+        self.alive.as_ref().map(Arc::downgrade).unwrap_or_default()
+    }
+
+    /// Returns a clone that does not keep the node running.
+    pub(crate) fn detached(&self) -> Self {
+        Self { shared: Arc::clone(&self.shared), alive: None }
+    }
+
+    pub(crate) fn id(&self) -> NodeId {
+        self.shared.id
+    }
+
+    pub(crate) fn progress(&self) -> &Progress {
+        &self.shared.progress
+    }
+
+    pub(crate) fn service(&self) -> &Service<S> {
+        &self.shared.service
+    }
+
+    pub(crate) fn max_command_bytes(&self) -> usize {
+        self.shared.max_command_bytes
     }
 
     pub(crate) fn handle(&self) -> &Handle<Relay, Dispatcher<S>> {
@@ -299,7 +332,7 @@ impl<S: StateMachine> Node<S> {
     }
 
     /// Opens a request, and waits for its result.
-    async fn request<T: Send + 'static>(
+    pub(crate) async fn request<T: Send + 'static>(
         &self,
         open: impl FnOnce(&mut Relay, Instant) -> Request + Send + 'static,
         caller: impl FnOnce(Reply<Result<T, WriteError>>) -> Caller<S::Answer>,
@@ -324,7 +357,7 @@ impl<S: StateMachine> Node<S> {
 
 impl<S: StateMachine> Clone for Node<S> {
     fn clone(&self) -> Self {
-        Self { shared: Arc::clone(&self.shared) }
+        Self { shared: Arc::clone(&self.shared), alive: self.alive.clone() }
     }
 }
 

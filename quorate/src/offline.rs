@@ -144,8 +144,9 @@ pub fn recover_alone(config: &Config) -> Result<(), StartError> {
 ///
 /// Call it for every stopped node, and start them. Each node waits before the entry until a
 /// majority of the voters has the same note. The command is then never read, and its request ends
-/// as [`Unknown`](crate::WriteError::Unknown). If a member has applied the command, the node
-/// removes the note, and ends with [`StopError::NotSkipped`](crate::StopError::NotSkipped).
+/// as [`Unknown`](crate::WriteError::Unknown). So do the other writes of a remote client that share
+/// its entry. If a member has applied the command, the node removes the note, and ends with
+/// [`StopError::NotSkipped`](crate::StopError::NotSkipped).
 ///
 /// ```text
 /// entries before the noted one   are applied
@@ -219,7 +220,10 @@ fn is_last_record(config: &Config, damage: Damage) -> bool {
 
 fn is_command(entry: &RaftEntry) -> bool {
     let Payload::Data(data) = &entry.payload else { return false };
-    matches!(Entry::decode(&mut data.clone()), Ok(Entry::Write(..) | Entry::Foreign(_)))
+    matches!(
+        Entry::decode(&mut data.clone()),
+        Ok(Entry::Write(..) | Entry::Batch(..) | Entry::Foreign(_))
+    )
 }
 
 /// Returns the entries after which the node of `raft` is alone, in a cluster with `identity`.
@@ -241,7 +245,7 @@ fn recovery_entries(raft: &Raft, identity: Identity, term: Term) -> Vec<RaftEntr
     for (node, number) in raft.membership().nodes().zip(1..) {
         let request = Request { group: Group::Node, sender: generation, number };
         let key = Key { request, oldest: number };
-        let member = Member { node, is_added: node == status.id, address: String::new() };
+        let member = Member::new(node, node == status.id, String::new());
         payloads.push(data(Entry::Member(key, member)));
     }
     let indexes = (status.last_index.0 + 1..).map(Index);
@@ -250,7 +254,7 @@ fn recovery_entries(raft: &Raft, identity: Identity, term: Term) -> Vec<RaftEntr
 
 type Opened = Result<(RaftStore<Directory>, quorate_wal::Recovered), OpenError>;
 
-fn open(
+pub(crate) fn open(
     config: &Config,
     open_store: impl FnOnce(Directory, quorate_wal::Config) -> Opened,
 ) -> Result<RaftStore<Directory>, StartError> {
@@ -263,9 +267,17 @@ fn open(
 }
 
 /// Makes `records` durable, and closes the log.
-fn append(storage: &RaftStore<Directory>, records: Vec<Record>) -> Result<(), StartError> {
+pub(crate) fn append(
+    storage: &RaftStore<Directory>,
+    records: Vec<Record>,
+) -> Result<(), StartError> {
     for (write, record) in (1..).map(WriteId).zip(records) {
+        let is_piece = matches!(record, Record::SnapshotChunk { offset: 1.., .. });
         storage.append(write, record)?;
+        // The pieces of a large snapshot must not all wait in memory.
+        if is_piece {
+            storage.sync().now_or_never().ok_or(StorageError::Full)??;
+        }
     }
     // An inline storage is pending only while its disk is full.
     storage.sync().now_or_never().ok_or(StorageError::Full)??;

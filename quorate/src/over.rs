@@ -22,6 +22,8 @@ impl<S: StateMachine> Node<S> {
     /// - **Addresses.** Let the transport reach every member by its id, also a node that is being
     ///   [added](Self::add). Until then, `add` waits.
     ///   [`Status::addresses`](crate::Status::addresses) has the addresses that `add` got.
+    /// - **Ports.** Protect the transport, and pass the calls of clients to
+    ///   [`answer`](Self::answer). The node opens no port, and reads no certificate.
     /// - **Storage.** Give each node its own. The records of another node are refused only until
     ///   the first of them is compacted.
     /// - **Corruption.** Implement the methods of [`Storage`] for marks and doubt, as

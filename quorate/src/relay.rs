@@ -7,14 +7,16 @@
 //! | `start`, `stored` | the start from records, and the identity in them |
 //! | `probes`, `contacts` | what this node knows about its peers, and why it refuses some |
 //! | `bootstrap`, `doubt` | the start without a log, and with a corrupt last record |
-//! | `open`, `lane`, `vetting`, `reads` | requests, their windows, and their conditions |
-//! | `members` | adding and removing nodes |
+//! | `open`, `content`, `lane`, `vetting`, `reads` | requests, their windows and conditions |
+//! | `members`, `transfer` | adding and removing nodes, and moving the leadership |
+//! | `version` | the first use of forms that older nodes cannot read |
 //! | `saving` | snapshots |
 //! | `checks`, `skips` | comparing states, and skipping a command that panics |
 
 mod bootstrap;
 mod checks;
 mod contacts;
+mod content;
 mod doubt;
 mod lane;
 mod members;
@@ -27,6 +29,8 @@ mod saving;
 mod skips;
 mod start;
 mod stored;
+mod transfer;
+mod version;
 mod vetting;
 
 use std::collections::{BTreeSet, VecDeque};
@@ -52,12 +56,13 @@ use reads::Reads;
 use saving::Saving;
 use skips::Skips;
 use stored::Stored;
+use transfer::Transfer;
 
 pub(crate) use contacts::Contact;
+pub(crate) use content::Content;
 pub(crate) use members::ChangeRequest;
 pub use message::Message;
 pub(crate) use message::TrialResult;
-pub(crate) use open::Content;
 pub use output::{Delivery, Event};
 pub(crate) use probes::PROBES_IN_TIMEOUT;
 pub use start::{Limits, Notes};
@@ -90,6 +95,7 @@ pub struct Relay {
     saving: Saving,
     checks: Checks,
     skips: Skips,
+    transfers: Vec<Transfer>,
     leader: Option<NodeId>,
     /// When this node last knew a leader.
     leader_seen_at: Instant,
@@ -235,6 +241,7 @@ impl Relay {
         self.check_requests();
         self.check_reads();
         self.check_members();
+        self.check_transfers();
         self.check_stop();
         self.check_probes();
         self.review_peers();
@@ -300,12 +307,11 @@ impl Relay {
                 self.check_snapshot();
             }
             raft::Delivery::Snapshot { meta, offset, data, last } => {
-                let last_index = meta.last.index;
                 if last {
-                    self.delivered = last_index;
+                    self.delivered = meta.last.index;
                     self.saving.note_snapshot(offset + data.len() as u64);
                 }
-                self.deliver(Delivery::Snapshot { last_index, offset, data, is_last: last });
+                self.deliver(Delivery::Snapshot { last: meta.last, offset, data, is_last: last });
             }
             raft::Delivery::Read { read, outcome } => self.handle_read(read, outcome.map(drop)),
             raft::Delivery::Transferred { .. } => self.check_stop(),
@@ -351,6 +357,7 @@ impl Relay {
                 // Reads that have failed for lack of a leader need not wait for the next tick.
                 if leader.is_some() {
                     self.check_reads();
+                    self.check_transfers();
                 }
                 // A new leader changes no members until its state has caught up.
                 if leader == Some(self.config.node) {
@@ -399,6 +406,8 @@ impl Protocol for Relay {
                 self.deliver(Delivery::Trial { writer: from, request, command });
             }
             Body::TrialReply { request, result } => self.handle_trial_result(from, request, result),
+            // A caller at another node wants another leader.
+            Body::Transfer { term, to } => self.handle_transfer(term, to),
         }
     }
 

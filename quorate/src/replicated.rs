@@ -12,11 +12,14 @@ use std::collections::BTreeMap;
 use std::time::{Duration, UNIX_EPOCH};
 
 use bytes::{Bytes, BytesMut};
+use quorate_consensus::Index;
 use quorate_core::{DecodeError, NodeId, Wire as _};
 use thiserror::Error;
 
+use crate::batch::{Batch, BatchAnswers};
 use crate::codec::{self, EncodeError, Form, Prefixes};
 use crate::entry::{Entry, Member};
+use crate::follow::{Followers, StoredCommand};
 use crate::header::{Header, Label};
 use crate::identity::Identity;
 use crate::machine::StateMachine;
@@ -36,6 +39,8 @@ pub(crate) enum Effect<A> {
     None,
     /// The outcome of a write, for the caller that waits for it.
     Answer(Request, Outcome<A>),
+    /// The outcomes of the writes of a remote client.
+    Answers(Request, BatchAnswers),
     /// A request has asked for this member. `members` may have a later change of it.
     Member(Request, Member),
     /// A request has changed a setting.
@@ -74,12 +79,20 @@ pub(crate) enum Unreadable {
 }
 
 impl<S: StateMachine> Replicated<S> {
-    /// Applies the data of an entry.
-    pub(crate) fn apply(&mut self, mut data: Bytes) -> Result<Effect<S::Answer>, Unreadable> {
+    /// Applies the data of the entry `index`, and shows its commands to the `followers`.
+    pub(crate) fn apply(
+        &mut self,
+        index: Index,
+        mut data: Bytes,
+        followers: &mut Followers<S::Answer>,
+    ) -> Result<Effect<S::Answer>, Unreadable> {
         match Entry::decode(&mut data)? {
             Entry::Write(key, command) => {
-                let outcome = self.apply_once(key, &command)?;
+                let outcome = self.apply_once(index, key, command, followers)?;
                 Ok(Effect::Answer(key.request, outcome))
+            }
+            Entry::Batch(key, batch) => {
+                Ok(Effect::Answers(key.request, self.apply_batch(index, &batch, followers)?))
             }
             Entry::Member(key, member) => {
                 match self.requests.look_up(key) {
@@ -111,6 +124,7 @@ impl<S: StateMachine> Replicated<S> {
                 // adds the survivor again.
                 for member in self.members.values_mut() {
                     member.is_added = false;
+                    member.is_reader = false;
                 }
                 let time = UNIX_EPOCH.checked_add(Duration::from_micros(micros));
                 self.state.after_restore(time.unwrap_or(UNIX_EPOCH));
@@ -118,19 +132,34 @@ impl<S: StateMachine> Replicated<S> {
             }
             Entry::Foreign(bytes) => {
                 let command = S::migrate_command(&bytes).ok_or(Unreadable::Foreign)?;
-                self.state.apply(command);
+                let answer = self.state.apply(command);
+                if !followers.is_empty() {
+                    followers.note(index, StoredCommand::Foreign(bytes), answer, 0);
+                }
                 Ok(Effect::None)
             }
         }
     }
 
-    /// Counts the request in an entry as applied, without reading its command.
-    pub(crate) fn skip(&mut self, mut data: Bytes) -> Effect<S::Answer> {
-        let Ok(Entry::Write(key, _)) = Entry::decode(&mut data) else { return Effect::None };
+    /// Counts the requests in the entry `index` as applied, without reading their commands.
+    pub(crate) fn skip(&mut self, index: Index, mut data: Bytes) -> Effect<S::Answer> {
+        let key = match Entry::decode(&mut data) {
+            Ok(Entry::Write(key, _)) => key,
+            Ok(Entry::Batch(key, batch)) => {
+                self.skip_batch(index, &batch);
+                return Effect::Answer(key.request, Outcome::Unknown);
+            }
+            _ => return Effect::None,
+        };
         if self.requests.look_up(key) == Known::New {
             self.requests.store(key, None);
         }
         Effect::Answer(key.request, Outcome::Unknown)
+    }
+
+    /// Returns the lowest stamp with which a new write of a remote client is applied.
+    pub(crate) const fn floor(&self) -> Index {
+        self.requests.floor
     }
 
     /// Returns the answer of a write that was applied, if it is stored.
@@ -143,7 +172,8 @@ impl<S: StateMachine> Replicated<S> {
         let Self { state, requests, members } = self;
         let Encoding { label, form, prefixes } = encoding;
         let mut out = BytesMut::new();
-        Header { label, members, max_clients: requests.max_clients }.encode(&mut out);
+        let is_version_2 = requests.needs_version_2() || members.values().any(|it| it.is_reader);
+        Header { label, members, max_clients: requests.max_clients, is_version_2 }.encode(&mut out);
         requests.encode(&mut out);
         drop(requests);
         codec::encode_state(state, form, prefixes, &mut out)?;
@@ -162,13 +192,18 @@ impl<S: StateMachine> Replicated<S> {
         Ok(Self { state, requests, members })
     }
 
-    fn apply_once(&mut self, key: Key, command: &[u8]) -> Result<Outcome<S::Answer>, Unreadable> {
+    fn apply_once(
+        &mut self,
+        index: Index,
+        key: Key,
+        command: Bytes,
+        followers: &mut Followers<S::Answer>,
+    ) -> Result<Outcome<S::Answer>, Unreadable> {
         match self.requests.look_up(key) {
             Known::New => {
-                let command = codec::decode_command(command, S::migrate_command)?;
-                let answer = self.state.apply(command);
+                let (answer, stored) = self.apply_command(index, &command, followers)?;
                 // A repeated request has no answer if the answer cannot be stored.
-                self.requests.store(key, codec::encode_answer(&answer));
+                self.requests.store(key, stored);
                 Ok(Outcome::Answer(answer))
             }
             // An older program may have stored the answer in another form.
@@ -177,6 +212,59 @@ impl<S: StateMachine> Replicated<S> {
             }
             Known::Applied(None) | Known::TooOld => Ok(Outcome::Unknown),
         }
+    }
+
+    fn apply_batch(
+        &mut self,
+        index: Index,
+        batch: &Batch,
+        followers: &mut Followers<S::Answer>,
+    ) -> Result<BatchAnswers, Unreadable> {
+        let mut answers = Vec::with_capacity(batch.writes.len());
+        for write in &batch.writes {
+            let key = batch.key_of(write);
+            answers.push(match self.requests.look_up_remote(key, write.stamp, index) {
+                Known::New => {
+                    let (answer, stored) = self.apply_command(index, &write.command, followers)?;
+                    self.requests.store_remote(key, stored.clone(), index);
+                    match stored {
+                        Some(stored) if !codec::has_prefix(&stored) => Some(stored),
+                        // The table has only one form. Another one may read back.
+                        _ => codec::encode_command(&answer, Prefixes::Allowed).ok(),
+                    }
+                }
+                Known::Applied(answer) => answer.filter(|it| !codec::has_prefix(it)),
+                Known::TooOld => None,
+            });
+        }
+        Ok(BatchAnswers { index, answers })
+    }
+
+    fn skip_batch(&mut self, index: Index, batch: &Batch) {
+        for write in &batch.writes {
+            let key = batch.key_of(write);
+            if self.requests.look_up_remote(key, write.stamp, index) == Known::New {
+                self.requests.store_remote(key, None, index);
+            }
+        }
+    }
+
+    /// Applies a new command. Returns its answer, and the bytes of it for the table of requests.
+    fn apply_command(
+        &mut self,
+        index: Index,
+        command: &Bytes,
+        followers: &mut Followers<S::Answer>,
+    ) -> Result<(S::Answer, Option<Bytes>), Unreadable> {
+        let answer = self.state.apply(codec::decode_command(command, S::migrate_command)?);
+        let stored = codec::encode_answer(&answer);
+        if !followers.is_empty() {
+            let answer_bytes = stored.as_ref().map_or(0, Bytes::len);
+            // A shared buffer would keep other entries in memory, which the limit does not count.
+            let command = StoredCommand::Own(Bytes::copy_from_slice(command));
+            followers.note(index, command, answer.clone(), answer_bytes);
+        }
+        Ok((answer, stored))
     }
 
     /// Encodes a snapshot in the first form that reads back. For tests.

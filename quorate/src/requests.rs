@@ -1,18 +1,23 @@
 //! The answers to recent requests, so that a repeated request is not applied again.
 //!
 //! All nodes apply the same requests, and therefore have the same table. So its limits are
-//! constants, or are changed by an entry. They hold for two groups of senders: the generations of
-//! nodes, and the clients of `write_once`.
+//! constants, or are changed by an entry. They hold for three groups of senders: the generations of
+//! nodes, the clients of `write_once`, and remote clients.
 //!
 //! | number of the request | effect |
 //! |---|---|
 //! | below the oldest open one that the sender has named | skipped, with an unknown outcome |
 //! | in the table | not applied again; the stored answer counts |
+//! | of a remote client, unless `floor <= stamp < index` | skipped, with an unknown outcome |
 //! | any other | applied, and the answer is stored |
 //!
+//! The *floor* is the greatest index at which a forgotten remote client has written. A write is
+//! applied at an index above its stamp, so the repeat of a forgotten write is below the floor.
+//!
 //! ```text
-//! table      varint count | sender, ..             as in a snapshot
-//! sender     u8 group, 0 or 1 | u128 | varint oldest | varint last | varint count | request, ..
+//! table      varint count | sender, .. | varint floor, if a sender has the group 2
+//! sender     u8 group, 0 to 2 | u128 | varint oldest | varint last
+//!            | varint last index, in the group 2 | varint count | request, ..
 //! request    varint number | varint sequence | u8 0, or u8 1 and the answer as `Bytes`
 //! ```
 
@@ -20,6 +25,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
 
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
+use quorate_consensus::Index;
 use quorate_core::{DecodeError, Wire, varint};
 
 /// Identifies a request.
@@ -46,6 +52,8 @@ pub(crate) enum Group {
     Node,
     /// A client of `write_once`.
     Client,
+    /// A `Client` in another process.
+    Remote,
 }
 
 /// The state of a request in the table.
@@ -74,7 +82,11 @@ pub(crate) struct Requests {
     pub(crate) max_clients: u32,
     senders: BTreeMap<(Group, u128), Sender>,
     /// How many senders each group has.
-    counts: [usize; 2],
+    counts: [usize; 3],
+    /// The number of the stored requests of remote clients.
+    remote_requests: usize,
+    /// The greatest index at which a forgotten remote client has written.
+    pub(crate) floor: Index,
     /// The size of all stored answers.
     answer_bytes: usize,
     /// The sequence number of the next request. Those with low numbers are dropped first.
@@ -87,6 +99,8 @@ struct Sender {
     oldest: u64,
     /// The sequence number of its last request.
     last: u64,
+    /// The entry of that request, if the sender is a remote client.
+    last_index: Index,
     /// Its applied requests from `oldest` on, in ascending order.
     applied: VecDeque<Applied>,
 }
@@ -104,7 +118,9 @@ impl Default for Requests {
         Self {
             max_clients: DEFAULT_MAX_CLIENTS,
             senders: BTreeMap::new(),
-            counts: [0; 2],
+            counts: [0; 3],
+            remote_requests: 0,
+            floor: Index::ZERO,
             answer_bytes: 0,
             next_sequence: 0,
         }
@@ -126,6 +142,9 @@ impl Requests {
         if key.oldest > sender.oldest {
             sender.oldest = key.oldest;
             let kept = sender.applied.partition_point(|it| it.number < key.oldest);
+            if group == Group::Remote {
+                self.remote_requests -= kept;
+            }
             let dropped = sender.applied.drain(..kept);
             self.answer_bytes -= dropped.map(|it| it.bytes()).sum::<usize>();
         }
@@ -139,6 +158,22 @@ impl Requests {
         }
     }
 
+    /// Like [`look_up`](Self::look_up), for the write of a remote client in the entry `index`.
+    pub(crate) fn look_up_remote(&mut self, key: Key, stamp: Index, index: Index) -> Known {
+        match self.look_up(key) {
+            // The write may have been applied and forgotten, even if its sender has returned since.
+            Known::New if stamp < self.floor => Known::TooOld,
+            // No correct client has such a stamp. It would stay above the floor that it raises.
+            Known::New if stamp >= index => Known::TooOld,
+            known => known,
+        }
+    }
+
+    /// Returns whether a node of the release 6f20824 would refuse the table.
+    pub(crate) const fn needs_version_2(&self) -> bool {
+        self.counts[Group::Remote as usize] > 0
+    }
+
     /// Returns the stored answer of `request`, if it was applied and its answer is kept.
     pub(crate) fn answer(&self, request: Request) -> Option<&Bytes> {
         let sender = self.senders.get(&(request.group, request.sender))?;
@@ -148,6 +183,19 @@ impl Requests {
 
     /// Notes that the request `key`, which is [`Known::New`], was applied, with its answer.
     pub(crate) fn store(&mut self, key: Key, answer: Option<Bytes>) {
+        self.insert(key, answer, Index::ZERO);
+    }
+
+    /// Like [`store`](Self::store), for the write of a remote client in the entry `index`.
+    pub(crate) fn store_remote(&mut self, key: Key, answer: Option<Bytes>, index: Index) {
+        self.remote_requests += 1;
+        self.insert(key, answer, index);
+        if self.remote_requests > REMOTE_REQUESTS_MAX {
+            self.drop_senders(Group::Remote, self.remote_senders_within(REMOTE_REQUESTS_MAX / 2));
+        }
+    }
+
+    fn insert(&mut self, key: Key, answer: Option<Bytes>, index: Index) {
         let Request { group, sender, number } = key.request;
         let sequence = self.next_sequence;
         self.next_sequence += 1;
@@ -156,6 +204,7 @@ impl Requests {
             Sender { oldest: key.oldest, ..Sender::default() }
         });
         sender.last = sequence;
+        sender.last_index = index;
         let applied = Applied { number, sequence, answer };
         self.answer_bytes += applied.bytes();
         if let Err(at) = sender.find(number) {
@@ -164,7 +213,7 @@ impl Requests {
         // Dropping senders scans the table, so it waits until there are a quarter too many.
         let max_senders = self.max_senders(group);
         if self.counts[group as usize] > max_senders.saturating_add(max_senders / 4) {
-            self.drop_senders(group);
+            self.drop_senders(group, max_senders);
         }
         if self.answer_bytes > ANSWER_BYTES_MAX {
             self.drop_answers();
@@ -175,12 +224,27 @@ impl Requests {
     const fn max_senders(&self, group: Group) -> usize {
         match group {
             Group::Node => GENERATIONS_MAX,
-            Group::Client => self.max_clients as usize,
+            Group::Client | Group::Remote => self.max_clients as usize,
         }
     }
 
-    /// Drops the senders whose last request is the oldest.
-    fn drop_senders(&mut self, group: Group) {
+    /// Returns how many of the newest remote clients have at most `requests` together, or 1.
+    fn remote_senders_within(&self, requests: usize) -> usize {
+        let remotes = self.senders.range((Group::Remote, 0)..);
+        let mut senders: Vec<&Sender> = remotes.map(|(_, sender)| sender).collect();
+        senders.sort_unstable_by_key(|sender| sender.last);
+        let mut total = 0;
+        for (count, sender) in senders.iter().rev().enumerate() {
+            total += sender.applied.len();
+            if total > requests {
+                return count.max(1);
+            }
+        }
+        senders.len()
+    }
+
+    /// Keeps the `kept` senders of `group` whose last request is the newest.
+    fn drop_senders(&mut self, group: Group, kept: usize) {
         let mut sequences = Vec::new();
         for ((sender_group, _), sender) in &self.senders {
             if *sender_group == group {
@@ -188,16 +252,19 @@ impl Requests {
             }
         }
         sequences.sort_unstable();
-        let first_kept = sequences[sequences.len() - self.max_senders(group)];
-        let answer_bytes = &mut self.answer_bytes;
+        let first_kept = sequences[sequences.len() - kept];
         self.senders.retain(|(sender_group, _), sender| {
-            let is_kept = *sender_group != group || sender.last >= first_kept;
-            if !is_kept {
-                *answer_bytes -= sender.applied.iter().map(Applied::bytes).sum::<usize>();
+            if *sender_group != group || sender.last >= first_kept {
+                return true;
             }
-            is_kept
+            self.answer_bytes -= sender.applied.iter().map(Applied::bytes).sum::<usize>();
+            self.counts[group as usize] -= 1;
+            if group == Group::Remote {
+                self.remote_requests -= sender.applied.len();
+                self.floor = self.floor.max(sender.last_index);
+            }
+            false
         });
-        self.counts[group as usize] = self.max_senders(group);
     }
 
     /// Drops the oldest answers until half of the room is free. The numbers stay.
@@ -243,6 +310,9 @@ const GENERATIONS_MAX: usize = 1024;
 
 pub(crate) const DEFAULT_MAX_CLIENTS: u32 = 100_000;
 
+/// Above it, the remote clients that have been idle longest are forgotten.
+const REMOTE_REQUESTS_MAX: usize = 1 << 20;
+
 /// Above it, the oldest answers are dropped.
 const ANSWER_BYTES_MAX: usize = 16 << 20;
 
@@ -254,6 +324,9 @@ impl Wire for Requests {
             out.put_u128_le(*id);
             varint::put(sender.oldest, out);
             varint::put(sender.last, out);
+            if *group == Group::Remote {
+                varint::put(sender.last_index.0, out);
+            }
             varint::put(sender.applied.len() as u64, out);
             for Applied { number, sequence, answer } in &sender.applied {
                 varint::put(*number, out);
@@ -264,6 +337,9 @@ impl Wire for Requests {
                 }
             }
         }
+        if self.needs_version_2() {
+            varint::put(self.floor.0, out);
+        }
     }
 
     fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
@@ -272,12 +348,16 @@ impl Wire for Requests {
             let group = match input.try_get_u8()? {
                 0 => Group::Node,
                 1 => Group::Client,
+                2 => Group::Remote,
                 found => return Err(DecodeError::UnknownKind { field: "group", found }),
             };
             let id = input.try_get_u128_le()?;
             let oldest = varint::take("oldest", input)?;
             let last = varint::take("last", input)?;
-            let mut sender = Sender { oldest, last, applied: VecDeque::new() };
+            let mut sender = Sender { oldest, last, ..Sender::default() };
+            if group == Group::Remote {
+                sender.last_index = Index(varint::take("last index", input)?);
+            }
             for _ in 0..varint::take_count("requests", 3, input)? {
                 let number = varint::take("number", input)?;
                 let sequence = varint::take("sequence", input)?;
@@ -297,9 +377,15 @@ impl Wire for Requests {
             }
             requests.next_sequence = requests.next_sequence.max(last.saturating_add(1));
             requests.counts[group as usize] += 1;
+            if group == Group::Remote {
+                requests.remote_requests += sender.applied.len();
+            }
             if requests.senders.insert((group, id), sender).is_some() {
                 return Err(DecodeError::Mismatch { field: "uniqueness of the senders" });
             }
+        }
+        if requests.needs_version_2() {
+            requests.floor = Index(varint::take("floor", input)?);
         }
         Ok(requests)
     }
@@ -376,6 +462,46 @@ mod tests {
         assert!(!apply(&mut requests, key(Group::Client, 25_001, 1, 1), ""));
         assert!(apply(&mut requests, key(Group::Client, 25_000, 1, 1), ""), "it is forgotten");
         assert!(!apply(&mut requests, key(Group::Node, 1, 1, 1), ""), "another group");
+    }
+
+    /// Applies the write of a remote client in the entry `index`. Returns whether it was new.
+    fn apply_remote(requests: &mut Requests, key: Key, stamp: u64, index: u64) -> bool {
+        let is_new = requests.look_up_remote(key, Index(stamp), Index(index)) == Known::New;
+        if is_new {
+            requests.store_remote(key, None, Index(index));
+        }
+        is_new
+    }
+
+    #[test]
+    fn the_repeat_of_a_forgotten_remote_client_is_not_applied() {
+        let remote = |client, number| key(Group::Remote, client, number, 1);
+        let mut requests = Requests { max_clients: 1, ..Requests::default() };
+        assert!(apply_remote(&mut requests, remote(7, 1), 4, 5));
+        assert!(apply_remote(&mut requests, remote(8, 1), 4, 6));
+        let mut requests = Requests { max_clients: 1, ..restored(&requests) };
+        assert!(!apply_remote(&mut requests, remote(7, 1), 4, 7));
+        // The client returns with a new write, and its first one is still refused.
+        assert!(apply_remote(&mut requests, remote(7, 2), 7, 8));
+        assert!(!apply_remote(&mut requests, remote(7, 1), 4, 9));
+        assert!(!apply_remote(&mut requests, remote(7, 3), 10, 10), "the stamp is in the future");
+    }
+
+    #[test]
+    fn the_requests_of_remote_clients_are_limited_together() {
+        let mut requests = Requests::default();
+        for client in 0..17_u8 {
+            for number in 0..1 << 16 {
+                let index = u64::from(client) + 1;
+                requests.store_remote(
+                    key(Group::Remote, client.into(), number, 0),
+                    None,
+                    Index(index),
+                );
+            }
+        }
+        assert_eq!(requests.remote_requests, 8 << 16);
+        assert_eq!(requests.floor, Index(9));
     }
 
     #[test]

@@ -1,6 +1,9 @@
 //! Nodes whose driver is a simulator. For the tests of this crate, and no part of the API.
 
+mod remote;
+
 use std::fmt;
+use std::num::NonZeroU32;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -11,23 +14,27 @@ use quorate_consensus::raft::{ReadPolicy, Record};
 use quorate_core::{Instant, NodeId, SplitMix64, StorageError, Wire};
 use quorate_transport::Application as _;
 
+use crate::backup::verify_backup;
+use crate::calls;
 use crate::codec;
 use crate::config::Config;
 use crate::dispatcher::{Dispatcher, Progress};
 use crate::entry::{Entry, Member};
 use crate::error::{ReadError, StartError, StopError, WriteError};
+use crate::follow::Followers;
 use crate::identity::Credentials;
 use crate::machine::StateMachine;
 use crate::node::RequestKey;
 use crate::relay::{Content, Setup};
 use crate::replicated::Replicated;
 use crate::reply::Reply;
-use crate::state::{Caller, Task};
+use crate::state::{Caller, Task, View};
 
 pub use crate::identity::Identity;
 pub use crate::relay::{Delivery, Event, Limits, Message, Notes, Relay};
 pub use crate::replicated::Encoding;
 pub use crate::requests::Request;
+pub use remote::{RemoteCall, RemoteClient, RemoteReply, RunningCall};
 
 /// The state of a simulated node, and the requests that wait for it.
 pub struct Application<S: StateMachine> {
@@ -104,8 +111,42 @@ impl<S: StateMachine> Application<S> {
         node: NodeId,
         is_added: bool,
     ) -> Receiver<Result<(), WriteError>> {
-        let member = Member { node, is_added, address: node.to_string() };
+        let member = Member::new(node, is_added, node.to_string());
         let request = relay.write(now, Content::Member { member, is_forced: false });
+        self.call(relay, now, request, Caller::Change)
+    }
+
+    /// Adds a read replica, as `Node::add_reader` does.
+    pub fn add_reader(
+        &mut self,
+        relay: &mut Relay,
+        now: Instant,
+        node: NodeId,
+    ) -> Receiver<Result<(), WriteError>> {
+        let member = Member::reader(node, node.to_string());
+        let request = relay.write(now, Content::Member { member, is_forced: false });
+        self.call(relay, now, request, Caller::Change)
+    }
+
+    /// Moves the leadership, as `Node::transfer` does.
+    pub fn transfer(
+        &mut self,
+        relay: &mut Relay,
+        now: Instant,
+        to: Option<NodeId>,
+    ) -> Receiver<Result<(), WriteError>> {
+        let request = relay.transfer(now, to);
+        self.call(relay, now, request, Caller::Change)
+    }
+
+    /// Sets the number of remembered clients, as `Node::set_max_clients` does.
+    pub fn set_max_clients(
+        &mut self,
+        relay: &mut Relay,
+        now: Instant,
+        count: NonZeroU32,
+    ) -> Receiver<Result<(), WriteError>> {
+        let request = relay.write(now, Content::MaxClients(count));
         self.call(relay, now, request, Caller::Change)
     }
 
@@ -135,7 +176,9 @@ impl<S: StateMachine> Application<S> {
     ) -> Receiver<Result<S, ReadError>> {
         let (reply, result) = Reply::new(&self.open, usize::MAX).expect("there is no limit");
         let read = relay.read(now, policy);
-        let call = Box::new(|state: Result<&S, ReadError>| reply.send(state.cloned()));
+        let call = Box::new(|view: Result<View<'_, S>, ReadError>| {
+            reply.send(view.map(|view| view.replicated.state.clone()));
+        });
         self.dispatcher.give(relay, now, Task::Read(read, call));
         result
     }
@@ -183,7 +226,8 @@ impl<S: StateMachine> Default for Application<S> {
 }
 
 /// Reads arbitrary bytes as an entry, as a snapshot and as a message. What can be read is written,
-/// and read again. Returns how many of the three could be read.
+/// and read again. Returns how many of the three could be read. Also tries the calls of clients,
+/// their replies, and backups.
 ///
 /// # Panics
 ///
@@ -194,7 +238,7 @@ pub fn read_back<S: StateMachine>(bytes: &Bytes) -> usize {
     if let Ok(entry) = Entry::decode(&mut bytes.clone()) {
         assert_eq!(Entry::decode(&mut encoded(&entry)), Ok(entry));
         // The state may not know the command.
-        _ = Replicated::<S>::default().apply(bytes.clone());
+        _ = Replicated::<S>::default().apply(Index(1), bytes.clone(), &mut Followers::new());
         readable += 1;
     }
     if let Ok(state) = Replicated::<S>::decode(bytes.clone()) {
@@ -204,6 +248,16 @@ pub fn read_back<S: StateMachine>(bytes: &Bytes) -> usize {
         readable += 1;
     }
     _ = Credentials::decode(&mut bytes.clone());
+    _ = verify_backup(&bytes[..]);
+    if let Ok(call) = calls::Call::decode(&mut bytes.clone()) {
+        if let calls::Operation::Write { batch, .. } = &call.operation {
+            _ = crate::service::admit::<S>(batch, NodeId(1), usize::MAX);
+        }
+        assert_eq!(calls::Call::decode(&mut encoded(&call)), Ok(call));
+    }
+    if let Ok(reply) = calls::Reply::decode(&mut bytes.clone()) {
+        assert_eq!(calls::Reply::decode(&mut encoded(&reply)), Ok(reply));
+    }
     if let Ok(message) = Message::decode(&mut bytes.clone()) {
         assert_eq!(Message::decode(&mut encoded(&message)), Ok(message));
         readable += 1;

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::hash::{BuildHasher as _, RandomState};
 use std::io;
 use std::panic::resume_unwind;
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use futures::{StreamExt as _, future};
@@ -27,6 +27,8 @@ use crate::machine::StateMachine;
 use crate::node::{Node, Parts};
 use crate::program::program;
 use crate::relay::{Limits, Notes, PROBES_IN_TIMEOUT, Relay, Setup};
+use crate::security::Security;
+use crate::service::ClientPort;
 use crate::status::Status;
 use crate::{addresses, closing, directory};
 
@@ -73,13 +75,16 @@ impl<S: StateMachine> Node<S> {
         let node = config.node;
         let address = config.listen.as_ref().or_else(|| config.peers.get(&node));
         let address = address.ok_or(StartError::NotAPeer { node })?.clone();
+        let security = Security::of_node(&config)?;
         closing::wait_for_dropped_nodes().await;
         let (gate, contacts) = IdentityGate::new(&config);
         let gate = Arc::new(gate);
         // The sockets are opened first, so that a node without them changes nothing on the disk.
-        let (tcp, sockets) = listen(&config, &address, Arc::clone(&gate))
+        let (tcp, sockets) = listen(&config, &address, Arc::clone(&gate), &security)
             .await
             .map_err(|source| StartError::Listen { address, source })?;
+        let served = Arc::new(OnceLock::new());
+        let port = ClientPort::open(&config, security.rpc_config(), Arc::clone(&served)).await?;
         let timer = TokioTimer::new();
         let own_config = config.clone();
         let opened = spawn_blocking(move || open::<S>(&own_config, timer)).await;
@@ -96,28 +101,35 @@ impl<S: StateMachine> Node<S> {
             warnings: addresses::warnings(&config, tcp.local_address()),
             network: tcp.clone(),
             gate,
+            port: port.clone(),
+            security: security.clone(),
             log: log.clone(),
             torn_bytes,
         };
         let Parts { node, runner, ended } =
             Self::assemble(&config, relay, Some(Box::new(environment)))?;
         closing::register(node.presence(), node.ending());
+        served.get_or_init(|| node.detached());
         let handle = node.handle().clone();
         let pass_contacts = contacts.for_each(move |contact| {
             _ = handle.with(|relay, _, now| relay.handle_contact(now, contact));
             future::ready(())
         });
+        let upkeep = future::join(pass_contacts, security.keep_reloading());
         let progress = Arc::clone(&runner.progress);
         tokio::spawn(async move {
             // The first poll of the node gives the gate its identity, before any connection.
             let result = tokio::select! {
                 biased;
                 result = runner.run(storage, tcp, timer) => result,
-                _ = future::join(sockets, pass_contacts) => Err(StopError::Aborted),
+                _ = future::join(sockets, upkeep) => Err(StopError::Aborted),
             };
             let reason = result.clone().err();
             let applied = Index(progress.applied.load(Ordering::Relaxed));
             _ = spawn_blocking(move || close(&config, log, applied, reason.as_ref())).await;
+            if let Some(port) = port {
+                port.close().await;
+            }
             _ = ended.send(result);
         });
         Ok(node)
@@ -181,6 +193,7 @@ async fn listen(
     config: &Config,
     address: &str,
     gate: Arc<IdentityGate>,
+    security: &Security,
 ) -> io::Result<(Tcp, impl Future<Output = ()> + Send + use<>)> {
     let found = lookup_host(address.trim()).await?.next();
     let listen = found.ok_or_else(|| io::Error::other("the name has no address"))?;
@@ -192,6 +205,7 @@ async fn listen(
     let redial = config.election_timeout.start / PROBES_IN_TIMEOUT;
     settings.max_backoff = settings.max_backoff.min(redial);
     settings.min_backoff = settings.min_backoff.min(redial / 4);
+    let settings = security.secure(settings);
     let (tcp, sockets) = tcp::gated(Tokio, settings, gate).map_err(|error| error.source)?;
     for (node, address) in &config.peers {
         tcp.set_peer(*node, address);
@@ -206,6 +220,8 @@ struct TcpAndLog {
     warnings: Vec<String>,
     network: Tcp,
     gate: Arc<IdentityGate>,
+    port: Option<ClientPort>,
+    security: Security,
     log: Wal,
     torn_bytes: u64,
 }
@@ -233,6 +249,12 @@ impl Environment for TcpAndLog {
         let network = self.network.stats();
         status.bad_frames += network.bad_frames;
         status.dropped_frames = network.dropped;
+        status.refused_connections = network.refused;
+        status.accept_errors = network.accept_errors;
+        self.security.measure(status);
+        if let Some(port) = &self.port {
+            port.measure(status);
+        }
     }
 }
 

@@ -7,11 +7,13 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use bytes::{Bytes, BytesMut};
-use quorate_consensus::{Entry, Index, Payload};
+use quorate_consensus::{Entry, Index, LogId, Payload};
 
+use crate::batch::BatchAnswers;
 use crate::dispatcher::Progress;
 use crate::entry::Member;
 use crate::error::{ReadError, StopError, WriteError};
+use crate::follow::Followers;
 use crate::machine::StateMachine;
 use crate::relay::{ChangeRequest, Delivery};
 use crate::replicated::{Effect, Outcome, Replicated, Unreadable};
@@ -22,7 +24,7 @@ use crate::work::{Answers, Report, Work, message_of};
 /// The state of one node.
 pub(crate) struct State<S: StateMachine> {
     replicated: Replicated<S>,
-    applied: Index,
+    applied: LogId,
     progress: Arc<Progress>,
     /// The entry after which the state is compared with those of other nodes.
     check_at: Option<Index>,
@@ -31,6 +33,7 @@ pub(crate) struct State<S: StateMachine> {
     callers: BTreeMap<Request, Caller<S::Answer>>,
     reads: BTreeMap<u64, ReadCall<S>>,
     watches: Vec<Watch<S>>,
+    followers: Followers<S::Answer>,
     /// The number of watches at which dropped ones are removed.
     max_watches: usize,
     /// Whether the state is at least as new as the cluster was when this node started.
@@ -50,12 +53,23 @@ pub(crate) enum Task<S: StateMachine> {
 /// The caller of a request.
 pub(crate) enum Caller<A> {
     Write(Reply<Result<A, WriteError>>),
-    /// It waits until the members or a setting have changed.
+    Batch(Reply<Result<BatchAnswers, WriteError>>),
+    /// It waits until the members, the leader or a setting have changed.
     Change(Reply<Result<(), WriteError>>),
 }
 
 /// Reads the state, and answers the caller.
-pub(crate) type ReadCall<S> = Box<dyn FnOnce(Result<&S, ReadError>) + Send>;
+pub(crate) type ReadCall<S> = Box<dyn FnOnce(Result<View<'_, S>, ReadError>) + Send>;
+
+/// The state between two entries, as a read sees it.
+pub(crate) struct View<'a, S: StateMachine> {
+    /// The last applied entry.
+    pub(crate) last: LogId,
+    pub(crate) replicated: &'a Replicated<S>,
+    pub(crate) followers: &'a mut Followers<S::Answer>,
+    /// Receives work that must not delay the state.
+    pub(crate) work: &'a mut Vec<Work<S>>,
+}
 
 /// A call of `wait_for`. Its argument is the state, or `None` until the node has caught up. Returns
 /// whether the watch is over, because its condition holds or because its caller is gone.
@@ -65,13 +79,14 @@ impl<S: StateMachine> State<S> {
     pub(crate) fn new(progress: Arc<Progress>) -> Self {
         Self {
             replicated: Replicated::default(),
-            applied: Index::ZERO,
+            applied: LogId::default(),
             progress,
             check_at: None,
             incoming: BytesMut::new(),
             callers: BTreeMap::new(),
             reads: BTreeMap::new(),
             watches: Vec::new(),
+            followers: Followers::new(),
             max_watches: MIN_WATCHES,
             is_current: false,
         }
@@ -79,7 +94,7 @@ impl<S: StateMachine> State<S> {
 
     /// Returns the last applied entry and the state.
     pub(crate) const fn get(&self) -> (Index, &S) {
-        (self.applied, &self.replicated.state)
+        (self.applied.index, &self.replicated.state)
     }
 
     /// Carries out a task. An error ends the node.
@@ -110,28 +125,33 @@ impl<S: StateMachine> State<S> {
         let mut work = Vec::new();
         match delivery {
             Delivery::Committed(entries) => return self.apply(entries),
-            Delivery::Skipped(Entry { index, payload, .. }) => {
+            Delivery::Skipped(Entry { index, term, payload }) => {
                 if let Payload::Data(data) = payload {
-                    let effect = self.replicated.skip(data);
+                    let effect = self.replicated.skip(index, data);
                     self.settle(effect, &mut Vec::new());
                 }
-                self.applied = index;
+                self.applied = LogId { term, index };
                 self.publish();
             }
-            Delivery::Snapshot { last_index, offset, data, is_last } => {
+            Delivery::Snapshot { last, offset, data, is_last } => {
                 if offset == 0 {
                     self.incoming.clear();
                 }
                 self.incoming.extend_from_slice(&data);
                 if is_last {
-                    self.restore(last_index)?;
+                    self.restore(last)?;
                     work.push(Work::Done(self.all_members()));
                     work.push(Work::Done(self.answer_from_snapshot()));
                 }
             }
             Delivery::Read { read, outcome } => {
                 if let Some(call) = self.reads.remove(&read) {
-                    call(outcome.map(|()| &self.replicated.state));
+                    call(outcome.map(|()| View {
+                        last: self.applied,
+                        replicated: &self.replicated,
+                        followers: &mut self.followers,
+                        work: &mut work,
+                    }));
                 } else {
                     // A read without a caller is a barrier read of the core.
                     self.is_current = true;
@@ -146,7 +166,7 @@ impl<S: StateMachine> State<S> {
                 work.push(Work::Snapshot { at, replicated, encoding });
             }
             Delivery::CheckDue { at } => self.check_at = Some(at),
-            Delivery::ProgressDue => work.push(Work::Done(Report::Progress(self.applied))),
+            Delivery::ProgressDue => work.push(Work::Done(Report::Progress(self.applied.index))),
             Delivery::Trial { writer, request, command } => {
                 work.push(Work::Trial { writer, request, command });
             }
@@ -160,14 +180,16 @@ impl<S: StateMachine> State<S> {
     fn apply(&mut self, entries: Vec<Entry>) -> Result<Vec<Work<S>>, StopError> {
         let mut work = Vec::new();
         let mut answers = Vec::new();
-        for Entry { index, payload, .. } in entries {
+        for Entry { index, term, payload } in entries {
             if let Payload::Data(data) = payload {
-                let effect = guarded(index, || self.replicated.apply(data))?;
+                let apply = || self.replicated.apply(index, data, &mut self.followers);
+                let effect = guarded(index, apply)?;
+                self.followers.publish();
                 if let Some(report) = self.settle(effect, &mut answers) {
                     work.push(Work::Done(report));
                 }
             }
-            self.applied = index;
+            self.applied = LogId { term, index };
             // Stored for each entry, so that the status shows where `apply` hangs.
             self.progress.applied.store(index.0, Ordering::Relaxed);
             if self.check_at == Some(index) {
@@ -175,6 +197,7 @@ impl<S: StateMachine> State<S> {
                 work.push(Work::Check { at: index, state });
             }
         }
+        self.publish_floor();
         if !answers.is_empty() {
             work.push(Work::Done(Report::Answers(answers)));
         }
@@ -192,8 +215,16 @@ impl<S: StateMachine> State<S> {
                 }
             }
             Effect::Answer(request, Outcome::Unknown) => self.fail(request, WriteError::Unknown),
+            Effect::Answers(request, outcomes) => {
+                if let Some(Caller::Batch(caller)) = self.callers.remove(&request) {
+                    caller.send(Ok(outcomes));
+                }
+            }
             Effect::Set(request) => self.confirm_change(request),
-            Effect::Restored => return Some(self.all_members()),
+            Effect::Restored => {
+                self.followers.report_gap();
+                return Some(self.all_members());
+            }
             Effect::Member(request, member) => return Some(self.begin_change(request, member)),
         }
         None
@@ -204,7 +235,7 @@ impl<S: StateMachine> State<S> {
         // A change has no timeout, so callers give up and repeat it. Drop those that are gone.
         self.callers.retain(|_, caller| match caller {
             Caller::Change(caller) => !caller.is_abandoned(),
-            Caller::Write(_) => true,
+            Caller::Write(_) | Caller::Batch(_) => true,
         });
         if let Some(Caller::Change(caller)) = self.callers.get_mut(&request) {
             caller.stop_counting();
@@ -223,16 +254,18 @@ impl<S: StateMachine> State<S> {
     fn fail(&mut self, request: Request, error: WriteError) {
         match self.callers.remove(&request) {
             Some(Caller::Write(caller)) => caller.send(Err(error)),
+            Some(Caller::Batch(caller)) => caller.send(Err(error)),
             Some(Caller::Change(caller)) => caller.send(Err(error)),
             None => {}
         }
     }
 
     /// Replaces the state by the snapshot that has arrived.
-    fn restore(&mut self, index: Index) -> Result<(), StopError> {
+    fn restore(&mut self, last: LogId) -> Result<(), StopError> {
         let bytes: Bytes = std::mem::take(&mut self.incoming).freeze();
-        self.replicated = guarded(index, || Replicated::decode(bytes))?;
-        self.applied = index;
+        self.replicated = guarded(last.index, || Replicated::decode(bytes))?;
+        self.applied = last;
+        self.followers.report_gap();
         self.publish();
         Ok(())
     }
@@ -258,8 +291,13 @@ impl<S: StateMachine> State<S> {
 
     /// Shows a new state to other threads, and to the watches.
     fn publish(&mut self) {
-        self.progress.applied.store(self.applied.0, Ordering::Relaxed);
+        self.progress.applied.store(self.applied.index.0, Ordering::Relaxed);
+        self.publish_floor();
         self.run_watches();
+    }
+
+    fn publish_floor(&self) {
+        self.progress.floor.store(self.replicated.floor().0, Ordering::Relaxed);
     }
 
     /// Calls all watches, and drops those that are over.

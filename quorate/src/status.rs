@@ -2,14 +2,17 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
+use std::net::SocketAddr;
+use std::time::SystemTime;
 
 use quorate_consensus::{Index, Membership, raft};
 use quorate_core::NodeId;
+use serde::{Deserialize, Serialize};
 
 use crate::error::names;
 
 /// The status of a node at one moment. [`Node::status`](crate::Node::status) has an example.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
 #[non_exhaustive]
 pub struct Status {
     /// The state of Raft. It is empty until the nodes in `waits_for` have answered.
@@ -18,6 +21,8 @@ pub struct Status {
     pub identity: Option<u64>,
     /// The members of the cluster, as far as this node knows.
     pub membership: Membership,
+    /// How far this node has replicated its log to each other member. Empty unless it leads.
+    pub followers: Vec<raft::PeerStatus>,
     /// The addresses of all known nodes.
     pub addresses: BTreeMap<NodeId, String>,
     /// The last entry that this node has applied to its state.
@@ -52,10 +57,20 @@ pub struct Status {
     pub bad_frames: u64,
     /// The number of frames that were dropped because a peer was slow or down.
     pub dropped_frames: u64,
+    /// The number of connections of peers and clients that were refused in their handshake.
+    pub refused_connections: u64,
+    /// The number of failures to accept a connection, for example with too many open files.
+    pub accept_errors: u64,
+    /// The address at which this node answers clients, with the port that was taken for port 0.
+    pub client_address: Option<SocketAddr>,
+    /// The number of calls of clients that were invalid, or not allowed.
+    pub refused_calls: u64,
+    /// When the certificate of this node expires. `None` without TLS.
+    pub certificate_expires_at: Option<SystemTime>,
 }
 
 /// A peer that a node waits for, or refuses. `Display` says what to do.
-#[derive(Clone, Debug, Eq, PartialEq)]
+#[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
 #[non_exhaustive]
 pub struct PeerProblem {
     /// The peer. For a caller of another cluster, this is its number in that cluster.
@@ -65,7 +80,8 @@ pub struct PeerProblem {
 }
 
 /// The reason of a [`PeerProblem`].
-#[derive(Clone, Debug, Eq, PartialEq)]
+#[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
+#[serde(rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum Reason {
     /// The peer does not answer.
@@ -115,6 +131,29 @@ pub enum Reason {
         /// The last of these entries.
         index: Index,
     },
+}
+
+/// One line about this node, and one for each problem.
+impl fmt::Display for Status {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let raft::Status { id, term, leader, commit_index, .. } = self.raft;
+        match leader {
+            Some(leader) if leader == id => write!(f, "{id} leads")?,
+            Some(leader) => write!(f, "{id} follows {leader}")?,
+            None => write!(f, "{id} has no leader")?,
+        }
+        write!(f, " in term {term}, and has applied {} of {commit_index} entries", self.applied)?;
+        if self.is_disk_full {
+            f.write_str("\nthe disk is full")?;
+        }
+        for problem in &self.peer_problems {
+            write!(f, "\n{problem}")?;
+        }
+        for warning in self.warnings.iter().chain(&self.snapshot_error) {
+            write!(f, "\n{warning}")?;
+        }
+        Ok(())
+    }
 }
 
 impl fmt::Display for PeerProblem {

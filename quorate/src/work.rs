@@ -4,6 +4,7 @@ use std::any::Any;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use bytes::Bytes;
+use futures::channel::oneshot;
 use quorate_consensus::Index;
 use quorate_core::{Instant, NodeId};
 
@@ -22,6 +23,12 @@ pub(crate) enum Work<S: StateMachine> {
     Done(Report<S>),
     /// Encodes a clone of the state at this entry.
     Snapshot { at: Index, replicated: Box<Replicated<S>>, encoding: Encoding },
+    /// Encodes a clone of the state for the caller of a backup.
+    Backup {
+        replicated: Box<Replicated<S>>,
+        encoding: Encoding,
+        caller: oneshot::Sender<Result<Bytes, String>>,
+    },
     /// Computes the fingerprint of a clone of the state at this entry.
     Check { at: Index, state: Box<S> },
     /// Reads the command of another node.
@@ -32,6 +39,8 @@ pub(crate) enum Work<S: StateMachine> {
 
 /// A message to the core.
 pub(crate) enum Report<S: StateMachine> {
+    /// The work does not concern the core.
+    Nothing,
     /// The answers to the writes of one delivery. Callers that are woken together, on the thread of
     /// the driver, write their next commands together too, and share a sync.
     Answers(Answers<S>),
@@ -64,6 +73,10 @@ impl<S: StateMachine> Work<S> {
             Self::Snapshot { at, replicated, encoding } => {
                 Report::Snapshot { at, bytes: attempt(|| replicated.encode(encoding)) }
             }
+            Self::Backup { replicated, encoding, caller } => {
+                _ = caller.send(attempt(|| replicated.encode(encoding)));
+                Report::Nothing
+            }
             Self::Check { at, state } => {
                 let computed = catch_unwind(AssertUnwindSafe(move || codec::fingerprint(&state)));
                 Report::Fingerprint { at, fingerprint: computed.unwrap_or(None) }
@@ -83,6 +96,7 @@ impl<S: StateMachine> Work<S> {
             Self::Snapshot { at, .. } => {
                 Some(Report::Snapshot { at: *at, bytes: Err(reason.to_owned()) })
             }
+            Self::Backup { .. } => Some(Report::Nothing),
             Self::Check { at, .. } => Some(Report::Fingerprint { at: *at, fingerprint: None }),
             Self::Done(_) | Self::Trial { .. } | Self::Echo { .. } => None,
         }
@@ -92,6 +106,7 @@ impl<S: StateMachine> Work<S> {
 impl<S: StateMachine> Report<S> {
     pub(crate) fn pass_to(self, relay: &mut Relay, now: Instant) {
         match self {
+            Self::Nothing => {}
             // Dropping a reply sends its answer.
             Self::Answers(answers) => drop(answers),
             Self::Answered(requests) => relay.handle_answered(requests),

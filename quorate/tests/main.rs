@@ -1,27 +1,35 @@
 //! The tests of this crate. Run one module with `cargo test -p quorate MODULE::`.
 
+mod backups;
 mod bootstrap;
 mod cluster;
 mod conformance;
 mod corruption;
 mod deterministic;
 mod faulty;
+mod follow;
 #[path = "../../examples/shared/held.rs"]
 mod held;
 mod identity;
+mod load;
 mod lockstep;
 mod operators;
 #[expect(unreachable_pub, reason = "the file belongs to a library")]
 #[path = "../../examples/kv/ports.rs"]
 mod ports;
 mod properties;
+mod remote;
 mod requests;
+mod roles;
 mod scripts;
 mod simulation;
 mod site;
 mod slow;
 mod slow_links;
 mod tagged;
+#[cfg(feature = "tls")]
+mod tls;
 mod upgrades;
 mod values;
+mod versions;
 mod watches;

@@ -3,6 +3,7 @@
 mod cluster;
 mod list;
 mod operator;
+mod remote;
 mod slow_links;
 
 use std::time::Duration;

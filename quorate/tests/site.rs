@@ -5,7 +5,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use quorate::{Config, Node, NodeId, Reason, StateMachine, Status};
+use quorate::{Client, ClientConfig, Config, Node, NodeId, Query, Reason, StateMachine, Status};
 use serde::{Deserialize, Serialize};
 use tempfile::TempDir;
 
@@ -22,6 +22,23 @@ impl StateMachine for Words {
     fn apply(&mut self, word: String) -> usize {
         self.0.push(word);
         self.0.len()
+    }
+}
+
+/// The number of words. It is ready once there are at least so many.
+#[derive(Deserialize, Serialize)]
+pub(crate) struct Count(pub(crate) usize);
+
+impl Query<Words> for Count {
+    const NAME: &str = "count";
+    type Answer = usize;
+
+    fn run(self, words: &Words) -> usize {
+        words.0.len()
+    }
+
+    fn is_ready(&self, words: &Words) -> bool {
+        words.0.len() >= self.0
     }
 }
 
@@ -46,7 +63,7 @@ macro_rules! sum {
 
 pub(crate) use sum;
 
-/// A directory and an address for each of the nodes 1 to 6.
+/// A directory, an address for peers and one for clients, for each of the nodes 1 to 6.
 pub(crate) struct Site {
     root: TempDir,
     ports: Ports,
@@ -55,11 +72,43 @@ pub(crate) struct Site {
 impl Site {
     pub(crate) fn new() -> Self {
         let root = tempfile::tempdir().expect("there is a place for a directory");
-        Self { root, ports: Ports::reserve(6).expect("there are free ports") }
+        Self { root, ports: Ports::reserve(12).expect("there are free ports") }
     }
 
     pub(crate) fn address(&self, id: u64) -> String {
         self.ports.addresses()[usize::try_from(id - 1).expect("it is small")].to_string()
+    }
+
+    pub(crate) fn client_address(&self, id: u64) -> String {
+        self.address(id + 6)
+    }
+
+    pub(crate) fn client_config(&self, ids: &[u64]) -> ClientConfig {
+        let mut config = ClientConfig::new(ids.iter().map(|id| self.client_address(*id)));
+        config.timeout = PATIENCE / 2;
+        config
+    }
+
+    pub(crate) fn client<S>(&self, ids: &[u64]) -> Client<S> {
+        Client::new(self.client_config(ids)).expect("the addresses are valid")
+    }
+
+    /// Starts a node that answers clients, and serves [`Count`].
+    pub(crate) async fn serve(&self, mut config: Config) -> Node<Words> {
+        config.client_address = Some(self.client_address(config.node.0));
+        let node = start(config).await;
+        node.serve::<Count>();
+        node
+    }
+
+    /// Like `start_three`, for nodes that answer clients.
+    pub(crate) async fn serve_three(&self) -> [Node<Words>; 3] {
+        let serve = |id| self.serve(self.config(id));
+        let nodes = [serve(1).await, serve(2).await, serve(3).await];
+        for node in &nodes {
+            until_voter(node).await;
+        }
+        nodes
     }
 
     pub(crate) fn path(&self, name: impl ToString) -> PathBuf {

@@ -10,6 +10,8 @@ use crate::{Index, Term};
 /// The role of a node.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 #[non_exhaustive]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
+#[cfg_attr(feature = "serde", serde(rename_all = "snake_case"))]
 pub enum Role {
     /// The node follows a leader, or waits for one.
     Follower,
@@ -24,6 +26,7 @@ pub enum Role {
 /// The state of a node at one moment.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 #[non_exhaustive]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
 pub struct Status {
     /// The id of the node.
     pub id: NodeId,
@@ -60,6 +63,7 @@ pub struct Status {
 /// The replication from a leader to another member.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 #[non_exhaustive]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
 pub struct PeerStatus {
     /// The id of the member.
     pub node: NodeId,
@@ -80,6 +84,8 @@ pub struct PeerStatus {
 /// The way in which a leader sends its log to a member.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 #[expect(clippy::exhaustive_enums, reason = "there is no other way")]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
+#[cfg_attr(feature = "serde", serde(rename_all = "snake_case"))]
 pub enum PeerState {
     /// One append at a time, until the last common entry of both logs is known.
     Probe,

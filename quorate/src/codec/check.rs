@@ -115,4 +115,4 @@ fn difference(written: &Outline, read: &Outline) -> Path {
 }
 
 /// In a debug build, reading a level of a large enum takes tens of kilobytes of stack.
-const INLINE_LEVELS_MAX: usize = 24;
+pub(super) const INLINE_LEVELS_MAX: usize = 24;

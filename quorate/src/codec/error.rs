@@ -88,6 +88,11 @@ impl DecodeError {
         Self(Box::new(Failure { path, cause, hazard: None }))
     }
 
+    /// Returns the field and its fault, without the advice for stored data.
+    pub(crate) fn finding(&self) -> String {
+        format!("{} {}", self.0.path, self.0.cause)
+    }
+
     /// Converts an error that occurred below `path`.
     pub(super) fn from_reader(mut path: Path, error: &RmpError) -> Self {
         let message = match error {

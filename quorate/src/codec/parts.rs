@@ -33,6 +33,31 @@ pub(super) fn keys_to(data: &[u8], position: usize) -> Vec<&str> {
     keys.into_iter().filter_map(|key| str::from_utf8(key).ok()).collect()
 }
 
+/// Returns how deeply the collections in `data` are nested, but at most `max`. Uses no recursion.
+pub(super) fn depth(data: &[u8], max: usize) -> usize {
+    let mut cursor = Cursor { data, position: 0 };
+    // The number of values that each open collection still has.
+    let mut remaining: Vec<usize> = Vec::new();
+    let mut deepest = 0;
+    while deepest < max
+        && let Some(token) = cursor.token()
+    {
+        if let Some(count) = remaining.last_mut() {
+            *count -= 1;
+        }
+        match token {
+            Token::Array(len) => remaining.push(len),
+            Token::Map(len) => remaining.push(len.saturating_mul(2)),
+            _ => {}
+        }
+        deepest = deepest.max(remaining.len());
+        while remaining.last() == Some(&0) {
+            remaining.pop();
+        }
+    }
+    deepest
+}
+
 #[derive(Clone, Copy)]
 struct Cursor<'a> {
     data: &'a [u8],

@@ -1,5 +1,6 @@
-//! The methods that add and remove nodes.
+//! The methods that add and remove nodes, and move the leadership.
 
+use quorate_consensus::raft::ChangeError;
 use quorate_core::NodeId;
 use quorate_transport::tcp::AddressError;
 
@@ -7,10 +8,12 @@ use super::Node;
 use crate::entry::Member;
 use crate::error::WriteError;
 use crate::machine::StateMachine;
-use crate::relay::Content;
+use crate::relay::{Content, Relay};
+use crate::state::Caller;
 
 impl<S: StateMachine> Node<S> {
-    /// Adds `node` to the cluster, and waits until it votes. For a member, changes its address.
+    /// Adds `node` to the cluster, and waits until it votes. For a member, changes its address. A
+    /// read replica becomes a voter.
     ///
     /// ```text
     /// add --> entry --> every node:  learns the new member, and its address
@@ -48,15 +51,59 @@ impl<S: StateMachine> Node<S> {
     /// }
     /// ```
     pub async fn add(&self, node: NodeId, address: impl ToString) -> Result<(), WriteError> {
-        let address = address.to_string();
-        if address.len() > ADDRESS_BYTES_MAX {
-            return Err(WriteError::TooLarge { bytes: address.len(), max: ADDRESS_BYTES_MAX });
+        self.add_member(Member::new(node, true, address.to_string())).await
+    }
+
+    /// Adds `node` as a read replica: a member that receives all entries, and never votes. A voter
+    /// becomes one, and [`add`](Self::add) makes it a voter again.
+    ///
+    /// A read replica serves both kinds of reads, and forwards writes. It delays no commit, so it
+    /// may be far away or often down. This call does not wait until it has the state: its
+    /// [`health`](Self::health) shows that. Start it as for `add`.
+    ///
+    /// # Errors
+    ///
+    /// [`WriteError::NoMajority`] if the voters that remain and answer would be no majority. After
+    /// [`Unknown`](WriteError::Unknown), call this again.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// use quorate::{Node, NodeId, StateMachine, WriteError};
+    ///
+    /// async fn serve_asia<S: StateMachine>(member: &Node<S>) -> Result<(), WriteError> {
+    ///     member.add_reader(NodeId(10), "tokyo-1.internal:7100").await
+    /// }
+    /// ```
+    #[doc(alias = "learner", alias = "observer", alias = "non-voter")]
+    pub async fn add_reader(&self, node: NodeId, address: impl ToString) -> Result<(), WriteError> {
+        let member = Member::reader(node, address.to_string());
+        let is_last_voter = self.inspect(move |relay, _| relay.is_last_voter(node)).await;
+        if is_last_voter.ok_or(WriteError::Stopped)? {
+            return Err(ChangeError::LastVoter.into());
         }
-        if self.shared.uses_tcp {
-            self.check_address(node, &address).await?;
-        }
-        let member = Member { node, is_added: true, address };
-        self.change(Content::Member { member, is_forced: false }).await
+        self.add_member(member).await
+    }
+
+    /// Makes `to` the leader, or any other voter for `None`, and waits until this node has heard of
+    /// it. Any node accepts this call. Writes wait meanwhile, usually for a round trip.
+    ///
+    /// # Errors
+    ///
+    /// [`WriteError::NotTransferred`] if the target is no voter, is down, or lags too far.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// use quorate::{Node, NodeId, StateMachine, WriteError};
+    ///
+    /// async fn lead_near_the_clients<S: StateMachine>(node: &Node<S>) -> Result<(), WriteError> {
+    ///     node.transfer(Some(NodeId(2))).await
+    /// }
+    /// ```
+    #[doc(alias = "move_leader", alias = "transfer_leadership")]
+    pub async fn transfer(&self, to: Option<NodeId>) -> Result<(), WriteError> {
+        self.request(move |relay: &mut Relay, now| relay.transfer(now, to), Caller::Change).await
     }
 
     /// Removes `node` from the cluster. It ends with [`Removed`](crate::StopError::Removed).
@@ -108,6 +155,17 @@ impl<S: StateMachine> Node<S> {
         self.remove_member(node, true).await
     }
 
+    async fn add_member(&self, member: Member) -> Result<(), WriteError> {
+        let bytes = member.address.len();
+        if bytes > ADDRESS_BYTES_MAX {
+            return Err(WriteError::TooLarge { bytes, max: ADDRESS_BYTES_MAX });
+        }
+        if self.shared.uses_tcp {
+            self.check_address(member.node, &member.address).await?;
+        }
+        self.change(Content::Member { member, is_forced: false }).await
+    }
+
     async fn check_address(&self, node: NodeId, address: &str) -> Result<(), WriteError> {
         if let Err(error) = AddressError::check(address) {
             let address = error.address().to_owned();
@@ -126,7 +184,7 @@ impl<S: StateMachine> Node<S> {
     async fn remove_member(&self, node: NodeId, is_forced: bool) -> Result<(), WriteError> {
         let address = self.inspect(move |relay, _| relay.removable_address(node)).await;
         let address = address.ok_or(WriteError::Stopped)??;
-        let member = Member { node, is_added: false, address };
+        let member = Member::new(node, false, address);
         self.change(Content::Member { member, is_forced }).await
     }
 }

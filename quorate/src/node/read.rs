@@ -9,10 +9,11 @@ use quorate_core::Instant;
 
 use super::Node;
 use crate::error::ReadError;
+use crate::follow::Commands;
 use crate::machine::StateMachine;
 use crate::relay::Relay;
 use crate::reply::Reply;
-use crate::state::Task;
+use crate::state::{Task, View};
 
 impl<S: StateMachine> Node<S> {
     /// Reads the state of this node, which contains every write that was acknowledged before this
@@ -157,18 +158,73 @@ impl<S: StateMachine> Node<S> {
         Ok(resume_panic(caught))
     }
 
+    /// Returns the result of `read`, and a stream of all commands that are applied after it. No
+    /// command falls between the two. The read is linearizable.
+    ///
+    /// The stream feeds a cache, an index or a socket. A consumer never slows the node: after a
+    /// [`Gap`](crate::FollowError::Gap), follow again. The stream does not survive a restart. For
+    /// that, keep an outbox in the state.
+    ///
+    /// # Errors
+    ///
+    /// [`ReadError`] if there is no leader, or if too many requests are open.
+    ///
+    /// # Panics
+    ///
+    /// If `read` panics.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// use quorate::{Node, ReadError};
+    /// # #[derive(Clone, Default, serde::Deserialize, serde::Serialize)]
+    /// # struct Counter { total: u64 }
+    /// # impl quorate::StateMachine for Counter {
+    /// #     type Command = u64;
+    /// #     type Answer = u64;
+    /// #     fn apply(&mut self, amount: u64) -> u64 { self.total += amount; self.total }
+    /// # }
+    ///
+    /// async fn show_changes(node: &Node<Counter>) -> Result<(), ReadError> {
+    ///     loop {
+    ///         let (total, mut commands) = node.follow(|counter| counter.total).await?;
+    ///         println!("{total}");
+    ///         while let Ok(applied) = commands.recv().await {
+    ///             println!("+{} = {}", applied.command, applied.answer);
+    ///         }
+    ///     }
+    /// }
+    /// ```
+    pub async fn follow<R: Send + 'static>(
+        &self,
+        read: impl FnOnce(&S) -> R + Send + 'static,
+    ) -> Result<(R, Commands<S>), ReadError> {
+        let begin = |view: View<'_, S>| (read(&view.replicated.state), view.followers.add());
+        self.view(ReadPolicy::Lease, Duration::MAX, begin).await
+    }
+
     async fn read_with<R: Send + 'static>(
         &self,
         policy: ReadPolicy,
         read: impl FnOnce(&S) -> R + Send + 'static,
     ) -> Result<R, ReadError> {
+        self.view(policy, Duration::MAX, |view| read(&view.replicated.state)).await
+    }
+
+    /// Runs `read` on the thread of the state. Waits at most `patience` for a leader.
+    pub(crate) async fn view<R: Send + 'static>(
+        &self,
+        policy: ReadPolicy,
+        patience: Duration,
+        read: impl FnOnce(View<'_, S>) -> R + Send + 'static,
+    ) -> Result<R, ReadError> {
         let limit = self.shared.max_requests;
         let (reply, result) =
             Reply::new(&self.shared.open, limit).ok_or(ReadError::Full { limit })?;
-        let call = Box::new(move |state: Result<&S, ReadError>| {
-            reply.send(state.map(|state| catch_unwind(AssertUnwindSafe(|| read(state)))));
+        let call = Box::new(move |view: Result<View<'_, S>, ReadError>| {
+            reply.send(view.map(|view| catch_unwind(AssertUnwindSafe(|| read(view)))));
         });
-        self.give(move |relay, now| Task::Read(relay.read(now, policy), call))?;
+        self.give(move |relay, now| Task::Read(relay.read_within(now, policy, patience), call))?;
         let outcome = result.await.map_err(|_| ReadError::Stopped)?;
         Ok(resume_panic(outcome?))
     }

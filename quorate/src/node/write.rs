@@ -99,7 +99,8 @@ impl<S: StateMachine> Node<S> {
     }
 
     /// Sets how many clients of [`write_once`](Self::write_once) the cluster remembers. Default:
-    /// 100,000. The limit is part of the replicated state, so one call changes it on all nodes.
+    /// 100,000. It remembers as many [remote clients](crate::Client) in addition. The limit is part
+    /// of the replicated state, so one call changes it on all nodes.
     ///
     /// Each client takes about 300 bytes of memory. Stored answers have a limit of 16 MiB together;
     /// a repeat whose answer is gone ends as [`Unknown`](WriteError::Unknown).

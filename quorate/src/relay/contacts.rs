@@ -71,6 +71,7 @@ impl Relay {
             raft: self.raft.status(),
             identity: self.identity.as_ref().map(|identity| identity.id),
             membership: self.raft.membership().clone(),
+            followers: self.raft.peers().collect(),
             addresses: self.members.addresses.clone(),
             applied: self.applied,
             leader_changes: self.leader_changes,
@@ -86,6 +87,11 @@ impl Relay {
             torn_bytes: 0,
             bad_frames: self.foreign_messages,
             dropped_frames: 0,
+            refused_connections: 0,
+            accept_errors: 0,
+            client_address: None,
+            refused_calls: 0,
+            certificate_expires_at: None,
         }
     }
 
@@ -220,7 +226,9 @@ impl Relay {
         for (node, _) in self.probes.peers().filter(|(_, peer)| peer.has_lost_entries) {
             reasons.entry(node).or_insert(Reason::LogWentBack);
         }
-        for problems in [self.awaited(), self.state_problems(), self.skip_problems()] {
+        let lists =
+            [self.awaited(), self.state_problems(), self.skip_problems(), self.joiner_problems()];
+        for problems in lists {
             for PeerProblem { node, reason } in problems {
                 reasons.entry(node).or_insert(reason);
             }

@@ -93,6 +93,17 @@ impl Members {
         self.desired.get(&node).is_some_and(|member| !member.is_added)
     }
 
+    /// Returns whether the removal of `node`, or its role as a read replica, is committed.
+    pub(super) fn stops_voting(&self, node: NodeId) -> bool {
+        self.desired.get(&node).is_some_and(|member| !member.is_voter())
+    }
+
+    /// Returns the desired members that `membership` lacks.
+    pub(super) fn joiners(&self, membership: &Membership) -> impl Iterator<Item = NodeId> {
+        let added = self.desired.values().filter(|member| member.is_added);
+        added.map(|member| member.node).filter(|node| !membership.contains(*node))
+    }
+
     /// Uses the address of `member`, if it has one, even if another one is known.
     fn learn_address(&mut self, member: &Member) {
         let Member { node, address, .. } = member;
@@ -144,6 +155,12 @@ impl Relay {
             return Err(ChangeError::LastVoter);
         }
         Ok(self.members.addresses.get(&node).cloned().unwrap_or_default())
+    }
+
+    /// Returns whether no voter would remain without the vote of `node`.
+    pub(crate) fn is_last_voter(&self, node: NodeId) -> bool {
+        let membership = self.raft.membership();
+        membership.is_voter(node) && !has_other_voter(membership, node)
     }
 
     /// Returns the running member, other than `node`, that has `address`.
@@ -204,7 +221,8 @@ impl Relay {
 
     /// Begins at most one change that brings the membership of Raft closer to the desired one.
     fn begin_next_change(&mut self) {
-        for member in self.members.desired.values() {
+        let unproven: Vec<NodeId> = self.unproven_joiners().collect();
+        for member in self.members.desired.values().filter(|it| !unproven.contains(&it.node)) {
             let Some(change) = needed_change(self.raft.membership(), member) else { continue };
             // An error means that another change is in progress, or that the change is impossible
             // at present. The next tick tries again.
@@ -227,17 +245,23 @@ impl Relay {
     /// Returns the answer to `change`, or `None` if its caller must still wait.
     fn outcome_of(&self, change: &ChangeRequest) -> Option<Delivery> {
         let request = change.request;
-        let Member { node, is_added, .. } = change.member;
+        let Member { node, is_added, is_reader, .. } = change.member;
         let membership = self.raft.membership();
-        let is_complete =
-            if is_added { membership.voters.contains(&node) } else { !membership.contains(node) };
-        // A later request has asked for the opposite, so this change will never be complete.
-        let is_reverted = self.members.desired.get(&node).is_none_or(|it| it.is_added != is_added);
+        let is_complete = if is_reader {
+            needed_change(membership, &change.member).is_none()
+        } else if is_added {
+            membership.voters.contains(&node)
+        } else {
+            !membership.contains(node)
+        };
+        // A later request has asked for another role, so this change will never be complete.
+        let differs = |it: &Member| it.is_added != is_added || it.is_reader != is_reader;
+        let is_reverted = self.members.desired.get(&node).is_none_or(differs);
         if is_complete || is_reverted {
             return Some(Delivery::Changed { request });
         }
         // The last voter cannot be removed now, but will be as soon as there is another voter.
-        if !is_added && !has_other_voter(membership, node) {
+        if !change.member.is_voter() && !has_other_voter(membership, node) {
             return Some(Delivery::Ended { request, error: WriteError::Unknown });
         }
         None
@@ -264,7 +288,13 @@ impl Relay {
 /// Returns the change that `membership` needs for the `desired` member, if it needs one.
 fn needed_change(membership: &Membership, desired: &Member) -> Option<Change> {
     let node = desired.node;
-    if desired.is_added {
+    if desired.is_reader {
+        if membership.voters.contains(&node) {
+            return Some(Change::Demote(node));
+        }
+        let is_reader = membership.contains(node) && !membership.promote.contains(&node);
+        if is_reader { None } else { Some(Change::AddLearner(node)) }
+    } else if desired.is_added {
         // Raft makes the learners in `promote` voters once they have caught up.
         let is_added = membership.voters.contains(&node) || membership.promote.contains(&node);
         if is_added { None } else { Some(Change::Add(node)) }
@@ -289,13 +319,16 @@ mod tests {
 
     #[test]
     fn the_newest_address_counts_after_a_restart() {
-        let member =
-            |address: &str| Member { node: NodeId(2), is_added: true, address: address.to_owned() };
+        let member = |address: &str| Member::new(NodeId(2), true, address.to_owned());
         // The address has changed after the snapshot was begun, and before it was written.
         let mut label = Label::of(Identity::draw(7, None));
         label.addresses.insert(NodeId(2), "first".to_owned());
-        let header =
-            Header { label, members: [(NodeId(2), member("first"))].into(), max_clients: 1 };
+        let header = Header {
+            label,
+            members: [(NodeId(2), member("first"))].into(),
+            max_clients: 1,
+            is_version_2: true,
+        };
 
         let mut members = Members::default();
         members.learn_entry(Index(1), member("first"));

@@ -11,6 +11,7 @@
 //! 131  probe reply     the same | details
 //! 132  trial           request | command as `Bytes`
 //! 133  trial reply     request | u8 0 accepted; u8 1 refused | reason; u8 2 | echo as `Bytes`
+//! 134  transfer        u64 term | u8 0 for any voter, or u8 1 and u64 node
 //!
 //! member    as in an entry; 1 = votes, 0 = does not vote
 //! details   credentials | u64 last term | u64 program | u8 can vote | u64 applied | check
@@ -20,14 +21,14 @@
 //! request   u8 1 if of a client | u128 sender | u64 number
 //! ```
 //!
-//! Kinds above 130 belong to version 2, and are sent only to nodes that have shown that they read
-//! it. The cluster is 0 if the sender is empty. Integers are little-endian.
+//! Kinds above 130 belong to version 2. Older nodes drop them, and only a transfer is sent to them.
+//! The cluster is 0 if the sender is empty. Integers are little-endian.
 
 use std::fmt;
 
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use quorate_consensus::{Index, LogId, Term, raft};
-use quorate_core::{DecodeError, Wire, varint};
+use quorate_core::{DecodeError, NodeId, Wire, varint};
 
 use crate::entry::{Entry, Member};
 use crate::identity::Credentials;
@@ -59,6 +60,11 @@ pub(super) enum Body {
     TrialReply {
         request: Request,
         result: TrialResult,
+    },
+    /// Asks the leader of `term` to hand leadership over.
+    Transfer {
+        term: Term,
+        to: Option<NodeId>,
     },
 }
 
@@ -144,6 +150,11 @@ impl Wire for Message {
                 encode_request(*request, out);
                 result.encode(out);
             }
+            Body::Transfer { term, to } => {
+                out.put_u8(TRANSFER);
+                out.put_u64_le(term.0);
+                encode_option(to.map(|node| node.0), out);
+            }
         }
     }
 
@@ -171,6 +182,10 @@ impl Wire for Message {
             TRIAL_REPLY => Body::TrialReply {
                 request: decode_request(input)?,
                 result: TrialResult::decode(input)?,
+            },
+            TRANSFER => Body::Transfer {
+                term: Term(input.try_get_u64_le()?),
+                to: decode_option("target", input)?.map(NodeId),
             },
             found => return Err(DecodeError::UnknownKind { field: "kind", found }),
         };
@@ -338,6 +353,8 @@ impl fmt::Display for Message {
                 };
                 write!(f, "TrialReply {request} {word}")
             }
+            Body::Transfer { term, to: Some(to) } => write!(f, "Transfer term={term} to={to}"),
+            Body::Transfer { term, to: None } => write!(f, "Transfer term={term}"),
         }
     }
 }
@@ -349,3 +366,4 @@ const PROBE_REPLY: u8 = 130;
 const DETAILED_REPLY: u8 = 131;
 const TRIAL: u8 = 132;
 const TRIAL_REPLY: u8 = 133;
+const TRANSFER: u8 = 134;

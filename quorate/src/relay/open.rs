@@ -13,18 +13,20 @@
 //! the renewal of a lock, then waits for one window of long ones instead of all of them.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::num::NonZeroU32;
+use std::sync::Arc;
+use std::time::Duration;
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use quorate_consensus::Index;
 use quorate_consensus::raft::ProposeError;
-use quorate_core::{Instant, NodeId, Wire as _};
+use quorate_core::{Instant, NodeId};
 
+use super::content::{Content, LONG};
 use super::lane::{Lane, RoundTrip};
 use super::message::Body;
 use super::vetting::Vetting;
 use super::{Delivery, Relay};
-use crate::entry::{Entry, Member, encode_write};
+use crate::batch::Batch;
 use crate::error::WriteError;
 use crate::requests::{Group, Key, Request};
 
@@ -51,6 +53,8 @@ struct Open {
     content: Content,
     /// When the request ends without an answer.
     deadline: Instant,
+    /// When it ends unless it may be in a log. Its remote client can then try another node.
+    refused_at: Instant,
     stage: Stage,
     /// Whether it has passed its vetting.
     is_approved: bool,
@@ -84,18 +88,6 @@ struct Uncommitted {
 struct Receipt {
     probe: u64,
     last_index: Index,
-}
-
-/// The change that a request asks for.
-#[derive(Clone, Debug)]
-pub(crate) enum Content {
-    Command(Bytes),
-    /// A change of members. Unless it is forced, a removal must leave a working majority.
-    Member {
-        member: Member,
-        is_forced: bool,
-    },
-    MaxClients(NonZeroU32),
 }
 
 impl OpenRequests {
@@ -151,8 +143,14 @@ impl OpenRequests {
         // A client may repeat its request while this node still works on it.
         let may_be_in_log = self.remove(request).is_some_and(|open| open.may_be_in_log);
         self.lanes[content.lane()].queue.push_back(request);
-        let open =
-            Open { content, deadline, stage: Stage::Queued, is_approved: false, may_be_in_log };
+        let open = Open {
+            content,
+            deadline,
+            refused_at: deadline,
+            stage: Stage::Queued,
+            is_approved: false,
+            may_be_in_log,
+        };
         self.all.insert(request, open);
     }
 
@@ -220,20 +218,17 @@ impl OpenRequests {
         // The state drops the stored answers before `oldest`. A client has one open request.
         let oldest = match request.group {
             Group::Node => self.all.first_key_value().map_or(0, |(oldest, _)| oldest.number),
-            Group::Client => request.number,
+            Group::Client | Group::Remote => request.number,
         };
-        let key = Key { request, oldest };
-        let mut out = BytesMut::new();
-        match content {
-            Content::Command(command) => encode_write(key, command, &mut out),
-            Content::Member { member, .. } => Entry::Member(key, member.clone()).encode(&mut out),
-            Content::MaxClients(count) => Entry::MaxClients(key, *count).encode(&mut out),
-        }
-        out.freeze()
+        content.to_entry(Key { request, oldest })
     }
 }
 
 impl Open {
+    fn is_late(&self, now: Instant) -> bool {
+        self.deadline <= now || (!self.may_be_in_log && self.refused_at <= now)
+    }
+
     /// Returns the bytes that the request adds to those in flight of its lane.
     fn in_flight_bytes(&self) -> usize {
         match self.stage {
@@ -243,28 +238,31 @@ impl Open {
     }
 }
 
-impl Content {
-    fn bytes(&self) -> usize {
-        match self {
-            Self::Command(command) => command.len(),
-            Self::Member { member, .. } => member.address.len(),
-            Self::MaxClients(_) => 0,
-        }
-    }
-
-    fn lane(&self) -> usize {
-        if self.bytes() > SHORT_BYTES_MAX { LONG } else { SHORT }
-    }
-}
-
 impl Relay {
     /// Opens a request of this node. It ends with a delivery: an entry, or [`Delivery::Ended`].
     pub(crate) fn write(&mut self, now: Instant, content: Content) -> Request {
-        self.open.last_number += 1;
-        let number = self.open.last_number;
-        let request = Request { group: Group::Node, sender: self.generation, number };
+        let request = self.next_request();
         self.open(now, request, content);
         request
+    }
+
+    /// Like [`write`](Self::write), for a remote client that waits at most `patience` for a leader.
+    pub(crate) fn write_batch(
+        &mut self,
+        now: Instant,
+        batch: Batch,
+        patience: Duration,
+    ) -> Request {
+        let request = self.write(now, Content::Batch(Arc::new(batch)));
+        if let Some(open) = self.open.all.get_mut(&request) {
+            open.refused_at = self.now + self.config.request_timeout.min(patience);
+        }
+        request
+    }
+
+    pub(super) const fn next_request(&mut self) -> Request {
+        self.open.last_number += 1;
+        Request { group: Group::Node, sender: self.generation, number: self.open.last_number }
     }
 
     /// Opens the request `number` of a client. The number must be greater than that of the previous
@@ -331,7 +329,7 @@ impl Relay {
     /// Ends requests that have waited too long, and repeats those that are lost.
     pub(super) fn check_requests(&mut self) {
         let now = self.now;
-        let late = self.open.all.iter().filter(|(_, open)| open.deadline <= now);
+        let late = self.open.all.iter().filter(|(_, open)| open.is_late(now));
         let late: Vec<Request> = late.map(|(request, _)| *request).collect();
         let error = if self.is_disk_full { WriteError::DiskFull } else { WriteError::NoLeader };
         for request in late {
@@ -460,10 +458,3 @@ fn first_queued<'a>(
     }
     None
 }
-
-/// The positions of the lanes. Short requests leave first.
-const SHORT: usize = 0;
-const LONG: usize = 1;
-
-/// The size of the longest request that overtakes longer ones.
-const SHORT_BYTES_MAX: usize = 4 << 10;

@@ -23,7 +23,7 @@ pub enum Delivery {
     /// The next piece of a snapshot. With the last one, it replaces the state.
     Snapshot {
         /// The last entry of the snapshot.
-        last_index: Index,
+        last: LogId,
         /// The offset of the piece, in bytes.
         offset: u64,
         /// The piece.
@@ -45,7 +45,7 @@ pub enum Delivery {
         /// Why it has ended.
         error: WriteError,
     },
-    /// The cluster has the members that a request asked for.
+    /// The cluster has the members, or the leader, that a request asked for.
     Changed {
         /// The request.
         request: Request,
@@ -135,9 +135,9 @@ impl fmt::Display for Delivery {
                 }
                 _ => f.write_str("Committed nothing"),
             },
-            Self::Snapshot { last_index, offset, is_last, .. } => {
+            Self::Snapshot { last, offset, is_last, .. } => {
                 let end = if *is_last { " end" } else { "" };
-                write!(f, "Snapshot {last_index} offset={offset}{end}")
+                write!(f, "Snapshot {} offset={offset}{end}", last.index)
             }
             Self::Read { read, outcome: Ok(()) } => write!(f, "Read {read}"),
             Self::Read { read, outcome: Err(error) } => write!(f, "Read {read} failed: {error}"),

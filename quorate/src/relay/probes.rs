@@ -284,6 +284,7 @@ impl Relay {
 
     fn probed_nodes(&self) -> BTreeSet<NodeId> {
         let mut nodes: BTreeSet<NodeId> = self.other_members().collect();
+        nodes.extend(self.unproven_joiners());
         if self.needs_replies() || self.raft.membership().is_empty() {
             nodes.extend(self.other_addresses());
         }
@@ -320,7 +321,7 @@ impl Relay {
     fn describe(&self, number: u64) -> ProbeReply {
         let member = |node, is_added| {
             let address = self.members.addresses.get(&node).cloned().unwrap_or_default();
-            Member { node, is_added, address }
+            Member::new(node, is_added, address)
         };
         let membership = self.raft.membership();
         let members = match self.bootstrap {

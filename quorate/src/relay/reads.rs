@@ -50,13 +50,23 @@ impl Reads {
 impl Relay {
     /// Begins a read, and returns its number. It ends with [`Delivery::Read`].
     pub(crate) fn read(&mut self, now: Instant, policy: ReadPolicy) -> u64 {
+        self.read_within(now, policy, Duration::MAX)
+    }
+
+    /// Like [`read`](Self::read), for a caller that waits at most `patience` for a leader.
+    pub(crate) fn read_within(
+        &mut self,
+        now: Instant,
+        policy: ReadPolicy,
+        patience: Duration,
+    ) -> u64 {
         self.observe(now);
         self.reads.last_number += 1;
         let number = self.reads.last_number;
         if self.is_stopping() {
             self.deliver_read(number, Err(ReadError::Stopped));
         } else {
-            let deadline = Some(self.now + self.config.request_timeout);
+            let deadline = Some(self.now + self.config.request_timeout.min(patience));
             self.ask(OpenRead { number, policy, deadline });
         }
         number

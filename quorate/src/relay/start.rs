@@ -127,6 +127,7 @@ impl Relay {
             saving: Saving::new(random.next_u64(), limits),
             checks: Checks::new(now),
             skips: Skips::new(notes.skips),
+            transfers: Vec::new(),
             leader: None,
             leader_seen_at: now,
             last_leader_term: Term(0),

@@ -4,13 +4,12 @@
 //! |---|---|
 //! | a command | every member with another program reads it without a loss: a *trial* |
 //! | a form of version 2 | no member runs an older version of this crate |
-//! | a removal | the remaining voters that answer are a majority |
+//! | a removal or demotion | the remaining voters that answer are a majority |
 //!
 //! The documentation of `StateMachine` explains trials to users.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use bytes::Bytes;
 use quorate_core::{Instant, NodeId};
 
 use super::message::{Body, TrialResult};
@@ -19,7 +18,6 @@ use super::{Content, Delivery, Event, Relay};
 use crate::codec;
 use crate::entry::Member;
 use crate::error::WriteError;
-use crate::identity::Identity;
 use crate::requests::Request;
 
 /// The progress of one request.
@@ -72,9 +70,8 @@ impl Relay {
         if self.is_upgraded || !self.is_identified() {
             return;
         }
-        let is_random = self.identity.as_ref().is_some_and(Identity::is_random);
         // The members are only known once the node has caught up.
-        if is_random || (self.reads.is_current && self.old_member().is_none()) {
+        if self.is_in_version_2() || (self.reads.is_current && self.old_member().is_none()) {
             self.is_upgraded = true;
             self.notify(Event::Upgraded);
         }
@@ -89,9 +86,11 @@ impl Relay {
     pub(super) fn needs_vetting(&self, content: &Content, are_all_trusted: bool) -> bool {
         match content {
             // Some member may run another program, so the command needs trials.
-            Content::Command(_) if !are_all_trusted => true,
+            Content::Command(_) | Content::Batch(_) if !are_all_trusted => true,
+            _ if self.begins_version_2(content) => true,
+            Content::Batch(_) => false,
             // A removal must leave a working majority, unless it is forced.
-            Content::Member { member, is_forced } => !member.is_added && !is_forced,
+            Content::Member { member, is_forced } => !member.is_voter() && !is_forced,
             Content::Command(_) | Content::MaxClients(_) => self.needs_upgrade(content),
         }
     }
@@ -104,8 +103,10 @@ impl Relay {
             trials: BTreeMap::new(),
             accepted: BTreeSet::new(),
         };
-        // A removal needs fresh replies of the remaining voters.
-        if matches!(self.open.content(request), Some(Content::Member { .. })) {
+        // A removal needs fresh replies of the remaining voters, and a new form those of all.
+        let needs_replies =
+            |it: &Content| matches!(it, Content::Member { .. }) || self.begins_version_2(it);
+        if self.open.content(request).is_some_and(needs_replies) {
             self.probes.is_due = true;
         }
         self.open.begin_vetting(request, vetting);
@@ -139,7 +140,8 @@ impl Relay {
             }
             // The reader would write other bytes. Only this program can compare the two values.
             TrialResult::Echo(echo) => {
-                if let Some(Content::Command(command)) = self.open.content(request).cloned() {
+                if let Some(command) = self.open.content(request).and_then(Content::sole_command) {
+                    let command = command.clone();
                     self.deliver(Delivery::Echo { reader, request, command, echo });
                 }
             }
@@ -148,17 +150,46 @@ impl Relay {
 
     fn vet(&mut self, request: Request) {
         let Some(content) = self.open.content(request).cloned() else { return };
-        let verdict = match &content {
-            _ if self.needs_upgrade(&content) => self.vet_upgrade(),
-            Content::Command(command) => self.vet_command(request, command),
-            Content::Member { member, .. } => self.vet_removal(request, member),
-            Content::MaxClients(_) => Verdict::Pass,
+        let verdict = match self.vet_version(request, &content) {
+            Verdict::Pass => match &content {
+                Content::Command(_) | Content::Batch(_) => self.vet_commands(request, &content),
+                Content::Member { member, .. } => self.vet_removal(request, member),
+                Content::MaxClients(_) => Verdict::Pass,
+            },
+            other => other,
         };
         match verdict {
             Verdict::Pass => self.open.approve(request),
             Verdict::Wait => {}
             Verdict::Refuse(error) => self.end(request, error),
         }
+    }
+
+    /// Passes if all members read the form of `content`.
+    fn vet_version(&self, request: Request, content: &Content) -> Verdict {
+        if self.needs_upgrade(content) {
+            return self.vet_upgrade();
+        }
+        if !self.begins_version_2(content) {
+            return Verdict::Pass;
+        }
+        let Some(vetting) = self.open.vetted.get(&request) else { return Verdict::Wait };
+        match self.have_all_shown_version_2(vetting.after_probe) {
+            // The members are only known once the node has caught up.
+            Ok(true) if self.reads.is_current => Verdict::Pass,
+            Ok(_) => Verdict::Wait,
+            Err(error) => Verdict::Refuse(error),
+        }
+    }
+
+    /// Returns whether `content` would be the first entry that older nodes cannot read.
+    fn begins_version_2(&self, content: &Content) -> bool {
+        let is_new = match content {
+            Content::Batch(_) => true,
+            Content::Member { member, .. } => member.is_reader,
+            Content::Command(_) | Content::MaxClients(_) => false,
+        };
+        is_new && !self.is_in_version_2()
     }
 
     /// Returns whether `content` needs version 2 of the formats, which some member may not read.
@@ -168,7 +199,7 @@ impl Relay {
         }
         match content {
             Content::Command(command) => codec::has_prefix(command),
-            Content::Member { .. } => false,
+            Content::Member { .. } | Content::Batch(_) => false,
             Content::MaxClients(_) => true,
         }
     }
@@ -189,8 +220,8 @@ impl Relay {
         Verdict::Refuse(WriteError::NotUpgraded { node, reason: reason.to_owned() })
     }
 
-    /// Passes once all running members, and a majority, read `command`. Sends the missing trials.
-    fn vet_command(&mut self, request: Request, command: &Bytes) -> Verdict {
+    /// Passes once all running members, and a majority, read `content`. Sends the missing trials.
+    fn vet_commands(&mut self, request: Request, content: &Content) -> Verdict {
         let Some(vetting) = self.open.vetted.get(&request) else { return Verdict::Wait };
         let accepts = |node| {
             node == self.config.node
@@ -205,6 +236,11 @@ impl Relay {
         let due: Vec<NodeId> =
             awaited.into_iter().filter(|node| self.is_trial_due(vetting, *node)).collect();
         for node in due {
+            // Each command has its own outcome, so the client must send them one by one.
+            let Some(command) = content.sole_command() else {
+                let reason = "it runs another program, so each command needs a trial".to_owned();
+                return Verdict::Refuse(WriteError::NotUpgraded { node, reason });
+            };
             self.send(node, Body::Trial { request, command: command.clone() });
             let trial = SentTrial { at: self.now, after_probe: self.probes.number };
             if let Some(vetting) = self.open.vetted.get_mut(&request) {
@@ -245,7 +281,7 @@ impl Relay {
     fn vet_removal(&self, request: Request, removed: &Member) -> Verdict {
         let Some(vetting) = self.open.vetted.get(&request) else { return Verdict::Wait };
         let voters = &self.raft.membership().voters;
-        let stays = |node: &NodeId| *node != removed.node && !self.members.is_leaving(*node);
+        let stays = |node: &NodeId| *node != removed.node && !self.members.stops_voting(*node);
         let remaining: Vec<NodeId> = voters.iter().copied().filter(stays).collect();
         let can_vote = |node: NodeId| {
             if node == self.config.node {

@@ -1,6 +1,7 @@
 //! The state in the simulations, its model, and the operations of clients.
 
 use std::cell::Cell;
+use std::collections::BTreeMap;
 use std::fmt;
 
 use quorate::{NodeId, StateMachine};
@@ -16,6 +17,9 @@ pub(super) struct List {
     pub(super) digest: u64,
     /// The long words, which make snapshots large.
     ballast: String,
+    /// How often each word of a remote client, `#NUMBER`, was written.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) remote: BTreeMap<u64, u8>,
 }
 
 #[derive(Debug, Deserialize, Serialize)]
@@ -42,6 +46,9 @@ impl StateMachine for List {
     fn apply(&mut self, command: Command) -> u64 {
         let (Command::Word(word) | Command::NewWord(word)) = command;
         self.count += 1;
+        if let Some(Ok(number)) = word.strip_prefix('#').map(str::parse) {
+            *self.remote.entry(number).or_default() += 1;
+        }
         let mix = |digest: u64, byte: u8| quorate_sim::mix(digest, 0, byte.into());
         self.digest = word.bytes().take(SHORT_BYTES).fold(self.digest, mix);
         if word.len() > SHORT_BYTES {

@@ -1,0 +1,161 @@
+//! Backups, as streams and as files.
+
+mod error;
+mod file;
+mod format;
+mod restore;
+
+use std::fmt;
+use std::path::Path;
+use std::time::SystemTime;
+
+use bytes::Bytes;
+use futures::stream::{BoxStream, StreamExt as _};
+use quorate_consensus::LogId;
+use tokio::task::spawn_blocking;
+
+use file::PartialFile;
+use format::Checker;
+
+pub use error::BackupError;
+pub(crate) use format::Pieces;
+pub use restore::{restore, verify_backup};
+
+/// A backup that is being taken, from [`Node::backup`](crate::Node::backup) or
+/// [`Client::backup`](crate::Client::backup).
+///
+/// [`save`](Self::save) it as a file, or pass its pieces to a pipe or an object store. The pieces
+/// in their order are that file. [`restore`] makes a cluster of it.
+///
+/// # Format
+///
+/// ```text
+/// backup   head | block, .. | empty block
+/// head     "quorbkup" | u8 1 | u64 cluster | u64 index | u64 term | u64 microseconds since 1970
+///          | u64 size of the backup | u32 CRC-32 of these bytes
+/// block    u32 length, at most 1 MiB | part of a snapshot | u32 CRC-32
+/// ```
+///
+/// Integers are little-endian. The checksum of a block continues that of the head, and covers the
+/// number of the block as `u64`, its length and its data. So it also detects blocks in a wrong
+/// order, and those of another backup.
+///
+/// # Examples
+///
+/// ```
+/// use std::io::{Write, stdout};
+///
+/// use quorate::Backup;
+///
+/// async fn pipe(mut backup: Backup) -> Result<(), Box<dyn std::error::Error>> {
+///     while let Some(piece) = backup.next_piece().await? {
+///         stdout().write_all(&piece)?;
+///     }
+///     Ok(stdout().flush()?)
+/// }
+/// ```
+pub struct Backup {
+    info: BackupInfo,
+    /// The first piece, until it is taken.
+    head: Option<Bytes>,
+    blocks: BoxStream<'static, Result<Bytes, BackupError>>,
+    checker: Checker,
+}
+
+/// The description of a backup.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+#[non_exhaustive]
+pub struct BackupInfo {
+    /// The identity of the cluster.
+    pub cluster: u64,
+    /// The last entry that the backup contains.
+    pub last: LogId,
+    /// When it was made, by the clock of its node.
+    pub time: SystemTime,
+    /// The size of the whole backup.
+    pub bytes: u64,
+}
+
+impl Backup {
+    /// Takes the head from `pieces`.
+    pub(crate) async fn from_pieces(
+        mut pieces: BoxStream<'static, Result<Bytes, BackupError>>,
+    ) -> Result<Self, BackupError> {
+        let head = pieces.next().await.ok_or(BackupError::Cut { bytes: 0 })??;
+        let (info, checker) = Checker::after_head(&head)?;
+        Ok(Self { info, head: Some(head), blocks: pieces.fuse().boxed(), checker })
+    }
+
+    /// Returns the next piece, of about 1 MiB, or `None` once the backup is complete.
+    ///
+    /// # Errors
+    ///
+    /// [`BackupError`] if the node or the connection has failed. Discard the pieces, and begin a
+    /// new backup. A node keeps a backup for ten minutes after its last piece was taken.
+    pub async fn next_piece(&mut self) -> Result<Option<Bytes>, BackupError> {
+        if let Some(head) = self.head.take() {
+            return Ok(Some(head));
+        }
+        match self.blocks.next().await {
+            Some(Ok(block)) => self.checker.check_block(&block).map(|_| Some(block.clone())),
+            // The backup is whole, and only the end of its transfer has failed.
+            Some(Err(_)) if self.checker.is_complete() => Ok(None),
+            Some(Err(error)) => Err(error),
+            None => self.checker.check_end().map(|()| None),
+        }
+    }
+
+    /// Writes the backup to a file that only this user can read. The file gets the name `path`, and
+    /// replaces an older one, only when it is complete and durable. Needs a tokio runtime.
+    ///
+    /// # Errors
+    ///
+    /// [`BackupError`] if the node or the disk has failed. An older file is then unchanged.
+    pub async fn save(self, path: impl AsRef<Path>) -> Result<BackupInfo, BackupError> {
+        self.save_with_progress(path, |_| {}).await
+    }
+
+    /// Like [`save`](Self::save), and passes the number of written bytes to `progress`.
+    ///
+    /// # Errors
+    ///
+    /// As for [`save`](Self::save).
+    pub async fn save_with_progress(
+        mut self,
+        path: impl AsRef<Path>,
+        mut progress: impl FnMut(u64),
+    ) -> Result<BackupInfo, BackupError> {
+        let path = path.as_ref().to_owned();
+        let mut file = blocking(move || PartialFile::create(path)).await?;
+        let mut written = 0;
+        while let Some(piece) = self.next_piece().await? {
+            written += piece.len() as u64;
+            file = blocking(move || file.append(&piece)).await?;
+            progress(written);
+        }
+        if written != self.info.bytes {
+            // The caller has taken some pieces already.
+            return Err(BackupError::Cut { bytes: written });
+        }
+        blocking(move || file.finish()).await?;
+        Ok(self.info)
+    }
+
+    /// Returns the description of the backup.
+    #[must_use]
+    pub const fn info(&self) -> BackupInfo {
+        self.info
+    }
+}
+
+impl fmt::Debug for Backup {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Backup").field("info", &self.info).finish_non_exhaustive()
+    }
+}
+
+async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> Result<T, BackupError> + Send + 'static,
+) -> Result<T, BackupError> {
+    spawn_blocking(work).await.map_err(|error| BackupError::Io(error.into()))?
+}

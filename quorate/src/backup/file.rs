@@ -1,0 +1,68 @@
+//! A file that gets its name only when it is complete and durable.
+
+use std::fs::{self, File};
+use std::io::{self, Write as _};
+use std::path::{Path, PathBuf};
+
+use super::BackupError;
+use crate::start::random;
+
+/// Dropping an unfinished file deletes it.
+pub(super) struct PartialFile {
+    file: File,
+    path: PathBuf,
+    /// Its name until it is finished.
+    temporary: PathBuf,
+}
+
+impl PartialFile {
+    pub(super) fn create(path: PathBuf) -> Result<Self, BackupError> {
+        // The rename would replace a link, a pipe or a device instead of writing to it.
+        if fs::symlink_metadata(&path).is_ok_and(|found| !found.is_file()) {
+            let source = io::Error::other("it exists, and is no regular file");
+            return Err(BackupError::File { path, source });
+        }
+        let temporary = directory_of(&path).join(format!(".{:016x}.partial", random()));
+        let mut options = File::options();
+        options.write(true).create_new(true);
+        #[cfg(unix)]
+        std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
+        match options.open(&temporary) {
+            Ok(file) => Ok(Self { file, path, temporary }),
+            Err(source) => Err(BackupError::File { path, source }),
+        }
+    }
+
+    pub(super) fn append(mut self, data: &[u8]) -> Result<Self, BackupError> {
+        self.file.write_all(data).map_err(|source| self.failed(source))?;
+        Ok(self)
+    }
+
+    pub(super) fn finish(self) -> Result<(), BackupError> {
+        let finish = || {
+            self.file.sync_all()?;
+            fs::rename(&self.temporary, &self.path)?;
+            // On other systems, directories cannot be synced.
+            if cfg!(unix) { File::open(directory_of(&self.path))?.sync_all() } else { Ok(()) }
+        };
+        finish().map_err(|source| self.failed(source))
+    }
+
+    fn failed(&self, source: io::Error) -> BackupError {
+        BackupError::File { path: self.path.clone(), source }
+    }
+}
+
+impl Drop for PartialFile {
+    fn drop(&mut self) {
+        // After the rename, there is no such file.
+        _ = fs::remove_file(&self.temporary);
+    }
+}
+
+fn directory_of(path: &Path) -> &Path {
+    match path.parent() {
+        Some(parent) if !parent.as_os_str().is_empty() => parent,
+        _ => Path::new("."),
+    }
+}

@@ -1,0 +1,182 @@
+//! Verifies a backup, and makes a cluster of one from it.
+
+use std::io::Read;
+use std::sync::Arc;
+use std::time::UNIX_EPOCH;
+
+use bytes::{Bytes, BytesMut};
+use quorate_consensus::raft::{HardState, Record, SnapshotMeta};
+use quorate_consensus::{Entry as RaftEntry, LogId, Membership, Payload, Term};
+use quorate_core::{NodeId, Wire as _};
+use quorate_raft_store::RaftStore;
+
+use super::format::{Checker, FIELD_BYTES, HEAD_BYTES};
+use super::{BackupError, BackupInfo};
+use crate::config::Config;
+use crate::entry::Entry;
+use crate::header::{Header, Label};
+use crate::start::{random, time_since_1970};
+use crate::{directory, offline};
+
+/// Reads all of a backup, and checks that it is whole. Needs about 1 MiB of memory. Does not check
+/// that a certain program can read the state.
+///
+/// # Errors
+///
+/// [`BackupError`] if the backup is cut or corrupt, or cannot be read.
+///
+/// # Examples
+///
+/// ```
+/// use quorate::{BackupError, verify_backup};
+///
+/// let no_backup: &[u8] = b"a shopping list";
+/// assert!(matches!(verify_backup(no_backup), Err(BackupError::NoBackup)));
+/// ```
+pub fn verify_backup(source: impl Read) -> Result<BackupInfo, BackupError> {
+    read_backup(source, |_| {})
+}
+
+/// Makes the empty directory of this node a cluster of one, with the state in a backup. Then start
+/// this node, and [add](crate::Node::add) others with empty directories and no founders.
+///
+/// The cluster gets a new identity, and has none of the old members. Former members that reach this
+/// node end with [`Replaced`](crate::StopError::Replaced), and former clients get
+/// [`OtherCluster`](crate::ClientError::OtherCluster). The state learns of the restore by
+/// [`after_restore`](crate::StateMachine::after_restore).
+///
+/// The whole backup is verified in memory before anything is written, so `source` may be a pipe.
+///
+/// # Errors
+///
+/// [`BackupError`]. Except after [`Directory`](BackupError::Directory), the disk is unchanged.
+///
+/// # Examples
+///
+/// ```
+/// use std::error::Error;
+/// use std::fs::File;
+///
+/// use quorate::{Config, Node, NodeId, StateMachine, restore};
+///
+/// async fn rebuild<S: StateMachine>(config: Config) -> Result<Node<S>, Box<dyn Error>> {
+///     restore(&config, File::open("nightly.backup")?)?;
+///     let node = Node::<S>::start(config).await?;
+///     node.add(NodeId(2), "db-2.internal:7100").await?;
+///     node.add(NodeId(3), "db-3.internal:7100").await?;
+///     Ok(node)
+/// }
+/// ```
+pub fn restore(config: &Config, source: impl Read) -> Result<BackupInfo, BackupError> {
+    check_empty(config)?;
+    let mut snapshot = BytesMut::new();
+    let info = read_backup(source, |data| snapshot.extend_from_slice(data))?;
+    let now = time_since_1970();
+    if let Ok(behind) = info.time.duration_since(UNIX_EPOCH + now) {
+        return Err(BackupError::Clock { behind });
+    }
+    let micros = u64::try_from(now.as_micros()).unwrap_or(u64::MAX);
+    let records = records_of(config, info.last, snapshot.freeze(), micros)
+        .ok_or(BackupError::Corrupt { offset: HEAD_BYTES as u64 })?;
+
+    // A pipe may have taken long, and a node may have run meanwhile.
+    check_empty(config)?;
+    let storage = offline::open(config, RaftStore::inline_marked)?;
+    directory::begin_restore(config)?;
+    directory::write_owner(config)?;
+    directory::remove_notes(config)?;
+    offline::append(&storage, records)?;
+    directory::end_restore(config)?;
+    Ok(info)
+}
+
+fn check_empty(config: &Config) -> Result<(), BackupError> {
+    directory::check_owner(config)?;
+    if directory::has_log(config)? {
+        return Err(BackupError::NotEmpty { path: config.data.clone() });
+    }
+    Ok(())
+}
+
+/// Checks a backup, and passes each part of its snapshot to `take`.
+fn read_backup(
+    mut source: impl Read,
+    mut take: impl FnMut(&[u8]),
+) -> Result<BackupInfo, BackupError> {
+    let mut piece = Vec::new();
+    // Extends the piece to `bytes`, unless the source ends.
+    let mut fill = |piece: &mut Vec<u8>, bytes: usize| {
+        let missing = (bytes - piece.len()) as u64;
+        source.by_ref().take(missing).read_to_end(piece).map_err(BackupError::Io)
+    };
+    fill(&mut piece, HEAD_BYTES)?;
+    let (info, mut checker) = Checker::after_head(&piece)?;
+    while !checker.is_complete() {
+        piece.clear();
+        fill(&mut piece, FIELD_BYTES)?;
+        let length = piece.first_chunk().ok_or_else(|| checker.ended_after(piece.len()))?;
+        let block_bytes = checker.block_bytes(*length)?;
+        fill(&mut piece, block_bytes)?;
+        if piece.len() < block_bytes {
+            return Err(checker.ended_after(piece.len()));
+        }
+        take(checker.check_block(&piece)?);
+    }
+    checker.check_end()?;
+    piece.clear();
+    if fill(&mut piece, 1)? > 0 {
+        return Err(checker.corrupt());
+    }
+    Ok(info)
+}
+
+/// Returns the log of a node that is alone after the entry `last`, or `None` if the snapshot is
+/// invalid. The log continues at that index, so the floor of the table of requests stays valid.
+fn records_of(
+    config: &Config,
+    last: LogId,
+    mut snapshot: Bytes,
+    micros: u64,
+) -> Option<Vec<Record>> {
+    let old = Header::decode(&mut snapshot).ok()??;
+    if last.index.0 == 0 || last.index.0 > POSITION_MAX || last.term.0 > POSITION_MAX {
+        return None;
+    }
+    let mut identity = old.label.identity.successor(random(), None);
+    identity.name = config.cluster.or(identity.name);
+    let label = Label::of(identity.clone());
+    let mut header = BytesMut::new();
+    Header { label: label.clone(), members: [].into(), ..old }.encode(&mut header);
+
+    let term = Term(last.term.0 + 1);
+    let hard_state = HardState { term, vote: Some(config.node), ..HardState::default() };
+    let mut records = vec![label.into_record(config.node), Record::HardState(hard_state)];
+    records.extend(snapshot_records(config.node, last, header.freeze(), snapshot));
+    let mut restored = BytesMut::new();
+    Entry::Restored { identity, micros }.encode(&mut restored);
+    let payload = Payload::Data(restored.freeze());
+    records.push(Record::Entries(vec![RaftEntry { index: last.index.next(), term, payload }]));
+    Some(records)
+}
+
+/// Returns the pieces of the snapshot of `node` alone: its `header`, and the `rest`.
+fn snapshot_records(node: NodeId, last: LogId, header: Bytes, mut rest: Bytes) -> Vec<Record> {
+    let meta = SnapshotMeta { last, membership: Arc::new(Membership::of([node])), writer: node };
+    let mut records = Vec::new();
+    let mut offset = 0;
+    let mut data = header;
+    while !data.is_empty() {
+        let length = data.len() as u64;
+        let last = rest.is_empty();
+        records.push(Record::SnapshotChunk { meta: meta.clone(), offset, data, last });
+        offset += length;
+        data = rest.split_to(rest.len().min(PIECE_BYTES));
+    }
+    records
+}
+
+/// The size of the pieces that a node writes itself.
+const PIECE_BYTES: usize = 256 << 10;
+
+/// No log reaches such an index or term, and later ones would overflow.
+const POSITION_MAX: u64 = 1 << 62;

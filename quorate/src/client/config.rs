@@ -1,0 +1,36 @@
+//! The configuration of a remote client.
+
+use std::time::Duration;
+
+/// The configuration of a [`Client`](crate::Client). Make it with [`ClientConfig::new`], and change
+/// single fields.
+#[derive(Clone, Debug, Eq, PartialEq)]
+#[non_exhaustive]
+pub struct ClientConfig {
+    /// The [`client_address`](crate::Config::client_address) of some or all nodes, as this process
+    /// reaches them. The client dials no other address. Writes are fastest if the leader is among
+    /// them.
+    pub addresses: Vec<String>,
+    /// How long a request is tried. One attempt gets a quarter of it at first, so that a node that
+    /// hangs leaves time for the others. Default: 10 s.
+    pub timeout: Duration,
+    /// The number of open writes. Further ones end as [`Busy`](crate::ClientError::Busy). Default:
+    /// 4096.
+    pub max_writes: usize,
+    /// The certificates for mutual TLS. Default: none.
+    #[cfg(feature = "tls")]
+    pub tls: Option<crate::TlsConfig>,
+}
+
+impl ClientConfig {
+    /// Makes the default configuration for the nodes at `addresses`.
+    pub fn new(addresses: impl IntoIterator<Item = impl ToString>) -> Self {
+        Self {
+            addresses: addresses.into_iter().map(|address| address.to_string()).collect(),
+            timeout: Duration::from_secs(10),
+            max_writes: 4096,
+            #[cfg(feature = "tls")]
+            tls: None,
+        }
+    }
+}

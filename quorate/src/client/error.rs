@@ -1,0 +1,193 @@
+//! The errors of a remote client.
+
+use std::fmt;
+use std::time::Duration;
+
+use quorate_core::{Certainty, NodeId};
+use thiserror::Error;
+
+use crate::error::{ReadError, WriteError, names};
+
+/// Why a request of a [`Client`](crate::Client) has no answer.
+///
+/// The client has already tried again where that could help. Only after [`Unknown`](Self::Unknown)
+/// and [`UnreadableAnswer`](Self::UnreadableAnswer) may a write have been applied.
+#[derive(Clone, Debug, Eq, Error, PartialEq)]
+#[non_exhaustive]
+pub enum ClientError {
+    /// No node has answered. Check that the nodes run, their addresses, and the certificates.
+    #[error("cannot reach a node at {address}: {cause}")]
+    Unreachable {
+        /// The last address that was tried.
+        address: String,
+        /// Its failure.
+        cause: String,
+    },
+    /// The nodes found no leader in time. Try again later.
+    #[error("there is no leader")]
+    NoLeader,
+    /// The client or the nodes have too many open requests, or a node is stopping. Try again later.
+    #[error("too many requests are open, or the node is starting or stopping: try again later")]
+    Busy,
+    /// The disk is full, and no other node can lead. Free some space.
+    #[error("the disk is full")]
+    DiskFull,
+    /// The command, the query or the answer to a query is too long.
+    #[error("the value has {bytes} bytes, {max} are allowed")]
+    TooLarge {
+        /// Its encoded size.
+        bytes: usize,
+        /// The limit.
+        max: usize,
+    },
+    /// The command or the query cannot be encoded and read back. Nothing was sent.
+    #[error("the request cannot be written and read back: {reason}")]
+    Unreadable {
+        /// The field that is the cause.
+        reason: String,
+    },
+    /// A node cannot read the command, or runs an older version of this crate. Finish the upgrade,
+    /// and check that client and nodes have the same type of state.
+    #[error("{node} must be upgraded before this can be written: {reason}")]
+    NotUpgraded {
+        /// The node.
+        node: NodeId,
+        /// Its objection.
+        reason: String,
+    },
+    /// The state of each node is older than the read allows.
+    #[error("{}", ReadError::TooOld { age: *age })]
+    TooOld {
+        /// The age of one of them, or [`Duration::MAX`] if it is unknown.
+        age: Duration,
+    },
+    /// No node that has answered knows this query. Call [`Node::serve`](crate::Node::serve) for it.
+    #[error("no node serves the query `{name}`, or reads its fields: call `serve` at each node")]
+    UnknownQuery {
+        /// [`Query::NAME`](crate::Query::NAME).
+        name: String,
+    },
+    /// The certificate of the client does not allow this request.
+    #[error("this request needs a certificate with the name `{needed}` in the cluster's domain")]
+    Forbidden {
+        /// The least right that allows it.
+        needed: Right,
+    },
+    /// The nodes belong to another cluster than those that this client first saw: the cluster was
+    /// restored or recovered, or an address is wrong. Acknowledged writes may be gone. Make a new
+    /// client to accept this.
+    #[error("the client knows the cluster {expected:#x}, but the node belongs to {found:#x}")]
+    OtherCluster {
+        /// The identity that the client first saw.
+        expected: u64,
+        /// The identity of the node.
+        found: u64,
+    },
+    /// See [`WriteError::NoMajority`].
+    #[error(
+        "the cluster would lose its majority, because {} cannot vote: start or remove the failed \
+         members first, or force the removal",
+        names(absent)
+    )]
+    NoMajority {
+        /// The remaining voters that have not answered, or that are still being filled.
+        absent: Vec<NodeId>,
+    },
+    /// The node cannot carry out this request, and another try will not help.
+    #[error("{reason}")]
+    Refused {
+        /// The explanation of the node.
+        reason: String,
+    },
+    /// The request was carried out, and this program cannot read its answer. Check that client and
+    /// nodes have the same types.
+    #[error("the request was carried out, but its answer cannot be read: {reason}")]
+    UnreadableAnswer {
+        /// The field that is the cause.
+        reason: String,
+    },
+    /// The command may have been written, or may be written later, but never twice.
+    #[error("nobody knows whether the command was written")]
+    Unknown,
+}
+
+/// What a client may do. Each right includes those before it.
+///
+/// With TLS, a client has a right if its certificate has the exact DNS name `reader`, `writer` or
+/// `admin` in the domain of the cluster. The signature of the authority alone gives none.
+#[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
+#[non_exhaustive]
+pub enum Right {
+    /// Queries, the status and the health.
+    Reader,
+    /// Writes.
+    Writer,
+    /// Changes of members and of the leader, and backups.
+    Admin,
+}
+
+impl ClientError {
+    /// Returns whether a later attempt, or another node, may succeed.
+    pub(crate) const fn is_transient(&self) -> bool {
+        matches!(
+            self,
+            Self::Unreachable { .. } | Self::NoLeader | Self::Busy | Self::DiskFull | Self::Unknown
+        )
+    }
+
+    /// Returns whether the error holds only for the node that has sent it.
+    pub(crate) const fn is_of_one_node(&self) -> bool {
+        matches!(self, Self::TooOld { .. } | Self::UnknownQuery { .. } | Self::OtherCluster { .. })
+    }
+
+    /// Returns the error that says more. Any reply of a node says more than an unreachable one.
+    pub(crate) fn or_later(self, later: Self) -> Self {
+        let is_unreachable = |error: &Self| matches!(error, Self::Unreachable { .. });
+        if is_unreachable(&later) && !is_unreachable(&self) { self } else { later }
+    }
+}
+
+impl From<WriteError> for ClientError {
+    fn from(error: WriteError) -> Self {
+        match error {
+            WriteError::TooLarge { bytes, max } => Self::TooLarge { bytes, max },
+            WriteError::Full { .. } | WriteError::Stopped => Self::Busy,
+            WriteError::NoLeader => Self::NoLeader,
+            WriteError::DiskFull => Self::DiskFull,
+            WriteError::NotUpgraded { node, reason } => Self::NotUpgraded { node, reason },
+            WriteError::NoMajority { absent } => Self::NoMajority { absent },
+            WriteError::Unknown => Self::Unknown,
+            WriteError::Unreadable
+            | WriteError::Members(_)
+            | WriteError::Address { .. }
+            | WriteError::NotTransferred { .. } => Self::Refused { reason: error.to_string() },
+        }
+    }
+}
+
+impl From<ReadError> for ClientError {
+    fn from(error: ReadError) -> Self {
+        match error {
+            ReadError::TooOld { age } => Self::TooOld { age },
+            ReadError::Full { .. } | ReadError::Stopped => Self::Busy,
+            ReadError::NoLeader => Self::NoLeader,
+        }
+    }
+}
+
+impl Certainty for ClientError {
+    fn is_definite(&self) -> bool {
+        !matches!(self, Self::Unknown | Self::UnreadableAnswer { .. })
+    }
+}
+
+/// The first label of the DNS name that gives the right.
+impl fmt::Display for Right {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Reader => "reader",
+            Self::Writer => "writer",
+            Self::Admin => "admin",
+        })
+    }
+}

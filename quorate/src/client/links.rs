@@ -1,0 +1,275 @@
+//! The connections of a client, and its attempts at one node after the other.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use bytes::BytesMut;
+use quorate_core::{Instant, Timer as _, Wire as _};
+use quorate_transport::rpc::{self, Cause, RequestError};
+use quorate_transport::{Tokio, TraceContext};
+
+use super::targets::Targets;
+use super::{ClientConfig, ClientError};
+use crate::calls::{Answer, BODY_BYTES_MAX, Call, Operation, REPLY_STATUS, Reply};
+use crate::security::Security;
+use crate::start::random;
+
+/// One connection for each address.
+#[derive(Debug)]
+pub(super) struct Links {
+    links: Vec<Link>,
+    pub(super) timeout: Duration,
+    /// The identity of the first cluster that has answered, or 0.
+    cluster: AtomicU64,
+    targets: Mutex<Targets>,
+    security: Security,
+}
+
+#[derive(Debug)]
+struct Link {
+    address: String,
+    rpc: rpc::Client,
+}
+
+/// The limits of one attempt.
+#[derive(Clone, Debug)]
+pub(super) struct Limits {
+    /// How long the node may wait for a leader.
+    pub(super) patience: Duration,
+    /// How long the client waits for the reply. `None` for as long as the connection lasts.
+    pub(super) within: Option<Duration>,
+    pub(super) trace: Option<TraceContext>,
+}
+
+/// How a request that is no write is tried.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(super) enum Kind {
+    /// A read for which the leader is the best node.
+    Read,
+    /// A read that any node answers alone.
+    Local,
+    /// Like `Local`, but each node is tried only once.
+    Probe,
+    /// A read without a time limit, once a node has it.
+    LongRead,
+    /// A change without a time limit. It is not repeated if it may have run.
+    Change,
+}
+
+/// An answer, and the address that has sent it.
+#[derive(Debug)]
+pub(super) struct Answered {
+    pub(super) target: usize,
+    pub(super) answer: Answer,
+}
+
+impl Links {
+    pub(super) fn new(config: &ClientConfig, security: Security) -> Self {
+        let mut rpc = security.rpc_config();
+        rpc.max_body_bytes = BODY_BYTES_MAX;
+        rpc.min_backoff = Duration::from_millis(10);
+        rpc.max_backoff = Duration::from_millis(200);
+        let link = |address: &String| Link {
+            address: address.trim().to_owned(),
+            rpc: rpc::Client::with_config(Tokio, address, rpc.clone()),
+        };
+        Self {
+            links: config.addresses.iter().map(link).collect(),
+            timeout: config.timeout.min(TIMEOUT_MAX),
+            cluster: AtomicU64::new(0),
+            targets: Mutex::new(Targets::new(config.addresses.len(), random())),
+            security,
+        }
+    }
+
+    /// Tries `operation` at one node after the other, until it succeeds or the timeout has passed.
+    pub(super) async fn request(
+        self: &Arc<Self>,
+        operation: &Operation,
+        kind: Kind,
+        trace: Option<&TraceContext>,
+    ) -> Result<Answered, ClientError> {
+        let last_chance = self.last_chance(now());
+        let mut within = self.first_limit();
+        let mut tried = vec![false; self.links.len()];
+        let mut known: Option<ClientError> = None;
+        loop {
+            let target = match kind {
+                Kind::Local | Kind::Probe => self.targets().current(),
+                Kind::Read | Kind::LongRead | Kind::Change => self.targets().leader_or_current(),
+            };
+            // Each node gets its turn, also if other calls find the preferred one healthy.
+            let untried = tried.iter().position(|is_tried| !is_tried);
+            let target = if tried[target] { untried.unwrap_or(target) } else { target };
+            let mut limits = self.limits(within, last_chance, trace.cloned());
+            match kind {
+                Kind::LongRead | Kind::Change => limits.within = None,
+                Kind::Read | Kind::Local | Kind::Probe => {
+                    let left = last_chance.saturating_duration_since(now()) + self.reserve();
+                    limits.within = Some(within.min(left));
+                }
+            }
+            let error = match self.attempt(target, operation.clone(), limits).await {
+                Ok(answer) => return Ok(Answered { target, answer }),
+                Err(ClientError::Unknown) if kind == Kind::Change => {
+                    return Err(ClientError::Unknown);
+                }
+                Err(ClientError::Unknown) => {
+                    within = within.saturating_mul(2);
+                    self.unreachable(target, "it has not answered in time")
+                }
+                Err(error) if error.is_transient() || error.is_of_one_node() => error,
+                Err(error) => return Err(error),
+            };
+            tried[target] = true;
+            let error = match known.take() {
+                Some(earlier) => earlier.or_later(error),
+                None => error,
+            };
+            let has_asked_all = tried.iter().all(|is_tried| *is_tried);
+            let is_final = has_asked_all && (kind == Kind::Probe || error.is_of_one_node());
+            if is_final || now() >= last_chance {
+                return Err(error);
+            }
+            known = Some(error);
+            if has_asked_all {
+                tried.fill(false);
+                self.pause().await;
+            }
+        }
+    }
+
+    /// Makes one call. The error is [`ClientError::Unknown`] if the call may have run.
+    pub(super) async fn attempt(
+        self: &Arc<Self>,
+        target: usize,
+        operation: Operation,
+        limits: Limits,
+    ) -> Result<Answer, ClientError> {
+        let result = match self.call(target, operation, limits).await {
+            Ok(reply) => self.accept(target, reply),
+            Err(error) => Err(error),
+        };
+        if result.as_ref().is_err_and(|error| error.is_transient() || error.is_of_one_node()) {
+            self.targets().note_failure(target);
+        }
+        result
+    }
+
+    /// Waits before the next attempt, if all nodes have failed.
+    pub(super) async fn pause(&self) {
+        let pause = self.targets().pause();
+        if !pause.is_zero() {
+            tokio::time::sleep(pause).await;
+        }
+    }
+
+    /// Returns the time after which a request that began `at` gets no further attempt.
+    pub(super) fn last_chance(&self, at: Instant) -> Instant {
+        at + (self.timeout - self.reserve())
+    }
+
+    /// Returns the time limit of a first attempt.
+    pub(super) fn first_limit(&self) -> Duration {
+        self.timeout / 4
+    }
+
+    /// Returns limits with which a node without a leader refuses before the attempt times out.
+    pub(super) fn limits(
+        &self,
+        within: Duration,
+        last_chance: Instant,
+        trace: Option<TraceContext>,
+    ) -> Limits {
+        let left = last_chance.saturating_duration_since(now()) + self.reserve() / 2;
+        Limits { patience: left.min(within / 2), within: Some(within), trace }
+    }
+
+    pub(super) fn unreachable(&self, target: usize, cause: impl ToString) -> ClientError {
+        let address = self.links[target].address.clone();
+        let cause = match self.security.warning() {
+            Some(warning) => format!("{}; {warning}", cause.to_string()),
+            None => cause.to_string(),
+        };
+        ClientError::Unreachable { address, cause }
+    }
+
+    pub(super) fn targets(&self) -> MutexGuard<'_, Targets> {
+        self.targets.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns the end of the timeout that is left for the refusal of the last attempt.
+    fn reserve(&self) -> Duration {
+        self.timeout / 10
+    }
+
+    async fn call(
+        &self,
+        target: usize,
+        operation: Operation,
+        limits: Limits,
+    ) -> Result<Reply, ClientError> {
+        self.security.reload_if_due();
+        let cluster = self.cluster.load(Ordering::Relaxed);
+        let mut body = BytesMut::new();
+        Call { cluster, patience: limits.patience, operation }.encode(&mut body);
+        let mut context = rpc::Context::from(limits.within.map(|within| now() + within));
+        context.trace = limits.trace;
+        let mut response = match self.links[target].rpc.call_in(&context, body.freeze()).await {
+            Ok(response) => response,
+            Err(RequestError::NotSent(Cause::TooLarge { bytes, max })) => {
+                return Err(ClientError::TooLarge { bytes, max });
+            }
+            Err(RequestError::NotSent(Cause::Full) | RequestError::Rejected { .. }) => {
+                return Err(ClientError::Busy);
+            }
+            Err(RequestError::NotSent(cause)) => return Err(self.unreachable(target, cause)),
+            Err(_) => return Err(ClientError::Unknown),
+        };
+        if response.status != REPLY_STATUS {
+            return Err(self.unreachable(target, "the server is no node, or an old one"));
+        }
+        Reply::decode(&mut response.body).map_err(|_| ClientError::Unknown)
+    }
+
+    /// Learns the cluster and its leader from a reply.
+    fn accept(self: &Arc<Self>, target: usize, reply: Reply) -> Result<Answer, ClientError> {
+        let answer = reply.result?;
+        let found = reply.cluster;
+        // Two first calls may reach two clusters. Neither is a write, which needs a stamp.
+        if let Err(expected) =
+            self.cluster.compare_exchange(0, found, Ordering::Relaxed, Ordering::Relaxed)
+            && found != expected
+            && found != 0
+        {
+            return Err(ClientError::OtherCluster { expected, found });
+        }
+        let mut targets = self.targets();
+        targets.note_node(target, reply.node);
+        targets.note_success(reply.leader);
+        for other in targets.search_leader(now()) {
+            tokio::spawn(Arc::clone(self).ping(other));
+        }
+        Ok(answer)
+    }
+
+    /// Learns which node has the address `target`.
+    async fn ping(self: Arc<Self>, target: usize) {
+        let within = Some(self.first_limit());
+        let limits = Limits { patience: Duration::ZERO, within, trace: None };
+        if let Ok(Reply { node, result: Ok(_), .. }) =
+            self.call(target, Operation::Ping, limits).await
+        {
+            self.targets().note_node(target, node);
+        }
+    }
+}
+
+/// Returns the time on the clock of the deadlines in `rpc`.
+pub(super) fn now() -> Instant {
+    Tokio.now()
+}
+
+/// A longer timeout stands for none, and would overflow the clock.
+const TIMEOUT_MAX: Duration = Duration::from_secs(10 * 365 * 24 * 3600);

@@ -1,0 +1,16 @@
+//! Whether a node should be restarted, and whether it should get requests.
+
+use serde::{Deserialize, Serialize};
+
+/// The result of [`Node::health`](crate::Node::health).
+#[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
+#[non_exhaustive]
+pub struct Health {
+    /// False if the node has ended, or if its driver hangs. A restart may then help. A missing
+    /// quorum does not count, because restarts would make it worse.
+    pub is_live: bool,
+    /// Whether a linearizable read has succeeded. A node that is still loading is not ready.
+    pub is_ready: bool,
+    /// Why the node is not ready.
+    pub reason: Option<String>,
+}

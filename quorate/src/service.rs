@@ -1,0 +1,178 @@
+//! Answers the calls of remote clients.
+
+mod backups;
+mod port;
+mod queries;
+mod writes;
+
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use bytes::BytesMut;
+use quorate_consensus::Index;
+use quorate_consensus::raft::ReadPolicy;
+use quorate_core::Wire as _;
+use quorate_transport::rpc;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use crate::calls::{ANSWER_BYTES_MAX, Answer, Call, Operation, REPLY_STATUS, Reply};
+use crate::client::ClientError;
+use crate::codec::{self, Prefixes};
+use crate::config::Config;
+use crate::entry::Member;
+use crate::error::WriteError;
+use crate::machine::StateMachine;
+use crate::node::Node;
+use crate::security::Access;
+use backups::Backups;
+use queries::Queries;
+
+pub(crate) use port::ClientPort;
+pub(crate) use writes::{admit, outcomes_of};
+
+/// The state of a node that only remote clients use.
+pub(crate) struct Service<S: StateMachine> {
+    access: Access,
+    queries: Queries<S>,
+    backups: Backups,
+    refused_calls: AtomicU64,
+}
+
+impl<S: StateMachine> Service<S> {
+    pub(crate) fn new(config: &Config) -> Self {
+        Self {
+            access: Access::new(config),
+            queries: Queries::new(config.max_requests),
+            backups: Backups::default(),
+            refused_calls: AtomicU64::new(0),
+        }
+    }
+
+    pub(crate) fn refused_calls(&self) -> u64 {
+        self.refused_calls.load(Ordering::Relaxed)
+    }
+
+    /// Counts a call that is invalid or not allowed, and returns its `error`.
+    fn refuse(&self, error: ClientError) -> ClientError {
+        self.refused_calls.fetch_add(1, Ordering::Relaxed);
+        error
+    }
+}
+
+impl<S: StateMachine> Node<S> {
+    /// Answers one call of a [`Client`](crate::Client), for a program that runs an
+    /// [`rpc::Server`] of its own. Other programs set
+    /// [`Config::client_address`](crate::Config::client_address) instead.
+    ///
+    /// The first byte of these calls is at least 128, so the server can tell them from its own.
+    /// It must allow bodies of 8 MiB, and run on tokio. Unless this node requires TLS, each caller
+    /// has all rights.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// use quorate::{Node, StateMachine};
+    /// use quorate_transport::rpc::{Request, Response};
+    ///
+    /// async fn service<S: StateMachine>(node: Node<S>, request: Request) -> Response {
+    ///     match request.body.first() {
+    ///         Some(128..) => node.answer(request).await,
+    ///         _ => "a reply in the protocol of this program".into(),
+    ///     }
+    /// }
+    /// ```
+    pub async fn answer(&self, request: rpc::Request) -> rpc::Response {
+        let result = match self.check_call(&request) {
+            Ok(call) => self.perform(call).await,
+            Err(error) => Err(error),
+        };
+        let progress = self.progress();
+        let cluster = progress.identity.get().map_or(0, |identity| identity.id);
+        response(&Reply { node: self.id(), cluster, leader: progress.leader(), result })
+    }
+
+    /// Decodes a call, and checks its right and its cluster.
+    fn check_call(&self, request: &rpc::Request) -> Result<Call, ClientError> {
+        let service = self.service();
+        let call = Call::decode(&mut request.body.clone()).map_err(|error| {
+            let reason = format!("the node cannot read the call, and may be older: {error}");
+            service.refuse(ClientError::Refused { reason })
+        })?;
+        let needed = call.operation.needed_right();
+        if service.access.right_of(request) < Some(needed) {
+            // `None` is less than each right.
+            return Err(service.refuse(ClientError::Forbidden { needed }));
+        }
+        let is_about_node = matches!(call.operation, Operation::Status | Operation::Health);
+        match (call.cluster, self.progress().identity.get()) {
+            // The client knows no cluster yet.
+            (0, _) => Ok(call),
+            (expected, Some(own)) if own.id != expected => {
+                Err(service.refuse(ClientError::OtherCluster { expected, found: own.id }))
+            }
+            // This node is empty, and may be about to join another cluster.
+            (_, None) if !is_about_node => Err(ClientError::NoLeader),
+            _ => Ok(call),
+        }
+    }
+
+    async fn perform(&self, call: Call) -> Result<Answer, ClientError> {
+        let Call { patience, operation, .. } = call;
+        match operation {
+            Operation::Ping => Ok(Answer::Done),
+            Operation::Stamp => {
+                let index = self.view(ReadPolicy::Lease, patience, |view| view.last.index).await?;
+                // A client must learn the identity with its stamp.
+                self.progress().identity.get().ok_or(ClientError::NoLeader)?;
+                Ok(Answer::Stamp { index, max_command_bytes: self.max_command_bytes() as u64 })
+            }
+            Operation::Write { batch, new_stamp } => {
+                self.write_remote(batch, new_stamp, patience).await
+            }
+            Operation::Query { mode, name, query } => {
+                self.run_query(name, &query, mode, patience).await
+            }
+            Operation::Status => value_of(Index::ZERO, &self.status().await?),
+            Operation::Health => value_of(Index::ZERO, &self.health().await),
+            Operation::Change { member, is_forced } => {
+                self.change_remote(member, is_forced).await?;
+                Ok(Answer::Done)
+            }
+            Operation::Transfer { to } => {
+                self.transfer(to).await?;
+                Ok(Answer::Done)
+            }
+            Operation::BeginBackup => self.begin_remote_backup(patience).await,
+            Operation::BackupPiece { backup, piece } => self.service().backups.piece(backup, piece),
+        }
+    }
+
+    async fn change_remote(&self, member: Member, is_forced: bool) -> Result<(), WriteError> {
+        match member {
+            Member { node, is_reader: true, address, .. } => self.add_reader(node, address).await,
+            Member { node, is_added: true, address, .. } => self.add(node, address).await,
+            Member { node, .. } if is_forced => self.force_remove(node).await,
+            Member { node, .. } => self.remove(node).await,
+        }
+    }
+}
+
+fn response(reply: &Reply) -> rpc::Response {
+    let mut body = BytesMut::new();
+    reply.encode(&mut body);
+    rpc::Response { status: REPLY_STATUS, body: body.freeze() }
+}
+
+/// Encodes the answer to a read of the state after the entry `index`.
+fn value_of<T: Serialize + DeserializeOwned>(
+    index: Index,
+    answer: &T,
+) -> Result<Answer, ClientError> {
+    let value = codec::encode_command(answer, Prefixes::Allowed).map_err(|error| {
+        ClientError::Refused { reason: format!("the answer cannot be written: {error}") }
+    })?;
+    if value.len() > ANSWER_BYTES_MAX {
+        return Err(ClientError::TooLarge { bytes: value.len(), max: ANSWER_BYTES_MAX });
+    }
+    Ok(Answer::Value { index, value })
+}

@@ -1,0 +1,107 @@
+//! The backups that remote clients are fetching. Each holds an encoded state in memory.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::time::Duration;
+
+use quorate_consensus::Index;
+use tokio::sync::Semaphore;
+use tokio::time::{Instant, sleep};
+
+use crate::backup::{BackupError, Pieces};
+use crate::calls::Answer;
+use crate::client::ClientError;
+use crate::machine::StateMachine;
+use crate::node::Node;
+use crate::start::random;
+
+pub(super) struct Backups {
+    kept: Arc<Kept>,
+    /// One backup is encoded at a time, because that needs a clone of the state.
+    encoding: Semaphore,
+}
+
+type Kept = Mutex<BTreeMap<u64, KeptBackup>>;
+
+struct KeptBackup {
+    pieces: Pieces,
+    used_at: Instant,
+}
+
+impl Backups {
+    /// Returns a piece of a backup. Asking for one after the last frees the backup.
+    pub(super) fn piece(&self, backup: u64, piece: u64) -> Result<Answer, ClientError> {
+        let mut kept = lock(&self.kept);
+        let Some(found) = kept.get_mut(&backup) else {
+            let reason = "the node has restarted, or has dropped the idle backup: begin a new one";
+            return Err(ClientError::Refused { reason: reason.to_owned() });
+        };
+        found.used_at = Instant::now();
+        if let Some(value) = found.pieces.piece(piece) {
+            return Ok(Answer::Value { index: Index::ZERO, value });
+        }
+        kept.remove(&backup);
+        Ok(Answer::Done)
+    }
+
+    /// Returns whether there is room for another backup. Makes room if one is probably abandoned.
+    fn make_room(&self) -> bool {
+        let mut kept = lock(&self.kept);
+        if kept.len() >= BACKUPS_MAX {
+            kept.retain(|_, backup| backup.used_at.elapsed() < ABANDONED_AFTER);
+        }
+        kept.len() < BACKUPS_MAX
+    }
+}
+
+impl Default for Backups {
+    fn default() -> Self {
+        Self { kept: Arc::default(), encoding: Semaphore::new(1) }
+    }
+}
+
+impl<S: StateMachine> Node<S> {
+    pub(super) async fn begin_remote_backup(
+        &self,
+        patience: Duration,
+    ) -> Result<Answer, ClientError> {
+        let backups = &self.service().backups;
+        let _permit = backups.encoding.try_acquire().map_err(|_| ClientError::Busy)?;
+        if !backups.make_room() {
+            return Err(ClientError::Busy);
+        }
+        let pieces = self.encode_backup(patience).await.map_err(|error| match error {
+            BackupError::Read(error) => error.into(),
+            other => ClientError::Refused { reason: other.to_string() },
+        })?;
+        let backup = random();
+        lock(&backups.kept).insert(backup, KeptBackup { pieces, used_at: Instant::now() });
+        tokio::spawn(expire(Arc::downgrade(&backups.kept), backup));
+        Ok(Answer::Backup { backup })
+    }
+}
+
+/// Frees `backup` once its client has stopped asking for pieces.
+async fn expire(kept: Weak<Kept>, backup: u64) {
+    loop {
+        sleep(ABANDONED_AFTER).await;
+        let Some(kept) = kept.upgrade() else { return };
+        let mut kept = lock(&kept);
+        if kept.get(&backup).is_none_or(|found| found.used_at.elapsed() >= KEPT_FOR) {
+            kept.remove(&backup);
+            return;
+        }
+    }
+}
+
+fn lock(kept: &Kept) -> MutexGuard<'_, BTreeMap<u64, KeptBackup>> {
+    kept.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+const BACKUPS_MAX: usize = 2;
+
+/// A backup that was idle for so long yields its place to a new one.
+const ABANDONED_AFTER: Duration = Duration::from_secs(30);
+
+/// A pipe into an object store may stall for minutes.
+const KEPT_FOR: Duration = Duration::from_secs(600);

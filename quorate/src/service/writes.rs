@@ -1,0 +1,89 @@
+//! The writes of remote clients, before they are proposed and after they are applied.
+
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use bytes::Bytes;
+use quorate_consensus::Index;
+use quorate_core::NodeId;
+
+use crate::batch::{Batch, BatchAnswers};
+use crate::calls::{ANSWER_BYTES_MAX, Answer, WriteOutcome};
+use crate::client::ClientError;
+use crate::codec;
+use crate::dispatcher::Progress;
+use crate::machine::StateMachine;
+use crate::node::Node;
+use crate::relay::Relay;
+use crate::state::Caller;
+
+impl<S: StateMachine> Node<S> {
+    pub(super) async fn write_remote(
+        &self,
+        batch: Batch,
+        new_stamp: Option<Index>,
+        patience: Duration,
+    ) -> Result<Answer, ClientError> {
+        admit::<S>(&batch, self.id(), self.max_command_bytes())
+            .map_err(|error| self.service().refuse(error))?;
+        if let Some(stale) = self.progress().check_stamp(new_stamp) {
+            return Ok(stale);
+        }
+        let open = move |relay: &mut Relay, now| relay.write_batch(now, batch, patience);
+        Ok(outcomes_of(self.request(open, Caller::Batch).await?))
+    }
+}
+
+impl Progress {
+    /// Returns the refusal of new writes that the state would skip because of their stamp. Their
+    /// client can then renew the stamp, instead of ending them as unknown.
+    pub(crate) fn check_stamp(&self, new_stamp: Option<Index>) -> Option<Answer> {
+        let floor = self.floor.load(Ordering::Relaxed);
+        let index = Index(self.applied.load(Ordering::Relaxed).max(floor));
+        (new_stamp?.0 < floor).then_some(Answer::Stale { index })
+    }
+}
+
+/// Checks that `node` reads each command of `batch` in full. An unreadable entry would stop the
+/// cluster.
+pub(crate) fn admit<S: StateMachine>(
+    batch: &Batch,
+    node: NodeId,
+    max_command_bytes: usize,
+) -> Result<(), ClientError> {
+    let bytes = match &batch.writes[..] {
+        [write] => write.command.len(),
+        _ => batch.bytes(),
+    };
+    if bytes > max_command_bytes {
+        return Err(ClientError::TooLarge { bytes, max: max_command_bytes });
+    }
+    for write in &batch.writes {
+        let command = &write.command;
+        let read =
+            || codec::with_stack_for(command, || codec::try_command(command, S::migrate_command));
+        let reason = match catch_unwind(AssertUnwindSafe(read)) {
+            Ok(Ok(())) => continue,
+            Ok(Err(error)) => error.finding(),
+            Err(_) => "serde has panicked".to_owned(),
+        };
+        return Err(ClientError::NotUpgraded { node, reason });
+    }
+    Ok(())
+}
+
+/// Returns the answers of a batch, as far as they fit into one reply.
+pub(crate) fn outcomes_of(BatchAnswers { index, answers }: BatchAnswers) -> Answer {
+    let mut room = ANSWER_BYTES_MAX;
+    let outcome_of = |answer: Option<Bytes>| match answer {
+        Some(answer) if answer.len() <= room => {
+            room -= answer.len();
+            WriteOutcome::Answer(answer)
+        }
+        Some(answer) if answer.len() <= ANSWER_BYTES_MAX => WriteOutcome::AskAgain,
+        // The table lacks the answer, or no reply could carry it.
+        Some(_) | None => WriteOutcome::Unknown,
+    };
+    Answer::Written { index, outcomes: answers.into_iter().map(outcome_of).collect() }
+}

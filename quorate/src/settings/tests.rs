@@ -1,0 +1,135 @@
+//! These tests pass the environment as a value, because changing the real one needs `unsafe`.
+
+use std::time::Duration;
+
+use quorate_core::NodeId;
+
+use super::{ClientConfig, Config, Reader};
+
+const LEAST: &str = "node = 1\ndata = \"data\"\n[peers]\n1 = \"a:1\"\nn2 = \"b:1\"\n";
+
+/// Reads `text` as a file. An error is returned as a text without the directory.
+fn read(text: impl AsRef<[u8]>, variables: &[(&str, &str)]) -> Result<Config, String> {
+    let directory = tempfile::tempdir().expect("there is room for a directory");
+    let path = directory.path().join("node.toml");
+    std::fs::write(&path, text).expect("there is room for a file");
+    let environment = variables.iter().map(|(name, it)| ((*name).into(), (*it).into())).collect();
+    let prefix = format!("{}{}", directory.path().display(), std::path::MAIN_SEPARATOR);
+    let mut config = Reader::open(&path, "QUORATE_", environment)
+        .and_then(Config::read)
+        .map_err(|error| error.with_source().replace(&prefix, ""))?;
+    if let Ok(relative) = config.data.strip_prefix(directory.path()) {
+        config.data = std::path::Path::new("beside the file").join(relative);
+    }
+    Ok(config)
+}
+
+fn least() -> Config {
+    Config::new(NodeId(1), "beside the file/data", [(NodeId(1), "a:1"), (NodeId(2), "b:1")])
+}
+
+#[test]
+fn each_field_has_a_setting_and_a_variable() {
+    let mut expected = least();
+    expected.founders.clear();
+    expected.listen = Some("0.0.0.0:1".to_owned());
+    expected.client_address = Some("0.0.0.0:2".to_owned());
+    expected.trusts_network = true;
+    expected.cluster = Some(7);
+    expected.request_timeout = Duration::from_secs(90);
+    expected.max_requests = 10_000;
+    expected.election_timeout = Duration::from_millis(1500)..Duration::from_secs(3);
+    expected.heartbeat_interval = Duration::from_millis(50);
+    expected.lease_reads = true;
+    expected.max_command_bytes = 65_536;
+    expected.program = Some(16);
+    expected.check_interval = Duration::from_secs(7200);
+    let rows = [
+        ("founders", "[]", ""),
+        ("listen", "\"0.0.0.0:1\"", "0.0.0.0:1"),
+        ("client_address", "\"0.0.0.0:2\"", "0.0.0.0:2"),
+        ("trusts_network", "true", "TRUE"),
+        ("cluster", "7", "7"),
+        ("request_timeout", "\"1m 30s\"", "90s"),
+        ("max_requests", "10_000", "10000"),
+        ("election_timeout", "\"1.5s\"", "1500ms"),
+        ("heartbeat_interval", "\"50 ms\"", "50ms"),
+        ("lease_reads", "true", "1"),
+        ("max_command_bytes", "\"64 KiB\"", "65536"),
+        ("program", "0x10", "16"),
+        ("check_interval", "\"2h\"", "2 hours"),
+    ];
+    let file = rows.map(|(key, value, _)| format!("{key} = {value}\n")).concat();
+    assert_eq!(read(file + LEAST, &[]), Ok(expected.clone()));
+    let names = rows.map(|(key, ..)| format!("QUORATE_{}", key.to_uppercase()));
+    let variables: Vec<_> = names.iter().zip(rows).map(|(name, row)| (&**name, row.2)).collect();
+    assert_eq!(read(LEAST, &variables), Ok(expected));
+}
+
+#[test]
+fn variables_override_the_file_unless_they_are_empty_or_unknown() {
+    let variables = [
+        ("QUORATE_NODE", "n3"),
+        ("QUORATE_DATA", "here"),
+        ("QUORATE_PEERS", "3=c:1, 4=[::1]:1"),
+        ("QUORATE_LISTEN", ""),
+        ("QUORATE_PORT", "tcp://10.0.0.1:7100"),
+    ];
+    let expected = Config::new(NodeId(3), "here", [(NodeId(3), "c:1"), (NodeId(4), "[::1]:1")]);
+    assert_eq!(read(LEAST, &variables), Ok(expected));
+}
+
+#[test]
+fn files_of_windows_are_read_as_usual() {
+    let windows = format!("\u{feff}{}", LEAST.replace('\n', "\r\n"));
+    assert_eq!(read(&windows, &[]), Ok(least()));
+    for unit in [u16::to_le_bytes, u16::to_be_bytes] {
+        let bytes: Vec<u8> = windows.encode_utf16().flat_map(unit).collect();
+        assert_eq!(read(bytes, &[]), Ok(least()));
+    }
+}
+
+#[test]
+fn a_mistake_is_reported_with_its_file_its_line_and_its_key() {
+    for (first_lines, expected) in [
+        ("\nlisen = \"a:1\"", "node.toml:2: `lisen`: the key is unknown"),
+        ("request_timeout = 10", "node.toml:1: `request_timeout`: expected a time with its unit"),
+        ("check_interval = \"99999y\"", "node.toml:1: `check_interval`: expected a time"),
+        ("max_requests = -1", "node.toml:1: `max_requests`: expected a whole number above 0"),
+        ("lease_reads = \"secret\"", "node.toml:1: `lease_reads`: expected true or false"),
+        ("founders = 1", "node.toml:1: `founders`: expected a list"),
+        ("tls = \"secret\"", "node.toml:1: `tls`: the key is unknown"),
+        ("\n\nlisten = secret", "node.toml:3: "),
+    ] {
+        let error = read(format!("{first_lines}\n{LEAST}"), &[]).expect_err(first_lines);
+        assert!(error.starts_with(expected) && !error.contains("secret"), "{error}");
+    }
+    let below_peers = read(format!("{LEAST}lease_reads = true"), &[]).expect_err("it is no peer");
+    assert!(below_peers.contains("must stand above the section"), "{below_peers}");
+    let missing = read("data = \"d\"", &[]).expect_err("the node is missing");
+    assert_eq!(missing, "node.toml lacks the setting `node`: add it, or set QUORATE_NODE");
+    let variable = read(LEAST, &[("QUORATE_NODE", "db-0")]).expect_err("it is no number");
+    assert!(variable.starts_with("QUORATE_NODE: expected the number"), "{variable}");
+}
+
+#[test]
+fn settings_for_tls_are_never_ignored() {
+    assert!(read(format!("{LEAST}[tls]\n"), &[]).is_err());
+    assert!(read(LEAST, &[("QUORATE_TLS_KEY", "n1.key")]).is_err());
+    let section = "[tls]\ndomain = \"d\"\nauthorities = \"a\"\ncertificate = \"c\"\nkey = \"k\"\n";
+    let whole = read(format!("{LEAST}{section}"), &[("QUORATE_TLS_STAGE", "dial")]);
+    #[cfg(feature = "tls")]
+    assert_eq!(whole.map(|it| it.tls.map(|tls| tls.stage)), Ok(Some(crate::TlsStage::Dial)));
+    #[cfg(not(feature = "tls"))]
+    assert!(whole.is_err_and(|error| error.contains("without the feature `tls`")));
+}
+
+#[test]
+fn a_client_reads_its_addresses_and_its_timeout() {
+    let directory = tempfile::tempdir().expect("there is room for a directory");
+    let path = directory.path().join("client.toml");
+    std::fs::write(&path, "addresses = [\"a:1\", \"b:1\"]\ntimeout = \"3s\"\n").expect("room");
+    let mut expected = ClientConfig::new(["a:1", "b:1"]);
+    expected.timeout = Duration::from_secs(3);
+    assert_eq!(ClientConfig::from_file(&path).ok(), Some(expected));
+}

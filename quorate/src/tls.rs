@@ -1,0 +1,208 @@
+//! The certificates of a node or a client, which are read again when their files change.
+
+use std::fs::File;
+use std::io::Read as _;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+use std::{fmt, io};
+
+use quorate_transport::{Tls, TlsError, TlsStage};
+use tokio::task::spawn_blocking;
+
+use crate::config::ConfigError;
+
+/// The files for mutual TLS, on the port for peers and on that for clients. Make it with
+/// [`TlsConfig::new`], and change single fields.
+///
+/// An identity is an exact DNS name in a certificate. The name is never resolved, so every
+/// authority can issue it, and addresses may change. Wildcards never match.
+///
+/// | name | right |
+/// |---|---|
+/// | `n3.DOMAIN` | connects to its peers as node 3 |
+/// | `node.DOMAIN` | is trusted by clients; each node with a port for clients has this name too |
+/// | `reader.DOMAIN`, `writer.DOMAIN`, `admin.DOMAIN` | see [`Right`](crate::Right) |
+///
+/// Each certificate must allow the authentication of both servers and clients. Members trust each
+/// other, so a stolen key of a node requires a new authority. `docs/operating.md` has the steps.
+///
+/// # Examples
+///
+/// ```
+/// use quorate::{Config, NodeId, TlsConfig};
+///
+/// let mut config = Config::new(NodeId(1), "data", [(NodeId(1), "10.0.0.1:7100")]);
+/// config.client_address = Some("0.0.0.0:7200".to_owned());
+/// config.tls = Some(TlsConfig::new("poll.example", "ca.pem", "n1.pem", "n1.key"));
+/// ```
+#[derive(Clone, Debug, Eq, PartialEq)]
+#[non_exhaustive]
+pub struct TlsConfig {
+    /// The domain of all names. Give each cluster its own.
+    pub domain: String,
+    /// The certificates of the trusted authorities, in PEM.
+    pub authorities: PathBuf,
+    /// The certificate of this process and its intermediate ones, in PEM.
+    pub certificate: PathBuf,
+    /// The private key of this process, in PEM.
+    pub key: PathBuf,
+    /// How far a running cluster has turned TLS on. Clients ignore it. Default: `Require`.
+    pub stage: TlsStage,
+    /// The time after which the three files are read again. Files that are invalid, or do not
+    /// match, leave the former ones in use, and appear in
+    /// [`Status::warnings`](crate::Status::warnings). Default: 10 s.
+    pub reload_interval: Duration,
+}
+
+impl TlsConfig {
+    /// Makes a configuration that requires TLS.
+    pub fn new(
+        domain: impl Into<String>,
+        authorities: impl Into<PathBuf>,
+        certificate: impl Into<PathBuf>,
+        key: impl Into<PathBuf>,
+    ) -> Self {
+        Self {
+            domain: domain.into(),
+            authorities: authorities.into(),
+            certificate: certificate.into(),
+            key: key.into(),
+            stage: TlsStage::Require,
+            reload_interval: Duration::from_secs(10),
+        }
+    }
+
+    /// Returns the name of `label` in the domain, as certificates are compared with it.
+    pub(crate) fn name_of(&self, label: impl fmt::Display) -> String {
+        format!("{label}.{}", self.domain.trim().trim_end_matches('.').to_ascii_lowercase())
+    }
+}
+
+/// The certificates in use, and their files.
+pub(crate) struct Certificates {
+    config: TlsConfig,
+    /// The names that the own certificate must have.
+    needed_names: Vec<String>,
+    pub(crate) tls: Tls,
+    reloads: Mutex<Reloads>,
+}
+
+struct Reloads {
+    /// The content of the files in use.
+    texts: Texts,
+    /// Why the present files are not in use.
+    error: Option<String>,
+}
+
+#[derive(PartialEq)]
+struct Texts {
+    authorities: Vec<u8>,
+    certificate: Vec<u8>,
+    key: Vec<u8>,
+}
+
+impl Certificates {
+    /// Reads the files. Blocks.
+    pub(crate) fn load(config: TlsConfig, needed_names: Vec<String>) -> Result<Self, ConfigError> {
+        let texts = Texts::read(&config)?;
+        let tls = texts.parse(&config, &needed_names)?.at_stage(config.stage);
+        Ok(Self { config, needed_names, tls, reloads: Mutex::new(Reloads { texts, error: None }) })
+    }
+
+    /// Reads the files again, on a thread that may block.
+    pub(crate) async fn reload(self: Arc<Self>) {
+        _ = spawn_blocking(move || {
+            let error = self.renew_if_changed().err();
+            self.reloads().error = error.map(|error| error.with_source());
+        })
+        .await;
+    }
+
+    /// Returns the time between two reloads.
+    pub(crate) fn interval(&self) -> Duration {
+        self.config.reload_interval.clamp(INTERVAL_MIN, INTERVAL_MAX)
+    }
+
+    /// Returns why the files have not replaced the certificates in use.
+    pub(crate) fn warning(&self) -> Option<String> {
+        let error = self.reloads().error.clone()?;
+        Some(format!("the former certificates stay in use, because {error}"))
+    }
+
+    fn renew_if_changed(&self) -> Result<(), ConfigError> {
+        let texts = Texts::read(&self.config)?;
+        let mut reloads = self.reloads();
+        // A renewal makes all connections again.
+        if texts != reloads.texts {
+            self.tls.renew(texts.parse(&self.config, &self.needed_names)?);
+            reloads.texts = texts;
+        }
+        Ok(())
+    }
+
+    fn reloads(&self) -> MutexGuard<'_, Reloads> {
+        self.reloads.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// The output leaves out the texts, which contain the key.
+impl fmt::Debug for Certificates {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Certificates").field("config", &self.config).finish_non_exhaustive()
+    }
+}
+
+impl Texts {
+    fn read(config: &TlsConfig) -> Result<Self, ConfigError> {
+        Ok(Self {
+            authorities: read_file("tls.authorities", &config.authorities)?,
+            certificate: read_file("tls.certificate", &config.certificate)?,
+            key: read_file("tls.key", &config.key)?,
+        })
+    }
+
+    fn parse(&self, config: &TlsConfig, needed_names: &[String]) -> Result<Tls, ConfigError> {
+        let tls = Tls::from_pem(&self.authorities, &self.certificate, &self.key)
+            .and_then(|tls| tls.in_domain(&config.domain))
+            .map_err(|error| {
+                let key = match error {
+                    TlsError::Authority(_) => "tls.authorities",
+                    TlsError::Key(_) => "tls.key",
+                    TlsError::Domain => "tls.domain",
+                    _ => "tls.certificate",
+                };
+                ConfigError::Invalid { key, reason: error.to_string() }
+            })?;
+        let names = tls.names();
+        if let Some(missing) = needed_names.iter().find(|name| !names.contains(name)) {
+            let reason = format!("it lacks the DNS name {missing}, and has [{}]", names.join(", "));
+            return Err(ConfigError::Invalid { key: "tls.certificate", reason });
+        }
+        Ok(tls)
+    }
+}
+
+fn read_file(key: &'static str, path: &Path) -> Result<Vec<u8>, ConfigError> {
+    // An error must not quote a key that was given in place of its path.
+    if path.to_string_lossy().contains("-----BEGIN") {
+        let reason = "it must be the path of a file, and not its content".to_owned();
+        return Err(ConfigError::Invalid { key, reason });
+    }
+    let mut text = Vec::new();
+    match File::open(path).and_then(|file| file.take(FILE_BYTES_MAX + 1).read_to_end(&mut text)) {
+        Ok(bytes) if bytes as u64 <= FILE_BYTES_MAX => Ok(text),
+        Ok(_) => {
+            let source = io::Error::other("it has more than 4 MiB");
+            Err(ConfigError::File { path: path.to_owned(), source })
+        }
+        Err(source) => Err(ConfigError::File { path: path.to_owned(), source }),
+    }
+}
+
+/// The bundle of all public authorities has about 200 kB.
+const FILE_BYTES_MAX: u64 = 4 << 20;
+
+/// Shorter intervals would keep a thread busy, and longer ones overflow the clock.
+const INTERVAL_MIN: Duration = Duration::from_millis(10);
+const INTERVAL_MAX: Duration = Duration::from_secs(365 * 24 * 3600);

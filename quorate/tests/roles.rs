@@ -1,0 +1,65 @@
+//! Read replicas, and the transfer of leadership.
+
+use quorate::quorate_consensus::raft::ChangeError;
+use quorate::{ClientError, NodeId, WriteError};
+
+use crate::site::{Site, Words, start, stop_all, until, until_voter, words, write};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_read_replica_serves_requests_and_never_votes() {
+    let site = Site::new();
+    let nodes = site.serve_three().await;
+    let admin = site.client::<()>(&[1, 2, 3]);
+    write(&nodes[0], "tea").await;
+    admin.add_reader(NodeId(4), site.address(4)).await.expect("there is a leader");
+    let replica = start::<Words>(site.joiner(4, &[1, 2, 3, 4])).await;
+    write(&replica, "milk").await;
+    assert_eq!(words(&replica).await, "tea milk");
+
+    // A later leader keeps the role.
+    admin.transfer(None).await.expect("all voters run");
+    write(&replica, "sugar").await;
+    let membership = until_voter(&nodes[0]).await.membership;
+    assert!(membership.learners.contains(&NodeId(4)) && membership.promote.is_empty());
+    let refused = admin.transfer(Some(NodeId(4))).await;
+    assert!(matches!(refused, Err(ClientError::Refused { .. })), "{refused:?}");
+
+    admin.add(NodeId(4), site.address(4)).await.expect("there is a leader");
+    until_voter(&replica).await;
+    stop_all(&nodes).await;
+    replica.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_voter_becomes_a_read_replica_only_if_a_majority_remains() {
+    let site = Site::new();
+    let nodes = site.start_three::<Words>().await;
+    nodes[0].transfer(Some(NodeId(2))).await.expect("all voters run");
+    nodes[2].stop().await;
+    let refused = nodes[0].add_reader(NodeId(2), site.address(2)).await;
+    assert_eq!(refused, Err(WriteError::NoMajority { absent: vec![NodeId(3)] }));
+
+    nodes[0].remove(NodeId(3)).await.expect("a majority remains");
+    nodes[0].add_reader(NodeId(2), site.address(2)).await.expect("the leader can be demoted");
+    write(&nodes[1], "tea").await;
+    let status = until(&nodes[0], |status| status.raft.leader == Some(NodeId(1))).await;
+    assert_eq!(status.membership.voters, [NodeId(1)].into());
+    let last = nodes[0].add_reader(NodeId(1), site.address(1)).await;
+    assert_eq!(last, Err(ChangeError::LastVoter.into()));
+    stop_all(&nodes).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn any_node_moves_the_leadership_to_a_running_voter() {
+    let site = Site::new();
+    let nodes = site.start_three::<Words>().await;
+    for to in [1, 2, 3, 1].map(NodeId) {
+        nodes[1].transfer(Some(to)).await.expect("all voters run");
+        assert_eq!(until_voter(&nodes[1]).await.raft.leader, Some(to));
+    }
+    nodes[2].stop().await;
+    until(&nodes[1], |status| !status.peer_problems.is_empty()).await;
+    let refused = nodes[1].transfer(Some(NodeId(3))).await;
+    assert_eq!(refused, Err(WriteError::NotTransferred { reason: "the target does not answer" }));
+    stop_all(&nodes).await;
+}

@@ -1,0 +1,83 @@
+//! A cluster that the release 6f20824 has founded begins to use remote clients.
+
+use std::time::Duration;
+
+use quorate::simulated::{Options, RemoteClient};
+use quorate::{ClientError, NodeId, Reason};
+
+use crate::conformance::read;
+use crate::lockstep::Cluster;
+use crate::site::Words;
+
+/// Returns three nodes with a computed identity, to which older nodes could belong.
+fn upgraded_cluster() -> Cluster<Words> {
+    let mut cluster = Cluster::default();
+    cluster.disks.entry(NodeId(1)).or_default().records = read("records_1");
+    cluster.restart_with(1, Options::default());
+    for id in [2, 3] {
+        cluster.start(id, &[]);
+        add(&mut cluster, id);
+    }
+    assert_eq!(cluster.relay(1).status().membership.voters.len(), 3);
+    cluster
+}
+
+fn add(cluster: &mut Cluster<Words>, id: u64) {
+    let (relay, application) = cluster.nodes.get_mut(&NodeId(1)).expect("it runs");
+    drop(application.change(relay, cluster.now, NodeId(id), true));
+    cluster.run();
+}
+
+/// Writes a word by a new remote client of node 1.
+fn write_remote(cluster: &mut Cluster<Words>, client: u128) -> Result<usize, ClientError> {
+    let mut client = RemoteClient::new(client);
+    client.write::<Words>(0, &"tea".to_owned(), cluster.now + Duration::from_secs(60));
+    while let Some(call) = client.next_call(cluster.now) {
+        let (relay, application) = cluster.nodes.get_mut(&NodeId(1)).expect("it runs");
+        let mut running = application.begin_call(relay, cluster.now, NodeId(1), call.clone());
+        let reply = (0..1000).find_map(|_| {
+            cluster.run_once();
+            running.try_reply()
+        });
+        client.handle_reply(cluster.now, &call, reply);
+    }
+    client.take_ended::<Words>().pop().expect("the write has ended").1
+}
+
+#[test]
+fn the_first_remote_write_needs_a_new_answer_of_every_member() {
+    let mut cluster = upgraded_cluster();
+    // Node 3 has answered before, and may have been downgraded since.
+    cluster.nodes.remove(&NodeId(3));
+    cluster.run();
+    let refused = write_remote(&mut cluster, 1);
+    assert!(
+        matches!(refused, Err(ClientError::NotUpgraded { node: NodeId(3), .. })),
+        "{refused:?}"
+    );
+
+    cluster.restart_with(3, Options::default());
+    cluster.run();
+    let count = write_remote(&mut cluster, 2).expect("all members answer");
+
+    // The log remembers the version.
+    cluster.nodes.remove(&NodeId(3));
+    cluster.restart_with(1, Options::default());
+    cluster.run();
+    assert_eq!(write_remote(&mut cluster, 3), Ok(count + 1));
+}
+
+#[test]
+fn after_a_remote_write_a_node_is_added_only_once_it_has_answered() {
+    let mut cluster = upgraded_cluster();
+    write_remote(&mut cluster, 1).expect("all members answer");
+    add(&mut cluster, 4);
+    let status = cluster.relay(1).status();
+    assert!(!status.membership.contains(NodeId(4)));
+    let problems: Vec<_> = status.peer_problems.iter().map(|it| (it.node, &it.reason)).collect();
+    assert_eq!(problems, [(NodeId(4), &Reason::Silent)]);
+
+    cluster.start(4, &[]);
+    cluster.run();
+    assert!(cluster.relay(1).status().membership.voters.contains(&NodeId(4)));
+}
