@@ -9,7 +9,7 @@ use quorate::{
 use serde::{Deserialize, Serialize};
 
 use crate::load::Load;
-use crate::site::{Count, Site, Words, files, start, stop_all, until_voter, words, write};
+use crate::site::{Count, Site, Words, ends, files, start, stop_all, until_voter, words, write};
 
 /// Returns a backup of a cluster of one, with these words.
 async fn backup_of(site: &Site, all: &[&str]) -> Vec<u8> {
@@ -53,7 +53,7 @@ async fn a_backup_under_load_restores_every_acknowledged_write() {
     restore(&site.joiner(2, &[1, 2, 3]), file()).expect("the directory is empty");
     let first = site.serve(site.joiner(2, &[1, 2, 3])).await;
     let second = site.serve(site.joiner(3, &[1, 2, 3])).await;
-    first.add(NodeId(3), site.address(3)).await.expect("both nodes run");
+    ends(first.add(NodeId(3), site.address(3))).await.expect("both nodes run");
     let restored = second.read(|words| words.0.clone()).await.expect("there is a leader");
     assert!(restored.len() >= acknowledged && all.starts_with(&restored));
 

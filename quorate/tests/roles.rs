@@ -3,7 +3,7 @@
 use quorate::quorate_consensus::raft::ChangeError;
 use quorate::{ClientError, NodeId, WriteError};
 
-use crate::site::{Site, Words, start, stop_all, until, until_voter, words, write};
+use crate::site::{Site, Words, ends, start, stop_all, until, until_voter, words, write};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_read_replica_serves_requests_and_never_votes() {
@@ -11,7 +11,7 @@ async fn a_read_replica_serves_requests_and_never_votes() {
     let nodes = site.serve_three().await;
     let admin = site.client::<()>(&[1, 2, 3]);
     write(&nodes[0], "tea").await;
-    admin.add_reader(NodeId(4), site.address(4)).await.expect("there is a leader");
+    ends(admin.add_reader(NodeId(4), site.address(4))).await.expect("there is a leader");
     let replica = start::<Words>(site.joiner(4, &[1, 2, 3, 4])).await;
     write(&replica, "milk").await;
     assert_eq!(words(&replica).await, "tea milk");
@@ -24,7 +24,7 @@ async fn a_read_replica_serves_requests_and_never_votes() {
     let refused = admin.transfer(Some(NodeId(4))).await;
     assert!(matches!(refused, Err(ClientError::Refused { .. })), "{refused:?}");
 
-    admin.add(NodeId(4), site.address(4)).await.expect("there is a leader");
+    ends(admin.add(NodeId(4), site.address(4))).await.expect("there is a leader");
     until_voter(&replica).await;
     stop_all(&nodes).await;
     replica.stop().await;
@@ -40,7 +40,7 @@ async fn a_voter_becomes_a_read_replica_only_if_a_majority_remains() {
     assert_eq!(refused, Err(WriteError::NoMajority { absent: vec![NodeId(3)] }));
 
     nodes[0].remove(NodeId(3)).await.expect("a majority remains");
-    nodes[0].add_reader(NodeId(2), site.address(2)).await.expect("the leader can be demoted");
+    ends(nodes[0].add_reader(NodeId(2), site.address(2))).await.expect("a leader can be demoted");
     write(&nodes[1], "tea").await;
     let status = until(&nodes[0], |status| status.raft.leader == Some(NodeId(1))).await;
     assert_eq!(status.membership.voters, [NodeId(1)].into());
