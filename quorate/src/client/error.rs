@@ -111,7 +111,7 @@ pub enum ClientError {
     Unknown,
 }
 
-/// What a client may do. Each right includes those before it.
+/// The permissions of a client. Each right includes those before it.
 ///
 /// With TLS, a client has a right if its certificate has the exact DNS name `reader`, `writer` or
 /// `admin` in the domain of the cluster. The signature of the authority alone gives none.
