@@ -79,6 +79,8 @@ pub(crate) struct Socket {
     decoder: Decoder,
     /// The next frame probably has the size of the last one. It then needs one read and one copy.
     last_frame_bytes: usize,
+    /// The bytes that were read since the owner has last taken this count.
+    pub(crate) read_bytes: u64,
     /// The time of the last read.
     read_at: Instant,
     /// The time at which the next frame began to arrive.
@@ -206,6 +208,7 @@ impl Socket {
             out: BytesMut::new(),
             decoder: Decoder::new(HELLO_FRAME_BYTES_MAX),
             last_frame_bytes: 0,
+            read_bytes: 0,
             read_at: now,
             frame_began_at: now,
             silent_at: now,
@@ -254,6 +257,7 @@ impl Socket {
                 self.frame_began_at = now;
             }
             self.decoder.buffer().extend_from_slice(&scratch[..count]);
+            self.read_bytes += count as u64;
             self.read_at = now;
             self.reset_silence(now);
         }

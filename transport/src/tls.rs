@@ -199,6 +199,28 @@ impl Tls {
         SystemTime::UNIX_EPOCH.checked_add(ends.min()?.unix_duration())
     }
 
+    /// Checks the certificate of this process as a peer with the same authorities would now: for a
+    /// client, and with `is_server` also for a server. Call it before [`renew`](Self::renew), to
+    /// find certificates that would lock this process out. Configurations of rustls always pass.
+    ///
+    /// # Errors
+    ///
+    /// [`TlsError::Certificate`] if it is from another authority, is not valid yet, or does not
+    /// allow one of these uses.
+    pub fn check_own(&self, is_server: bool) -> Result<(), TlsError> {
+        let sides = self.sides();
+        let Some(verify) = &sides.verify else { return Ok(()) };
+        let chain = self.own_chain();
+        let name = self.names().into_iter().find_map(|name| ServerName::try_from(name).ok());
+        let mut result = verify(&chain, None);
+        if is_server && let Some(name) = name {
+            result = result.and_then(|()| verify(&chain, Some(&name)));
+        }
+        result.map_err(|error| {
+            TlsError::Certificate(format!("peers with these authorities refuse it: {error}").into())
+        })
+    }
+
     pub(crate) const fn stage(&self) -> TlsStage {
         self.stage
     }

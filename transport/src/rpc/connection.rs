@@ -220,6 +220,7 @@ impl Connection {
         // Reading comes first, so that no request is written to a connection known to be closed.
         let has_read = socket.read(cx, now)?;
         let has_more_requests = shared.with(|calls| {
+            calls.stats.received_bytes += std::mem::take(&mut socket.read_bytes);
             // Frames may have arrived with the hello.
             while let Some((frame, _)) = socket.take_frame()? {
                 window.handle_frame(calls, frame)?;

@@ -11,6 +11,8 @@ pub struct Stats {
     pub open: u64,
     /// Responses that callers have received, or that services have returned.
     pub responses: u64,
+    /// Client: bytes that have arrived, also of responses that are not complete yet.
+    pub received_bytes: u64,
     /// Client: calls that ended as `NotSent`.
     pub not_sent: u64,
     /// Client: calls that ended as `Rejected`. Server: requests that were refused because it was
