@@ -1,26 +1,22 @@
 //! The handle of the member in this process.
 
-use std::convert::Infallible;
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
-use futures::channel::{mpsc, oneshot};
-use futures::future::{FutureExt as _, Shared};
-use parking_lot::Mutex;
-use quorate::{Config, Node, StartError, WriteError};
+use quorate::{Config, Node, StartError};
 use quorate_clocks::Revision;
 use quorate_core::Timer;
 use quorate_transport::TokioTimer;
 
 use crate::cut_off::CutOff;
 use crate::keys::copy;
+use crate::link::{Link, Member};
+use crate::process::{Process, TTL};
 use crate::store::TTL_MIN;
-use crate::task::{Request, Task};
 use crate::waiters::Waiters;
 use crate::{
-    Applied, Command, Done, Failed, KeyValue, Keys, Lease, Lock, Refused, Store, Txn, Watch,
+    Applied, Command, Failed, KeyValue, Keys, Lease, Lock, Refused, Store, Txn, Watch, queries,
 };
 
 /// The member of a small consistent store in this process. It is cheap to clone.
@@ -64,26 +60,15 @@ use crate::{
 #[doc(alias("etcd", "ZooKeeper", "Chubby"))]
 #[derive(Clone)]
 pub struct ConsistentCore {
-    member: Arc<Member>,
+    node: Node<Store>,
+    process: Arc<Process>,
     ttl: Duration,
-}
-
-/// The state that the clones of a handle share. Locks, leases and watches do not keep it alive.
-pub(crate) struct Member {
-    pub(crate) node: Node<Store>,
-    pub(crate) waiters: Waiters,
-    pub(crate) cut_off: CutOff,
-    /// Needs no bound: each request has a caller that waits for it, and the task limits the leases.
-    requests: mpsc::UnboundedSender<Request>,
-    /// Tells the task to stop. The first call of `stop` takes it.
-    stop: Mutex<Option<oneshot::Sender<()>>>,
-    /// Ends with the task.
-    pub(crate) ended: Shared<oneshot::Receiver<Infallible>>,
 }
 
 impl ConsistentCore {
     /// Starts a node and the task for its leases on the present tokio runtime, as [`Node::start`]
-    /// does. Requests wait until a majority of the members runs.
+    /// does. Requests wait until a majority of the members runs. With a
+    /// [`client_address`](Config::client_address), the member also answers each [`Client`].
     ///
     /// Leases are renewed and ended by requests to this node. So do not lower its
     /// `max_command_bytes`, and keep fewer requests open than its `max_requests`.
@@ -91,6 +76,8 @@ impl ConsistentCore {
     /// # Errors
     ///
     /// See [`StartError`].
+    ///
+    /// [`Client`]: crate::Client
     pub async fn start(config: Config) -> Result<Self, StartError> {
         let (core, task) = Self::over(Node::start(config).await?, TokioTimer::new());
         tokio::spawn(task);
@@ -101,41 +88,18 @@ impl ConsistentCore {
     /// it until it ends. It renews the leases of this process, ends those of failed processes, and
     /// wakes watches.
     pub fn over(node: Node<Store>, timer: impl Timer) -> (Self, impl Future<Output = ()> + Send) {
-        let (requests, queue) = mpsc::unbounded();
-        let (stop_sender, stop) = oneshot::channel();
-        let (running, ended) = oneshot::channel();
-        let waiters = Waiters::default();
-        let cut_off = CutOff::default();
-        let member = Arc::new(Member {
-            node: node.clone(),
-            waiters: waiters.clone(),
-            cut_off: cut_off.clone(),
-            requests,
-            stop: Mutex::new(Some(stop_sender)),
-            ended: ended.shared(),
-        });
-        let task = Task {
-            node,
-            timer,
-            member: Arc::downgrade(&member),
-            waiters,
-            cut_off,
-            stop: stop.shared(),
-            trusted: Mutex::default(),
-        };
-        let run = async move {
-            task.run(queue).await;
-            // This ends `Member::ended`.
-            drop(running);
-        };
-        (Self { member, ttl: TTL }, run)
+        queries::serve(&node);
+        let member =
+            Member { node: node.clone(), waiters: Waiters::default(), cut_off: CutOff::default() };
+        let (process, task) = Process::new(Link::Member(member), timer);
+        (Self { node, process, ttl: TTL }, task)
     }
 
     /// Returns the node below this member: for its status, changes of the members, reads of any
     /// age, and [`Command`]s.
     #[must_use]
-    pub fn node(&self) -> &Node<Store> {
-        &self.member.node
+    pub const fn node(&self) -> &Node<Store> {
+        &self.node
     }
 
     /// Returns a handle whose locks and leases last for `ttl` without a renewal. Default: 10 s.
@@ -145,7 +109,7 @@ impl ConsistentCore {
     /// of the leader can cost a healthy process its locks.
     #[must_use]
     pub fn with_ttl(&self, ttl: Duration) -> Self {
-        Self { member: Arc::clone(&self.member), ttl: ttl.max(TTL_MIN) }
+        Self { ttl: ttl.max(TTL_MIN), ..self.clone() }
     }
 
     /// Returns the entry of `key`. Like [`list`](Self::list), it includes all writes that were
@@ -187,8 +151,7 @@ impl ConsistentCore {
     ///
     /// [`Failed`] if `keys` is the empty key, or the node cannot write.
     pub async fn delete(&self, keys: impl Into<Keys>) -> Result<usize, Failed> {
-        let applied = self.txn(Txn::new().delete(keys)).await?;
-        Ok(if let [Done::Deleted(count)] = applied.results[..] { count } else { 0 })
+        self.process.delete(keys.into()).await
     }
 
     /// Runs a transaction once, even if the leader changes meanwhile. A false condition is no
@@ -198,19 +161,19 @@ impl ConsistentCore {
     ///
     /// [`Failed`] if the store refuses the transaction, or the node cannot write.
     pub async fn txn(&self, txn: Txn) -> Result<Applied, Failed> {
-        Ok(self.node().write(Command::Txn(txn)).await??)
+        self.process.link.write(Command::Txn(txn)).await
     }
 
     /// Watches `keys`. The first answer has their entries in the copy of this member at the first
     /// `next`, even if there are none. Each further one has changes.
     pub fn watch(&self, keys: impl Into<Keys>) -> Watch {
-        Watch::new(Arc::downgrade(&self.member), keys.into(), None)
+        Watch::new(Arc::downgrade(&self.process), keys.into(), None)
     }
 
     /// Watches the changes of `keys` in the revision `first` and all later ones. It may be in the
     /// future.
     pub fn watch_from(&self, keys: impl Into<Keys>, first: Revision) -> Watch {
-        Watch::new(Arc::downgrade(&self.member), keys.into(), Some(first))
+        Watch::new(Arc::downgrade(&self.process), keys.into(), Some(first))
     }
 
     /// Waits until this caller holds the lock `name`. Callers get it in the order in which they
@@ -242,7 +205,7 @@ impl ConsistentCore {
         election: impl AsRef<[u8]>,
         value: impl AsRef<[u8]>,
     ) -> Result<Lock, Failed> {
-        self.request(Some((copy(election), copy(value)))).await
+        self.process.request(self.ttl, Some((copy(election), copy(value)))).await
     }
 
     /// Returns the entry of the leader of `election`, or of the holder of that lock. Its value is
@@ -265,28 +228,14 @@ impl ConsistentCore {
     ///
     /// [`Failed`] if the node cannot write, or the process has 65,536 leases and locks.
     pub async fn lease(&self) -> Result<Lease, Failed> {
-        Ok(self.request(None).await?.lease)
+        Ok(self.process.request(self.ttl, None).await?.lease)
     }
 
     /// Ends the locks and leases of this process, and then stops the node. `lost` ends for each of
     /// them first. If they cannot be revoked within 2 s, they expire after their ttl.
     pub async fn stop(&self) {
-        self.member.requests.close_channel();
-        let stop = self.member.stop.lock().take();
-        if let Some(stop) = stop {
-            _ = stop.send(());
-        }
-        _ = self.member.ended.clone().await;
-        self.node().stop().await;
-    }
-
-    /// Asks the task for a lease. With an `entry`, which is the name of a lock and a value, it also
-    /// waits for that lock. Without one, only the lease of the result has a meaning.
-    async fn request(&self, entry: Option<(Bytes, Bytes)>) -> Result<Lock, Failed> {
-        let (caller, lock) = oneshot::channel();
-        // If the task has ended, the request is dropped with its sender.
-        _ = self.member.requests.unbounded_send(Request { ttl: self.ttl, entry, caller });
-        lock.await.map_err(|_| WriteError::Stopped)?
+        self.process.stop().await;
+        self.node.stop().await;
     }
 }
 
@@ -295,6 +244,3 @@ impl fmt::Debug for ConsistentCore {
         f.debug_struct("ConsistentCore").field("ttl", &self.ttl).finish_non_exhaustive()
     }
 }
-
-/// The default ttl.
-const TTL: Duration = Duration::from_secs(10);

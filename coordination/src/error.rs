@@ -1,7 +1,7 @@
 //! The errors of requests.
 
 use bytes::Bytes;
-use quorate::{ReadError, WriteError};
+use quorate::{ClientError, ReadError, WriteError};
 use quorate_clocks::Revision;
 use quorate_core::Certainty;
 use serde::{Deserialize, Serialize};
@@ -9,7 +9,8 @@ use thiserror::Error;
 
 use crate::LeaseId;
 
-/// Why a request has failed. Only after [`WriteError::Unknown`] may it have been carried out.
+/// Why a request has failed. It may have been carried out only after [`WriteError::Unknown`], and
+/// after those errors of a client that say so.
 #[derive(Clone, Debug, Eq, Error, PartialEq)]
 #[non_exhaustive]
 pub enum Failed {
@@ -22,6 +23,9 @@ pub enum Failed {
     /// The node could not write.
     #[error(transparent)]
     Write(#[from] WriteError),
+    /// A [`Client`](crate::Client) has no answer.
+    #[error(transparent)]
+    Client(#[from] ClientError),
 }
 
 /// Why the store has refused a request. Nothing has changed.
@@ -74,10 +78,34 @@ pub enum Refused {
     },
 }
 
+impl Failed {
+    /// Returns whether the same request may succeed later.
+    pub(crate) const fn is_transient(&self) -> bool {
+        match self {
+            Self::Write(_) | Self::Read(_) => true,
+            Self::Client(error) => matches!(
+                error,
+                ClientError::Unreachable { .. }
+                    | ClientError::NoLeader
+                    | ClientError::Busy
+                    | ClientError::DiskFull
+                    | ClientError::Unknown
+            ),
+            Self::Refused(_) => false,
+        }
+    }
+
+    /// Returns the error for an answer that no correct node sends.
+    pub(crate) fn unfit_answer() -> Self {
+        ClientError::UnreadableAnswer { reason: "it does not fit the request".to_owned() }.into()
+    }
+}
+
 impl Certainty for Failed {
     fn is_definite(&self) -> bool {
         match self {
             Self::Write(error) => error.is_definite(),
+            Self::Client(error) => error.is_definite(),
             Self::Refused(_) | Self::Read(_) => true,
         }
     }

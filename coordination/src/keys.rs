@@ -76,6 +76,11 @@ impl Keys {
         (Bound::Included(first), end)
     }
 
+    /// Returns those of these keys that are greater than `key`.
+    pub(crate) fn after(&self, key: &[u8]) -> Self {
+        Self { first: Bytes::from([key, &[0]].concat()), end: self.end.clone() }
+    }
+
     pub(crate) fn contains(&self, key: &[u8]) -> bool {
         &self.first[..] <= key && self.end.as_deref().is_none_or(|end| key < end)
     }

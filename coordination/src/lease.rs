@@ -10,7 +10,7 @@ use futures::future::Shared;
 use quorate::WriteError;
 use quorate_clocks::{Generation, Revision};
 
-use crate::consistent_core::Member;
+use crate::process::Process;
 use crate::{Command, Failed, LeaseId, Refused, Txn};
 
 /// Keeps keys in the store while this process runs and reaches a majority. Dropping it revokes it,
@@ -47,7 +47,7 @@ use crate::{Command, Failed, LeaseId, Refused, Txn};
 #[must_use = "dropping a lease deletes its keys"]
 pub struct Lease {
     pub(crate) id: LeaseId,
-    pub(crate) member: Weak<Member>,
+    pub(crate) process: Weak<Process>,
     /// Ends when the task no longer trusts the lease.
     pub(crate) lost: Shared<oneshot::Receiver<Infallible>>,
     /// Asks the task to revoke the lease, and to report the result. Dropping it asks, too.
@@ -126,8 +126,8 @@ impl Lease {
         value: impl AsRef<[u8]>,
     ) -> Result<Revision, Failed> {
         let command = Command::Txn(Txn::new().put_leased(key, value, self.id));
-        let node = self.member.upgrade().ok_or(WriteError::Stopped)?.node.clone();
-        Ok(node.write(command).await??.revision)
+        let link = self.process.upgrade().ok_or(WriteError::Stopped)?.link.clone();
+        Ok(link.write(command).await?.revision)
     }
 
     /// Waits until this process must stop relying on the lease.
@@ -136,9 +136,9 @@ impl Lease {
     ///
     /// - Nine tenths of the ttl have passed since the last successful grant or renewal was sent.
     /// - A renewal finds that the lease has expired, or that a command has revoked it.
-    /// - The member stops.
+    /// - The member or the client stops.
     ///
-    /// The member then revokes the lease.
+    /// The process then revokes the lease.
     pub async fn lost(&self) {
         _ = self.lost.clone().await;
     }
@@ -147,8 +147,8 @@ impl Lease {
     ///
     /// # Errors
     ///
-    /// [`Refused::NoLease`] if the lease was lost before. After [`Failed::Write`], the member goes
-    /// on trying.
+    /// [`Refused::NoLease`] if the lease was lost before. After an outage, the process goes on
+    /// trying.
     pub async fn revoke(self) -> Result<(), Failed> {
         let (sender, revoked) = oneshot::channel();
         self.release.send(sender).map_err(|_| Refused::NoLease(self.id))?;

@@ -13,6 +13,7 @@
 //! [`with_ttl`]: crate::ConsistentCore::with_ttl
 //! [`require_leader`]: crate::Watch::require_leader
 
+mod client;
 mod command;
 mod consistent_core;
 mod cut_off;
@@ -20,18 +21,23 @@ mod error;
 mod expiry;
 mod keys;
 mod lease;
+mod link;
+mod process;
+mod queries;
+mod queue;
 mod store;
 mod task;
 mod txn;
 mod waiters;
 mod watch;
 
+pub use client::Client;
 pub use command::{Applied, Command, Done, KeyValue, LeaseId};
 pub use consistent_core::ConsistentCore;
 pub use error::{Failed, Refused};
 pub use keys::Keys;
 pub use lease::{Lease, Lock};
-pub use quorate::{self, Config, NodeId, StartError};
+pub use quorate::{self, ClientConfig, Config, NodeId, StartError};
 pub use quorate_clocks::{Generation, Revision};
 pub use store::Store;
 pub use txn::{Compare, Txn};

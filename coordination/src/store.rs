@@ -101,10 +101,7 @@ impl Store {
     ///
     /// [`Refused`] if the revision is compacted or in the future, or `keys` is the empty key.
     pub fn list(&self, keys: &Keys, at: Revision) -> Result<Vec<KeyValue>, Refused> {
-        keys.check()?;
-        self.check_kept(at)?;
-        let entries = self.keys.range_at::<[u8]>(keys.bounds(), at).map_err(|_| self.future())?;
-        Ok(entries.map(|(key, entry)| key_value(key, entry)).collect())
+        Ok(self.entries_at(keys, at)?.collect())
     }
 
     /// Returns the changes of `keys` in the revision `first` and all later ones, in order. `first`
@@ -136,6 +133,18 @@ impl Store {
         self.bytes
     }
 
+    /// Like [`list`](Self::list), for a caller that may need only the first entries.
+    pub(crate) fn entries_at<'a>(
+        &'a self,
+        keys: &'a Keys,
+        at: Revision,
+    ) -> Result<impl Iterator<Item = KeyValue> + 'a, Refused> {
+        keys.check()?;
+        self.check_kept(at)?;
+        let entries = self.keys.range_at::<[u8]>(keys.bounds(), at).map_err(|_| self.future())?;
+        Ok(entries.map(|(key, entry)| key_value(key, entry)))
+    }
+
     /// Returns the changes of `keys` in the revisions `first` to `last`.
     pub(crate) fn changes_until(
         &self,
@@ -143,28 +152,33 @@ impl Store {
         first: Revision,
         last: Revision,
     ) -> Result<Vec<Change>, Refused> {
+        Ok(self.changes_between(keys, first, last, 0)?.collect())
+    }
+
+    /// Like `changes_until`, without the first `skipped` changes, for a caller that may stop early.
+    pub(crate) fn changes_between<'a>(
+        &'a self,
+        keys: &'a Keys,
+        first: Revision,
+        last: Revision,
+        skipped: usize,
+    ) -> Result<impl Iterator<Item = Change> + 'a, Refused> {
         keys.check()?;
         // No change has the revision 0, so a request from 0 is complete from 1 on.
         let first = first.max(Revision(1));
         self.check_kept(first)?;
         let history = self.keys.changes(first).map_err(|_| self.future())?;
-        let mut changes = Vec::new();
-        for quorate_clocks::Change { revision, key, entry, .. } in history {
-            if revision > last {
-                break;
-            }
-            if !keys.contains(key.as_ref()) {
-                continue;
-            }
+        let history = history.take_while(move |change| change.revision <= last);
+        let matching = history.filter(|change| keys.contains(change.key.as_ref()));
+        Ok(matching.skip(skipped).map(|quorate_clocks::Change { revision, key, entry, .. }| {
             let previous = self.keys.get_at(key, Revision(revision.0 - 1)).ok().flatten();
-            changes.push(Change {
+            Change {
                 revision,
                 key: copy(key),
                 now: entry.map(|entry| key_value(key, entry)),
                 before: previous.map(|entry| key_value(key, entry)),
-            });
-        }
-        Ok(changes)
+            }
+        }))
     }
 
     /// Returns each key that has changed after `revision`, or `None` if the history is too short.

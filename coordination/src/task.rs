@@ -4,27 +4,26 @@
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
-use std::pin::pin;
 use std::sync::Weak;
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures::channel::{mpsc, oneshot};
-use futures::future::{FutureExt as _, Shared, pending, select};
+use futures::future::{FutureExt as _, Shared, pending};
 use futures::select_biased;
 use futures::stream::StreamExt as _;
 use parking_lot::Mutex;
-use quorate::{Node, ReadError, WriteError};
+use quorate::WriteError;
 use quorate_clocks::Generation;
 use quorate_core::{Instant, Timer};
 
-use crate::consistent_core::Member;
-use crate::cut_off::CutOff;
 use crate::expiry::expire_leases;
 use crate::lease::Revoked;
+use crate::link::{Link, Member};
+use crate::process::Process;
+use crate::queue::{Turn, wait_in_queue};
 use crate::store::{Ticket, lock_key};
-use crate::waiters::{Waiter, Waiters};
-use crate::{Command, Done, Failed, Lease, LeaseId, Lock, Refused, Store};
+use crate::{Command, Done, Failed, Lease, LeaseId, Lock, Refused};
 
 /// A request for a lock, or for a lease without one.
 pub(crate) struct Request {
@@ -37,13 +36,11 @@ pub(crate) struct Request {
 /// The channel to the caller that waits for a lock or a lease.
 pub(crate) type Caller = oneshot::Sender<Result<Lock, Failed>>;
 
-/// The background work of one member.
+/// The background work of one member or client.
 pub(crate) struct Task<T> {
-    pub(crate) node: Node<Store>,
+    pub(crate) link: Link,
     pub(crate) timer: T,
-    pub(crate) member: Weak<Member>,
-    pub(crate) waiters: Waiters,
-    pub(crate) cut_off: CutOff,
+    pub(crate) process: Weak<Process>,
     /// Ends with `Ok` when the member stops, and with `Err` when its last handle is dropped.
     pub(crate) stop: Shared<oneshot::Receiver<()>>,
     /// The leases that this process renews.
@@ -62,12 +59,6 @@ pub(crate) struct Trust {
 impl<T: Timer> Task<T> {
     /// Runs until the member stops or is dropped, or its node ends.
     pub(crate) async fn run(&self, requests: mpsc::UnboundedReceiver<Request>) {
-        let waiters = self.waiters.clone();
-        // The node calls this closure after each change. The wait ends only with the node.
-        let waking = self.node.wait_for(move |store| {
-            waiters.wake(store);
-            None::<Infallible>
-        });
         // After `stop`, the leases get some time to be revoked. A dropped member ends at once.
         let ended = async {
             if self.stop.clone().await.is_ok() {
@@ -75,13 +66,29 @@ impl<T: Timer> Task<T> {
             }
         };
         select_biased! {
-            _ = waking.fuse() => {}
+            () = self.do_duties_of_member().fuse() => {}
             () = ended.fuse() => {}
             // `stop` closes the requests, so this ends once all leases are revoked.
             () = requests.for_each_concurrent(None, |request| self.serve(request)).fuse() => {}
             () = self.renew().fuse() => {}
-            () = expire_leases(&self.node, &self.timer).fuse() => {}
-            () = self.cut_off.check(&self.node, &self.timer).fuse() => {}
+        }
+    }
+
+    /// Wakes watches, and ends the leases of failed processes. Ends only with the node.
+    async fn do_duties_of_member(&self) {
+        let Link::Member(Member { node, waiters, cut_off }) = &self.link else {
+            return pending().await;
+        };
+        let waiters = waiters.clone();
+        // The node calls this closure after each change.
+        let waking = node.wait_for(move |store| {
+            waiters.wake(store);
+            None::<Infallible>
+        });
+        select_biased! {
+            _ = waking.fuse() => {}
+            () = expire_leases(node, &self.timer).fuse() => {}
+            () = cut_off.check(node, &self.timer).fuse() => {}
         }
     }
 
@@ -142,9 +149,9 @@ impl<T: Timer> Task<T> {
             _ = holder.send(result.clone());
         }
         // Without retries, the key of a lost lock would block it for a whole ttl after an outage.
-        while let Err(Failed::Write(error)) = result {
+        while let Some(error) = result.err().filter(Failed::is_transient) {
             if let Some(waiting) = caller.take() {
-                _ = waiting.send(Err(Failed::Write(error)));
+                _ = waiting.send(Err(error));
             }
             self.sleep(PAUSE).await;
             result = self.revoke(id).await;
@@ -160,9 +167,9 @@ impl<T: Timer> Task<T> {
             return Err(WriteError::Full { limit: LEASES_MAX }.into());
         }
         let name = entry.as_ref().map(|(name, _)| name.clone()).unwrap_or_default();
-        let applied = self.node.write(Command::Grant { id: None, ttl, entry }).await??;
+        let applied = self.link.write(Command::Grant { id: None, ttl, entry }).await?;
         let [Done::Lease(Some(lease))] = applied.results[..] else {
-            unreachable!("a grant returns its lease")
+            return Err(Failed::unfit_answer());
         };
         Ok(Ticket { name, created: applied.revision, lease })
     }
@@ -178,12 +185,20 @@ impl<T: Timer> Task<T> {
     ) {
         if is_lock {
             let Some(waiting) = caller.as_mut() else { return };
-            let is_first = select_biased! {
-                () = waiting.cancellation().fuse() => false,
-                turn = self.wait_in_queue(ticket, true).fuse() => matches!(turn, Ok(Turn::First)),
+            let turn = select_biased! {
+                () = waiting.cancellation().fuse() => return,
+                turn = wait_in_queue(&self.link, ticket, true).fuse() => turn,
             };
-            if !is_first {
-                return;
+            match turn {
+                Ok(Turn::First) => {}
+                // Another lease would end in the same way.
+                Err(error @ Failed::Client(_)) => {
+                    if let Some(waiting) = caller.take() {
+                        _ = waiting.send(Err(error));
+                    }
+                    return;
+                }
+                Ok(Turn::Removed) | Err(_) => return,
             }
         }
         // The process may have been suspended since it last read the time.
@@ -194,7 +209,7 @@ impl<T: Timer> Task<T> {
 
         // `_held` is dropped with this future, which ends `lost`.
         let (_held, lost) = oneshot::channel();
-        let lease = Lease { id, member: self.member.clone(), lost: lost.shared(), release };
+        let lease = Lease { id, process: self.process.clone(), lost: lost.shared(), release };
         let key = lock_key(&ticket.name, id);
         let token = Generation(ticket.created.0);
         let Some(waiting) = caller.take() else { return };
@@ -202,31 +217,9 @@ impl<T: Timer> Task<T> {
 
         if is_lock {
             // A command may delete the key, and so take the lock away.
-            _ = self.wait_in_queue(ticket, false).await;
+            _ = wait_in_queue(&self.link, ticket, false).await;
         } else {
             pending::<()>().await;
-        }
-    }
-
-    /// Waits until `ticket` is no longer in its queue. With `until_first`, the wait also ends once
-    /// the ticket is the first one.
-    async fn wait_in_queue(&self, ticket: &Ticket, until_first: bool) -> Result<Turn, ReadError> {
-        loop {
-            let waiters = self.waiters.clone();
-            let ticket = ticket.clone();
-            let read = move |store: &Store| Some(find_place(store, &waiters, &ticket, until_first));
-            match self.node.wait_for(read).await? {
-                Place::Removed => return Ok(Turn::Removed),
-                Place::Queued { ahead: None, .. } if until_first => return Ok(Turn::First),
-                // The holder waits for a change of its own key.
-                Place::Queued { own, ahead: None } => {
-                    _ = own.changed().await?;
-                }
-                // After the key ahead is gone, an earlier one may still exist. So look again.
-                Place::Queued { own, ahead: Some(ahead) } => {
-                    _ = select(pin!(own.changed()), pin!(ahead.changed())).await;
-                }
-            }
         }
     }
 
@@ -260,7 +253,7 @@ impl<T: Timer> Task<T> {
                 continue;
             }
             let ids: Vec<LeaseId> = self.trusted.lock().keys().copied().collect();
-            let Ok(Ok(applied)) = self.node.write(Command::Renew(ids.clone())).await else {
+            let Ok(applied) = self.link.write(Command::Renew(ids.clone())).await else {
                 self.sleep(PAUSE).await;
                 continue;
             };
@@ -282,8 +275,7 @@ impl<T: Timer> Task<T> {
     }
 
     async fn revoke(&self, id: LeaseId) -> Result<(), Failed> {
-        self.node.write(Command::Revoke(id)).await??;
-        Ok(())
+        self.link.write(Command::Revoke(id)).await.map(drop)
     }
 
     async fn sleep(&self, duration: Duration) {
@@ -293,36 +285,10 @@ impl<T: Timer> Task<T> {
 
 impl<T> Drop for Task<T> {
     fn drop(&mut self) {
-        self.waiters.close();
+        if let Link::Member(member) = &self.link {
+            member.waiters.close();
+        }
     }
-}
-
-/// Why a wait in a queue has ended.
-enum Turn {
-    /// The ticket holds the lock.
-    First,
-    /// The key of the ticket was deleted.
-    Removed,
-}
-
-/// The place of a ticket in its queue.
-enum Place {
-    /// The key of the ticket was deleted.
-    Removed,
-    /// The waiters for a change of the ticket's own key, and of the key directly before it.
-    Queued { own: Waiter, ahead: Option<Waiter> },
-}
-
-/// Looks up `ticket`, and adds the waiters for its next change. Only with `until_first` is there a
-/// waiter for the key ahead.
-fn find_place(store: &Store, waiters: &Waiters, ticket: &Ticket, until_first: bool) -> Place {
-    if !store.is_queued(ticket) {
-        return Place::Removed;
-    }
-    // Each caller waits only for the key directly before its own, so a release wakes one caller.
-    let watch = |ticket: &Ticket| waiters.add(lock_key(&ticket.name, ticket.lease).into());
-    let ahead = if until_first { store.ahead_of(ticket).map(watch) } else { None };
-    Place::Queued { own: watch(ticket), ahead }
 }
 
 /// How long a member that stops tries to revoke its leases: about one election.

@@ -1,4 +1,4 @@
-//! Follows the changes of keys in the local copy of the store.
+//! Follows the changes of keys, in the local copy of the store or at the members.
 
 use std::fmt;
 use std::sync::Weak;
@@ -7,11 +7,15 @@ use bytes::Bytes;
 use futures::future::{OptionFuture, pending};
 use futures::stream::{self, BoxStream, StreamExt as _};
 use futures::{FutureExt as _, select_biased};
-use quorate::ReadError;
+use quorate::{Client, ReadError};
 use quorate_clocks::Revision;
+use serde::{Deserialize, Serialize};
 
-use crate::consistent_core::Member;
+use crate::client::pages;
 use crate::cut_off::Alarm;
+use crate::link::{Link, Member};
+use crate::process::Process;
+use crate::queries::Holder;
 use crate::waiters::{Waiter, Waiters};
 use crate::{Failed, KeyValue, Keys, Refused, Store};
 
@@ -20,7 +24,8 @@ use crate::{Failed, KeyValue, Keys, Refused, Store};
 /// At a member that is cut off from the others, a watch waits as if nothing changed. Use
 /// [`require_leader`](Self::require_leader) to learn of that.
 ///
-/// A watch is a position in the history of the local copy. It has no queue, and sends no message.
+/// A watch is a position in the history, and has no queue. At a member, it sends no message. That
+/// of a [`Client`](crate::Client) reports an outage only at its start, or with `require_leader`.
 ///
 /// Source: Joshi, "Patterns of Distributed Systems" (2023), State Watch.
 ///
@@ -48,8 +53,8 @@ use crate::{Failed, KeyValue, Keys, Refused, Store};
 /// ```
 #[must_use = "a watch does nothing before `next` is called"]
 pub struct Watch {
-    answers: BoxStream<'static, Result<Changes, Failed>>,
-    member: Weak<Member>,
+    answers: BoxStream<'static, Step>,
+    process: Weak<Process>,
     requires_leader: bool,
     /// Fires when a check, made once a second, finds this member cut off. The alarm outlives a
     /// dropped `next`: otherwise a caller whose timeout is below a second could miss every check.
@@ -68,7 +73,7 @@ pub struct Changes {
 }
 
 /// The write or the deletion of a key.
-#[derive(Clone, Debug, Eq, PartialEq)]
+#[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
 #[non_exhaustive]
 pub struct Change {
     /// The revision of the change.
@@ -83,18 +88,28 @@ pub struct Change {
 
 /// The progress of a watch in the history.
 struct Position {
-    member: Weak<Member>,
+    process: Weak<Process>,
     keys: Keys,
     /// The first revision that the reader lacks, or `None` if it lacks the present entries.
     next: Option<Revision>,
+    /// Whether a client has reached a member. Until then, an outage may be a wrong address.
+    has_connected: bool,
+}
+
+/// The result of one wait.
+enum Step {
+    Answer(Result<Changes, Failed>),
+    /// A client that had reached the members has found none with a leader.
+    Outage(Failed),
 }
 
 impl Watch {
-    pub(crate) fn new(member: Weak<Member>, keys: Keys, next: Option<Revision>) -> Self {
+    pub(crate) fn new(process: Weak<Process>, keys: Keys, next: Option<Revision>) -> Self {
+        let position = Position { process: process.clone(), keys, next, has_connected: false };
         // The stream keeps its progress when the future of `next` is dropped.
-        let step = |mut position: Position| async { Some((position.advance().await, position)) };
-        let answers = stream::unfold(Position { member: member.clone(), keys, next }, step).boxed();
-        Self { answers, member, requires_leader: false, alarm: None }
+        let step = |mut position: Position| async { Some((position.step().await, position)) };
+        let answers = stream::unfold(position, step).boxed();
+        Self { answers, process, requires_leader: false, alarm: None }
     }
 
     /// Returns a watch whose [`next`](Self::next) fails instead of waiting while this member is cut
@@ -102,6 +117,8 @@ impl Watch {
     ///
     /// The error is [`Failed::Read`], and comes once a second. The watch keeps its position, so the
     /// caller can report the outage and call `next` again. The check sends no message.
+    ///
+    /// For a client, the error is [`Failed::Client`], and comes after each timeout of its requests.
     #[doc(alias = "WithRequireLeader")]
     pub const fn require_leader(mut self) -> Self {
         self.requires_leader = true;
@@ -119,7 +136,10 @@ impl Watch {
     #[expect(clippy::missing_panics_doc, reason = "the stream never ends")]
     pub async fn next(&mut self) -> Result<Changes, Failed> {
         if self.requires_leader && self.alarm.is_none() {
-            self.alarm = self.member.upgrade().map(|member| member.cut_off.alarm());
+            self.alarm = self.process.upgrade().and_then(|process| match &process.link {
+                Link::Member(member) => Some(member.cut_off.alarm()),
+                Link::Remote(_) => None,
+            });
         }
         let alarm = OptionFuture::from(self.alarm.clone());
         let cut_off = async {
@@ -129,8 +149,17 @@ impl Watch {
                 None | Some(Err(_)) => pending().await,
             }
         };
+        let answered = async {
+            loop {
+                match self.answers.next().await.expect("each step has a next one") {
+                    Step::Answer(answer) => return answer,
+                    Step::Outage(error) if self.requires_leader => return Err(error),
+                    Step::Outage(_) => {}
+                }
+            }
+        };
         let answer = select_biased! {
-            answer = self.answers.next().fuse() => answer.expect("each step has a next one"),
+            answer = answered.fuse() => answer,
             error = cut_off.fuse() => Err(error.into()),
         };
         self.alarm = None;
@@ -139,15 +168,59 @@ impl Watch {
 }
 
 impl Position {
-    /// Waits for the next changes, and moves past them.
+    async fn step(&mut self) -> Step {
+        let stopped = || Step::Answer(Err(ReadError::Stopped.into()));
+        let Some(process) = self.process.upgrade() else { return stopped() };
+        let Link::Remote(client) = process.link.clone() else {
+            drop(process);
+            return Step::Answer(self.advance().await);
+        };
+        let mut ended = process.ended.clone();
+        // A watch does not keep the client alive.
+        drop(process);
+        let result = select_biased! {
+            _ = ended => return stopped(),
+            result = self.advance_remotely(&client).fuse() => result,
+        };
+        match result {
+            Err(error) if error.is_transient() && self.has_connected => Step::Outage(error),
+            result => Step::Answer(result),
+        }
+    }
+
+    /// Like `advance`, for a client.
+    async fn advance_remotely(&mut self, client: &Client<Store>) -> Result<Changes, Failed> {
+        let Some(mut first) = self.next else {
+            let list = pages::list(client, &self.keys).await?;
+            self.has_connected = true;
+            self.next = Some(Revision(list.revision.0.saturating_add(1)));
+            return Ok(as_changes(list.items, list.revision));
+        };
+        if !self.has_connected {
+            // The wait below ends only with a change, which may come after an outage.
+            client.read(Holder { name: Bytes::new() }).await?;
+            self.has_connected = true;
+        }
+        loop {
+            let changes = pages::changes(client, &self.keys, first).await?;
+            first = first.max(Revision(changes.revision.0.saturating_add(1)));
+            self.next = Some(first);
+            if !changes.changes.is_empty() {
+                return Ok(changes);
+            }
+        }
+    }
+
+    /// Waits for the next changes in the local copy, and moves past them.
     async fn advance(&mut self) -> Result<Changes, Failed> {
         loop {
-            let member = self.member.upgrade().ok_or(ReadError::Stopped)?;
-            let node = member.node.clone();
-            let waiters = member.waiters.clone();
-            let mut ended = member.ended.clone();
+            let process = self.process.upgrade().ok_or(ReadError::Stopped)?;
+            let Link::Member(Member { node, waiters, .. }) = process.link.clone() else {
+                unreachable!("the link of a process never changes")
+            };
+            let mut ended = process.ended.clone();
             // A watch does not keep the member alive.
-            drop(member);
+            drop(process);
 
             let keys = self.keys.clone();
             let next = self.next;
@@ -185,7 +258,7 @@ fn read_changes(
 ) -> Result<(Changes, Option<Waiter>), Refused> {
     let newest = store.revision();
     let Some(first) = next else {
-        return Ok((present_entries(store, keys)?, None));
+        return Ok((as_changes(store.list(keys, newest)?, newest), None));
     };
     // `first` may be ahead of this copy, if the caller got it from another member. Then read an
     // empty range, and wait. `advance` keeps the caller's position, so nothing is returned twice.
@@ -197,18 +270,17 @@ fn read_changes(
     Ok((Changes { revision, changes }, waiter))
 }
 
-/// Returns the first answer of a watch: each present entry of `keys` as a change, oldest first.
-fn present_entries(store: &Store, keys: &Keys) -> Result<Changes, Refused> {
-    let revision = store.revision();
+/// Returns the first answer of a watch: each of `entries` as a change, oldest first.
+fn as_changes(entries: Vec<KeyValue>, revision: Revision) -> Changes {
     let as_change = |entry: KeyValue| Change {
         revision: entry.mod_revision,
         key: entry.key.clone(),
         now: Some(entry),
         before: None,
     };
-    let mut changes: Vec<_> = store.list(keys, revision)?.into_iter().map(as_change).collect();
+    let mut changes: Vec<_> = entries.into_iter().map(as_change).collect();
     changes.sort_by_key(|change| change.revision);
-    Ok(Changes { revision, changes })
+    Changes { revision, changes }
 }
 
 impl fmt::Debug for Watch {
@@ -244,4 +316,4 @@ impl fmt::Display for Change {
 }
 
 /// The number of revisions in one answer.
-const REVISIONS_MAX: u64 = 1000;
+pub(crate) const REVISIONS_MAX: u64 = 1000;

@@ -2,11 +2,15 @@
 
 #![expect(clippy::unwrap_used, reason = "a panic in a function of a test fails that test")]
 
+mod clients;
 mod cluster;
 mod conformance;
 mod costs;
 mod leases;
 mod picture;
+#[expect(unreachable_pub, reason = "the file belongs to a library")]
+#[path = "../../examples/kv/ports.rs"]
+mod ports;
 mod properties;
 mod recovery;
 mod scripts;

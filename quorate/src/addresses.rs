@@ -6,6 +6,20 @@ use quorate_transport::tcp::AddressError;
 
 use crate::config::Config;
 use crate::error::StartError;
+use crate::start::PROTOCOL;
+
+/// Explains the `cause` of a failed dial that has reached another kind of port: that for HTTP, or
+/// that for `others`. The transport only knows that the first bytes are wrong.
+pub(crate) fn explain_other_port(cause: String, others: &str) -> String {
+    let http = format!("a frame has {} bytes", u32::from_le_bytes(*b"HTTP"));
+    if cause.contains(&format!("{PROTOCOL:#x}")) {
+        format!("this port is for {others}, or belongs to another program")
+    } else if cause.contains(&http) {
+        "this port is for HTTP".to_owned()
+    } else {
+        cause
+    }
+}
 
 /// Checks the addresses of the other founders, without which no cluster is founded.
 pub(crate) fn check_founders(config: &Config) -> Result<(), StartError> {

@@ -19,6 +19,7 @@ use format::Checker;
 
 pub use error::BackupError;
 pub(crate) use format::Pieces;
+pub(crate) use restore::restored_records;
 pub use restore::{restore, verify_backup};
 
 /// A backup that is being taken, from [`Node::backup`](crate::Node::backup) or

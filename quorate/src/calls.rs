@@ -24,6 +24,8 @@
 
 mod refusal;
 mod reply;
+#[cfg(test)]
+mod tests;
 
 use std::time::Duration;
 
@@ -98,6 +100,21 @@ impl Operation {
             | Self::Transfer { .. }
             | Self::BeginBackup
             | Self::BackupPiece { .. } => Right::Admin,
+        }
+    }
+
+    #[cfg(feature = "tracing")]
+    pub(crate) const fn name(&self) -> &'static str {
+        match self {
+            Self::Ping => "ping",
+            Self::Stamp => "stamp",
+            Self::Write { .. } => "write",
+            Self::Query { .. } => "query",
+            Self::Status => "status",
+            Self::Health => "health",
+            Self::Change { .. } => "change",
+            Self::Transfer { .. } => "transfer",
+            Self::BeginBackup | Self::BackupPiece { .. } => "backup",
         }
     }
 

@@ -149,7 +149,8 @@ impl<S: StateMachine> Client<S> {
     /// Applies `command` on every node, once, and returns the answer of the state.
     ///
     /// Concurrent calls are applied in any order. If the future is dropped, the command may still
-    /// be written.
+    /// be written. An answer above 8 MB cannot be sent, so its write ends as
+    /// [`Unknown`](ClientError::Unknown).
     ///
     /// # Errors
     ///
@@ -194,7 +195,8 @@ impl<S: StateMachine> Client<S> {
     /// Like [`read`](Self::read), but waits until the query [is ready](Query::is_ready).
     ///
     /// The wait has no time limit: drop the future to end it. The client asks again several times
-    /// in each [`ClientConfig::timeout`], so it leaves a node that is cut off from the others.
+    /// in each [`ClientConfig::timeout`], so it leaves a node that is cut off from the others. An
+    /// answer that is arriving over a slow link may take longer.
     ///
     /// # Errors
     ///
@@ -204,7 +206,7 @@ impl<S: StateMachine> Client<S> {
         let within = self.links.first_limit() / 2;
         let operation = operation_of(&query, Mode::WhenReady { within })?;
         loop {
-            match self.request(&operation, Kind::Local).await?.answer {
+            match self.request(&operation, Kind::Wait).await?.answer {
                 Answer::Value { value, .. } => return decode_answer(&value),
                 Answer::Done => {}
                 _ => return Err(unexpected_answer()),

@@ -42,6 +42,7 @@ pub struct Config {
     /// | file | content |
     /// |---|---|
     /// | `NODE` | the node whose log is in the directory, such as `n1` |
+    /// | `DIRECTORIES` | the numbers by which members recognize the former directories of a node |
     /// | `REPLACED` | exists if the cluster was recovered without this node |
     /// | `RESTORING` | exists until a [`restore`](crate::restore) has finished |
     /// | `APPLIED` | the greatest index that the node had applied when it ended |
@@ -66,6 +67,9 @@ pub struct Config {
     /// Whether clients without TLS may call from other machines. They have all rights, so set this
     /// only in a private network. Default: no, so `client_address` must be on loopback.
     pub trusts_network: bool,
+    /// The address for `/metrics`, `/livez` and `/readyz`. It needs the feature `http`. The port
+    /// has no TLS, and shows no commands. Default: none, so the port stays closed.
+    pub http_address: Option<String>,
     /// The certificates for mutual TLS on both ports. Default: none, so anyone who reaches a port
     /// can write.
     #[cfg(feature = "tls")]
@@ -131,6 +135,7 @@ impl Config {
             listen: None,
             client_address: None,
             trusts_network: false,
+            http_address: None,
             #[cfg(feature = "tls")]
             tls: None,
             cluster: None,

@@ -11,6 +11,7 @@ use std::path::PathBuf;
 use quorate_consensus::{Index, LogId, Term};
 
 use crate::config::Config;
+use crate::directory_numbers::DirectoryNumbers;
 use crate::error::StartError;
 
 /// Checks that the directory is not that of another node, or of an unfinished restore. Changes
@@ -44,11 +45,26 @@ pub(crate) fn has_log(config: &Config) -> Result<bool, StartError> {
     Ok(false)
 }
 
+/// Checks that this process may write each segment. The log itself would open them for reading.
+pub(crate) fn check_writable(config: &Config) -> Result<(), StartError> {
+    let files = fs::read_dir(&config.data).into_iter().flatten().flatten();
+    for path in files.map(|file| file.path()) {
+        if path.extension().is_some_and(|extension| extension == "wal")
+            && let Err(error) = File::options().write(true).open(&path)
+            && error.kind() != io::ErrorKind::NotFound
+        {
+            let message = format!("{error}; the user of the node must own all files beside it");
+            return Err(failed(path)(io::Error::new(error.kind(), message)));
+        }
+    }
+    Ok(())
+}
+
 pub(crate) fn write_owner(config: &Config) -> Result<(), StartError> {
     if exists(config, NODE)? {
         return Ok(());
     }
-    write(config, NODE, &format!("{}\n", config.node))
+    write(config, NODE, format!("{}\n", config.node))
 }
 
 pub(crate) fn is_replaced(config: &Config) -> Result<bool, StartError> {
@@ -77,20 +93,50 @@ pub(crate) fn raise_applied(config: &Config, applied: Index) -> Result<(), Start
     if applied <= read_applied(config) {
         return Ok(());
     }
-    write(config, APPLIED, &format!("{applied}\n"))
+    write(config, APPLIED, format!("{applied}\n"))
 }
 
-/// Removes the files `REPLACED` and `APPLIED` after a recovery: this node is a member again, and
-/// the recovered cluster may put other entries at indexes that were applied before.
+/// Removes the files that are obsolete after a recovery: this node is a member again, and the
+/// recovered cluster may put other entries at indexes that were applied before.
 pub(crate) fn forget_former_cluster(config: &Config) -> Result<(), StartError> {
     remove(config, REPLACED)?;
+    remove(config, DIRECTORIES)?;
     remove(config, APPLIED)
 }
 
-/// Removes the files `REPLACED`, `APPLIED` and `SKIP`, which describe a log that was deleted.
+/// Removes the files that describe a log that was deleted.
 pub(crate) fn remove_notes(config: &Config) -> Result<(), StartError> {
     forget_former_cluster(config)?;
     remove(config, SKIP)
+}
+
+pub(crate) fn read_directory_numbers(config: &Config) -> Result<DirectoryNumbers, StartError> {
+    let path = config.data.join(DIRECTORIES);
+    let corrupt =
+        || io::Error::new(io::ErrorKind::InvalidData, "it is corrupt: empty the directory");
+    match fs::read(&path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(DirectoryNumbers::default()),
+        read => read
+            .and_then(|bytes| DirectoryNumbers::from_file(&bytes).ok_or_else(corrupt))
+            .map_err(failed(path)),
+    }
+}
+
+pub(crate) fn write_directory_numbers(
+    config: &Config,
+    numbers: &DirectoryNumbers,
+) -> Result<(), StartError> {
+    write(config, DIRECTORIES, numbers.to_file())
+}
+
+/// Returns the size of all files. Those that are deleted meanwhile do not count.
+pub(crate) fn used_bytes(config: &Config) -> u64 {
+    let files = fs::read_dir(&config.data).into_iter().flatten().flatten();
+    files
+        .filter_map(|file| file.metadata().ok())
+        .filter(fs::Metadata::is_file)
+        .map(|it| it.len())
+        .sum()
 }
 
 /// Cuts the file `name` off after `length` bytes, durably.
@@ -119,7 +165,7 @@ pub(crate) fn write_skips(config: &Config, skips: &[LogId]) -> Result<(), StartE
         return remove(config, SKIP);
     }
     let kept = &skips[skips.len().saturating_sub(SKIPS_MAX)..];
-    write(config, SKIP, &kept.iter().map(|skip| format!("{skip}\n")).collect::<String>())
+    write(config, SKIP, kept.iter().map(|skip| format!("{skip}\n")).collect::<String>())
 }
 
 /// Returns the text of a file without the marks and spaces that editors add.
@@ -133,12 +179,12 @@ fn read(config: &Config, name: &str) -> Result<Option<String>, StartError> {
 }
 
 /// Replaces a file atomically and durably.
-fn write(config: &Config, name: &str, text: &str) -> Result<(), StartError> {
+fn write(config: &Config, name: &str, content: impl AsRef<[u8]>) -> Result<(), StartError> {
     let path = config.data.join(name);
     let replace = || {
         let temporary = path.with_extension("new");
         let mut file = File::create(&temporary)?;
-        file.write_all(text.as_bytes())?;
+        file.write_all(content.as_ref())?;
         file.sync_all()?;
         fs::rename(&temporary, &path)?;
         sync_directory(config)
@@ -169,6 +215,7 @@ fn failed(path: PathBuf) -> impl FnOnce(io::Error) -> StartError {
 }
 
 const NODE: &str = "NODE";
+const DIRECTORIES: &str = "DIRECTORIES";
 const REPLACED: &str = "REPLACED";
 const RESTORING: &str = "RESTORING";
 const APPLIED: &str = "APPLIED";

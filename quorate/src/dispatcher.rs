@@ -15,9 +15,11 @@ use quorate_consensus::{Index, raft};
 use quorate_core::{Instant, NodeId};
 use quorate_transport::Application;
 
+use crate::directory_numbers::DirectoryNumbers;
 use crate::error::StopError;
 use crate::identity::Identity;
 use crate::machine::StateMachine;
+use crate::meter::Meter;
 use crate::relay::{Delivery, Event, Relay};
 use crate::state::{State, Task};
 use crate::status::Status;
@@ -51,6 +53,7 @@ pub(crate) struct Progress {
     /// The lowest stamp with which the state would apply a new write of a remote client.
     pub(crate) floor: AtomicU64,
     pub(crate) identity: OnceLock<Identity>,
+    pub(crate) meter: Meter,
     leader: Mutex<Option<NodeId>>,
 }
 
@@ -72,6 +75,9 @@ pub(crate) trait Environment: Send + 'static {
     /// Receives the identity of the cluster.
     fn set_identity(&self, identity: Identity);
 
+    /// Makes `numbers` durable, and then passes them to `Relay::handle_directories_stored`.
+    fn store_directories(&self, numbers: DirectoryNumbers);
+
     /// Adds the figures of the disk and of the network.
     fn measure(&self, status: &mut Status);
 }
@@ -81,6 +87,8 @@ impl Environment for () {
     fn set_address(&self, _: NodeId, _: &str) {}
 
     fn set_identity(&self, _: Identity) {}
+
+    fn store_directories(&self, _: DirectoryNumbers) {}
 
     fn measure(&self, _: &mut Status) {}
 }
@@ -116,7 +124,7 @@ impl<S: StateMachine> Dispatcher<S> {
             Place::Inline(state) => match state.run(task) {
                 Ok(follow_ups) => {
                     for work in follow_ups {
-                        work.run().pass_to(relay, now);
+                        work.run(&self.progress.meter).pass_to(relay, now);
                     }
                 }
                 Err(error) => self.finish(Err(error)),
@@ -162,6 +170,12 @@ impl<S: StateMachine> Application<Relay> for Dispatcher<S> {
         self.give(relay, now, Task::Deliver(delivery));
     }
 
+    #[cfg(feature = "tracing")]
+    fn event_to(&mut self, relay: &mut Relay, _: Instant, event: Event) {
+        crate::events::report(relay, &event);
+        self.event(event);
+    }
+
     fn event(&mut self, event: Event) {
         match event {
             Event::Raft(raft::Event::LeaderChanged { leader, .. }) => {
@@ -177,6 +191,8 @@ impl<S: StateMachine> Application<Relay> for Dispatcher<S> {
             Event::DoubtEnded => self.progress.has_doubt_ended.store(true, Ordering::Relaxed),
             Event::Removed => self.finish(Err(StopError::Removed)),
             Event::Replaced => self.finish(Err(StopError::Replaced)),
+            Event::DirectoriesDue(numbers) => self.environment.store_directories(numbers),
+            Event::Superseded => self.finish(Err(StopError::Superseded)),
             Event::Diverged { index } => self.finish(Err(StopError::Diverged { index })),
             Event::NotSkipped { entry, node } => {
                 self.finish(Err(StopError::NotSkipped { index: entry.index, node }));

@@ -226,8 +226,8 @@ pub enum StartError {
         /// The error of the system.
         source: io::Error,
     },
-    /// The log cannot be read.
-    #[error("cannot read the log")]
+    /// The log cannot be read or written.
+    #[error("cannot use the log")]
     Storage(#[from] StorageError),
     /// The configuration is invalid, or the log is not that of one node.
     #[error(transparent)]
@@ -276,6 +276,14 @@ pub enum StopError {
          matter, empty this directory, and add the node again"
     )]
     Replaced,
+    /// This node has run with another directory since it last used this one, for example after a
+    /// mistake in its path. It has voted and acknowledged writes there, so this directory could
+    /// lose them. Start the node with the other directory, or with an empty one.
+    #[error(
+        "this node has run with another directory since it last used this one: start it with that \
+         directory, or with an empty one"
+    )]
+    Superseded,
     /// The state of this node differs from that of a majority with the same program: `apply` is not
     /// deterministic, or has changed. Empty the directory, and start the node: it receives the
     /// state of the others.
@@ -311,6 +319,7 @@ const fn remedy(error: &OpenError) -> &'static str {
         | OpenError::SyncedRecordsLost { .. } => {
             " (it has lost records: if other nodes have the data, empty the directory)"
         }
+        OpenError::Locked { .. } => " (a node runs there: stop it first)",
         _ => "",
     }
 }

@@ -19,6 +19,7 @@ use futures::channel::mpsc;
 use quorate_core::{NodeId, Wire as _};
 use quorate_transport::tcp::Gate;
 
+use crate::addresses::explain_other_port;
 use crate::config::Config;
 use crate::identity::{Credentials, Identity};
 use crate::relay::Contact;
@@ -134,7 +135,8 @@ impl Gate for IdentityGate {
     }
 
     fn dial_failed(&self, node: NodeId, address: &str, cause: &dyn Display) {
-        let reason = Reason::Unreachable { address: address.to_owned(), cause: cause.to_string() };
+        let cause = explain_other_port(cause.to_string(), "clients");
+        let reason = Reason::Unreachable { address: address.to_owned(), cause };
         self.state().report(Contact::Refused { node, is_dialed: true, reason });
     }
 }

@@ -10,15 +10,22 @@ mod codec;
 mod config;
 mod deterministic;
 mod directory;
+mod directory_numbers;
 mod dispatcher;
 mod entry;
 mod error;
+#[cfg(feature = "tracing")]
+mod events;
+mod files;
 mod follow;
 mod gate;
 mod header;
 mod health;
+#[cfg(feature = "http")]
+mod http;
 mod identity;
 mod machine;
+mod meter;
 mod node;
 mod offline;
 mod over;

@@ -3,6 +3,8 @@
 mod backup;
 mod health;
 mod members;
+#[cfg(feature = "metrics")]
+mod metrics;
 mod read;
 mod write;
 
@@ -13,7 +15,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use futures::FutureExt as _;
 use futures::channel::oneshot;
 use futures::future::{BoxFuture, Shared};
-use quorate_core::{Instant, NodeId};
+use quorate_core::{Certainty, Instant, NodeId};
 use quorate_transport::{Handle, Host};
 
 use crate::closing::Presence;
@@ -21,6 +23,7 @@ use crate::config::Config;
 use crate::dispatcher::{Dispatcher, Environment, Progress};
 use crate::error::{ReadError, StartError, StopError, WriteError};
 use crate::machine::StateMachine;
+use crate::meter::{Kind, Outcome, Stopwatch, Timed};
 use crate::relay::{Content, Relay};
 use crate::reply::Reply;
 use crate::requests::Request;
@@ -205,7 +208,7 @@ impl<S: StateMachine> Node<S> {
             service: Service::new(config),
         });
         let node = Self { shared, alive: Some(Arc::new(alive)) };
-        Ok(Parts { node, runner: Runner { host, end, dropped, progress }, ended })
+        Ok(Parts { node, runner: Runner { id: config.node, host, end, dropped, progress }, ended })
     }
 
     /// Returns the status of this node, for monitoring.
@@ -315,7 +318,27 @@ impl<S: StateMachine> Node<S> {
     }
 
     async fn change(&self, content: Content) -> Result<(), WriteError> {
-        self.request(|relay, now| relay.write(now, content), Caller::Change).await
+        let changed = self.request(|relay, now| relay.write(now, content), Caller::Change);
+        self.observe(Kind::Change, changed).await
+    }
+
+    /// Runs a request in its span, and records its outcome.
+    pub(crate) async fn observe<T, E: Certainty>(
+        &self,
+        kind: Kind,
+        request: impl Future<Output = Result<T, E>>,
+    ) -> Result<T, E> {
+        #[cfg(feature = "tracing")]
+        let request =
+            tracing::Instrument::instrument(request, crate::events::request_span(self.id(), kind));
+        let stopwatch = Stopwatch::start();
+        let result = request.await;
+        let meter = &self.progress().meter;
+        meter.count(kind, Outcome::of(&result), 1);
+        if matches!(kind, Kind::Write) {
+            meter.time(Timed::Write, stopwatch);
+        }
+        result
     }
 
     /// Runs `inspect` in the task of the node. Returns `None` if the node has stopped.

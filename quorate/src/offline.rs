@@ -258,6 +258,7 @@ pub(crate) fn open(
     config: &Config,
     open_store: impl FnOnce(Directory, quorate_wal::Config) -> Opened,
 ) -> Result<RaftStore<Directory>, StartError> {
+    directory::check_writable(config)?;
     let disk = Directory::new(&config.data)
         .map_err(|source| OpenError::Io { doing: "open the directory", source });
     match disk.and_then(|disk| open_store(disk, log_config())) {

@@ -32,7 +32,8 @@ impl<S: StateMachine> Node<S> {
     /// - **Repairs.** [`found_alone`](crate::found_alone) and
     ///   [`recover_alone`](crate::recover_alone) work if the storage is a `RaftStore` in
     ///   `config.data`. Notes of [`skip_entry`](crate::skip_entry) are not read, and
-    ///   [`StopError::Replaced`] is not remembered.
+    ///   [`StopError::Replaced`] is not remembered. A former storage of a node is not recognized as
+    ///   [`StopError::Superseded`], so never return to one.
     ///
     /// # Errors
     ///

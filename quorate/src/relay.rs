@@ -7,6 +7,7 @@
 //! | `start`, `stored` | the start from records, and the identity in them |
 //! | `probes`, `contacts` | what this node knows about its peers, and why it refuses some |
 //! | `bootstrap`, `doubt` | the start without a log, and with a corrupt last record |
+//! | `directories` | recognizing the former directory of a node that has run with another one |
 //! | `open`, `content`, `lane`, `vetting`, `reads` | requests, their windows and conditions |
 //! | `members`, `transfer` | adding and removing nodes, and moving the leadership |
 //! | `version` | the first use of forms that older nodes cannot read |
@@ -17,6 +18,7 @@ mod bootstrap;
 mod checks;
 mod contacts;
 mod content;
+mod directories;
 mod doubt;
 mod lane;
 mod members;
@@ -47,6 +49,7 @@ use crate::identity::Identity;
 use bootstrap::Bootstrap;
 use checks::Checks;
 use contacts::Contacts;
+use directories::Directories;
 use doubt::Doubt;
 use members::Members;
 use message::Body;
@@ -87,6 +90,7 @@ pub struct Relay {
     identity: Option<Identity>,
     stored: Stored,
     doubt: Option<Doubt>,
+    directories: Directories,
     probes: Probes,
     contacts: Contacts,
     members: Members,
@@ -280,7 +284,9 @@ impl Relay {
     /// Turns an output of Raft into outputs of this core.
     fn handle_raft_output(&mut self, output: raft::Output) {
         match output {
-            Output::Send { to, message } => self.send(to, Body::Raft(message)),
+            Output::Send { to, message } => {
+                self.send(to, Body::Raft { directory: self.directory_shown_to(to), message });
+            }
             // Writes get new numbers, because this core also writes a record of its own.
             Output::Persist { record, .. } => self.persist(record),
             Output::Fetch { fetch, query } => {
@@ -393,7 +399,9 @@ impl Protocol for Relay {
             _ if self.identity.is_none() => {}
             // The message is from another cluster.
             _ if cluster != self.cluster() => self.foreign_messages += 1,
-            Body::Raft(message) => {
+            // The sender has run with another directory since, and may have voted there.
+            Body::Raft { directory, .. } if self.is_message_superseded(from, directory) => {}
+            Body::Raft { message, .. } => {
                 if self.leader == Some(from) {
                     self.leader_seen_at = self.now;
                 }

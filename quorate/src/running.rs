@@ -10,16 +10,19 @@ use std::time::Duration;
 use futures::channel::oneshot;
 use futures::{FutureExt as _, select_biased};
 use quorate_consensus::raft::{Answer, Query, Record};
-use quorate_core::{Instant, Storage, StorageError, Timer, Transport, WriteId};
+use quorate_core::{Instant, NodeId, Storage, StorageError, Timer, Transport, WriteId};
 use quorate_transport::{DriveError, Host, drive};
 
 use crate::dispatcher::{Dispatcher, Progress};
 use crate::error::StopError;
 use crate::machine::StateMachine;
+use crate::meter::{Meter, Stopwatch, Timed};
 use crate::relay::Relay;
 
 /// A node that is ready to run.
 pub(crate) struct Runner<S: StateMachine> {
+    #[cfg_attr(not(feature = "tracing"), expect(dead_code, reason = "only events name it"))]
+    pub(crate) id: NodeId,
     pub(crate) host: Host<Relay, Dispatcher<S>>,
     /// Ready when the node must end.
     pub(crate) end: oneshot::Receiver<Result<(), StopError>>,
@@ -36,7 +39,7 @@ impl<S: StateMachine> Runner<S> {
         transport: impl Transport,
         timer: impl Timer,
     ) -> Result<(), StopError> {
-        let Self { host, end, dropped, progress } = self;
+        let Self { host, end, dropped, progress, .. } = self;
         let keep_marking = async {
             loop {
                 timer.sleep_until(timer.now() + MARK_INTERVAL).await;
@@ -46,8 +49,8 @@ impl<S: StateMachine> Runner<S> {
             }
         };
         let result = {
-            let mut driving =
-                pin!(drive(host, transport, Borrowed(&storage), Borrowed(&timer)).fuse());
+            let metered = Metered { storage: &storage, meter: &progress.meter };
+            let mut driving = pin!(drive(host, transport, metered, Borrowed(&timer)).fuse());
             let mut marking = pin!(keep_marking.fuse());
             // A bare `oneshot::Receiver` reports `is_terminated` once its sender is dropped, and
             // `select_biased!` then skips it. That drop is a signal here, so `fuse` wraps each
@@ -62,11 +65,13 @@ impl<S: StateMachine> Runner<S> {
                 error = marking => Err(error),
             }
         };
-        if matches!(result, Err(StopError::Storage(_))) {
-            return result;
-        }
-        let marked = save_mark(&storage, &progress).await;
-        result.and(marked)
+        let result = match result {
+            Err(StopError::Storage(_)) => result,
+            _ => result.and(save_mark(&storage, &progress).await),
+        };
+        #[cfg(feature = "tracing")]
+        crate::events::report_end(self.id, &result);
+        result
     }
 }
 
@@ -87,36 +92,44 @@ fn storage_failed(error: StorageError) -> StopError {
     StopError::Storage(Arc::new(error))
 }
 
-/// A storage or a timer that the driver shares with the future of the mark.
-struct Borrowed<'a, T>(&'a T);
+/// The storage that the driver shares with the future of the mark. Its syncs are timed.
+struct Metered<'a, T> {
+    storage: &'a T,
+    meter: &'a Meter,
+}
 
-impl<T: Storage<Record>> Storage<Record> for Borrowed<'_, T> {
+impl<T: Storage<Record>> Storage<Record> for Metered<'_, T> {
     type Query = T::Query;
     type Answer = T::Answer;
 
     fn replay(&self) -> impl Iterator<Item = Result<Record, StorageError>> {
-        self.0.replay()
+        self.storage.replay()
     }
 
     fn append(&self, write: WriteId, record: Record) -> Result<(), StorageError> {
-        self.0.append(write, record)
+        self.storage.append(write, record)
     }
 
     fn sync(&self) -> impl Future<Output = Result<WriteId, StorageError>> + Send {
-        self.0.sync()
+        let stopwatch = Stopwatch::start();
+        let meter = self.meter;
+        self.storage.sync().inspect(move |_| meter.time(Timed::Sync, stopwatch))
     }
 
     fn fetch(
         &self,
         query: T::Query,
     ) -> impl Future<Output = Result<T::Answer, StorageError>> + Send {
-        self.0.fetch(query)
+        self.storage.fetch(query)
     }
 
     fn compact(&self, before: WriteId) -> impl Future<Output = Result<(), StorageError>> + Send {
-        self.0.compact(before)
+        self.storage.compact(before)
     }
 }
+
+/// The timer that the driver shares with the future of the mark.
+struct Borrowed<'a, T>(&'a T);
 
 impl<T: Timer> Timer for Borrowed<'_, T> {
     fn now(&self) -> Instant {

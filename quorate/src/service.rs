@@ -22,6 +22,7 @@ use crate::config::Config;
 use crate::entry::Member;
 use crate::error::WriteError;
 use crate::machine::StateMachine;
+use crate::meter::Kind;
 use crate::node::Node;
 use crate::security::Access;
 use backups::Backups;
@@ -51,12 +52,6 @@ impl<S: StateMachine> Service<S> {
     pub(crate) fn refused_calls(&self) -> u64 {
         self.refused_calls.load(Ordering::Relaxed)
     }
-
-    /// Counts a call that is invalid or not allowed, and returns its `error`.
-    fn refuse(&self, error: ClientError) -> ClientError {
-        self.refused_calls.fetch_add(1, Ordering::Relaxed);
-        error
-    }
 }
 
 impl<S: StateMachine> Node<S> {
@@ -83,7 +78,14 @@ impl<S: StateMachine> Node<S> {
     /// ```
     pub async fn answer(&self, request: rpc::Request) -> rpc::Response {
         let result = match self.check_call(&request) {
-            Ok(call) => self.perform(call).await,
+            Ok(call) => {
+                #[cfg(feature = "tracing")]
+                let span = crate::events::call_span(self.id(), &request, &call.operation);
+                let performed = self.perform(call);
+                #[cfg(feature = "tracing")]
+                let performed = tracing::Instrument::instrument(performed, span);
+                performed.await
+            }
             Err(error) => Err(error),
         };
         let progress = self.progress();
@@ -91,33 +93,51 @@ impl<S: StateMachine> Node<S> {
         response(&Reply { node: self.id(), cluster, leader: progress.leader(), result })
     }
 
-    /// Decodes a call, and checks its right and its cluster.
+    /// Decodes a call, and checks its right, its cluster and its commands.
     fn check_call(&self, request: &rpc::Request) -> Result<Call, ClientError> {
-        let service = self.service();
+        let refuse = |error| self.refuse(request, error);
         let call = Call::decode(&mut request.body.clone()).map_err(|error| {
             let reason = format!("the node cannot read the call, and may be older: {error}");
-            service.refuse(ClientError::Refused { reason })
+            refuse(ClientError::Refused { reason })
         })?;
         let needed = call.operation.needed_right();
-        if service.access.right_of(request) < Some(needed) {
+        if self.service().access.right_of(request) < Some(needed) {
             // `None` is less than each right.
-            return Err(service.refuse(ClientError::Forbidden { needed }));
+            return Err(refuse(ClientError::Forbidden { needed }));
         }
         let is_about_node = matches!(call.operation, Operation::Status | Operation::Health);
         match (call.cluster, self.progress().identity.get()) {
             // The client knows no cluster yet.
-            (0, _) => Ok(call),
+            (0, _) => {}
             (expected, Some(own)) if own.id != expected => {
-                Err(service.refuse(ClientError::OtherCluster { expected, found: own.id }))
+                return Err(refuse(ClientError::OtherCluster { expected, found: own.id }));
             }
             // This node is empty, and may be about to join another cluster.
-            (_, None) if !is_about_node => Err(ClientError::NoLeader),
-            _ => Ok(call),
+            (_, None) if !is_about_node => return Err(ClientError::NoLeader),
+            _ => {}
         }
+        if let Operation::Write { batch, .. } = &call.operation {
+            admit::<S>(batch, self.id(), self.max_command_bytes()).map_err(refuse)?;
+        }
+        Ok(call)
+    }
+
+    /// Counts and reports a call that is invalid or not allowed, and returns its `error`.
+    fn refuse(&self, request: &rpc::Request, error: ClientError) -> ClientError {
+        self.service().refused_calls.fetch_add(1, Ordering::Relaxed);
+        #[cfg(feature = "tracing")]
+        crate::events::report_refusal(self.id(), request, &error);
+        _ = request;
+        error
     }
 
     async fn perform(&self, call: Call) -> Result<Answer, ClientError> {
         let Call { patience, operation, .. } = call;
+        if matches!(operation, Operation::Change { .. } | Operation::Transfer { .. }) {
+            // A change has no time limit. So a node without a leader must refuse it first, and one
+            // that lags must learn the present members.
+            self.view(ReadPolicy::Lease, patience, |_| ()).await?;
+        }
         match operation {
             Operation::Ping => Ok(Answer::Done),
             Operation::Stamp => {
@@ -130,7 +150,7 @@ impl<S: StateMachine> Node<S> {
                 self.write_remote(batch, new_stamp, patience).await
             }
             Operation::Query { mode, name, query } => {
-                self.run_query(name, &query, mode, patience).await
+                self.observe(Kind::Read, self.run_query(name, &query, mode, patience)).await
             }
             Operation::Status => value_of(Index::ZERO, &self.status().await?),
             Operation::Health => value_of(Index::ZERO, &self.health().await),

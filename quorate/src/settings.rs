@@ -22,6 +22,7 @@ impl Config {
     /// node = 1
     /// data = "data/1"                   # relative to this file
     /// client_address = "0.0.0.0:7200"
+    /// http_address = "0.0.0.0:7300"     # needs the feature `http`
     /// request_timeout = "3s"            # also "1500ms" or "1m 30s"
     /// election_timeout = "1s"           # the shortest one; the longest is twice as long
     /// max_command_bytes = "64 KiB"
@@ -74,6 +75,7 @@ impl Config {
         config.listen = file.take("listen", Value::text)?;
         config.client_address = file.take("client_address", Value::text)?;
         file.set("trusts_network", &mut config.trusts_network, Value::flag)?;
+        config.http_address = file.take("http_address", Value::text)?;
         config.cluster = file.take("cluster", Value::number)?;
         file.set("request_timeout", &mut config.request_timeout, Value::duration)?;
         file.set("max_requests", &mut config.max_requests, Value::count)?;
@@ -104,6 +106,7 @@ impl ClientConfig {
     /// ```toml
     /// addresses = ["db-1.internal:7200", "db-2.internal:7200", "db-3.internal:7200"]
     /// timeout = "10s"
+    /// identity = "0x6f3a1c9be2d04471"   # optional; as `quorate status` prints it
     ///
     /// [tls]
     /// domain = "poll.example"
@@ -127,6 +130,7 @@ impl ClientConfig {
         let mut config = Self::new(addresses.clone().unwrap_or_default());
         file.set("timeout", &mut config.timeout, Value::duration)?;
         file.set("max_writes", &mut config.max_writes, Value::count)?;
+        config.identity = file.take("identity", Value::identity)?;
         #[cfg(feature = "tls")]
         {
             config.tls = read_tls(&mut file)?;

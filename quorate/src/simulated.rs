@@ -1,5 +1,6 @@
 //! Nodes whose driver is a simulator. For the tests of this crate, and no part of the API.
 
+mod backup;
 mod remote;
 
 use std::fmt;
@@ -30,10 +31,12 @@ use crate::replicated::Replicated;
 use crate::reply::Reply;
 use crate::state::{Caller, Task, View};
 
+pub use crate::directory_numbers::DirectoryNumbers;
 pub use crate::identity::Identity;
 pub use crate::relay::{Delivery, Event, Limits, Message, Notes, Relay};
 pub use crate::replicated::Encoding;
 pub use crate::requests::Request;
+pub use backup::restore;
 pub use remote::{RemoteCall, RemoteClient, RemoteReply, RunningCall};
 
 /// The state of a simulated node, and the requests that wait for it.
@@ -248,6 +251,7 @@ pub fn read_back<S: StateMachine>(bytes: &Bytes) -> usize {
         readable += 1;
     }
     _ = Credentials::decode(&mut bytes.clone());
+    _ = DirectoryNumbers::from_file(bytes);
     _ = verify_backup(&bytes[..]);
     if let Ok(call) = calls::Call::decode(&mut bytes.clone()) {
         if let calls::Operation::Write { batch, .. } = &call.operation {

@@ -1,5 +1,8 @@
 //! Starts a node with the TCP transport and the log of this workspace, on tokio.
 
+mod environment;
+mod ports;
+
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher as _, RandomState};
 use std::io;
@@ -8,29 +11,30 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use futures::channel::mpsc;
 use futures::{StreamExt as _, future};
 use quorate_consensus::Index;
-use quorate_core::{NodeId, Storage as _, Timer as _};
+use quorate_core::{Storage as _, Timer as _};
 use quorate_raft_store::RaftStore;
 use quorate_transport::tcp::{self, Tcp};
 use quorate_transport::{Tokio, TokioTimer};
-use quorate_wal::{Directory, Wal};
+use quorate_wal::Directory;
 use tokio::net::lookup_host;
 use tokio::task::spawn_blocking;
 
 use crate::config::Config;
-use crate::dispatcher::Environment;
+use crate::directory_numbers::DirectoryNumbers;
 use crate::error::{StartError, StopError};
+use crate::files::Files;
 use crate::gate::IdentityGate;
-use crate::identity::Identity;
 use crate::machine::StateMachine;
 use crate::node::{Node, Parts};
 use crate::program::program;
-use crate::relay::{Limits, Notes, PROBES_IN_TIMEOUT, Relay, Setup};
+use crate::relay::{Contact, Limits, Notes, PROBES_IN_TIMEOUT, Relay, Setup};
 use crate::security::Security;
-use crate::service::ClientPort;
-use crate::status::Status;
 use crate::{addresses, closing, directory};
+use environment::TcpAndLog;
+use ports::Ports;
 
 impl<S: StateMachine> Node<S> {
     /// Starts a node on the present tokio runtime, which needs `net` and `time`. Does not wait for
@@ -54,6 +58,9 @@ impl<S: StateMachine> Node<S> {
     /// all members answer, more than half with entries    it has lost its log, and catches up
     /// any other replies                                  it asks again
     /// ```
+    ///
+    /// The other voters then note that the node has a new directory. Its former one ends as
+    /// [`StopError::Superseded`], and counts in no election meanwhile.
     ///
     /// # Errors
     ///
@@ -84,38 +91,43 @@ impl<S: StateMachine> Node<S> {
             .await
             .map_err(|source| StartError::Listen { address, source })?;
         let served = Arc::new(OnceLock::new());
-        let port = ClientPort::open(&config, security.rpc_config(), Arc::clone(&served)).await?;
+        let ports = Ports::open(&config, &security, &served).await?;
         let timer = TokioTimer::new();
         let own_config = config.clone();
-        let opened = spawn_blocking(move || open::<S>(&own_config, timer)).await;
-        let Opened { relay, storage, torn_bytes } = match opened {
-            Ok(opened) => opened?,
+        let opened = match spawn_blocking(move || open::<S>(&own_config, timer)).await {
+            Ok(opened) => opened,
             Err(error) if error.is_panic() => resume_unwind(error.into_panic()),
             // The runtime is shutting down.
-            Err(error) => return Err(StartError::Thread(error.into())),
+            Err(error) => Err(StartError::Thread(error.into())),
+        };
+        let Opened { relay, storage, files, torn_bytes } = match opened {
+            Ok(opened) => opened,
+            Err(error) => {
+                // The caller may repair the directory, and start again at once.
+                ports.close().await;
+                return Err(error);
+            }
         };
 
         let log = storage.records().wal().clone();
+        let (due_numbers, numbers) = mpsc::unbounded();
         let environment = TcpAndLog {
             peers: config.peers.clone(),
             warnings: addresses::warnings(&config, tcp.local_address()),
             network: tcp.clone(),
             gate,
-            port: port.clone(),
+            ports: ports.clone(),
             security: security.clone(),
             log: log.clone(),
+            files: Arc::clone(&files),
+            due_numbers,
             torn_bytes,
         };
         let Parts { node, runner, ended } =
             Self::assemble(&config, relay, Some(Box::new(environment)))?;
         closing::register(node.presence(), node.ending());
         served.get_or_init(|| node.detached());
-        let handle = node.handle().clone();
-        let pass_contacts = contacts.for_each(move |contact| {
-            _ = handle.with(|relay, _, now| relay.handle_contact(now, contact));
-            future::ready(())
-        });
-        let upkeep = future::join(pass_contacts, security.keep_reloading());
+        let upkeep = keep_up(node.detached(), contacts, numbers, Arc::clone(&files), security);
         let progress = Arc::clone(&runner.progress);
         tokio::spawn(async move {
             // The first poll of the node gives the gate its identity, before any connection.
@@ -126,26 +138,58 @@ impl<S: StateMachine> Node<S> {
             };
             let reason = result.clone().err();
             let applied = Index(progress.applied.load(Ordering::Relaxed));
-            _ = spawn_blocking(move || close(&config, log, applied, reason.as_ref())).await;
-            if let Some(port) = port {
-                port.close().await;
-            }
+            let close = move || {
+                files.close(applied, reason.as_ref());
+                _ = log.close();
+            };
+            _ = spawn_blocking(close).await;
+            ports.close().await;
             _ = ended.send(result);
         });
         Ok(node)
     }
 }
 
+/// Does the work of `node` that is no part of its driver. Never ends.
+async fn keep_up<S: StateMachine>(
+    node: Node<S>,
+    contacts: mpsc::Receiver<Contact>,
+    mut due_numbers: mpsc::UnboundedReceiver<DirectoryNumbers>,
+    files: Arc<Files>,
+    security: Security,
+) {
+    let handle = node.handle();
+    let pass_contacts = contacts.for_each(|contact| {
+        _ = handle.with(|relay, _, now| relay.handle_contact(now, contact));
+        future::ready(())
+    });
+    let store_numbers = async {
+        while let Some(numbers) = due_numbers.next().await {
+            files.store(&numbers).await;
+            _ = handle.with(|relay, _, _| relay.handle_directories_stored(numbers));
+        }
+    };
+    let report_changes = async {
+        #[cfg(feature = "tracing")]
+        crate::events::report_changes(&node).await;
+    };
+    let measure = Arc::clone(&files).keep_measuring();
+    future::join5(pass_contacts, store_numbers, report_changes, measure, security.keep_reloading())
+        .await;
+}
+
 /// A node whose log has been read.
 struct Opened {
     relay: Relay,
     storage: RaftStore<Directory>,
+    files: Arc<Files>,
     torn_bytes: u64,
 }
 
 /// Opens and reads the log. Blocks for a time that grows with its size.
 fn open<S>(config: &Config, timer: TokioTimer) -> Result<Opened, StartError> {
     directory::check_owner(config)?;
+    directory::check_writable(config)?;
     let is_new = !directory::has_log(config)?;
     if is_new {
         addresses::check_founders(config)?;
@@ -165,28 +209,14 @@ fn open<S>(config: &Config, timer: TokioTimer) -> Result<Opened, StartError> {
             is_in_doubt: storage.is_in_doubt(),
             is_replaced: directory::is_replaced(config)?,
             skips: directory::read_skips(config)?,
+            directories: Some(directory::read_directory_numbers(config)?),
+            start_millis: u64::try_from(time_since_1970().as_millis()).unwrap_or(u64::MAX),
         },
     };
     let relay = Relay::start(setup, storage.replay(), || timer.now())?;
     directory::write_owner(config)?;
-    Ok(Opened { relay, storage, torn_bytes: recovered.cut.map_or(0, |cut| cut.bytes) })
-}
-
-/// Notes how far the node has come and why it has ended, and closes the log. Errors are ignored:
-/// no start depends on these notes for safety.
-fn close(config: &Config, log: Wal, applied: Index, reason: Option<&StopError>) {
-    _ = directory::raise_applied(config, applied);
-    match reason {
-        Some(StopError::Replaced) => _ = directory::write_replaced(config),
-        Some(StopError::NotSkipped { index, .. }) => {
-            if let Ok(mut skips) = directory::read_skips(config) {
-                skips.retain(|skip| skip.index != *index);
-                _ = directory::write_skips(config, &skips);
-            }
-        }
-        _ => {}
-    }
-    _ = log.close();
+    let files = Arc::new(Files::new(config.clone()));
+    Ok(Opened { relay, storage, files, torn_bytes: recovered.cut.map_or(0, |cut| cut.bytes) })
 }
 
 async fn listen(
@@ -213,51 +243,6 @@ async fn listen(
     Ok((tcp, sockets))
 }
 
-/// The network and the disk of a node.
-struct TcpAndLog {
-    /// The addresses in the configuration.
-    peers: BTreeMap<NodeId, String>,
-    warnings: Vec<String>,
-    network: Tcp,
-    gate: Arc<IdentityGate>,
-    port: Option<ClientPort>,
-    security: Security,
-    log: Wal,
-    torn_bytes: u64,
-}
-
-impl Environment for TcpAndLog {
-    fn set_address(&self, node: NodeId, address: &str) {
-        match self.peers.get(&node) {
-            // The cluster may have moved while this node was down.
-            Some(other) if other != address && !address.is_empty() => {
-                self.network.set_peer(node, format!("{address},{other}"));
-            }
-            _ => self.network.set_peer(node, address),
-        }
-    }
-
-    fn set_identity(&self, identity: Identity) {
-        self.gate.set_identity(identity);
-        self.network.reconnect();
-    }
-
-    fn measure(&self, status: &mut Status) {
-        status.syncs = self.log.stats().syncs;
-        status.torn_bytes = self.torn_bytes;
-        status.warnings.extend_from_slice(&self.warnings);
-        let network = self.network.stats();
-        status.bad_frames += network.bad_frames;
-        status.dropped_frames = network.dropped;
-        status.refused_connections = network.refused;
-        status.accept_errors = network.accept_errors;
-        self.security.measure(status);
-        if let Some(port) = &self.port {
-            port.measure(status);
-        }
-    }
-}
-
 pub(crate) fn log_config() -> quorate_wal::Config {
     let mut config = quorate_wal::Config::default();
     config.seed = None;
@@ -277,4 +262,4 @@ pub(crate) fn random() -> u64 {
 }
 
 /// Every hello has this number, so that connections of other protocols are refused.
-const PROTOCOL: u64 = u64::from_le_bytes(*b"quorate1");
+pub(crate) const PROTOCOL: u64 = u64::from_le_bytes(*b"quorate1");

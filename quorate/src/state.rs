@@ -15,6 +15,7 @@ use crate::entry::Member;
 use crate::error::{ReadError, StopError, WriteError};
 use crate::follow::Followers;
 use crate::machine::StateMachine;
+use crate::meter::{Stopwatch, Timed};
 use crate::relay::{ChangeRequest, Delivery};
 use crate::replicated::{Effect, Outcome, Replicated, Unreadable};
 use crate::reply::Reply;
@@ -183,7 +184,9 @@ impl<S: StateMachine> State<S> {
         for Entry { index, term, payload } in entries {
             if let Payload::Data(data) = payload {
                 let apply = || self.replicated.apply(index, data, &mut self.followers);
+                let stopwatch = Stopwatch::start();
                 let effect = guarded(index, apply)?;
+                self.progress.meter.time(Timed::Apply, stopwatch);
                 self.followers.publish();
                 if let Some(report) = self.settle(effect, &mut answers) {
                     work.push(Work::Done(report));

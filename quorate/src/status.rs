@@ -51,6 +51,9 @@ pub struct Status {
     pub command_error: Option<String>,
     /// The number of syncs of the log since the start.
     pub syncs: u64,
+    /// The size of the files in the directory, as of some seconds ago. 0 under
+    /// [`Node::over`](crate::Node::over).
+    pub disk_bytes: u64,
     /// The size of the unfinished writes that were cut from the log at the start, in bytes.
     pub torn_bytes: u64,
     /// The number of messages that were invalid, or from another cluster.
@@ -63,6 +66,8 @@ pub struct Status {
     pub accept_errors: u64,
     /// The address at which this node answers clients, with the port that was taken for port 0.
     pub client_address: Option<SocketAddr>,
+    /// The address at which this node answers HTTP, with the port that was taken for port 0.
+    pub http_address: Option<SocketAddr>,
     /// The number of calls of clients that were invalid, or not allowed.
     pub refused_calls: u64,
     /// When the certificate of this node expires. `None` without TLS.
@@ -119,7 +124,8 @@ pub enum Reason {
     },
     /// An empty node has called, which this node has not reached at a known address.
     EmptyCaller,
-    /// The peer lacks entries that it has acknowledged to this leader, and does not know it.
+    /// The peer lacks entries that it has acknowledged: it runs with a copy of its directory, or
+    /// with a former one.
     LogWentBack,
     /// This node waits to skip an entry, and the peer has no note for it.
     DoesNotSkip {
@@ -196,7 +202,7 @@ impl fmt::Display for Reason {
                  address",
             ),
             Self::LogWentBack => f.write_str(
-                "lacks entries that it has acknowledged: its directory is an old copy, so empty it",
+                "lacks entries that it has acknowledged: its directory is an old one, so empty it",
             ),
             Self::DoesNotSkip { index } => {
                 write!(f, "does not skip entry {index}: stop it, and call `skip_entry` for it")

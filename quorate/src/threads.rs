@@ -98,15 +98,16 @@ impl<S: StateMachine> Threads<S> {
         let Self { tasks, trials, sizes } = self;
         let trial_node = node.clone();
         let trial_sizes = Arc::clone(&sizes);
+        let trial_progress = Arc::clone(&progress);
         spawn("quorate-trials", move || {
             for QueuedTrial { work, bytes } in trials {
-                report(work.run(), &trial_node);
+                report(work.run(&trial_progress.meter), &trial_node);
                 trial_sizes.trials.fetch_sub(bytes, Ordering::Relaxed);
             }
         })?;
         let node = node.clone();
         spawn("quorate-state", move || {
-            let serve = || serve(&tasks, &sizes.tasks, Arc::clone(&progress), &node);
+            let serve = || serve(&tasks, &sizes.tasks, &progress, &node);
             let ended = catch_unwind(AssertUnwindSafe(serve)).unwrap_or_else(|panic| {
                 let index = Index(progress.applied.load(Ordering::Relaxed));
                 Err(StopError::Panicked { index, message: message_of(&*panic) })
@@ -122,14 +123,14 @@ impl<S: StateMachine> Threads<S> {
 fn serve<S: StateMachine>(
     tasks: &mpsc::Receiver<Vec<Task<S>>>,
     queued_bytes: &AtomicUsize,
-    progress: Arc<Progress>,
+    progress: &Arc<Progress>,
     node: &NodeHandle<S>,
 ) -> Result<(), StopError> {
-    let mut state = State::new(progress);
+    let mut state = State::new(Arc::clone(progress));
     for task in tasks.iter().flatten() {
         let bytes = bytes_of(&task);
         for work in state.run(task)? {
-            finish(work, node);
+            finish(work, progress, node);
         }
         let before = queued_bytes.fetch_sub(bytes, Ordering::Relaxed);
         let after = before - bytes;
@@ -142,14 +143,15 @@ fn serve<S: StateMachine>(
 }
 
 /// Passes the result of `work` to the core. Work on a clone of the state gets a thread of its own.
-fn finish<S: StateMachine>(work: Work<S>, node: &NodeHandle<S>) {
+fn finish<S: StateMachine>(work: Work<S>, progress: &Arc<Progress>, node: &NodeHandle<S>) {
     let Some(failure) = work.failure("the system cannot start a thread") else {
         // Only work that needs a thread has a report for this failure.
-        report(work.run(), node);
+        report(work.run(&progress.meter), node);
         return;
     };
     let other = node.clone();
-    if spawn("quorate-snapshot", move || report(work.run(), &other)).is_err() {
+    let progress = Arc::clone(progress);
+    if spawn("quorate-snapshot", move || report(work.run(&progress.meter), &other)).is_err() {
         report(failure, node);
     }
 }

@@ -82,8 +82,11 @@ impl TlsConfig {
 /// The certificates in use, and their files.
 pub(crate) struct Certificates {
     config: TlsConfig,
-    /// The names that the own certificate must have.
+    /// The names that the own certificate must have. Only a node has some, and acts as a server.
     needed_names: Vec<String>,
+    /// Whether the first certificate was from one of the authorities. Later ones then must be too.
+    /// A client may instead have another authority than the nodes.
+    trusts_itself: bool,
     pub(crate) tls: Tls,
     reloads: Mutex<Reloads>,
 }
@@ -107,7 +110,9 @@ impl Certificates {
     pub(crate) fn load(config: TlsConfig, needed_names: Vec<String>) -> Result<Self, ConfigError> {
         let texts = Texts::read(&config)?;
         let tls = texts.parse(&config, &needed_names)?.at_stage(config.stage);
-        Ok(Self { config, needed_names, tls, reloads: Mutex::new(Reloads { texts, error: None }) })
+        let trusts_itself = tls.check_own(!needed_names.is_empty()).is_ok();
+        let reloads = Mutex::new(Reloads { texts, error: None });
+        Ok(Self { config, needed_names, trusts_itself, tls, reloads })
     }
 
     /// Reads the files again, on a thread that may block.
@@ -135,8 +140,16 @@ impl Certificates {
         let mut reloads = self.reloads();
         // A renewal makes all connections again.
         if texts != reloads.texts {
-            self.tls.renew(texts.parse(&self.config, &self.needed_names)?);
+            let renewed = texts.parse(&self.config, &self.needed_names)?;
+            if self.trusts_itself {
+                renewed.check_own(!self.needed_names.is_empty()).map_err(|error| {
+                    ConfigError::Invalid { key: "tls.certificate", reason: error.to_string() }
+                })?;
+            }
+            self.tls.renew(renewed);
             reloads.texts = texts;
+            #[cfg(feature = "tracing")]
+            crate::events::report_renewal(&self.config.certificate);
         }
         Ok(())
     }

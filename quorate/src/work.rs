@@ -12,6 +12,7 @@ use crate::codec;
 use crate::entry::Member;
 use crate::error::WriteError;
 use crate::machine::StateMachine;
+use crate::meter::{Meter, Stopwatch, Timed};
 use crate::relay::{ChangeRequest, Relay, TrialResult};
 use crate::replicated::{Encoding, Replicated};
 use crate::reply::Reply;
@@ -67,11 +68,17 @@ pub(crate) type Answers<S> = Vec<Reply<Result<<S as StateMachine>::Answer, Write
 
 impl<S: StateMachine> Work<S> {
     /// Does the work. A panic in the user's code makes it fail.
-    pub(crate) fn run(self) -> Report<S> {
+    pub(crate) fn run(self, meter: &Meter) -> Report<S> {
         match self {
             Self::Done(report) => report,
             Self::Snapshot { at, replicated, encoding } => {
-                Report::Snapshot { at, bytes: attempt(|| replicated.encode(encoding)) }
+                let stopwatch = Stopwatch::start();
+                let bytes = attempt(|| replicated.encode(encoding));
+                if let Ok(bytes) = &bytes {
+                    meter.time(Timed::Snapshot, stopwatch);
+                    meter.note_snapshot(bytes.len());
+                }
+                Report::Snapshot { at, bytes }
             }
             Self::Backup { replicated, encoding, caller } => {
                 _ = caller.send(attempt(|| replicated.encode(encoding)));

@@ -261,3 +261,61 @@ fn a_leader_names_a_follower_that_was_restored_from_a_copy() {
     let problems = cluster.relay(leader.0).status().peer_problems;
     assert_eq!((problems[0].node, &problems[0].reason), (follower, &Reason::LogWentBack));
 }
+
+#[test]
+fn an_empty_voter_waits_until_the_others_have_stored_its_number() {
+    let mut options = Options::default();
+    options.notes.directories = Some(quorate::simulated::DirectoryNumbers::default());
+    let mut cluster = <Cluster>::default();
+    for id in 1..=3 {
+        cluster.start_with(id, &[1, 2, 3], options.clone());
+    }
+    cluster.run();
+    cluster.start_with(3, &[1, 2, 3], options);
+    for id in [3, 1, 2].map(NodeId) {
+        cluster.run();
+        assert!(!cluster.has_started(3), "{id} has not stored the number");
+        let due = cluster.disks.get_mut(&id).and_then(|disk| disk.due_numbers.take());
+        let (relay, _) = cluster.nodes.get_mut(&id).expect("it runs");
+        relay.handle_directories_stored(due.expect("the node knows the number"));
+    }
+    cluster.run();
+    assert!(cluster.leader(3).is_some());
+}
+
+#[test]
+fn a_number_that_only_a_silent_peer_has_stops_no_later_start() {
+    let at = |start_millis| {
+        let mut options = Options::default();
+        options.notes.directories = Some(quorate::simulated::DirectoryNumbers::default());
+        options.notes.start_millis = start_millis;
+        options
+    };
+    let store_at = |cluster: &mut Cluster, id| {
+        cluster.run();
+        let due = cluster.disks.get_mut(&NodeId(id)).and_then(|disk| disk.due_numbers.take());
+        let (relay, _) = cluster.nodes.get_mut(&NodeId(id)).expect("it runs");
+        relay.handle_directories_stored(due.expect("the node knows a new number"));
+    };
+    // Only the third founder stores numbers.
+    let mut cluster = <Cluster>::default();
+    for (id, options) in [(1, Options::default()), (2, Options::default()), (3, at(1))] {
+        cluster.start_with(id, &[1, 2, 3], options);
+    }
+    cluster.run();
+    let add_fourth = |cluster: &mut Cluster, start_millis| {
+        cluster.start_with(4, &[], at(start_millis));
+        store_at(cluster, 4);
+        let (relay, application) = cluster.nodes.get_mut(&NodeId(1)).expect("it runs");
+        drop(application.add_reader(relay, cluster.now, NodeId(4)));
+    };
+    for start_millis in [100, 150] {
+        add_fourth(&mut cluster, start_millis);
+        store_at(&mut cluster, 3);
+    }
+    let silent = cluster.nodes.remove(&NodeId(3)).expect("it runs");
+    add_fourth(&mut cluster, 200);
+    cluster.nodes.insert(NodeId(3), silent);
+    cluster.run();
+    assert!(cluster.has_started(4) && cluster.ended(4).is_none());
+}

@@ -4,18 +4,20 @@
 //! Each file has a record in each line, as `quorate_consensus::raft::Record` encodes it: the start
 //! of a cluster of one node, two commands, a removed member, and the snapshots after them.
 //! `records_1` has version 1 of the formats, with a computed identity, and `records_2` version 2.
+//! `remote_2` has a batch of a remote client and a read replica, and `backup_1` its backup.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use quorate::quorate_consensus::raft::{Answer, Record};
+use quorate::quorate_consensus::raft::Record;
 use quorate::quorate_core::{Instant, Output, Protocol as _, Storage as _, Wire as _, WriteId};
-use quorate::simulated::{Application, Limits, Options, Relay, start};
+use quorate::simulated::{Application, Limits, Options, Relay, RemoteCall, RemoteClient, start};
 use quorate::{Config, Node, NodeId, RequestKey};
 use quorate_raft_store::RaftStore;
 
+use crate::held::Held;
 use crate::site::Words;
 
 /// One node, whose writes take no time.
@@ -23,6 +25,8 @@ struct Alone {
     relay: Relay,
     application: Application<Words>,
     now: Instant,
+    /// The records from before the start.
+    stored: Vec<Record>,
     records: Vec<Record>,
 }
 
@@ -40,7 +44,8 @@ impl Alone {
             now,
         );
         let relay = relay.expect("the configuration is valid");
-        let mut node = Self { relay, application: Application::default(), now, records: vec![] };
+        let application = Application::default();
+        let mut node = Self { relay, application, now, stored: records.to_vec(), records: vec![] };
         node.run();
         node
     }
@@ -56,8 +61,10 @@ impl Alone {
                         self.records.push(record);
                         self.relay.handle_persisted(self.now, write);
                     }
-                    Output::Fetch { fetch, .. } => {
-                        self.relay.handle_fetched(self.now, fetch, Answer::Unavailable);
+                    Output::Fetch { fetch, query } => {
+                        let all = [&self.stored[..], &self.records].concat();
+                        let answer = Held::near(&all, &query).answer(query);
+                        self.relay.handle_fetched(self.now, fetch, answer);
                     }
                     Output::Deliver(delivery) => {
                         self.application.deliver(&mut self.relay, self.now, delivery);
@@ -75,6 +82,26 @@ impl Alone {
             self.application.write_once(&mut self.relay, self.now, key, &word.to_owned());
         self.run();
         answer.try_recv().ok()??.ok()
+    }
+
+    /// Answers a call of `client`.
+    fn answer(&mut self, client: &mut RemoteClient, call: &RemoteCall) {
+        let mut running =
+            self.application.begin_call(&mut self.relay, self.now, NodeId(1), call.clone());
+        self.run();
+        client.handle_reply(Instant::default(), call, running.try_reply());
+    }
+
+    /// Returns a client with two open writes, and their call.
+    fn begin_batch(&mut self) -> (RemoteClient, RemoteCall) {
+        let mut client = RemoteClient::new(9);
+        for (caller, word) in (0..).zip(["tea", "milk"]) {
+            client.write::<Words>(caller, &word.to_owned(), self.now + Duration::from_secs(3600));
+        }
+        let stamp = client.next_call(Instant::default()).expect("a stamp is needed");
+        self.answer(&mut client, &stamp);
+        let batch = client.next_call(Instant::default()).expect("two writes are queued");
+        (client, batch)
     }
 }
 
@@ -121,6 +148,52 @@ fn a_node_writes_the_same_records_as_before() {
         fs::write(vectors().join("records_2"), &written).expect("the file can be written");
     }
     assert_eq!(written, hex(&read("records_2")));
+}
+
+#[test]
+fn batches_and_backups_have_the_same_bytes_as_before() {
+    let mut node = Alone::start(&[]);
+    let (mut client, batch) = node.begin_batch();
+    node.answer(&mut client, &batch);
+    _ = node.application.add_reader(&mut node.relay, node.now, NodeId(2));
+    let mut backup = node.application.backup(&mut node.relay, node.now);
+    node.run();
+    let backup = backup.try_recv().ok().flatten().and_then(Result::ok).expect("the node leads");
+    if std::env::var_os("UPDATE_GOLDENFILES").is_some() {
+        fs::write(vectors().join("remote_2"), hex(&node.records)).expect("there is room");
+        fs::write(vectors().join("backup_1"), &backup).expect("there is room");
+    }
+    assert_eq!(hex(&node.records), hex(&read("remote_2")));
+    assert_eq!(backup, fs::read(vectors().join("backup_1")).expect("the file is there"));
+}
+
+#[test]
+fn a_stored_table_recognizes_the_repeat_of_a_batch() {
+    let (mut client, batch) = Alone::start(&[]).begin_batch();
+    let mut node = Alone::start(&read("remote_2"));
+    node.answer(&mut client, &batch);
+    assert_eq!(client.take_ended::<Words>(), [(0, Ok(1)), (1, Ok(2))]);
+    assert_eq!(node.application.state().1.0, ["tea", "milk"]);
+}
+
+#[tokio::test]
+async fn a_backup_of_version_1_is_restored() {
+    let data = tempfile::tempdir().expect("there is a place");
+    let config = Config::new(NodeId(4), data.path(), [(NodeId(4), "127.0.0.1:0")]);
+    let backup = fs::File::open(vectors().join("backup_1")).expect("the file is there");
+    quorate::restore(&config, backup).expect("the backup is whole");
+    let node = Node::<Words>::start(config).await.expect("the records are valid");
+    assert_eq!(crate::site::words(&node).await, "tea milk");
+    node.stop().await;
+}
+
+#[test]
+fn the_file_of_directory_numbers_has_the_same_bytes_as_before() {
+    let content = b"\x01\x07\0\0\0\0\0\0\0\x01\x03\0\0\0\0\0\0\0\x2a";
+    let file = [&content[..], &crc32fast::hash(content).to_le_bytes()].concat();
+    let numbers = quorate::simulated::DirectoryNumbers::from_file(&file).expect("it is valid");
+    assert_eq!(format!("{numbers:?}"), "DirectoryNumbers { cluster: 7, numbers: {NodeId(3): 42} }");
+    assert_eq!(numbers.to_file(), file);
 }
 
 /// Nodes of the first release must read the entries and the snapshots of such a cluster.

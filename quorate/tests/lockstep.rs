@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use quorate::quorate_consensus::raft::Record;
 use quorate::quorate_core::{Instant, Output, Protocol as _};
-use quorate::simulated::{Application, Options, Relay, start};
+use quorate::simulated::{Application, DirectoryNumbers, Event, Options, Relay, start};
 use quorate::{Config, NodeId, StateMachine, StopError};
 
 use crate::held::Held;
@@ -38,6 +38,8 @@ pub(crate) struct Disk {
     pub(crate) records: Vec<Record>,
     /// The number of records of this generation.
     writes: u64,
+    /// The numbers that the node wants to store. The test decides when they are durable.
+    pub(crate) due_numbers: Option<DirectoryNumbers>,
 }
 
 impl<S: StateMachine> Cluster<S> {
@@ -140,6 +142,9 @@ impl<S: StateMachine> Cluster<S> {
                     }
                     Output::Deliver(delivery) => {
                         application.deliver(&mut relay, self.now, delivery);
+                    }
+                    Output::Event(Event::DirectoriesDue(numbers)) => {
+                        disk.due_numbers = Some(numbers);
                     }
                     Output::Event(event) => application.event(event),
                 }

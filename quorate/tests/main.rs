@@ -6,6 +6,9 @@ mod cluster;
 mod conformance;
 mod corruption;
 mod deterministic;
+mod directories;
+#[cfg(feature = "tracing")]
+mod events;
 mod faulty;
 mod follow;
 #[path = "../../examples/shared/held.rs"]
@@ -13,6 +16,8 @@ mod held;
 mod identity;
 mod load;
 mod lockstep;
+#[cfg(feature = "http")]
+mod monitoring;
 mod operators;
 #[expect(unreachable_pub, reason = "the file belongs to a library")]
 #[path = "../../examples/kv/ports.rs"]

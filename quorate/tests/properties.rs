@@ -11,7 +11,7 @@ use crate::site::Words;
 
 /// The entries and snapshots of a node.
 fn stored() -> Vec<Bytes> {
-    let records = ["records_1", "records_2"].into_iter().flat_map(conformance::read);
+    let records = ["records_1", "records_2", "remote_2"].into_iter().flat_map(conformance::read);
     let records = records.flat_map(|record| match record {
         Record::Entries(entries) => entries
             .into_iter()

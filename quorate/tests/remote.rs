@@ -261,3 +261,16 @@ async fn without_tls_the_port_for_clients_stays_on_loopback() {
         assert!(!error.to_string().contains("secret"), "{error}");
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_text_that_a_node_takes_for_a_variant_is_not_quoted() {
+    crate::site::sum!(Choices, Result<u64, u64>, |_| 0);
+    let site = Site::new();
+    let mut config = site.config_among(1, &[1]);
+    config.client_address = Some(site.client_address(1));
+    let node = start::<Choices>(config).await;
+    let refused = site.client::<Words>(&[1]).write("secret".to_owned()).await;
+    let error = refused.expect_err("the node has another command").to_string();
+    assert!(error.contains("unknown variant") && !error.contains("secret"), "{error}");
+    node.stop().await;
+}

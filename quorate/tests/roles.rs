@@ -11,7 +11,13 @@ async fn a_read_replica_serves_requests_and_never_votes() {
     let nodes = site.serve_three().await;
     let admin = site.client::<()>(&[1, 2, 3]);
     write(&nodes[0], "tea").await;
-    ends(admin.add_reader(NodeId(4), site.address(4))).await.expect("there is a leader");
+    let (added, status) = tokio::join!(ends(admin.add_reader(NodeId(4), site.address(4))), async {
+        let status = until(&nodes[0], |status| status.membership.contains(NodeId(4))).await;
+        assert!(status.membership.promote.is_empty(), "the replica is about to vote");
+        status
+    });
+    added.expect("there is a leader");
+    assert!(status.membership.learners.contains(&NodeId(4)));
     let replica = start::<Words>(site.joiner(4, &[1, 2, 3, 4])).await;
     write(&replica, "milk").await;
     assert_eq!(words(&replica).await, "tea milk");
@@ -61,5 +67,22 @@ async fn any_node_moves_the_leadership_to_a_running_voter() {
     until(&nodes[1], |status| !status.peer_problems.is_empty()).await;
     let refused = nodes[1].transfer(Some(NodeId(3))).await;
     assert_eq!(refused, Err(WriteError::NotTransferred { reason: "the target does not answer" }));
+    stop_all(&nodes).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_change_passes_over_a_node_without_a_leader() {
+    let site = Site::new();
+    let nodes =
+        [site.serve(site.config_among(1, &[1])).await, site.serve(site.joiner(2, &[2])).await];
+    write(&nodes[0], "tea").await;
+    // Each client begins at a random address.
+    let transfers = (0..16).map(async |_| {
+        let mut config = site.client_config(&[1, 2]);
+        config.timeout = std::time::Duration::from_secs(10);
+        let admin = quorate::Client::<()>::new(config).expect("the addresses are valid");
+        admin.transfer(Some(NodeId(1))).await
+    });
+    futures::future::try_join_all(transfers).await.expect("the first node leads");
     stop_all(&nodes).await;
 }

@@ -1,6 +1,7 @@
 //! Runs the protocol of a node, with its state, under all faults of the simulator.
 
 mod cluster;
+mod directory;
 mod list;
 mod operator;
 mod remote;
@@ -9,7 +10,7 @@ mod slow_links;
 use std::time::Duration;
 
 use quorate::quorate_core::Storage as _;
-use quorate::simulated::{self, Options, Relay};
+use quorate::simulated::{self, Notes, Options, Relay};
 use quorate::{Config, Index, NodeId};
 use quorate_sim::check::Linearizable;
 use quorate_sim::{
@@ -167,14 +168,14 @@ impl Machines for InMemory {
         config.request_timeout = Duration::from_millis(100 << (boot.tuning_number() % 5));
         config.lease_reads = boot.tuning_number().is_multiple_of(2);
         let limits = boot.tuning().map(draw_limits).unwrap_or_default();
+        let notes = Notes {
+            directories: directory::read_numbers(&boot.disk()),
+            start_millis: boot.incarnation(),
+            ..Notes::default()
+        };
         let records = storage.replay().collect::<Vec<_>>().into_iter();
-        let relay = simulated::start(
-            &config,
-            Options { limits, ..Options::default() },
-            boot.seed(),
-            records,
-            boot.now(),
-        );
+        let relay =
+            simulated::start(&config, Options { limits, notes }, boot.seed(), records, boot.now());
         Ok((relay.map_err(Refused::new)?, storage))
     }
 }

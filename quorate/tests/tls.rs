@@ -4,7 +4,10 @@ use std::fs;
 use std::time::Duration;
 
 use quorate::{Client, ClientError, Config, Node, NodeId, Right, StartError, TlsConfig, TlsStage};
-use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
+use rcgen::{
+    BasicConstraints, CertificateParams, CertifiedIssuer, DnType, ExtendedKeyUsagePurpose, IsCa,
+    KeyPair, date_time_ymd,
+};
 
 use crate::load::Load;
 use crate::site::{Count, Site, Words, stop_all, until, until_voter};
@@ -31,9 +34,13 @@ impl Authority {
     }
 
     fn renew(&self, tls: &TlsConfig, labels: &[&str], last_year: i32) {
+        self.renew_with(tls, labels, |params| params.not_after = date_time_ymd(last_year, 1, 1));
+    }
+
+    fn renew_with(&self, tls: &TlsConfig, labels: &[&str], edit: impl Fn(&mut CertificateParams)) {
         let names: Vec<String> = labels.iter().map(|label| format!("{label}.{DOMAIN}")).collect();
         let mut params = CertificateParams::new(names).expect("the names are valid");
-        params.not_after = rcgen::date_time_ymd(last_year, 1, 1);
+        edit(&mut params);
         let key = KeyPair::generate().expect("there are random numbers");
         let certificate = params.signed_by(&key, &self.0).expect("the parameters are valid");
         fs::write(&tls.certificate, certificate.pem()).expect("there is room");
@@ -130,6 +137,37 @@ async fn wrong_files_prevent_a_start_and_leave_a_running_node_as_it_is() {
     assert_eq!(writer.write("tea".to_owned()).await, Ok(1));
     authority.renew(&tls, &["n3", "node"], 4000);
     until(&node, |status| status.warnings.is_empty()).await;
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn files_that_would_lock_a_node_out_are_not_taken() {
+    let site = Site::new();
+    let [authority, other] = ["root", "other"].map(Authority::new);
+    let config = authority.node(&site, site.config_among(1, &[1]));
+    let tls = config.tls.clone().expect("it has TLS");
+    let writer = authority.issue(&site, &["writer"]);
+    let node = site.serve(config).await;
+    let labels = &["n1", "node"];
+    let only_for = |purpose: ExtendedKeyUsagePurpose| {
+        authority.renew_with(&tls, labels, |it| it.extended_key_usages = vec![purpose.clone()]);
+    };
+    let mistakes: [&dyn Fn(); 5] = [
+        &|| other.renew(&tls, labels, 4000),
+        &|| trust(&tls, &[&other]),
+        &|| authority.renew_with(&tls, labels, |it| it.not_before = date_time_ymd(3000, 1, 1)),
+        &|| only_for(ExtendedKeyUsagePurpose::ClientAuth),
+        &|| only_for(ExtendedKeyUsagePurpose::ServerAuth),
+    ];
+    for make in mistakes {
+        make();
+        // A reload between the writes of two files gives another warning.
+        until(&node, |status| status.warnings.iter().any(|it| !it.contains("private key"))).await;
+        let client = client(&site, &[1], Some(writer.clone()));
+        client.write("tea".to_owned()).await.expect("the former files are in use");
+        authority.issue(&site, labels);
+        until(&node, |status| status.warnings.is_empty()).await;
+    }
     node.stop().await;
 }
 

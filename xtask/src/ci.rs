@@ -121,8 +121,8 @@ fn always() -> Vec<Step> {
     vec![
         Step::new("fmt --all --check"),
         Step::new("clippy --workspace --all-targets --all-features -- -D warnings"),
-        // `cargo test` without further flags, as in the README.
-        Step::new("clippy --workspace --tests -- -D warnings"),
+        // The default members turn on no feature of `quorate`.
+        Step::new("clippy --tests -- -D warnings"),
         Step::new("test --workspace"),
         doc.with("RUSTDOCFLAGS", "-D warnings"),
     ]
@@ -216,7 +216,7 @@ fn models(root: &Path, changes: &Changes) -> Vec<Step> {
 /// Returns a step that checks the libraries with the oldest supported compiler.
 fn oldest_compiler(metadata: &Metadata) -> impl Iterator<Item = Step> {
     let packages: String = metadata.published().map(|it| format!(" -p {}", it.name)).collect();
-    let line = format!("+{} check --lib --all-features{packages}", oldest(metadata));
+    let line = format!("+{} check --lib --bins --all-features{packages}", oldest(metadata));
     [Step { names_toolchain: true, ..Step::new(line) }].into_iter()
 }
 
@@ -303,9 +303,9 @@ mod tests {
     }
 
     #[test]
-    fn every_published_crate_has_a_benchmark() {
+    fn every_published_library_has_a_benchmark() {
         let metadata = Metadata::read(root()).expect("cargo runs");
-        for package in metadata.published() {
+        for package in metadata.published().filter(|it| it.folder().join("src/lib.rs").exists()) {
             let is_measured = BENCHES.iter().any(|(_, dir)| root().join(dir) == package.folder());
             assert!(is_measured, "{}", package.name);
         }
@@ -337,7 +337,7 @@ mod tests {
         let metadata = Metadata { packages, target_directory: "/t".into() };
         assert_eq!(
             lines(oldest_compiler(&metadata)),
-            ["cargo +1.88 check --lib --all-features -p a"]
+            ["cargo +1.88 check --lib --bins --all-features -p a"]
         );
         let list = "stable-x86_64-unknown-linux-gnu (active, default)\n1.88-x86_64-linux-gnu\n";
         assert!(names(list, "1.88"));

@@ -8,9 +8,9 @@ use std::process::Command;
 use crate::metadata::Metadata;
 use crate::shell;
 
-/// Builds the program of the README in an empty folder and runs it twice, installs `kv` and runs
-/// its demo, and builds the package of each published crate. Only the packages contain changes that
-/// are not committed.
+/// Builds the program of the README in an empty folder and runs it twice, installs and runs `kv`
+/// and `quorate`, and builds the package of each published crate. Only the packages contain changes
+/// that are not committed.
 ///
 /// # Errors
 ///
@@ -33,7 +33,7 @@ pub fn run(root: &Path) -> Result<(), String> {
     metadata.published().for_each(|it| _ = package.args(["-p", &it.name]));
     expect("cargo package", &mut package)?;
     println!(
-        "outside: the program of the README, kv and {} packages",
+        "outside: the program of the README, kv, quorate and {} packages",
         metadata.published().count()
     );
     Ok(())
@@ -96,7 +96,22 @@ impl Outside {
         let install = ["install", "--quiet", "--git", &self.url, "--example", "kv", "quorate-kv"];
         expect("cargo install", self.cargo(&install).args(["--root", &place]))?;
         let mut kv = Command::new(self.folder.join("bin/kv"));
-        expect("kv", kv.args(["--json", "--writes", "2000"]))
+        expect("kv", kv.args(["--json", "--writes", "2000"]))?;
+        let install = ["install", "--quiet", "--debug", "--git", &self.url, "quorate-cli"];
+        expect("cargo install", self.cargo(&install).args(["--root", &place]))?;
+        self.run_tool()
+    }
+
+    /// Issues certificates, and recovers a directory that the program of the README has written.
+    fn run_tool(&self) -> Result<(), String> {
+        let settings = "node = 1\ndata = \"data/1\"\n[peers]\n1 = \"127.0.0.1:7101\"\n";
+        fs::write(self.folder.join("node.toml"), settings).map_err(|error| error.to_string())?;
+        let certs = "certs --domain poll.example --nodes 1,2,3 --out certs";
+        for arguments in [certs, "recover --config node.toml"] {
+            let mut quorate = Command::new(self.folder.join("bin/quorate"));
+            expect("quorate", quorate.args(arguments.split(' ')).current_dir(&self.folder))?;
+        }
+        Ok(())
     }
 
     fn cargo(&self, arguments: &[&str]) -> Command {

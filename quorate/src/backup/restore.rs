@@ -2,7 +2,7 @@
 
 use std::io::Read;
 use std::sync::Arc;
-use std::time::UNIX_EPOCH;
+use std::time::{Duration, UNIX_EPOCH};
 
 use bytes::{Bytes, BytesMut};
 use quorate_consensus::raft::{HardState, Record, SnapshotMeta};
@@ -69,15 +69,7 @@ pub fn verify_backup(source: impl Read) -> Result<BackupInfo, BackupError> {
 /// ```
 pub fn restore(config: &Config, source: impl Read) -> Result<BackupInfo, BackupError> {
     check_empty(config)?;
-    let mut snapshot = BytesMut::new();
-    let info = read_backup(source, |data| snapshot.extend_from_slice(data))?;
-    let now = time_since_1970();
-    if let Ok(behind) = info.time.duration_since(UNIX_EPOCH + now) {
-        return Err(BackupError::Clock { behind });
-    }
-    let micros = u64::try_from(now.as_micros()).unwrap_or(u64::MAX);
-    let records = records_of(config, info.last, snapshot.freeze(), micros)
-        .ok_or(BackupError::Corrupt { offset: HEAD_BYTES as u64 })?;
+    let (info, records) = restored_records(config, source, time_since_1970, random())?;
 
     // A pipe may have taken long, and a node may have run meanwhile.
     check_empty(config)?;
@@ -88,6 +80,25 @@ pub fn restore(config: &Config, source: impl Read) -> Result<BackupInfo, BackupE
     offline::append(&storage, records)?;
     directory::end_restore(config)?;
     Ok(info)
+}
+
+/// Reads a backup, and returns the log of its restore. `clock` returns the time since 1970.
+pub(crate) fn restored_records(
+    config: &Config,
+    source: impl Read,
+    clock: impl FnOnce() -> Duration,
+    random: u64,
+) -> Result<(BackupInfo, Vec<Record>), BackupError> {
+    let mut snapshot = BytesMut::new();
+    let info = read_backup(source, |data| snapshot.extend_from_slice(data))?;
+    let now = clock();
+    if let Ok(behind) = info.time.duration_since(UNIX_EPOCH + now) {
+        return Err(BackupError::Clock { behind });
+    }
+    let micros = u64::try_from(now.as_micros()).unwrap_or(u64::MAX);
+    let records = records_of(config, info.last, snapshot.freeze(), micros, random)
+        .ok_or(BackupError::Corrupt { offset: HEAD_BYTES as u64 })?;
+    Ok((info, records))
 }
 
 fn check_empty(config: &Config) -> Result<(), BackupError> {
@@ -137,12 +148,13 @@ fn records_of(
     last: LogId,
     mut snapshot: Bytes,
     micros: u64,
+    random: u64,
 ) -> Option<Vec<Record>> {
     let old = Header::decode(&mut snapshot).ok()??;
     if last.index.0 == 0 || last.index.0 > POSITION_MAX || last.term.0 > POSITION_MAX {
         return None;
     }
-    let mut identity = old.label.identity.successor(random(), None);
+    let mut identity = old.label.identity.successor(random, None);
     identity.name = config.cluster.or(identity.name);
     let label = Label::of(identity.clone());
     let mut header = BytesMut::new();

@@ -11,6 +11,7 @@
 //!                     9 not upgraded    u64 node | reason
 //!                    10 no majority     varint count | u64 node, ..
 //!                    11 refused         reason
+//!                    12 no member       u64 node
 //! ```
 
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
@@ -59,6 +60,10 @@ pub(super) fn encode(error: &ClientError, out: &mut BytesMut) {
                 out.put_u64_le(node.0);
             }
         }
+        ClientError::NoMember { node } => {
+            out.put_u8(12);
+            out.put_u64_le(node.0);
+        }
         // Nodes send only the first of these.
         ClientError::Refused { reason }
         | ClientError::Unreadable { reason }
@@ -97,6 +102,7 @@ pub(super) fn decode(input: &mut Bytes) -> Result<ClientError, DecodeError> {
             ClientError::NoMajority { absent: absent.collect::<Result<_, _>>()? }
         }
         11 => ClientError::Refused { reason: String::decode(input)? },
+        12 => ClientError::NoMember { node: NodeId(input.try_get_u64_le()?) },
         found => return Err(DecodeError::UnknownKind { field: "refusal", found }),
     })
 }

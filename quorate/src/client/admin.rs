@@ -62,7 +62,8 @@ impl<S> Client<S> {
     /// # Errors
     ///
     /// [`ClientError::NoMajority`] if the voters that remain and answer would be no majority. After
-    /// [`Unknown`](ClientError::Unknown), the status shows whether the node is still a member.
+    /// [`Unknown`](ClientError::Unknown), call this again: it then returns
+    /// [`ClientError::NoMember`] if the node is removed already.
     pub async fn remove(&self, node: NodeId) -> Result<(), ClientError> {
         self.change(Member::new(node, false, String::new()), false).await
     }
@@ -130,7 +131,8 @@ async fn fetch(
     target: usize,
     operation: Operation,
 ) -> Result<Answer, ClientError> {
-    let limits = Limits { patience: links.timeout, within: None, trace: None };
+    let limits =
+        Limits { patience: links.timeout, within: None, extended_until: None, trace: None };
     let mut last_chance = None;
     loop {
         let error = match links.attempt(target, operation.clone(), limits.clone()).await {

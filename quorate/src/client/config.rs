@@ -17,6 +17,10 @@ pub struct ClientConfig {
     /// The number of open writes. Further ones end as [`Busy`](crate::ClientError::Busy). Default:
     /// 4096.
     pub max_writes: usize,
+    /// The [identity](crate::Status::identity) of the cluster. The client then uses no node of
+    /// another one, such as a node that was founded again by mistake. A restore changes the
+    /// identity. Default: none, so the first cluster that answers counts.
+    pub identity: Option<u64>,
     /// The certificates for mutual TLS. Default: none.
     #[cfg(feature = "tls")]
     pub tls: Option<crate::TlsConfig>,
@@ -29,6 +33,7 @@ impl ClientConfig {
             addresses: addresses.into_iter().map(|address| address.to_string()).collect(),
             timeout: Duration::from_secs(10),
             max_writes: 4096,
+            identity: None,
             #[cfg(feature = "tls")]
             tls: None,
         }

@@ -3,10 +3,11 @@
 use std::fmt;
 use std::time::Duration;
 
+use quorate_consensus::raft::ChangeError;
 use quorate_core::{Certainty, NodeId};
 use thiserror::Error;
 
-use crate::error::{ReadError, WriteError, names};
+use crate::error::{ReadError, WriteError};
 
 /// Why a request of a [`Client`](crate::Client) has no answer.
 ///
@@ -26,8 +27,9 @@ pub enum ClientError {
     /// The nodes found no leader in time. Try again later.
     #[error("there is no leader")]
     NoLeader,
-    /// The client or the nodes have too many open requests, or a node is stopping. Try again later.
-    #[error("too many requests are open, or the node is starting or stopping: try again later")]
+    /// The client or the nodes have too many open requests, or a node is stopping. A node also
+    /// keeps only two backups for clients. Try again later.
+    #[error("the node is starting or stopping, or has too many requests or backups: try later")]
     Busy,
     /// The disk is full, and no other node can lead. Free some space.
     #[error("the disk is full")]
@@ -48,7 +50,7 @@ pub enum ClientError {
     },
     /// A node cannot read the command, or runs an older version of this crate. Finish the upgrade,
     /// and check that client and nodes have the same type of state.
-    #[error("{node} must be upgraded before this can be written: {reason}")]
+    #[error("{node} must be upgraded, or has another type of command than the client: {reason}")]
     NotUpgraded {
         /// The node.
         node: NodeId,
@@ -76,22 +78,27 @@ pub enum ClientError {
     /// The nodes belong to another cluster than those that this client first saw: the cluster was
     /// restored or recovered, or an address is wrong. Acknowledged writes may be gone. Make a new
     /// client to accept this.
-    #[error("the client knows the cluster {expected:#x}, but the node belongs to {found:#x}")]
+    #[error(
+        "the client knows the cluster {expected:#x}, but the node belongs to {found:#x}: correct \
+         the addresses or, after a restore, restart the client"
+    )]
     OtherCluster {
-        /// The identity that the client first saw.
+        /// The configured identity, or the one that the client first saw.
         expected: u64,
         /// The identity of the node.
         found: u64,
     },
     /// See [`WriteError::NoMajority`].
-    #[error(
-        "the cluster would lose its majority, because {} cannot vote: start or remove the failed \
-         members first, or force the removal",
-        names(absent)
-    )]
+    #[error("{}", WriteError::NoMajority { absent: absent.clone() })]
     NoMajority {
         /// The remaining voters that have not answered, or that are still being filled.
         absent: Vec<NodeId>,
+    },
+    /// The node that should be removed is no member. An earlier call may have removed it.
+    #[error("{node} is no member")]
+    NoMember {
+        /// The node.
+        node: NodeId,
     },
     /// The node cannot carry out this request, and another try will not help.
     #[error("{reason}")]
@@ -156,6 +163,7 @@ impl From<WriteError> for ClientError {
             WriteError::DiskFull => Self::DiskFull,
             WriteError::NotUpgraded { node, reason } => Self::NotUpgraded { node, reason },
             WriteError::NoMajority { absent } => Self::NoMajority { absent },
+            WriteError::Members(ChangeError::Unknown(node)) => Self::NoMember { node },
             WriteError::Unknown => Self::Unknown,
             WriteError::Unreadable
             | WriteError::Members(_)

@@ -1,5 +1,6 @@
 //! The connections of a client, and its attempts at one node after the other.
 
+use std::pin::pin;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -11,6 +12,7 @@ use quorate_transport::{Tokio, TraceContext};
 
 use super::targets::Targets;
 use super::{ClientConfig, ClientError};
+use crate::addresses::explain_other_port;
 use crate::calls::{Answer, BODY_BYTES_MAX, Call, Operation, REPLY_STATUS, Reply};
 use crate::security::Security;
 use crate::start::random;
@@ -20,7 +22,7 @@ use crate::start::random;
 pub(super) struct Links {
     links: Vec<Link>,
     pub(super) timeout: Duration,
-    /// The identity of the first cluster that has answered, or 0.
+    /// The configured identity, that of the first cluster that has answered, or 0.
     cluster: AtomicU64,
     targets: Mutex<Targets>,
     security: Security,
@@ -39,6 +41,8 @@ pub(super) struct Limits {
     pub(super) patience: Duration,
     /// How long the client waits for the reply. `None` for as long as the connection lasts.
     pub(super) within: Option<Duration>,
+    /// Up to this time, the client waits again for `within` as long as data arrive.
+    pub(super) extended_until: Option<Instant>,
     pub(super) trace: Option<TraceContext>,
 }
 
@@ -49,6 +53,8 @@ pub(super) enum Kind {
     Read,
     /// A read that any node answers alone.
     Local,
+    /// Like `Local`, but an answer that is arriving has no time limit.
+    Wait,
     /// Like `Local`, but each node is tried only once.
     Probe,
     /// A read without a time limit, once a node has it.
@@ -77,7 +83,7 @@ impl Links {
         Self {
             links: config.addresses.iter().map(link).collect(),
             timeout: config.timeout.min(TIMEOUT_MAX),
-            cluster: AtomicU64::new(0),
+            cluster: AtomicU64::new(config.identity.unwrap_or(0)),
             targets: Mutex::new(Targets::new(config.addresses.len(), random())),
             security,
         }
@@ -96,7 +102,7 @@ impl Links {
         let mut known: Option<ClientError> = None;
         loop {
             let target = match kind {
-                Kind::Local | Kind::Probe => self.targets().current(),
+                Kind::Local | Kind::Wait | Kind::Probe => self.targets().current(),
                 Kind::Read | Kind::LongRead | Kind::Change => self.targets().leader_or_current(),
             };
             // Each node gets its turn, also if other calls find the preferred one healthy.
@@ -105,9 +111,11 @@ impl Links {
             let mut limits = self.limits(within, last_chance, trace.cloned());
             match kind {
                 Kind::LongRead | Kind::Change => limits.within = None,
-                Kind::Read | Kind::Local | Kind::Probe => {
+                Kind::Read | Kind::Local | Kind::Wait | Kind::Probe => {
                     let left = last_chance.saturating_duration_since(now()) + self.reserve();
                     limits.within = Some(within.min(left));
+                    let longest = if kind == Kind::Wait { TIMEOUT_MAX } else { left };
+                    limits.extended_until = Some(now() + longest);
                 }
             }
             let error = match self.attempt(target, operation.clone(), limits).await {
@@ -183,14 +191,15 @@ impl Links {
         trace: Option<TraceContext>,
     ) -> Limits {
         let left = last_chance.saturating_duration_since(now()) + self.reserve() / 2;
-        Limits { patience: left.min(within / 2), within: Some(within), trace }
+        Limits { patience: left.min(within / 2), within: Some(within), extended_until: None, trace }
     }
 
     pub(super) fn unreachable(&self, target: usize, cause: impl ToString) -> ClientError {
         let address = self.links[target].address.clone();
+        let cause = explain_other_port(cause.to_string(), "peers");
         let cause = match self.security.warning() {
-            Some(warning) => format!("{}; {warning}", cause.to_string()),
-            None => cause.to_string(),
+            Some(warning) => format!("{cause}; {warning}"),
+            None => cause,
         };
         ClientError::Unreachable { address, cause }
     }
@@ -214,9 +223,16 @@ impl Links {
         let cluster = self.cluster.load(Ordering::Relaxed);
         let mut body = BytesMut::new();
         Call { cluster, patience: limits.patience, operation }.encode(&mut body);
-        let mut context = rpc::Context::from(limits.within.map(|within| now() + within));
+        let until = limits.within.map(|within| now() + within);
+        let mut context = rpc::Context::from(limits.extended_until.or(until));
         context.trace = limits.trace;
-        let mut response = match self.links[target].rpc.call_in(&context, body.freeze()).await {
+        let link = &self.links[target];
+        let call = link.rpc.call_in(&context, body.freeze());
+        let result = match limits.within.filter(|_| limits.extended_until.is_some()) {
+            Some(within) => link.while_data_arrive(call, within).await?,
+            None => call.await,
+        };
+        let mut response = match result {
             Ok(response) => response,
             Err(RequestError::NotSent(Cause::TooLarge { bytes, max })) => {
                 return Err(ClientError::TooLarge { bytes, max });
@@ -257,11 +273,41 @@ impl Links {
     /// Learns which node has the address `target`.
     async fn ping(self: Arc<Self>, target: usize) {
         let within = Some(self.first_limit());
-        let limits = Limits { patience: Duration::ZERO, within, trace: None };
+        let limits = Limits { patience: Duration::ZERO, within, extended_until: None, trace: None };
         if let Ok(Reply { node, result: Ok(_), .. }) =
             self.call(target, Operation::Ping, limits).await
         {
             self.targets().note_node(target, node);
+        }
+    }
+}
+
+impl Link {
+    /// Awaits `call`, until this link has received next to nothing `within` one period. On a slow
+    /// link, another attempt would only queue a second long answer after the first one.
+    async fn while_data_arrive(
+        &self,
+        call: impl Future<Output = Result<rpc::Response, RequestError>>,
+        within: Duration,
+    ) -> Result<Result<rpc::Response, RequestError>, ClientError> {
+        let mut call = pin!(call);
+        let mut received = self.rpc.stats().received_bytes;
+        let mut is_arriving = false;
+        loop {
+            match tokio::time::timeout(within, &mut call).await {
+                Ok(Err(_)) if is_arriving => {
+                    let cause = "its answers arrive too slowly: raise `timeout`, or read less";
+                    let address = self.address.clone();
+                    return Err(ClientError::Unreachable { address, cause: cause.to_owned() });
+                }
+                Ok(result) => return Ok(result),
+                Err(_) => {}
+            }
+            let before = std::mem::replace(&mut received, self.rpc.stats().received_bytes);
+            is_arriving = received - before >= PROGRESS_BYTES;
+            if !is_arriving {
+                return Err(ClientError::Unknown);
+            }
         }
     }
 }
@@ -273,3 +319,6 @@ pub(super) fn now() -> Instant {
 
 /// A longer timeout stands for none, and would overflow the clock.
 const TIMEOUT_MAX: Duration = Duration::from_secs(10 * 365 * 24 * 3600);
+
+/// Pings and short replies stay below this size, so they keep no attempt at a hanging node open.
+const PROGRESS_BYTES: u64 = 8 << 10;

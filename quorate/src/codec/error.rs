@@ -93,6 +93,17 @@ impl DecodeError {
         format!("{} {}", self.0.path, self.0.cause)
     }
 
+    /// Like [`finding`](Self::finding), for data that may have another type altogether. Any text in
+    /// them then looks like the name of a variant.
+    pub(crate) fn finding_without_variant(&self) -> String {
+        match &self.0.cause {
+            Cause::Invalid(reason) if reason.starts_with(UNKNOWN_VARIANT) => {
+                format!("{} has an unknown variant", self.0.path)
+            }
+            _ => self.finding(),
+        }
+    }
+
     /// Converts an error that occurred below `path`.
     pub(super) fn from_reader(mut path: Path, error: &RmpError) -> Self {
         let message = match error {
@@ -129,7 +140,7 @@ pub(super) fn is_identifier(name: &str) -> bool {
 /// Keeps those parts of serde's own messages that describe types.
 fn without_values(message: &str) -> String {
     if let Some(name) = quoted_name(message, "unknown variant `") {
-        return format!("the variant `{name}` is unknown");
+        return format!("{UNKNOWN_VARIANT} `{name}` is unknown");
     }
     if let Some(name) = quoted_name(message, "duplicate field `") {
         return format!("the field `{name}` occurs twice");
@@ -248,6 +259,8 @@ impl Display for Cause {
         }
     }
 }
+
+const UNKNOWN_VARIANT: &str = "the variant";
 
 /// Longer paths are cut in messages.
 const NAMES_MAX: usize = 12;

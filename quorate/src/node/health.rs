@@ -8,6 +8,7 @@ use tokio::time::timeout;
 use super::Node;
 use crate::health::Health;
 use crate::machine::StateMachine;
+use crate::status::{PeerProblem, Reason, Status};
 
 impl<S: StateMachine> Node<S> {
     /// Checks whether this node is live and ready, for the probes of a supervisor or a load
@@ -28,12 +29,15 @@ impl<S: StateMachine> Node<S> {
             return Health { is_live: false, is_ready: false, reason: Some(reason.to_owned()) };
         }
         let read = self.view(ReadPolicy::Index, READY_WITHIN / 2, |_| ());
-        let reason = match timeout(READY_WITHIN, read).await {
+        let failure = match timeout(READY_WITHIN, read).await {
             Ok(Ok(())) => None,
             Ok(Err(error)) => Some(error.to_string()),
             Err(_) => Some("the state is busy, or still catches up".to_owned()),
         };
-        Health { is_live: true, is_ready: reason.is_none(), reason }
+        let is_ready = failure.is_none();
+        let status = timeout(READY_WITHIN, self.status()).await.ok().and_then(Result::ok);
+        let reason = status.as_ref().and_then(impairment).or(failure);
+        Health { is_live: true, is_ready, reason }
     }
 
     /// Returns why this node is not live.
@@ -44,6 +48,15 @@ impl<S: StateMachine> Node<S> {
             Err(_) => Err("the driver of the node hangs"),
         }
     }
+}
+
+/// Returns a problem that a read may not notice, and that explains its failure best.
+fn impairment(status: &Status) -> Option<String> {
+    if status.is_disk_full {
+        return Some("the disk is full".to_owned());
+    }
+    let is_foreign = |problem: &&PeerProblem| matches!(problem.reason, Reason::OtherCluster { .. });
+    status.peer_problems.iter().find(is_foreign).map(ToString::to_string)
 }
 
 /// The driver runs no code of the user, so only a blocked runtime delays it for so long.

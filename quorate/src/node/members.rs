@@ -8,6 +8,7 @@ use super::Node;
 use crate::entry::Member;
 use crate::error::WriteError;
 use crate::machine::StateMachine;
+use crate::meter::Kind;
 use crate::relay::{Content, Relay};
 use crate::state::Caller;
 
@@ -103,7 +104,8 @@ impl<S: StateMachine> Node<S> {
     /// ```
     #[doc(alias = "move_leader", alias = "transfer_leadership")]
     pub async fn transfer(&self, to: Option<NodeId>) -> Result<(), WriteError> {
-        self.request(move |relay: &mut Relay, now| relay.transfer(now, to), Caller::Change).await
+        let open = move |relay: &mut Relay, now| relay.transfer(now, to);
+        self.observe(Kind::Change, self.request(open, Caller::Change)).await
     }
 
     /// Removes `node` from the cluster. It ends with [`Removed`](crate::StopError::Removed).

@@ -11,6 +11,7 @@ use super::Node;
 use crate::error::ReadError;
 use crate::follow::Commands;
 use crate::machine::StateMachine;
+use crate::meter::Kind;
 use crate::relay::Relay;
 use crate::reply::Reply;
 use crate::state::{Task, View};
@@ -163,7 +164,7 @@ impl<S: StateMachine> Node<S> {
     ///
     /// The stream feeds a cache, an index or a socket. A consumer never slows the node: after a
     /// [`Gap`](crate::FollowError::Gap), follow again. The stream does not survive a restart. For
-    /// that, keep an outbox in the state.
+    /// that, keep an outbox in the state, as the example `node_outbox` does.
     ///
     /// # Errors
     ///
@@ -200,7 +201,7 @@ impl<S: StateMachine> Node<S> {
         read: impl FnOnce(&S) -> R + Send + 'static,
     ) -> Result<(R, Commands<S>), ReadError> {
         let begin = |view: View<'_, S>| (read(&view.replicated.state), view.followers.add());
-        self.view(ReadPolicy::Lease, Duration::MAX, begin).await
+        self.observe(Kind::Read, self.view(ReadPolicy::Lease, Duration::MAX, begin)).await
     }
 
     async fn read_with<R: Send + 'static>(
@@ -208,7 +209,8 @@ impl<S: StateMachine> Node<S> {
         policy: ReadPolicy,
         read: impl FnOnce(&S) -> R + Send + 'static,
     ) -> Result<R, ReadError> {
-        self.view(policy, Duration::MAX, |view| read(&view.replicated.state)).await
+        let seen = self.view(policy, Duration::MAX, |view| read(&view.replicated.state));
+        self.observe(Kind::Read, seen).await
     }
 
     /// Runs `read` on the thread of the state. Waits at most `patience` for a leader.

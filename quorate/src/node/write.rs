@@ -9,6 +9,7 @@ use super::{Node, RequestKey};
 use crate::codec;
 use crate::error::WriteError;
 use crate::machine::StateMachine;
+use crate::meter::Kind;
 use crate::relay::{Content, Relay};
 use crate::state::Caller;
 
@@ -45,8 +46,12 @@ impl<S: StateMachine> Node<S> {
     /// }
     /// ```
     pub async fn write(&self, command: S::Command) -> Result<S::Answer, WriteError> {
-        let content = Content::Command(self.encode(&command)?);
-        self.request(|relay, now| relay.write(now, content), Caller::Write).await
+        let command = self.encode(&command);
+        let written = async {
+            let content = Content::Command(command?);
+            self.request(|relay, now| relay.write(now, content), Caller::Write).await
+        };
+        self.observe(Kind::Write, written).await
     }
 
     /// Like [`write`](Self::write), for a client that may repeat its request at any node, also
@@ -92,10 +97,14 @@ impl<S: StateMachine> Node<S> {
         key: RequestKey,
         command: S::Command,
     ) -> Result<S::Answer, WriteError> {
-        let command = self.encode(&command)?;
+        let command = self.encode(&command);
         let RequestKey { client, number } = key;
-        let open = move |relay: &mut Relay, now| relay.write_once(now, client, number, command);
-        self.request(open, Caller::Write).await
+        let written = async {
+            let command = command?;
+            let open = move |relay: &mut Relay, now| relay.write_once(now, client, number, command);
+            self.request(open, Caller::Write).await
+        };
+        self.observe(Kind::Write, written).await
     }
 
     /// Sets how many clients of [`write_once`](Self::write_once) the cluster remembers. Default:

@@ -71,6 +71,7 @@ impl Relay {
     pub(super) fn check_bootstrap(&mut self) {
         let Some(bootstrap) = &self.bootstrap else { return };
         let mode = self.choose_start(bootstrap);
+        let mode = self.after_claim(mode);
         let config = raft_config(&self.config);
         let seed = self.random.next_u64();
         let (identity, raft) = match mode {
@@ -124,6 +125,26 @@ impl Relay {
         let text = "this node is empty, and has no founders: add it to a cluster, or stop it and \
                     call `found_alone`";
         waits_to_be_added.then(|| text.to_owned())
+    }
+
+    /// Delays the start in an existing cluster until this directory has superseded the former ones.
+    fn after_claim(&mut self, mode: StartMode) -> StartMode {
+        let (cluster, voters) = match &mode {
+            StartMode::Found(_) | StartMode::Wait(_) => return mode,
+            StartMode::Join(identity) => (identity.id, BTreeSet::new()),
+            StartMode::Refill { identity, members, .. } => (identity.id, members.voters.clone()),
+        };
+        let is_stored = self.claim_directory(cluster);
+        // A node that does not vote cannot lose entries of the cluster, and waits for no peer.
+        let is_voter = voters.contains(&self.config.node);
+        let unaware = self.unaware_voters(cluster, voters.into_iter().filter(|_| is_voter));
+        if is_stored && unaware.is_empty() {
+            return mode;
+        }
+        let silent = |node| PeerProblem { node, reason: Reason::Silent };
+        StartMode::Wait(
+            unaware.into_iter().filter(|node| self.is_silent(*node)).map(silent).collect(),
+        )
     }
 
     fn choose_start(&self, bootstrap: &Bootstrap) -> StartMode {

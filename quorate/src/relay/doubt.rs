@@ -30,6 +30,16 @@ pub(super) enum Doubt {
 }
 
 impl Relay {
+    pub(super) fn begin_doubt(&mut self) {
+        if self.bootstrap.is_some() {
+            // An empty node needs no floor, because the bootstrap keeps it from voting too early.
+            self.doubt = Some(Doubt::Answered);
+        } else {
+            self.raft.doubt();
+            self.doubt = Some(Doubt::FirstRound { after_probe: self.probes.number });
+        }
+    }
+
     /// Continues if all voters have replied, and reports the end of the doubt.
     pub(super) fn check_doubt(&mut self) {
         match self.doubt {

@@ -12,10 +12,12 @@
 //! 132  trial           request | command as `Bytes`
 //! 133  trial reply     request | u8 0 accepted; u8 1 refused | reason; u8 2 | echo as `Bytes`
 //! 134  transfer        u64 term | u8 0 for any voter, or u8 1 and u64 node
+//! 135  raft            varint number of the directory of the sender, above 0 | as for kind 1
 //!
 //! member    as in an entry; 1 = votes, 0 = does not vote
 //! details   credentials | u64 last term | u64 program | u8 can vote | u64 applied | check
 //!           | varint count | u64 index and u64 term of a skipped entry, ..
+//!           | u8 0, or u8 1 and the numbers of `directory_numbers.rs`
 //! check     u8 0 replaying; u8 1 wanted; u8 2 running | u64 index;
 //!           u8 3 done | u64 index | u8 0, or u8 1 and u64 fingerprint
 //! request   u8 1 if of a client | u128 sender | u64 number
@@ -30,6 +32,7 @@ use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use quorate_consensus::{Index, LogId, Term, raft};
 use quorate_core::{DecodeError, NodeId, Wire, varint};
 
+use crate::directory_numbers::DirectoryNumbers;
 use crate::entry::{Entry, Member};
 use crate::identity::Credentials;
 use crate::requests::{Group, Request};
@@ -44,7 +47,11 @@ pub struct Message {
 
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum Body {
-    Raft(raft::Message),
+    Raft {
+        /// The number of the directory of the sender.
+        directory: u64,
+        message: raft::Message,
+    },
     /// Entries for the leader to propose.
     Requests(Vec<Bytes>),
     /// Asks for a `ProbeReply`.
@@ -105,6 +112,8 @@ pub(super) struct Details {
     pub(super) check: Check,
     /// The entries that the operator has told the node to skip.
     pub(super) skips: Vec<LogId>,
+    /// `None` if the node cannot store such numbers.
+    pub(super) directories: Option<DirectoryNumbers>,
 }
 
 /// The progress of a node in the comparison of states.
@@ -124,8 +133,13 @@ impl Wire for Message {
     fn encode(&self, out: &mut BytesMut) {
         out.put_u64_le(self.cluster);
         match &self.body {
-            Body::Raft(message) => {
+            Body::Raft { directory: 0, message } => {
                 out.put_u8(RAFT);
+                message.encode(out);
+            }
+            Body::Raft { directory, message } => {
+                out.put_u8(NUMBERED_RAFT);
+                varint::put(*directory, out);
                 message.encode(out);
             }
             Body::Requests(entries) => {
@@ -161,7 +175,11 @@ impl Wire for Message {
     fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
         let cluster = input.try_get_u64_le()?;
         let body = match input.try_get_u8()? {
-            RAFT => Body::Raft(raft::Message::decode(input)?),
+            RAFT => Body::Raft { directory: 0, message: raft::Message::decode(input)? },
+            NUMBERED_RAFT => Body::Raft {
+                directory: varint::take_positive("directory", input)?,
+                message: raft::Message::decode(input)?,
+            },
             REQUESTS => {
                 let mut entries = Vec::new();
                 for _ in 0..varint::take_count("requests", 1, input)? {
@@ -194,6 +212,10 @@ impl Wire for Message {
 }
 
 impl ProbeReply {
+    pub(super) fn directories(&self) -> Option<&DirectoryNumbers> {
+        self.details.as_ref()?.directories.as_ref()
+    }
+
     fn encode(&self, out: &mut BytesMut) {
         out.put_u64_le(self.number);
         out.put_u64_le(self.term.0);
@@ -229,6 +251,10 @@ impl Wire for Details {
             out.put_u64_le(skip.index.0);
             out.put_u64_le(skip.term.0);
         }
+        out.put_u8(self.directories.is_some().into());
+        if let Some(directories) = &self.directories {
+            directories.encode(out);
+        }
     }
 
     fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
@@ -240,10 +266,14 @@ impl Wire for Details {
             applied: Index(input.try_get_u64_le()?),
             check: Check::decode(input)?,
             skips: Vec::new(),
+            directories: None,
         };
         for _ in 0..varint::take_count("skips", 16, input)? {
             let index = Index(input.try_get_u64_le()?);
             details.skips.push(LogId { term: Term(input.try_get_u64_le()?), index });
+        }
+        if decode_flag("directories", input)? {
+            details.directories = Some(DirectoryNumbers::decode(input)?);
         }
         Ok(details)
     }
@@ -336,7 +366,7 @@ fn take_entry(input: &mut Bytes) -> Result<Bytes, DecodeError> {
 impl fmt::Display for Message {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.body {
-            Body::Raft(message) => write!(f, "{message}"),
+            Body::Raft { message, .. } => write!(f, "{message}"),
             Body::Requests(entries) => write!(f, "Requests count={}", entries.len()),
             Body::Probe { number } => write!(f, "Probe {number:x}"),
             Body::ProbeReply(reply) => {
@@ -367,3 +397,4 @@ const DETAILED_REPLY: u8 = 131;
 const TRIAL: u8 = 132;
 const TRIAL_REPLY: u8 = 133;
 const TRANSFER: u8 = 134;
+const NUMBERED_RAFT: u8 = 135;

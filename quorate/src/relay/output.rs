@@ -7,6 +7,7 @@ use quorate_consensus::raft;
 use quorate_consensus::{Entry, Index, LogId};
 use quorate_core::NodeId;
 
+use crate::directory_numbers::DirectoryNumbers;
 use crate::error::{ReadError, WriteError};
 use crate::identity::Identity;
 use crate::replicated::Encoding;
@@ -110,6 +111,10 @@ pub enum Event {
     DoubtEnded,
     /// The cluster was recovered without this node.
     Replaced,
+    /// These numbers should be made durable, and passed to `handle_directories_stored`.
+    DirectoriesDue(DirectoryNumbers),
+    /// This node has run with another directory since it last used this one.
+    Superseded,
     /// The state of this node differs from that of a majority.
     Diverged {
         /// The last entry of the compared states.
@@ -166,6 +171,8 @@ impl fmt::Display for Event {
             Self::Upgraded => f.write_str("Upgraded"),
             Self::DoubtEnded => f.write_str("DoubtEnded"),
             Self::Replaced => f.write_str("Replaced"),
+            Self::DirectoriesDue(_) => f.write_str("DirectoriesDue"),
+            Self::Superseded => f.write_str("Superseded"),
             Self::Diverged { index } => write!(f, "Diverged at {index}"),
             Self::NotSkipped { entry, node } => write!(f, "NotSkipped {entry}, applied by {node}"),
             Self::Stopped => f.write_str("Stopped"),

@@ -231,6 +231,12 @@ impl Relay {
             Some(Credentials::Empty { .. }) | None => None,
         };
         let earlier = self.probes.peers.remove(&from);
+        if identity.is_some() && self.is_reply_superseded(from, &reply) {
+            let reason = Reason::LogWentBack;
+            self.note_contact(Contact::Refused { node: from, is_dialed: true, reason });
+            return;
+        }
+        self.learn_directories(&reply);
         let acknowledged = self.probes.acknowledged.get(&from).copied().unwrap_or_default();
         // A peer that cannot vote has noticed the loss itself, and is catching up.
         let has_lost_entries = reply.number == self.probes.number
@@ -339,6 +345,7 @@ impl Relay {
             applied: self.applied,
             check: self.checks.own,
             skips: self.skips.notes.clone(),
+            directories: self.directories.stored.clone(),
         });
         ProbeReply { number, term: status.term, last_index: status.last_index, members, details }
     }

@@ -9,7 +9,7 @@ use quorate_core::{Instant, SplitMix64, StorageError};
 use super::bootstrap::Bootstrap;
 use super::checks::Checks;
 use super::contacts::Contacts;
-use super::doubt::Doubt;
+use super::directories::Directories;
 use super::members::Members;
 use super::open::OpenRequests;
 use super::probes::Probes;
@@ -19,6 +19,7 @@ use super::skips::Skips;
 use super::stored::Stored;
 use super::{Event, Relay, Stopping};
 use crate::config::Config;
+use crate::directory_numbers::DirectoryNumbers;
 use crate::error::StartError;
 use crate::identity::Identity;
 
@@ -45,6 +46,10 @@ pub struct Notes {
     pub is_replaced: bool,
     /// The entries that the operator wants to skip.
     pub skips: Vec<LogId>,
+    /// The numbers of the last [`Event::DirectoriesDue`]. `None` if the node cannot store them.
+    pub directories: Option<DirectoryNumbers>,
+    /// The time of this start, since 1970. A new directory gets at least this number.
+    pub start_millis: u64,
 }
 
 /// Sizes that are constants outside of tests.
@@ -119,6 +124,7 @@ impl Relay {
             identity,
             stored,
             doubt: None,
+            directories: Directories::new(notes.directories, is_empty, notes.start_millis),
             probes: Probes::new(random.next_u64(), now),
             contacts: Contacts::default(),
             members,
@@ -147,12 +153,8 @@ impl Relay {
         if notes.is_replaced && !is_empty {
             relay.notify(Event::Replaced);
         }
-        // An empty node needs no floor, because the bootstrap keeps it from voting too early.
-        if notes.is_in_doubt && is_empty {
-            relay.doubt = Some(Doubt::Answered);
-        } else if notes.is_in_doubt {
-            relay.raft.doubt();
-            relay.doubt = Some(Doubt::FirstRound { after_probe: relay.probes.number });
+        if notes.is_in_doubt {
+            relay.begin_doubt();
         }
         relay.announce_identity();
         relay.begin_barrier_read();

@@ -14,6 +14,7 @@ use crate::client::ClientError;
 use crate::codec;
 use crate::dispatcher::Progress;
 use crate::machine::StateMachine;
+use crate::meter::{Kind, Outcome, Stopwatch, Timed};
 use crate::node::Node;
 use crate::relay::Relay;
 use crate::state::Caller;
@@ -25,13 +26,21 @@ impl<S: StateMachine> Node<S> {
         new_stamp: Option<Index>,
         patience: Duration,
     ) -> Result<Answer, ClientError> {
-        admit::<S>(&batch, self.id(), self.max_command_bytes())
-            .map_err(|error| self.service().refuse(error))?;
         if let Some(stale) = self.progress().check_stamp(new_stamp) {
             return Ok(stale);
         }
+        let writes = batch.writes.len();
+        let stopwatch = Stopwatch::start();
         let open = move |relay: &mut Relay, now| relay.write_batch(now, batch, patience);
-        Ok(outcomes_of(self.request(open, Caller::Batch).await?))
+        let result = self.request(open, Caller::Batch).await;
+
+        let answers = result.iter().flat_map(|batch| &batch.answers);
+        let unknown = answers.filter(|answer| answer.is_none()).count();
+        let meter = &self.progress().meter;
+        meter.count(Kind::Write, Outcome::of(&result), writes.saturating_sub(unknown));
+        meter.count(Kind::Write, Outcome::Unknown, unknown);
+        meter.time(Timed::Write, stopwatch);
+        Ok(outcomes_of(result?))
     }
 }
 
@@ -65,7 +74,7 @@ pub(crate) fn admit<S: StateMachine>(
             || codec::with_stack_for(command, || codec::try_command(command, S::migrate_command));
         let reason = match catch_unwind(AssertUnwindSafe(read)) {
             Ok(Ok(())) => continue,
-            Ok(Err(error)) => error.finding(),
+            Ok(Err(error)) => error.finding_without_variant(),
             Err(_) => "serde has panicked".to_owned(),
         };
         return Err(ClientError::NotUpgraded { node, reason });

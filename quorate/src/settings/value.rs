@@ -80,6 +80,14 @@ impl Value {
         number.ok_or("expected a whole number that is not negative")
     }
 
+    /// An identity is a text, because the numbers of TOML have only 63 bits.
+    pub(super) fn identity(self) -> Converted<u64> {
+        let parse = |text: String| u64::from_str_radix(text.trim().strip_prefix("0x")?, 16).ok();
+        let identity = self.text().ok().and_then(parse).filter(|identity| *identity != 0);
+        identity
+            .ok_or("expected the identity of a cluster in quotes, such as \"0x6f3a1c9be2d04471\"")
+    }
+
     pub(super) fn count(self) -> Converted<usize> {
         let count = self.number().ok().and_then(|number| usize::try_from(number).ok());
         count.filter(|count| *count > 0).ok_or("expected a whole number above 0")

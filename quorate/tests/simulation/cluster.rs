@@ -11,6 +11,7 @@ use quorate::simulated::{Application, Delivery, Event, Limits, Message, Relay};
 use quorate::{Index, NodeId, ReadError, StopError, WriteError};
 use quorate_sim::{Badge, Boot, Done, Invoked, Law, Node, Nodes, OpId, Refused, System};
 
+use super::directory::Directory;
 use super::list::{Command, IS_OLD, List, Operation};
 
 /// The nodes that `M` configures and starts.
@@ -44,6 +45,8 @@ pub(super) struct SameStates {
     seen: BTreeSet<&'static str>,
     /// The nodes that have found their cluster, and need no leader to fill them.
     pub(super) voters: BTreeSet<NodeId>,
+    /// The nodes that the test has started with an obsolete directory.
+    pub(super) obsolete: BTreeSet<NodeId>,
 }
 
 impl<M: Machines> Law<Cluster<M>> for SameStates {
@@ -64,6 +67,11 @@ impl<M: Machines> Law<Cluster<M>> for SameStates {
     }
 
     fn check(&mut self, _: &Nodes<Cluster<M>>, changed: &Node<Cluster<M>>) -> Result<(), String> {
+        if let Some(error) = &changed.application.stop
+            && !self.obsolete.contains(&changed.id)
+        {
+            return Err(format!("{} has ended: {error}", changed.id));
+        }
         let status = changed.core.raft().map(Raft::status);
         if status.is_some_and(|status| status.is_log_lost) {
             self.seen.insert("log lost");
@@ -95,6 +103,8 @@ pub(super) struct Clients {
     pub(super) node: Application<List>,
     /// The identity of the cluster, once the node knows it.
     identity: Option<u64>,
+    /// Why the node has ended. Its core goes on, so only its peers keep it from doing harm.
+    pub(super) stop: Option<StopError>,
     writes: Vec<(OpId, Receiver<Result<u64, WriteError>>)>,
     reads: Vec<(OpId, Receiver<Result<List, ReadError>>)>,
     changes: Vec<(OpId, Receiver<Result<(), WriteError>>)>,
@@ -127,6 +137,9 @@ impl Clients {
         match self.node.ended() {
             // It would be stopped. Here it takes part again if it is added again.
             None | Some(Err(StopError::Removed)) => {}
+            Some(Err(error @ (StopError::Replaced | StopError::Superseded))) => {
+                self.stop = Some(error);
+            }
             Some(result) => panic!("the node has ended: {result:?}"),
         }
     }
@@ -134,13 +147,14 @@ impl Clients {
 
 impl<M: Machines> System for Cluster<M> {
     type Core = Relay;
-    type Storage = M::Storage;
+    type Storage = Directory<M::Storage>;
     type Application = Clients;
     type Operation = Operation;
     type Return = u64;
 
-    fn boot(&self, boot: &Boot<'_, Relay>) -> Result<(Relay, M::Storage), Refused> {
-        self.0.boot(boot)
+    fn boot(&self, boot: &Boot<'_, Relay>) -> Result<(Relay, Self::Storage), Refused> {
+        let (relay, records) = self.0.boot(boot)?;
+        Ok((relay, Directory { records, disk: boot.disk() }))
     }
 
     fn invoke(
@@ -180,8 +194,12 @@ impl<M: Machines> System for Cluster<M> {
     }
 
     fn event(&self, node: &mut Node<Self>, event: Event, done: &mut Done<u64>) {
-        match event {
+        match &event {
             Event::Identified(_) => node.application.identity = node.core.status().identity,
+            Event::DirectoriesDue(numbers) => {
+                node.storage.store_numbers(numbers);
+                node.core.handle_directories_stored(numbers.clone());
+            }
             Event::DoubtEnded => {
                 node.storage.end_doubt();
                 _ = node.storage.save_mark().now_or_never();

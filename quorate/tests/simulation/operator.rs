@@ -3,6 +3,8 @@
 //! Nodes 1 to 3 are the cluster, with real logs on simulated disks, and often with slow links.
 //! Nodes 4 and 5 run only as members of a second cluster.
 
+mod obsolete;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;
 use std::sync::Mutex;
@@ -17,6 +19,7 @@ use quorate_sim::check::Linearizable;
 use quorate_sim::{Bandwidth, Boot, Disk, Family, Faults, Judge as _, Refused, Suite, World};
 
 use super::cluster::{Cluster, Machines, Program, SameStates, draw_limits};
+use super::directory::read_numbers;
 use super::list::{Operation, Words};
 use super::{SEEDS, hurry};
 use crate::corruption::flip_last_bit;
@@ -102,7 +105,12 @@ impl Machines for Site {
         let storage = open(boot.disk(), boot.seed()).map_err(Refused::new)?;
         let options = Options {
             limits: boot.tuning().map(draw_limits).unwrap_or_default(),
-            notes: Notes { is_in_doubt: storage.is_in_doubt(), ..Notes::default() },
+            notes: Notes {
+                is_in_doubt: storage.is_in_doubt(),
+                directories: read_numbers(&boot.disk()),
+                start_millis: boot.incarnation(),
+                ..Notes::default()
+            },
         };
         let relay = simulated::start(&config, options, boot.seed(), storage.replay(), boot.now());
         Ok((relay.map_err(Refused::new)?, storage))

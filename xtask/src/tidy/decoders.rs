@@ -77,6 +77,7 @@ const TARGETS: &[(&str, &str)] = &[
     ("quorate/src/calls.rs", "node_forms"),
     ("quorate/src/calls/refusal.rs", "node_forms"),
     ("quorate/src/calls/reply.rs", "node_forms"),
+    ("quorate/src/directory_numbers.rs", "node_forms"),
     ("quorate/src/entry.rs", "node_forms"),
     ("quorate/src/header.rs", "node_forms"),
     ("quorate/src/identity.rs", "node_forms"),

@@ -14,11 +14,14 @@ pub(super) fn check(tree: &Tree) -> Vec<String> {
 
 fn check_page(tree: &Tree, Package { dir, path, .. }: Package<'_>, findings: &mut Vec<String>) {
     let read = |file: &str| tree.text(&format!("{dir}/{file}")).unwrap_or_default();
-    if !read("src/lib.rs").starts_with("#![doc = include_str!(\"../README.md\")]\n") {
+    // The README of a program has commands in place of Rust.
+    let is_library = !tree.has(&format!("{dir}/src/main.rs"));
+    if is_library && !read("src/lib.rs").starts_with("#![doc = include_str!(\"../README.md\")]\n") {
         findings.push(format!("{path}:1: include the README as the documentation of `lib.rs`"));
     }
     let page = read("README.md");
-    for section in ["## What it promises", "## What it does not do", "## Trade-offs", "```rust"] {
+    let example = if is_library { "```rust" } else { "```sh" };
+    for section in ["## What it promises", "## What it does not do", "## Trade-offs", example] {
         if !page.contains(section) {
             findings.push(format!("{path}:1: the README lacks `{section}`"));
         }

@@ -102,6 +102,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "quorate-transport",
         ],
     ),
+    ("quorate-cli", &["quorate"]),
     ("quorate-coordination", &["quorate-core", "quorate", "quorate-clocks", "quorate-transport"]),
     ("quorate-crdt", &["quorate-core", "quorate-clocks"]),
     ("quorate-transactions", &["quorate-core", "quorate-clocks", "quorate-transport"]),

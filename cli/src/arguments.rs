@@ -1,0 +1,227 @@
+//! The command line. Its doc comments are the help.
+
+use std::error::Error;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use clap::{Args, Parser, Subcommand};
+use quorate::{ClientConfig, Config, ConfigError, NodeId};
+
+/// Operates a cluster of quorate nodes
+#[derive(Debug, Parser)]
+#[command(name = "quorate", version, after_help = EXIT_CODES)]
+pub(crate) struct Arguments {
+    #[command(subcommand)]
+    pub(crate) command: Command,
+    /// Print one line of JSON
+    #[arg(long, global = true)]
+    pub(crate) json: bool,
+}
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum Command {
+    /// Show who leads, who lags, and why a node waits
+    Status(Cluster),
+    /// Show whether each node is live and ready
+    Health(Cluster),
+    /// Add a voter, and wait until it votes. For a member, change its address
+    Add {
+        /// Its number, such as 4 or n4
+        #[arg(value_parser = node_id)]
+        node: NodeId,
+        /// Its address for peers, such as db-4.internal:7100
+        address: String,
+        #[command(flatten)]
+        cluster: Cluster,
+    },
+    /// Add a member that never votes, or take the vote of a member
+    AddReader {
+        /// Its number, such as 4 or n4
+        #[arg(value_parser = node_id)]
+        node: NodeId,
+        /// Its address for peers, such as db-4.internal:7100
+        address: String,
+        #[command(flatten)]
+        cluster: Cluster,
+    },
+    /// Remove a member
+    Remove {
+        /// Its number, such as 3 or n3
+        #[arg(value_parser = node_id)]
+        node: NodeId,
+        /// Remove it even if the running voters that remain are no majority
+        #[arg(long)]
+        force: bool,
+        #[command(flatten)]
+        cluster: Cluster,
+    },
+    /// Move the leadership
+    Transfer {
+        /// The new leader; by default, any other voter
+        #[arg(value_parser = node_id)]
+        node: Option<NodeId>,
+        #[command(flatten)]
+        cluster: Cluster,
+    },
+    /// Save a backup with every write that was acknowledged so far
+    Backup {
+        /// The file, or - for the standard output
+        file: PathBuf,
+        #[command(flatten)]
+        cluster: Cluster,
+    },
+    /// Check that a backup is whole
+    Verify {
+        /// The file, or - for the standard input
+        file: PathBuf,
+    },
+    /// Make the empty directory of a node a cluster of one, with the state in a backup
+    Restore {
+        /// The file, or - for the standard input
+        file: PathBuf,
+        #[command(flatten)]
+        node: StoppedNode,
+    },
+    /// Make the directory of a node a cluster of one, after most other disks were lost
+    ///
+    /// Stop all nodes first. Writes that only the lost disks had are gone, and the former members
+    /// cannot return with their data.
+    Recover(StoppedNode),
+    /// Make the empty directory of a node a new cluster of one
+    ///
+    /// Run this once, for one node. Give all nodes `founders = []`, start them, and add the others.
+    #[command(alias = "bootstrap")]
+    Found(StoppedNode),
+    /// Note that a node skips an entry for which `apply` panics
+    ///
+    /// Run this for every node, and start them. The entry is skipped once a majority has the note.
+    Skip {
+        /// The entry that the error of the nodes names
+        index: u64,
+        #[command(flatten)]
+        node: StoppedNode,
+    },
+    /// Issue an authority, and certificates for nodes and clients
+    ///
+    /// Existing files stay. Run this again for a further node, or after deleting a certificate and
+    /// its key to renew them.
+    Certs(Order),
+}
+
+// The running cluster that a command calls. A doc comment would appear in the help.
+#[derive(Args, Debug)]
+pub(crate) struct Cluster {
+    /// The settings of a client; by default, client.toml if it exists
+    #[arg(long, short, value_name = "FILE")]
+    config: Option<PathBuf>,
+    /// The addresses of the nodes for clients, separated by commas. They replace those in the file
+    #[arg(long, short, value_delimiter = ',', env = "QUORATE_CLIENT_ADDRESSES")]
+    addresses: Vec<String>,
+    /// How long a request is tried, such as 30s; by default, 10s
+    #[arg(long, value_parser = timeout)]
+    timeout: Option<Duration>,
+}
+
+// The node on whose directory a command works.
+#[derive(Args, Debug)]
+pub(crate) struct StoppedNode {
+    /// The settings of the node, which must be stopped
+    #[arg(long, short, value_name = "FILE")]
+    config: PathBuf,
+}
+
+// The certificates that `certs` issues.
+#[derive(Args, Debug)]
+pub(crate) struct Order {
+    /// The domain of all names, such as poll.example. It is never resolved
+    #[arg(long, value_parser = domain)]
+    pub(crate) domain: String,
+    /// The numbers of the nodes, separated by commas
+    #[arg(long, required = true, value_delimiter = ',', value_parser = node_id)]
+    pub(crate) nodes: Vec<NodeId>,
+    /// The directory for the files
+    #[arg(long, value_name = "DIRECTORY")]
+    pub(crate) out: PathBuf,
+    /// The lifetime of the certificates. A new authority lasts ten years
+    #[arg(long, default_value_t = 365, value_parser = clap::value_parser!(u32).range(1..=3650))]
+    pub(crate) days: u32,
+}
+
+/// Says which kind of settings the command has expected.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum SettingsError {
+    #[error("cannot read the settings of a client")]
+    OfClient(#[source] ConfigError),
+    #[error("cannot read the settings of a node")]
+    OfNode(#[source] ConfigError),
+}
+
+impl Cluster {
+    pub(crate) fn config(self) -> Result<ClientConfig, Box<dyn Error>> {
+        let default = Some(PathBuf::from(CLIENT_FILE)).filter(|path| Path::exists(path));
+        let mut addresses = self.addresses;
+        addresses.retain(|address| !address.trim().is_empty());
+        let mut config = match self.config.or(default) {
+            Some(path) => ClientConfig::from_file(path).map_err(SettingsError::OfClient)?,
+            None if addresses.is_empty() => return Err(NO_CLUSTER.into()),
+            // Without a file, these variables would be ignored, and the call made in plain text.
+            None if has_tls_variables() => return Err(TLS_NEEDS_FILE.into()),
+            None => ClientConfig::new(&addresses),
+        };
+        if !addresses.is_empty() {
+            config.addresses = addresses;
+        }
+        config.timeout = self.timeout.unwrap_or(config.timeout);
+        Ok(config)
+    }
+}
+
+impl StoppedNode {
+    pub(crate) fn config(&self) -> Result<Config, SettingsError> {
+        Config::from_file(&self.config).map_err(SettingsError::OfNode)
+    }
+}
+
+fn has_tls_variables() -> bool {
+    std::env::vars_os().any(|(name, _)| name.to_string_lossy().starts_with("QUORATE_CLIENT_TLS_"))
+}
+
+fn node_id(text: &str) -> Result<NodeId, &'static str> {
+    let text = text.trim();
+    let number = text.strip_prefix(['n', 'N']).unwrap_or(text);
+    number.parse().map(NodeId).map_err(|_| "expected the number of a node, such as 3 or n3")
+}
+
+fn timeout(text: &str) -> Result<Duration, &'static str> {
+    let time = humantime::parse_duration(text).ok().filter(|time| !time.is_zero());
+    time.ok_or("expected a time above 0 with its unit, such as 30s or 500ms")
+}
+
+fn domain(text: &str) -> Result<String, &'static str> {
+    let domain = text.trim().trim_end_matches('.').to_ascii_lowercase();
+    let is_label = |label: &str| {
+        (1..=63).contains(&label.len())
+            && label.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-')
+            && !label.starts_with('-')
+            && !label.ends_with('-')
+    };
+    let last = domain.rsplit('.').next().unwrap_or_default();
+    let is_number = last.bytes().all(|byte| byte.is_ascii_digit());
+    if domain.len() > DOMAIN_BYTES_MAX || is_number || !domain.split('.').all(is_label) {
+        return Err("expected a DNS name, such as poll.example");
+    }
+    Ok(domain)
+}
+
+const CLIENT_FILE: &str = "client.toml";
+
+/// A DNS name has at most 253 bytes, and the name of a node adds up to 22.
+const DOMAIN_BYTES_MAX: usize = 231;
+
+const NO_CLUSTER: &str = "name the nodes: pass --addresses HOST:PORT,.. or --config FILE";
+
+const TLS_NEEDS_FILE: &str =
+    "the variables QUORATE_CLIENT_TLS_* override a file: pass --config FILE, which may be empty";
+
+const EXIT_CODES: &str = "Exit codes: 0, success; 1, a failure, or a problem in the cluster; \
+                          2, invalid arguments";

@@ -1,0 +1,134 @@
+//! The commands `backup`, `verify` and `restore`.
+
+use std::fs::File;
+use std::io::{self, IsTerminal as _, Read, Write as _};
+use std::path::Path;
+
+use bytesize::ByteSize;
+use quorate::{Backup, BackupError, BackupInfo, Client, ClientConfig, Config, verify_backup};
+use serde_json::json;
+
+use crate::offline::NEXT_STEPS;
+use crate::report::{Outcome, Report, bar, spinner};
+use crate::status::of_one_cluster;
+
+/// Returns whether `file` stands for the standard input or output.
+pub(crate) fn is_pipe(file: &Path) -> bool {
+    file == Path::new("-")
+}
+
+pub(crate) async fn take(config: ClientConfig, file: &Path) -> Outcome {
+    if is_pipe(file) {
+        if io::stdout().is_terminal() {
+            return Err("the standard output is a terminal: name a file, or use a pipe".into());
+        }
+        let info = pipe(begin(config).await?).await?;
+        return Ok(report("wrote", info));
+    }
+    check_replaceable(file)?;
+    let save = async {
+        let backup = begin(config).await?;
+        let bar = bar("saving", Some(backup.info().bytes));
+        Outcome::Ok(backup.save_with_progress(file, |bytes| bar.set_position(bytes)).await?)
+    };
+    // Dropping the future deletes the unfinished file.
+    tokio::select! {
+        saved = save => Ok(report("saved", saved?)),
+        Ok(()) = interrupted() => Err("the backup was interrupted".into()),
+    }
+}
+
+pub(crate) fn verify(file: &Path) -> Outcome {
+    Ok(report("verified", verify_backup(open(file, "verifying")?)?))
+}
+
+pub(crate) fn restore(config: &Config, file: &Path) -> Outcome {
+    let mut report = report("restored", quorate::restore(config, open(file, "restoring")?)?);
+    let directory = config.data.display();
+    report.text += &format!("\n{} in {directory} is a cluster of one. {NEXT_STEPS}", config.node);
+    Ok(report)
+}
+
+/// Refuses to replace a file that has other content than a backup.
+fn check_replaceable(file: &Path) -> Outcome<()> {
+    let has_content = file.metadata().is_ok_and(|found| found.is_file() && found.len() > 0);
+    if has_content
+        && let Ok(existing) = File::open(file)
+        && let Err(BackupError::NoBackup) = verify_backup(existing.take(HEAD_BYTES))
+    {
+        return Err(
+            format!("{} exists, and is no backup: take another name", file.display()).into()
+        );
+    }
+    Ok(())
+}
+
+async fn begin(config: ClientConfig) -> Outcome<Backup> {
+    let _spinner = spinner("a node encodes its state".to_owned());
+    of_one_cluster(&config).await?;
+    Ok(Client::<()>::new(config)?.backup().await?)
+}
+
+async fn pipe(mut backup: Backup) -> Outcome<BackupInfo> {
+    let bar = bar("writing", Some(backup.info().bytes));
+    let failed = |error| format!("cannot write the backup to the standard output: {error}");
+    while let Some(piece) = backup.next_piece().await? {
+        bar.inc(piece.len() as u64);
+        // A pipe may stall for minutes, while the connection must answer pings.
+        let write = move || io::stdout().write_all(&piece).and_then(|()| io::stdout().flush());
+        tokio::task::spawn_blocking(write).await?.map_err(failed)?;
+    }
+    Ok(backup.info())
+}
+
+#[cfg(unix)]
+async fn interrupted() -> io::Result<()> {
+    use tokio::signal::unix::{SignalKind, signal};
+
+    let mut terminate = signal(SignalKind::terminate())?;
+    tokio::select! {
+        result = tokio::signal::ctrl_c() => result,
+        _ = terminate.recv() => Ok(()),
+    }
+}
+
+#[cfg(not(unix))]
+async fn interrupted() -> io::Result<()> {
+    tokio::signal::ctrl_c().await
+}
+
+/// Opens a backup, whose reading shows its progress.
+fn open(file: &Path, doing: &'static str) -> Outcome<Box<dyn Read>> {
+    if is_pipe(file) {
+        if io::stdin().is_terminal() {
+            return Err("the standard input is a terminal: name a file, or use a pipe".into());
+        }
+        return Ok(Box::new(bar(doing, None).wrap_read(io::stdin())));
+    }
+    let opened =
+        File::open(file).map_err(|error| format!("cannot open {}: {error}", file.display()))?;
+    let bytes = opened.metadata().ok().filter(|it| it.is_file()).map(|it| it.len());
+    Ok(Box::new(bar(doing, bytes).wrap_read(opened)))
+}
+
+fn report(verb: &str, BackupInfo { cluster, last, time, bytes, .. }: BackupInfo) -> Report {
+    let cluster = format!("{cluster:#x}");
+    let mut date = String::new();
+    // This fails for a time after the year 9999, which leaves the text empty.
+    _ = std::fmt::write(&mut date, format_args!("{}", humantime::format_rfc3339_seconds(time)));
+    let text = format!(
+        "{verb} a backup of {}: cluster {cluster}, up to entry {last}, taken at {date}",
+        ByteSize(bytes)
+    );
+    let json = json!({
+        "cluster": cluster,
+        "index": last.index.0,
+        "term": last.term.0,
+        "time": date,
+        "bytes": bytes,
+    });
+    Report::good(text, json)
+}
+
+/// So many bytes show whether a file is a backup.
+const HEAD_BYTES: u64 = 1024;

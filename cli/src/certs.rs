@@ -1,0 +1,220 @@
+//! The command `certs`: an authority, and the certificates that it issues.
+//!
+//! The name of the authority derives from its key. A later run therefore needs no parser of
+//! certificates to issue further ones, and two authorities in one bundle never share a name.
+
+use std::collections::BTreeSet;
+use std::fs::{self, File};
+use std::io::{self, Write as _};
+use std::path::{Path, PathBuf};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use quorate::{NodeId, Right};
+use rcgen::{
+    BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa,
+    Issuer, KeyPair, KeyUsagePurpose, date_time_ymd,
+};
+use serde_json::json;
+use thiserror::Error;
+
+use crate::arguments::Order;
+use crate::report::{Outcome, Report};
+
+/// Why no certificates, or only some, were issued. No existing file has changed.
+#[derive(Debug, Error)]
+enum CertsError {
+    #[error("cannot use {path}")]
+    File { path: PathBuf, source: io::Error },
+    #[error(
+        "{found} exists without {missing}: bring that file back, or delete both to replace them"
+    )]
+    Half { found: PathBuf, missing: PathBuf },
+    #[error(
+        "{directory} has no ca.pem and ca.key that this command has issued together: take another \
+         directory"
+    )]
+    ForeignAuthority { directory: PathBuf },
+    #[error(
+        "{path} is not from the authority beside it, or is for another domain: delete it and its \
+         key, or take another directory"
+    )]
+    ForeignCertificate { path: PathBuf },
+    #[error("cannot make a certificate")]
+    Issue(#[from] rcgen::Error),
+}
+
+/// The two files of a certificate.
+struct Pair {
+    certificate: PathBuf,
+    key: PathBuf,
+}
+
+/// The owner of a certificate.
+struct Holder {
+    files: Pair,
+    /// The DNS names, the own one first.
+    names: Vec<String>,
+}
+
+pub(crate) fn run(order: &Order) -> Outcome {
+    let authority_files = Pair::new(&order.out, "ca");
+    let has_authority = authority_files.exists()?;
+    let key = if has_authority {
+        authority_files.read_authority(&order.out)?
+    } else {
+        KeyPair::generate()?
+    };
+
+    // All existing files are checked before the first one is written.
+    let mut missing = Vec::new();
+    let mut kept = Vec::new();
+    for holder in holders(order) {
+        if !holder.files.exists()? {
+            missing.push(holder);
+        } else if holder.files.mentions(&[&name_of(&key), &holder.names[0]])? {
+            kept.push(holder.files.certificate);
+        } else {
+            return Err(CertsError::ForeignCertificate { path: holder.files.certificate }.into());
+        }
+    }
+
+    fs::create_dir_all(&order.out).map_err(failed(&order.out))?;
+    let authority = authority_params(&key);
+    let mut issued = Vec::new();
+    if !has_authority {
+        authority_files.write(&authority.self_signed(&key)?.pem(), &key)?;
+        issued.push(authority_files.certificate);
+    }
+    let issuer = Issuer::new(authority, key);
+    for Holder { files, names } in missing {
+        let key = KeyPair::generate()?;
+        let certificate = holder_params(names, order.days)?.signed_by(&key, &issuer)?;
+        files.write(&certificate.pem(), &key)?;
+        issued.push(files.certificate);
+    }
+    Ok(report(&issued, &kept))
+}
+
+impl Pair {
+    fn new(directory: &Path, name: &str) -> Self {
+        let path = |extension| directory.join(format!("{name}.{extension}"));
+        Self { certificate: path("pem"), key: path("key") }
+    }
+
+    fn exists(&self) -> Result<bool, CertsError> {
+        let exists = |path: &Path| path.try_exists().map_err(failed(path));
+        let half = |found: &Path, missing: &Path| {
+            Err(CertsError::Half { found: found.to_owned(), missing: missing.to_owned() })
+        };
+        match (exists(&self.certificate)?, exists(&self.key)?) {
+            (true, false) => half(&self.certificate, &self.key),
+            (false, true) => half(&self.key, &self.certificate),
+            (both, _) => Ok(both),
+        }
+    }
+
+    fn read_authority(&self, directory: &Path) -> Result<KeyPair, CertsError> {
+        let foreign = || CertsError::ForeignAuthority { directory: directory.to_owned() };
+        // The error of the parser may quote the key.
+        let key = KeyPair::from_pem(&read(&self.key)?).map_err(|_| foreign())?;
+        if self.mentions(&[&name_of(&key)])? { Ok(key) } else { Err(foreign()) }
+    }
+
+    /// Returns whether one certificate in the file has all of `names`.
+    fn mentions(&self, names: &[&str]) -> Result<bool, CertsError> {
+        let certificates = pem::parse_many(read(&self.certificate)?).unwrap_or_default();
+        let has = |der: &[u8], name: &str| {
+            // In DER, the length precedes a text.
+            let length = u8::try_from(name.len()).unwrap_or(u8::MAX);
+            let encoded = [&[length], name.as_bytes()].concat();
+            der.windows(encoded.len()).any(|window| window == encoded)
+        };
+        Ok(certificates.iter().any(|it| names.iter().all(|name| has(it.contents(), name))))
+    }
+
+    fn write(&self, certificate: &str, key: &KeyPair) -> Result<(), CertsError> {
+        create(&self.key, &key.serialize_pem(), 0o600)?;
+        create(&self.certificate, certificate, 0o644)
+    }
+}
+
+fn holders(order: &Order) -> Vec<Holder> {
+    let holder = |label: String, shared: Option<&str>| {
+        let labels = [label.as_str()].into_iter().chain(shared);
+        let names = labels.map(|label| format!("{label}.{}", order.domain)).collect();
+        Holder { files: Pair::new(&order.out, &label), names }
+    };
+    let nodes: BTreeSet<&NodeId> = order.nodes.iter().collect();
+    let nodes = nodes.into_iter().map(|node| holder(node.to_string(), Some("node")));
+    let rights = [Right::Reader, Right::Writer, Right::Admin];
+    nodes.chain(rights.map(|right| holder(right.to_string(), None))).collect()
+}
+
+fn name_of(authority: &KeyPair) -> String {
+    let bytes = authority.public_key_raw().iter().rev().take(8);
+    format!("quorate authority {}", bytes.map(|byte| format!("{byte:02x}")).collect::<String>())
+}
+
+fn authority_params(key: &KeyPair) -> CertificateParams {
+    let mut params = params_for(CertificateParams::default(), &name_of(key), AUTHORITY_DAYS);
+    params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
+    params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
+    params
+}
+
+fn holder_params(names: Vec<String>, days: u32) -> Result<CertificateParams, rcgen::Error> {
+    // A common name has at most 64 characters, and gives no right.
+    let common_name: String = names[0].chars().take(64).collect();
+    let mut params = params_for(CertificateParams::new(names)?, &common_name, days);
+    params.is_ca = IsCa::ExplicitNoCa;
+    params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
+    params.extended_key_usages =
+        vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
+    params.use_authority_key_identifier_extension = true;
+    Ok(params)
+}
+
+#[expect(clippy::disallowed_methods, reason = "certificates expire in real time")]
+fn params_for(mut params: CertificateParams, common_name: &str, days: u32) -> CertificateParams {
+    let now = date_time_ymd(1970, 1, 1)
+        + SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    // The clock of another machine may be behind.
+    params.not_before = now - DAY;
+    params.not_after = now + DAY * days;
+    params.distinguished_name = DistinguishedName::new();
+    params.distinguished_name.push(DnType::CommonName, common_name);
+    params
+}
+
+fn read(path: &Path) -> Result<String, CertsError> {
+    fs::read_to_string(path).map_err(failed(path))
+}
+
+/// Writes a new file. `mode` has its permissions on Unix.
+fn create(path: &Path, text: &str, mode: u32) -> Result<(), CertsError> {
+    let mut options = File::options();
+    options.write(true).create_new(true);
+    #[cfg(unix)]
+    std::os::unix::fs::OpenOptionsExt::mode(&mut options, mode);
+    _ = mode;
+    let mut file = options.open(path).map_err(failed(path))?;
+    file.write_all(text.as_bytes()).and_then(|()| file.sync_all()).map_err(failed(path))
+}
+
+fn failed(path: &Path) -> impl FnOnce(io::Error) -> CertsError {
+    |source| CertsError::File { path: path.to_owned(), source }
+}
+
+fn report(issued: &[PathBuf], kept: &[PathBuf]) -> Report {
+    let names = |paths: &[PathBuf]| -> Vec<String> {
+        paths.iter().map(|path| path.display().to_string()).collect()
+    };
+    let mut lines: Vec<String> = names(kept).iter().map(|name| format!("kept {name}")).collect();
+    lines.extend(names(issued).iter().map(|name| format!("issued {name}")));
+    lines.push("Each process needs ca.pem, its certificate and its key. None needs ca.key".into());
+    Report::good(lines.join("\n"), json!({ "issued": names(issued), "kept": names(kept) }))
+}
+
+const AUTHORITY_DAYS: u32 = 3652;
+
+const DAY: Duration = Duration::from_secs(24 * 3600);

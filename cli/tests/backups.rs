@@ -1,0 +1,41 @@
+//! Backups as files, and through pipes.
+
+use std::fs;
+
+use crate::site::Site;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_a_whole_backup_is_restored_and_only_into_an_empty_directory() {
+    let site = Site::new();
+    let node = site.start_alone().await;
+    let saved = site.run("backup saved --json").await.json();
+    assert_eq!(site.run("verify saved --json").await.json(), saved);
+    site.fail("backup missing/saved", "cannot write missing/saved").await;
+    site.succeed("backup saved").await;
+    site.fail("backup n4.toml", "exists, and is no backup").await;
+    node.write("milk".to_owned()).await.unwrap();
+    let piped = site.run("backup -").await;
+    assert!(piped.code == Some(0) && piped.errors.starts_with("wrote a backup"), "{piped:?}");
+    node.stop().await;
+
+    let whole = piped.output;
+    let mut flipped = whole.clone();
+    flipped[whole.len() - 12] ^= 1;
+    let cut = whole[..whole.len() - 1].to_vec();
+    for (backup, reason) in
+        [(flipped, "corrupt"), (cut, "cut off"), (b"list".to_vec(), "no backup")]
+    {
+        for arguments in ["verify -", "restore - --config n2.toml"] {
+            let refused = site.pipe(arguments, backup.clone()).await;
+            assert!(refused.code == Some(1) && refused.errors.contains(reason), "{refused:?}");
+        }
+    }
+    assert!(!fs::exists(site.path("data2")).unwrap());
+    site.fail("restore saved --config n1.toml", "has the log of a node").await;
+    site.fail("verify missing", "cannot open missing").await;
+
+    assert_eq!(site.pipe("restore - --config n2.toml", whole).await.code, Some(0));
+    let restored = site.start(2).await;
+    assert_eq!(restored.read(|words| words.0.join(" ")).await.unwrap(), "tea milk");
+    restored.stop().await;
+}

@@ -1,0 +1,11 @@
+//! Runs the program against nodes in this process.
+
+#![expect(clippy::unwrap_used, reason = "a panic in a function of a test fails that test")]
+
+mod backups;
+mod certs;
+mod members;
+#[expect(unreachable_pub, reason = "the file belongs to a library")]
+#[path = "../../examples/kv/ports.rs"]
+mod ports;
+mod site;

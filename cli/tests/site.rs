@@ -1,0 +1,151 @@
+//! Settings in a temporary directory, nodes that use them, and runs of the program there.
+
+use std::fs;
+use std::io::Write as _;
+use std::path::PathBuf;
+use std::process::{Command, Stdio};
+
+use quorate::{Config, Node, StateMachine};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use tempfile::TempDir;
+
+use crate::ports::Ports;
+
+#[derive(Clone, Default, Deserialize, Serialize)]
+pub(crate) struct Words(pub(crate) Vec<String>);
+
+impl StateMachine for Words {
+    type Command = String;
+    type Answer = ();
+
+    fn apply(&mut self, word: String) {
+        assert_ne!(word, "poison");
+        self.0.push(word);
+    }
+}
+
+/// Has `n1.toml` to `n4.toml` without founders, and `client.toml` with the first three nodes.
+pub(crate) struct Site {
+    root: TempDir,
+    ports: Ports,
+}
+
+/// The end of a run.
+#[derive(Debug)]
+pub(crate) struct Ran {
+    pub(crate) code: Option<i32>,
+    pub(crate) output: Vec<u8>,
+    pub(crate) errors: String,
+}
+
+impl Site {
+    pub(crate) fn new() -> Self {
+        let site = Self { root: tempfile::tempdir().unwrap(), ports: Ports::reserve(8).unwrap() };
+        let peers: String = (1..=4).map(|id| format!("{id} = \"{}\"\n", site.peer(id))).collect();
+        for id in 1..=4 {
+            let client = site.client(id);
+            let settings = format!(
+                "node = {id}\ndata = \"data{id}\"\nclient_address = \"{client}\"\nfounders = []\n\
+                 election_timeout = \"400ms\"\nheartbeat_interval = \"50ms\"\n\
+                 request_timeout = \"1m\"\n[peers]\n{peers}"
+            );
+            fs::write(site.path(&format!("n{id}.toml")), settings).unwrap();
+        }
+        let addresses = [1, 2, 3].map(|id| site.client(id));
+        fs::write(site.path("client.toml"), format!("addresses = {addresses:?}\n")).unwrap();
+        site
+    }
+
+    pub(crate) fn peer(&self, id: usize) -> String {
+        self.ports.addresses()[id - 1].to_string()
+    }
+
+    pub(crate) fn client(&self, id: usize) -> String {
+        self.ports.addresses()[id + 3].to_string()
+    }
+
+    pub(crate) fn path(&self, name: &str) -> PathBuf {
+        self.root.path().join(name)
+    }
+
+    pub(crate) fn append(&self, name: &str, text: &str) {
+        let mut file = fs::File::options().append(true).open(self.path(name)).unwrap();
+        file.write_all(text.as_bytes()).unwrap();
+    }
+
+    pub(crate) async fn start(&self, id: usize) -> Node<Words> {
+        Node::start(Config::from_file(self.path(&format!("n{id}.toml"))).unwrap()).await.unwrap()
+    }
+
+    /// Founds a cluster of the first node, and starts it.
+    pub(crate) async fn start_alone(&self) -> Node<Words> {
+        self.succeed("found --config n1.toml").await;
+        let node = self.start(1).await;
+        node.write("tea".to_owned()).await.unwrap();
+        node
+    }
+
+    /// Runs the program with `input`. The arguments are separated by spaces.
+    pub(crate) async fn pipe(&self, arguments: &str, input: Vec<u8>) -> Ran {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_quorate"));
+        command.args(arguments.split(' ')).current_dir(self.root.path());
+        command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
+        let run = move || {
+            let mut child = command.spawn().unwrap();
+            // The program may refuse the input before its end.
+            _ = child.stdin.take().unwrap().write_all(&input);
+            child.wait_with_output().unwrap()
+        };
+        let ended = tokio::task::spawn_blocking(run).await.unwrap();
+        let errors = String::from_utf8(ended.stderr).unwrap();
+        Ran { code: ended.status.code(), output: ended.stdout, errors }
+    }
+
+    pub(crate) async fn run(&self, arguments: &str) -> Ran {
+        self.pipe(arguments, Vec::new()).await
+    }
+
+    /// Returns the output of a run that must succeed.
+    pub(crate) async fn succeed(&self, arguments: &str) -> String {
+        let ran = self.run(arguments).await;
+        assert_eq!(ran.code, Some(0), "{arguments}: {}{}", ran.text(), ran.errors);
+        ran.text()
+    }
+
+    /// Checks that a run fails, and that its error has `reason`.
+    pub(crate) async fn fail(&self, arguments: &str, reason: &str) {
+        let ran = self.run(arguments).await;
+        assert!(ran.code == Some(1) && ran.errors.contains(reason), "{arguments}: {ran:?}");
+    }
+
+    /// Repeats a run until it has a property.
+    pub(crate) async fn until(&self, arguments: &str, holds: impl Fn(&Ran) -> bool) -> Ran {
+        let mut ran = self.run(arguments).await;
+        for _ in 0..200 {
+            if holds(&ran) {
+                return ran;
+            }
+            tokio::time::sleep(std::time::Duration::from_millis(100)).await;
+            ran = self.run(arguments).await;
+        }
+        panic!("{arguments}: {}{}", ran.text(), ran.errors);
+    }
+}
+
+impl Ran {
+    pub(crate) fn text(&self) -> String {
+        String::from_utf8_lossy(&self.output).into_owned()
+    }
+
+    pub(crate) fn json(&self) -> Value {
+        serde_json::from_slice(&self.output).unwrap()
+    }
+
+    /// Returns the role in the row of `node` in the table of `status`.
+    pub(crate) fn role_of(&self, node: &str) -> Option<String> {
+        let text = self.text();
+        let row = text.lines().find(|line| line.starts_with(&format!("{node}  ")))?;
+        row.split("  ").map(str::trim).filter(|cell| !cell.is_empty()).nth(2).map(str::to_owned)
+    }
+}

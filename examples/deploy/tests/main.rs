@@ -1,0 +1,110 @@
+//! Operates three processes of `poll` with the program `quorate`, by the steps of the manual.
+
+#![cfg(unix)]
+#![expect(clippy::unwrap_used, reason = "a panic in a function of a test fails that test")]
+
+mod load;
+#[expect(unreachable_pub, reason = "the file belongs to a library")]
+#[path = "../../kv/ports.rs"]
+mod ports;
+mod site;
+
+use std::fs;
+
+use load::Load;
+use site::{NODES, Site};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_backup_under_load_restores_every_write_from_before() {
+    let mut site = Site::new(Some("require"));
+    site.bootstrap("found --config n1.toml").await;
+    let load = Load::start(&site.path("writer.toml"));
+    load.progress().await;
+    let before = load.acknowledged();
+    site.quorate("backup nightly").await;
+    load.progress().await;
+    load.stop().await;
+
+    for id in NODES {
+        site.kill(id);
+        fs::remove_dir_all(site.path(&format!("data{id}"))).unwrap();
+    }
+    site.bootstrap("restore nightly --config n1.toml").await;
+    // The other nodes have the state too.
+    site.kill(1);
+    let restored: u64 = site.poll("count writer.toml tea").await.trim().parse().unwrap();
+    assert!(restored >= before, "{restored} of {before} votes");
+    assert_eq!(site.poll("vote writer.toml tea").await, format!("{}\n", restored + 1));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn tls_is_turned_on_and_its_authority_replaced_without_a_failed_write() {
+    let mut site = Site::new(None);
+    site.bootstrap("found --config n1.toml").await;
+    let plain = Load::start(&site.path("writer.toml"));
+    site.roll("accept", &plain).await;
+    site.write_client_settings(true);
+    let load = Load::start(&site.path("writer.toml"));
+    let mut written = plain.stop().await;
+    site.roll("dial", &load).await;
+    site.roll("require", &load).await;
+
+    site.quorate("certs --domain poll.example --nodes 1,2,3 --out new --days 700").await;
+    let [old, new] = ["certs", "new"].map(|from| site.read(&format!("{from}/ca.pem")));
+    site.replace("certs/ca.pem", &(old + &new));
+    site.wait_for_renewals(1, &load).await;
+    for name in ["n1", "n2", "n3", "writer", "admin"] {
+        for file in [format!("{name}.pem"), format!("{name}.key")] {
+            site.replace(&format!("certs/{file}"), &site.read(&format!("new/{file}")));
+        }
+    }
+    site.wait_for_renewals(2, &load).await;
+    site.replace("certs/ca.pem", &new);
+    site.wait_for_renewals(3, &load).await;
+
+    written += load.stop().await;
+    assert_eq!(site.poll("count writer.toml tea").await, format!("{written}\n"));
+    assert_eq!(site.wait_until_healthy().await.matches("699 days").count(), 3);
+    for id in NODES {
+        let log = site.read(&format!("n{id}.log"));
+        assert!(!log.contains("tea") && !log.contains("PRIVATE KEY"), "{log}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn wrong_certificates_are_refused_counted_and_logged() {
+    let mut site = Site::new(Some("require"));
+    site.bootstrap("found --config n1.toml").await;
+    site.quorate("certs --domain poll.example --nodes 1 --out other").await;
+    let writer = site.read("writer.toml").replace("timeout = \"30s\"", "timeout = \"2s\"");
+    let (plain, _) = writer.split_once("[tls]").unwrap();
+    let cases = [
+        (plain.to_owned(), "connection refused", "TLS"),
+        (writer.replace("certs/writer", "other/writer"), "connection refused", "UnknownIssuer"),
+        (writer.replace("certs/writer", "certs/reader"), "call refused", "reader.poll.example"),
+    ];
+    for (settings, event, reason) in cases {
+        site.replace("wrong.toml", &settings);
+        assert_eq!(site.try_poll("vote wrong.toml tea").await, None);
+        site.wait_for_line(&[event, reason]).await;
+    }
+    assert_eq!(site.poll("count writer.toml tea").await, "0\n");
+    let status: serde_json::Value =
+        serde_json::from_str(&site.quorate("status --json").await).unwrap();
+    for counter in ["refused_connections", "refused_calls"] {
+        let nodes = status["nodes"].as_array().unwrap();
+        assert!(nodes.iter().any(|node| node["status"][counter] != 0), "{counter}: {status}");
+    }
+
+    site.terminate(3).await;
+    site.replace("n3.toml", &site.read("n3.toml").replace("certs/n3", "certs/n2"));
+    assert_eq!(site.try_poll("node n3.toml").await, None);
+    site.wait_for_line(&["lacks the DNS name n3.poll.example"]).await;
+}
+
+#[test]
+fn the_settings_beside_the_example_are_valid() {
+    let path = |name: &str| format!("{}/{name}", env!("CARGO_MANIFEST_DIR"));
+    assert!(quorate::Config::from_file(path("node.toml")).unwrap().tls.is_some());
+    assert!(quorate::ClientConfig::from_file(path("client.toml")).unwrap().tls.is_some());
+}

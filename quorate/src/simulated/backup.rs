@@ -1,0 +1,63 @@
+//! Backups and restores without threads, files and clocks.
+
+use std::sync::Arc;
+use std::time::{Duration, UNIX_EPOCH};
+
+use futures::channel::oneshot::Receiver;
+use quorate_consensus::raft::{ReadPolicy, Record};
+use quorate_core::Instant;
+
+use super::{Application, Relay};
+use crate::backup::{BackupError, BackupInfo, Pieces, restored_records};
+use crate::codec::{Form, Prefixes};
+use crate::config::Config;
+use crate::error::ReadError;
+use crate::header::Label;
+use crate::machine::StateMachine;
+use crate::replicated::Encoding;
+use crate::reply::Reply;
+use crate::state::{Task, View};
+
+impl<S: StateMachine> Application<S> {
+    /// Makes the file of a backup, as `Node::backup` does.
+    ///
+    /// # Panics
+    ///
+    /// If the state cannot be encoded.
+    pub fn backup(
+        &mut self,
+        relay: &mut Relay,
+        now: Instant,
+    ) -> Receiver<Result<Vec<u8>, ReadError>> {
+        let (reply, result) = Reply::new(&self.open, usize::MAX).expect("there is no limit");
+        let progress = Arc::clone(&self.progress);
+        let encode = move |view: View<'_, S>| {
+            let identity = progress.identity.get().cloned().ok_or(ReadError::NoLeader)?;
+            let cluster = identity.id;
+            let label = Label::of(identity);
+            let encoding = Encoding { label, form: Form::default(), prefixes: Prefixes::Allowed };
+            let snapshot = view.replicated.clone().encode(encoding).expect("the state reads back");
+            let bytes = Pieces::file_bytes(snapshot.len());
+            let info = BackupInfo { cluster, last: view.last, time: UNIX_EPOCH + TAKEN_AT, bytes };
+            let pieces = Pieces::new(&info, snapshot);
+            Ok((0..).map_while(|number| pieces.piece(number)).flatten().collect())
+        };
+        let read = relay.read(now, ReadPolicy::Lease);
+        let call =
+            Box::new(|view: Result<View<'_, S>, ReadError>| reply.send(view.and_then(encode)));
+        self.dispatcher.give(relay, now, Task::Read(read, call));
+        result
+    }
+}
+
+/// Returns the records that `restore` writes. The new identity is drawn from `random`.
+///
+/// # Errors
+///
+/// [`BackupError`] if the backup is not whole.
+pub fn restore(config: &Config, backup: &[u8], random: u64) -> Result<Vec<Record>, BackupError> {
+    Ok(restored_records(config, backup, || 2 * TAKEN_AT, random)?.1)
+}
+
+/// The time of each simulated backup, since 1970.
+const TAKEN_AT: Duration = Duration::from_secs(1000);

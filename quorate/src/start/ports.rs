@@ -1,0 +1,60 @@
+//! The ports for clients and for HTTP, which open only if the configuration names them.
+
+use std::sync::{Arc, OnceLock};
+
+use crate::config::Config;
+use crate::error::StartError;
+#[cfg(feature = "http")]
+use crate::http::HttpPort;
+use crate::machine::StateMachine;
+use crate::node::Node;
+use crate::security::Security;
+use crate::service::ClientPort;
+use crate::status::Status;
+
+/// The open ports. Clones share them.
+#[derive(Clone)]
+pub(super) struct Ports {
+    clients: Option<ClientPort>,
+    #[cfg(feature = "http")]
+    http: Option<HttpPort>,
+}
+
+impl Ports {
+    /// Listens at the addresses in `config`. Requests are refused until `node` is set.
+    pub(super) async fn open<S: StateMachine>(
+        config: &Config,
+        security: &Security,
+        node: &Arc<OnceLock<Node<S>>>,
+    ) -> Result<Self, StartError> {
+        if cfg!(not(feature = "http")) && config.http_address.is_some() {
+            let reason = "this program was built without the feature `http` of quorate".to_owned();
+            return Err(crate::ConfigError::Invalid { key: "http_address", reason }.into());
+        }
+        Ok(Self {
+            clients: ClientPort::open(config, security.rpc_config(), Arc::clone(node)).await?,
+            #[cfg(feature = "http")]
+            http: HttpPort::open(config, Arc::clone(node)).await?,
+        })
+    }
+
+    pub(super) async fn close(self) {
+        if let Some(port) = self.clients {
+            port.close().await;
+        }
+        #[cfg(feature = "http")]
+        if let Some(port) = self.http {
+            port.close().await;
+        }
+    }
+
+    pub(super) fn measure(&self, status: &mut Status) {
+        if let Some(port) = &self.clients {
+            port.measure(status);
+        }
+        #[cfg(feature = "http")]
+        {
+            status.http_address = self.http.as_ref().map(HttpPort::address);
+        }
+    }
+}
