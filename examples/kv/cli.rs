@@ -5,17 +5,15 @@ use std::error::Error;
 use std::io::Read as _;
 use std::path::PathBuf;
 use std::process::ExitCode;
-use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use clap::{Args, Parser, Subcommand};
-use quorate::{Config, Index, NodeId, found_alone, recover_alone, skip_entry};
+use quorate::{Config, ConfigError, Index, NodeId, found_alone, recover_alone, skip_entry};
 
 use super::arguments::{self, List, items};
 use super::client::{Client, ClientError, Link};
-use super::state::Operation;
-use super::wire::{Request, Response};
+use super::state::{self, Operation};
 use super::{demo, load, node};
 use crate::{print_bytes, print_line};
 
@@ -193,17 +191,17 @@ async fn run(cli: Cli) -> Outcome {
         Command::Node(args) => run_node(args).await,
         Command::Status { cluster } => run_status(&cluster).await,
         Command::Load { cluster, options } => {
-            let counts = load::run(cluster.links(), options).await?;
+            let counts = load::run(cluster.client()?, options).await?;
             print_line(serde_json::to_string(&counts)?);
             Ok(0 < counts.ok)
         }
         Command::Add { node, address, cluster } => {
-            let address = address.unwrap_or_default();
-            Ok(is_done(&cluster.client().send(Request::Join { node: node.0, address }).await?))
+            cluster.client()?.add(node, address).await?;
+            Ok(true)
         }
         Command::Remove { node, force, cluster } => {
-            let request = Request::Leave { node: node.0, is_forced: force };
-            Ok(is_done(&cluster.client().send(request).await?))
+            cluster.client()?.remove(node, force).await?;
+            Ok(true)
         }
         Command::Found(args) => {
             found_alone(&args.config()?)?;
@@ -218,8 +216,8 @@ async fn run(cli: Cli) -> Outcome {
             Ok(true)
         }
         Command::Get { key, raw, cluster } => {
-            let Some(value) = cluster.client().get(key.into()).await? else {
-                return Ok(is_done(&Response::Differs(None)));
+            let Some(value) = cluster.client()?.get(key.into()).await? else {
+                return Ok(is_done(&state::Outcome::Missing));
             };
             print_bytes(&value);
             print_bytes(if raw { b"" } else { b"\n" });
@@ -269,7 +267,7 @@ async fn run_node(args: NodeArgs) -> Outcome {
 
 async fn run_status(cluster: &ClusterArgs) -> Outcome {
     let mut have_all_answered = true;
-    for node in &*cluster.links() {
+    for node in &*Link::all(items(&cluster.endpoints)) {
         if let Some(status) = node.status().await {
             print_line(serde_json::to_string(&status)?);
         } else {
@@ -298,27 +296,23 @@ impl FolderArgs {
 }
 
 impl ClusterArgs {
-    fn links(&self) -> Arc<[Link]> {
-        Link::all(items(&self.endpoints))
-    }
-
-    fn client(&self) -> Client {
-        Client::new(&self.links(), Duration::from_secs(self.patience))
+    fn client(&self) -> Result<Client, ConfigError> {
+        Client::new(items(&self.endpoints), Duration::from_secs(self.patience))
     }
 
     async fn change(&self, operation: Operation) -> Outcome {
-        Ok(is_done(&self.client().change(operation).await?))
+        Ok(is_done(&self.client()?.change(operation).await?))
     }
 }
 
 /// Returns whether the answer is positive. Otherwise, prints the reason.
-fn is_done(response: &Response) -> bool {
-    match response {
-        Response::Differs(Some(value)) => {
+fn is_done(outcome: &state::Outcome) -> bool {
+    match outcome {
+        state::Outcome::Done => return true,
+        state::Outcome::Differs(value) => {
             eprintln!("the key has another value: {}", value.escape_ascii());
         }
-        Response::Differs(None) => eprintln!("there is no such key"),
-        _ => return true,
+        state::Outcome::Missing => eprintln!("there is no such key"),
     }
     false
 }

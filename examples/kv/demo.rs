@@ -10,13 +10,13 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use futures::future::try_join_all;
 use indicatif::{ProgressBar, ProgressStyle};
+use quorate::NodeId;
 use tokio::time::sleep;
 
-use super::client::{Client, ClientError, Link, follow_leader};
+use super::client::{Client, ClientError};
 use super::cluster::Cluster;
 use super::report::Report;
 use super::state::Operation;
-use super::wire::Request;
 
 // The size of the demo. A doc comment would appear in the help text.
 #[derive(clap::Args, Clone, Copy, Debug)]
@@ -38,7 +38,7 @@ pub(super) struct Options {
 /// The state that all clients share.
 struct Load {
     options: Options,
-    nodes: Arc<[Link]>,
+    client: Client,
     began: Instant,
     next: AtomicU64,
     acknowledged: AtomicU64,
@@ -74,10 +74,10 @@ pub(super) async fn run(options: Options) -> io::Result<Report> {
     let mut cluster = Cluster::start(3)?;
     let raw_syncs_per_second = measure_syncs(cluster.folder.path())?;
     cluster.wait_for_leader().await?;
-    tokio::spawn(follow_leader(Arc::clone(&cluster.nodes)));
+    let addresses = cluster.nodes.iter().map(|node| &node.address);
     let load = Arc::new(Load {
         options,
-        nodes: Arc::clone(&cluster.nodes),
+        client: Client::new(addresses, PATIENCE).map_err(io::Error::other)?,
         began: Instant::now(),
         next: AtomicU64::new(0),
         acknowledged: AtomicU64::new(0),
@@ -141,9 +141,7 @@ async fn disturb(cluster: &mut Cluster, load: &Load) -> io::Result<Events> {
     let restarted = load.began.elapsed();
     cluster.start_node(leader)?;
     cluster.start_node(NEW_NODE)?;
-    let mut operator = Client::new(&cluster.nodes, PATIENCE);
-    let join = Request::Join { node: NEW_NODE, address: String::new() };
-    operator.send(join).await.map_err(io::Error::other)?;
+    load.client.add(NodeId(NEW_NODE), None).await.map_err(io::Error::other)?;
     Ok(Events { leader, killed, restarted })
 }
 
@@ -181,12 +179,11 @@ impl Load {
 /// Runs a client, which writes the next key until all keys are written.
 #[expect(clippy::disallowed_methods, reason = "the latency of each write is measured")]
 async fn write(load: Arc<Load>, bar: ProgressBar) -> Vec<Acknowledged> {
-    let mut client = Client::new(&load.nodes, PATIENCE);
     let mut acknowledged = Vec::new();
     while let Some((number, result)) = load.take_next() {
         let began = Instant::now();
         let put = Operation::Put { key: Load::key(number), value: load.value(number) };
-        match client.change(put).await {
+        match load.client.change(put).await {
             Ok(_) => {
                 result.store(DONE, Ordering::Relaxed);
                 load.acknowledged.fetch_add(1, Ordering::Relaxed);
@@ -204,9 +201,8 @@ async fn write(load: Arc<Load>, bar: ProgressBar) -> Vec<Acknowledged> {
 /// Runs a client, which reads the next key until all keys are read. Counts lost keys and wrong
 /// values.
 async fn read(load: &Load, bar: &ProgressBar) -> Result<(), ClientError> {
-    let mut client = Client::new(&load.nodes, PATIENCE);
     while let Some((number, result)) = load.take_next() {
-        match (client.get(Load::key(number)).await?, result.load(Ordering::Relaxed)) {
+        match (load.client.get(Load::key(number)).await?, result.load(Ordering::Relaxed)) {
             (Some(value), DONE | UNKNOWN) if value == load.value(number) => {}
             (None, REFUSED | UNKNOWN | NOT_TRIED) => {}
             (None, _) => _ = load.lost.fetch_add(1, Ordering::Relaxed),

@@ -1,13 +1,12 @@
-//! A replicated key-value store of 1,600 lines: a `quorate::Node`, and a server for clients
-//! that are no nodes.
+//! A replicated key-value store: a `quorate::Node`, and a `quorate::Client`.
 //!
 //! | file | content |
 //! |---|---|
 //! | `state` | the replicated state |
 //! | `migrate` | the entries and snapshots of the first version |
 //! | `node`, `server` | one node, and its connections to clients |
-//! | `wire` | the requests of clients and the answers of nodes |
-//! | `client` | a client, and the connections that all clients of a process share |
+//! | `wire` | the requests of older clients, and the answers to them |
+//! | `client` | the client |
 //! | `load` | many clients that record a history |
 //! | `demo`, `cluster`, `report` | the demo, its processes, and its report |
 //! | `cli`, `arguments` | the command line |
@@ -16,8 +15,8 @@
 //! nodes of that version before the first node of this one starts. The nodes would not talk to each
 //! other, and a change that a client repeats after the upgrade could be applied twice.
 //!
-//! Clients call nodes with `quorate_transport::rpc`, which begins with a hello. A `kv` from before
-//! `rpc` sends none, so upgrade clients together with the nodes that they call.
+//! Nodes also answer the clients of 6f20824. The clients of today need nodes of today, so upgrade
+//! the nodes first. A `kv` from before `rpc` reaches only nodes of its own version.
 
 mod arguments;
 mod cli;

@@ -6,15 +6,14 @@
 //! outcome is `ok`, `fail` (the operation had no effect) or `unknown`. After `unknown`, a client
 //! continues under a new number, because its last operation may still take effect.
 //!
-//! A load of one kind of operation measures speed: it records nothing, and writes at the leader.
-//! Other loads write at all nodes, so that their history also checks forwarded writes.
+//! A load of one kind of operation measures speed, and records nothing.
 
 use std::fs::File;
 use std::io::{self, BufWriter, Write as _};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use bytes::Bytes;
 use futures::future::try_join_all;
@@ -23,9 +22,8 @@ use quorate::quorate_core::SplitMix64;
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use super::client::{Client, ClientError, Link, follow_leader};
-use super::state::Operation;
-use super::wire::Response;
+use super::client::{Client, ClientError};
+use super::state::{Operation, Outcome};
 
 // The size of the load. A doc comment would appear in the help text.
 #[derive(clap::Args, Debug)]
@@ -82,7 +80,7 @@ pub(super) struct Counts {
 /// The state that all clients share.
 struct Load {
     options: Options,
-    nodes: Arc<[Link]>,
+    client: Client,
     began: Instant,
     /// A client continues under the next free number after `unknown`.
     last_client: AtomicU64,
@@ -91,20 +89,16 @@ struct Load {
 
 /// Runs the load, and writes its history.
 #[expect(clippy::disallowed_methods, reason = "the history has real times")]
-pub(super) async fn run(nodes: Arc<[Link]>, options: Options) -> io::Result<Counts> {
+pub(super) async fn run(client: Client, options: Options) -> io::Result<Counts> {
     // The file is created before the load runs, so that an invalid path is reported at once.
     let history = options.history.as_deref().map(create).transpose()?;
-    if options.only.is_some() {
-        tokio::spawn(follow_leader(Arc::clone(&nodes)));
-    }
     let Options { clients, writes, .. } = options;
     let last_client = AtomicU64::new(clients);
     let counts = Mutex::default();
-    let load = Arc::new(Load { options, nodes, began: Instant::now(), last_client, counts });
+    let load = Arc::new(Load { options, client, began: Instant::now(), last_client, counts });
     let workers = (1..=clients).map(|number| {
-        let client = Client::new(&load.nodes, PATIENCE);
         let random = SplitMix64::new(number);
-        let worker = Worker { load: Arc::clone(&load), client, number, random, lines: Vec::new() };
+        let worker = Worker { load: Arc::clone(&load), number, random, lines: Vec::new() };
         tokio::spawn(worker.run((writes + clients - number) / clients))
     });
     let mut lines: Vec<Line> = try_join_all(workers).await?.into_iter().flatten().collect();
@@ -129,7 +123,6 @@ fn create(path: &Path) -> io::Result<BufWriter<File>> {
 /// One client of the load.
 struct Worker {
     load: Arc<Load>,
-    client: Client,
     number: u64,
     random: SplitMix64,
     lines: Vec<Line>,
@@ -171,16 +164,16 @@ impl Worker {
 
     async fn get(&mut self, key: &Bytes) -> Option<Bytes> {
         let start_ns = self.now_ns();
-        let result = self.client.get(key.clone()).await;
+        let result = self.load.client.get(key.clone()).await;
         let found = result.as_ref().ok().cloned().flatten();
         let describe = || ("get", text(key), json!(found.as_ref().map(text)));
-        self.record(start_ns, &result.map(|_| Response::Done), describe);
+        self.record(start_ns, &result.map(|_| Outcome::Done), describe);
         found
     }
 
     async fn change(&mut self, operation: Operation) {
         let start_ns = self.now_ns();
-        let result = self.client.change(operation.clone()).await;
+        let result = self.load.client.change(operation.clone()).await;
         self.record(start_ns, &result, || match &operation {
             Operation::Put { key, value } => ("put", text(key), json!(text(value))),
             Operation::Delete { key } => ("delete", text(key), Value::Null),
@@ -192,15 +185,15 @@ impl Worker {
     fn record(
         &mut self,
         start_ns: u64,
-        result: &Result<Response, ClientError>,
+        result: &Result<Outcome, ClientError>,
         describe: impl FnOnce() -> (&'static str, String, Value),
     ) {
         let end_ns = self.now_ns();
         let mut counts = self.load.counts.lock();
         counts.slowest_ms = counts.slowest_ms.max((end_ns - start_ns) / 1_000_000);
         let (outcome, count) = match result {
-            Ok(Response::Differs(_)) | Err(ClientError::Refused(_)) => ("fail", &mut counts.fail),
-            Ok(_) => ("ok", &mut counts.ok),
+            Ok(Outcome::Done) => ("ok", &mut counts.ok),
+            Ok(_) | Err(ClientError::Refused(_)) => ("fail", &mut counts.fail),
             Err(ClientError::Unknown(_)) => ("unknown", &mut counts.unknown),
         };
         *count += 1;
@@ -219,7 +212,6 @@ impl Worker {
         if outcome == "unknown" {
             // The operation may still take effect, so the worker continues as a new client.
             self.number = self.load.last_client.fetch_add(1, Ordering::Relaxed) + 1;
-            self.client = Client::new(&self.load.nodes, PATIENCE);
         }
     }
 
@@ -231,6 +223,3 @@ impl Worker {
 fn text(value: &Bytes) -> String {
     String::from_utf8_lossy(value).into_owned()
 }
-
-/// The time for which a client repeats an operation.
-const PATIENCE: Duration = Duration::from_secs(10);

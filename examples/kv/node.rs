@@ -10,6 +10,7 @@ use thiserror::Error;
 use tokio::net::lookup_host;
 
 use super::server::Server;
+use super::state::Get;
 
 /// The arguments of a node.
 #[derive(Clone, Debug)]
@@ -65,6 +66,7 @@ pub(super) async fn run(options: Options, clients: String) -> Result<(), NodeErr
 
     let config = options.config();
     let node = Node::start(config.clone()).await?;
+    node.serve::<Get>();
     _ = server.node.set(node.clone());
     let Options { id, data, .. } = &options;
     if let Some(peers) = peers {

@@ -1,4 +1,7 @@
 //! Answers the requests of clients at one node.
+//!
+//! A new program would only set `Config::client_address`. `kv` runs its own server, because the
+//! clients of 6f20824 call the same port.
 
 use std::io;
 use std::net::SocketAddr;
@@ -6,7 +9,6 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use bytes::Bytes;
 use quorate::quorate_consensus::raft::ChangeError;
 use quorate::quorate_core::Certainty as _;
 use quorate::{Node, NodeId, ReadError, RequestKey, WriteError};
@@ -118,7 +120,7 @@ impl Server {
         let mut failure = io::ErrorKind::NotFound.into();
         for address in lookup_host(address).await? {
             let shared = Arc::clone(&server);
-            let service = move |request: rpc::Request| Arc::clone(&shared).answer(request.body);
+            let service = move |request| Arc::clone(&shared).answer(request);
             match rpc::Server::with_config(Tokio, address, service, rpc_config()) {
                 Ok(rpc) => {
                     return Ok((Arc::clone(&server), server.rpc.get_or_init(|| rpc).address()));
@@ -129,12 +131,15 @@ impl Server {
         Err(failure)
     }
 
-    async fn answer(self: Arc<Self>, body: Bytes) -> Response {
-        let Some(request) = Request::decode(body) else {
+    async fn answer(self: Arc<Self>, request: rpc::Request) -> rpc::Response {
+        if let Some(128..) = request.body.first() {
+            return self.node.wait().await.answer(request).await;
+        }
+        let Some(request) = Request::decode(request.body) else {
             self.bad_requests.fetch_add(1, Ordering::Relaxed);
-            return Response::Refused("invalid request".into());
+            return Response::Refused("invalid request".into()).into();
         };
-        self.perform(request).await.unwrap_or_else(|refusal| refusal)
+        self.perform(request).await.unwrap_or_else(|refusal| refusal).into()
     }
 
     async fn perform(&self, request: Request) -> Result<Response, Response> {
@@ -208,7 +213,7 @@ impl Server {
                 .get()
                 .map_or(0, |rpc| rpc.stats().bad_frames + rpc.stats().refused)
                 + found.bad_frames,
-            bad_requests: self.bad_requests.load(Ordering::Relaxed),
+            bad_requests: self.bad_requests.load(Ordering::Relaxed) + found.refused_calls,
             frames_dropped: found.dropped_frames,
             identity: found.identity.map(|identity| format!("{identity:#x}")),
             problems,
@@ -269,5 +274,5 @@ pub(super) fn rpc_config() -> rpc::Config {
 /// The timeout for the state of this node, in which a change may take long.
 const COUNTED_WITHIN: Duration = Duration::from_millis(500);
 
-/// The size of the longest request. A node refuses changes above 1 MiB.
-const BODY_BYTES_MAX: usize = (1 << 20) + 4096;
+/// The size that `Node::answer` needs. A node refuses changes above 1 MiB.
+const BODY_BYTES_MAX: usize = 8 << 20;

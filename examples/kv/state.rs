@@ -1,7 +1,7 @@
 //! The replicated state: keys with their values.
 
 use bytes::Bytes;
-use quorate::StateMachine;
+use quorate::{Query, StateMachine};
 use serde::{Deserialize, Serialize};
 
 use super::migrate::{self, Clients, Stored};
@@ -52,6 +52,19 @@ pub(super) enum Outcome {
     Missing,
     /// The key had this value and not the expected one. Nothing was changed.
     Differs(Bytes),
+}
+
+/// Reads the value of a key.
+#[derive(Deserialize, Serialize)]
+pub(super) struct Get(pub(super) Bytes);
+
+impl Query<Pairs> for Get {
+    const NAME: &str = "get";
+    type Answer = Option<Bytes>;
+
+    fn run(self, pairs: &Pairs) -> Option<Bytes> {
+        pairs.values.get(&self.0).cloned()
+    }
 }
 
 impl StateMachine for Pairs {

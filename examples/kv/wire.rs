@@ -1,4 +1,4 @@
-//! The binary format of requests and responses, which `rpc` carries.
+//! The requests of the clients of 6f20824, and their responses. `kv status` also uses this format.
 //!
 //! ```text
 //! request                                  response, by its status
@@ -14,7 +14,7 @@
 //!
 //! Integers are little-endian.
 
-use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
+use bytes::{Buf as _, Bytes};
 use quorate::quorate_core::take_bytes;
 use quorate_transport::rpc;
 
@@ -66,34 +66,6 @@ impl From<Outcome> for Response {
 }
 
 impl Request {
-    pub(super) fn encode(&self) -> Bytes {
-        let mut out = BytesMut::with_capacity(512);
-        let (kind, numbers, fields): (u8, &[u64], &[&Bytes]) = match self {
-            Self::Change { client, number, operation } => match operation {
-                Operation::Put { key, value } => (KIND_PUT, &[*client, *number], &[key, value]),
-                Operation::Delete { key } => (KIND_DELETE, &[*client, *number], &[key]),
-                Operation::Cas { key, old, new } => {
-                    (KIND_CAS, &[*client, *number], &[key, old, new])
-                }
-            },
-            Self::Get { key } => (KIND_GET, &[], &[key]),
-            Self::Status => (KIND_STATUS, &[], &[]),
-            Self::Join { node, .. } => (KIND_JOIN, &[*node], &[]),
-            Self::Leave { node, is_forced: false } => (KIND_LEAVE, &[*node], &[]),
-            Self::Leave { node, is_forced: true } => (KIND_FORCED_LEAVE, &[*node], &[]),
-        };
-        out.put_u8(kind);
-        numbers.iter().for_each(|number| out.put_u64_le(*number));
-        for field in fields {
-            out.put_u32_le(u32::try_from(field.len()).expect("a field is below 4 GiB"));
-            out.put_slice(field);
-        }
-        if let Self::Join { address, .. } = self {
-            out.put_slice(address.as_bytes());
-        }
-        out.freeze()
-    }
-
     /// Returns `None` unless `input` is exactly one request.
     pub(super) fn decode(mut input: Bytes) -> Option<Self> {
         let input = &mut input;
@@ -142,24 +114,6 @@ impl From<Response> for rpc::Response {
     }
 }
 
-impl From<rpc::Response> for Response {
-    /// An invalid response becomes [`Response::Unknown`].
-    fn from(rpc::Response { status, body }: rpc::Response) -> Self {
-        let text = || String::from_utf8_lossy(&body).into_owned();
-        let value = || (body[0] == 1).then(|| body.slice(1..));
-        match (status, body.first()) {
-            (STATUS_DONE, _) => Self::Done,
-            (STATUS_VALUE, Some(0 | 1)) => Self::Value(value()),
-            (STATUS_DIFFERS, Some(0 | 1)) => Self::Differs(value()),
-            (STATUS_REFUSED, _) => Self::Refused(text()),
-            (STATUS_BUSY, _) => Self::Busy(text()),
-            (STATUS_UNKNOWN, _) => Self::Unknown(text()),
-            (STATUS_STATUS, _) => Self::Status(text()),
-            _ => Self::Unknown(format!("a node sent an invalid response with the status {status}")),
-        }
-    }
-}
-
 pub(super) fn take_number(input: &mut Bytes) -> Option<u64> {
     input.try_get_u64_le().ok()
 }
@@ -168,6 +122,8 @@ pub(super) fn take_field(input: &mut Bytes) -> Option<Bytes> {
     let needed = input.try_get_u32_le().ok()? as usize;
     take_bytes(input, needed).ok()
 }
+
+pub(super) const STATUS_REQUEST: Bytes = Bytes::from_static(&[KIND_STATUS]);
 
 const KIND_PUT: u8 = 1;
 const KIND_DELETE: u8 = 2;
