@@ -22,7 +22,12 @@ pub fn run(root: &Path, family: Option<&str>, quick: bool, json: bool) -> Result
 }
 
 fn arguments(family: Option<&str>, quick: bool, json: bool) -> Vec<&str> {
-    let mut arguments = vec!["run", "--release", "--manifest-path", MANIFEST, "--"];
+    let mut arguments = vec!["run", "--release", "--manifest-path", MANIFEST];
+    // These families need none of the libraries that the others are compared with.
+    if matches!(family, Some("coordination" | "node")) {
+        arguments.push("--no-default-features");
+    }
+    arguments.push("--");
     arguments.extend(family);
     arguments.extend(quick.then_some("--quick"));
     arguments.extend(json.then_some("--json"));
@@ -37,10 +42,11 @@ mod tests {
 
     #[test]
     fn flags_are_passed_on() {
-        let given = |family, quick, json| arguments(family, quick, json)[5..].join(" ");
-        assert_eq!(given(None, false, false), "");
-        assert_eq!(given(Some("wal"), true, false), "wal --quick");
-        assert_eq!(given(None, true, true), "--quick --json");
+        let given = |family, quick, json| arguments(family, quick, json)[4..].join(" ");
+        assert_eq!(given(None, false, false), "--");
+        assert_eq!(given(Some("node"), false, false), "--no-default-features -- node");
+        assert_eq!(given(Some("wal"), true, false), "-- wal --quick");
+        assert_eq!(given(None, true, true), "-- --quick --json");
     }
 
     #[test]

@@ -12,6 +12,7 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use crate::node::cluster::{FOLDER, Program};
+use crate::node::etcd::version;
 use crate::report::{Results, Row, median, short};
 
 /// Runs both rows. They need the program of etcd in `ETCD_BIN`.
@@ -21,6 +22,10 @@ pub fn run(is_quick: bool) -> io::Result<Results> {
     if program.is_none() {
         eprintln!("coordination: ETCD_BIN is not set, so the rows have no values for etcd");
     }
+    let version = match &program {
+        Some(Program::Etcd(path)) => version(path)?,
+        _ => "",
+    };
     fs::create_dir_all(FOLDER)?;
     let mut rows = Vec::new();
     for (name, target, load) in ROWS {
@@ -40,7 +45,7 @@ pub fn run(is_quick: bool) -> io::Result<Results> {
             family: "coordination",
             row: name.to_owned(),
             peer: "etcd",
-            version: "3.4.23",
+            version,
             unit: "us",
             ours: median(ours),
             peer_value: median(theirs),

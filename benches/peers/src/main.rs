@@ -9,23 +9,36 @@
 //! is better; these rows are kept. A run of a family without `--quick` writes its section of
 //! `RESULTS.md`.
 
+#[cfg(feature = "libraries")]
 mod clocks;
+#[cfg(feature = "libraries")]
 mod consensus;
 mod coordination;
+#[cfg(feature = "libraries")]
 mod crdt;
+#[cfg(feature = "libraries")]
 mod membership;
 mod node;
+#[cfg(feature = "libraries")]
 mod partitioning;
 // The simulation of the tests. The rows of `worlds` need only a part of it.
+#[cfg(feature = "libraries")]
 #[expect(dead_code, reason = "only the tests use all of it")]
 #[path = "../../../consensus/tests/simulation/raft.rs"]
 mod raft;
+#[cfg_attr(not(feature = "libraries"), expect(dead_code, reason = "other families use it"))]
 mod report;
+#[cfg(feature = "libraries")]
 mod resilience;
+#[cfg(feature = "libraries")]
 mod sim;
+#[cfg(feature = "libraries")]
 mod transactions;
+#[cfg(feature = "libraries")]
 mod transport;
+#[cfg(feature = "libraries")]
 mod wal;
+#[cfg(feature = "libraries")]
 mod worlds;
 
 use std::env;
@@ -41,7 +54,10 @@ fn main() -> io::Result<()> {
             [name, arguments @ ..] if name == "coordination" => {
                 coordination::member::run(arguments)
             }
+            #[cfg(feature = "libraries")]
             arguments => wal::child::run(arguments),
+            #[cfg(not(feature = "libraries"))]
+            _ => Err(io::ErrorKind::InvalidInput.into()),
         };
     }
     let has = |flag: &str| arguments.iter().any(|it| it == flag);
@@ -49,7 +65,7 @@ fn main() -> io::Result<()> {
     let is_quick = has("--quick");
 
     let mut results = Results::default();
-    for (name, run) in FAMILIES {
+    for &(name, run) in FAMILIES {
         if family.is_none_or(|it| it == name) {
             let part = run(is_quick)?;
             if !is_quick {
@@ -58,7 +74,7 @@ fn main() -> io::Result<()> {
             results.add(part);
         }
     }
-    for (name, run) in PARTS {
+    for &(name, run) in PARTS {
         if family.is_some_and(|it| it == name) {
             results.add(run(is_quick)?);
         }
@@ -75,25 +91,39 @@ fn main() -> io::Result<()> {
 /// Measures a family, or a part of one. The argument is `true` for a quick run.
 type Run = fn(bool) -> io::Result<Results>;
 
-const FAMILIES: [(&str, Run); 12] = [
+const FAMILIES: &[(&str, Run)] = &[
+    #[cfg(feature = "libraries")]
     ("clocks", clocks::run),
+    #[cfg(feature = "libraries")]
     ("consensus", consensus::run),
     ("coordination", coordination::run),
+    #[cfg(feature = "libraries")]
     ("crdt", crdt::run),
+    #[cfg(feature = "libraries")]
     ("membership", membership::run),
     ("node", node::run),
+    #[cfg(feature = "libraries")]
     ("partitioning", partitioning::run),
+    #[cfg(feature = "libraries")]
     ("resilience", resilience::run),
+    #[cfg(feature = "libraries")]
     ("sim", sim::run),
+    #[cfg(feature = "libraries")]
     ("transactions", transactions::run),
+    #[cfg(feature = "libraries")]
     ("transport", transport::run),
+    #[cfg(feature = "libraries")]
     ("wal", wal::run),
 ];
 
 /// Parts of `wal`, which can be run alone. They do not write to `RESULTS.md`.
-const PARTS: [(&str, Run); 4] = [
+const PARTS: &[(&str, Run)] = &[
+    #[cfg(feature = "libraries")]
     ("wal-appends", wal::appends),
+    #[cfg(feature = "libraries")]
     ("wal-reads", wal::reads),
+    #[cfg(feature = "libraries")]
     ("wal-waits", wal::waits),
+    #[cfg(feature = "libraries")]
     ("wal-losses", wal::losses),
 ];

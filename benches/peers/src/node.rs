@@ -1,36 +1,49 @@
-//! Compares three `kv` nodes with three members of etcd, and with `kv` of the first released
-//! version. All run in turns, each member as a process with a folder on the same disk. The clients
+//! Compares three `kv` nodes with three members of etcd and of hiqlite, and with `kv` of the newest
+//! release. All run in turns, each member as a process with a folder on the same disk. The clients
 //! are one more process.
 
 mod build;
 pub mod cluster;
 pub mod etcd;
+mod secured;
 
 use std::env;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use crate::report::{Results, Row, median, peer};
+use crate::report::{Peer, Results, Row, median, peer};
 use cluster::{Cluster, Cost, Load, Program};
+use secured::Secured;
 
 /// Runs all rows. Those with etcd need its program in `ETCD_BIN`.
 pub fn run(is_quick: bool) -> io::Result<Results> {
     let rounds = if is_quick { 1 } else { 5 };
+    // All programs are built first, so that no compiler runs beside a measurement.
     let ours = Program::Kv(build::ours()?);
+    let released = Program::Kv(build::released()?);
+    let hiqlite = Program::Hiqlite(build::hiqlite()?);
+    let secured = Program::Secured(Secured::with_features()?);
+    let plain = Program::Secured(Secured::without_features()?);
+
     let mut rows = Vec::new();
     match env::var_os("ETCD_BIN").map(PathBuf::from) {
         Some(etcd) => rows.extend(with_etcd(&ours, &etcd, rounds)?),
         None => eprintln!("node: ETCD_BIN is not set, so there are no rows for etcd"),
     }
-    let released = Program::ReleasedKv(build::released()?);
-    let (mut new, mut old) = (Vec::new(), Vec::new());
-    for _ in 0..rounds {
-        new.push(write_many(&ours)?.time);
-        old.push(write_many(&released)?.time);
-    }
-    let target = peer("kv", build::RELEASED, 3.0);
-    rows.push(row("**64 clients write**", target, "us", (new, old)));
+    let in_turns = |name, ours: &Program, theirs: &Program, peer| {
+        let (mut our_times, mut their_times) = (Vec::new(), Vec::new());
+        for _ in 0..rounds {
+            our_times.push(write_many(ours)?.time);
+            their_times.push(write_many(theirs)?.time);
+        }
+        io::Result::Ok(row(name, peer, "us", (our_times, their_times)))
+    };
+    let name = "**64 clients write**";
+    rows.push(in_turns(name, &ours, &released, peer("kv", build::RELEASED, 0.9))?);
+    rows.push(in_turns(name, &ours, &hiqlite, peer("hiqlite", "0.15.3", 2.0))?);
+    let name = "64 clients write, with TLS and metrics";
+    rows.push(in_turns(name, &secured, &plain, peer("ourselves", "without", 0.9))?);
     Ok(Results { rows, ..Results::default() })
 }
 
@@ -44,10 +57,12 @@ fn with_etcd(ours: &Program, etcd: &Path, rounds: usize) -> io::Result<Vec<Row>>
     let values = |of: fn(&Figures) -> f64| {
         (our_figures.iter().map(of).collect(), their_figures.iter().map(of).collect())
     };
-    let etcd = |target| peer("etcd", "3.4.23", target);
+    let version = etcd::version(etcd)?;
+    let etcd = |target| peer("etcd", version, target);
     Ok(vec![
-        row("**64 clients write**", etcd(10.0), "us", values(|it| it.write.time)),
+        row("**64 clients write**", etcd(13.0), "us", values(|it| it.write.time)),
         row("**64 clients write**, CPU time", etcd(8.0), "us", values(|it| it.write.cpu)),
+        row("1,024 clients write", etcd(20.0), "us", values(|it| it.write_more.time)),
         row("64 clients read", etcd(5.0), "us", values(|it| it.read.time)),
         row("1 client writes", etcd(1.0), "us", values(|it| it.write_one.time)),
         row(
@@ -62,6 +77,7 @@ fn with_etcd(ours: &Program, etcd: &Path, rounds: usize) -> io::Result<Vec<Row>>
 /// The results of one round.
 struct Figures {
     write: Cost,
+    write_more: Cost,
     read: Cost,
     write_one: Cost,
     without_leader: Duration,
@@ -74,7 +90,9 @@ impl Figures {
         let read = cluster.load(&Load { is_read: true, ..Load::WRITES })?;
         let write_one = cluster.load(&Load { clients: 1, operations: 2_000, is_read: false })?;
         let without_leader = cluster.kill_leader()?;
-        Ok(Self { write, read, write_one, without_leader })
+        drop(cluster);
+        let write_more = Cluster::start(program)?.load(&Load { clients: 1024, ..Load::WRITES })?;
+        Ok(Self { write, write_more, read, write_one, without_leader })
     }
 }
 
@@ -82,12 +100,7 @@ fn write_many(program: &Program) -> io::Result<Cost> {
     Cluster::start(program)?.load(&Load::WRITES)
 }
 
-fn row(
-    name: &str,
-    peer: crate::report::Peer,
-    unit: &'static str,
-    (ours, theirs): (Vec<f64>, Vec<f64>),
-) -> Row {
+fn row(name: &str, peer: Peer, unit: &'static str, (ours, theirs): (Vec<f64>, Vec<f64>)) -> Row {
     Row {
         family: "node",
         row: name.to_owned(),

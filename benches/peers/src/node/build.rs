@@ -1,19 +1,19 @@
-//! Builds `kv` of today and of the first released version.
+//! Builds the programs of the members.
 
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-/// The first released commit.
-pub const RELEASED: &str = "2aad4e2";
+/// The newest released commit.
+pub const RELEASED: &str = "6f20824";
 
 /// Builds the `kv` of this checkout.
 pub fn ours() -> io::Result<PathBuf> {
     build(&root(), "kv")
 }
 
-/// Builds the `kv` of the first released version. Its load only writes, as ours does here.
+/// Builds the `kv` of the release.
 pub fn released() -> io::Result<PathBuf> {
     let folder = target().join("released");
     fs::create_dir_all(&folder)?;
@@ -27,20 +27,49 @@ pub fn released() -> io::Result<PathBuf> {
     if !archive.wait()?.success() {
         return Err(io::Error::other(format!("git does not know {RELEASED}")));
     }
-    let load = folder.join("examples/kv/load.rs");
-    let text = fs::read_to_string(&load)?;
-    let changed = text.replace("let what = self.random.below(10);", "let what = 9;");
-    if changed == text {
-        return Err(io::Error::other("the load of the released version cannot be changed"));
-    }
-    fs::write(load, changed)?;
     build(&folder, "kv-released")
+}
+
+/// Builds the program in `benches/peers/hiqlite`.
+pub fn hiqlite() -> io::Result<PathBuf> {
+    let target = target().join("hiqlite");
+    let mut cargo = Command::new("cargo");
+    cargo.args(["build", "--release", "--target-dir"]).arg(&target);
+    succeed(cargo.current_dir(root().join("benches/peers/hiqlite")))?;
+    Ok(target.join("release/hiqlite-peer"))
+}
+
+/// Builds the program in `benches/peers/secured`, with or without TLS and metrics.
+pub fn secured(has_features: bool) -> io::Result<PathBuf> {
+    let target = target().join("secured");
+    let mut cargo = Command::new("cargo");
+    cargo.args(["build", "--release", "--target-dir"]).arg(&target);
+    cargo.args(has_features.then_some("--features=secured"));
+    succeed(cargo.current_dir(root().join("benches/peers/secured")))?;
+    // The other build replaces the file.
+    let copy = target.join(if has_features { "with-features" } else { "without-features" });
+    fs::copy(target.join("release/secured-peer"), &copy)?;
+    Ok(copy)
+}
+
+/// Issues new certificates for three nodes, and returns their directory.
+pub fn certificates(domain: &str) -> io::Result<PathBuf> {
+    let directory = target().join("certificates");
+    if directory.exists() {
+        fs::remove_dir_all(&directory)?;
+    }
+    let mut cargo = Command::new("cargo");
+    cargo.args(["run", "--quiet", "--package", "quorate-cli", "--"]);
+    cargo.args(["certs", "--domain", domain, "--nodes", "1,2,3", "--out"]).arg(&directory);
+    succeed(cargo.current_dir(root()).stdout(Stdio::null()))?;
+    Ok(directory)
 }
 
 fn build(workspace: &Path, name: &str) -> io::Result<PathBuf> {
     let target = target().join(name);
     let mut cargo = Command::new("cargo");
-    cargo.args(["build", "--release", "--example", "kv", "--target-dir"]).arg(&target);
+    cargo.args(["build", "--release", "--package", "quorate-kv", "--example", "kv"]);
+    cargo.arg("--target-dir").arg(&target);
     // As in the profile `dist`, which the released version does not have.
     cargo.env("CARGO_PROFILE_RELEASE_LTO", "fat").env("CARGO_PROFILE_RELEASE_CODEGEN_UNITS", "1");
     cargo.current_dir(workspace);

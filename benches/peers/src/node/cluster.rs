@@ -4,7 +4,7 @@ use std::env;
 use std::fs;
 use std::io::{self, Read as _};
 use std::net::{Ipv4Addr, TcpListener};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
@@ -12,13 +12,16 @@ use std::time::{Duration, Instant};
 use tempfile::TempDir;
 
 use super::etcd;
+use super::secured::Secured;
 
 /// The program of the members and their clients.
 pub enum Program {
     Kv(PathBuf),
-    /// The load of this one always writes.
-    ReleasedKv(PathBuf),
     Etcd(PathBuf),
+    /// Its clients only write.
+    Hiqlite(PathBuf),
+    /// Its clients only write.
+    Secured(Secured),
 }
 
 /// Operations on 100,000 keys, with values of 256 bytes.
@@ -41,7 +44,7 @@ pub struct Cluster<'a> {
     members: Vec<Child>,
     /// The addresses for clients.
     clients: Vec<String>,
-    _folder: TempDir,
+    folder: TempDir,
 }
 
 impl Load {
@@ -54,25 +57,12 @@ impl<'a> Cluster<'a> {
         let folder = tempfile::tempdir_in(FOLDER)?;
         let addresses = free_addresses(6)?;
         let (peers, clients) = addresses.split_at(3);
-        let mut cluster =
-            Self { program, members: Vec::new(), clients: clients.to_vec(), _folder: folder };
-        for (index, client) in clients.iter().enumerate() {
-            let data = cluster._folder.path().join(index.to_string());
+        let mut cluster = Self { program, members: Vec::new(), clients: clients.to_vec(), folder };
+        for index in 0..clients.len() {
+            let data = cluster.folder.path().join(index.to_string());
             fs::create_dir(&data)?;
-            let mut command = match program {
-                Program::Etcd(path) => etcd::member(path, index, peers, client),
-                Program::Kv(path) | Program::ReleasedKv(path) => {
-                    let all = (1..).zip(peers).map(|(node, peer)| format!("{node}={peer}"));
-                    let peers = all.collect::<Vec<_>>().join(",");
-                    let node = (index + 1).to_string();
-                    let mut command = Command::new(path);
-                    command.args(["node", "--id", &node, "--client", client, "--peers", &peers]);
-                    command.arg("--data");
-                    command
-                }
-            };
-            command.arg(data).stdout(Stdio::null()).stderr(Stdio::null());
-            cluster.members.push(command.spawn()?);
+            let mut command = cluster.member(index, peers, &data)?;
+            cluster.members.push(command.stdout(Stdio::null()).stderr(Stdio::null()).spawn()?);
         }
         cluster.load(&Load { clients: 1, operations: 1, is_read: false })?;
         Ok(cluster)
@@ -106,7 +96,8 @@ impl<'a> Cluster<'a> {
     pub fn kill_leader(&mut self) -> io::Result<Duration> {
         let leader = match self.program {
             Program::Etcd(_) => etcd::leader(&self.clients)?,
-            Program::Kv(path) | Program::ReleasedKv(path) => {
+            Program::Hiqlite(_) | Program::Secured(_) => None,
+            Program::Kv(path) => {
                 let endpoints = self.clients.join(",");
                 let status =
                     Command::new(path).args(["status", "--endpoints", &endpoints]).output()?;
@@ -129,6 +120,34 @@ impl<'a> Cluster<'a> {
         &self.clients
     }
 
+    fn member(&self, index: usize, peers: &[String], data: &Path) -> io::Result<Command> {
+        let node = (index + 1).to_string();
+        let client = &self.clients[index];
+        let mut command;
+        match self.program {
+            Program::Etcd(path) => {
+                command = etcd::member(path, index, peers, client);
+                command.arg(data);
+            }
+            Program::Kv(path) => {
+                let all = (1..).zip(peers).map(|(node, peer)| format!("{node}={peer}"));
+                let peers = all.collect::<Vec<_>>().join(",");
+                command = Command::new(path);
+                command.args(["node", "--id", &node, "--client", client, "--peers", &peers]);
+                command.arg("--data").arg(data);
+            }
+            Program::Hiqlite(path) => {
+                command = Command::new(path);
+                command.args(["node", &node, &peers.join(","), &self.clients.join(",")]).arg(data);
+            }
+            Program::Secured(program) => {
+                command = Command::new(&program.path);
+                command.arg("node").arg(program.node_settings(index, peers, client, data)?);
+            }
+        }
+        Ok(command)
+    }
+
     fn clients(&self, load: &Load) -> io::Result<Command> {
         let (clients, operations) = (load.clients.to_string(), load.operations.to_string());
         let endpoints = self.clients.join(",");
@@ -143,14 +162,23 @@ impl<'a> Cluster<'a> {
                 command.args(["child", "etcd", kind, &clients, &operations, &endpoints]);
                 command
             }
-            Program::Kv(path) | Program::ReleasedKv(path) => {
+            Program::Kv(path) => {
                 let mut command = Command::new(path);
                 command.args(["load", "--clients", &clients, "--writes", &operations]);
                 command.args(["--endpoints", &endpoints]);
                 command.args(["--value-bytes", "256", "--keys", "100000"]);
-                if let Program::Kv(_) = self.program {
-                    command.args(["--only", if load.is_read { "get" } else { "put" }]);
-                }
+                command.args(["--only", if load.is_read { "get" } else { "put" }]);
+                command
+            }
+            Program::Hiqlite(path) => {
+                let mut command = Command::new(path);
+                command.args(["load", &clients, &operations, &endpoints]);
+                command
+            }
+            Program::Secured(program) => {
+                let mut command = Command::new(&program.path);
+                command.args(["load", &clients, &operations]);
+                command.arg(program.client_settings(&self.clients, self.folder.path())?);
                 command
             }
         })

@@ -74,6 +74,15 @@ pub fn member(program: &Path, index: usize, peers: &[String], client: &str) -> C
     command
 }
 
+/// Returns the version that `program` prints.
+pub fn version(program: &Path) -> io::Result<&'static str> {
+    let output = Command::new(program).arg("--version").output()?;
+    let text = String::from_utf8_lossy(&output.stdout);
+    let version = text.lines().find_map(|line| line.strip_prefix("etcd Version: "));
+    let version = version.ok_or_else(|| io::Error::other("ETCD_BIN prints no version of etcd"))?;
+    Ok(version.to_owned().leak())
+}
+
 /// Runs clients of etcd: `put` or `get`, their number, the number of operations, and the members.
 pub fn run(arguments: &[String]) -> io::Result<()> {
     let [kind, clients, operations, members] = arguments else {
@@ -112,16 +121,19 @@ async fn operate(
     is_read: bool,
 ) -> io::Result<u64> {
     let value = Bytes::from(vec![b'x'; 256]);
+    // A member that has sent a single write to a killed leader answers after 7 s. Under load, a
+    // short timeout would make etcd do its work twice.
+    let within = Duration::from_millis(if count == 1 { 500 } else { 10_000 });
     for _ in 0..count {
         let key = Bytes::from(format!("key-{}", random.below(100_000)));
         // A new cluster has no leader yet.
         loop {
             let answer = if is_read {
                 let range = Range { key: key.clone() };
-                call::<_, Found>(&mut grpc, "/etcdserverpb.KV/Range", range).await.map(drop)
+                call::<_, Found>(&mut grpc, "/etcdserverpb.KV/Range", range, within).await.map(drop)
             } else {
                 let put = Put { key: key.clone(), value: value.clone() };
-                call::<_, ()>(&mut grpc, "/etcdserverpb.KV/Put", put).await
+                call::<_, ()>(&mut grpc, "/etcdserverpb.KV/Put", put, within).await
             };
             if answer.is_ok() {
                 break;
@@ -138,7 +150,8 @@ pub fn leader(members: &[String]) -> io::Result<Option<usize>> {
     runtime.block_on(async {
         for (index, member) in members.iter().enumerate() {
             let mut grpc = Grpc::new(connect(member)?);
-            let status: Status = call(&mut grpc, "/etcdserverpb.Maintenance/Status", ()).await?;
+            let path = "/etcdserverpb.Maintenance/Status";
+            let status: Status = call(&mut grpc, path, (), Duration::from_secs(10)).await?;
             if status.header.is_some_and(|it| it.member == status.leader) {
                 return Ok(Some(index));
             }
@@ -157,11 +170,11 @@ async fn call<Q: prost::Message + 'static, A: prost::Message + Default + 'static
     grpc: &mut Grpc<Channel>,
     path: &'static str,
     request: Q,
+    within: Duration,
 ) -> io::Result<A> {
     grpc.ready().await.map_err(io::Error::other)?;
-    // A member that has sent a request to a killed leader answers after 7 s.
     let answer = call_patiently(grpc, path, request);
-    timeout(Duration::from_millis(500), answer).await.map_err(io::Error::other)?
+    timeout(within, answer).await.map_err(io::Error::other)?
 }
 
 /// Calls the method `path`, without a timeout.
