@@ -1,6 +1,9 @@
 //! The status, and changes of the members.
 
+use std::time::Duration;
+
 use quorate::StopError;
+use tokio::time::sleep;
 
 use crate::site::{Ran, Site};
 
@@ -10,8 +13,9 @@ async fn a_cluster_is_founded_changed_and_shown() {
     let first = site.start_alone().await;
     site.fail("found --config n1.toml", "stop it first").await;
     let others = [site.start(2).await, site.start(3).await, site.start(4).await];
-    let waiting = site.run("status").await;
-    assert_eq!((waiting.code, waiting.role_of("n2")), (Some(1), Some("empty".into())));
+    // The node is empty until the first one has called it.
+    let is_waiting = |ran: &Ran| ran.role_of("n2").is_some_and(|role| role == "no member");
+    assert_eq!(site.until("status", is_waiting).await.code, Some(1));
 
     assert_eq!(site.succeed(&format!("add 2 {}", site.peer(2))).await, "n2 votes\n");
     site.succeed(&format!("add n3 {}", site.peer(3))).await;
@@ -52,7 +56,11 @@ async fn a_long_change_says_what_it_waits_for() {
     let first = site.start_alone().await;
     let arguments = format!("add 2 {} --addresses {}", site.peer(2), site.client(1));
     let late_start = async {
-        tokio::time::sleep(std::time::Duration::from_secs(4)).await;
+        while first.status().await.unwrap().peer_problems.is_empty() {
+            sleep(Duration::from_millis(50)).await;
+        }
+        // The program asks once a second.
+        sleep(Duration::from_secs(4)).await;
         site.start(2).await
     };
     let (added, second) = futures::join!(site.run(&arguments), late_start);

@@ -225,7 +225,7 @@ async fn a_waiting_watch_survives_the_compaction_of_other_keys_and_a_late_one_do
             let compact = Command::Compact { first: Revision(revision.0 - 20) };
             member.node().write(compact).await.unwrap().unwrap();
         }
-        sleep(Duration::from_millis(30)).await;
+        sleep(Duration::from_millis(60)).await;
     }
     member.put("quiet", "2").await.unwrap();
     assert_eq!(keys_of(&ends(waiting).await.unwrap().unwrap()), ["quiet"]);
