@@ -44,7 +44,7 @@ async fn run_node(id: u64, peers: &str, endpoints: &str, data: &str) -> Outcome 
         data_dir: data.to_owned().into(),
         // With its default, a write is acknowledged before it is durable.
         wal_sync: LogSync::Immediate,
-        // With the defaults, the run would have 10 snapshots and 20 new files for the log.
+        // With these two, no round has a snapshot, or a second file for the log.
         wal_size: 32 << 20,
         raft_config: NodeConfig::default_raft_config(100_000),
         secret_raft: SECRET.to_owned(),

@@ -97,7 +97,10 @@ impl Figures {
 }
 
 fn write_many(program: &Program) -> io::Result<Cost> {
-    Cluster::start(program)?.load(&Load::WRITES)
+    // A round of hiqlite would otherwise take minutes.
+    let is_slow = matches!(program, Program::Hiqlite(_));
+    let operations = if is_slow { 5_000 } else { Load::WRITES.operations };
+    Cluster::start(program)?.load(&Load { operations, ..Load::WRITES })
 }
 
 fn row(name: &str, peer: Peer, unit: &'static str, (ours, theirs): (Vec<f64>, Vec<f64>)) -> Row {
