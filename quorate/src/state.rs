@@ -188,6 +188,8 @@ impl<S: StateMachine> State<S> {
                 let effect = guarded(index, apply)?;
                 self.progress.meter.time(Timed::Apply, stopwatch);
                 self.followers.publish();
+                // A client that has its answer may let another one write, whose stamp is checked.
+                self.publish_floor();
                 if let Some(report) = self.settle(effect, &mut answers) {
                     work.push(Work::Done(report));
                 }
@@ -200,7 +202,6 @@ impl<S: StateMachine> State<S> {
                 work.push(Work::Check { at: index, state });
             }
         }
-        self.publish_floor();
         if !answers.is_empty() {
             work.push(Work::Done(Report::Answers(answers)));
         }
