@@ -164,9 +164,10 @@ impl Cluster {
         let mut config = match self.config.or(default) {
             Some(path) => ClientConfig::from_file(path).map_err(SettingsError::OfClient)?,
             None if addresses.is_empty() => return Err(NO_CLUSTER.into()),
-            // Without a file, these variables would be ignored, and the call made in plain text.
-            None if has_tls_variables() => return Err(TLS_NEEDS_FILE.into()),
-            None => ClientConfig::new(&addresses),
+            None => {
+                check_no_overrides()?;
+                ClientConfig::new(&addresses)
+            }
         };
         if !addresses.is_empty() {
             config.addresses = addresses;
@@ -182,8 +183,21 @@ impl StoppedNode {
     }
 }
 
-fn has_tls_variables() -> bool {
-    std::env::vars_os().any(|(name, _)| name.to_string_lossy().starts_with("QUORATE_CLIENT_TLS_"))
+/// Refuses variables that only override a file. If they were ignored, the call could be made in
+/// plain text, or reach another cluster.
+fn check_no_overrides() -> Result<(), String> {
+    for (name, value) in std::env::vars_os() {
+        let name = name.to_string_lossy();
+        let Some(key) = name.strip_prefix("QUORATE_CLIENT_") else { continue };
+        let is_setting = key.starts_with("TLS_") || matches!(key, "IDENTITY" | "TIMEOUT");
+        if is_setting && !value.is_empty() {
+            return Err(format!(
+                "{name} overrides a file: pass --config FILE. The file may be empty if \
+                 QUORATE_CLIENT_ADDRESSES is set"
+            ));
+        }
+    }
+    Ok(())
 }
 
 fn node_id(text: &str) -> Result<NodeId, &'static str> {
@@ -219,9 +233,6 @@ const CLIENT_FILE: &str = "client.toml";
 const DOMAIN_BYTES_MAX: usize = 231;
 
 const NO_CLUSTER: &str = "name the nodes: pass --addresses HOST:PORT,.. or --config FILE";
-
-const TLS_NEEDS_FILE: &str =
-    "the variables QUORATE_CLIENT_TLS_* override a file: pass --config FILE, which may be empty";
 
 const EXIT_CODES: &str = "Exit codes: 0, success; 1, a failure, or a problem in the cluster; \
                           2, invalid arguments";

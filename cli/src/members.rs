@@ -51,7 +51,10 @@ pub(crate) async fn remove(config: &ClientConfig, node: NodeId, is_forced: bool)
 pub(crate) async fn transfer(config: &ClientConfig, to: Option<NodeId>) -> Outcome {
     let client = Client::<()>::new(config.clone())?;
     of_one_cluster(config).await?;
-    client.transfer(to).await?;
+    match client.transfer(to).await {
+        Err(ClientError::Unknown) => return Err(UNKNOWN.into()),
+        result => result?,
+    }
     let leader = match to {
         Some(_) => to,
         None => Nodes::new(config)?.overview().await.newest().and_then(|it| it.raft.leader),
@@ -77,9 +80,11 @@ fn remark_on_move(before: &Overview, node: NodeId, address: &str) -> String {
 
 /// Repeats a change that is safe to repeat, if its node has ended meanwhile.
 async fn repeat(change: impl AsyncFn() -> Result<(), ClientError>) -> Outcome<()> {
-    for _ in 0..ATTEMPTS_MAX {
+    for attempt in 0..ATTEMPTS_MAX {
         match change().await {
             Err(ClientError::Unknown) => {}
+            // An earlier attempt may be in the log.
+            Err(error) if attempt > 0 => return Err(format!("{error}; {UNKNOWN}").into()),
             // The message of the library advises a forced removal.
             Err(ClientError::NoMajority { absent }) => {
                 let absent: Vec<String> = absent.iter().map(NodeId::to_string).collect();

@@ -7,7 +7,7 @@ use bytesize::ByteSize;
 use futures::future::join_all;
 use quorate::quorate_consensus::raft::{PeerState, Role};
 use quorate::{
-    Client, ClientConfig, ClientError, ConfigError, NodeId, PeerProblem, Reason, Status,
+    Client, ClientConfig, ClientError, ConfigError, Health, NodeId, PeerProblem, Reason, Status,
 };
 use serde_json::{Value, json};
 
@@ -26,8 +26,11 @@ pub(crate) struct Answer<T> {
 pub(crate) struct Overview(Vec<Answer<Status>>);
 
 pub(crate) async fn run(config: &ClientConfig) -> Outcome {
-    let overview = Nodes::new(config)?.overview().await;
-    let problems = overview.problems();
+    let nodes = Nodes::new(config)?;
+    let (overview, healths) = futures::join!(nodes.overview(), nodes.ask(Client::health));
+    let mut problems = overview.problems();
+    problems
+        .extend(overview.0.iter().zip(&healths).filter_map(|(it, health)| busy_state(it, health)));
     let mut text = overview.summary() + "\n";
     if overview.statuses().next().is_some() {
         text += &format!("\n{}", table(&overview.rows()));
@@ -253,6 +256,20 @@ fn own_problems(status: &Status) -> Vec<String> {
         problems.push("no leader is known".to_owned());
     }
     problems
+}
+
+/// Returns a line for a node that answers no reads while committed entries wait for its state.
+fn busy_state(status: &Answer<Status>, health: &Answer<Health>) -> Option<String> {
+    let Status { raft, applied, .. } = status.result.as_ref().ok()?;
+    let is_ready = health.result.as_ref().ok()?.is_ready;
+    if is_ready || *applied >= raft.commit_index {
+        return None;
+    }
+    Some(format!(
+        "{}: is not ready, and works on entry {}; if this stays so, `apply` or a query hangs",
+        raft.id,
+        applied.next()
+    ))
 }
 
 fn json_of(answer: &Answer<Status>) -> Value {

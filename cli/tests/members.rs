@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use quorate::StopError;
+use quorate::{NodeId, StopError};
 use tokio::time::sleep;
 
-use crate::site::{Ran, Site};
+use crate::site::{HANG, Ran, Site};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_cluster_is_founded_changed_and_shown() {
@@ -66,6 +66,42 @@ async fn a_long_change_says_what_it_waits_for() {
     let (added, second) = futures::join!(site.run(&arguments), late_start);
     assert!(added.code == Some(0) && added.errors.contains("waiting: n2 "), "{added:?}");
     futures::join!(first.stop(), second.stop());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_addition_fails_if_it_is_taken_back_or_loses_its_cluster() {
+    let site = Site::new();
+    let first = site.start_alone().await;
+    let add = format!("add 2 {} --timeout 5s --addresses {}", site.peer(2), site.client(1));
+    let until_begun = async || {
+        let status = format!("status --addresses {}", site.client(1));
+        site.until(&status, |ran| ran.role_of("n2").is_some()).await;
+    };
+    futures::join!(site.fail(&add, "has taken this change of n2 back"), async {
+        until_begun().await;
+        first.remove(NodeId(2)).await.unwrap();
+    });
+    futures::join!(site.fail(&add, "the change may still happen"), async {
+        until_begun().await;
+        first.stop().await;
+    });
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_status_names_an_entry_that_hangs() {
+    let site = Site::new();
+    let node = site.start_alone().await;
+    let status = format!("status --addresses {}", site.client(1));
+    let hang = HANG.lock().await;
+    let (written, ()) = futures::join!(node.write("hang".to_owned()), async {
+        let shown = site.until(&status, |ran| ran.code == Some(1)).await;
+        let entry = node.status().await.unwrap().applied.next();
+        assert!(shown.text().contains(&format!("works on entry {entry};")), "{}", shown.text());
+        drop(hang);
+    });
+    written.unwrap();
+    site.until(&status, |ran| ran.code == Some(0)).await;
+    node.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -130,4 +166,8 @@ async fn mistakes_are_explained() {
     assert!(down.json()["error"].as_str().unwrap().starts_with("cannot reach"), "{down:?}");
     std::fs::remove_file(site.path("client.toml")).unwrap();
     site.fail("status", "pass --addresses").await;
+    for key in ["IDENTITY", "TIMEOUT", "TLS_KEY"] {
+        let command = format!("QUORATE_CLIENT_{key}=1 status --addresses {}", site.client(1));
+        site.fail(&command, &format!("{key} overrides a file")).await;
+    }
 }

@@ -21,9 +21,15 @@ impl StateMachine for Words {
 
     fn apply(&mut self, word: String) {
         assert_ne!(word, "poison");
+        if word == "hang" {
+            drop(HANG.blocking_lock());
+        }
         self.0.push(word);
     }
 }
+
+/// The word "hang" is applied only while this lock is free.
+pub(crate) static HANG: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
 
 /// Has `n1.toml` to `n4.toml` without founders, and `client.toml` with the first three nodes.
 pub(crate) struct Site {
@@ -86,10 +92,17 @@ impl Site {
         node
     }
 
-    /// Runs the program with `input`. The arguments are separated by spaces.
+    /// Runs the program with `input`. The arguments are separated by spaces. As in a shell, those
+    /// with `=` set variables.
     pub(crate) async fn pipe(&self, arguments: &str, input: Vec<u8>) -> Ran {
         let mut command = Command::new(env!("CARGO_BIN_EXE_quorate"));
-        command.args(arguments.split(' ')).current_dir(self.root.path());
+        for word in arguments.split(' ') {
+            match word.split_once('=') {
+                Some((name, value)) => command.env(name, value),
+                None => command.arg(word),
+            };
+        }
+        command.current_dir(self.root.path());
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         let run = move || {
             let mut child = command.spawn().unwrap();

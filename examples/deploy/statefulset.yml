@@ -9,7 +9,7 @@
 # Each pod can read the keys of all three nodes, which trust each other anyway. Run `quorate` in a
 # pod of its own, with admin.pem, admin.key and the addresses poll-N.poll:7200. For a restore, scale
 # to 0, empty all volumes, and run `quorate restore` with the volume, the user and the settings of
-# poll-1.
+# poll-1. Set `founders = []`, scale to 3, and run `quorate add N poll-N.poll:7100` for 2 and 3.
 
 apiVersion: v1
 kind: ConfigMap

@@ -92,7 +92,8 @@ impl Backup {
     /// # Errors
     ///
     /// [`BackupError`] if the node or the connection has failed. Discard the pieces, and begin a
-    /// new backup. A node keeps a backup for ten minutes after its last piece was taken.
+    /// new backup. A node keeps a backup for ten minutes after its last piece was taken, or
+    /// for 30 s if it has two backups and a third one begins.
     pub async fn next_piece(&mut self) -> Result<Option<Bytes>, BackupError> {
         if let Some(head) = self.head.take() {
             return Ok(Some(head));

@@ -5,10 +5,14 @@
 //! write   varint number - oldest | varint stamp | command as `Bytes`
 //! ```
 
+use std::sync::Arc;
+
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use quorate_consensus::Index;
 use quorate_core::{DecodeError, Wire, varint};
 
+use crate::backlog::Backlog;
+use crate::calls::{ANSWER_BYTES_MAX, Answer, WriteOutcome};
 use crate::requests::{Group, Key, Request};
 
 /// Writes of one client. Each has its own number, and its own outcome.
@@ -37,9 +41,10 @@ pub(crate) struct Write {
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub(crate) struct BatchAnswers {
     /// The entry of the batch.
-    pub(crate) index: Index,
-    /// The encoded answers. `None` if the outcome of a write is unknown.
-    pub(crate) answers: Vec<Option<Bytes>>,
+    index: Index,
+    outcomes: Vec<WriteOutcome>,
+    /// The size of the answers that one reply can still carry.
+    room_bytes: usize,
 }
 
 impl Batch {
@@ -52,6 +57,47 @@ impl Batch {
     /// Returns an upper bound of the size of the encoded writes.
     pub(crate) fn bytes(&self) -> usize {
         self.writes.iter().map(|write| WRITE_BYTES + write.command.len()).sum()
+    }
+}
+
+impl BatchAnswers {
+    pub(crate) fn new(index: Index, writes: usize) -> Self {
+        Self { index, outcomes: Vec::with_capacity(writes), room_bytes: ANSWER_BYTES_MAX }
+    }
+
+    /// Adds the encoded answer of the next write, or `None` if its outcome is unknown.
+    pub(crate) fn push(&mut self, answer: Option<Bytes>) {
+        let outcome = match answer {
+            Some(answer) if answer.len() <= self.room_bytes => {
+                self.room_bytes -= answer.len();
+                WriteOutcome::Answer(answer)
+            }
+            Some(answer) if answer.len() <= ANSWER_BYTES_MAX => WriteOutcome::AskAgain,
+            // The table lacks the answer, or no reply could carry it.
+            Some(_) | None => WriteOutcome::Unknown,
+        };
+        self.outcomes.push(outcome);
+    }
+
+    /// Adds the answers to `backlog`. The client must ask again for those that find it full.
+    pub(crate) fn fit_into(&mut self, backlog: &Arc<Backlog>) {
+        for outcome in &mut self.outcomes {
+            match outcome {
+                WriteOutcome::Answer(answer) if backlog.has_room_for(answer) => backlog.add(answer),
+                WriteOutcome::Answer(_) => *outcome = WriteOutcome::AskAgain,
+                WriteOutcome::AskAgain | WriteOutcome::Unknown => {}
+            }
+        }
+    }
+
+    pub(crate) fn unknown_writes(&self) -> usize {
+        self.outcomes.iter().filter(|outcome| **outcome == WriteOutcome::Unknown).count()
+    }
+}
+
+impl From<BatchAnswers> for Answer {
+    fn from(BatchAnswers { index, outcomes, .. }: BatchAnswers) -> Self {
+        Self::Written { index, outcomes }
     }
 }
 
@@ -100,3 +146,22 @@ pub(crate) const WRITES_MAX: usize = 4096;
 pub(crate) const WRITE_BYTES: usize = 20;
 
 const HEAD_BYTES: usize = 26;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn long_answers_that_find_the_backlog_full_are_dropped() {
+        let backlog = Arc::default();
+        let batches = [(); 4].map(|()| {
+            let mut answers = BatchAnswers::new(Index(1), 2);
+            answers.push(Some(vec![0; 7 << 20].into()));
+            answers.push(Some("short".into()));
+            answers.fit_into(&backlog);
+            answers.outcomes
+        });
+        assert!(matches!(batches[2][..], [WriteOutcome::Answer(_), WriteOutcome::Answer(_)]));
+        assert!(matches!(batches[3][..], [WriteOutcome::AskAgain, WriteOutcome::Answer(_)]));
+    }
+}

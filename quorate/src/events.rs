@@ -108,6 +108,11 @@ pub(crate) fn report_renewal(certificate: &std::path::Path) {
     info!(target: TARGET, certificate = %certificate.display(), "certificates renewed");
 }
 
+#[cfg(feature = "tls")]
+pub(crate) fn report_problem_of_client(problem: &str) {
+    warn!(target: TARGET, problem, "problem found");
+}
+
 /// Reports a call that is invalid or not allowed.
 pub(crate) fn report_refusal(node: NodeId, request: &rpc::Request, error: &ClientError) {
     let reason = match error {

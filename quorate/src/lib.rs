@@ -1,6 +1,7 @@
 #![doc = include_str!("../README.md")]
 
 mod addresses;
+mod backlog;
 mod backup;
 mod batch;
 mod calls;

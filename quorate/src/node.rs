@@ -342,7 +342,7 @@ impl<S: StateMachine> Node<S> {
     }
 
     /// Runs `inspect` in the task of the node. Returns `None` if the node has stopped.
-    async fn inspect<R: Send + 'static>(
+    pub(crate) async fn inspect<R: Send + 'static>(
         &self,
         inspect: impl FnOnce(&Relay, &Dispatcher<S>) -> R + Send + 'static,
     ) -> Option<R> {

@@ -220,7 +220,7 @@ impl<S: StateMachine> Replicated<S> {
         batch: &Batch,
         followers: &mut Followers<S::Answer>,
     ) -> Result<BatchAnswers, Unreadable> {
-        let mut answers = Vec::with_capacity(batch.writes.len());
+        let mut answers = BatchAnswers::new(index, batch.writes.len());
         for write in &batch.writes {
             let key = batch.key_of(write);
             answers.push(match self.requests.look_up_remote(key, write.stamp, index) {
@@ -237,7 +237,7 @@ impl<S: StateMachine> Replicated<S> {
                 Known::TooOld => None,
             });
         }
-        Ok(BatchAnswers { index, answers })
+        Ok(answers)
     }
 
     fn skip_batch(&mut self, index: Index, batch: &Batch) {

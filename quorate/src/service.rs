@@ -5,6 +5,7 @@ mod port;
 mod queries;
 mod writes;
 
+use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::BytesMut;
@@ -15,12 +16,12 @@ use quorate_transport::rpc;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use crate::backlog::Backlogs;
 use crate::calls::{ANSWER_BYTES_MAX, Answer, Call, Operation, REPLY_STATUS, Reply};
 use crate::client::ClientError;
 use crate::codec::{self, Prefixes};
 use crate::config::Config;
 use crate::entry::Member;
-use crate::error::WriteError;
 use crate::machine::StateMachine;
 use crate::meter::Kind;
 use crate::node::Node;
@@ -29,12 +30,13 @@ use backups::Backups;
 use queries::Queries;
 
 pub(crate) use port::ClientPort;
-pub(crate) use writes::{admit, outcomes_of};
+pub(crate) use writes::admit;
 
 /// The state of a node that only remote clients use.
 pub(crate) struct Service<S: StateMachine> {
     access: Access,
     queries: Queries<S>,
+    backlogs: Backlogs,
     backups: Backups,
     refused_calls: AtomicU64,
 }
@@ -44,6 +46,7 @@ impl<S: StateMachine> Service<S> {
         Self {
             access: Access::new(config),
             queries: Queries::new(config.max_requests),
+            backlogs: Backlogs::default(),
             backups: Backups::default(),
             refused_calls: AtomicU64::new(0),
         }
@@ -81,7 +84,7 @@ impl<S: StateMachine> Node<S> {
             Ok(call) => {
                 #[cfg(feature = "tracing")]
                 let span = crate::events::call_span(self.id(), &request, &call.operation);
-                let performed = self.perform(call);
+                let performed = self.perform(call, request.from);
                 #[cfg(feature = "tracing")]
                 let performed = tracing::Instrument::instrument(performed, span);
                 performed.await
@@ -131,7 +134,7 @@ impl<S: StateMachine> Node<S> {
         error
     }
 
-    async fn perform(&self, call: Call) -> Result<Answer, ClientError> {
+    async fn perform(&self, call: Call, client: SocketAddr) -> Result<Answer, ClientError> {
         let Call { patience, operation, .. } = call;
         if matches!(operation, Operation::Change { .. } | Operation::Transfer { .. }) {
             // A change has no time limit. So a node without a leader must refuse it first, and one
@@ -147,10 +150,15 @@ impl<S: StateMachine> Node<S> {
                 Ok(Answer::Stamp { index, max_command_bytes: self.max_command_bytes() as u64 })
             }
             Operation::Write { batch, new_stamp } => {
-                self.write_remote(batch, new_stamp, patience).await
+                let backlog = self.service().backlogs.of(client);
+                self.write_remote(batch, new_stamp, patience, backlog).await
             }
             Operation::Query { mode, name, query } => {
-                self.observe(Kind::Read, self.run_query(name, &query, mode, patience)).await
+                let run = async {
+                    let query = self.service().queries.decode(name, &query)?;
+                    self.run_query(query, mode, patience, self.service().backlogs.of(client)).await
+                };
+                self.observe(Kind::Read, run).await
             }
             Operation::Status => value_of(Index::ZERO, &self.status().await?),
             Operation::Health => value_of(Index::ZERO, &self.health().await),
@@ -167,13 +175,20 @@ impl<S: StateMachine> Node<S> {
         }
     }
 
-    async fn change_remote(&self, member: Member, is_forced: bool) -> Result<(), WriteError> {
-        match member {
-            Member { node, is_reader: true, address, .. } => self.add_reader(node, address).await,
-            Member { node, is_added: true, address, .. } => self.add(node, address).await,
-            Member { node, .. } if is_forced => self.force_remove(node).await,
-            Member { node, .. } => self.remove(node).await,
+    async fn change_remote(&self, member: Member, is_forced: bool) -> Result<(), ClientError> {
+        let node = member.node;
+        match &member {
+            Member { is_reader: true, address, .. } => self.add_reader(node, address).await?,
+            Member { is_added: true, address, .. } => self.add(node, address).await?,
+            _ if is_forced => self.force_remove(node).await?,
+            _ => self.remove(node).await?,
         }
+        // A script that replaces a machine must not go on to remove the former one.
+        if self.inspect(move |relay, _| relay.is_reverted(&member)).await == Some(true) {
+            let reason = format!("another request has taken this change of {node} back");
+            return Err(ClientError::Refused { reason });
+        }
+        Ok(())
     }
 }
 

@@ -9,6 +9,7 @@ use std::sync::atomic::Ordering;
 use bytes::{Bytes, BytesMut};
 use quorate_consensus::{Entry, Index, LogId, Payload};
 
+use crate::backlog::Backlog;
 use crate::batch::BatchAnswers;
 use crate::dispatcher::Progress;
 use crate::entry::Member;
@@ -54,7 +55,7 @@ pub(crate) enum Task<S: StateMachine> {
 /// The caller of a request.
 pub(crate) enum Caller<A> {
     Write(Reply<Result<A, WriteError>>),
-    Batch(Reply<Result<BatchAnswers, WriteError>>),
+    Batch(Reply<Result<BatchAnswers, WriteError>>, Arc<Backlog>),
     /// It waits until the members, the leader or a setting have changed.
     Change(Reply<Result<(), WriteError>>),
 }
@@ -219,8 +220,9 @@ impl<S: StateMachine> State<S> {
                 }
             }
             Effect::Answer(request, Outcome::Unknown) => self.fail(request, WriteError::Unknown),
-            Effect::Answers(request, outcomes) => {
-                if let Some(Caller::Batch(caller)) = self.callers.remove(&request) {
+            Effect::Answers(request, mut outcomes) => {
+                if let Some(Caller::Batch(caller, backlog)) = self.callers.remove(&request) {
+                    outcomes.fit_into(&backlog);
                     caller.send(Ok(outcomes));
                 }
             }
@@ -239,7 +241,7 @@ impl<S: StateMachine> State<S> {
         // A change has no timeout, so callers give up and repeat it. Drop those that are gone.
         self.callers.retain(|_, caller| match caller {
             Caller::Change(caller) => !caller.is_abandoned(),
-            Caller::Write(_) | Caller::Batch(_) => true,
+            Caller::Write(_) | Caller::Batch(..) => true,
         });
         if let Some(Caller::Change(caller)) = self.callers.get_mut(&request) {
             caller.stop_counting();
@@ -258,7 +260,7 @@ impl<S: StateMachine> State<S> {
     fn fail(&mut self, request: Request, error: WriteError) {
         match self.callers.remove(&request) {
             Some(Caller::Write(caller)) => caller.send(Err(error)),
-            Some(Caller::Batch(caller)) => caller.send(Err(error)),
+            Some(Caller::Batch(caller, _)) => caller.send(Err(error)),
             Some(Caller::Change(caller)) => caller.send(Err(error)),
             None => {}
         }

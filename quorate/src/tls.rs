@@ -116,10 +116,11 @@ impl Certificates {
     }
 
     /// Reads the files again, on a thread that may block.
-    pub(crate) async fn reload(self: Arc<Self>) {
+    pub(crate) async fn reload(self: &Arc<Self>) {
+        let certificates = Arc::clone(self);
         _ = spawn_blocking(move || {
-            let error = self.renew_if_changed().err();
-            self.reloads().error = error.map(|error| error.with_source());
+            let error = certificates.renew_if_changed().err();
+            certificates.reloads().error = error.map(|error| error.with_source());
         })
         .await;
     }

@@ -14,10 +14,10 @@ use crate::site::{Site, Words, ends, start, stop_all, sum, write};
 
 /// Everything that the tasks of this thread log. Each test has a runtime of one thread.
 #[derive(Clone, Default)]
-struct Log(Arc<Mutex<Vec<u8>>>);
+pub(crate) struct Log(Arc<Mutex<Vec<u8>>>);
 
 impl Log {
-    fn begin() -> (Self, (DefaultGuard, tracing::Dispatch)) {
+    pub(crate) fn begin() -> (Self, (DefaultGuard, tracing::Dispatch)) {
         // With a single subscriber, `tracing` lets other threads decide that an event is off.
         let second = tracing::Dispatch::new(tracing::subscriber::NoSubscriber::new());
         let log = Self::default();
@@ -35,7 +35,7 @@ impl Log {
     }
 
     /// Waits for a line that has all `parts`.
-    async fn expect(&self, parts: &[&str]) {
+    pub(crate) async fn expect(&self, parts: &[&str]) {
         for _ in 0..1000 {
             if self.text().lines().any(|line| parts.iter().all(|part| line.contains(part))) {
                 return;

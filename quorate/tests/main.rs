@@ -34,6 +34,7 @@ mod slow_links;
 mod tagged;
 #[cfg(feature = "tls")]
 mod tls;
+mod unread;
 mod upgrades;
 mod values;
 mod versions;

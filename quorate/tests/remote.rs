@@ -97,6 +97,26 @@ async fn a_query_finds_the_node_that_serves_it_and_may_panic() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_query_waits_for_the_only_node_that_serves_it() {
+    let site = Site::new();
+    let mut config = site.config(1);
+    // This node says `NoLeader` until the last founder runs.
+    config.request_timeout = Duration::from_millis(200);
+    let serving = site.serve(config).await;
+    let mut config = site.config(2);
+    config.client_address = Some(site.client_address(2));
+    let other = start::<Words>(config).await;
+    // Each client begins at a random address.
+    let reads = (0..16).map(async |_| site.client::<Words>(&[1, 2]).read(Count(0)).await);
+    let (counts, last) = tokio::join!(join_all(reads), async {
+        tokio::time::sleep(Duration::from_secs(2)).await;
+        site.start::<Words>(3).await
+    });
+    assert_eq!(counts, vec![Ok(0); 16]);
+    stop_all(&[serving, other, last]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn without_a_quorum_or_a_node_a_write_is_refused_for_certain() {
     let site = Site::new();
     let node = site.serve(site.config(1)).await;

@@ -3,6 +3,7 @@
 use quorate::quorate_consensus::raft::ChangeError;
 use quorate::{ClientError, NodeId, WriteError};
 
+use crate::lockstep::Cluster;
 use crate::site::{Site, Words, ends, start, stop_all, until, until_voter, words, write};
 
 #[tokio::test(flavor = "multi_thread")]
@@ -76,7 +77,23 @@ async fn a_change_passes_over_a_node_without_a_leader() {
     let nodes =
         [site.serve(site.config_among(1, &[1])).await, site.serve(site.joiner(2, &[2])).await];
     write(&nodes[0], "tea").await;
-    // Each client begins at a random address.
+    transfer_from_random_addresses(&site).await;
+    stop_all(&nodes).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_change_passes_over_a_silent_machine() {
+    let site = Site::new();
+    let node = site.serve(site.config_among(1, &[1])).await;
+    write(&node, "tea").await;
+    // The system accepts connections, as it does for a suspended process.
+    let _silent = std::net::TcpListener::bind(site.client_address(2)).expect("the port is free");
+    transfer_from_random_addresses(&site).await;
+    node.stop().await;
+}
+
+/// Makes node 1 the leader, by clients that begin at node 1 or at node 2.
+async fn transfer_from_random_addresses(site: &Site) {
     let transfers = (0..16).map(async |_| {
         let mut config = site.client_config(&[1, 2]);
         config.timeout = std::time::Duration::from_secs(10);
@@ -84,5 +101,20 @@ async fn a_change_passes_over_a_node_without_a_leader() {
         admin.transfer(Some(NodeId(1))).await
     });
     futures::future::try_join_all(transfers).await.expect("the first node leads");
-    stop_all(&nodes).await;
+}
+
+#[test]
+fn a_transfer_is_unknown_if_its_caller_loses_the_leader_that_it_has_asked() {
+    let mut cluster: Cluster = Cluster::of(&[1, 2, 3]);
+    cluster.run();
+    let caller = NodeId(cluster.leader(1).expect("all nodes run").0 % 3 + 1);
+    cluster.nodes.retain(|node, _| *node == caller);
+    // The second transfer finds no leader to ask.
+    for error in [WriteError::Unknown, WriteError::NoLeader] {
+        let (relay, application) = cluster.nodes.get_mut(&caller).expect("it runs");
+        let mut moved = application.transfer(relay, cluster.now, None);
+        cluster.run();
+        cluster.run();
+        assert_eq!(moved.try_recv(), Ok(Some(Err(error))));
+    }
 }

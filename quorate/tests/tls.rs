@@ -229,4 +229,20 @@ async fn tls_is_turned_on_and_its_authority_replaced_without_a_failed_write() {
     stop_all(&nodes).await;
 }
 
+#[cfg(feature = "tracing")]
+#[tokio::test]
+async fn a_client_logs_files_that_it_cannot_use_while_its_calls_succeed() {
+    let (log, _guard) = crate::events::Log::begin();
+    let site = Site::new();
+    let authority = Authority::new("root");
+    let node = site.serve(authority.node(&site, site.config_among(1, &[1]))).await;
+    let tls = authority.issue(&site, &["writer"]);
+    let client = client(&site, &[1], Some(tls.clone()));
+    fs::write(&tls.key, "").expect("the file is there");
+    tokio::time::sleep(2 * tls.reload_interval).await;
+    assert_eq!(client.write("tea".to_owned()).await, Ok(1));
+    log.expect(&["WARN", "problem found", "former certificates stay in use", "tls.key"]).await;
+    node.stop().await;
+}
+
 const DOMAIN: &str = "poll.example";

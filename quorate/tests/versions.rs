@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use quorate::simulated::{Options, RemoteClient};
+use quorate::simulated::{Application, Options, RemoteClient};
 use quorate::{ClientError, NodeId, Reason};
 
 use crate::conformance::read;
@@ -80,4 +80,20 @@ fn after_a_remote_write_a_node_is_added_only_once_it_has_answered() {
     cluster.start(4, &[]);
     cluster.run();
     assert!(cluster.relay(1).status().membership.voters.contains(&NodeId(4)));
+}
+
+#[test]
+fn an_addition_that_waits_for_an_answer_can_be_taken_back() {
+    let mut cluster = upgraded_cluster();
+    write_remote(&mut cluster, 1).expect("all members answer");
+    add(&mut cluster, 4);
+    let (relay, application) = cluster.nodes.get_mut(&NodeId(1)).expect("it runs");
+    assert!(Application::<Words>::can_remove(relay, NodeId(4)));
+    let mut removed = application.change(relay, cluster.now, NodeId(4), false);
+    cluster.run();
+    assert_eq!(removed.try_recv(), Ok(Some(Ok(()))));
+
+    cluster.start(4, &[]);
+    cluster.run();
+    assert!(!cluster.relay(1).status().membership.contains(NodeId(4)));
 }

@@ -55,7 +55,7 @@ pub(crate) enum Answer {
     },
 }
 
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, Eq, PartialEq)]
 pub(crate) enum WriteOutcome {
     Unknown,
     Answer(Bytes),

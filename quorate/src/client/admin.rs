@@ -39,7 +39,8 @@ impl<S> Client<S> {
     ///
     /// # Errors
     ///
-    /// [`ClientError`]. After [`Unknown`](ClientError::Unknown), call this again.
+    /// [`ClientError::Refused`] if another request takes the change back before the node votes.
+    /// After [`Unknown`](ClientError::Unknown), call this again.
     pub async fn add(&self, node: NodeId, address: impl ToString) -> Result<(), ClientError> {
         self.change(Member::new(node, true, address.to_string()), false).await
     }
@@ -81,7 +82,8 @@ impl<S> Client<S> {
     ///
     /// # Errors
     ///
-    /// [`ClientError::Refused`] if the leadership has not moved, with the reason.
+    /// [`ClientError::Refused`] if the leadership has not moved, with the reason. After
+    /// [`Unknown`](ClientError::Unknown), the [`status`](Self::status) names the leader.
     pub async fn transfer(&self, to: Option<NodeId>) -> Result<(), ClientError> {
         self.request(&Operation::Transfer { to }, Kind::Change).await.map(drop)
     }

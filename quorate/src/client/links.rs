@@ -99,6 +99,7 @@ impl Links {
         let last_chance = self.last_chance(now());
         let mut within = self.first_limit();
         let mut tried = vec![false; self.links.len()];
+        let mut may_succeed_soon = false;
         let mut known: Option<ClientError> = None;
         loop {
             let target = match kind {
@@ -109,18 +110,28 @@ impl Links {
             let untried = tried.iter().position(|is_tried| !is_tried);
             let target = if tried[target] { untried.unwrap_or(target) } else { target };
             let mut limits = self.limits(within, last_chance, trace.cloned());
+            let left = last_chance.saturating_duration_since(now()) + self.reserve();
+            let mut reached = Ok(());
             match kind {
-                Kind::LongRead | Kind::Change => limits.within = None,
+                Kind::LongRead | Kind::Change => {
+                    // Without a time limit, a silent machine would use up the whole timeout.
+                    reached = self.reach(target, within.min(left)).await;
+                    limits.within = None;
+                }
                 Kind::Read | Kind::Local | Kind::Wait | Kind::Probe => {
-                    let left = last_chance.saturating_duration_since(now()) + self.reserve();
                     limits.within = Some(within.min(left));
                     let longest = if kind == Kind::Wait { TIMEOUT_MAX } else { left };
                     limits.extended_until = Some(now() + longest);
                 }
             }
-            let error = match self.attempt(target, operation.clone(), limits).await {
+            let is_sent = reached.is_ok();
+            let result = match reached {
+                Ok(()) => self.attempt(target, operation.clone(), limits).await,
+                Err(error) => Err(error),
+            };
+            let error = match result {
                 Ok(answer) => return Ok(Answered { target, answer }),
-                Err(ClientError::Unknown) if kind == Kind::Change => {
+                Err(ClientError::Unknown) if kind == Kind::Change && is_sent => {
                     return Err(ClientError::Unknown);
                 }
                 Err(ClientError::Unknown) => {
@@ -131,18 +142,22 @@ impl Links {
                 Err(error) => return Err(error),
             };
             tried[target] = true;
+            // This node may serve the request after an election, whatever the other ones say.
+            may_succeed_soon |= matches!(error, ClientError::NoLeader | ClientError::Busy);
             let error = match known.take() {
                 Some(earlier) => earlier.or_later(error),
                 None => error,
             };
             let has_asked_all = tried.iter().all(|is_tried| *is_tried);
-            let is_final = has_asked_all && (kind == Kind::Probe || error.is_of_one_node());
+            let is_refused = error.is_of_one_node() && !may_succeed_soon;
+            let is_final = has_asked_all && (kind == Kind::Probe || is_refused);
             if is_final || now() >= last_chance {
                 return Err(error);
             }
             known = Some(error);
             if has_asked_all {
                 tried.fill(false);
+                may_succeed_soon = false;
                 self.pause().await;
             }
         }
@@ -265,20 +280,25 @@ impl Links {
         targets.note_node(target, reply.node);
         targets.note_success(reply.leader);
         for other in targets.search_leader(now()) {
-            tokio::spawn(Arc::clone(self).ping(other));
+            let links = Arc::clone(self);
+            tokio::spawn(async move { links.ping(other, links.first_limit()).await });
         }
         Ok(answer)
     }
 
+    /// Checks that a node answers at `target`. Otherwise, later calls prefer the next address.
+    async fn reach(&self, target: usize, within: Duration) -> Result<(), ClientError> {
+        self.ping(target, within).await.inspect_err(|_| self.targets().note_failure(target))
+    }
+
     /// Learns which node has the address `target`.
-    async fn ping(self: Arc<Self>, target: usize) {
-        let within = Some(self.first_limit());
+    async fn ping(&self, target: usize, within: Duration) -> Result<(), ClientError> {
+        let within = Some(within);
         let limits = Limits { patience: Duration::ZERO, within, extended_until: None, trace: None };
-        if let Ok(Reply { node, result: Ok(_), .. }) =
-            self.call(target, Operation::Ping, limits).await
-        {
-            self.targets().note_node(target, node);
-        }
+        let Reply { node, result, .. } = self.call(target, Operation::Ping, limits).await?;
+        result?;
+        self.targets().note_node(target, node);
+        Ok(())
     }
 }
 

@@ -92,6 +92,7 @@ impl<S: StateMachine> Node<S> {
     /// # Errors
     ///
     /// [`WriteError::NotTransferred`] if the target is no voter, is down, or lags too far.
+    /// [`WriteError::Unknown`] if the leader was asked, and this node has lost it since.
     ///
     /// # Examples
     ///

@@ -148,13 +148,22 @@ impl Relay {
     /// Checks that `node` can be removed, and returns its last known address.
     pub(crate) fn removable_address(&self, node: NodeId) -> Result<String, ChangeError> {
         let membership = self.raft.membership();
-        if !membership.contains(node) {
+        let is_joining = self.members.joiners(membership).any(|joiner| joiner == node);
+        if !membership.contains(node) && !is_joining {
             return Err(ChangeError::Unknown(node));
         }
         if !has_other_voter(membership, node) {
             return Err(ChangeError::LastVoter);
         }
         Ok(self.members.addresses.get(&node).cloned().unwrap_or_default())
+    }
+
+    /// Returns whether a later request has asked for another role, so that the applied change
+    /// `member` will never be complete.
+    pub(crate) fn is_reverted(&self, member: &Member) -> bool {
+        let differs =
+            |it: &Member| it.is_added != member.is_added || it.is_reader != member.is_reader;
+        self.members.desired.get(&member.node).is_none_or(differs)
     }
 
     /// Returns whether no voter would remain without the vote of `node`.
@@ -254,10 +263,7 @@ impl Relay {
         } else {
             !membership.contains(node)
         };
-        // A later request has asked for another role, so this change will never be complete.
-        let differs = |it: &Member| it.is_added != is_added || it.is_reader != is_reader;
-        let is_reverted = self.members.desired.get(&node).is_none_or(differs);
-        if is_complete || is_reverted {
+        if is_complete || self.is_reverted(&change.member) {
             return Some(Delivery::Changed { request });
         }
         // The last voter cannot be removed now, but will be as soon as there is another voter.

@@ -61,7 +61,12 @@ impl Relay {
     /// Returns the outcome of `transfer`, or `None` if its caller must still wait.
     fn continue_transfer(&mut self, transfer: &mut Transfer) -> Option<Result<(), WriteError>> {
         let is_late = self.now >= transfer.deadline;
-        let Some(leader) = self.leader else { return is_late.then_some(Err(WriteError::NoLeader)) };
+        let Some(leader) = self.leader else {
+            // After a definite error, a client would repeat the call, and move the leader twice.
+            let error =
+                if transfer.asked.is_some() { WriteError::Unknown } else { WriteError::NoLeader };
+            return is_late.then_some(Err(error));
+        };
         let is_done = match transfer.to {
             Some(to) => leader == to,
             None => transfer.asked.is_some_and(|asked| asked.leader != leader),

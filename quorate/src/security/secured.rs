@@ -63,7 +63,7 @@ impl Security {
         let Some(certificates) = self.certificates else { return };
         loop {
             tokio::time::sleep(certificates.interval()).await;
-            Arc::clone(&certificates).reload().await;
+            certificates.reload().await;
         }
     }
 
@@ -74,7 +74,7 @@ impl Security {
         let mut read_at = self.read_at.lock().unwrap_or_else(PoisonError::into_inner);
         if now >= *read_at + certificates.interval() {
             *read_at = now;
-            tokio::spawn(Arc::clone(certificates).reload());
+            tokio::spawn(reload_for_client(Arc::clone(certificates)));
         }
     }
 
@@ -115,5 +115,16 @@ impl Access {
         }
         let found = self.names.iter().find(|(_, name)| request.names.contains(name));
         found.map(|(right, _)| *right)
+    }
+}
+
+/// A client has no status, so only an event shows a mistake before its certificate expires.
+async fn reload_for_client(certificates: Arc<Certificates>) {
+    #[cfg(feature = "tracing")]
+    let before = certificates.warning();
+    certificates.reload().await;
+    #[cfg(feature = "tracing")]
+    if let Some(problem) = certificates.warning().filter(|it| before.as_ref() != Some(it)) {
+        crate::events::report_problem_of_client(&problem);
     }
 }

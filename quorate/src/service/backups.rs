@@ -47,8 +47,11 @@ impl Backups {
     /// Returns whether there is room for another backup. Makes room if one is probably abandoned.
     fn make_room(&self) -> bool {
         let mut kept = lock(&self.kept);
-        if kept.len() >= BACKUPS_MAX {
-            kept.retain(|_, backup| backup.used_at.elapsed() < ABANDONED_AFTER);
+        if kept.len() >= BACKUPS_MAX
+            && let Some((&oldest, backup)) = kept.iter().min_by_key(|(_, backup)| backup.used_at)
+            && backup.used_at.elapsed() >= ABANDONED_AFTER
+        {
+            kept.remove(&oldest);
         }
         kept.len() < BACKUPS_MAX
     }
@@ -105,3 +108,22 @@ const ABANDONED_AFTER: Duration = Duration::from_secs(30);
 
 /// A pipe into an object store may stall for minutes.
 const KEPT_FOR: Duration = Duration::from_secs(600);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::backup::verify_backup;
+
+    #[test]
+    fn a_new_backup_displaces_only_the_one_that_was_idle_longest() {
+        let file = include_bytes!("../../tests/vectors/backup_1");
+        let pieces = Pieces::new(&verify_backup(&file[..]).expect("it is whole"), "".into());
+        let backups = Backups::default();
+        for (backup, idle_seconds) in [(1, 31), (2, 32)] {
+            let used_at = Instant::now() - Duration::from_secs(idle_seconds);
+            lock(&backups.kept).insert(backup, KeptBackup { pieces: pieces.clone(), used_at });
+        }
+        assert!(backups.make_room());
+        assert!(backups.piece(1, 0).is_ok() && backups.piece(2, 0).is_err());
+    }
+}

@@ -3,7 +3,7 @@
 use std::any::{TypeId, type_name};
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::{PoisonError, RwLock};
+use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
 
 use quorate_consensus::Index;
@@ -12,6 +12,7 @@ use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout_at};
 
 use super::value_of;
+use crate::backlog::Backlog;
 use crate::calls::{Answer, Mode};
 use crate::client::ClientError;
 use crate::codec::{self, DecodeError};
@@ -35,7 +36,7 @@ struct Served<S> {
 type Decode<S> = fn(&[u8]) -> Result<Box<dyn Decoded<S>>, DecodeError>;
 
 /// A query of any type.
-trait Decoded<S>: Send {
+pub(super) trait Decoded<S>: Send {
     fn is_ready(&self, state: &S) -> bool;
 
     /// Runs the query on the state after the entry `index`.
@@ -52,13 +53,24 @@ impl<S: StateMachine, Q: Query<S>> Decoded<S> for Q {
     }
 }
 
+/// The result of passing a query to the state.
+enum Attempt<S> {
+    Answered(Answer),
+    /// The query has not run, because its client has too many unread answers.
+    Postponed(Box<dyn Decoded<S>>),
+}
+
 impl<S> Queries<S> {
     pub(super) fn new(max_waits: usize) -> Self {
         let waits = Semaphore::new(max_waits.min(Semaphore::MAX_PERMITS));
         Self { served: RwLock::default(), waits }
     }
 
-    fn decode(&self, name: String, query: &[u8]) -> Result<Box<dyn Decoded<S>>, ClientError> {
+    pub(super) fn decode(
+        &self,
+        name: String,
+        query: &[u8],
+    ) -> Result<Box<dyn Decoded<S>>, ClientError> {
         let served = self.served.read().unwrap_or_else(PoisonError::into_inner);
         let decode = served.get(name.as_str()).map(|served| served.decode);
         drop(served);
@@ -97,38 +109,63 @@ impl<S: StateMachine> Node<S> {
 
     pub(super) async fn run_query(
         &self,
-        name: String,
-        query: &[u8],
+        query: Box<dyn Decoded<S>>,
         mode: Mode,
         patience: Duration,
+        backlog: Arc<Backlog>,
     ) -> Result<Answer, ClientError> {
-        let query = self.service().queries.decode(name, query)?;
+        let query = match self.try_query(query, mode, patience, Arc::clone(&backlog)).await? {
+            Attempt::Answered(answer) => return Ok(answer),
+            Attempt::Postponed(query) => query,
+        };
+        // This call is polled only while its client reads, so at most one further answer waits.
+        let _turn = backlog.turn.lock().await;
+        let run = move |view: View<'_, S>| {
+            let state = &view.replicated.state;
+            guarded(|| match mode {
+                Mode::WhenReady { .. } if !query.is_ready(state) => Ok(Answer::Done),
+                _ => query.run(view.last.index, state),
+            })
+        };
+        // The state was new enough for the first attempt, and never goes back.
+        let any_age = ReadPolicy::Stale { max_age: Duration::MAX, max_lag: u64::MAX };
+        self.view(any_age, patience, run).await?
+    }
+
+    async fn try_query(
+        &self,
+        query: Box<dyn Decoded<S>>,
+        mode: Mode,
+        patience: Duration,
+        backlog: Arc<Backlog>,
+    ) -> Result<Attempt<S>, ClientError> {
         let policy = match mode {
             Mode::Linearizable => ReadPolicy::Lease,
             Mode::Stale { max_age } => ReadPolicy::Stale { max_age, max_lag: u64::MAX },
             Mode::WhenReady { within } => {
-                return self.run_when_ready(query, within, patience).await;
+                return self.try_when_ready(query, within, patience, backlog).await;
             }
         };
         let ran = self.view(policy, patience, move |view| {
-            guarded(|| query.run(view.last.index, &view.replicated.state))
+            guarded(|| attempt(query, view.last.index, &view.replicated.state, &backlog))
         });
         ran.await?
     }
 
-    /// Returns [`Answer::Done`] if the query is not ready `within` this time.
-    async fn run_when_ready(
+    /// Answers with [`Answer::Done`] if the query is not ready `within` this time.
+    async fn try_when_ready(
         &self,
         query: Box<dyn Decoded<S>>,
         within: Duration,
         patience: Duration,
-    ) -> Result<Answer, ClientError> {
+        backlog: Arc<Backlog>,
+    ) -> Result<Attempt<S>, ClientError> {
         let _permit = self.service().queries.waits.try_acquire().map_err(|_| ClientError::Busy)?;
         let deadline = Instant::now() + within.min(WAIT_MAX);
         let mut waiting = Some(query);
         let mut run_if_ready = move |state: &S| {
             let run = || match waiting.take_if(|query| query.is_ready(state)) {
-                Some(query) => query.run(Index::ZERO, state).map(Some),
+                Some(query) => attempt(query, Index::ZERO, state, &backlog).map(Some),
                 None => Ok(None),
             };
             guarded(run).transpose()
@@ -143,9 +180,26 @@ impl<S: StateMachine> Node<S> {
         let ran = self.wait_for(run_if_ready);
         match timeout_at(deadline, ran).await {
             Ok(result) => result?,
-            Err(_) => Ok(Answer::Done),
+            Err(_) => Ok(Attempt::Answered(Answer::Done)),
         }
     }
+}
+
+/// Runs `query` on the state after the entry `index`, unless `backlog` is full.
+fn attempt<S>(
+    query: Box<dyn Decoded<S>>,
+    index: Index,
+    state: &S,
+    backlog: &Arc<Backlog>,
+) -> Result<Attempt<S>, ClientError> {
+    if backlog.is_full() {
+        return Ok(Attempt::Postponed(query));
+    }
+    let mut answer = query.run(index, state)?;
+    if let Answer::Value { value, .. } = &mut answer {
+        backlog.add(value);
+    }
+    Ok(Attempt::Answered(answer))
 }
 
 /// Runs code of the user. The message of a panic may quote the state, so it stays in this process.

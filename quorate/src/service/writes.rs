@@ -1,15 +1,16 @@
 //! The writes of remote clients, before they are proposed and after they are applied.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use bytes::Bytes;
 use quorate_consensus::Index;
 use quorate_core::NodeId;
 
+use crate::backlog::Backlog;
 use crate::batch::{Batch, BatchAnswers};
-use crate::calls::{ANSWER_BYTES_MAX, Answer, WriteOutcome};
+use crate::calls::Answer;
 use crate::client::ClientError;
 use crate::codec;
 use crate::dispatcher::Progress;
@@ -25,6 +26,7 @@ impl<S: StateMachine> Node<S> {
         batch: Batch,
         new_stamp: Option<Index>,
         patience: Duration,
+        backlog: Arc<Backlog>,
     ) -> Result<Answer, ClientError> {
         if let Some(stale) = self.progress().check_stamp(new_stamp) {
             return Ok(stale);
@@ -32,15 +34,14 @@ impl<S: StateMachine> Node<S> {
         let writes = batch.writes.len();
         let stopwatch = Stopwatch::start();
         let open = move |relay: &mut Relay, now| relay.write_batch(now, batch, patience);
-        let result = self.request(open, Caller::Batch).await;
+        let result = self.request(open, |reply| Caller::Batch(reply, backlog)).await;
 
-        let answers = result.iter().flat_map(|batch| &batch.answers);
-        let unknown = answers.filter(|answer| answer.is_none()).count();
+        let unknown = result.as_ref().map_or(0, BatchAnswers::unknown_writes);
         let meter = &self.progress().meter;
         meter.count(Kind::Write, Outcome::of(&result), writes.saturating_sub(unknown));
         meter.count(Kind::Write, Outcome::Unknown, unknown);
         meter.time(Timed::Write, stopwatch);
-        Ok(outcomes_of(result?))
+        Ok(result?.into())
     }
 }
 
@@ -80,19 +81,4 @@ pub(crate) fn admit<S: StateMachine>(
         return Err(ClientError::NotUpgraded { node, reason });
     }
     Ok(())
-}
-
-/// Returns the answers of a batch, as far as they fit into one reply.
-pub(crate) fn outcomes_of(BatchAnswers { index, answers }: BatchAnswers) -> Answer {
-    let mut room = ANSWER_BYTES_MAX;
-    let outcome_of = |answer: Option<Bytes>| match answer {
-        Some(answer) if answer.len() <= room => {
-            room -= answer.len();
-            WriteOutcome::Answer(answer)
-        }
-        Some(answer) if answer.len() <= ANSWER_BYTES_MAX => WriteOutcome::AskAgain,
-        // The table lacks the answer, or no reply could carry it.
-        Some(_) | None => WriteOutcome::Unknown,
-    };
-    Answer::Written { index, outcomes: answers.into_iter().map(outcome_of).collect() }
 }

@@ -1,6 +1,7 @@
 //! A remote client and its calls, for a simulator that carries them itself.
 
 use std::fmt;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::channel::oneshot::Receiver;
@@ -15,7 +16,7 @@ use crate::client::{ClientError, Ended, Session, Step, decode_answer, encode_req
 use crate::error::{ReadError, WriteError};
 use crate::machine::StateMachine;
 use crate::reply::Reply;
-use crate::service::{admit, outcomes_of};
+use crate::service::admit;
 use crate::state::{Caller, Task, View};
 
 /// The writes of a `Client`. Each has a number of its caller.
@@ -115,7 +116,7 @@ impl RunningCall {
                 Ok(index) => Ok(Answer::Stamp { index, max_command_bytes: u64::MAX }),
                 Err(error) => Err(error.into()),
             },
-            Running::Write(write) => write.try_recv().ok()??.map(outcomes_of).map_err(Into::into),
+            Running::Write(write) => write.try_recv().ok()??.map(Answer::from).map_err(Into::into),
         };
         Some(RemoteReply(result))
     }
@@ -156,7 +157,8 @@ impl<S: StateMachine> Application<S> {
             return RunningCall(Running::Ended(Ok(stale)));
         }
         let request = relay.write_batch(now, batch, PATIENCE);
-        RunningCall(Running::Write(self.call(relay, now, request, Caller::Batch)))
+        let caller = |reply| Caller::Batch(reply, Arc::default());
+        RunningCall(Running::Write(self.call(relay, now, request, caller)))
     }
 }
 
