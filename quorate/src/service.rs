@@ -155,7 +155,7 @@ impl<S: StateMachine> Node<S> {
             }
             Operation::Query { mode, name, query } => {
                 let run = async {
-                    let query = self.service().queries.decode(name, &query)?;
+                    let query = self.service().queries.resolve(name, &query)?;
                     self.run_query(query, mode, patience, self.service().backlogs.of(client)).await
                 };
                 self.observe(Kind::Read, run).await

@@ -66,7 +66,8 @@ impl<S> Queries<S> {
         Self { served: RwLock::default(), waits }
     }
 
-    pub(super) fn decode(
+    /// Returns `query` as a value of the served type with this `name`.
+    pub(super) fn resolve(
         &self,
         name: String,
         query: &[u8],
