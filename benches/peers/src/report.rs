@@ -339,12 +339,15 @@ const NODE_NOTES: &str = "
 - `node`: three processes replicate 100,000 keys with values of 256 bytes, on one disk. The clients
   are in a fourth process, and share a connection to each node. Those of etcd are made with tonic,
   and read at every node. All clients write at the leader, where ours also read. CPU time is that of
-  all four processes. Both versions of `kv` are built as with the profile `dist`; only that of today
-  uses the allocator mimalloc. `kv` and etcd run with their defaults: a node of `kv` campaigns after
-  0.6 to 1.2 s without a leader, and one of etcd after 1 to 2 s.
+  all four processes. Both versions of `kv` are built as with the profile `dist`, and use the
+  allocator mimalloc. `kv` and etcd run with their defaults: a node of `kv` campaigns after 0.6 to
+  1.2 s without a leader, and one of etcd after 1 to 2 s.
 - `node`, 64 clients: their writes share one round trip and one sync on each node, which take about
   as long as the write of a single client. The three nodes share one disk. A busy host lengthens
-  this part, and lowers the ratios.
+  this part, and lowers the ratios. Smaller batches that overlap are no faster.
+- `node`, 1,024 clients: the four processes share the processors. Much of their time goes into
+  single commands: the client encodes each and reads it back, the leader checks it, and three nodes
+  apply it.
 - `node`, hiqlite: its log is synced before each acknowledgement (`LogSync::Immediate`), and it runs
   SQL for each write. A round has 5,000 writes instead of 100,000, and no snapshot.
 - `node`, TLS and metrics: one program with the state of `kv`, built with and without the features
