@@ -24,7 +24,7 @@ pub(crate) enum Command {
     Status(Cluster),
     /// Show whether each node is live and ready
     Health(Cluster),
-    /// Add a voter, and wait until it votes. For a member, change its address
+    /// Add a voter, and wait until it votes. Also moves a voter, or promotes a read replica
     Add {
         /// Its number, such as 4 or n4
         #[arg(value_parser = node_id)]
@@ -34,7 +34,7 @@ pub(crate) enum Command {
         #[command(flatten)]
         cluster: Cluster,
     },
-    /// Add a member that never votes, or take the vote of a member
+    /// Add a member that never votes, move one, or take the vote of a member
     AddReader {
         /// Its number, such as 4 or n4
         #[arg(value_parser = node_id)]

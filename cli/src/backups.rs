@@ -1,5 +1,6 @@
 //! The commands `backup`, `verify` and `restore`.
 
+use std::error::Error;
 use std::fs::File;
 use std::io::{self, IsTerminal as _, Read, Write as _};
 use std::path::Path;
@@ -26,14 +27,9 @@ pub(crate) async fn take(config: ClientConfig, file: &Path) -> Outcome {
         return Ok(report("wrote", info));
     }
     check_replaceable(file)?;
-    let save = async {
-        let backup = begin(config).await?;
-        let bar = bar("saving", Some(backup.info().bytes));
-        Outcome::Ok(backup.save_with_progress(file, |bytes| bar.set_position(bytes)).await?)
-    };
     // Dropping the future deletes the unfinished file.
     tokio::select! {
-        saved = save => Ok(report("saved", saved?)),
+        saved = save(&config, file) => Ok(report("saved", saved?)),
         Ok(()) = interrupted() => Err("the backup was interrupted".into()),
     }
 }
@@ -63,6 +59,27 @@ fn check_replaceable(file: &Path) -> Outcome<()> {
     Ok(())
 }
 
+/// Saves a backup, and begins a new one if its node fails meanwhile, as in a rolling restart.
+async fn save(config: &ClientConfig, file: &Path) -> Outcome<BackupInfo> {
+    let mut attempts = 1;
+    loop {
+        match save_once(config, file).await {
+            Err(error) if is_interruption(&*error) && attempts < ATTEMPTS_MAX => attempts += 1,
+            saved => return saved,
+        }
+    }
+}
+
+async fn save_once(config: &ClientConfig, file: &Path) -> Outcome<BackupInfo> {
+    let backup = begin(config.clone()).await?;
+    let bar = bar("saving", Some(backup.info().bytes));
+    Ok(backup.save_with_progress(file, |bytes| bar.set_position(bytes)).await?)
+}
+
+fn is_interruption(error: &(dyn Error + 'static)) -> bool {
+    matches!(error.downcast_ref(), Some(BackupError::Interrupted(_)))
+}
+
 async fn begin(config: ClientConfig) -> Outcome<Backup> {
     let _spinner = spinner("a node encodes its state".to_owned());
     of_one_cluster(&config).await?;
@@ -71,12 +88,14 @@ async fn begin(config: ClientConfig) -> Outcome<Backup> {
 
 async fn pipe(mut backup: Backup) -> Outcome<BackupInfo> {
     let bar = bar("writing", Some(backup.info().bytes));
-    let failed = |error| format!("cannot write the backup to the standard output: {error}");
     while let Some(piece) = backup.next_piece().await? {
         bar.inc(piece.len() as u64);
         // A pipe may stall for minutes, while the connection must answer pings.
         let write = move || io::stdout().write_all(&piece).and_then(|()| io::stdout().flush());
-        tokio::task::spawn_blocking(write).await?.map_err(failed)?;
+        if let Err(error) = tokio::task::spawn_blocking(write).await? {
+            backup.cancel().await;
+            return Err(format!("cannot write the backup to the standard output: {error}").into());
+        }
     }
     Ok(backup.info())
 }
@@ -132,3 +151,5 @@ fn report(verb: &str, BackupInfo { cluster, last, time, bytes, .. }: BackupInfo)
 
 /// So many bytes show whether a file is a backup.
 const HEAD_BYTES: u64 = 1024;
+
+const ATTEMPTS_MAX: u32 = 3;

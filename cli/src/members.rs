@@ -13,7 +13,13 @@ use crate::report::{Outcome, Report, printable, spinner};
 use crate::status::{Nodes, Overview, of_one_cluster};
 
 pub(crate) async fn add(config: &ClientConfig, node: NodeId, address: &str) -> Outcome {
-    let remark = remark_on_move(&of_one_cluster(config).await?, node, address);
+    let before = of_one_cluster(config).await?;
+    let remark = remark_on_move(&before, node, address);
+    let is_moved = !remark.is_empty();
+    if is_moved && is_reader(&before, node) {
+        let advice = "move it with `add-reader`; `add` then makes it a voter";
+        return Err(format!("{node} is a read replica with another address: {advice}").into());
+    }
     let client = Client::<()>::new(config.clone())?;
     let added = repeat(async || client.add(node, address).await);
     with_progress(config, node, added).await?;
@@ -76,6 +82,11 @@ fn remark_on_move(before: &Overview, node: NodeId, address: &str) -> String {
         }
         _ => String::new(),
     }
+}
+
+fn is_reader(overview: &Overview, node: NodeId) -> bool {
+    let membership = overview.newest().map(|status| &status.membership);
+    membership.is_some_and(|it| it.learners.contains(&node) && !it.promote.contains(&node))
 }
 
 /// Repeats a change that is safe to repeat, if its node has ended meanwhile.

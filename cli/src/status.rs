@@ -131,16 +131,17 @@ impl Overview {
             Some(leader) => format!("{leader} leads"),
             None => "there is no leader".to_owned(),
         };
+        let heading = format!("cluster {identity:#x}, term {}: {leader}", newest.raft.term);
+        if newest.raft.leader.is_some() && self.leader().is_none() {
+            // Without the answer of the leader, voters that were not asked would count as failed.
+            return format!("{heading}, according to {}", newest.raft.id);
+        }
         let voters = &newest.membership.voters;
         // The leader also hears voters whose addresses this command lacks.
         let is_heard = |node| newest.followers.iter().any(|it| it.node == node && it.is_heard);
         let answers = |node: &&NodeId| self.has_answered(**node) || is_heard(**node);
         let answering = voters.iter().filter(answers).count();
-        format!(
-            "cluster {identity:#x}, term {}: {leader}, and {answering} of {} voters answer",
-            newest.raft.term,
-            voters.len()
-        )
+        format!("{heading}, and {answering} of {} voters answer", voters.len())
     }
 
     fn rows(&self) -> Vec<[String; 7]> {

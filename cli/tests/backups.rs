@@ -2,6 +2,9 @@
 
 use std::fs;
 
+use tokio::io::{AsyncReadExt as _, copy};
+use tokio::net::{TcpListener, TcpStream};
+
 use crate::site::Site;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -10,7 +13,10 @@ async fn only_a_whole_backup_is_restored_and_only_into_an_empty_directory() {
     let node = site.start_alone().await;
     let saved = site.run("backup saved --json").await.json();
     assert_eq!(site.run("verify saved --json").await.json(), saved);
-    site.fail("backup missing/saved", "cannot write missing/saved").await;
+    // A node has two places for backups, which a failed one must not keep.
+    for _ in 0..3 {
+        site.fail("backup missing/saved", "cannot write missing/saved").await;
+    }
     site.succeed("backup saved").await;
     site.fail("backup n4.toml", "exists, and is no backup").await;
     node.write("milk".to_owned()).await.unwrap();
@@ -38,4 +44,38 @@ async fn only_a_whole_backup_is_restored_and_only_into_an_empty_directory() {
     let restored = site.start(2).await;
     assert_eq!(restored.read(|words| words.0.join(" ")).await.unwrap(), "tea milk");
     restored.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_backup_begins_again_if_its_node_restarts() {
+    let site = Site::new();
+    let node = site.start_alone().await;
+    node.write("x".repeat(100_000)).await.unwrap();
+    let listener = TcpListener::bind(site.client(2)).await.unwrap();
+    // Passes one connection on, up to `max_bytes` of replies. Returns whether it was cut there.
+    let pass = async |max_bytes| {
+        let (mut from_client, mut to_client) = listener.accept().await.unwrap().0.into_split();
+        let (from_node, mut to_node) =
+            TcpStream::connect(site.client(1)).await.unwrap().into_split();
+        let mut replies = from_node.take(max_bytes);
+        tokio::select! {
+            _ = copy(&mut from_client, &mut to_node) => {}
+            _ = copy(&mut replies, &mut to_client) => {}
+        }
+        replies.limit() == 0
+    };
+    let proxy = async {
+        while !pass(50_000).await {}
+        node.stop().await;
+        let _restarted = site.start(1).await;
+        loop {
+            pass(u64::MAX).await;
+        }
+    };
+    let command = format!("backup saved --timeout 1m --addresses {}", site.client(2));
+    tokio::select! {
+        _ = site.succeed(&command) => {}
+        _ = proxy => {}
+    }
+    site.succeed("verify saved").await;
 }

@@ -25,6 +25,8 @@ async fn a_cluster_is_founded_changed_and_shown() {
     assert!(shown.text().contains("n2 leads, and 3 of 3 voters answer"), "{}", shown.text());
     let roles = ["n1", "n2", "n3", "n4"].map(|node| shown.role_of(node).unwrap());
     assert_eq!(roles, ["follower", "leader", "follower", "reader"]);
+    let of_follower = format!("status --addresses {}", site.client(1));
+    site.until(&of_follower, |ran| ran.text().contains("n2 leads, according to n1\n")).await;
     let json = site.run("status --json").await.json();
     assert_eq!(
         (&json["leader"], &json["nodes"][2]["status"]["raft"]["id"]),
@@ -42,6 +44,7 @@ async fn a_cluster_is_founded_changed_and_shown() {
     site.fail(&format!("add-reader 1 {}", site.peer(1)), "would lose its majority").await;
     site.succeed("remove 3").await;
     site.fail("remove 3", "n3 is no member").await;
+    site.fail("add 4 127.0.0.1:9", "move it with `add-reader`").await;
     assert!(site.succeed("add-reader 4 127.0.0.1:9").await.contains("and no longer"));
 
     // The node that has the call is the one that ends.

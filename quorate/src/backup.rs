@@ -6,10 +6,11 @@ mod format;
 mod restore;
 
 use std::fmt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use futures::stream::{BoxStream, StreamExt as _};
 use quorate_consensus::LogId;
 use tokio::task::spawn_blocking;
@@ -61,6 +62,8 @@ pub struct Backup {
     head: Option<Bytes>,
     blocks: BoxStream<'static, Result<Bytes, BackupError>>,
     checker: Checker,
+    /// Frees the backup at a remote node.
+    pub(crate) release: Option<BoxFuture<'static, ()>>,
 }
 
 /// The description of a backup.
@@ -84,7 +87,7 @@ impl Backup {
     ) -> Result<Self, BackupError> {
         let head = pieces.next().await.ok_or(BackupError::Cut { bytes: 0 })??;
         let (info, checker) = Checker::after_head(&head)?;
-        Ok(Self { info, head: Some(head), blocks: pieces.fuse().boxed(), checker })
+        Ok(Self { info, head: Some(head), blocks: pieces.fuse().boxed(), checker, release: None })
     }
 
     /// Returns the next piece, of about 1 MiB, or `None` once the backup is complete.
@@ -125,9 +128,35 @@ impl Backup {
     pub async fn save_with_progress(
         mut self,
         path: impl AsRef<Path>,
-        mut progress: impl FnMut(u64),
+        progress: impl FnMut(u64),
     ) -> Result<BackupInfo, BackupError> {
         let path = path.as_ref().to_owned();
+        let saved = self.write_file(path, progress).await;
+        if let Err(BackupError::File { .. }) = saved {
+            self.cancel().await;
+        }
+        saved
+    }
+
+    /// Gives the backup up, and frees it at its node. The backup of a client that is only dropped
+    /// keeps one of the node's two places for 30 s.
+    pub async fn cancel(self) {
+        if let Some(release) = self.release {
+            release.await;
+        }
+    }
+
+    /// Returns the description of the backup.
+    #[must_use]
+    pub const fn info(&self) -> BackupInfo {
+        self.info
+    }
+
+    async fn write_file(
+        &mut self,
+        path: PathBuf,
+        mut progress: impl FnMut(u64),
+    ) -> Result<BackupInfo, BackupError> {
         let mut file = blocking(move || PartialFile::create(path)).await?;
         let mut written = 0;
         while let Some(piece) = self.next_piece().await? {
@@ -141,12 +170,6 @@ impl Backup {
         }
         blocking(move || file.finish()).await?;
         Ok(self.info)
-    }
-
-    /// Returns the description of the backup.
-    #[must_use]
-    pub const fn info(&self) -> BackupInfo {
-        self.info
     }
 }
 

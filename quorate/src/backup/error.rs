@@ -16,9 +16,12 @@ pub enum BackupError {
     /// The node has no leader, or has stopped. Try again later.
     #[error(transparent)]
     Read(#[from] ReadError),
-    /// No node has made the backup, or its transfer has failed. Begin a new one.
+    /// No node has made the backup. Try again later.
     #[error(transparent)]
     Client(#[from] ClientError),
+    /// The node or the connection has failed during the transfer. Another node can make a new one.
+    #[error("the transfer of the backup has failed, so begin a new one")]
+    Interrupted(#[source] ClientError),
     /// The state cannot be encoded and read back. Correct the field that `reason` names.
     #[error("the state cannot be written and read back: {reason}")]
     Unreadable {
@@ -70,7 +73,15 @@ pub enum BackupError {
         /// The difference.
         behind: Duration,
     },
-    /// The directory cannot be written. Empty it, and repeat the restore.
+    /// The log was begun and cannot be finished, for example because the disk is full.
+    #[error("the restore is unfinished; correct the cause, empty {path}, and repeat it")]
+    Unfinished {
+        /// The directory.
+        path: PathBuf,
+        /// The cause.
+        source: StartError,
+    },
+    /// The directory belongs to another node, is in use, or cannot be opened.
     #[error(transparent)]
     Directory(#[from] StartError),
 }

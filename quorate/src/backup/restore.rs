@@ -49,7 +49,8 @@ pub fn verify_backup(source: impl Read) -> Result<BackupInfo, BackupError> {
 ///
 /// # Errors
 ///
-/// [`BackupError`]. Except after [`Directory`](BackupError::Directory), the disk is unchanged.
+/// [`BackupError`]. Except after [`Directory`](BackupError::Directory) and
+/// [`Unfinished`](BackupError::Unfinished), the disk is unchanged.
 ///
 /// # Examples
 ///
@@ -74,11 +75,14 @@ pub fn restore(config: &Config, source: impl Read) -> Result<BackupInfo, BackupE
     // A pipe may have taken long, and a node may have run meanwhile.
     check_empty(config)?;
     let storage = offline::open(config, RaftStore::inline_marked)?;
-    directory::begin_restore(config)?;
-    directory::write_owner(config)?;
-    directory::remove_notes(config)?;
-    offline::append(&storage, records)?;
-    directory::end_restore(config)?;
+    let write = || {
+        directory::begin_restore(config)?;
+        directory::write_owner(config)?;
+        directory::remove_notes(config)?;
+        offline::append(&storage, records)?;
+        directory::end_restore(config)
+    };
+    write().map_err(|source| BackupError::Unfinished { path: config.data.clone(), source })?;
     Ok(info)
 }
 

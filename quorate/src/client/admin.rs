@@ -102,14 +102,16 @@ impl<S> Client<S> {
             let links = Arc::clone(&links);
             async move {
                 let operation = Operation::BackupPiece { backup, piece };
-                match fetch(&links, target, operation).await? {
+                match fetch(&links, target, operation).await.map_err(BackupError::Interrupted)? {
                     Answer::Value { value, .. } => Ok(Some((value, piece + 1))),
                     Answer::Done => Ok(None),
                     _ => Err(unexpected_answer().into()),
                 }
             }
         });
-        Backup::from_pieces(pieces.boxed()).await
+        let mut begun = Backup::from_pieces(pieces.boxed()).await?;
+        begun.release = Some(Box::pin(release(Arc::clone(&self.links), target, backup)));
+        Ok(begun)
     }
 
     async fn change(&self, member: Member, is_forced: bool) -> Result<(), ClientError> {
@@ -148,4 +150,11 @@ async fn fetch(
         }
         links.pause().await;
     }
+}
+
+/// Frees a backup by asking for a piece after its last one.
+async fn release(links: Arc<Links>, target: usize, backup: u64) {
+    let limits = links.limits(links.first_limit(), super::links::now(), None);
+    // After a failure, the backup expires at its node.
+    _ = links.attempt(target, Operation::BackupPiece { backup, piece: u64::MAX }, limits).await;
 }
