@@ -110,12 +110,12 @@ fn run(runner: &Runner) -> Report {
 
 /// Runs a single incorrect node, and returns its reported mistake.
 fn misdeed(role: &str) -> (String, MisdeedKind) {
-    misdeed_within(role, 200)
+    misdeed_within(runner(Workload::Echo, role), 200)
 }
 
-/// Does the same with another limit for waiting messages.
-fn misdeed_within(role: &str, max_queue: usize) -> (String, MisdeedKind) {
-    let runner = runner(Workload::Echo, role).nodes(1).start_timeout(Duration::from_secs(2));
+/// Does the same with any runner, and another limit for waiting messages.
+fn misdeed_within(runner: Runner, max_queue: usize) -> (String, MisdeedKind) {
+    let runner = runner.nodes(1).start_timeout(Duration::from_secs(2));
     let mut report = run(&runner.max_per_second(5_000).max_queue(max_queue));
     let text = report.to_string();
     assert!(matches!(report.verdict, Verdict::Invalid(_)), "{text}");
@@ -251,13 +251,16 @@ fn a_node_that_dies_is_reported() {
 
 fn a_flood_is_reported() {
     // The queue is large enough that the limit per second is exceeded first.
-    let (text, kind) = misdeed_within("floods", 100_000);
+    let (text, kind) = misdeed_within(runner(Workload::Echo, "floods"), 100_000);
     assert!(matches!(kind, MisdeedKind::Flood { .. }), "{text}");
 }
 
 fn a_node_that_reads_nothing_is_reported() {
-    let (text, kind) = misdeed("deaf");
-    assert!(matches!(kind, MisdeedKind::Deaf { messages: 200 }), "{text}");
+    // A runner that lags routes 1,025 messages before it delivers one, which must be no flood.
+    // The run ends at the mistake, long before its time.
+    let runner = runner(Workload::Echo, "deaf").time(Duration::from_secs(30));
+    let (text, kind) = misdeed_within(runner, 1100);
+    assert!(matches!(kind, MisdeedKind::Deaf { messages: 1100 }), "{text}");
 }
 
 fn a_node_that_never_starts_is_reported() {
