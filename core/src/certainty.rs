@@ -9,6 +9,13 @@ pub trait Certainty {
     /// Returns `true` if the request was certainly not carried out, and `false` if that is
     /// unknown.
     fn is_definite(&self) -> bool;
+
+    /// Returns `true` if a repeat of the same request would fail in the same way, for example
+    /// because the request is too large or not allowed. Such an error is not worth a retry, and is
+    /// no sign of an unhealthy receiver. The default returns `false`.
+    fn is_permanent(&self) -> bool {
+        false
+    }
 }
 
 /// No value of this type exists: a request that returns it cannot fail.

@@ -17,6 +17,7 @@ pub mod varint;
 mod wire;
 
 pub use backoff::exponential_backoff;
+pub use bytes::{Bytes, BytesMut};
 pub use certainty::Certainty;
 pub use deadlines::Deadlines;
 pub use disk::{Disk, File};
