@@ -1,6 +1,9 @@
 //! A member with its own UDP socket and thread.
 
+mod changes;
+mod cores;
 mod datagram;
+mod feed;
 mod route;
 mod worker;
 
@@ -19,8 +22,12 @@ use thiserror::Error;
 use crate::config::{NODE_MAX, check_address, check_number};
 use crate::swim::{LEAVE_WITHIN, Seed};
 use crate::{Change, Config, ConfigError, Gossip, Instant, Member, NodeId, Stats, Swim, TooLarge};
+use cores::Cores;
+use feed::Feed;
 use route::Route;
 use worker::Worker;
+
+pub use changes::Changes;
 
 /// A member of a cluster: [`Swim`] and [`Gossip`] with a UDP socket and a thread. It needs no async
 /// runtime, and threads can share it.
@@ -113,14 +120,6 @@ struct Shared {
     started_at: std::time::Instant,
 }
 
-struct Cores {
-    swim: Swim,
-    gossip: Gossip,
-    /// The number of commands whose outputs the thread has not taken yet.
-    commands: usize,
-    is_dropped: bool,
-}
-
 impl Cluster {
     /// Starts a member, and returns at once. The member asks `seeds`, the addresses of any other
     /// members, until one answers. The own address may be among them.
@@ -174,21 +173,23 @@ impl Cluster {
         socket.set_write_timeout(Some(config.probe_interval / 100))?;
         let wake_address = reachable(local);
         let shared = Arc::new(Shared {
-            cores: Mutex::new(Cores { swim, gossip, commands: 0, is_dropped: false }),
+            cores: Mutex::new(Cores {
+                node: config.node,
+                swim,
+                gossip,
+                seeds,
+                messages: Vec::new(),
+                changes: Vec::new(),
+                change_feed: Feed::default(),
+                commands: 0,
+                is_dropped: false,
+            }),
             drained: Condvar::new(),
             socket,
             started_at: std::time::Instant::now(),
         });
         let address = config.address;
-        let worker = Worker {
-            shared: shared.clone(),
-            config,
-            seeds,
-            route,
-            messages: Vec::new(),
-            changes: Vec::new(),
-            awake_at: SystemTime::now(),
-        };
+        let worker = Worker { shared: shared.clone(), config, route, awake_at: SystemTime::now() };
         let builder = thread::Builder::new().name("quorate-members".to_owned());
         let thread = Some(builder.spawn(move || worker.run(on_change))?);
         Ok(Self { shared, thread, address, wake_address })
@@ -198,6 +199,13 @@ impl Cluster {
     #[must_use]
     pub fn members(&self) -> Vec<Member> {
         self.shared.cores.lock().swim.members().cloned().collect()
+    }
+
+    /// Returns a stream of the present members and their keys, and then of all changes. Each call
+    /// makes an independent stream.
+    #[doc(alias = "watch", alias = "subscribe")]
+    pub fn changes(&self) -> Changes {
+        self.shared.cores.lock().subscribe()
     }
 
     /// Returns the member with the least generation, and among equal ones with the least id.

@@ -13,7 +13,7 @@ pub mod split_brain;
 mod swim;
 
 pub use change::{Cause, Change};
-pub use cluster::{Cluster, JoinError};
+pub use cluster::{Changes, Cluster, JoinError};
 pub use config::{Config, ConfigError, TooLarge};
 pub use detector::{Exponential, FailureDetector, PhiAccrual};
 pub use event::{Event, Stats};
@@ -22,4 +22,5 @@ pub use member::{Member, State};
 pub use message::Message;
 pub use swim::Swim;
 
+pub use bytes::Bytes;
 pub use quorate_core::{self, Instant, NodeId};

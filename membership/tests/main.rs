@@ -16,3 +16,4 @@ mod slow_sockets;
 mod solo;
 mod split_brain;
 mod story;
+mod streams;
