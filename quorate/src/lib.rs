@@ -7,7 +7,6 @@ mod batch;
 mod calls;
 mod client;
 mod closing;
-mod codec;
 mod config;
 mod deterministic;
 mod directory;
@@ -47,10 +46,10 @@ mod start;
 mod state;
 mod status;
 mod threads;
-#[cfg(feature = "tls")]
-mod tls;
 mod wire;
 mod work;
+
+use quorate_codec::node as codec;
 
 pub use backup::{Backup, BackupError, BackupInfo, restore, verify_backup};
 pub use client::{Client, ClientConfig, ClientError, Right};
@@ -66,7 +65,5 @@ pub use query::Query;
 pub use quorate_consensus::{self, Index, NodeId};
 pub use quorate_core;
 #[cfg(feature = "tls")]
-pub use quorate_transport::TlsStage;
+pub use quorate_transport::{TlsConfig, TlsStage};
 pub use status::{PeerProblem, Reason, Status};
-#[cfg(feature = "tls")]
-pub use tls::TlsConfig;

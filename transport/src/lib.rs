@@ -52,6 +52,8 @@ pub use runtime::smol::{Smol, SmolTimer};
 #[cfg(feature = "tokio")]
 pub use runtime::tokio::{Tokio, TokioTimer};
 pub use thread_timer::ThreadTimer;
+#[cfg(feature = "tls")]
+pub use tls::files::{Certificates, CertificatesError, TlsConfig};
 #[cfg(any(feature = "tls", feature = "rustls-0_23-no-provider"))]
 pub use tls::{Tls, TlsError, TlsStage};
 pub use trace::TraceContext;

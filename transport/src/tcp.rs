@@ -319,6 +319,12 @@ impl Tcp {
         *self.shared.stats.lock()
     }
 
+    /// Returns whether this node has a connection with `node`.
+    #[must_use]
+    pub fn is_connected(&self, node: NodeId) -> bool {
+        self.shared.peers.read().get(&node).is_some_and(|peer| peer.is_connected())
+    }
+
     /// Adds `node` to the peers, or changes its address: `10.0.0.7:7100`, `[2001:db8::7]:7100`, or
     /// a name such as `db-2.internal:7100`. Has no effect for this node itself.
     ///

@@ -8,6 +8,8 @@ mod certificate;
 mod domain;
 mod error;
 #[cfg(feature = "tls")]
+pub(crate) mod files;
+#[cfg(feature = "tls")]
 mod load;
 #[cfg(feature = "tls")]
 mod pem;

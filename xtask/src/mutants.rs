@@ -19,7 +19,7 @@ pub(crate) use list::findings;
 use workshop::{Verdict, Workshop};
 
 /// The values of the argument `family`.
-pub const NAMES: [&str; 15] = [
+pub const NAMES: [&str; 16] = [
     "node",
     "kv",
     "raft",
@@ -27,6 +27,7 @@ pub const NAMES: [&str; 15] = [
     "clocks",
     "coordination",
     "crdt",
+    "host",
     "membership",
     "partitioning",
     "resilience",
@@ -103,7 +104,7 @@ fn is_chosen(mutant: &Mutant, choice: Choice<'_>, changes: &Changes) -> bool {
         "kv" => "examples/kv",
         _ => name,
     });
-    let mut files = mutant.edits().map(|edit| format!("{}/{}", mutant.dir, edit.file));
+    let mut files = mutant.edits().map(|edit| mutant.path_of(&edit.file));
     dir.is_none_or(|dir| dir == mutant.dir)
         && choice.name.is_none_or(|name| mutant.name.contains(name))
         && (changes.has(&mutant.list) || files.any(|file| changes.has(&file)))

@@ -70,7 +70,7 @@ pub enum ConfigError {
 
 impl ConfigError {
     /// Returns the message, followed by that of the system.
-    #[cfg(any(feature = "tls", all(test, feature = "toml")))]
+    #[cfg(all(test, feature = "toml"))]
     pub(crate) fn with_source(&self) -> String {
         match self {
             Self::File { source, .. } => format!("{self}: {source}"),

@@ -3,12 +3,12 @@
 use std::sync::{Arc, Mutex, PoisonError};
 
 use quorate_core::{Instant, Timer as _};
-use quorate_transport::{TlsStage, Tokio, rpc, tcp};
+use quorate_transport::{Certificates, CertificatesError, TlsStage, Tokio, rpc, tcp};
+use tokio::task::spawn_blocking;
 
 use crate::client::{ClientConfig, Right};
 use crate::config::{Config, ConfigError};
 use crate::status::Status;
-use crate::tls::Certificates;
 
 /// The certificates of a process, if it has some. Clones share them.
 #[derive(Clone, Debug)]
@@ -34,13 +34,13 @@ impl Security {
         if config.client_address.is_some() {
             names.push(tls.name_of("node"));
         }
-        Ok(Self::new(Some(Certificates::load(tls.clone(), names)?)))
+        Ok(Self::new(Some(Certificates::load(tls.clone(), names).map_err(config_error)?)))
     }
 
     /// Reads the files of a client. Blocks.
     pub(crate) fn of_client(config: &ClientConfig) -> Result<Self, ConfigError> {
         let loaded = config.tls.clone().map(|tls| Certificates::load(tls, Vec::new()));
-        Ok(Self::new(loaded.transpose()?))
+        Ok(Self::new(loaded.transpose().map_err(config_error)?))
     }
 
     fn new(certificates: Option<Certificates>) -> Self {
@@ -63,7 +63,7 @@ impl Security {
         let Some(certificates) = self.certificates else { return };
         loop {
             tokio::time::sleep(certificates.interval()).await;
-            certificates.reload().await;
+            reload(Arc::clone(&certificates)).await;
         }
     }
 
@@ -122,9 +122,27 @@ impl Access {
 async fn reload_for_client(certificates: Arc<Certificates>) {
     #[cfg(feature = "tracing")]
     let before = certificates.warning();
-    certificates.reload().await;
+    reload(Arc::clone(&certificates)).await;
     #[cfg(feature = "tracing")]
     if let Some(problem) = certificates.warning().filter(|it| before.as_ref() != Some(it)) {
         crate::events::report_problem_of_client(&problem);
+    }
+}
+
+/// Reads the files again, on a thread that may block.
+async fn reload(certificates: Arc<Certificates>) {
+    let reload = move || {
+        if certificates.reload() {
+            #[cfg(feature = "tracing")]
+            crate::events::report_renewal(&certificates.config.certificate);
+        }
+    };
+    _ = spawn_blocking(reload).await;
+}
+
+fn config_error(error: CertificatesError) -> ConfigError {
+    match error {
+        CertificatesError::Invalid { key, reason } => ConfigError::Invalid { key, reason },
+        CertificatesError::File { path, source } => ConfigError::File { path, source },
     }
 }

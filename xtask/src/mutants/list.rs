@@ -49,6 +49,14 @@ struct List {
 }
 
 impl Mutant {
+    /// Returns the path of `file` from the root. It begins with `../` if it is in another crate.
+    pub(super) fn path_of(&self, file: &str) -> String {
+        match file.strip_prefix("../") {
+            Some(from_root) => from_root.to_owned(),
+            None => format!("{}/{file}", self.dir),
+        }
+    }
+
     pub(super) fn edits(&self) -> impl Iterator<Item = Edit> {
         let Self { file, old, new, .. } = self;
         let first = Edit { file: file.clone(), old: old.clone(), new: new.clone() };
@@ -87,7 +95,7 @@ pub(crate) fn findings(tree: &Tree) -> Vec<String> {
             find("another mistake has this name".into());
         }
         for edit in mutant.edits() {
-            let path = format!("{}/{}", mutant.dir, edit.file);
+            let path = mutant.path_of(&edit.file);
             match tree.text(&path).map(|text| text.matches(&edit.old).count()) {
                 Some(1) if edit.old == edit.new => find("`new` changes nothing".into()),
                 Some(1) => {}

@@ -67,7 +67,7 @@ impl Workshop {
         let edits: Vec<Edit> = mutant.edits().collect();
         let files: BTreeSet<&str> = edits.iter().map(|edit| edit.file.as_str()).collect();
         for file in &files {
-            let path = format!("{}/{file}", mutant.dir);
+            let path = mutant.path_of(file);
             let mut text = self.tree.text(&path).unwrap_or_default().to_owned();
             for edit in edits.iter().filter(|edit| edit.file == *file) {
                 text = text.replacen(&edit.old, &edit.new, 1);
@@ -76,7 +76,7 @@ impl Workshop {
         }
         let verdict = self.judge(mutant);
         for file in files {
-            let path = format!("{}/{file}", mutant.dir);
+            let path = mutant.path_of(file);
             self.write(&path, self.tree.text(&path).unwrap_or_default())?;
         }
         verdict

@@ -96,6 +96,7 @@ const ARROWS: &[(&str, &[&str])] = &[
         "quorate",
         &[
             "quorate-core",
+            "quorate-codec",
             "quorate-consensus",
             "quorate-wal",
             "quorate-raft-store",
@@ -104,8 +105,17 @@ const ARROWS: &[(&str, &[&str])] = &[
     ),
     ("quorate-cli", &["quorate"]),
     ("quorate-coordination", &["quorate-core", "quorate", "quorate-clocks", "quorate-transport"]),
-    ("quorate-crdt", &["quorate-core", "quorate-clocks"]),
-    ("quorate-transactions", &["quorate-core", "quorate-clocks", "quorate-transport"]),
+    ("quorate-codec", &[]),
+    ("quorate-host", &["quorate-core", "quorate-transport", "quorate-wal"]),
+    ("quorate-consensus", &["quorate-core", "quorate-codec", "quorate-host"]),
+    (
+        "quorate-crdt",
+        &["quorate-core", "quorate-clocks", "quorate-codec", "quorate-host", "quorate-membership"],
+    ),
+    (
+        "quorate-transactions",
+        &["quorate-core", "quorate-clocks", "quorate-codec", "quorate-host", "quorate-transport"],
+    ),
 ];
 
 const LEAF: &[&str] = &["quorate-core"];

@@ -1,0 +1,109 @@
+//! The hash functions of fingerprints. Nodes compare the results, so they must not change.
+
+/// The fingerprint of a part of a value.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(crate) struct Digest {
+    pub(crate) hash: u64,
+    /// Whether the part is written as nil. `Some` around such a part is read back as `None`.
+    pub(crate) is_nil: bool,
+}
+
+/// The kinds of serde's data model.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(crate) enum Kind {
+    None,
+    Some,
+    Unit,
+    Bool,
+    I8,
+    I16,
+    I32,
+    I64,
+    I128,
+    U8,
+    U16,
+    U32,
+    U64,
+    U128,
+    F32,
+    F64,
+    Char,
+    Text,
+    Bytes,
+    Sequence,
+    Tuple,
+    Map,
+    Struct,
+    Newtype,
+    Variant,
+}
+
+impl Digest {
+    pub(crate) const NONE: Self = Self { hash: Self::new(Kind::None, 0).hash, is_nil: true };
+    pub(crate) const UNIT: Self = Self { hash: Self::new(Kind::Unit, 0).hash, is_nil: true };
+
+    #[inline]
+    pub(crate) const fn new(kind: Kind, content: u64) -> Self {
+        Self { hash: pair(kind as u64, content), is_nil: false }
+    }
+
+    /// Returns the hash of a `u8`, from a table, because long sequences of them are common.
+    #[inline]
+    pub(crate) fn of_byte(byte: u8) -> u64 {
+        static HASHES: [u64; 256] = {
+            let mut hashes = [0; 256];
+            let mut byte = 0;
+            while byte < hashes.len() {
+                hashes[byte] = Digest::new(Kind::U8, byte as u64).hash;
+                byte += 1;
+            }
+            hashes
+        };
+        HASHES[usize::from(byte)]
+    }
+}
+
+/// Hashes two numbers, whose order counts.
+#[inline]
+pub(crate) const fn pair(first: u64, second: u64) -> u64 {
+    mix(mix(first).wrapping_add(second))
+}
+
+/// Hashes 16 bytes in a step, with the folded multiplication of wyhash.
+///
+/// Users' tests hash each value several times in a debug build, where the crates with faster hashes
+/// are many times slower than this loop.
+#[inline]
+pub(crate) fn hash_bytes(mut bytes: &[u8]) -> u64 {
+    let mut hash = mix(bytes.len() as u64);
+    while let Some((block, rest)) = bytes.split_first_chunk() {
+        hash = absorb(hash, u128::from_le_bytes(*block));
+        bytes = rest;
+    }
+    let last = bytes.iter().fold(0, |block, &byte| block << 8 | u128::from(byte));
+    absorb(hash, last)
+}
+
+#[inline]
+#[expect(clippy::cast_possible_truncation, reason = "both halves are used")]
+const fn absorb(hash: u64, block: u128) -> u64 {
+    let low = block as u64 ^ 0xe703_7ed1_a0b4_28db;
+    let high = (block >> 64) as u64 ^ hash;
+    let product = low as u128 * high as u128;
+    product as u64 ^ (product >> 64) as u64
+}
+
+/// Returns the bits of `number`. All NaNs count as one, because processors produce different ones.
+#[inline]
+pub(crate) const fn float_bits(number: f64) -> u64 {
+    if number.is_nan() { u64::MAX } else { number.to_bits() }
+}
+
+/// One step of `SplitMix64`.
+#[inline]
+const fn mix(number: u64) -> u64 {
+    let number = number.wrapping_add(0x9e37_79b9_7f4a_7c15);
+    let number = (number ^ (number >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+    let number = (number ^ (number >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
+    number ^ (number >> 31)
+}

@@ -1,0 +1,133 @@
+//! Writes commands, states and answers, if they read back.
+
+use std::cell::Cell;
+
+use bytes::{Bytes, BytesMut};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use crate::check::{ReadBack, Written, needs_prefix_or_error};
+use crate::encoder::{self, Limits};
+use crate::error::{Cause, EncodeError};
+use crate::form::{Form, NEVER_USED, Prefixes};
+use crate::limits::{RELEASED_LEVELS, UNLIMITED};
+use crate::outline::Outline;
+use crate::output;
+
+/// Encodes a command in the first form from which it reads back.
+///
+/// Runs on the thread of the writer, and fits into a stack of 2 MiB.
+#[doc(hidden)]
+pub fn encode_command<T: Serialize + DeserializeOwned>(
+    value: &T,
+    prefixes: Prefixes,
+) -> Result<Bytes, EncodeError> {
+    with_buffer(|buffer| {
+        let mut form = Form::default();
+        loop {
+            buffer.clear();
+            let Err(error) = write_command(value, form, prefixes, buffer) else {
+                return Ok(Bytes::copy_from_slice(buffer));
+            };
+            let is_too_deep = matches!(error.cause(), Cause::TooDeep { .. } | Cause::OutOfStack);
+            match form.next(prefixes) {
+                Some(next) if !is_too_deep => form = next,
+                _ => return Err(error),
+            }
+        }
+    })
+}
+
+fn write_command<T: Serialize + DeserializeOwned>(
+    value: &T,
+    form: Form,
+    prefixes: Prefixes,
+    out: &mut BytesMut,
+) -> Result<(), EncodeError> {
+    let encoded = encoder::write(value, form, COMMAND, out, None)?;
+    let written = Written { data: out, encoded, form, prefixes };
+    let needs_prefix = needs_prefix_or_error(written.read_back_on_small_stack::<T>(), || {
+        Outline::of(value, COMMAND)
+    })?;
+    if needs_prefix {
+        output::insert(out, 0, &form.prefix());
+    }
+    Ok(())
+}
+
+/// Encodes an answer for the replicated table of requests.
+///
+/// The table must have the same size on nodes of all releases. So the form is always the first one,
+/// and an answer that does not read back is replaced by unreadable bytes of the same length.
+#[doc(hidden)]
+pub fn encode_answer<T: Serialize + DeserializeOwned>(value: &T) -> Option<Bytes> {
+    with_buffer(|buffer| {
+        let form = Form::default();
+        let encoded = encoder::write(value, form, UNLIMITED, buffer, None).ok()?;
+        let written = Written { data: buffer, encoded, form, prefixes: Prefixes::Forbidden };
+        if !matches!(written.read_back::<T>(), Ok(ReadBack { difference: None, .. })) {
+            buffer.fill(NEVER_USED);
+        }
+        Some(Bytes::copy_from_slice(buffer))
+    })
+}
+
+/// Appends a state in `form`, if it reads back. After an error, `out` is as before, and the caller
+/// can try [`Form::next`] with another clone.
+///
+/// Frees `value` before it reads the copy, so that the check does not raise the peak of memory.
+#[doc(hidden)]
+pub fn encode_state<T: Serialize + DeserializeOwned>(
+    value: T,
+    form: Form,
+    prefixes: Prefixes,
+    out: &mut BytesMut,
+) -> Result<(), EncodeError> {
+    let start = out.len();
+    write_state(value, form, prefixes, out).inspect_err(|_| out.truncate(start))
+}
+
+fn write_state<T: Serialize + DeserializeOwned>(
+    value: T,
+    form: Form,
+    prefixes: Prefixes,
+    out: &mut BytesMut,
+) -> Result<(), EncodeError> {
+    let max_levels = match prefixes {
+        Prefixes::Forbidden => RELEASED_LEVELS,
+        Prefixes::Allowed => STATE_LEVELS_MAX,
+    };
+    let limits = Limits { max_levels, ..UNLIMITED };
+    let start = out.len();
+    let mut outline = Outline::new();
+    let encoded = encoder::write(&value, form, limits, out, Some(&mut outline))?;
+    drop(value);
+    let written = Written { data: &out[start..], encoded, form, prefixes };
+    let needs_prefix = needs_prefix_or_error(written.read_back::<T>(), || outline)?;
+    if needs_prefix {
+        output::insert(out, start, &form.prefix());
+    }
+    Ok(())
+}
+
+/// Lends an empty buffer, because the length of a value is unknown before it is encoded.
+fn with_buffer<R>(work: impl FnOnce(&mut BytesMut) -> R) -> R {
+    thread_local! {
+        static BUFFER: Cell<BytesMut> = Cell::default();
+    }
+    let mut buffer = BUFFER.take();
+    buffer.clear();
+    let result = work(&mut buffer);
+    if buffer.capacity() <= BUFFER_BYTES_MAX {
+        BUFFER.set(buffer);
+    }
+    result
+}
+
+/// A worker of tokio has 2 MiB of stack, of which the caller needs a part.
+const COMMAND: Limits = Limits { max_levels: 1024, max_stack_bytes: 1280 << 10 };
+
+const STATE_LEVELS_MAX: usize = 16_384;
+
+/// Longer buffers are freed.
+const BUFFER_BYTES_MAX: usize = 64 << 10;

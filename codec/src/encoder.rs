@@ -1,0 +1,423 @@
+//! Writes a value as MessagePack, computes its fingerprint, and limits its depth, in one pass.
+//!
+//! [`Form::Compact`] has exactly the bytes of `rmp_serde` with the names of fields and
+//! `BytesMode::ForceIterables`, which the first release used.
+
+use bytes::BytesMut;
+use serde::ser::{Serialize, SerializeSeq as _, Serializer};
+
+use crate::byte::as_byte;
+use crate::compound::Compound;
+use crate::digest::{Digest, Kind, float_bits, hash_bytes, pair};
+use crate::error::{Cause, EncodeError, Hazard};
+use crate::form::Form;
+use crate::outline::Outline;
+use crate::output::{FALSE, FLOAT_32, FLOAT_64, Header, NIL, Output, TRUE};
+
+/// A serializer whose result is the [`Digest`] of the value.
+pub(crate) struct Encoder<'a> {
+    pub(crate) out: Output<'a>,
+    pub(crate) outline: Option<&'a mut Outline>,
+    form: Form,
+    limits: Limits,
+    levels: usize,
+    deepest: usize,
+    stack_start: usize,
+}
+
+/// How deep a value may be.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Limits {
+    /// Each struct, tuple, collection and variant with content is a level.
+    pub(crate) max_levels: usize,
+    /// The stack that encoding may use. The cost of a level depends on the type and on the build.
+    pub(crate) max_stack_bytes: usize,
+}
+
+/// The result of encoding a value.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Encoded {
+    pub(crate) fingerprint: u64,
+    pub(crate) levels: usize,
+}
+
+/// Appends `value` to `out`, without a prefix, and fills `outline`.
+pub(crate) fn write<T: Serialize>(
+    value: &T,
+    form: Form,
+    limits: Limits,
+    out: &mut BytesMut,
+    outline: Option<&mut Outline>,
+) -> Result<Encoded, EncodeError> {
+    let mut encoder = Encoder::new(Output(Some(out)), form, limits);
+    let fingerprint = if form.is_human_readable() {
+        value.serialize(&mut encoder)?;
+        // A text may be less exact than the binary representation.
+        hash(value, limits, outline)?
+    } else {
+        encoder.outline = outline;
+        value.serialize(&mut encoder)?.hash
+    };
+    Ok(Encoded { fingerprint, levels: encoder.deepest })
+}
+
+/// Returns the fingerprint of `value`, and fills `outline`.
+pub(crate) fn hash<T: Serialize>(
+    value: &T,
+    limits: Limits,
+    outline: Option<&mut Outline>,
+) -> Result<u64, EncodeError> {
+    let mut encoder = Encoder { outline, ..Encoder::new(Output(None), Form::Arrays, limits) };
+    Ok(value.serialize(&mut encoder)?.hash)
+}
+
+impl<'a> Encoder<'a> {
+    fn new(out: Output<'a>, form: Form, limits: Limits) -> Self {
+        let stack_start = stack_position();
+        Self { out, outline: None, form, limits, levels: 0, deepest: 0, stack_start }
+    }
+
+    /// Begins a level.
+    #[inline]
+    pub(crate) fn descend(&mut self) -> Result<(), EncodeError> {
+        self.levels += 1;
+        self.deepest = self.deepest.max(self.levels);
+        if self.levels > self.limits.max_levels {
+            return Err(Cause::TooDeep { max_levels: self.limits.max_levels }.into());
+        }
+        self.check_stack()
+    }
+
+    #[inline]
+    pub(crate) const fn ascend(&mut self) {
+        self.levels -= 1;
+    }
+
+    /// Begins a field or a variant in the outline.
+    #[inline]
+    pub(crate) fn enter(&mut self, name: &str) {
+        if let Some(outline) = &mut self.outline {
+            outline.enter(name);
+        }
+    }
+
+    #[inline]
+    pub(crate) fn leave(&mut self, digest: Digest) {
+        if let Some(outline) = &mut self.outline {
+            outline.leave(digest);
+        }
+    }
+
+    /// Writes the map of one entry in which a variant has its content.
+    fn begin_variant(&mut self, variant: &str) -> Result<(), EncodeError> {
+        self.out.header(Header::Map, 1)?;
+        self.enter(variant);
+        self.out.text(variant)
+    }
+
+    #[inline]
+    fn check_stack(&self) -> Result<(), EncodeError> {
+        if stack_position().abs_diff(self.stack_start) > self.limits.max_stack_bytes {
+            return Err(Cause::OutOfStack.into());
+        }
+        Ok(())
+    }
+
+    fn note(&self, hazard: Hazard) {
+        if let Some(outline) = &self.outline {
+            outline.note(hazard);
+        }
+    }
+
+    fn wide_integer(&mut self, kind: Kind, bytes: [u8; 16]) -> Result<Digest, EncodeError> {
+        self.note(Hazard::WideInteger);
+        self.out.bytes(&bytes)?;
+        Ok(Digest::new(kind, hash_bytes(&bytes)))
+    }
+
+    /// Writes `len` items, of which the first is a `u8`. They have the digest of any sequence.
+    fn byte_sequence(
+        &mut self,
+        items: impl Iterator<Item: Serialize>,
+        len: usize,
+    ) -> Result<Digest, EncodeError> {
+        self.note(Hazard::Bytes);
+        self.descend()?;
+        let mut sum = 0_u64;
+        if let (Form::Compact, Some(out)) = (self.form, &mut self.out.0) {
+            Output(Some(out)).header(Header::Bytes, len)?;
+            let start = out.len();
+            out.resize(start + len, 0);
+            for (slot, item) in out[start..].iter_mut().zip(items) {
+                *slot = as_byte(&item).ok_or(Cause::MixedSequence)?;
+                sum = sum.wrapping_add(Digest::of_byte(*slot));
+            }
+        } else {
+            self.out.header(Header::Array, len)?;
+            for item in items {
+                sum = sum.wrapping_add(item.serialize(&mut *self)?.hash);
+            }
+        }
+        self.ascend();
+        Ok(Digest::new(Kind::Sequence, pair(0, sum)))
+    }
+
+    /// Writes an extension type of MessagePack, which `rmp_serde` recognizes by its name.
+    fn extension<T: ?Sized + Serialize>(&mut self, value: &T) -> Result<Digest, EncodeError> {
+        let mut bytes = Vec::new();
+        rmp_serde::Serializer::new(&mut bytes)
+            .serialize_newtype_struct(rmp_serde::MSGPACK_EXT_STRUCT_NAME, value)
+            .map_err(|_| Cause::Refused)?;
+        self.out.raw(&bytes);
+        Ok(Digest::new(Kind::Newtype, hash_bytes(&bytes)))
+    }
+}
+
+/// Returns an address near the top of the stack.
+#[inline]
+fn stack_position() -> usize {
+    let local = 0_u8;
+    std::ptr::from_ref(std::hint::black_box(&local)).addr()
+}
+
+/// Returns the digest of a variant whose content has the hash `content`.
+#[inline]
+pub(crate) fn variant_digest(variant: &str, content: u64) -> Digest {
+    Digest::new(Kind::Variant, pair(hash_bytes(variant.as_bytes()), content))
+}
+
+/// Implements the methods for integers of up to 64 bits.
+macro_rules! integers {
+    ($($method:ident($type:ty) $kind:ident $write:ident)*) => {$(
+        #[inline]
+        fn $method(self, number: $type) -> Result<Digest, EncodeError> {
+            let number = number.into();
+            self.out.$write(number);
+            Ok(Digest::new(Kind::$kind, u64::from_le_bytes(number.to_le_bytes())))
+        }
+    )*};
+}
+
+impl<'e, 'a> Serializer for &'e mut Encoder<'a> {
+    type Ok = Digest;
+    type Error = EncodeError;
+    type SerializeSeq = Compound<'e, 'a>;
+    type SerializeTuple = Compound<'e, 'a>;
+    type SerializeTupleStruct = Compound<'e, 'a>;
+    type SerializeTupleVariant = Compound<'e, 'a>;
+    type SerializeMap = Compound<'e, 'a>;
+    type SerializeStruct = Compound<'e, 'a>;
+    type SerializeStructVariant = Compound<'e, 'a>;
+
+    integers! {
+        serialize_i8(i8) I8 signed
+        serialize_i16(i16) I16 signed
+        serialize_i32(i32) I32 signed
+        serialize_i64(i64) I64 signed
+        serialize_u16(u16) U16 unsigned
+        serialize_u32(u32) U32 unsigned
+        serialize_u64(u64) U64 unsigned
+    }
+
+    #[inline]
+    fn serialize_u8(self, byte: u8) -> Result<Digest, EncodeError> {
+        self.out.unsigned(byte.into());
+        Ok(Digest { hash: Digest::of_byte(byte), is_nil: false })
+    }
+
+    fn serialize_i128(self, number: i128) -> Result<Digest, EncodeError> {
+        self.wide_integer(Kind::I128, number.to_be_bytes())
+    }
+
+    fn serialize_u128(self, number: u128) -> Result<Digest, EncodeError> {
+        self.wide_integer(Kind::U128, number.to_be_bytes())
+    }
+
+    #[inline]
+    fn serialize_bool(self, value: bool) -> Result<Digest, EncodeError> {
+        self.out.raw(&[if value { TRUE } else { FALSE }]);
+        Ok(Digest::new(Kind::Bool, value.into()))
+    }
+
+    fn serialize_f32(self, number: f32) -> Result<Digest, EncodeError> {
+        self.out.marked(FLOAT_32, &number.to_be_bytes());
+        Ok(Digest::new(Kind::F32, float_bits(number.into())))
+    }
+
+    fn serialize_f64(self, number: f64) -> Result<Digest, EncodeError> {
+        self.out.marked(FLOAT_64, &number.to_be_bytes());
+        Ok(Digest::new(Kind::F64, float_bits(number)))
+    }
+
+    fn serialize_char(self, value: char) -> Result<Digest, EncodeError> {
+        self.out.text(value.encode_utf8(&mut [0; 4]))?;
+        Ok(Digest::new(Kind::Char, value.into()))
+    }
+
+    #[inline]
+    fn serialize_str(self, text: &str) -> Result<Digest, EncodeError> {
+        self.out.text(text)?;
+        Ok(Digest::new(Kind::Text, hash_bytes(text.as_bytes())))
+    }
+
+    #[inline]
+    fn serialize_bytes(self, bytes: &[u8]) -> Result<Digest, EncodeError> {
+        self.note(Hazard::Bytes);
+        if self.form == Form::ReadableArrays {
+            self.byte_sequence(bytes.iter(), bytes.len())?;
+        } else {
+            self.out.bytes(bytes)?;
+        }
+        Ok(Digest::new(Kind::Bytes, hash_bytes(bytes)))
+    }
+
+    #[inline]
+    fn serialize_none(self) -> Result<Digest, EncodeError> {
+        self.out.raw(&[NIL]);
+        Ok(Digest::NONE)
+    }
+
+    fn serialize_some<T: ?Sized + Serialize>(self, value: &T) -> Result<Digest, EncodeError> {
+        self.check_stack()?;
+        let content = value.serialize(self)?;
+        Ok(if content.is_nil { Digest::NONE } else { Digest::new(Kind::Some, content.hash) })
+    }
+
+    #[inline]
+    fn serialize_unit(self) -> Result<Digest, EncodeError> {
+        self.out.raw(&[NIL]);
+        Ok(Digest::UNIT)
+    }
+
+    fn serialize_unit_struct(self, name: &'static str) -> Result<Digest, EncodeError> {
+        self.out.header(Header::Array, 0)?;
+        Ok(Digest::new(Kind::Unit, hash_bytes(name.as_bytes())))
+    }
+
+    #[inline]
+    fn serialize_unit_variant(
+        self,
+        name: &'static str,
+        _: u32,
+        variant: &'static str,
+    ) -> Result<Digest, EncodeError> {
+        self.out.text(variant)?;
+        Ok(variant_digest(variant, hash_bytes(name.as_bytes())))
+    }
+
+    fn serialize_newtype_struct<T: ?Sized + Serialize>(
+        self,
+        name: &'static str,
+        value: &T,
+    ) -> Result<Digest, EncodeError> {
+        if name == rmp_serde::MSGPACK_EXT_STRUCT_NAME {
+            return self.extension(value);
+        }
+        self.check_stack()?;
+        let content = value.serialize(self)?;
+        let hash = Digest::new(Kind::Newtype, pair(hash_bytes(name.as_bytes()), content.hash)).hash;
+        Ok(Digest { hash, is_nil: content.is_nil })
+    }
+
+    fn serialize_newtype_variant<T: ?Sized + Serialize>(
+        self,
+        name: &'static str,
+        _: u32,
+        variant: &'static str,
+        value: &T,
+    ) -> Result<Digest, EncodeError> {
+        self.descend()?;
+        self.begin_variant(variant)?;
+        let content = value.serialize(&mut *self).map_err(|error| error.within(variant))?;
+        let digest = variant_digest(variant, pair(hash_bytes(name.as_bytes()), content.hash));
+        self.leave(digest);
+        self.ascend();
+        Ok(digest)
+    }
+
+    #[inline]
+    fn serialize_seq(self, len: Option<usize>) -> Result<Compound<'e, 'a>, EncodeError> {
+        Compound::begin(self, Kind::Sequence, "", len)
+    }
+
+    #[inline]
+    fn serialize_tuple(self, len: usize) -> Result<Compound<'e, 'a>, EncodeError> {
+        Compound::begin(self, Kind::Tuple, "", Some(len))
+    }
+
+    #[inline]
+    fn serialize_tuple_struct(
+        self,
+        name: &'static str,
+        len: usize,
+    ) -> Result<Compound<'e, 'a>, EncodeError> {
+        Compound::begin(self, Kind::Tuple, name, Some(len))
+    }
+
+    #[inline]
+    fn serialize_tuple_variant(
+        self,
+        name: &'static str,
+        _: u32,
+        variant: &'static str,
+        len: usize,
+    ) -> Result<Compound<'e, 'a>, EncodeError> {
+        self.begin_variant(variant)?;
+        Ok(Compound::begin(self, Kind::Tuple, name, Some(len))?.of_variant(variant))
+    }
+
+    #[inline]
+    fn serialize_map(self, len: Option<usize>) -> Result<Compound<'e, 'a>, EncodeError> {
+        Compound::begin(self, Kind::Map, "", len)
+    }
+
+    #[inline]
+    fn serialize_struct(
+        self,
+        name: &'static str,
+        len: usize,
+    ) -> Result<Compound<'e, 'a>, EncodeError> {
+        Compound::begin(self, Kind::Struct, name, Some(len))
+    }
+
+    #[inline]
+    fn serialize_struct_variant(
+        self,
+        name: &'static str,
+        _: u32,
+        variant: &'static str,
+        len: usize,
+    ) -> Result<Compound<'e, 'a>, EncodeError> {
+        self.begin_variant(variant)?;
+        Ok(Compound::begin(self, Kind::Struct, name, Some(len))?.of_variant(variant))
+    }
+
+    fn collect_seq<I>(self, items: I) -> Result<Digest, EncodeError>
+    where
+        I: IntoIterator<Item: Serialize>,
+    {
+        let mut items = items.into_iter().peekable();
+        let (at_least, at_most) = items.size_hint();
+        let len = at_most.filter(|at_most| *at_most == at_least);
+        // The rule of `rmp_serde`: only iterators as simple as that of a slice give byte strings.
+        let is_like_slice = [1, size_of::<&u8>()].contains(&size_of::<I::Item>())
+            && size_of::<I::IntoIter>() <= size_of::<std::slice::Iter<'_, u8>>();
+        if let Some(len) = len
+            && is_like_slice
+            && items.peek().and_then(as_byte).is_some()
+        {
+            return self.byte_sequence(items, len);
+        }
+        let mut sequence = self.serialize_seq(len)?;
+        for item in items {
+            sequence.serialize_element(&item)?;
+        }
+        sequence.end()
+    }
+
+    #[inline]
+    fn is_human_readable(&self) -> bool {
+        self.note(Hazard::TwoRepresentations);
+        self.form.is_human_readable()
+    }
+}

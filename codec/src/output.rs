@@ -1,0 +1,141 @@
+//! Writes the tokens of MessagePack, each in its shortest encoding.
+//!
+//! Source: Sadayuki Furuhashi, "MessagePack specification", section "Formats".
+
+use bytes::BytesMut;
+
+use crate::error::{Cause, EncodeError};
+
+/// The destination of an encoder. `None` discards the tokens, for a fingerprint alone.
+pub(crate) struct Output<'a>(pub(crate) Option<&'a mut BytesMut>);
+
+/// A token that has a length.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(crate) enum Header {
+    Text,
+    Bytes,
+    Array,
+    Map,
+}
+
+impl Output<'_> {
+    #[inline]
+    pub(crate) fn raw(&mut self, bytes: &[u8]) {
+        if let Some(out) = &mut self.0 {
+            out.extend_from_slice(bytes);
+        }
+    }
+
+    #[inline]
+    pub(crate) fn marked(&mut self, marker: u8, bytes: &[u8]) {
+        self.raw(&[marker]);
+        self.raw(bytes);
+    }
+
+    #[inline]
+    pub(crate) fn unsigned(&mut self, number: u64) {
+        let bytes = number.to_be_bytes();
+        match number {
+            0..0x80 => self.raw(&bytes[7..]),
+            0x80..0x100 => self.marked(0xcc, &bytes[7..]),
+            0x100..0x1_0000 => self.marked(0xcd, &bytes[6..]),
+            0x1_0000..0x1_0000_0000 => self.marked(0xce, &bytes[4..]),
+            _ => self.marked(0xcf, &bytes),
+        }
+    }
+
+    #[inline]
+    pub(crate) fn signed(&mut self, number: i64) {
+        let bytes = number.to_be_bytes();
+        match number {
+            0.. => self.unsigned(number.cast_unsigned()),
+            -0x20..0 => self.raw(&bytes[7..]),
+            -0x80..-0x20 => self.marked(0xd0, &bytes[7..]),
+            -0x8000..-0x80 => self.marked(0xd1, &bytes[6..]),
+            -0x8000_0000..-0x8000 => self.marked(0xd2, &bytes[4..]),
+            _ => self.marked(0xd3, &bytes),
+        }
+    }
+
+    #[inline]
+    pub(crate) fn text(&mut self, text: &str) -> Result<(), EncodeError> {
+        self.header(Header::Text, text.len())?;
+        self.raw(text.as_bytes());
+        Ok(())
+    }
+
+    #[inline]
+    pub(crate) fn bytes(&mut self, bytes: &[u8]) -> Result<(), EncodeError> {
+        self.header(Header::Bytes, bytes.len())?;
+        self.raw(bytes);
+        Ok(())
+    }
+
+    #[inline]
+    pub(crate) fn header(&mut self, header: Header, len: usize) -> Result<(), EncodeError> {
+        if self.0.is_none() {
+            return Ok(());
+        }
+        let bytes = u32::try_from(len).map_err(|_| Cause::TooLong)?.to_be_bytes();
+        match (header, len) {
+            (Header::Text, ..32) => self.raw(&[0xa0 | bytes[3]]),
+            (Header::Text, ..0x100) => self.marked(0xd9, &bytes[3..]),
+            (Header::Text, ..0x1_0000) => self.marked(0xda, &bytes[2..]),
+            (Header::Text, _) => self.marked(0xdb, &bytes),
+            (Header::Bytes, ..0x100) => self.marked(0xc4, &bytes[3..]),
+            (Header::Bytes, ..0x1_0000) => self.marked(0xc5, &bytes[2..]),
+            (Header::Bytes, _) => self.marked(0xc6, &bytes),
+            (Header::Array, ..16) => self.raw(&[0x90 | bytes[3]]),
+            (Header::Array, ..0x1_0000) => self.marked(0xdc, &bytes[2..]),
+            (Header::Array, _) => self.marked(0xdd, &bytes),
+            (Header::Map, ..16) => self.raw(&[0x80 | bytes[3]]),
+            (Header::Map, ..0x1_0000) => self.marked(0xde, &bytes[2..]),
+            (Header::Map, _) => self.marked(0xdf, &bytes),
+        }
+        Ok(())
+    }
+
+    /// Reserves a byte for a header whose length is not known yet, and returns its position.
+    pub(crate) fn reserve_header(&mut self) -> usize {
+        let position = self.0.as_ref().map_or(0, |out| out.len());
+        self.raw(&[0]);
+        position
+    }
+
+    /// Writes the header that was reserved at `position`. A long header moves the elements.
+    pub(crate) fn fill_header(
+        &mut self,
+        position: usize,
+        header: Header,
+        len: usize,
+    ) -> Result<(), EncodeError> {
+        let Some(out) = &mut self.0 else { return Ok(()) };
+        let end = out.len();
+        // Encode the header at the end of the buffer, then move it to its position.
+        Output(Some(out)).header(header, len)?;
+        let mut encoded = [0; 5];
+        let encoded = &mut encoded[..out.len() - end];
+        encoded.copy_from_slice(&out[end..]);
+        out.truncate(end);
+        out[position] = encoded[0];
+        insert(out, position + 1, &encoded[1..]);
+        Ok(())
+    }
+}
+
+/// Inserts `bytes` into `out` at `position`.
+pub(crate) fn insert(out: &mut BytesMut, position: usize, bytes: &[u8]) {
+    if bytes.is_empty() {
+        return;
+    }
+    let end = out.len();
+    out.extend_from_slice(bytes);
+    out.copy_within(position..end, position + bytes.len());
+    out[position..position + bytes.len()].copy_from_slice(bytes);
+}
+
+pub(crate) const NIL: u8 = 0xc0;
+pub(crate) const FALSE: u8 = 0xc2;
+pub(crate) const TRUE: u8 = 0xc3;
+pub(crate) const FLOAT_32: u8 = 0xca;
+pub(crate) const FLOAT_64: u8 = 0xcb;

@@ -1,0 +1,49 @@
+//! Reads values that another process has sent, on a thread whose stack is small.
+
+use std::panic::resume_unwind;
+use std::thread;
+
+use serde::de::DeserializeOwned;
+
+use crate::check::INLINE_LEVELS_MAX;
+use crate::error::{Cause, DecodeError, Path};
+use crate::form::Form;
+use crate::limits::STACK_BYTES;
+use crate::parts;
+use crate::reader::Reader;
+
+/// Runs `read`, which decodes `bytes`. A deep value gets a thread with a large stack, and one that
+/// is deeper than any command is refused.
+#[doc(hidden)]
+pub fn with_stack_for<T: Send>(
+    bytes: &[u8],
+    read: impl FnOnce() -> Result<T, DecodeError> + Send,
+) -> Result<T, DecodeError> {
+    let (_, data) = Form::split(bytes)?;
+    let depth = parts::depth(data, DEPTH_MAX + 1);
+    if depth <= INLINE_LEVELS_MAX {
+        return read();
+    }
+    let failure = |cause| DecodeError::new(Path::default(), cause);
+    if depth > DEPTH_MAX {
+        return Err(failure(Cause::TooDeep { max_levels: DEPTH_MAX / 2 }));
+    }
+    thread::scope(|scope| {
+        let builder = thread::Builder::new().name("quorate-check".to_owned());
+        let spawned = builder.stack_size(STACK_BYTES).spawn_scoped(scope, read);
+        let thread = spawned.map_err(|_| failure(Cause::NoThread))?;
+        thread.join().unwrap_or_else(|panic| resume_unwind(panic))
+    })
+}
+
+/// Decodes the answer of a node. Fields that only a newer program knows are ignored.
+#[doc(hidden)]
+pub fn decode_reply<T: DeserializeOwned + Send>(bytes: &[u8]) -> Result<T, DecodeError> {
+    with_stack_for(bytes, || {
+        let (form, data) = Form::split(bytes)?;
+        Ok(Reader::of(form.unwrap_or_default()).read(data)?.value)
+    })
+}
+
+/// The nested collections of MessagePack. A command has 1,024 levels, and a variant needs two.
+const DEPTH_MAX: usize = 2048;

@@ -1,0 +1,109 @@
+//! The settings that all hosted cores have.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+
+use quorate_core::NodeId;
+use quorate_transport::tcp::AddressError;
+
+use crate::StartError;
+
+/// The id, the directory and the peers of a node. Make it with [`Config::new`], and change single
+/// fields.
+#[derive(Clone, Debug, Eq, PartialEq)]
+#[non_exhaustive]
+pub struct Config {
+    /// The id of this node.
+    pub node: NodeId,
+    /// The directory for the log. It is created if it is missing.
+    ///
+    /// Its file `NODE` has the id, the protocol and the cluster, separated by spaces.
+    pub data: PathBuf,
+    /// The address of each node, including this one, such as `db-2.internal:7100`. Names are
+    /// resolved at each attempt to connect.
+    pub peers: BTreeMap<NodeId, String>,
+    /// The address at which this node listens, such as `0.0.0.0:7100`. Default: that in `peers`.
+    pub listen: Option<String>,
+    /// The name of the cluster: up to 64 letters, digits, `.`, `-` and `_`. Directories and peers
+    /// with another name are refused, so give each deployment its own. Default: `default`.
+    pub cluster: String,
+    /// The number of requests in progress. Further callers wait for their turn. More requests share
+    /// a sync, and need more memory. Default: 1,024.
+    pub max_requests: usize,
+    /// Starts on a log whose end is corrupt or missing, although the node may then have forgotten
+    /// what it has acknowledged. Set it for one start, if the peers cannot refill an emptied
+    /// directory. An interrupted write needs no such permission. Default: `false`.
+    pub accept_lost_records: bool,
+    /// The files for mutual TLS. Without them, anyone who reaches the port can act as a peer.
+    /// Default: none.
+    #[cfg(feature = "tls")]
+    pub tls: Option<crate::TlsConfig>,
+}
+
+impl Config {
+    /// Returns the default settings for `node`, which is one of `peers`.
+    pub fn new(
+        node: NodeId,
+        data: impl Into<PathBuf>,
+        peers: impl IntoIterator<Item = (NodeId, impl ToString)>,
+    ) -> Self {
+        Self {
+            node,
+            data: data.into(),
+            peers: peers.into_iter().map(|(node, address)| (node, address.to_string())).collect(),
+            listen: None,
+            cluster: "default".to_owned(),
+            max_requests: 1024,
+            accept_lost_records: false,
+            #[cfg(feature = "tls")]
+            tls: None,
+        }
+    }
+
+    /// Checks all settings, and returns the address at which the node listens.
+    pub(crate) fn check(&self, protocol: &str) -> Result<&str, StartError> {
+        let invalid = |key, reason| StartError::Invalid { key, reason };
+        for (key, name) in [("protocol", protocol), ("cluster", &self.cluster)] {
+            if !is_name(name) {
+                let rule = format!("use 1 to {NAME_BYTES_MAX} letters, digits, `.`, `-` and `_`");
+                return Err(invalid(key, rule));
+            }
+        }
+        if !(1..=REQUESTS_MAX).contains(&self.max_requests) {
+            return Err(invalid("max_requests", format!("use 1 to {REQUESTS_MAX}")));
+        }
+        if self.data.as_os_str().is_empty() {
+            return Err(invalid("data", "name a directory".to_owned()));
+        }
+        let Some(own) = self.peers.get(&self.node) else {
+            return Err(invalid("peers", format!("add the address of {} itself", self.node)));
+        };
+        let mut owners = BTreeMap::new();
+        for (node, address) in &self.peers {
+            if *node != self.node {
+                AddressError::check(address).map_err(|it| invalid("peers", it.to_string()))?;
+            }
+            if let Some(other) = owners.insert(address.trim(), node) {
+                return Err(invalid("peers", format!("{other} and {node} have the same address")));
+            }
+        }
+        let listen = self.listen.as_ref().unwrap_or(own).trim();
+        // Only a listener may have the port 0.
+        let with_port = listen.strip_suffix(":0").map(|host| format!("{host}:1"));
+        let key = if self.listen.is_some() { "listen" } else { "peers" };
+        AddressError::check(with_port.as_deref().unwrap_or(listen))
+            .map_err(|error| invalid(key, error.to_string()))?;
+        Ok(listen)
+    }
+}
+
+fn is_name(name: &str) -> bool {
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b".-_".contains(&byte);
+    (1..=NAME_BYTES_MAX).contains(&name.len()) && name.bytes().all(is_allowed)
+}
+
+/// Two names must fit into the hello of a connection.
+const NAME_BYTES_MAX: usize = 64;
+
+/// Far more than any disk serves at once, and far below the limit of a semaphore.
+const REQUESTS_MAX: usize = 1 << 20;

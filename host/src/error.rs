@@ -1,0 +1,163 @@
+//! The errors of starts, requests and stops.
+
+use std::error::Error;
+use std::io;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use quorate_core::{Certainty, StorageError};
+use thiserror::Error;
+
+/// Any error of a core or a storage.
+pub type BoxError = Box<dyn Error + Send + Sync>;
+
+/// Why a node has not started. Its port and its directory are free again.
+#[derive(Debug, Error)]
+#[non_exhaustive]
+pub enum StartError {
+    /// A setting has a value that cannot work.
+    #[error("the setting `{key}` is invalid: {reason}")]
+    Invalid {
+        /// The name of the setting.
+        key: &'static str,
+        /// The mistake.
+        reason: String,
+    },
+    /// The address is in use, or does not belong to this machine. See
+    /// [`Config::listen`](crate::Config::listen).
+    #[error("cannot listen at {address}")]
+    Listen {
+        /// The address.
+        address: String,
+        /// The error of the system.
+        source: io::Error,
+    },
+    /// The directory belongs to another node, protocol or cluster. It is unchanged.
+    #[error("{path} belongs to `{found}`, not to `{expected}`: use the directory of this node")]
+    OtherOwner {
+        /// The directory.
+        path: PathBuf,
+        /// The id, the protocol and the cluster of this node.
+        expected: String,
+        /// Those of the directory.
+        found: String,
+    },
+    /// The directory has a log that names no owner. It is unchanged.
+    #[error(
+        "{path} has a log without an owner: use another directory, or write `{expected}` into its \
+         file NODE if the log is that of this node"
+    )]
+    NoOwner {
+        /// The directory.
+        path: PathBuf,
+        /// The id, the protocol and the cluster of this node.
+        expected: String,
+    },
+    /// Another node runs on the directory.
+    #[error("{path} is in use: stop the node that runs on it")]
+    InUse {
+        /// The directory.
+        path: PathBuf,
+    },
+    /// The end of the log is corrupt or missing, so acknowledged records may be lost.
+    #[error(
+        "the log in {path} may have lost acknowledged records: empty the directory if the peers \
+         have its data, or start once with `accept_lost_records`"
+    )]
+    LostRecords {
+        /// The directory.
+        path: PathBuf,
+    },
+    /// The directory, the log or a certificate cannot be used.
+    #[error("cannot open {path}")]
+    Open {
+        /// The directory or the file.
+        path: PathBuf,
+        /// The cause.
+        source: BoxError,
+    },
+    /// The core has refused its settings or its records.
+    #[error(transparent)]
+    Core(BoxError),
+    /// The system has no resources for a thread or its runtime.
+    #[error("cannot start the threads of the node")]
+    Thread(#[source] io::Error),
+}
+
+/// Why a request has failed. Only after [`Unknown`](Self::Unknown) may it have had an effect.
+#[derive(Clone, Debug, Eq, Error, PartialEq)]
+#[non_exhaustive]
+pub enum RequestError {
+    /// A limit of the node is reached.
+    #[error("the node has too much unfinished work: try again later")]
+    Busy,
+    /// The disk is full. The node continues by itself once there is room.
+    #[error("the disk is full: free some space, and try again")]
+    DiskFull,
+    /// The node has stopped. Its method `stopped` returns the reason.
+    #[error("the node has stopped: start it again")]
+    Stopped,
+    /// The request cannot succeed as it is, for example because its value is too large.
+    #[error("the request is refused: {reason}")]
+    Refused {
+        /// The mistake.
+        reason: String,
+    },
+    /// The stored value has another type, or a newer program has written it.
+    #[error("the stored value cannot be read: {reason}")]
+    Unreadable {
+        /// The field and its fault.
+        reason: String,
+    },
+    /// The request has begun, and may still take effect.
+    #[error("the outcome is unknown: {reason}")]
+    Unknown {
+        /// The cause.
+        reason: String,
+    },
+}
+
+/// Why a node has ended by itself. Start it again once the cause is corrected.
+#[derive(Clone, Debug, Error)]
+#[non_exhaustive]
+pub enum StopError {
+    /// The disk has failed. No write was acknowledged that is not durable.
+    #[error(transparent)]
+    Storage(Arc<StorageError>),
+    /// The core, its application or a command has panicked.
+    #[error("the node has panicked: see the message of the panic")]
+    Panicked,
+}
+
+impl RequestError {
+    /// Makes a [`Refused`](Self::Refused).
+    pub fn refused(reason: impl ToString) -> Self {
+        Self::Refused { reason: reason.to_string() }
+    }
+
+    /// Makes an [`Unreadable`](Self::Unreadable).
+    pub fn unreadable(reason: impl ToString) -> Self {
+        Self::Unreadable { reason: reason.to_string() }
+    }
+
+    /// Makes an [`Unknown`](Self::Unknown).
+    pub fn unknown(reason: impl ToString) -> Self {
+        Self::Unknown { reason: reason.to_string() }
+    }
+}
+
+impl Certainty for RequestError {
+    fn is_definite(&self) -> bool {
+        !matches!(self, Self::Unknown { .. })
+    }
+
+    fn is_permanent(&self) -> bool {
+        matches!(self, Self::Refused { .. } | Self::Unreadable { .. })
+    }
+}
+
+impl From<StorageError> for StopError {
+    fn from(error: StorageError) -> Self {
+        Self::Storage(Arc::new(error))
+    }
+}

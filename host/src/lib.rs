@@ -1,0 +1,23 @@
+#![doc = include_str!("../README.md")]
+
+mod caller;
+mod config;
+mod directory;
+mod environment;
+mod error;
+mod gate;
+mod running;
+mod status;
+mod storage;
+mod thread;
+
+pub use caller::Caller;
+pub use config::Config;
+pub use environment::{Boot, Environment};
+pub use error::{BoxError, RequestError, StartError, StopError};
+pub use quorate_core::{self, Bytes, Certainty, NodeId};
+pub use quorate_transport::{self, Application};
+#[cfg(feature = "tls")]
+pub use quorate_transport::{TlsConfig, TlsStage};
+pub use running::Running;
+pub use status::Status;

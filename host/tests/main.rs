@@ -1,0 +1,11 @@
+//! The tests of this crate. Run one module with `cargo test -p quorate-host MODULE::`.
+
+#![expect(clippy::unwrap_used, reason = "a panic in a function of a test fails that test")]
+
+mod directories;
+mod notes;
+mod peers;
+mod requests;
+mod site;
+#[cfg(feature = "tls")]
+mod tls;

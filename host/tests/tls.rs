@@ -1,0 +1,63 @@
+//! Nodes with certificates.
+
+use std::fs;
+use std::time::Duration;
+
+use quorate_host::{Config, StartError, TlsConfig};
+use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair};
+
+use crate::notes::{all, send, start};
+use crate::site::{Site, until};
+
+type Authority = CertifiedIssuer<'static, KeyPair>;
+
+fn authority() -> Authority {
+    let mut params = CertificateParams::default();
+    params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap()
+}
+
+/// Writes the files of `config`, with a certificate for the node `name`.
+fn secured(mut config: Config, authority: &Authority, name: &str) -> Config {
+    let path = |extension| config.data.with_extension(extension);
+    let mut tls = TlsConfig::new("notes.example", path("ca"), path("pem"), path("key"));
+    tls.reload_interval = Duration::from_millis(20);
+    let key = KeyPair::generate().unwrap();
+    let params = CertificateParams::new([tls.name_of(name)]).unwrap();
+    fs::write(&tls.authorities, authority.pem()).unwrap();
+    fs::write(&tls.certificate, params.signed_by(&key, authority).unwrap().pem()).unwrap();
+    fs::write(&tls.key, key.serialize_pem()).unwrap();
+    config.tls = Some(tls);
+    config
+}
+
+#[tokio::test]
+async fn only_a_peer_with_its_own_certificate_is_heard() {
+    let site = Site::new();
+    let ours = authority();
+    let first = start(secured(site.config(1, &[1, 2]), &ours, "n1")).await.unwrap();
+    let plain = site.config(2, &[1, 2]);
+    let borrowed = start(secured(plain.clone(), &ours, "n1")).await;
+    assert!(matches!(borrowed, Err(StartError::Invalid { key: "tls.certificate", .. })));
+
+    let foreign = secured(plain.clone(), &authority(), "n2");
+    for config in [plain.clone(), foreign.clone()] {
+        let before = first.status().refused_connections;
+        let second = start(config).await.unwrap();
+        send(&second, 1, "forged");
+        let is_refused = || first.status().refused_connections > before + 1;
+        until(async || is_refused() || !all(&first).await.is_empty()).await;
+        assert!(all(&first).await.is_empty());
+    }
+
+    // The files are corrected while the node runs.
+    let second = start(foreign.clone()).await.unwrap();
+    fs::write(foreign.tls.unwrap().key, "half a file").unwrap();
+    until(async || second.status().to_string().contains("former certificates stay")).await;
+    secured(plain, &ours, "n2");
+    until(async || {
+        send(&second, 1, "tea");
+        !all(&first).await.is_empty() && second.status().warnings.is_empty()
+    })
+    .await;
+}

@@ -1,0 +1,226 @@
+//! Certificates in files, which are read again when they change.
+
+use std::fs::File;
+use std::io::Read as _;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+use std::{fmt, io};
+
+use parking_lot::Mutex;
+use thiserror::Error;
+
+use super::{Tls, TlsError, TlsStage};
+
+/// The files for mutual TLS. Make it with [`TlsConfig::new`], and change single fields.
+///
+/// An identity is an exact DNS name in a certificate. The name is never resolved, so every
+/// authority can issue it, and addresses may change. Wildcards never match.
+///
+/// | name | right |
+/// |---|---|
+/// | `n3.DOMAIN` | connects to its peers as node 3 |
+/// | `node.DOMAIN` | is trusted by clients; each node with a port for clients has this name too |
+/// | `reader.DOMAIN`, `writer.DOMAIN`, `admin.DOMAIN` | see `quorate::Right` |
+///
+/// Each certificate must allow the authentication of both servers and clients. Members trust each
+/// other, so a stolen key of a node requires a new authority. `docs/operating.md` has the steps.
+///
+/// # Examples
+///
+/// ```
+/// use quorate_transport::TlsConfig;
+///
+/// // The program `quorate certs` writes such files.
+/// let tls = TlsConfig::new("poll.example", "ca.pem", "n1.pem", "n1.key");
+/// assert_eq!(tls.name_of("n1"), "n1.poll.example");
+/// ```
+#[derive(Clone, Debug, Eq, PartialEq)]
+#[non_exhaustive]
+pub struct TlsConfig {
+    /// The domain of all names. Give each cluster its own.
+    pub domain: String,
+    /// The certificates of the trusted authorities, in PEM.
+    pub authorities: PathBuf,
+    /// The certificate of this process and its intermediate ones, in PEM.
+    pub certificate: PathBuf,
+    /// The private key of this process, in PEM.
+    pub key: PathBuf,
+    /// How far a running cluster has turned TLS on. Clients ignore it. Default: `Require`.
+    pub stage: TlsStage,
+    /// The time after which the three files are read again. Files that are invalid, or do not
+    /// match, leave the former ones in use, and appear in the warnings of the status. Default:
+    /// 10 s.
+    pub reload_interval: Duration,
+}
+
+impl TlsConfig {
+    /// Makes a configuration that requires TLS.
+    pub fn new(
+        domain: impl Into<String>,
+        authorities: impl Into<PathBuf>,
+        certificate: impl Into<PathBuf>,
+        key: impl Into<PathBuf>,
+    ) -> Self {
+        Self {
+            domain: domain.into(),
+            authorities: authorities.into(),
+            certificate: certificate.into(),
+            key: key.into(),
+            stage: TlsStage::Require,
+            reload_interval: Duration::from_secs(10),
+        }
+    }
+
+    /// Returns the name of `label` in the domain, as certificates are compared with it.
+    #[must_use]
+    pub fn name_of(&self, label: impl fmt::Display) -> String {
+        format!("{label}.{}", self.domain.trim().trim_end_matches('.').to_ascii_lowercase())
+    }
+}
+
+/// The certificates in use, and their files. For the entry points of the other crates.
+#[doc(hidden)]
+pub struct Certificates {
+    pub config: TlsConfig,
+    /// The names that the own certificate must have. Only a node has some, and acts as a server.
+    needed_names: Vec<String>,
+    /// Whether the first certificate was from one of the authorities. Later ones then must be too.
+    /// A client may instead have another authority than the nodes.
+    trusts_itself: bool,
+    pub tls: Tls,
+    reloads: Mutex<Reloads>,
+}
+
+/// Why the files cannot be used. No message quotes a key.
+#[doc(hidden)]
+#[derive(Debug, Error)]
+#[expect(clippy::exhaustive_enums, reason = "each crate converts it into its own error")]
+pub enum CertificatesError {
+    #[error("the setting `{key}` is invalid: {reason}")]
+    Invalid { key: &'static str, reason: String },
+    #[error("cannot read {path}: {source}")]
+    File { path: PathBuf, source: io::Error },
+}
+
+struct Reloads {
+    /// The content of the files in use.
+    texts: Texts,
+    /// Why the present files are not in use.
+    error: Option<String>,
+}
+
+#[derive(PartialEq)]
+struct Texts {
+    authorities: Vec<u8>,
+    certificate: Vec<u8>,
+    key: Vec<u8>,
+}
+
+#[doc(hidden)]
+impl Certificates {
+    /// Reads the files. Blocks.
+    pub fn load(config: TlsConfig, needed_names: Vec<String>) -> Result<Self, CertificatesError> {
+        let texts = Texts::read(&config)?;
+        let tls = texts.parse(&config, &needed_names)?.at_stage(config.stage);
+        let trusts_itself = tls.check_own(!needed_names.is_empty()).is_ok();
+        let reloads = Mutex::new(Reloads { texts, error: None });
+        Ok(Self { config, needed_names, trusts_itself, tls, reloads })
+    }
+
+    /// Reads the files again. Blocks. Returns whether other certificates are in use now.
+    pub fn reload(&self) -> bool {
+        let renewed = self.renew_if_changed();
+        self.reloads.lock().error = renewed.as_ref().err().map(ToString::to_string);
+        renewed.unwrap_or(false)
+    }
+
+    /// Returns the time between two reloads.
+    pub fn interval(&self) -> Duration {
+        self.config.reload_interval.clamp(INTERVAL_MIN, INTERVAL_MAX)
+    }
+
+    /// Returns why the files have not replaced the certificates in use.
+    pub fn warning(&self) -> Option<String> {
+        let error = self.reloads.lock().error.clone()?;
+        Some(format!("the former certificates stay in use, because {error}"))
+    }
+
+    fn renew_if_changed(&self) -> Result<bool, CertificatesError> {
+        let texts = Texts::read(&self.config)?;
+        let mut reloads = self.reloads.lock();
+        // A renewal makes all connections again.
+        if texts == reloads.texts {
+            return Ok(false);
+        }
+        let renewed = texts.parse(&self.config, &self.needed_names)?;
+        if self.trusts_itself {
+            renewed.check_own(!self.needed_names.is_empty()).map_err(|error| {
+                CertificatesError::Invalid { key: "tls.certificate", reason: error.to_string() }
+            })?;
+        }
+        self.tls.renew(renewed);
+        reloads.texts = texts;
+        Ok(true)
+    }
+}
+
+/// The output leaves out the texts, which contain the key.
+impl fmt::Debug for Certificates {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Certificates").field("config", &self.config).finish_non_exhaustive()
+    }
+}
+
+impl Texts {
+    fn read(config: &TlsConfig) -> Result<Self, CertificatesError> {
+        Ok(Self {
+            authorities: read_file("tls.authorities", &config.authorities)?,
+            certificate: read_file("tls.certificate", &config.certificate)?,
+            key: read_file("tls.key", &config.key)?,
+        })
+    }
+
+    fn parse(&self, config: &TlsConfig, needed_names: &[String]) -> Result<Tls, CertificatesError> {
+        let tls = Tls::from_pem(&self.authorities, &self.certificate, &self.key)
+            .and_then(|tls| tls.in_domain(&config.domain))
+            .map_err(|error| {
+                let key = match error {
+                    TlsError::Authority(_) => "tls.authorities",
+                    TlsError::Key(_) => "tls.key",
+                    TlsError::Domain => "tls.domain",
+                    _ => "tls.certificate",
+                };
+                CertificatesError::Invalid { key, reason: error.to_string() }
+            })?;
+        let names = tls.names();
+        if let Some(missing) = needed_names.iter().find(|name| !names.contains(name)) {
+            let reason = format!("it lacks the DNS name {missing}, and has [{}]", names.join(", "));
+            return Err(CertificatesError::Invalid { key: "tls.certificate", reason });
+        }
+        Ok(tls)
+    }
+}
+
+fn read_file(key: &'static str, path: &Path) -> Result<Vec<u8>, CertificatesError> {
+    // An error must not quote a key that was given in place of its path.
+    if path.to_string_lossy().contains("-----BEGIN") {
+        let reason = "it must be the path of a file, and not its content".to_owned();
+        return Err(CertificatesError::Invalid { key, reason });
+    }
+    let mut text = Vec::new();
+    match File::open(path).and_then(|file| file.take(FILE_BYTES_MAX + 1).read_to_end(&mut text)) {
+        Ok(bytes) if bytes as u64 <= FILE_BYTES_MAX => Ok(text),
+        Ok(_) => {
+            let source = io::Error::other("it has more than 4 MiB");
+            Err(CertificatesError::File { path: path.to_owned(), source })
+        }
+        Err(source) => Err(CertificatesError::File { path: path.to_owned(), source }),
+    }
+}
+
+/// The bundle of all public authorities has about 200 kB.
+const FILE_BYTES_MAX: u64 = 4 << 20;
+
+/// Shorter intervals would keep a thread busy, and longer ones overflow the clock.
+const INTERVAL_MIN: Duration = Duration::from_millis(10);
+const INTERVAL_MAX: Duration = Duration::from_secs(365 * 24 * 3600);
