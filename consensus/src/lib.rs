@@ -36,6 +36,8 @@
 //! [`write_snapshot`]: crate::raft::Raft::write_snapshot
 
 mod entry;
+#[cfg(feature = "hosted")]
+pub mod hosted;
 mod membership;
 pub mod paxos;
 mod proposals;
@@ -47,6 +49,6 @@ mod update_queue;
 pub use entry::{Entry, Index, LogId, Payload, Term};
 pub use membership::{Membership, Rule};
 pub use proposals::{Outcome, Proposals, TooMany};
-pub use quorate_core::{self, FetchId, Instant, NodeId, Protocol, WriteId};
+pub use quorate_core::{self, Bytes, FetchId, Instant, NodeId, Protocol, WriteId};
 pub use quorum::{Flexible, Joint, Majority, Quorum, QuorumError, Tally, Zoned};
 pub use update_queue::{SendError, UpdateQueue, UpdateSender};

@@ -3,11 +3,14 @@
 
 mod conformance;
 mod exhaustive;
+mod hosted;
 mod kit;
 mod paxos;
 mod properties;
 mod restarts;
 mod scripts;
 mod simulation;
+#[path = "../../host/tests/site.rs"]
+mod site;
 mod update_queue;
 mod zones;

@@ -1,0 +1,267 @@
+//! A Paxos register that runs from one call, on a directory and TCP. Start with [`Register`].
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::marker::PhantomData;
+
+use bytes::Bytes;
+use quorate_core::{Certainty, Instant, Reply, RequestId, SplitMix64};
+use quorate_host::{Application, Caller, Running};
+pub use quorate_host::{Config, NodeId, RequestError, StartError, Status, StopError};
+#[cfg(feature = "tls")]
+pub use quorate_host::{TlsConfig, TlsStage};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use thiserror::Error;
+
+use crate::Majority;
+pub use crate::paxos::Version;
+use crate::paxos::{self, Failed, Refused, State};
+
+/// One linearizable value of the type `T`, which every node reads and changes without a leader.
+/// Cheap to clone. The [front page](crate#one-value-paxos) has an example.
+///
+/// The voters are the [peers](Config::peers). Their addresses may change, but not their ids. A
+/// request needs a majority of them. A node with an empty directory first needs all of them, both
+/// in a new register and after the loss of its disk. Never restore a directory from a copy: the
+/// node would forget its promises.
+pub struct Register<T> {
+    running: Running<paxos::Register, Waiting>,
+    value: PhantomData<fn() -> T>,
+}
+
+/// The content of a [`Register`].
+#[derive(Clone, Debug, Eq, PartialEq)]
+#[expect(clippy::exhaustive_structs, reason = "a register holds nothing else")]
+pub struct Versioned<T> {
+    /// The number of writes so far.
+    pub version: Version,
+    /// The value of the last write, if there was one.
+    pub value: Option<T>,
+}
+
+/// Why a compare-and-set has failed.
+#[derive(Clone, Debug, Eq, Error, PartialEq)]
+#[non_exhaustive]
+pub enum CompareError {
+    /// Another write came first. Nothing has changed.
+    #[error("the register has the version {}: read it again", found.0)]
+    Differs {
+        /// The version of the register.
+        found: Version,
+    },
+    /// The request has failed for another reason.
+    #[error(transparent)]
+    Request(#[from] RequestError),
+}
+
+impl<T: Serialize + DeserializeOwned + Send> Register<T> {
+    /// Starts a node. Does not wait for its peers: requests do, for 10 s.
+    ///
+    /// # Errors
+    ///
+    /// See [`StartError`]. A directory of other voters has another owner.
+    pub async fn start(config: Config) -> Result<Self, StartError> {
+        Self::start_with(config, |_| {}).await
+    }
+
+    /// Like [`start`](Self::start), and lets `tune` change the timeout and the limits.
+    ///
+    /// # Errors
+    ///
+    /// See [`StartError`]. Values may have at most 7 MiB.
+    pub async fn start_with(
+        config: Config,
+        tune: impl FnOnce(&mut paxos::Config),
+    ) -> Result<Self, StartError> {
+        let mut settings = paxos::Config::new(config.node);
+        settings.max_requests = config.max_requests;
+        settings.max_outputs = settings.max_outputs.max(config.max_requests.saturating_mul(2));
+        tune(&mut settings);
+        settings.id = config.node;
+        if settings.max_value_bytes > VALUE_BYTES_MAX {
+            let reason = format!("a message has room for {VALUE_BYTES_MAX} bytes");
+            return Err(StartError::Invalid { key: "max_value_bytes", reason });
+        }
+        let protocol = protocol_name(&config);
+        let running = Running::start(config, &protocol, move |boot| {
+            let voters = Majority::new(boot.config.peers.keys().copied())?;
+            let core = paxos::Register::new(settings, voters, boot.records, boot.seed, boot.now)?;
+            Ok((core, Waiting::default()))
+        });
+        Ok(Self { running: running.await?, value: PhantomData })
+    }
+
+    /// Returns the present value and its version.
+    ///
+    /// # Errors
+    ///
+    /// [`RequestError`] if no majority answers, or the value has another type.
+    pub async fn read(&self) -> Result<Versioned<T>, RequestError> {
+        let Answer { state, .. } = self.request(|core, now| core.read(now)).await?;
+        let value = if state.version == Version(0) { None } else { Some(value_of(&state)?) };
+        Ok(Versioned { version: state.version, value })
+    }
+
+    /// Replaces the value, and returns the new version.
+    ///
+    /// # Errors
+    ///
+    /// [`RequestError`] if no majority answers, or the value cannot be stored. After `Unknown`, a
+    /// successful read at this node shows whether the write has happened. If the node has restarted
+    /// meanwhile, only a write or a compare-and-set settles that.
+    pub async fn write(&self, value: T) -> Result<Version, RequestError> {
+        let value = bytes_of(&value)?;
+        Ok(self.request(|core, now| core.write(now, value)).await?.state.version)
+    }
+
+    /// Replaces the value if the version is `expected`, and returns the new version.
+    ///
+    /// # Errors
+    ///
+    /// [`CompareError`] if the version differs, and as for [`write`](Self::write).
+    pub async fn compare_and_set(
+        &self,
+        expected: Version,
+        value: T,
+    ) -> Result<Version, CompareError> {
+        let value = bytes_of(&value)?;
+        let answer = self.request(move |core, now| core.compare_and_set(now, expected, value));
+        let Answer { state, differs } = answer.await?;
+        if differs {
+            Err(CompareError::Differs { found: state.version })
+        } else {
+            Ok(state.version)
+        }
+    }
+
+    /// Writes `value` if the register was never written. Returns the value that it has afterwards,
+    /// which is the same for all callers until another kind of write.
+    ///
+    /// # Errors
+    ///
+    /// As for [`write`](Self::write). Repeating the call is always safe.
+    #[doc(alias = "propose")]
+    pub async fn set_if_empty(&self, value: T) -> Result<T, RequestError> {
+        let value = bytes_of(&value)?;
+        let answer = self.request(|core, now| core.compare_and_set(now, Version(0), value)).await?;
+        value_of(&answer.state)
+    }
+
+    /// Returns the state of the network and the disk.
+    #[must_use]
+    pub fn status(&self) -> Status {
+        self.running.status()
+    }
+
+    /// Stops the node for all clones, and waits until its port and its directory are free. Dropping
+    /// the last handle does the same, but blocks.
+    pub async fn stop(&self) {
+        self.running.stop().await;
+    }
+
+    /// Waits until the node has ended.
+    ///
+    /// # Errors
+    ///
+    /// [`StopError`] if it has failed.
+    pub async fn stopped(&self) -> Result<(), StopError> {
+        self.running.stopped().await
+    }
+
+    async fn request(
+        &self,
+        begin: impl FnOnce(&mut paxos::Register, Instant) -> Begun + Send + 'static,
+    ) -> Result<Answer, RequestError> {
+        let outcome = self.running.request(|core, waiting, now, caller| match begin(core, now) {
+            Ok(request) => {
+                waiting.callers.insert(request, caller);
+            }
+            Err(Refused::Full { .. }) => caller.answer(Err(RequestError::Busy)),
+            Err(refused) => caller.answer(Err(RequestError::refused(refused))),
+        });
+        match outcome.await? {
+            Ok(state) => Ok(Answer { state, differs: false }),
+            Err(Failed::Differs(state)) => Ok(Answer { state, differs: true }),
+            Err(Failed::Unknown) => Err(RequestError::unknown(format_args!(
+                "too few voters have answered, and a new directory needs all of them; {}",
+                self.status()
+            ))),
+        }
+    }
+}
+
+impl<T> Clone for Register<T> {
+    fn clone(&self) -> Self {
+        Self { running: self.running.clone(), value: PhantomData }
+    }
+}
+
+impl<T> fmt::Debug for Register<T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Register").field(&self.running).finish()
+    }
+}
+
+impl Certainty for CompareError {
+    fn is_definite(&self) -> bool {
+        match self {
+            Self::Differs { .. } => true,
+            Self::Request(error) => error.is_definite(),
+        }
+    }
+
+    fn is_permanent(&self) -> bool {
+        match self {
+            Self::Differs { .. } => true,
+            Self::Request(error) => error.is_permanent(),
+        }
+    }
+}
+
+type Begun = Result<RequestId, Refused>;
+
+/// The state of the register after a request.
+struct Answer {
+    state: State,
+    /// Whether a compare-and-set has expected another version.
+    differs: bool,
+}
+
+#[derive(Default)]
+struct Waiting {
+    callers: BTreeMap<RequestId, Caller<Result<State, Failed>>>,
+}
+
+impl Application<paxos::Register> for Waiting {
+    fn deliver(&mut self, reply: Reply<Result<State, Failed>>) {
+        if let Some(caller) = self.callers.remove(&reply.request) {
+            caller.answer(Ok(reply.outcome));
+        }
+    }
+}
+
+/// Returns a name such as `register-1-2-3`. Nodes with different voters could form two majorities,
+/// and with different names they refuse each other.
+fn protocol_name(config: &Config) -> String {
+    let ids: String = config.peers.keys().map(|node| format!("-{}", node.0)).collect();
+    if ids.len() <= IDS_BYTES_MAX {
+        return format!("register{ids}");
+    }
+    let hash = config.peers.keys().fold(0, |hash, node| SplitMix64::new(hash ^ node.0).next_u64());
+    format!("register-of-voters-{hash:016x}")
+}
+
+fn bytes_of<T: Serialize + DeserializeOwned>(value: &T) -> Result<Bytes, RequestError> {
+    quorate_codec::encode(value).map_err(RequestError::refused)
+}
+
+fn value_of<T: Serialize + DeserializeOwned + Send>(state: &State) -> Result<T, RequestError> {
+    quorate_codec::decode(&state.value).map_err(RequestError::unreadable)
+}
+
+/// The name of a protocol has at most 64 bytes.
+const IDS_BYTES_MAX: usize = 56;
+
+/// A frame has 8 MiB.
+const VALUE_BYTES_MAX: usize = 7 << 20;

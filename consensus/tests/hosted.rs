@@ -1,0 +1,90 @@
+//! Registers on directories and TCP.
+
+use std::time::Duration;
+
+use futures::future::{join_all, try_join_all};
+use quorate_consensus::hosted::{
+    CompareError, Config, NodeId, Register, RequestError, StartError, Version, Versioned,
+};
+use quorate_core::Certainty as _;
+
+use crate::site::{Site, ends, until};
+
+async fn start(site: &Site, id: u64) -> Register<u64> {
+    let config = site.config(id, &[1, 2, 3]);
+    let started = Register::start_with(config, |it| it.timeout = Duration::from_secs(80));
+    started.await.expect("the settings are valid")
+}
+
+#[tokio::test]
+async fn one_owner_stays_after_a_restart_and_a_lost_disk() {
+    let site = Site::new();
+    let nodes = join_all([1, 2, 3].map(|id| start(&site, id))).await;
+    assert_eq!(nodes[0].read().await, Ok(Versioned { version: Version(0), value: None }));
+    let claims = nodes.iter().zip(1..).map(|(node, id)| node.set_if_empty(id));
+    let owners = try_join_all(claims).await.unwrap();
+    assert_eq!(owners, [owners[0]; 3]);
+    drop(nodes);
+
+    site.empty(owners[0]);
+    for node in &join_all([1, 2, 3].map(|id| start(&site, id))).await {
+        assert_eq!(node.set_if_empty(9).await, Ok(owners[0]));
+    }
+}
+
+#[tokio::test]
+async fn concurrent_increments_are_all_counted() {
+    let site = Site::new();
+    let nodes = join_all([1, 2, 3].map(|id| start(&site, id))).await;
+    let increment = async |node: &Register<u64>| loop {
+        let Versioned { version, value } = node.read().await.unwrap();
+        match node.compare_and_set(version, value.unwrap_or(0) + 1).await {
+            Ok(new) => return assert_eq!(new.0, version.0 + 1),
+            Err(CompareError::Differs { found }) => assert!(found > version),
+            Err(error) => panic!("{error}"),
+        }
+    };
+    ends(join_all(nodes.iter().cycle().take(9).map(increment))).await;
+    assert_eq!(nodes[0].read().await.unwrap().value, Some(9));
+}
+
+#[tokio::test]
+async fn nodes_with_other_voters_refuse_each_other_and_say_so() {
+    let site = Site::new();
+    let impatient = |config: Config| {
+        Register::<u64>::start_with(config, |it| it.timeout = Duration::from_millis(50))
+    };
+    let first = impatient(site.config(1, &[1, 2, 3])).await.unwrap();
+    let second = impatient(site.config(2, &[1, 2, 4])).await.unwrap();
+    let has_met = || first.status().to_string().contains("register-1-2-4");
+    until(async || has_met() || first.status().connected.contains(&NodeId(2))).await;
+    let error = first.write(7).await.unwrap_err();
+    assert!(!error.is_definite() && error.to_string().contains("register-1-2-4"), "{error}");
+
+    second.stop().await;
+    let refused = impatient(site.config(2, &[1, 2, 3])).await;
+    assert!(matches!(refused, Err(StartError::OtherOwner { .. })), "{refused:?}");
+}
+
+#[tokio::test]
+async fn a_value_that_is_too_large_or_of_another_type_is_a_permanent_error() {
+    let site = Site::new();
+    let texts = Register::start(site.config(1, &[1])).await.unwrap();
+    assert!(texts.write("x".repeat(1 << 20)).await.unwrap_err().is_permanent());
+    assert_eq!(texts.write("secret".to_owned()).await, Ok(Version(1)));
+    texts.stop().await;
+
+    let numbers = Register::<u64>::start(site.config(1, &[1])).await.unwrap();
+    let error = numbers.read().await.unwrap_err();
+    assert!(matches!(&error, RequestError::Unreadable { reason } if !reason.contains("secret")));
+}
+
+#[tokio::test]
+async fn long_ids_have_a_short_name() {
+    let site = Site::new();
+    let mut config = site.config(1, &[1]);
+    config.peers.extend((2..5).map(|n| (NodeId(u64::MAX - n), site.address(n).to_owned())));
+    Register::<u64>::start(config.clone()).await.unwrap();
+    let owner = std::fs::read_to_string(config.data.join("NODE")).unwrap();
+    assert_eq!(owner, "n1 register-of-voters-89876c65f6e27f8e default\n");
+}
