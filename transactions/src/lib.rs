@@ -19,6 +19,8 @@
 
 mod barrier;
 mod fingerprint;
+#[cfg(feature = "hosted")]
+pub mod hosted;
 mod journal;
 pub mod receiver;
 mod retry;
@@ -30,7 +32,7 @@ pub mod two_phase;
 mod wire;
 
 pub use barrier::{Barrier, Gate, Operation};
-pub use quorate_core::{self, Certainty, DecodeError, Instant, NodeId};
+pub use quorate_core::{self, Bytes, Certainty, DecodeError, Instant, NodeId};
 pub use receiver::{Begin, Receiver};
 pub use sessions::{Offer, Sessions};
 pub use three_phase::ThreePhaseCommit;

@@ -67,6 +67,8 @@
 
 mod config;
 mod coordinator;
+#[cfg(feature = "hosted")]
+mod inspect;
 mod links;
 mod log;
 mod lost_log;

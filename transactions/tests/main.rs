@@ -5,6 +5,7 @@
 mod cluster;
 mod conformance;
 mod exhaustive;
+mod hosted;
 mod properties;
 mod receiver;
 mod saga;
@@ -12,6 +13,8 @@ mod saga;
 mod sagas;
 mod scripts;
 mod simulation;
+#[path = "../../host/tests/site.rs"]
+mod site;
 mod sockets;
 mod solo;
 mod two_phase;

@@ -4,6 +4,7 @@
 //! prints its events.
 
 mod commit;
+mod ledgers;
 mod sagas;
 mod slow_links;
 mod verdicts;

@@ -283,4 +283,4 @@ impl TwoPhaseCommit {
 const OPEN_PHASES: std::ops::Range<Phase> = Phase::Prepared..Phase::Decided(Decision::Abort);
 
 /// The length of redo whose write costs about as much as one more record.
-const RECORD_BYTES: usize = 1024;
+pub(super) const RECORD_BYTES: usize = 1024;

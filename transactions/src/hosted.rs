@@ -1,0 +1,22 @@
+//! Two-phase commit that runs from one call, on a directory and TCP. Implement [`Resource`] for the
+//! data of a node, and start a [`Participant`].
+
+mod error;
+mod ledger;
+mod participant;
+mod record;
+mod resource;
+mod snapshots;
+
+pub use quorate_host::{Config, NodeId, RequestError, StartError, Status, StopError};
+#[cfg(feature = "tls")]
+pub use quorate_host::{TlsConfig, TlsStage};
+
+pub use self::error::TransactError;
+// For the simulation and the fuzzer.
+#[doc(hidden)]
+pub use self::ledger::{Ended, Ledger, Notice};
+pub use self::participant::Participant;
+#[doc(hidden)]
+pub use self::record::Record;
+pub use self::resource::Resource;

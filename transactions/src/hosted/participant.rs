@@ -1,0 +1,274 @@
+//! The handle of one node.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
+use std::sync::Arc;
+
+use quorate_host::{Application, Caller, Environment, Running};
+
+use super::{
+    Config, Ended, Ledger, NodeId, Notice, RequestError, Resource, StartError, Status, StopError,
+    TransactError,
+};
+use crate::two_phase::{self, CommitError, Event};
+use crate::{Decision, TransactionId, TwoPhaseCommit};
+
+/// One node of two-phase commit, with its [`Resource`]. It also coordinates the transactions that
+/// begin here. Cheap to clone. The [front page](crate#two-phase-commit) has an example.
+///
+/// The resource is not replicated: a node whose directory is lost begins again with the default.
+pub struct Participant<R: Resource> {
+    running: Running<Ledger<R>, Waiting>,
+    nodes: Arc<BTreeSet<NodeId>>,
+}
+
+impl<R: Resource> Participant<R> {
+    /// Starts a node, and restores its resource. Does not wait for its peers.
+    ///
+    /// # Errors
+    ///
+    /// See [`StartError`]. `Core` names the field if the stored data have other types.
+    pub async fn start(config: Config) -> Result<Self, StartError> {
+        Self::start_with(config, |_| {}).await
+    }
+
+    /// Like [`start`](Self::start), and lets `tune` change the timeouts and the limits.
+    ///
+    /// # Errors
+    ///
+    /// See [`StartError`]. Work may have at most 7 MiB.
+    pub async fn start_with(
+        config: Config,
+        tune: impl FnOnce(&mut two_phase::Config),
+    ) -> Result<Self, StartError> {
+        let mut settings = two_phase::Config::new(config.node);
+        tune(&mut settings);
+        settings.node = config.node;
+        if settings.max_work_bytes > WORK_BYTES_MAX {
+            let reason = format!("a message has room for {WORK_BYTES_MAX} bytes");
+            return Err(StartError::Invalid { key: "max_work_bytes", reason });
+        }
+        let nodes = Arc::new(config.peers.keys().copied().collect());
+        let running = Running::start(config, "two-phase-commit", move |boot| {
+            settings.seed = boot.seed;
+            let waiting = Waiting {
+                callers: BTreeMap::new(),
+                incidents: BTreeMap::new(),
+                is_disk_full: false,
+                environment: boot.environment,
+            };
+            let mut ledger = Ledger::new(settings, boot.records, boot.now)?;
+            if boot.has_lost_records {
+                // A lost record may be a commit, which the node must not presume to be aborted.
+                ledger.command(boot.now, TwoPhaseCommit::change_range);
+            }
+            Ok((ledger, waiting))
+        });
+        Ok(Self { running: running.await?, nodes })
+    }
+
+    /// Applies one piece of work at each of these nodes, or none. This node may be one of them.
+    ///
+    /// Returns once all of them have applied their work. If one fails after its vote, the call
+    /// still succeeds after `vote_timeout`, and that node applies its work when it is back. If the
+    /// future is dropped, the transaction continues.
+    ///
+    /// # Errors
+    ///
+    /// See [`TransactError`].
+    #[doc(alias = "commit")]
+    pub async fn transact(
+        &self,
+        work: impl IntoIterator<Item = (NodeId, R::Work)>,
+    ) -> Result<(), TransactError> {
+        let mut encoded = Vec::new();
+        // One more piece than nodes proves a repeat, and the iterator may be endless.
+        for (node, work) in work.into_iter().take(self.nodes.len() + 1) {
+            if !self.nodes.contains(&node) {
+                return Err(RequestError::refused(format!("{node} is not among the peers")).into());
+            }
+            encoded.push((node, quorate_codec::encode(&work).map_err(RequestError::refused)?));
+        }
+        let ended = self.running.request(|ledger, waiting, now, caller| {
+            if waiting.is_disk_full {
+                return caller.answer(Err(RequestError::DiskFull));
+            }
+            match ledger.begin(now, encoded) {
+                Ok(id) => {
+                    waiting.callers.insert(id, caller);
+                }
+                Err(CommitError::Full) => caller.answer(Err(RequestError::Busy)),
+                Err(error) => caller.answer(Err(RequestError::refused(error))),
+            }
+        });
+        ended.await?
+    }
+
+    /// Reads the resource of this node, which has only durable commits. Another node may have
+    /// applied a running transaction already, or not yet. `read` must not block, and its panic
+    /// reaches the caller.
+    ///
+    /// # Errors
+    ///
+    /// [`RequestError`] if the node has stopped.
+    pub async fn read<T: Send + 'static>(
+        &self,
+        read: impl FnOnce(&R) -> T + Send + 'static,
+    ) -> Result<T, RequestError> {
+        let guarded = |ledger: &mut Ledger<R>, _: &mut Waiting, _| {
+            catch_unwind(AssertUnwindSafe(|| read(ledger.resource())))
+        };
+        Ok(self.running.with(guarded).await?.unwrap_or_else(|panic| resume_unwind(panic)))
+    }
+
+    /// Returns the work for which this node has voted yes, and knows no decision. It stays promised
+    /// while its coordinator is down.
+    ///
+    /// # Errors
+    ///
+    /// [`RequestError`] if the node has stopped.
+    pub async fn in_doubt(&self) -> Result<BTreeMap<TransactionId, R::Work>, RequestError>
+    where
+        R::Work: Clone,
+    {
+        let list = |ledger: &mut Ledger<R>, _: &mut Waiting, _| {
+            ledger.promised().map(|(id, work)| (id, work.clone())).collect()
+        };
+        self.running.with(list).await
+    }
+
+    /// Returns up to 1,024 transactions that need an operator, because a node has lost its log or
+    /// was resolved wrongly. [`Status::warnings`] has their number.
+    ///
+    /// # Errors
+    ///
+    /// [`RequestError`] if the node has stopped.
+    pub async fn incidents(&self) -> Result<Vec<Event>, RequestError> {
+        self.running.with(|_, waiting, _| waiting.incidents.values().copied().collect()).await
+    }
+
+    /// Decides a transaction whose coordinator is gone for good. This can break atomicity: see
+    /// [`TwoPhaseCommit::resolve`]. The decision is durable and
+    /// applied once the transaction has left [`in_doubt`](Self::in_doubt).
+    ///
+    /// # Errors
+    ///
+    /// [`RequestError::Refused`] if the transaction is not in doubt.
+    pub async fn resolve(&self, id: TransactionId, to: Decision) -> Result<(), RequestError> {
+        let resolved = self.running.with(move |ledger, _, now| {
+            ledger.command(now, |protocol| protocol.resolve(now, id, to))
+        });
+        resolved.await?.map_err(RequestError::refused)
+    }
+
+    /// Ends an incident after its resolution or repair: see
+    /// [`TwoPhaseCommit::forget`]. Call it at the participant first,
+    /// and then at the coordinator.
+    ///
+    /// # Errors
+    ///
+    /// [`RequestError::Refused`] if the transaction is still in doubt, or is no incident.
+    pub async fn forget(&self, id: TransactionId) -> Result<(), RequestError> {
+        let forgotten = self.running.with(move |ledger, waiting, now| {
+            let forgotten = ledger.command(now, |protocol| protocol.forget(now, id));
+            if forgotten.is_err() && ledger.promised().any(|(promised, _)| promised == id) {
+                return forgotten;
+            }
+            let was_listed = waiting.incidents.remove(&id).is_some();
+            waiting.report_incidents();
+            if was_listed { Ok(()) } else { forgotten }
+        });
+        forgotten.await?.map_err(RequestError::refused)
+    }
+
+    /// Returns the state of the network and the disk.
+    #[must_use]
+    pub fn status(&self) -> Status {
+        self.running.status()
+    }
+
+    /// Stops the node for all clones, and waits until its port and its directory are free. Dropping
+    /// the last handle does the same, but blocks.
+    pub async fn stop(&self) {
+        self.running.stop().await;
+    }
+
+    /// Waits until the node has ended.
+    ///
+    /// # Errors
+    ///
+    /// [`StopError`] if it has failed.
+    pub async fn stopped(&self) -> Result<(), StopError> {
+        self.running.stopped().await
+    }
+}
+
+impl<R: Resource> Clone for Participant<R> {
+    fn clone(&self) -> Self {
+        Self { running: self.running.clone(), nodes: Arc::clone(&self.nodes) }
+    }
+}
+
+impl<R: Resource> fmt::Debug for Participant<R> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Participant").field(&self.running).finish()
+    }
+}
+
+/// The transactions that wait for their end, or for an operator.
+struct Waiting {
+    callers: BTreeMap<TransactionId, Caller<Result<(), TransactError>>>,
+    incidents: BTreeMap<TransactionId, Event>,
+    is_disk_full: bool,
+    environment: Environment,
+}
+
+impl Waiting {
+    fn report_incidents(&self) {
+        let count = self.incidents.len();
+        let warning = format!("transactions that need an operator: {count}, see `incidents`");
+        self.environment.set_warning("incidents", (count > 0).then_some(warning));
+    }
+}
+
+impl<R: Resource> Application<Ledger<R>> for Waiting {
+    fn deliver(&mut self, Ended { id, outcome }: Ended) {
+        if let Some(caller) = self.callers.remove(&id) {
+            caller.answer(Ok(outcome));
+        }
+    }
+
+    fn event(&mut self, notice: Notice) {
+        match notice {
+            Notice::Problem(problem) => self.environment.set_warning("vote", Some(problem)),
+            Notice::Snapshot { ref error } => {
+                self.environment
+                    .set_warning("snapshot", error.as_ref().map(|_| notice.to_string()));
+            }
+            Notice::Incident(event) => {
+                let (Event::Mixed(id, _) | Event::Orphaned(id, _) | Event::LostVote(id, _)) = event;
+                if self.incidents.len() < INCIDENTS_MAX || self.incidents.contains_key(&id) {
+                    self.incidents.insert(id, event);
+                }
+                self.report_incidents();
+            }
+        }
+    }
+
+    fn storage_full(&mut self, is_full: bool) {
+        self.is_disk_full = is_full;
+        if is_full {
+            for caller in std::mem::take(&mut self.callers).into_values() {
+                let reason = "the disk is full, and the transaction ends once there is room";
+                caller.answer(Err(RequestError::unknown(reason)));
+            }
+        }
+    }
+}
+
+/// A frame has 8 MiB.
+const WORK_BYTES_MAX: usize = 7 << 20;
+
+/// Further incidents are reported again after a restart.
+const INCIDENTS_MAX: usize = 1024;

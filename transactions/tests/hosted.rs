@@ -1,0 +1,206 @@
+//! Participants on directories and TCP.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use futures::future::join_all;
+use quorate_core::{Instant, Output, Protocol as _, Wire as _};
+use quorate_transactions::hosted::{
+    Ledger, Participant, Record, Resource, StartError, TransactError,
+};
+use quorate_transactions::two_phase::{Config, Event};
+use quorate_transactions::{Bytes, Certainty as _, Decision, NodeId};
+use serde::{Deserialize, Serialize};
+
+use crate::cluster::encode;
+use crate::site::{Site, ends, until};
+
+/// The default is `FIRST`.
+#[derive(Deserialize, Serialize)]
+struct Account<const FIRST: i64 = 100>(i64);
+
+impl<const FIRST: i64> Default for Account<FIRST> {
+    fn default() -> Self {
+        Self(FIRST)
+    }
+}
+
+impl<const FIRST: i64> Resource for Account<FIRST> {
+    type Work = i64;
+
+    fn prepare(&self, change: &i64, promised: &[i64]) -> bool {
+        assert_ne!(*change, 13, "a bug of the user");
+        self.0 + change + promised.iter().filter(|it| **it < 0).sum::<i64>() >= 0
+    }
+
+    fn commit(&mut self, change: i64) {
+        self.0 += change;
+    }
+}
+
+#[derive(Default, Deserialize, Serialize)]
+struct Texts(BTreeMap<String, u64>);
+
+impl Resource for Texts {
+    type Work = String;
+
+    fn prepare(&self, _: &String, _: &[String]) -> bool {
+        true
+    }
+
+    fn commit(&mut self, text: String) {
+        *self.0.entry(text).or_default() += 1;
+    }
+}
+
+async fn start<R: Resource>(site: &Site, id: u64) -> Participant<R> {
+    let started = Participant::start_with(site.config(id, &[1, 2, 3]), |it| {
+        it.vote_timeout = Duration::from_secs(600);
+        it.max_pause = Duration::from_millis(200);
+        it.checkpoint_after = 20;
+    });
+    started.await.unwrap()
+}
+
+async fn balance(node: &Participant<Account>) -> i64 {
+    node.read(|account| account.0).await.unwrap()
+}
+
+#[tokio::test]
+async fn concurrent_transfers_overdraw_nothing_and_survive_a_restart() {
+    let site = Site::new();
+    let nodes = join_all([1, 2, 3].map(|id| start::<Account>(&site, id))).await;
+    let transfers = nodes.iter().cycle().map(|it| it.transact([(NodeId(1), -2), (NodeId(2), 2)]));
+    let outcomes = ends(join_all(transfers.take(90))).await;
+    let refusals: Vec<_> = outcomes.into_iter().filter_map(Result::err).collect();
+    assert!(refusals.iter().all(|it| *it == TransactError::VotedNo { node: NodeId(1) }));
+    let moved = 2 * (90 - i64::try_from(refusals.len()).unwrap());
+    assert!((2..=100).contains(&moved), "{moved}");
+    let expected = [100 - moved, 100 + moved, 100];
+    assert_eq!(join_all(nodes.iter().map(balance)).await, expected);
+    drop(nodes);
+
+    // The next version of the program has another default.
+    for (id, expected) in (1..).zip(expected) {
+        assert_eq!(start::<Account<7>>(&site, id).await.read(|it| it.0).await, Ok(expected));
+    }
+}
+
+#[tokio::test]
+async fn a_transaction_is_visible_everywhere_when_it_returns() {
+    let site = Site::new();
+    let nodes = join_all([1, 2].map(|id| start::<Account>(&site, id))).await;
+    for moved in 1..=30 {
+        ends(nodes[0].transact([(NodeId(1), -1), (NodeId(2), 1)])).await.unwrap();
+        assert_eq!(join_all(nodes.iter().map(balance)).await, [100 - moved, 100 + moved]);
+    }
+}
+
+#[tokio::test]
+async fn an_operator_ends_the_transaction_of_a_lost_coordinator() {
+    let site = Site::new();
+    let coordinator = start::<Account>(&site, 1).await;
+    let payer = start::<Account>(&site, 2).await;
+    let stop_in_doubt = async {
+        until(async || payer.in_doubt().await.unwrap().len() == 1).await;
+        coordinator.stop().await;
+    };
+    let transfer = coordinator.transact([(NodeId(2), -80), (NodeId(3), 80)]);
+    assert!(!tokio::join!(transfer, stop_in_doubt).0.unwrap_err().is_definite());
+    payer.stop().await;
+    let payer = start::<Account>(&site, 2).await;
+    let withdraw = || ends(payer.transact([(NodeId(2), -30)]));
+    assert_eq!(withdraw().await, Err(TransactError::VotedNo { node: NodeId(2) }));
+
+    site.empty(1);
+    let _coordinator = start::<Account>(&site, 1).await;
+    until(async || !payer.status().warnings.is_empty()).await;
+    let [Event::Orphaned(id, _)] = payer.incidents().await.unwrap()[..] else {
+        panic!("no orphan")
+    };
+    assert_eq!(payer.in_doubt().await, Ok([(id, -80)].into()));
+    payer.forget(id).await.expect_err("it is still in doubt");
+    payer.resolve(id, Decision::Abort).await.unwrap();
+    payer.forget(id).await.unwrap();
+    until(async || payer.in_doubt().await.unwrap().is_empty()).await;
+    assert_eq!(withdraw().await, Ok(()));
+    assert_eq!(balance(&payer).await, 70);
+    assert!(payer.status().warnings.is_empty());
+}
+
+#[tokio::test]
+async fn wrong_work_changes_nothing_and_stops_no_node() {
+    let site = Site::new();
+    let node = start::<Account>(&site, 1).await;
+    let other = start::<Texts>(&site, 2).await;
+    for work in [vec![], vec![(NodeId(9), 1)], vec![(NodeId(1), 1); 9]] {
+        assert!(ends(node.transact(work)).await.unwrap_err().is_permanent());
+    }
+    for (id, change) in [(NodeId(1), 13), (NodeId(2), 1)] {
+        let outcome = ends(node.transact([(id, change)])).await;
+        assert_eq!(outcome, Err(TransactError::VotedNo { node: id }));
+    }
+    assert!(other.status().to_string().contains("work of n1 was unreadable"));
+    assert_eq!(balance(&node).await, 100);
+    node.stop().await;
+
+    let refused = Participant::<Texts>::start(site.config(1, &[1])).await;
+    assert!(matches!(refused, Err(StartError::Core(_))), "{refused:?}");
+    let impatient = Participant::<Account>::start_with(site.config(1, &[1, 3]), |it| {
+        it.vote_timeout = Duration::from_millis(50);
+    });
+    let outcome = ends(impatient.await.unwrap().transact([(NodeId(3), 1)])).await;
+    assert_eq!(outcome, Err(TransactError::VoteMissing));
+}
+
+#[tokio::test]
+async fn a_coordinator_that_has_lost_records_presumes_no_abort() {
+    let site = Site::new();
+    let coordinator = start::<Account>(&site, 1).await;
+    let payer = start::<Account>(&site, 2).await;
+    tokio::select! {
+        _ = coordinator.transact([(NodeId(2), -80), (NodeId(3), 80)]) => panic!("n3 is down"),
+        () = until(async || payer.in_doubt().await.unwrap().len() == 1) => coordinator.stop().await,
+    }
+    let mut config = site.config(1, &[1, 2, 3]);
+    // The log leaves this file when it cuts a corrupt tail.
+    std::fs::write(config.data.join("DOUBT"), "").unwrap();
+    config.accept_lost_records = true;
+    let _coordinator = Participant::<Account>::start(config).await.unwrap();
+    until(async || !payer.incidents().await.unwrap().is_empty()).await;
+    assert_eq!(payer.in_doubt().await.unwrap().len(), 1);
+}
+
+#[test]
+fn aborted_long_work_fills_neither_the_log_nor_the_memory() {
+    let mut now = Instant::default();
+    let mut ledger = Ledger::<Texts>::new(Config::new(NodeId(1)), Vec::new(), now).unwrap();
+    let work = quorate_codec::encode(&"x".repeat(500_000)).unwrap();
+    let mut lengths = Vec::new();
+    for round in 0..60 {
+        let is_full = round >= 50;
+        ledger.handle_storage_full(now, is_full);
+        ledger.begin(now, vec![(NodeId(1), work.clone()), (NodeId(2), "".into())]).unwrap();
+        for _ in 0..2 {
+            while let Some(output) = ledger.poll_output() {
+                if let Output::Persist { write, record } = output {
+                    assert!(!is_full, "a full disk gets a record");
+                    lengths.push(encode(&record).len());
+                    ledger.handle_persisted(now, write);
+                }
+            }
+            now = now + Duration::from_secs(6);
+            ledger.handle_timeout(now);
+        }
+        let needed = &lengths[usize::try_from(ledger.first_needed().0).unwrap()..];
+        assert!(needed.iter().sum::<usize>() < 10 << 20);
+    }
+}
+
+#[test]
+fn a_part_of_a_snapshot_has_these_bytes() {
+    let record = Record::Snapshot { commits: 300, part: 1, parts: 2, data: "ab".into() };
+    let bytes = b"\x42\xac\x02\x01\x02\x02ab";
+    assert_eq!(encode(&record), bytes[..]);
+    assert_eq!(Record::decode(&mut Bytes::from_static(bytes)), Ok(record));
+}

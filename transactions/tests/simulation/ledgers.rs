@@ -1,0 +1,174 @@
+//! The cores of the module `hosted`, with snapshots of several parts after every few records.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::time::Duration;
+
+use quorate_core::{Protocol as _, Storage as _};
+use quorate_sim::{
+    Boot, Done, Invoked, Law, Node, NodeId, Nodes, OpId, Records, Refused, Reply, System, World,
+};
+use quorate_transactions::TransactionId;
+use quorate_transactions::hosted::{Ended, Ledger, Resource};
+use quorate_transactions::two_phase::Config;
+use serde::{Deserialize, Serialize};
+
+#[test]
+fn each_transfer_is_booked_twice_or_not_at_all() {
+    super::suite("each_transfer_is_booked_twice_or_not_at_all", Bank)
+        .nodes(3..=3)
+        .workload(|draw| {
+            let from = draw.below(3);
+            let to = (from + 1 + draw.below(2)) % 3;
+            let amount = draw.below(70).cast_signed();
+            Transfer { from: NodeId(1 + from), to: NodeId(1 + to), amount }
+        })
+        .law(Books::default())
+        .converges(Duration::from_secs(60), are_balanced)
+        .must_see(["crash", "power cut", "in doubt", "compacted"])
+        .seeds(0..60)
+        .run();
+}
+
+struct Bank;
+
+#[derive(Clone)]
+struct Transfer {
+    from: NodeId,
+    to: NodeId,
+    amount: i64,
+}
+
+/// The id and the amount of each booking, in their order.
+#[derive(Clone, Debug, Default, Deserialize, Serialize)]
+struct Account(Vec<(u64, i64)>);
+
+impl Account {
+    fn balance(&self) -> i64 {
+        100 + self.0.iter().map(|(_, amount)| amount).sum::<i64>()
+    }
+}
+
+impl Resource for Account {
+    type Work = (u64, i64);
+
+    fn prepare(&self, work: &(u64, i64), promised: &[(u64, i64)]) -> bool {
+        let withdrawals = promised.iter().chain([work]).map(|(_, amount)| amount.min(&0));
+        self.balance() + withdrawals.sum::<i64>() >= 0
+    }
+
+    fn commit(&mut self, work: (u64, i64)) {
+        self.0.push(work);
+    }
+}
+
+impl System for Bank {
+    type Core = Ledger<Account>;
+    type Storage = Records<Self::Core>;
+    type Application = BTreeMap<TransactionId, OpId>;
+    type Operation = Transfer;
+    type Return = bool;
+
+    fn boot(&self, boot: &Boot<'_, Self::Core>) -> Result<(Self::Core, Self::Storage), Refused> {
+        let storage = boot.records_without_fetch();
+        let records = storage.replay().collect::<Result<_, _>>().map_err(Refused::new)?;
+        let mut config = Config::new(boot.id());
+        config.checkpoint_after = usize::try_from(boot.seed() % 12).unwrap();
+        config.max_work_bytes = 64;
+        Ok((Ledger::new(config, records, boot.now()).map_err(Refused::new)?, storage))
+    }
+
+    fn invoke(
+        &self,
+        node: &mut Node<Self>,
+        id: OpId,
+        transfer: &Transfer,
+        _: &mut Done<bool>,
+    ) -> Invoked {
+        let Transfer { from, to, amount } = *transfer;
+        let work = |amount: i64| quorate_codec::encode(&(id.unique(), amount)).unwrap();
+        let now = node.now();
+        let begun = node.core.begin(now, vec![(from, work(-amount)), (to, work(amount))]);
+        node.application.insert(begun.unwrap(), id);
+        Invoked::Started
+    }
+
+    fn deliver(&self, node: &mut Node<Self>, ended: Ended, done: &mut Done<bool>) {
+        let caller = node.application.remove(&ended.id).expect("each transaction ends once");
+        done.ok(caller, ended.outcome.is_ok());
+    }
+}
+
+/// No account is overdrawn, and a restart neither loses nor repeats a booking.
+#[derive(Clone, Debug, Default)]
+struct Books {
+    accounts: BTreeMap<NodeId, Account>,
+    /// Whether each answered transfer was committed.
+    answers: BTreeMap<u64, bool>,
+    seen: BTreeSet<&'static str>,
+}
+
+impl Law<Bank> for Books {
+    fn name(&self) -> &'static str {
+        "books"
+    }
+
+    fn booted(&mut self, node: &Node<Bank>) {
+        self.seen.extend(node.core.promised().map(|_| "in doubt"));
+    }
+
+    fn completed(&mut self, id: OpId, _: &Transfer, reply: &Reply<bool>) -> Result<(), String> {
+        if let Reply::Ok(is_committed) = reply {
+            self.answers.insert(id.unique(), *is_committed);
+        }
+        Ok(())
+    }
+
+    fn check(&mut self, _: &Nodes<Bank>, node: &Node<Bank>) -> Result<(), String> {
+        if node.core.first_needed().0 > 20 {
+            self.seen.insert("compacted");
+        }
+        let account = node.core.resource();
+        let before = self.accounts.insert(node.id, account.clone()).unwrap_or_default();
+        if !account.0.starts_with(&before.0) {
+            return Err(format!("{} has lost a booking", node.id));
+        }
+        if account.balance() < 0 {
+            return Err(format!("{} is overdrawn", node.id));
+        }
+        Ok(())
+    }
+
+    fn seen(&self) -> Vec<&'static str> {
+        self.seen.iter().copied().collect()
+    }
+}
+
+fn are_balanced(world: &World<Bank>) -> Result<(), String> {
+    let mut bookings = BTreeMap::<u64, Vec<i64>>::new();
+    for node in world.nodes().iter() {
+        if node.core.promised().next().is_some() || !node.application.is_empty() {
+            return Err(format!("{} has an open transaction", node.id));
+        }
+        for (id, amount) in &node.core.resource().0 {
+            bookings.entry(*id).or_default().push(*amount);
+        }
+    }
+    for (id, amounts) in &bookings {
+        if !matches!(amounts[..], [one, other] if one == -other) {
+            return Err(format!("transfer {id} has the bookings {amounts:?}"));
+        }
+    }
+    for (id, is_committed) in &world.law::<Books>().ok_or("there is no law")?.answers {
+        if bookings.contains_key(id) != *is_committed {
+            return Err(format!("transfer {id} contradicts its answer"));
+        }
+    }
+    Ok(())
+}
+
+impl fmt::Display for Transfer {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "move {} from {} to {}", self.amount, self.from, self.to)
+    }
+}
