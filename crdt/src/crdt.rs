@@ -10,7 +10,7 @@ use crate::delta::{Delta, Digest};
 use crate::dots::{self, Context, Dot};
 use crate::file;
 use crate::replica::ReplicaId;
-use crate::store::{Dotted, Store};
+use crate::store::{Dotted, Entry, Store};
 
 /// A value that replicas change without asking each other. All copies that have seen the same
 /// changes are equal.
@@ -268,6 +268,14 @@ pub trait Value: Sized {
     fn store(&self) -> &Store<Self::Key, Self::Payload>;
     fn store_mut(&mut self) -> &mut Store<Self::Key, Self::Payload>;
 
+    /// Handles the report of a replicator that it has changed the store.
+    fn observe(
+        &mut self,
+        _added: &[Entry<Self::Key, Self::Payload>],
+        _removed: &[Entry<Self::Key, Self::Payload>],
+    ) {
+    }
+
     /// Returns whether a writer can have made this entry, whose dot has `counter`. Decoders reject
     /// all other entries.
     fn is_valid(_key: &Self::Key, _counter: u64, _payload: &Self::Payload) -> bool {
@@ -278,6 +286,11 @@ pub trait Value: Sized {
     /// counter does not.
     fn is_movable(_payload: &Self::Payload) -> bool {
         true
+    }
+
+    /// Returns whether a replicator must keep all garbage, because it may not know all members.
+    fn keeps_garbage(&self) -> bool {
+        false
     }
 
     /// Returns those entries of one key that are no longer needed. A dot is settled if every

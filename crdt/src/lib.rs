@@ -27,6 +27,8 @@ mod dots;
 mod encoding;
 mod file;
 mod g_counter;
+#[cfg(feature = "hosted")]
+pub mod hosted;
 mod lww_map;
 mod lww_register;
 mod mv_register;
@@ -57,4 +59,4 @@ pub use rw_set::RwSet;
 pub use stamped::Behind;
 
 pub use quorate_clocks::{self, Timestamp};
-pub use quorate_core::{self, DecodeError};
+pub use quorate_core::{self, Bytes, BytesMut, DecodeError};

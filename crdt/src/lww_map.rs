@@ -36,7 +36,20 @@ pub struct LwwMap<K, V> {
 }
 
 impl<K: Clone + Ord, V: Clone + Ord> LwwMap<K, V> {
-    /// Sets the value of `key`.
+    /// Sets the value of `key`, with a time as for [`LwwRegister::set`](crate::LwwRegister::set).
+    pub fn set(&mut self, key: K, value: V) {
+        let payload = Stamped::after(self.store.get(&key), self.store.time, Some(value));
+        self.store.put(key, payload);
+    }
+
+    /// Deletes `key`, with a time as for [`set`](Self::set).
+    pub fn remove<Q: ToOwned<Owned = K> + ?Sized>(&mut self, key: &Q) {
+        let key = key.to_owned();
+        let payload = Stamped::after(self.store.get::<K>(&key), self.store.time, None);
+        self.store.put(key, payload);
+    }
+
+    /// Sets the value of `key`, with a time of the caller.
     ///
     /// # Errors
     ///
@@ -45,7 +58,7 @@ impl<K: Clone + Ord, V: Clone + Ord> LwwMap<K, V> {
         self.write(key, Some(value), time)
     }
 
-    /// Deletes `key`.
+    /// Deletes `key`, with a time of the caller.
     ///
     /// # Errors
     ///

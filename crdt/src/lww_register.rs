@@ -11,8 +11,9 @@ use crate::store::Store;
 /// One value. Of concurrent writes, that with the latest time wins, then that of the greatest
 /// replica id.
 ///
-/// Take the times from a [`HybridClock`](quorate_clocks::HybridClock), so that each write is later
-/// than those that its writer has seen.
+/// [`set`](Self::set) needs no clock. For [`write`](Self::write), take the times from a
+/// [`HybridClock`](quorate_clocks::HybridClock), so that each write is later than those that its
+/// writer has seen.
 ///
 /// # Examples
 ///
@@ -35,7 +36,16 @@ pub struct LwwRegister<T> {
 }
 
 impl<T: Clone + Ord> LwwRegister<T> {
-    /// Replaces the value.
+    /// Replaces the value, with a time that is later than that of the present one.
+    ///
+    /// In the module `hosted`, that is the wall time unless the clock is behind. Elsewhere it is a
+    /// Lamport time: of two concurrent writes, that with more writes before it wins.
+    pub fn set(&mut self, value: T) {
+        let payload = Stamped::after(self.store.get(&()), self.store.time, Some(value));
+        self.store.put((), payload);
+    }
+
+    /// Replaces the value, with a time of the caller.
     ///
     /// # Errors
     ///

@@ -228,6 +228,22 @@ impl<K, V> Place<K, V> {
     fn first_at(path: Vec<K>) -> Self {
         Self { path, slot: Slot::Counter }
     }
+
+    /// Converts the keys of the path, and the element.
+    #[cfg(feature = "hosted")]
+    pub(crate) fn convert<L, W, E>(
+        &self,
+        key: impl Fn(&K) -> Result<L, E>,
+        element: impl Fn(&V) -> Result<W, E>,
+    ) -> Result<Place<L, W>, E> {
+        let slot = match &self.slot {
+            Slot::Counter => Slot::Counter,
+            Slot::Register => Slot::Register,
+            Slot::Element(value) => Slot::Element(element(value)?),
+            Slot::End => Slot::End,
+        };
+        Ok(Place { path: self.path.iter().map(key).collect::<Result<_, _>>()?, slot })
+    }
 }
 
 /// By path, and then by slot.

@@ -356,6 +356,18 @@ where
         self.stats
     }
 
+    /// Returns the value, for changes beside its store.
+    #[cfg(feature = "hosted")]
+    pub(crate) const fn value_mut(&mut self) -> &mut T {
+        &mut self.value
+    }
+
+    /// Returns whether a peer is known to have all of `dots`, which this node has seen.
+    #[cfg(feature = "hosted")]
+    pub(crate) fn has_peer_with(&self, dots: &crate::dots::Context) -> bool {
+        self.peers.values().any(|peer| peer.has(dots))
+    }
+
     fn update_clock(&mut self, now: Instant) {
         self.now = self.now.max(now);
     }

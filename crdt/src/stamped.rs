@@ -37,6 +37,13 @@ impl<T> Stamped<T> {
         Self::latest(entries)?.payload.value.as_ref()
     }
 
+    /// Returns a payload that is later than `entries`, and not earlier than `now`.
+    pub(crate) fn after(entries: &[Dotted<Self>], now: Timestamp, value: Option<T>) -> Self {
+        let newest = Self::latest(entries).map_or(Timestamp::MIN, |latest| latest.payload.time);
+        // Even at the greatest time, a write replaces the entries that it has seen.
+        Self { time: newest.next().unwrap_or(newest).max(now), value }
+    }
+
     /// Checks that a write at `time` would win.
     pub(crate) fn check(entries: &[Dotted<Self>], time: Timestamp) -> Result<(), Behind> {
         let Some(latest) = Self::latest(entries) else { return Ok(()) };

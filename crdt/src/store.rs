@@ -9,6 +9,8 @@ mod dot_index;
 mod entry;
 mod journal;
 mod merge;
+#[cfg(feature = "hosted")]
+mod view;
 mod write;
 
 use std::borrow::Borrow;
@@ -21,8 +23,8 @@ pub(crate) use self::write::Update;
 
 use self::dot_index::DotIndex;
 use self::journal::Step;
-use crate::ReplicaId;
 use crate::dots::{self, COUNTER_MAX, Context, Dot};
+use crate::{ReplicaId, Timestamp};
 
 /// Entries with a key and a payload, and all dots that this replica has seen.
 ///
@@ -52,6 +54,8 @@ pub struct Store<K, P> {
     received: Context,
     /// The steps of the running change, if it is tracked.
     journal: Option<Vec<Step<K, P>>>,
+    /// The wall time for writes that name none. It is 0 unless a driver sets it.
+    pub(crate) time: Timestamp,
 }
 
 impl<K: Clone + Ord, P: Clone + Ord> Store<K, P> {
@@ -67,6 +71,7 @@ impl<K: Clone + Ord, P: Clone + Ord> Store<K, P> {
             last_write: None,
             received: Context::default(),
             journal: None,
+            time: Timestamp::MIN,
         }
     }
 

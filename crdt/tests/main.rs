@@ -5,6 +5,7 @@ mod conformance;
 mod divergence;
 mod files;
 mod group;
+mod hosted;
 mod identity;
 mod limits;
 mod models;
@@ -13,6 +14,8 @@ mod picture;
 mod properties;
 mod scripts;
 mod simulation;
+#[path = "../../host/tests/site.rs"]
+mod site;
 mod spellings;
 mod spreading;
 mod verbs;

@@ -7,6 +7,7 @@
 mod document;
 mod marks;
 mod member;
+mod named;
 mod slow_links;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -81,6 +81,11 @@ where
 
     /// Begins the second step if it is due, and removes the garbage if it is over.
     pub(super) fn continue_collection(&mut self) {
+        // The next call of `set_members` plans a new attempt.
+        if self.value.keeps_garbage() {
+            self.collector.begin_at = None;
+            self.collector.cancel_round();
+        }
         if self.collector.begin_at.is_some_and(|at| at <= self.now) {
             self.collector.begin_at = None;
             self.begin_collection();

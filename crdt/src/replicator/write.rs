@@ -92,6 +92,7 @@ where
     pub(super) fn commit(&mut self, changes: Changes<T::Key, T::Payload>, prepared: Prepared<T>) {
         let Changes { new, dots, removed, transient_keys } = changes;
         let Prepared { delta, added_hash, removed: removed_hashes } = prepared;
+        self.value.observe(&delta.entries, &removed);
         let mut keys: BTreeSet<T::Key> = delta.entries.iter().map(|it| it.key.clone()).collect();
         keys.extend(removed.into_iter().map(|entry| entry.key));
         keys.extend(transient_keys);

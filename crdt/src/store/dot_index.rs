@@ -112,6 +112,12 @@ impl<K> DotIndex<K> {
         self.len
     }
 
+    /// Returns whether `dot` has a slot, which may be vacant.
+    #[cfg(feature = "hosted")]
+    pub(super) fn has_slot(&self, dot: Dot) -> bool {
+        self.column(dot.by).is_some_and(|column| column.find(dot.counter).is_ok())
+    }
+
     pub(super) fn get(&self, dot: &Dot) -> Option<&K> {
         let column = self.column(dot.by)?;
         let at = column.find(dot.counter).ok()?;

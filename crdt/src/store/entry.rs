@@ -6,7 +6,8 @@ use crate::dots::Dot;
 
 /// An entry with its key, as it is sent to another replica. Entries sort by key, then by dot.
 #[derive(Clone, Debug, Eq, Ord, PartialEq, PartialOrd)]
-pub(crate) struct Entry<K, P> {
+#[expect(unnameable_types, reason = "no part of the API")]
+pub struct Entry<K, P> {
     pub(crate) key: K,
     pub(crate) dot: Dot,
     pub(crate) payload: P,

@@ -60,7 +60,7 @@ pub(crate) enum Switch {
 }
 
 /// The path of a change.
-#[derive(Clone, Debug, Eq, Ord, PartialEq, PartialOrd)]
+#[derive(Clone, Debug, Eq, Ord, PartialEq, PartialOrd, serde::Deserialize, serde::Serialize)]
 pub(crate) struct Path(pub(crate) Vec<u64>);
 
 #[derive(Clone, Debug)]

@@ -1,0 +1,80 @@
+//! Takes new members and their addresses from a `Cluster`.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use quorate_core::Certainty as _;
+use quorate_host::quorate_transport::tcp::AddressError;
+use quorate_membership::{Change, Changes, Cluster};
+
+use super::members::{self, Listing, Members};
+use super::{Replicated, RequestError, service};
+use crate::Timestamp;
+
+impl Replicated {
+    /// Adds each member of `cluster` that has also called this method, with the same
+    /// [`Config::cluster`](super::Config::cluster), until `cluster` is dropped. A node then needs
+    /// only itself among its peers. With the address `0.0.0.0:PORT`, it announces the IP address of
+    /// `cluster`.
+    ///
+    /// A member that fails or leaves stays a member here, so ids must survive restarts. Use
+    /// [`remove_member`](Self::remove_member) for one that is gone for good. Only
+    /// [`add_member`](Self::add_member) brings that one back.
+    ///
+    /// # Errors
+    ///
+    /// [`RequestError::Refused`] if `cluster` has no room for the key with the address.
+    pub async fn follow(&self, cluster: &Cluster) -> Result<(), RequestError> {
+        let config = self.running.with(|_, service, _| service.config.clone()).await?;
+        let own = config.peers[&config.node].trim();
+        let address = match own.parse::<SocketAddr>() {
+            Ok(address) if address.ip().is_unspecified() => {
+                SocketAddr::new(cluster.address().ip(), address.port()).to_string()
+            }
+            _ => own.to_owned(),
+        };
+        let key = format!("quorate-crdt/{}", config.cluster);
+        // The node may have another id in `cluster`.
+        let announcement = format!("{} {address}", config.node.0);
+        cluster.set(&key, announcement.into()).map_err(RequestError::refused)?;
+        let changes = cluster.changes();
+        self.running.spawn(|running| Self { running }.keep_following(key, changes));
+        Ok(())
+    }
+
+    async fn keep_following(self, own_key: String, mut changes: Changes) {
+        while let Some(change) = changes.next().await {
+            if let Change::Key { key, value: Some(announcement), .. } = change
+                && key == own_key
+                && let Ok(announcement) = str::from_utf8(&announcement)
+                && let Some((node, address)) = announcement.split_once(' ')
+                && let Ok(node) = node.parse::<u64>()
+            {
+                // The disk may be full, and the announcement comes only once.
+                while let Err(error) = self.list_announced(node, address).await
+                    && !error.is_permanent()
+                {
+                    self.pause(RETRY_INTERVAL).await;
+                }
+            }
+        }
+    }
+
+    async fn list_announced(&self, node: u64, address: &str) -> Result<(), RequestError> {
+        AddressError::check(address).map_err(RequestError::refused)?;
+        let listing = Listing::Added(address.to_owned());
+        let change = move |members: &mut Members| {
+            if members.get(&node).is_none_or(|it| *it != Listing::Removed && *it != listing) {
+                members.set(node, listing);
+            }
+        };
+        // Without the wall time, this loses against a removal that has not arrived here yet.
+        let written = service::write(&self.running, |core, now, _| {
+            core.write_named(now, Timestamp::MIN, members::NAME, change)
+        });
+        written.await
+    }
+}
+
+/// The pause after a member could not be stored.
+const RETRY_INTERVAL: Duration = Duration::from_millis(200);

@@ -1,0 +1,111 @@
+//! The handle of one named value.
+
+use std::fmt;
+use std::marker::PhantomData;
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
+use std::sync::Arc;
+
+use super::service::{self, Node};
+use super::{Changes, RequestError, Storable};
+
+/// One named value of the type `T`, from [`Replicated::value`](super::Replicated::value). Cheap to
+/// make and to clone. It keeps the node running.
+///
+/// Closures run on the thread of the node, so they must own their data, and must not block. If one
+/// panics, the value is as before, and the panic reaches the caller.
+pub struct Value<T> {
+    node: Node,
+    name: Result<Arc<str>, RequestError>,
+    kind: PhantomData<fn() -> T>,
+}
+
+impl<T: Storable> Value<T> {
+    pub(super) fn new(node: Node, name: &str) -> Self {
+        Self { node, name: checked(name), kind: PhantomData }
+    }
+
+    /// Changes the value as a whole or not at all, and returns once the change is durable at this
+    /// node. Needs no peer. Concurrent writes share a sync.
+    ///
+    /// # Errors
+    ///
+    /// [`RequestError`]: `Refused` for an element that is too large or does not read back, and
+    /// `Unreadable` if the name has a value of another type. After `Unknown`, repeating an addition
+    /// to a counter or a log may count it twice.
+    pub async fn write<R: Send + 'static>(
+        &self,
+        change: impl FnOnce(&mut T) -> R + Send + 'static,
+    ) -> Result<R, RequestError> {
+        let name = self.name.clone()?;
+        service::write(&self.node, move |core, now, time| {
+            core.write_named(now, time, &name, change)
+        })
+        .await
+    }
+
+    /// Reads the copy of this node. It has all writes that have returned here, and may have others
+    /// that are not durable yet. It may lack those of peers, and all of them on a new directory.
+    ///
+    /// The first use of a value decodes all its entries. Do not `merge` two named values into one
+    /// copy: they share the names of their changes, so each would remove the entries of the other.
+    ///
+    /// # Errors
+    ///
+    /// [`RequestError`]: `Unreadable` if the name has a value of another type.
+    pub async fn read<R: Send + 'static>(
+        &self,
+        read: impl FnOnce(&T) -> R + Send + 'static,
+    ) -> Result<R, RequestError> {
+        let name = self.name.clone()?;
+        let result = self.node.with(move |core, _, _| {
+            catch_unwind(AssertUnwindSafe(|| core.read_named(&name, read)))
+        });
+        result.await?.unwrap_or_else(|panic| resume_unwind(panic))
+    }
+
+    /// Returns the present content as changes, and then each change of any node once it is durable
+    /// here. Several changes of a peer may arrive as one, and a change may name an unchanged state.
+    ///
+    /// | value | change |
+    /// |---|---|
+    /// | sets | the element, and whether the set has it |
+    /// | `LwwMap` | the key, and its value or `None` |
+    /// | `OrMap` | the path |
+    /// | `CausalLog` | the operation |
+    /// | counters and registers | the new value |
+    pub fn changes(&self) -> Changes<T::Change> {
+        let (subscriber, changes) = Changes::channel();
+        let for_node = subscriber.clone();
+        let posted = self.name.clone().and_then(|name| {
+            self.node.post(move |core, _, _| core.value_mut().subscribe::<T>(&name, for_node))
+        });
+        if let Err(error) = posted {
+            let notify = subscriber.failure(error.into());
+            notify();
+        }
+        changes
+    }
+}
+
+impl<T> Clone for Value<T> {
+    fn clone(&self) -> Self {
+        Self { node: self.node.clone(), name: self.name.clone(), kind: PhantomData }
+    }
+}
+
+impl<T> fmt::Debug for Value<T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Value").field("name", &self.name).finish_non_exhaustive()
+    }
+}
+
+pub(super) fn checked(name: &str) -> Result<Arc<str>, RequestError> {
+    if !(1..=NAME_BYTES_MAX).contains(&name.len()) {
+        let reason = format!("a name needs 1 to {NAME_BYTES_MAX} bytes, not {}", name.len());
+        return Err(RequestError::refused(reason));
+    }
+    Ok(name.into())
+}
+
+/// Each entry is stored and sent with its name.
+const NAME_BYTES_MAX: usize = 1024;

@@ -1,0 +1,82 @@
+//! Named values on directories and TCP.
+
+#![expect(clippy::unwrap_used, reason = "a panic in a function of a test fails that test")]
+
+mod changes;
+mod members;
+mod types;
+
+use futures::future::{join_all, try_join_all};
+use quorate_crdt::hosted::{Element, Replicated};
+use quorate_crdt::{LwwRegister, OrSet, PnCounter, Timestamp};
+
+use crate::site::{Site, ends, until};
+
+async fn start(site: &Site, id: u64, among: &[u64]) -> Replicated {
+    Replicated::start(site.config(id, among)).await.unwrap()
+}
+
+async fn add<E: Element>(node: &Replicated, name: &str, element: E) {
+    node.value::<OrSet<E>>(name).write(|set| set.add(element)).await.unwrap();
+}
+
+async fn elements<E: Element>(node: &Replicated, name: &str) -> Vec<E> {
+    node.value::<OrSet<E>>(name).read(|set| set.iter().cloned().collect()).await.unwrap()
+}
+
+#[tokio::test]
+async fn writes_without_peers_meet_and_refill_an_emptied_disk() {
+    let site = Site::new();
+    for id in 1..=3 {
+        add(&start(&site, id, &[1, 2, 3]).await, "cart", id).await;
+    }
+    for _ in 0..2 {
+        for node in &join_all([1, 2, 3].map(|id| start(&site, id, &[1, 2, 3]))).await {
+            until(async || elements::<u64>(node, "cart").await == [1, 2, 3]).await;
+        }
+        site.empty(2);
+    }
+}
+
+#[tokio::test]
+async fn ten_thousand_values_reach_a_peer_and_its_readers() {
+    let site = Site::new();
+    let first = start(&site, 1, &[1, 2]).await;
+    let second = start(&site, 2, &[1, 2]).await;
+    let counter = |node: &Replicated, n: i64| node.value::<PnCounter>(format!("count:{n}"));
+    let readers: Vec<_> = (0..10_000).map(|n| counter(&second, n).changes()).collect();
+    let write = async |n| counter(&first, n).write(move |count| count.add(n)).await;
+    ends(try_join_all((0..10_000).map(write))).await.unwrap();
+    for (n, mut reader) in (0..).zip(readers) {
+        assert_eq!(ends(reader.next()).await, Ok(n));
+    }
+    drop((first, second));
+
+    let second = start(&site, 2, &[1, 2]).await;
+    assert_eq!(second.names("").await.unwrap().len(), 10_000);
+    assert_eq!(second.names("count:999").await.unwrap().len(), 11);
+    assert_eq!(counter(&second, 999).read(PnCounter::value).await, Ok(999));
+}
+
+#[tokio::test]
+async fn the_last_writer_wins_without_a_clock_of_the_user() {
+    let site = Site::new();
+    let color = |node: &Replicated| node.value::<LwwRegister<u8>>("color");
+    // More writes would win by Lamport time.
+    for (id, values) in [(1, 1..4), (2, 9..10)] {
+        let node = start(&site, id, &[1, 2]).await;
+        color(&node).write(|it| values.for_each(|value| it.set(value))).await.unwrap();
+        add(&node, "writers", id).await;
+        tokio::time::sleep(std::time::Duration::from_millis(2)).await;
+    }
+    let nodes = join_all([1, 2].map(|id| start(&site, id, &[1, 2]))).await;
+    until(async || elements::<u64>(&nodes[0], "writers").await == [1, 2]).await;
+    let read = async |node| color(node).read(|it| it.value().copied()).await.unwrap();
+    assert_eq!(read(&nodes[0]).await, Some(9));
+
+    // A clock that was far ahead blocks no later write.
+    color(&nodes[0]).write(|it| it.write(5, Timestamp::MAX)).await.unwrap().unwrap();
+    until(async || read(&nodes[1]).await == Some(5)).await;
+    color(&nodes[1]).write(|it| it.set(6)).await.unwrap();
+    until(async || read(&nodes[0]).await == Some(6)).await;
+}

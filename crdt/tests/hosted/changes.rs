@@ -1,0 +1,81 @@
+//! Streams of changes, and the time at which a write is confirmed.
+
+use std::pin::pin;
+use std::sync::mpsc;
+
+use futures::{FutureExt as _, poll};
+use quorate_crdt::hosted::{ChangesError, RequestError};
+use quorate_crdt::{CausalLog, OrSet};
+
+use super::{add, start};
+use crate::site::{Site, ends};
+
+#[tokio::test]
+async fn a_stream_has_the_content_then_the_changes_then_the_end() {
+    let site = Site::new();
+    let node = start(&site, 1, &[1]).await;
+    add(&node, "cart", 1_u8).await;
+    let cart = node.value::<OrSet<u8>>("cart");
+    let mut changes = cart.changes();
+    add(&node, "cart2", 9_u8).await;
+    add(&node, "cart", 2_u8).await;
+    assert_eq!(cart.write(|cart| cart.remove(&1)).await, Ok(true));
+    assert_eq!(node.remove("cart").await, Ok(true));
+    assert_eq!(node.names("").await.unwrap(), ["cart2"]);
+    drop((node, cart));
+
+    for expected in [(1, true), (2, true), (1, false), (2, false)] {
+        assert_eq!(changes.next().await, Ok(expected));
+    }
+    assert_eq!(changes.next().await, Err(RequestError::Stopped.into()));
+}
+
+#[tokio::test]
+async fn neither_writers_nor_readers_hear_of_a_change_before_its_sync() {
+    let site = Site::new();
+    let cart = start(&site, 1, &[1]).await.value::<OrSet<u8>>("cart");
+    let mut early = cart.changes();
+    // Each pause holds the thread of the node, which takes all waiting commands before a sync.
+    let pause = || {
+        let (resume, resumed) = mpsc::channel::<()>();
+        let (report, paused) = mpsc::channel();
+        _ = cart.read(move |_| (report.send(()), resumed.recv())).now_or_never();
+        (resume, paused)
+    };
+    let (first, has_paused) = pause();
+    has_paused.recv().unwrap();
+    let mut written = pin!(cart.write(|cart| cart.add(1)));
+    let mut unchanged = pin!(cart.write(|cart| cart.len()));
+    assert!(poll!(&mut written).is_pending() && poll!(&mut unchanged).is_pending());
+    let mut late = cart.changes();
+    let (second, has_paused) = pause();
+    drop(first);
+    has_paused.recv().unwrap();
+
+    assert!(poll!(&mut written).is_pending() && poll!(&mut unchanged).is_pending());
+    assert!(early.next().now_or_never().is_none() && late.next().now_or_never().is_none());
+    drop(second);
+    assert_eq!((ends(written).await, ends(unchanged).await), (Ok(()), Ok(1)));
+    assert_eq!((early.next().await, late.next().await), (Ok((1, true)), Ok((1, true))));
+}
+
+#[tokio::test]
+async fn only_a_reader_that_stays_behind_is_dropped() {
+    let site = Site::new();
+    let log = start(&site, 1, &[1]).await.value::<CausalLog<u32>>("log");
+    let mut slow = log.changes();
+    let mut fast = log.changes();
+    for _ in 0..21 {
+        let replace = |log: &mut CausalLog<u32>| {
+            log.trim(0);
+            (0..1000).for_each(|number| log.append(number));
+        };
+        log.write(replace).await.unwrap();
+        for number in 0..1000 {
+            assert_eq!(ends(fast.next()).await, Ok(number));
+        }
+    }
+    drop(log);
+    while slow.next().await.is_ok() {}
+    assert_eq!(slow.next().await, Err(ChangesError::Lagged));
+}
