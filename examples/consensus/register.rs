@@ -14,15 +14,9 @@ use std::fs;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
-use bytes::Bytes;
-use quorate_consensus::paxos::{Config, Failed, Record, Register, State, Version};
-use quorate_consensus::{Majority, NodeId};
-use quorate_core::{Storage as _, Timer as _};
+use quorate_consensus::hosted::{CompareError, Config, NodeId, Register, Version};
 use quorate_examples::process::{Process, follow_parent};
 use quorate_kv::ports::Ports;
-use quorate_transport::tcp::{self, Tcp};
-use quorate_transport::{Callers, Handle, Host, Tokio, TokioTimer, drive};
-use quorate_wal::{RecordStore, Recovery};
 use serde::{Deserialize, Serialize};
 
 type Result<T = (), E = Box<dyn std::error::Error>> = std::result::Result<T, E>;
@@ -43,8 +37,6 @@ struct Options {
     id: u64,
     /// The addresses of the nodes 1, 2 and 3.
     addresses: Vec<SocketAddr>,
-    /// A number that grows with each start of the node.
-    generation: u64,
     folder: PathBuf,
 }
 
@@ -52,59 +44,39 @@ struct Options {
 #[tokio::main]
 async fn node(options: Options) -> Result {
     let me = NodeId(options.id);
-    let mut peers: BTreeMap<_, _> = (1..).map(NodeId).zip(options.addresses).collect();
-    let address = peers.remove(&me).ok_or("the node has no address")?;
-    let tcp = Tcp::start(Tokio, tcp::Config::new(me, address, peers, options.generation))?;
-    let log = open_log(&options.folder)?;
-    let timer = TokioTimer::new();
-
-    let records: Vec<_> = log.replay().collect::<Result<_, _>>()?;
-    println!("records {}", records.len());
-    let voters = Majority::new(VOTERS.map(NodeId))?;
-    // The seed must differ from run to run, as the generation does.
-    let register =
-        Register::new(Config::new(me), voters, records, options.generation, timer.now())?;
-    let (host, handle) = Host::new(register, Callers::default(), 100);
+    let peers = (1..).map(NodeId).zip(options.addresses);
+    let job = Register::start(Config::new(me, options.folder, peers)).await?;
+    println!("ready");
 
     let runtime = tokio::runtime::Handle::current();
+    let for_clients = job.clone();
     follow_parent(move |client| {
-        runtime.spawn(claim(handle.clone(), me, client));
+        let job = for_clients.clone();
+        runtime.spawn(async move {
+            let answer = claim(&job, me).await.unwrap_or_else(|error| format!("fails {error}"));
+            println!("answer {client} {answer}");
+        });
     });
-    Ok(drive(host, tcp, log, timer).await?)
+    Ok(job.stopped().await?)
 }
 
-/// Opens a log, or creates it. Refuses a log that may lack a promise.
-fn open_log(folder: &Path) -> Result<RecordStore<Record>> {
-    let mut config = quorate_wal::Config::default();
-    // A damaged last record looks like a torn one, which the default would cut off.
-    config.recovery = Recovery::Strict;
-    let (log, _) = RecordStore::open(folder, config)?;
-    Ok(log)
-}
-
-/// Tries to make `me` the owner of the job, and prints the answer for `client`.
-async fn claim(
-    handle: Handle<Register, Callers<Result<State, Failed>>>,
-    me: NodeId,
-    client: String,
-) {
+/// Tries to make `me` the owner of the job.
+async fn claim(job: &Register<String>, me: NodeId) -> Result<String, CompareError> {
     // An empty register has version 0, so only the first write succeeds.
-    let name = Bytes::from(me.to_string());
-    match handle.call(move |register, now| register.compare_and_set(now, Version(0), name)).await {
-        Ok(Ok(state)) => println!("answer {client} wins {}", state.value.escape_ascii()),
-        Ok(Err(Failed::Differs(state))) => {
-            println!("answer {client} finds {}", state.value.escape_ascii())
+    match job.compare_and_set(Version(0), me.to_string()).await {
+        Ok(_) => Ok(format!("wins {me}")),
+        Err(CompareError::Differs { .. }) => {
+            Ok(format!("finds {}", job.read().await?.value.unwrap_or_default()))
         }
-        Ok(Err(unknown @ Failed::Unknown)) => println!("answer {client} fails {unknown}"),
-        Err(error) => println!("answer {client} fails {error}"),
+        Err(error) => Err(error),
     }
 }
 
 fn demo() -> Result {
     let ports = Ports::reserve(3)?;
     let folder = tempfile::tempdir()?;
-    let start = |id, generation| start(id, ports.addresses(), generation, folder.path());
-    let mut nodes = [start(1, 1)?, start(2, 2)?, start(3, 3)?];
+    let start = |id| start(id, ports.addresses(), folder.path());
+    let mut nodes = [start(1)?, start(2)?, start(3)?];
 
     let mut before = ask(&mut nodes, &CLIENTS[..1])?;
     before.extend(ask(&mut nodes, &CLIENTS[1..])?);
@@ -112,14 +84,14 @@ fn demo() -> Result {
     println!("n2 is killed");
     nodes[1].kill()?;
     let lost = folder.path().join("n2");
-    let records: Vec<_> = open_log(&lost)?.replay().collect::<Result<_, _>>()?;
-    let voters = Majority::new(VOTERS.map(NodeId))?;
-    let mistake = Register::new(Config::new(NodeId(1)), voters, records, 1, Default::default());
+    let mut config = Config::new(NodeId(1), &lost, (1..).map(NodeId).zip(ports.addresses()));
+    config.listen = Some("127.0.0.1:0".to_owned());
+    let mistake = futures::executor::block_on(Register::<String>::start(config));
     let error = mistake.err().ok_or("n1 must refuse the folder of n2")?;
     println!("n1 would refuse the folder of n2: {error}");
     println!("the folder of n2 is deleted");
     fs::remove_dir_all(lost)?;
-    nodes[1] = start(2, 4)?;
+    nodes[1] = start(2)?;
     let after = ask(&mut nodes, &CLIENTS)?;
 
     let owner = |answers: &[Answer]| answers[0].owner.clone();
@@ -133,11 +105,12 @@ fn demo() -> Result {
     Ok(())
 }
 
-fn start(id: u64, addresses: &[SocketAddr], generation: u64, root: &Path) -> Result<Process> {
+fn start(id: u64, addresses: &[SocketAddr], root: &Path) -> Result<Process> {
     let folder = root.join(format!("n{id}"));
-    let options = Options { id, addresses: addresses.to_vec(), generation, folder };
+    let options = Options { id, addresses: addresses.to_vec(), folder };
     let mut node = Process::start(&[&"node", &serde_json::to_string(&options)?])?;
-    println!("n{id} starts with {} records", node.wait_for("records ")?);
+    node.wait_for("ready")?;
+    println!("n{id} starts");
     Ok(node)
 }
 
@@ -169,9 +142,6 @@ fn ask(nodes: &mut [Process], clients: &[(&str, usize)]) -> Result<Vec<Answer>> 
     }
     Ok(answers)
 }
-
-/// The ids of the nodes.
-const VOTERS: [u64; 3] = [1, 2, 3];
 
 /// The name of each client, and its node.
 const CLIENTS: [(&str, usize); 5] = [("a", 2), ("b", 1), ("c", 3), ("d", 1), ("e", 3)];

@@ -3,6 +3,7 @@
 mod address;
 mod consensus_script;
 mod crdt_service;
+mod hosted;
 mod link;
 mod maelstrom_node;
 mod paxos_service;

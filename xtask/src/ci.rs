@@ -238,13 +238,15 @@ fn names(list: &str, version: &str) -> bool {
 }
 
 /// The benchmarks, each with the directory of the crate that it measures.
-const BENCHES: [(&str, &str); 16] = [
+const BENCHES: [(&str, &str); 18] = [
     ("check", "check"),
     ("clocks", "clocks"),
+    ("codec", "codec"),
     ("consensus", "consensus"),
     ("coordination", "coordination"),
     ("core", "core"),
     ("crdt", "crdt"),
+    ("host", "host"),
     ("membership", "membership"),
     ("million_keys", "coordination"),
     ("node", "quorate"),
