@@ -2,13 +2,15 @@
 
 mod changes;
 mod cores;
-mod datagram;
+pub(crate) mod datagram;
+mod events;
 mod feed;
+mod joining;
+mod lookups;
+pub(crate) mod refusals;
 mod route;
 mod worker;
 
-use std::collections::BTreeMap;
-use std::hash::{BuildHasher as _, RandomState};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::sync::Arc;
 use std::thread::{self, JoinHandle};
@@ -19,15 +21,15 @@ use bytes::Bytes;
 use parking_lot::{Condvar, Mutex};
 use thiserror::Error;
 
-use crate::config::{NODE_MAX, check_address, check_number};
-use crate::swim::{LEAVE_WITHIN, Seed};
-use crate::{Change, Config, ConfigError, Gossip, Instant, Member, NodeId, Stats, Swim, TooLarge};
+use crate::swim::LEAVE_WITHIN;
+use crate::{Change, Config, ConfigError, Instant, Member, NodeId, Stats, TooLarge};
 use cores::Cores;
-use feed::Feed;
-use route::Route;
+use lookups::Seed;
 use worker::Worker;
 
 pub use changes::Changes;
+pub use events::Events;
+pub use joining::NotJoined;
 
 /// A member of a cluster: [`Swim`] and [`Gossip`] with a UDP socket and a thread. It needs no async
 /// runtime, and threads can share it.
@@ -42,12 +44,23 @@ pub use changes::Changes;
 /// +------------------------------------------------------------------------------------------+
 /// ```
 ///
-/// Each datagram has one [`Message`](crate::Message), and a tag that only members can make:
+/// A datagram has one [`Message`](crate::Message). With a [`Keyring`](crate::Keyring), it is
+/// encrypted. The receiver tries each entry of its ring, so a datagram does not name its key.
 ///
 /// ```text
-/// datagram   16 bytes tag | u64 sender, little-endian | message
-/// tag        SipHash-2-4 with 128 bits of all that follows, with `Config::key`
+/// content     u64 sender, little-endian | message
+/// plain       16 bytes tag | content
+///             SipHash-2-4 with 128 bits of the content, with `Config::key`
+/// encrypted   24 bytes random nonce | 16 bytes tag | encrypted content
+///             XChaCha20-Poly1305, with the associated data "quorate-membership 2"
+/// refusal     "badkey" | u8 version = 1 | the first 16 bytes of the refused datagram
 /// ```
+///
+/// A refusal answers an unreadable datagram of at least 512 bytes, at most 64 times a second. It
+/// lets a joining member tell a wrong key from a dead seed, and has no other effect.
+///
+/// [`Gossip`]: crate::Gossip
+/// [`Swim`]: crate::Swim
 ///
 /// # Examples
 ///
@@ -88,7 +101,7 @@ pub struct Cluster {
     wake_address: SocketAddr,
 }
 
-/// The reason why a member was not started. Nothing was sent, and the socket is closed.
+/// The reason why a member was not started, or its seeds were not replaced. Nothing was sent.
 #[derive(Debug, Error)]
 #[non_exhaustive]
 pub enum JoinError {
@@ -110,6 +123,21 @@ pub enum JoinError {
     /// The system refused to start a thread, or to name the address of the socket.
     #[error("cannot use the socket or start the thread")]
     Io(#[from] io::Error),
+    /// A seed is not `host:port`. The error does not quote it, because it may be a misplaced key.
+    #[error("seed number {position} is malformed: write name:port, 10.0.0.7:port or [::7]:port")]
+    MalformedSeed {
+        /// The place of the seed in the list, from 1.
+        position: usize,
+    },
+    /// The address is in use, or belongs to another machine. Behind NAT, bind a socket yourself,
+    /// and pass it to [`Cluster::join`].
+    #[error("cannot bind a UDP socket to {address}: choose a free port at an IP of this machine")]
+    Bind {
+        /// `Config::address`.
+        address: SocketAddr,
+        /// The error of the system.
+        source: io::Error,
+    },
 }
 
 struct Shared {
@@ -121,8 +149,31 @@ struct Shared {
 }
 
 impl Cluster {
+    /// Starts a member that listens at `config.address`, and returns at once. Port 0 takes a free
+    /// port. [`joined`](Self::joined) waits for the list of members.
+    ///
+    /// `seeds` has up to 256 addresses or names of members, with commas or white space between
+    /// them: `10.0.0.7:7946,cache.shop.svc:7946`. It may include this member, and may be empty.
+    ///
+    /// Names are resolved again as often as seeds are asked: after 1, 2, 4, .. and then every 30 s,
+    /// and sooner with a shorter `probe_interval`. Each lookup yields up to 16 random addresses,
+    /// and new ones are asked at once. A lookup that hangs delays no probe.
+    ///
+    /// # Errors
+    ///
+    /// See [`JoinError`]. Names without an address and seeds that do not answer are no error.
+    pub fn start(mut config: Config, seeds: &str) -> Result<Self, JoinError> {
+        let seeds = Seed::parse_list(seeds)?;
+        let address = config.address;
+        let socket =
+            UdpSocket::bind(address).map_err(|source| JoinError::Bind { address, source })?;
+        config.address.set_port(socket.local_addr()?.port());
+        Self::spawn(config, socket, seeds, |_| {})
+    }
+
     /// Starts a member, and returns at once. The member asks `seeds`, the addresses of any other
-    /// members, until one answers. The own address may be among them.
+    /// members, until one answers. The own address may be among them. For names, call
+    /// [`set_seeds`](Self::set_seeds) afterwards.
     ///
     /// The thread of the member calls `on_change` with each change in order, and holds no lock
     /// meanwhile. It answers no probes during the call, so pass slow work on to a channel. A panic
@@ -130,66 +181,44 @@ impl Cluster {
     ///
     /// # Errors
     ///
-    /// See [`JoinError`]. Seeds that do not answer are no error: see [`Stats::unanswered_joins`].
-    #[expect(clippy::disallowed_methods, reason = "this driver gives the time to the cores")]
+    /// See [`JoinError`]. Seeds that do not answer are no error: see [`joined`](Self::joined).
     pub fn join(
-        mut config: Config,
+        config: Config,
         socket: UdpSocket,
         seeds: &[SocketAddr],
         on_change: impl FnMut(Change) + Send + 'static,
     ) -> Result<Self, JoinError> {
-        check_number("the number of seeds", seeds.len() as u64, 0..=u64::MAX - NODE_MAX)?;
-        for seed in seeds {
-            check_address(*seed)?;
-        }
+        Self::spawn(config, socket, seeds.iter().copied().map(Seed::at).collect(), on_change)
+    }
+
+    #[expect(clippy::disallowed_methods, reason = "this driver gives the time to the cores")]
+    fn spawn(
+        mut config: Config,
+        socket: UdpSocket,
+        seeds: Vec<Seed>,
+        on_change: impl FnMut(Change) + Send + 'static,
+    ) -> Result<Self, JoinError> {
         if let Ok(peer) = socket.peer_addr() {
             return Err(JoinError::Connected(peer));
         }
         let local = socket.local_addr()?;
-        let route = Route::new(local, [config.address].into_iter().chain(seeds.iter().copied()));
-        // A name often has addresses of both versions, so one usable seed is enough.
-        if let Some(&seed) = seeds.first()
-            && seeds.iter().all(|seed| route.to(*seed).is_none())
-        {
-            return Err(JoinError::Unreachable { local, seed });
-        }
         if config.generation == 0 {
             let time = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
             config.generation = u64::try_from(time.as_millis()).unwrap_or_default();
         }
-        // The standard library takes the keys of its hashers from the system.
-        let random = || RandomState::new().hash_one(config.node);
-        let now = Instant::default();
-        let mut swim = Swim::new(config.clone(), random(), now)?;
-        // Seeds are known only by their addresses, so each one gets a reserved id.
-        let reserved_ids = (NODE_MAX + 1..=u64::MAX).map(NodeId);
-        let seeds: BTreeMap<NodeId, SocketAddr> = reserved_ids.zip(seeds.iter().copied()).collect();
-        let to_ask = seeds.iter().map(|(&node, &address)| Seed { node, address: Some(address) });
-        swim.join_at(now, to_ask.collect());
-        let interval = config.probe_interval / 2;
-        let mut gossip = Gossip::new(config.node, config.generation, interval, random(), now)?;
-        gossip.max_packet_bytes = config.max_packet_bytes;
+        let Config { address, probe_interval, .. } = config;
+        let mut cores = Cores::new(config, local)?;
+        cores.set_seeds(Instant::default(), seeds)?;
 
-        socket.set_write_timeout(Some(config.probe_interval / 100))?;
+        socket.set_write_timeout(Some(probe_interval / 100))?;
         let wake_address = reachable(local);
         let shared = Arc::new(Shared {
-            cores: Mutex::new(Cores {
-                node: config.node,
-                swim,
-                gossip,
-                seeds,
-                messages: Vec::new(),
-                changes: Vec::new(),
-                change_feed: Feed::default(),
-                commands: 0,
-                is_dropped: false,
-            }),
+            cores: Mutex::new(cores),
             drained: Condvar::new(),
             socket,
             started_at: std::time::Instant::now(),
         });
-        let address = config.address;
-        let worker = Worker { shared: shared.clone(), config, route, awake_at: SystemTime::now() };
+        let worker = Worker { shared: shared.clone(), awake_at: SystemTime::now() };
         let builder = thread::Builder::new().name("quorate-members".to_owned());
         let thread = Some(builder.spawn(move || worker.run(on_change))?);
         Ok(Self { shared, thread, address, wake_address })
@@ -206,6 +235,12 @@ impl Cluster {
     #[doc(alias = "watch", alias = "subscribe")]
     pub fn changes(&self) -> Changes {
         self.shared.cores.lock().subscribe()
+    }
+
+    /// Returns a stream of events for logs and alerts, such as suspicions and wrong keys. Each call
+    /// makes an independent stream.
+    pub fn events(&self) -> Events {
+        self.shared.cores.lock().subscribe_to_events()
     }
 
     /// Returns the member with the least generation, and among equal ones with the least id.
@@ -244,7 +279,7 @@ impl Cluster {
     ///
     /// # Errors
     ///
-    /// See [`Gossip::set`].
+    /// See [`Gossip::set`](crate::Gossip::set).
     pub fn set(&self, key: &str, value: Bytes) -> Result<(), TooLarge> {
         self.command(|cores, now| cores.gossip.set(now, key, value))
     }

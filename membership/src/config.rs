@@ -9,6 +9,8 @@ use bytes::Bytes;
 use quorate_core::NodeId;
 use thiserror::Error;
 
+use crate::Keyring;
+use crate::keyring::Entry;
 use crate::message::COUNTER_MAX;
 
 /// The settings of a member. The defaults suit a local network.
@@ -26,9 +28,14 @@ pub struct Config {
     /// the milliseconds since 1970. Users of `Swim` set it themselves. A node raises a generation
     /// that is too low, but a restart with the same generation and address may go unnoticed.
     pub generation: u64,
-    /// The secret of the cluster: `Cluster` drops datagrams that were not made with it. Default: 16
-    /// zeros, with which anyone who reaches the port can change the list.
+    /// The secret for datagrams without encryption: `Cluster` drops those that were not made with
+    /// it. Unused with a `keyring` that lacks `plain`. Default: 16 zeros, with which anyone who
+    /// reaches the port can change the list.
     pub key: [u8; 16],
+    /// The keys with which `Cluster` encrypts and authenticates datagrams. Encryption takes 24 of
+    /// the `max_packet_bytes`, which must then be at least 1,138. Default: none, so metadata and
+    /// keys can be read on the network.
+    pub keyring: Option<Keyring>,
     /// The time between two probes, from 2 ms to an hour. An ack may take half of it. Shorter
     /// intervals detect failures sooner, and cost more messages. Default: 1 s.
     pub probe_interval: Duration,
@@ -111,6 +118,7 @@ impl Config {
             metadata: Bytes::new(),
             generation: 0,
             key: [0; 16],
+            keyring: None,
             probe_interval: Duration::from_secs(1),
             suspicion_mult: 4,
             max_suspicion_mult: 6,
@@ -134,6 +142,22 @@ impl Config {
         check_number("max_packet_bytes", self.max_packet_bytes as u64, PACKET_BYTES)?;
         check_time("forget_after", self.forget_after, shortest..=hour * 24 * 3650)?;
         self.check_metadata(&self.metadata).map_err(ConfigError::Metadata)
+    }
+
+    /// Returns the entries of the keyring: at least one.
+    pub(crate) fn key_entries(&self) -> &[Entry] {
+        self.keyring.as_ref().map_or(&[Entry::Plain], Keyring::entries)
+    }
+
+    /// Returns the size of the longest message of a `Cluster`, for which datagrams with encryption
+    /// are no longer than those without.
+    pub(crate) fn message_bytes(&self) -> Result<usize, ConfigError> {
+        if self.key_entries().iter().all(|entry| *entry == Entry::Plain) {
+            return Ok(self.max_packet_bytes);
+        }
+        let valid = ENCRYPTED_PACKET_BYTES_MIN..=*PACKET_BYTES.end();
+        check_number("max_packet_bytes with a keyring", self.max_packet_bytes as u64, valid)?;
+        Ok(self.max_packet_bytes - NONCE_BYTES)
     }
 
     pub(crate) fn check_metadata(&self, metadata: &[u8]) -> Result<(), TooLarge> {
@@ -185,6 +209,17 @@ pub(crate) const fn check_address(address: SocketAddr) -> Result<(), ConfigError
     }
     Ok(())
 }
+
+/// Returns the items of a list with commas or white space, as variables and files have it.
+pub(crate) fn split_list(text: &str) -> impl Iterator<Item = &str> + Clone {
+    text.split(',').flat_map(str::split_whitespace)
+}
+
+/// The size by which encryption makes a datagram longer.
+pub(crate) const NONCE_BYTES: usize = 24;
+
+/// Room for the longest key or metadata, so that a change of the keyring changes no limit.
+const ENCRYPTED_PACKET_BYTES_MIN: u64 = 1114 + NONCE_BYTES as u64;
 
 /// The least MTU of IPv6, less the headers of IPv6, UDP and `Cluster`. Tunnels and VPNs often have
 /// less than the 1,500 bytes of Ethernet, and drop fragments.

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use quorate_core::NodeId;
 
-/// A notification of [`Swim`](crate::Swim) that does not change the list of members.
+/// A notification that does not change the list of members. `Cluster::events` has a stream of them.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 #[non_exhaustive]
 pub enum Event {
@@ -36,10 +36,31 @@ pub enum Event {
         /// The address of the other process.
         address: SocketAddr,
     },
-    /// No seed has answered. Check their addresses and the key. The node keeps asking.
+    /// No seed has answered. Check their addresses and the firewall. The node keeps asking.
     SeedsSilent {
         /// How often the seeds were asked.
         attempts: u32,
+    },
+    /// No message has arrived for as long as other members need to evict this one. Either the local
+    /// node is cut off, or nearly all others have failed. If the silence lasts, all other members
+    /// are reported as down.
+    CutOff,
+    /// A datagram was made with a key that this member lacks, or is no datagram of a `Cluster`.
+    /// Reported at most once a second; [`Stats::wrong_tags`] counts all.
+    Unreadable {
+        /// The source of the datagram, which is not authenticated.
+        address: SocketAddr,
+    },
+    /// A process that was asked for its list runs, but lacks the key with which this member sends.
+    /// Compare the keyrings and `Config::key`. The node keeps asking.
+    WrongKey {
+        /// The address that was asked.
+        address: SocketAddr,
+    },
+    /// The lookup of a seed has failed. Its last addresses stay in use, and the lookup is repeated.
+    Unresolved {
+        /// The place of the name in the list of seeds, from 1.
+        position: usize,
     },
 }
 
@@ -61,7 +82,7 @@ pub struct Stats {
     pub failed_probes: u64,
     /// The number of [`Event::Conflict`].
     pub conflicts: u64,
-    /// The number of [`Event::SeedsSilent`].
+    /// Attempts to join that brought no list, because the seeds were silent or had other keys.
     pub unanswered_joins: u64,
     /// Datagrams that `Cluster` dropped because they were damaged, or made with another key.
     pub wrong_tags: u64,
@@ -71,6 +92,14 @@ pub struct Stats {
     pub socket_errors: u64,
     /// Calls of `on_change` that panicked.
     pub panics: u64,
+    /// The number of [`Event::WrongKey`].
+    pub refused_joins: u64,
+    /// The number of [`Event::Unresolved`].
+    pub failed_lookups: u64,
+    /// Datagrams that were made with an entry of the keyring other than its first one.
+    pub secondary_key_datagrams: u64,
+    /// Events that a slow reader of `Cluster::events` has missed.
+    pub skipped_events: u64,
 }
 
 impl fmt::Display for Event {
@@ -83,6 +112,10 @@ impl fmt::Display for Event {
             Self::Rejoining => f.write_str("this process joins again after a long sleep"),
             Self::Conflict { address } => write!(f, "a process at {address} has the same id"),
             Self::SeedsSilent { attempts } => write!(f, "no seed has answered attempt {attempts}"),
+            Self::CutOff => f.write_str("no member answers: this process may be cut off"),
+            Self::Unreadable { address } => write!(f, "no key fits a datagram from {address}"),
+            Self::WrongKey { address } => write!(f, "the process at {address} has other keys"),
+            Self::Unresolved { position } => write!(f, "cannot resolve seed number {position}"),
         }
     }
 }

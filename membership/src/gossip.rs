@@ -106,7 +106,8 @@ use store::Store;
 pub struct Gossip {
     node: NodeId,
     interval: Duration,
-    /// At least 560, for the longest `Hash`. Must not change after the first `set`.
+    /// At least 560, for the longest `Hash`. After the first `set`, it may change only among
+    /// values with room for the longest write.
     pub(crate) max_packet_bytes: usize,
     /// The generation of each member, including this node.
     generations: BTreeMap<NodeId, u64>,

@@ -3,10 +3,11 @@
 //! `probe` finds suspects, and `suspicion` decides when they are dead. `merge` applies records of
 //! other members, and `identity` those of the local node. `spread` gossips changes, `sync` fetches
 //! the records that gossip has missed, and `seeds` finds the cluster. `rejoin` discards the list
-//! after a long sleep.
+//! after a long sleep, and `isolation` when no member answers.
 
 mod formulas;
 mod identity;
+mod isolation;
 mod merge;
 mod packet;
 mod probe;
@@ -29,6 +30,7 @@ use quorate_core::{FetchId, Instant, NodeId, OutputOf, Outputs, Protocol, SplitM
 use crate::message::Content;
 use crate::{Change, Config, ConfigError, Event, Member, Message, State, Stats};
 use identity::{Departure, Takeover};
+use isolation::Silence;
 use merge::Source;
 use packet::Body;
 use probe::Probes;
@@ -40,7 +42,7 @@ use table::Table;
 
 pub(crate) use identity::LEAVE_WITHIN;
 pub(crate) use packet::Packet;
-pub(crate) use seeds::Seed;
+pub(crate) use seeds::is_same;
 
 /// The core that keeps the list of members: SWIM with Lifeguard, without I/O.
 ///
@@ -71,6 +73,20 @@ pub(crate) use seeds::Seed;
 ///
 /// A suspicion begins with a long timeout, which shrinks with each member whose own probe has
 /// failed too. A node that receives no messages hears no confirmations, and so waits longest.
+///
+/// # Isolation
+///
+/// A node that is cut off would need a slow probe for each member. It holds a roll call instead,
+/// which any arriving message cancels.
+///
+/// ```text
+/// a probe fails       the shortest suspicion                        the longest suspicion
+///   |---- silence ----| `Event::CutOff`, three pings to each member |  all members are down
+/// ```
+///
+/// The roll call ends no sooner than the suspicion from that probe. Its verdict is local: the node
+/// forgets the members instead of declaring them dead, so it accuses none of them when it returns.
+/// It keeps asking them for their lists.
 ///
 /// # Gossip and sweeps
 ///
@@ -149,6 +165,7 @@ pub struct Swim {
     probes: Probes,
     health: u8,
     suspicions: Suspicions,
+    silence: Option<Silence>,
     syncing: Syncing,
     seeds: Seeds,
     takeover: Option<Takeover>,
@@ -192,6 +209,7 @@ impl Swim {
             probes: Probes::new(now + phase, &mut random),
             health: 0,
             suspicions: Suspicions::default(),
+            silence: None,
             syncing: Syncing::default(),
             seeds: Seeds::new(now, phase),
             takeover: None,
@@ -243,6 +261,11 @@ impl Swim {
         oldest.unwrap_or(&self.table.local)
     }
 
+    /// Changes the size of later messages. The limit of the metadata must stay the same.
+    pub(crate) const fn set_packet_bytes(&mut self, bytes: usize) {
+        self.config.max_packet_bytes = bytes;
+    }
+
     /// Advances the time of the core. Every input begins with this call.
     fn observe(&mut self, now: Instant) {
         self.check_sleep(now);
@@ -255,6 +278,7 @@ impl Swim {
 
     fn handle_packet(&mut self, from: NodeId, packet: Packet) {
         let Packet { generation, digest, body, updates, .. } = packet;
+        self.silence = None;
         let sent_before = self.stats.sent;
         let digest_before = self.digest();
         let needs_local_record = self.merge_updates(from, &body, &updates);
@@ -407,6 +431,7 @@ impl Protocol for Swim {
         self.run_probes();
         // After the probes, because a failed probe may shorten a suspicion to the present.
         self.expire_suspicions();
+        self.run_roll_call();
         self.run_seeds();
         self.run_sweep();
         self.run_gossip();
@@ -423,7 +448,9 @@ impl Protocol for Swim {
             return departure.retry_at;
         }
         let next = self.probes.deadline().min(self.seeds.deadline());
-        let others = [self.suspicions.deadline(), self.gossip_deadline(), self.sweep_deadline()];
+        let roll_call = self.silence.as_ref().map(|silence| silence.step_at);
+        let others =
+            [roll_call, self.suspicions.deadline(), self.gossip_deadline(), self.sweep_deadline()];
         Some(others.into_iter().flatten().fold(next, Instant::min))
     }
 }

@@ -57,7 +57,7 @@ pub(crate) fn eventually(condition: impl Fn() -> bool) {
     assert!(pauses.any(|()| condition()), "the condition never holds");
 }
 
-fn datagram(key: &[u8; 16], sender: u64, message: &[u8]) -> Vec<u8> {
+pub(crate) fn datagram(key: &[u8; 16], sender: u64, message: &[u8]) -> Vec<u8> {
     let content = [&sender.to_le_bytes(), message].concat();
     [&SipHasher24::new_with_key(key).hash(&content).as_bytes()[..], &content].concat()
 }

@@ -3,7 +3,10 @@
 mod cluster;
 mod conformance;
 mod detector;
+mod encryption;
 mod gossip;
+mod isolation;
+mod joins;
 mod lan;
 mod list;
 mod properties;

@@ -18,14 +18,14 @@ fn started(count: u64, adjust: impl Fn(&mut Config)) -> Lan<Swim> {
     lan
 }
 
-fn joined(count: u64) -> Lan<Swim> {
+pub(crate) fn joined(count: u64) -> Lan<Swim> {
     let mut lan = started(count, |_| {});
     assert!(lan.settle(10 * SECOND).is_some(), "the lists of {count} members are incomplete");
     lan
 }
 
 /// Runs the cluster, and returns each `Down`: its time from now, its reporter and its member.
-fn downs(lan: &mut Lan<Swim>, time: Duration) -> Vec<(Duration, u64, u64)> {
+pub(crate) fn downs(lan: &mut Lan<Swim>, time: Duration) -> Vec<(Duration, u64, u64)> {
     let began_at = lan.now;
     let mut downs = Vec::new();
     lan.watch(time, |now, node, output| {

@@ -1,14 +1,14 @@
 //! One member, which prints each change of its list.
 
 use std::io;
-use std::net::{SocketAddr, UdpSocket};
-use std::sync::mpsc;
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use clap::Args;
-use quorate_examples::address::{resolve, resolve_first};
+use futures::executor::block_on_stream;
+use quorate_examples::address::resolve_first;
 use quorate_kv::print_line;
-use quorate_membership::{Cluster, Config, NodeId, Stats};
+use quorate_membership::{Cluster, Config, NodeId};
 
 #[derive(Args)]
 pub(crate) struct Options {
@@ -19,8 +19,8 @@ pub(crate) struct Options {
     #[arg(long, value_parser = resolve_first)]
     address: SocketAddr,
     /// The address or name of any other member, with its port; may be repeated
-    #[arg(long, value_parser = resolve)]
-    seed: Vec<Addresses>,
+    #[arg(long)]
+    seed: Vec<String>,
     /// The time between two probes, in milliseconds
     #[arg(long, default_value_t = 1000)]
     probe_ms: u64,
@@ -29,36 +29,21 @@ pub(crate) struct Options {
     until_input_ends: bool,
 }
 
-/// All addresses of one name.
-type Addresses = Vec<SocketAddr>;
-
 pub(crate) fn run(options: &Options) -> crate::Result {
-    let socket = UdpSocket::bind(options.address)
-        .map_err(|error| format!("cannot listen at {}: {error}", options.address))?;
-    let mut config = Config::new(NodeId(options.id), socket.local_addr()?);
+    let mut config = Config::new(NodeId(options.id), options.address);
     config.probe_interval = Duration::from_millis(options.probe_ms);
-    let (sender, changes) = mpsc::channel();
-    let seeds = options.seed.concat();
-    let cluster = Cluster::join(config, socket, &seeds, move |it| _ = sender.send(it))?;
+    let cluster = Cluster::start(config, &options.seed.join(","))?;
     print_line(format_args!("listening at {}", cluster.address()));
-    // A terminal may block, and the thread of the member must not.
-    std::thread::Builder::new().spawn(move || changes.iter().for_each(print_line))?;
+    let changes = block_on_stream(cluster.changes());
+    std::thread::Builder::new().spawn(move || changes.for_each(print_line))?;
 
     if options.until_input_ends {
         io::copy(&mut io::stdin(), &mut io::sink())?;
         cluster.leave();
         return Ok(());
     }
-    let mut before = Stats::default();
-    loop {
-        std::thread::park_timeout(Duration::from_secs(1));
-        let stats = cluster.stats();
-        if before.unanswered_joins < stats.unanswered_joins {
-            eprintln!("no seed has answered yet: check --seed");
-        }
-        if before.conflicts < stats.conflicts {
-            eprintln!("another process uses --id {}: stop one of the two", options.id);
-        }
-        before = stats;
+    for event in block_on_stream(cluster.events()) {
+        eprintln!("{event}");
     }
+    Ok(())
 }

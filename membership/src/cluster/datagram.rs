@@ -1,45 +1,71 @@
-//! A message with its sender, and a tag that only members can make. The documentation of `Cluster`
-//! has the layout.
+//! A message with its sender, encrypted or with a tag that only members can make. The documentation
+//! of `Cluster` has the layout.
 
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
+use chacha20poly1305::{AeadInOut as _, KeyInit as _, XChaCha20Poly1305};
 use quorate_core::{NodeId, Wire as _};
 use siphasher::sip128::SipHasher24;
 
-use crate::config::NODE_MAX;
-use crate::{Message, Stats};
+use crate::config::{NODE_MAX, NONCE_BYTES};
+use crate::keyring::Entry;
+use crate::{Config, Message, Stats};
 
-/// Replaces the content of `out` by a datagram.
-pub(super) fn seal(key: &[u8; 16], sender: NodeId, message: &Message, out: &mut BytesMut) {
-    out.clear();
-    out.put_bytes(0, TAG_BYTES);
-    out.put_u64_le(sender.0);
-    message.encode(out);
-    let (front, content) = out.split_at_mut(TAG_BYTES);
-    front.copy_from_slice(&tag(key, content).to_le_bytes());
-}
-
-/// Returns the sender and the message, or counts the datagram as invalid. Nothing is decoded or
-/// copied before the tag is checked.
-pub(super) fn open(key: &[u8; 16], bytes: &[u8], stats: &mut Stats) -> Option<(NodeId, Message)> {
-    let Some(content) = authenticate(key, bytes) else {
-        stats.wrong_tags += 1;
-        return None;
+/// Returns the datagram for `message`, or `None` if the system has no random numbers.
+pub(crate) fn seal(config: &Config, message: &Message) -> Option<Vec<u8>> {
+    let mut content = BytesMut::with_capacity(config.max_packet_bytes);
+    content.put_u64_le(config.node.0);
+    message.encode(&mut content);
+    let Entry::Key(key) = &config.key_entries()[0] else {
+        return Some([&tag(&config.key, &content).to_le_bytes()[..], &content].concat());
     };
-    let opened = decode(content);
-    if opened.is_none() {
-        stats.undecodable += 1;
-    }
-    opened
+    // A counter or a seeded generator would repeat in a restarted or cloned process.
+    let mut nonce = [0; NONCE_BYTES];
+    getrandom::fill(&mut nonce).ok()?;
+    let tag = XChaCha20Poly1305::new(key.into())
+        .encrypt_inout_detached(&nonce.into(), FORMAT, (&mut content[..]).into())
+        .expect("a message is far below the 256 GiB of the cipher");
+    Some([&nonce[..], &tag[..], &content[..]].concat())
 }
 
-/// Returns the bytes after the tag, if the tag is right.
-fn authenticate<'a>(key: &[u8; 16], datagram: &'a [u8]) -> Option<&'a [u8]> {
+/// Returns the content of a datagram that a member has made. Any other datagram stays unchanged.
+/// Nothing is decoded or copied before the tag is checked.
+pub(crate) fn open<'a>(
+    config: &Config,
+    datagram: &'a mut [u8],
+    stats: &mut Stats,
+) -> Option<&'a [u8]> {
+    for (index, entry) in config.key_entries().iter().enumerate() {
+        let start = match entry {
+            Entry::Plain => authenticate(&config.key, datagram),
+            Entry::Key(key) => decrypt(key, datagram),
+        };
+        let Some(start) = start else { continue };
+        if index > 0 {
+            stats.secondary_key_datagrams += 1;
+        }
+        return Some(&datagram[start..]);
+    }
+    None
+}
+
+/// Returns where the content starts, if the tag is right.
+fn authenticate(key: &[u8; 16], datagram: &[u8]) -> Option<usize> {
     let (found, content) = datagram.split_first_chunk::<TAG_BYTES>()?;
     // One comparison of numbers does not reveal by its time how many bytes were right.
-    if u128::from_le_bytes(*found) == tag(key, content) { Some(content) } else { None }
+    if u128::from_le_bytes(*found) == tag(key, content) { Some(TAG_BYTES) } else { None }
 }
 
-fn decode(mut content: &[u8]) -> Option<(NodeId, Message)> {
+/// Decrypts in place if the tag is right, and returns where the content starts.
+fn decrypt(key: &[u8; 32], datagram: &mut [u8]) -> Option<usize> {
+    let (nonce, rest) = datagram.split_first_chunk_mut::<NONCE_BYTES>()?;
+    let (tag, content) = rest.split_first_chunk_mut::<TAG_BYTES>()?;
+    XChaCha20Poly1305::new(key.into())
+        .decrypt_inout_detached(&(*nonce).into(), FORMAT, content.into(), &(*tag).into())
+        .ok()?;
+    Some(NONCE_BYTES + TAG_BYTES)
+}
+
+pub(crate) fn decode(mut content: &[u8]) -> Option<(NodeId, Message)> {
     let sender = content.try_get_u64_le().ok()?;
     // Greater ids are reserved for seeds.
     if sender > NODE_MAX {
@@ -54,3 +80,6 @@ fn tag(key: &[u8; 16], content: &[u8]) -> u128 {
 }
 
 const TAG_BYTES: usize = 16;
+
+/// The associated data. It separates this format from other uses of the same key.
+const FORMAT: &[u8] = b"quorate-membership 2";

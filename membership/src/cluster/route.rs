@@ -6,7 +6,7 @@ use std::net::{IpAddr, SocketAddr, SocketAddrV6};
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Route {
     /// The address to which the socket is bound.
-    local: SocketAddr,
+    pub(super) local: SocketAddr,
     /// The interface for link-local addresses, which messages carry without one. 0 if unknown.
     scope: u32,
 }
@@ -19,6 +19,11 @@ impl Route {
             SocketAddr::V6(address) => address.scope_id(),
         });
         Self { local, scope: scopes.find(|scope| *scope != 0).unwrap_or(0) }
+    }
+
+    /// Takes the scope from the `known` addresses, unless there is one already.
+    pub(super) fn with_scope_of(self, known: impl Iterator<Item = SocketAddr>) -> Self {
+        if self.scope == 0 { Self::new(self.local, known) } else { self }
     }
 
     /// Returns `None` if the socket has the wrong IP version, or the interface is unknown.

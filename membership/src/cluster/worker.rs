@@ -6,19 +6,13 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use bytes::BytesMut;
-use quorate_core::{Instant, Protocol as _};
+use quorate_core::Instant;
 
-use super::cores::ReplyTo;
-use super::route::Route;
-use super::{Cores, Shared, datagram};
-use crate::message::Content;
-use crate::{Change, Config};
+use super::{Cores, Shared};
+use crate::Change;
 
 pub(super) struct Worker {
     pub(super) shared: Arc<Shared>,
-    pub(super) config: Config,
-    pub(super) route: Route,
     /// The time of day at which the thread last ran.
     pub(super) awake_at: SystemTime,
 }
@@ -28,25 +22,19 @@ impl Worker {
     pub(super) fn run(mut self, mut on_change: impl FnMut(Change)) {
         let shared = Arc::clone(&self.shared);
         let mut incoming = vec![0; 1 << 16];
-        let mut outgoing = BytesMut::new();
         loop {
             self.count_error(shared.socket.set_nonblocking(true));
             self.receive(BURST, &mut incoming);
             let mut cores = shared.cores.lock();
             let deadline = self.run_deadlines(&mut cores);
-            let messages = std::mem::take(&mut cores.messages);
+            let datagrams = std::mem::take(&mut cores.datagrams);
             let changes = std::mem::take(&mut cores.changes);
             drop(cores);
             // A burst of answers may fill the buffer of the socket, so sends must wait.
             self.count_error(shared.socket.set_nonblocking(false));
             shared.drained.notify_all();
-            for (to, message) in messages {
-                datagram::seal(&self.config.key, self.config.node, &message, &mut outgoing);
-                let sent = match self.route.to(to) {
-                    Some(to) => shared.socket.send_to(&outgoing, to),
-                    None => Err(ErrorKind::AddrNotAvailable.into()),
-                };
-                self.count_error(sent);
+            for (to, datagram) in datagrams {
+                self.count_error(shared.socket.send_to(&datagram, to));
             }
             // The thread ends only after the sends, which may announce a departure.
             let Some(deadline) = deadline else { return };
@@ -71,7 +59,7 @@ impl Worker {
             match self.shared.socket.recv_from(buffer) {
                 // Commands wake this thread with empty datagrams.
                 Ok((0, _)) => {}
-                Ok((length, source)) => self.handle_datagram(&buffer[..length], source),
+                Ok((length, source)) => self.handle_datagram(&mut buffer[..length], source),
                 Err(error) => match error.kind() {
                     ErrorKind::WouldBlock | ErrorKind::TimedOut | ErrorKind::Interrupted => return,
                     // Windows reports here that an earlier datagram found a closed port.
@@ -81,34 +69,20 @@ impl Worker {
         }
     }
 
-    fn handle_datagram(&mut self, datagram: &[u8], source: SocketAddr) {
+    fn handle_datagram(&mut self, datagram: &mut [u8], source: SocketAddr) {
         let shared = Arc::clone(&self.shared);
         let cores = &mut *shared.cores.lock();
         self.check_suspension(cores);
-        // The outputs of earlier commands are no answers to this datagram.
-        cores.drain(None);
-        let opened = datagram::open(&self.config.key, datagram, &mut cores.swim.stats);
-        let Some((from, message)) = opened else { return };
-        if let Content::Swim(packet) = &message.0 {
-            let address = packet.address_of(from, cores.swim.get(from)).unwrap_or(source);
-            cores.swim.handle_message(shared.now(), from, message);
-            cores.drain(Some(ReplyTo { node: from, address }));
-        } else {
-            cores.gossip.handle_message(shared.now(), from, message);
-            cores.drain(None);
-        }
+        cores.handle_datagram(shared.now(), datagram, source);
     }
 
     /// Returns the next deadline, or `None` if the thread must end.
     fn run_deadlines(&mut self, cores: &mut Cores) -> Option<Instant> {
         self.check_suspension(cores);
         let now = self.shared.now();
-        cores.gossip.handle_timeout(now);
-        cores.swim.handle_timeout(now);
-        cores.drain(None);
+        let latest = now + WAIT_MAX;
+        let deadline = cores.handle_timeout(now).map_or(latest, |at| at.min(latest));
         cores.commands = 0;
-        let deadlines = [cores.swim.poll_timeout(), cores.gossip.poll_timeout()];
-        let deadline = deadlines.into_iter().flatten().fold(now + WAIT_MAX, Instant::min);
         if cores.is_dropped { None } else { Some(deadline) }
     }
 
@@ -124,7 +98,11 @@ impl Worker {
     }
 
     fn wake_readers(&self) {
-        let wakers = std::mem::take(&mut self.shared.cores.lock().change_feed.to_wake);
+        let mut cores = self.shared.cores.lock();
+        let mut wakers = std::mem::take(&mut cores.change_feed.to_wake);
+        wakers.append(&mut cores.event_feed.to_wake);
+        wakers.append(&mut cores.turn_feed.to_wake);
+        drop(cores);
         for waker in wakers {
             waker.wake();
         }
@@ -140,7 +118,11 @@ impl Worker {
 /// Streams end with the thread, even after a panic.
 impl Drop for Worker {
     fn drop(&mut self) {
-        self.shared.cores.lock().change_feed.close();
+        let mut cores = self.shared.cores.lock();
+        cores.change_feed.close();
+        cores.event_feed.close();
+        cores.turn_feed.close();
+        drop(cores);
         self.wake_readers();
     }
 }

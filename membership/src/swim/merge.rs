@@ -66,6 +66,7 @@ impl Swim {
             "the record of {node} was replaced by one that is not greater"
         );
         self.suspicions.end(node);
+        self.seeds.mark_found(node, self.now);
         match (&old, source) {
             // A copy from a sweep is no news: the other members have had it for a while.
             (None, Source::Records) => {}
@@ -156,4 +157,4 @@ impl Swim {
 }
 
 /// The number of members that are remembered although they are dead or have left.
-const TOMBSTONES_MAX: usize = 4096;
+pub(super) const TOMBSTONES_MAX: usize = 4096;

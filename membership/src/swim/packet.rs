@@ -43,6 +43,11 @@ pub(super) enum Body {
 }
 
 impl Packet {
+    /// Returns whether this is the first request for a list, as a joining node sends it.
+    pub(crate) const fn begins_sweep(&self) -> bool {
+        matches!(self.body, Body::Sync { position: 0, .. })
+    }
+
     /// Returns the address of the sending process, if this packet or the record `held` has it. The
     /// record may belong to another process with the same id.
     pub(crate) fn address_of(&self, sender: NodeId, held: Option<&Member>) -> Option<SocketAddr> {

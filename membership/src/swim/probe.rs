@@ -221,6 +221,7 @@ impl Swim {
             return;
         }
         self.stats.failed_probes += 1;
+        self.begin_silence();
         // Silent relays suggest that the fault is local, so each of them worsens the health.
         let missing = if probe.relays.is_empty() { 1 } else { probe.silent_relays.len() };
         self.change_health(i8::try_from(missing).expect("there are at most three relays"));

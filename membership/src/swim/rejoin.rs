@@ -3,6 +3,7 @@
 //! Members that died meanwhile are up in the old list, and the other members may have forgotten
 //! them. A sleeper that passed its records on would bring them back everywhere.
 
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use quorate_core::{Instant, NodeId, Protocol as _};
@@ -42,10 +43,20 @@ impl Swim {
         let sample = self.table.sample(CONTACTS, &[], &mut self.random);
         let contacts: Vec<Member> =
             sample.iter().filter_map(|node| self.table.get(*node)).cloned().collect();
+        self.discard_peers();
+        // The messages that have waited in the socket are as old as the list.
+        self.deaf_until = self.now + self.config.probe_interval / 2;
+        self.seeds.restart(&contacts, self.deaf_until);
+    }
+
+    /// Reports all other members as down, and forgets them. Returns their addresses.
+    pub(super) fn discard_peers(&mut self) -> Vec<(NodeId, SocketAddr)> {
+        let mut addresses = Vec::new();
         // Last to first, because the table searches a peer from the end.
         let peers: Vec<NodeId> = self.table.peers.iter().rev().copied().collect();
         for node in peers {
             if let Some(member) = self.table.get(node) {
+                addresses.push((node, member.address));
                 self.replace(Member { state: State::Dead, ..member.clone() }, Source::Records);
             }
             // The death is only a guess, so the record must not reach other members.
@@ -53,9 +64,8 @@ impl Swim {
         }
         self.syncing = Syncing::default();
         self.probes.restart(self.now + self.config.probe_interval);
-        // The messages that have waited in the socket are as old as the list.
-        self.deaf_until = self.now + self.config.probe_interval / 2;
-        self.seeds.restart(&contacts, self.deaf_until);
+        self.silence = None;
+        addresses
     }
 }
 

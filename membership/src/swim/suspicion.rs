@@ -74,10 +74,14 @@ impl Suspicion {
 }
 
 impl Swim {
-    pub(super) fn begin_suspicion(&mut self, node: NodeId, accuser: Option<NodeId>) {
+    pub(super) fn suspicion_timeout(&self) -> Timeout {
         let Config { suspicion_mult, probe_interval, max_suspicion_mult, .. } = self.config;
         let members = self.table.peers.len() as u64 + 1;
-        let timeout = Timeout::new(members, suspicion_mult, probe_interval, max_suspicion_mult);
+        Timeout::new(members, suspicion_mult, probe_interval, max_suspicion_mult)
+    }
+
+    pub(super) fn begin_suspicion(&mut self, node: NodeId, accuser: Option<NodeId>) {
+        let timeout = self.suspicion_timeout();
         let suspicion =
             Suspicion { began_at: self.now, timeout, accusers: Vec::from_iter(accuser) };
         self.suspicions.deadlines.set(node, suspicion.deadline());

@@ -47,6 +47,7 @@ impl Swim {
                 self.syncing.differs_since = None;
             }
             self.syncing.has_skipped_gossip = false;
+            self.seeds.has_list = true;
             return;
         }
         self.syncing.differed_at = self.now;
@@ -179,6 +180,8 @@ impl Swim {
         self.syncing.sweep = Some(Sweep { peer, position, asked_at, repeats: REPEATS, has_news });
         if position < END {
             self.send_sync(peer, position);
+        } else {
+            self.seeds.has_list = true;
         }
     }
 }

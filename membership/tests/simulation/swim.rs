@@ -41,6 +41,16 @@ fn healthy_members_stay() {
         .run();
 }
 
+/// Short timeouts let roll calls end within the partitions of a run.
+#[test]
+fn lists_become_right_after_roll_calls() {
+    let group = Group { interval: SECOND / 8, suspicion_mult: 1 };
+    suite_of(group, "lists_become_right_after_roll_calls", Faults::all())
+        .nodes(7..=9)
+        .must_see(["cut off", "list discarded"])
+        .run();
+}
+
 /// `UPDATE_GOLDENFILES=1 cargo test -p quorate-membership picture` draws it again.
 #[test]
 fn the_picture_of_the_readme_is_that_of_a_run() {
@@ -60,7 +70,11 @@ fn the_picture_of_the_readme_is_that_of_a_run() {
 }
 
 fn suite(name: &'static str, faults: Faults) -> Suite<Group> {
-    Suite::new(name, Group { interval: SECOND / 4, suspicion_mult: 4 })
+    suite_of(Group { interval: SECOND / 4, suspicion_mult: 4 }, name, faults)
+}
+
+fn suite_of(group: Group, name: &'static str, faults: Faults) -> Suite<Group> {
+    Suite::new(name, group)
         .nodes(1..=9)
         .spare(|_| 0)
         .adjust(|plan| {
@@ -152,6 +166,9 @@ impl Law<Group> for Lists {
     fn delivered(&mut self, node: &Node<Group>, change: &Change) -> Result<(), String> {
         if let Change::Down { member, cause } = change {
             self.evicted.insert(member.node);
+            if node.core.get(member.node).is_none() {
+                self.seen.insert("list discarded");
+            }
             self.seen.insert(if *cause == Cause::Failed { "failed" } else { "restarted" });
         }
         self.lists.entry(node.id).or_default().apply(change)
@@ -161,6 +178,7 @@ impl Law<Group> for Lists {
         self.seen.extend(match event {
             Event::Refuted { .. } => Some("refuted"),
             Event::Late(_) => Some("late"),
+            Event::CutOff => Some("cut off"),
             _ => None,
         });
         Ok(())

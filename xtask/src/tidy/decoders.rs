@@ -68,6 +68,7 @@ const TARGETS: &[(&str, &str)] = &[
     ("crdt/src/replicator/record.rs", "crdt_forms"),
     ("crdt/src/rw_set.rs", "crdt_forms"),
     ("crdt/src/stamped.rs", "crdt_forms"),
+    ("membership/src/cluster/datagram.rs", "membership_datagrams"),
     ("membership/src/gossip/packet.rs", "membership_messages"),
     ("membership/src/message.rs", "membership_messages"),
     ("membership/src/swim/packet.rs", "membership_messages"),
