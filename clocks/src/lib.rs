@@ -41,6 +41,7 @@ pub use versions::{
     RevisionEntry, RevisionStore, VersionedStore, WriteTooOld,
 };
 
+pub use bytes::Bytes;
 pub use quorate_core::{
     self, ClockBound, DecodeError, Instant, NodeId, TimeSource, Unbounded, Wall,
 };

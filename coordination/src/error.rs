@@ -109,4 +109,14 @@ impl Certainty for Failed {
             Self::Refused(_) | Self::Read(_) => true,
         }
     }
+
+    fn is_permanent(&self) -> bool {
+        match self {
+            Self::Write(error) => error.is_permanent(),
+            Self::Client(error) => error.is_permanent(),
+            Self::Read(error) => error.is_permanent(),
+            Self::Refused(Refused::Future { .. } | Refused::NoSpace { .. }) => false,
+            Self::Refused(_) => true,
+        }
+    }
 }

@@ -31,6 +31,7 @@ mod txn;
 mod waiters;
 mod watch;
 
+pub use bytes::Bytes;
 pub use client::Client;
 pub use command::{Applied, Command, Done, KeyValue, LeaseId};
 pub use consistent_core::ConsistentCore;

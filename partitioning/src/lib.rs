@@ -50,4 +50,5 @@ pub use ring::{RangeMove, Ring, RingBuilder, TokenRange};
 pub use route_cache::{Advice, Inserted, Lookup, Route, RouteCache, RouteConfig, RouteRefusal};
 pub use split::{Split, SplitConfig, SplitDecider};
 
+pub use bytes::Bytes;
 pub use quorate_core::{self, DecodeError, NodeId};

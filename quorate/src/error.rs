@@ -332,6 +332,18 @@ impl Certainty for WriteError {
     fn is_definite(&self) -> bool {
         !matches!(self, Self::Unknown)
     }
+
+    fn is_permanent(&self) -> bool {
+        match self {
+            Self::Members(error) => error.is_permanent(),
+            Self::TooLarge { .. }
+            | Self::Unreadable
+            | Self::NotUpgraded { .. }
+            | Self::NoMajority { .. }
+            | Self::Address { .. } => true,
+            _ => false,
+        }
+    }
 }
 
 impl Certainty for ReadError {

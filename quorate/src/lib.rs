@@ -53,6 +53,7 @@ mod wire;
 mod work;
 
 pub use backup::{Backup, BackupError, BackupInfo, restore, verify_backup};
+pub use bytes::Bytes;
 pub use client::{Client, ClientConfig, ClientError, Right};
 pub use config::{Config, ConfigError};
 pub use deterministic::assert_deterministic;

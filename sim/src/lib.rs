@@ -36,6 +36,7 @@ mod world;
 
 pub use bandwidth::Bandwidth;
 pub use byte_limit::ByteLimit;
+pub use bytes::Bytes;
 pub use client::{Done, Draw, Invoked, OpId, Reply};
 pub use clock::{Clock, Wander};
 pub use damage::damage;

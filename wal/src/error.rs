@@ -302,6 +302,10 @@ impl Certainty for WriteError {
     fn is_definite(&self) -> bool {
         !matches!(self, Self::Poisoned { .. } | Self::NotFreed { .. })
     }
+
+    fn is_permanent(&self) -> bool {
+        matches!(self, Self::TooLarge { .. } | Self::OutOfRange { .. } | Self::Owned)
+    }
 }
 
 fn because(damage: Option<&Damage>) -> String {

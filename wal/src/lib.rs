@@ -19,6 +19,7 @@ mod snapshot;
 mod sync;
 mod sync_mark;
 
+pub use bytes::Bytes;
 pub use config::{Config, ConfigError, Durability, Preallocate, Recovery};
 pub use disk::{Directory, DirectoryFile, DirectoryLock, Memory, MemoryFile, MemoryLock};
 pub use entry_log::{Boundary, CompactError, Entry, EntryLog};

@@ -126,6 +126,18 @@ impl Certainty for ChangeError {
     fn is_definite(&self) -> bool {
         true
     }
+
+    fn is_permanent(&self) -> bool {
+        matches!(
+            self,
+            Self::LastVoter
+                | Self::Unknown(_)
+                | Self::Witness(_)
+                | Self::Unchanged
+                | Self::TooMany { .. }
+                | Self::Quorum(_)
+        )
+    }
 }
 
 impl Change {

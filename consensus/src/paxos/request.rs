@@ -55,11 +55,19 @@ impl Certainty for Failed {
     fn is_definite(&self) -> bool {
         matches!(self, Self::Differs(_))
     }
+
+    fn is_permanent(&self) -> bool {
+        matches!(self, Self::Differs(_))
+    }
 }
 
 impl Certainty for Refused {
     fn is_definite(&self) -> bool {
         true
+    }
+
+    fn is_permanent(&self) -> bool {
+        matches!(self, Self::TooLarge { .. })
     }
 }
 

@@ -51,6 +51,10 @@ impl Certainty for ProposeError {
     fn is_definite(&self) -> bool {
         true
     }
+
+    fn is_permanent(&self) -> bool {
+        matches!(self, Self::TooLarge { .. })
+    }
 }
 
 impl Raft {

@@ -55,6 +55,10 @@ impl Certainty for SnapshotError {
     fn is_definite(&self) -> bool {
         true
     }
+
+    fn is_permanent(&self) -> bool {
+        matches!(self, Self::Old { .. } | Self::UnknownMembers | Self::NotBegun)
+    }
 }
 
 /// The snapshots of a node.

@@ -55,6 +55,10 @@ impl Certainty for TransferError {
     fn is_definite(&self) -> bool {
         !matches!(self, Self::TimedOut { .. } | Self::Superseded { .. })
     }
+
+    fn is_permanent(&self) -> bool {
+        matches!(self, Self::NoCandidate(_) | Self::Alone)
+    }
 }
 
 /// A transfer in progress.

@@ -173,6 +173,10 @@ impl Certainty for WriteError {
     fn is_definite(&self) -> bool {
         true
     }
+
+    fn is_permanent(&self) -> bool {
+        matches!(self, Self::IdentityLost | Self::TooLarge { .. } | Self::Unreadable)
+    }
 }
 
 impl fmt::Display for Event {

@@ -41,4 +41,9 @@ impl Certainty for Refusal {
     fn is_definite(&self) -> bool {
         true
     }
+
+    /// Returns `true` if the write needs another node or another epoch.
+    fn is_permanent(&self) -> bool {
+        matches!(self, Self::Elsewhere { .. } | Self::Epoch { .. })
+    }
 }

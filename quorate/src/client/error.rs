@@ -187,6 +187,22 @@ impl Certainty for ClientError {
     fn is_definite(&self) -> bool {
         !matches!(self, Self::Unknown | Self::UnreadableAnswer { .. })
     }
+
+    fn is_permanent(&self) -> bool {
+        matches!(
+            self,
+            Self::TooLarge { .. }
+                | Self::Unreadable { .. }
+                | Self::NotUpgraded { .. }
+                | Self::UnknownQuery { .. }
+                | Self::Forbidden { .. }
+                | Self::OtherCluster { .. }
+                | Self::NoMajority { .. }
+                | Self::NoMember { .. }
+                | Self::Refused { .. }
+                | Self::UnreadableAnswer { .. }
+        )
+    }
 }
 
 /// The first label of the DNS name that gives the right.

@@ -49,6 +49,10 @@ impl Certainty for CompactionError {
             _ => true,
         }
     }
+
+    fn is_permanent(&self) -> bool {
+        matches!(self, Self::Refused(error) if error.is_permanent())
+    }
 }
 
 impl From<MergeError> for CompactionError {
