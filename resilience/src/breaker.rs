@@ -22,7 +22,7 @@ mod window;
 
 use std::sync::Arc;
 
-use quorate_core::{Instant, Timer};
+use quorate_core::{Certainty, Instant, Timer};
 
 pub use self::config::{Config, Mode, ProbeRule, Snapshot, State, Window};
 
@@ -70,6 +70,13 @@ pub struct CircuitBreaker<O = ()> {
     observer: O,
 }
 
+/// Returns whether a result counts against the callee: any error that is not
+/// [permanent](Certainty::is_permanent). Pass it as `failed` to [`CircuitBreaker::call`], or to a
+/// layer.
+pub fn is_failure<V, E: Certainty>(result: &Result<V, E>) -> bool {
+    result.as_ref().is_err_and(|error| !error.is_permanent())
+}
+
 impl<O: Observer> CircuitBreaker<O> {
     /// Makes a closed breaker. The `observer` receives its changes of state and rejected calls;
     /// `()` ignores them.
@@ -115,7 +122,7 @@ impl<O: Observer> CircuitBreaker<O> {
     ///
     /// `failed` returns whether the callee was at fault: it did not answer, or reported that it
     /// could not serve the call. An error that the caller caused, such as a request for a missing
-    /// object, is not a failure.
+    /// object, is not a failure. [`is_failure`] decides this for errors with [`Certainty`].
     ///
     /// If the future is dropped before the call has ended, the call is not counted. To drop calls
     /// that take too long, use [`call_until`](Self::call_until), which counts them as failed.

@@ -83,6 +83,10 @@ impl<E: Certainty> Certainty for Error<E> {
             Self::TimedOut => false,
         }
     }
+
+    fn is_permanent(&self) -> bool {
+        matches!(self, Self::Inner(error) if error.is_permanent())
+    }
 }
 
 impl<E> From<Rejected> for Error<E> {

@@ -191,6 +191,22 @@ impl Default for Config {
     }
 }
 
+impl Class {
+    /// Returns the class of any error that implements [`Certainty`]. Pass it as `classify`.
+    ///
+    /// An error that is not definite is `Unknown` even if it is permanent, so that [`Exhausted`]
+    /// still tells that the call may have run. The rejection of a guard is `Transient`.
+    pub fn of<E: Certainty + ?Sized>(error: &E) -> Self {
+        if !error.is_definite() {
+            Self::Unknown
+        } else if error.is_permanent() {
+            Self::Permanent
+        } else {
+            Self::Transient
+        }
+    }
+}
+
 impl Policy {
     /// Checks a configuration.
     ///
@@ -312,7 +328,7 @@ impl<E> Exhausted<E> {
 }
 
 /// Makes a call, and repeats it until an attempt succeeds or `tries` gives up. `classify` decides
-/// about each error.
+/// about each error; [`Class::of`] does so for all that implement [`Certainty`].
 ///
 /// The first attempt is deposited in `budget`, and each further one is withdrawn from it. Without a
 /// budget, the number of retries is limited only by the attempts of each call.
@@ -460,5 +476,10 @@ impl<E> Certainty for Exhausted<E> {
     /// Returns whether no attempt can have run.
     fn is_definite(&self) -> bool {
         self.is_definite
+    }
+
+    /// Returns whether the last error had the class [`Class::Permanent`].
+    fn is_permanent(&self) -> bool {
+        self.reason == GiveUp::Permanent
     }
 }

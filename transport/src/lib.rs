@@ -40,6 +40,7 @@ mod trace;
 mod waiting_list;
 
 pub use batch::{BatchConfig, Batcher};
+pub use bytes::Bytes;
 pub use callers::{CallError, Callers};
 pub use driver::{Application, DriveError, drive};
 pub use frame::{Decoder, Frame, FrameError, Hello, HelloError};

@@ -19,7 +19,7 @@
 //!
 //! Source: Birrell and Nelson, "Implementing Remote Procedure Calls" (1984), for the outcomes.
 //!
-//! There are no streamed responses, no retries and no service discovery.
+//! There are no streamed responses. `quorate-pool` adds retries and service discovery.
 
 mod calls;
 mod client;
@@ -31,6 +31,8 @@ mod running;
 mod server;
 mod session;
 mod stats;
+#[cfg(feature = "tower")]
+mod tower;
 mod window;
 
 pub use client::Client;

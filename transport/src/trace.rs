@@ -1,10 +1,12 @@
 //! The trace that a request belongs to, and its HTTP headers.
 
+use std::hash::{BuildHasher as _, RandomState};
+
 /// A W3C trace context. It joins the requests of one operation across services.
 ///
 /// [`Client::call_in`](crate::rpc::Client::call_in) passes it on unchanged. A service that records
-/// spans of its own replaces `span_id` first. A context with an id of zeros is invalid, and is not
-/// passed on.
+/// spans of its own passes on a [`child`](Self::child). A context with an id of zeros is invalid,
+/// and is not passed on.
 ///
 /// ```text
 /// traceparent   version - trace id - span id - flags      2, 32, 16 and 2 lower-case hex digits
@@ -40,6 +42,25 @@ pub struct TraceContext {
 }
 
 impl TraceContext {
+    /// Begins a sampled trace with random ids. A simulation that must replay sets both ids
+    /// afterwards.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// use quorate_transport::TraceContext;
+    /// use quorate_transport::rpc::Context;
+    ///
+    /// let context = Context::from(TraceContext::begin()); // for `Client::call_in`
+    /// ```
+    #[must_use]
+    #[doc(alias = "root")]
+    pub fn begin() -> Self {
+        let trace_id = (u128::from(random_id()) << 64 | u128::from(random_id())).to_be_bytes();
+        let span_id = random_id().to_be_bytes();
+        Self { trace_id, span_id, flags: KNOWN_FLAGS, state: Box::default() }
+    }
+
     /// Reads the headers of an HTTP request, given as names and values. Names match in any case.
     ///
     /// Returns `None` unless there is exactly one `traceparent`, and it is valid. An invalid
@@ -75,6 +96,12 @@ impl TraceContext {
         Some(Self { trace_id, span_id, flags, state }).filter(Self::is_valid)
     }
 
+    /// Returns the context of a new span in the same trace, with a random `span_id`.
+    #[must_use]
+    pub fn child(&self) -> Self {
+        Self { span_id: random_id().to_be_bytes(), ..self.clone() }
+    }
+
     /// Returns the headers `traceparent` and `tracestate`. Do not send a header whose value is
     /// empty.
     #[must_use]
@@ -98,6 +125,11 @@ impl TraceContext {
     pub(crate) fn is_valid(&self) -> bool {
         self.trace_id != [0; 16] && self.span_id != [0; 8]
     }
+}
+
+/// Returns a number above 0. Each `RandomState` has other keys, which stem from the system.
+fn random_id() -> u64 {
+    RandomState::new().hash_one(()).max(1)
 }
 
 /// Reads exactly `N` bytes, at most 16, from lower-case hex digits.

@@ -26,6 +26,8 @@ mod tcp;
 #[cfg(feature = "tls")]
 mod tls;
 mod tokio_runtimes;
+#[cfg(feature = "tower")]
+mod tower;
 mod trace;
 mod traffic;
 mod turns;

@@ -98,3 +98,15 @@ fn reserved_flags_are_read_and_sent_as_zeros() {
         assert_eq!(encode(&trace), frame);
     }
 }
+
+#[test]
+fn new_traces_and_spans_are_valid_and_differ() {
+    let trace = TraceContext::begin();
+    assert_ne!(trace.trace_id, TraceContext::begin().trace_id);
+    let child = trace.child();
+    assert_eq!(child.trace_id, trace.trace_id);
+    assert_ne!(child.span_id, trace.span_id);
+    let headers = child.to_headers();
+    let headers = headers.iter().map(|(name, value)| (*name, value.as_str()));
+    assert_eq!(TraceContext::from_headers(headers), Some(child));
+}

@@ -7,6 +7,8 @@ use std::time::Duration;
 use quorate_core::Certainty;
 use thiserror::Error;
 
+use crate::address::AddressError;
+
 /// Why a call has no response. Only after [`Unknown`](Self::Unknown) may the request have run.
 #[derive(Clone, Debug, Error)]
 #[non_exhaustive]
@@ -74,6 +76,17 @@ pub enum Reason {
 impl Certainty for RequestError {
     fn is_definite(&self) -> bool {
         !matches!(self, Self::Unknown(_))
+    }
+
+    /// Returns `true` for a body that is too large, and for a malformed address.
+    fn is_permanent(&self) -> bool {
+        match self {
+            Self::NotSent(Cause::TooLarge { .. }) => true,
+            Self::NotSent(Cause::Unreachable(error)) => {
+                error.get_ref().is_some_and(|inner| inner.is::<AddressError>())
+            }
+            _ => false,
+        }
     }
 }
 

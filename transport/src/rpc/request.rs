@@ -49,7 +49,8 @@ pub struct Context {
 }
 
 impl Request {
-    /// Makes a request from `127.0.0.1`, without deadline and trace, for the tests of a service.
+    /// Makes a request from `127.0.0.1`, without deadline and trace, for the tests of a service
+    /// or for a client behind layers of tower.
     pub fn new(body: impl Into<Bytes>) -> Self {
         let from = (Ipv4Addr::LOCALHOST, 0).into();
         Self {
@@ -65,6 +66,12 @@ impl Request {
 impl From<Option<Instant>> for Context {
     fn from(until: Option<Instant>) -> Self {
         Self { until, trace: None }
+    }
+}
+
+impl From<TraceContext> for Context {
+    fn from(trace: TraceContext) -> Self {
+        Self { until: None, trace: Some(trace) }
     }
 }
 
