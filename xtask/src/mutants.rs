@@ -19,7 +19,7 @@ pub(crate) use list::findings;
 use workshop::{Verdict, Workshop};
 
 /// The values of the argument `family`.
-pub const NAMES: [&str; 15] = [
+pub const NAMES: [&str; 16] = [
     "node",
     "kv",
     "raft",
@@ -29,6 +29,7 @@ pub const NAMES: [&str; 15] = [
     "crdt",
     "membership",
     "partitioning",
+    "pool",
     "resilience",
     "transactions",
     "transport",

@@ -191,6 +191,7 @@ const FAMILIES: &[Family] = &[
         filter: "",
         seeds: 200,
     },
+    Family { name: "pool", package: "quorate-pool", dir: "pool", filter: "", seeds: 200 },
     Family {
         name: "resilience",
         package: "quorate-resilience",

@@ -102,6 +102,16 @@ const ARROWS: &[(&str, &[&str])] = &[
             "quorate-transport",
         ],
     ),
+    (
+        "quorate-pool",
+        &[
+            "quorate-core",
+            "quorate-membership",
+            "quorate-partitioning",
+            "quorate-resilience",
+            "quorate-transport",
+        ],
+    ),
     ("quorate-cli", &["quorate"]),
     ("quorate-coordination", &["quorate-core", "quorate", "quorate-clocks", "quorate-transport"]),
     ("quorate-crdt", &["quorate-core", "quorate-clocks"]),

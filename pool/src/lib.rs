@@ -1,0 +1,19 @@
+#![doc = include_str!("../README.md")]
+
+mod call;
+mod config;
+mod error;
+mod pool;
+mod routes;
+
+pub use call::Call;
+pub use config::Config;
+pub use error::CallError;
+pub use pool::{Pool, Stats};
+
+pub use bytes::Bytes;
+pub use quorate_core::{self, Certainty, NodeId};
+pub use quorate_membership as membership;
+pub use quorate_partitioning as partitioning;
+pub use quorate_resilience as resilience;
+pub use quorate_transport as transport;
