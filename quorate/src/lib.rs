@@ -52,6 +52,7 @@ mod work;
 use quorate_codec::node as codec;
 
 pub use backup::{Backup, BackupError, BackupInfo, restore, verify_backup};
+pub use bytes::Bytes;
 pub use client::{Client, ClientConfig, ClientError, Right};
 pub use config::{Config, ConfigError};
 pub use deterministic::assert_deterministic;

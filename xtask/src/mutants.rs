@@ -30,6 +30,7 @@ pub const NAMES: [&str; 16] = [
     "host",
     "membership",
     "partitioning",
+    "pool",
     "resilience",
     "transactions",
     "transport",
