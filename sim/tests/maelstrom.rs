@@ -78,6 +78,7 @@ const TESTS: &[Test] = &[
     ("a_node_that_dies_is_reported", a_node_that_dies_is_reported),
     ("a_flood_is_reported", a_flood_is_reported),
     ("a_node_that_reads_nothing_is_reported", a_node_that_reads_nothing_is_reported),
+    ("a_burst_without_latency_is_no_flood", a_burst_without_latency_is_no_flood),
     ("a_node_that_never_starts_is_reported", a_node_that_never_starts_is_reported),
     ("a_node_that_never_replies_is_reported", a_node_that_never_replies_is_reported),
     ("a_message_to_an_unknown_node_is_reported", a_message_to_an_unknown_node_is_reported),
@@ -256,11 +257,17 @@ fn a_flood_is_reported() {
 }
 
 fn a_node_that_reads_nothing_is_reported() {
-    // A runner that lags routes 1,025 messages before it delivers one, which must be no flood.
     // The run ends at the mistake, long before its time.
     let runner = runner(Workload::Echo, "deaf").time(Duration::from_secs(30));
-    let (text, kind) = misdeed_within(runner, 1100);
-    assert!(matches!(kind, MisdeedKind::Deaf { messages: 1100 }), "{text}");
+    let (text, kind) = misdeed_within(runner, 200);
+    assert!(matches!(kind, MisdeedKind::Deaf { messages: 200 }), "{text}");
+}
+
+fn a_burst_without_latency_is_no_flood() {
+    // Each message of the burst arrives at once, so there are never two in transit.
+    let runner = runner(Workload::Echo, "bursts").time(Duration::from_secs(30));
+    let (text, kind) = misdeed_within(runner, 2);
+    assert!(matches!(kind, MisdeedKind::Deaf { messages: 2 }), "{text}");
 }
 
 fn a_node_that_never_starts_is_reported() {

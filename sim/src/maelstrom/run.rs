@@ -243,9 +243,7 @@ impl<'a> Run<'a> {
     /// Handles everything that is due, and waits for the next event, but not after `until`.
     fn step(&mut self, until: Instant) -> Result<(), Stop> {
         let now = self.clock.now();
-        while let Some(message) = self.network.receive(now) {
-            self.deliver(&message)?;
-        }
+        self.deliver_due(now)?;
         self.clients.expire(now);
         let others = [self.network.next_arrival(), self.clients.next_deadline()];
         let wake = others.into_iter().flatten().fold(until, Instant::min);
@@ -259,7 +257,17 @@ impl<'a> Run<'a> {
         Ok(())
     }
 
+    fn deliver_due(&mut self, now: Instant) -> Result<(), Stop> {
+        while let Some(message) = self.network.receive(now) {
+            self.deliver(&message)?;
+        }
+        Ok(())
+    }
+
     fn hear(&mut self, node: usize, said: Said) -> Result<(), Stop> {
+        // Messages that wait only for this thread must not count as a flood of their sender.
+        let now = self.clock.now();
+        self.deliver_due(now)?;
         let result = match said {
             Said::Ended => Err(MisdeedKind::Ended(self.nodes.status(node))),
             Said::Unreadable(error) => Err(MisdeedKind::Garbage(error)),

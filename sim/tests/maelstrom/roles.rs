@@ -116,6 +116,12 @@ impl Node {
                 }
                 sleep();
             }
+            "bursts" => {
+                // One write, so that the runner finds many messages waiting.
+                let line = r#"{"src":"n1","dest":"n1","body":{"type":"pad"}}"#;
+                _ = io::stdout().write_all(format!("{line}\n").repeat(4_000).as_bytes());
+                sleep();
+            }
             "answers nobody" => {}
             "talks to nobody" => self.send("n7", Body::new("hello")),
             "forges" => {
