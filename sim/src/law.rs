@@ -16,8 +16,8 @@ use crate::system::{DeliveryOf, EventOf, MessageOf, Node, Nodes, System};
 ///
 /// The default implementations of all methods accept everything.
 pub trait Law<S: System>: Any {
-    /// Returns the name of the law. Failures with equal names are reported as one, so it must be
-    /// constant.
+    /// Returns the name of the law. Failures with equal names are reported as one, so it must not
+    /// depend on the run. A law with several rules may return the name of the one that is broken.
     fn name(&self) -> &'static str;
 
     /// Called after `node` was started.

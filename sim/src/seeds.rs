@@ -57,6 +57,10 @@ pub(crate) fn command(package: &str, test: &str) -> String {
     let program = env::current_exe().unwrap_or_default();
     let stem = program.file_stem().and_then(|stem| stem.to_str()).unwrap_or_default();
     let program = stem.rsplit_once('-').map_or("simulation", |(name, _)| name);
+    // Unit tests have the name of their library or program, which `--test` does not accept.
+    if program == package.replace('-', "_") {
+        return format!("cargo test -p {package} {test} -- --nocapture");
+    }
     format!("cargo test -p {package} --test {program} {test} -- --nocapture")
 }
 

@@ -92,6 +92,7 @@ pub struct Suite<S: System> {
     must_see: Vec<&'static str>,
     mistake: Mistake,
     max_shrink_runs: u32,
+    is_deterministic: bool,
 }
 
 /// Makes the law of one run.
@@ -124,6 +125,7 @@ impl<S: System + Send> Suite<S> {
             must_see: Vec::new(),
             mistake: Mistake::None,
             max_shrink_runs: SHRINK_RUNS_MAX,
+            is_deterministic: true,
         }
     }
 
@@ -258,6 +260,15 @@ impl<S: System + Send> Suite<S> {
     #[must_use]
     pub fn max_shrink_runs(mut self, runs: u32) -> Self {
         self.max_shrink_runs = runs;
+        self
+    }
+
+    /// Declares that two runs of one plan may differ, for example because the laws look for code
+    /// that reads the real clock. The suite then compares no traces, and runs a shrunk or replayed
+    /// plan up to 20 times until it fails.
+    #[must_use]
+    pub fn nondeterministic(mut self) -> Self {
+        self.is_deterministic = false;
         self
     }
 

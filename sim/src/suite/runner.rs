@@ -129,6 +129,11 @@ impl<S: System + Send> Suite<S> {
 
     /// Runs a plan without a trace. If it fails, runs it again with a trace.
     fn attempt(&self, plan: Plan) -> Result<(u64, Vec<&'static str>), Box<Failed>> {
+        if !self.is_deterministic {
+            // The failure may never occur again, so the first run needs the trace.
+            let world = silently(|| self.run_world(self.world(plan)))?;
+            return Ok((world.trace().digest(), world.seen()));
+        }
         match silently(|| self.run_world(self.world(plan.clone()).without_story())) {
             Ok(world) => Ok((world.trace().digest(), world.seen())),
             Err(_) => match silently(|| self.run_world(self.world(plan))) {
@@ -136,6 +141,12 @@ impl<S: System + Send> Suite<S> {
                 Ok(_) => panic!("a run failed, but its repetition with a trace did not"),
             },
         }
+    }
+
+    /// Runs a plan that has failed before. Returns its failure, with a trace.
+    fn reproduce(&self, plan: &Plan) -> Option<Box<Failed>> {
+        let runs = if self.is_deterministic { 1 } else { REPEATS_MAX };
+        (0..runs).find_map(|_| self.attempt(plan.clone()).err())
     }
 
     fn shrink(&self, failed: &Failed) -> Failure {
@@ -153,9 +164,9 @@ impl<S: System + Send> Suite<S> {
         let may_go_on = || started.elapsed() < SHRINK_TIME_MAX;
         let limits = (*self.setting.nodes.start(), max_runs);
         let (shortest, runs) = shrink(failed.clone(), limits, &mut run, &may_go_on);
-        let mut failure = match self.attempt(shortest.plan) {
-            Err(shrunk) => Failure::new(self.name, failed, &shrunk, runs),
-            Ok(_) => Failure::new(self.name, failed, failed, runs),
+        let mut failure = match self.reproduce(&shortest.plan) {
+            Some(shrunk) => Failure::new(self.name, failed, &shrunk, runs),
+            None => Failure::new(self.name, failed, failed, runs),
         };
         self.write(&mut failure);
         failure
@@ -227,6 +238,12 @@ impl<S: System + Send> Suite<S> {
             Ok(world) => (world.trace().digest(), world.trace().to_string()),
             Err(violation) => (0, violation.story.to_string()),
         };
+        if !self.is_deterministic {
+            if is_shown {
+                println!("{}", tell().1);
+            }
+            return;
+        }
         let first = tell();
         let second = tell();
         if is_shown {
@@ -253,15 +270,15 @@ impl<S: System + Send> Suite<S> {
             .unwrap_or_else(|error| panic!("{}: expected UTF-8: {error}", path.display()));
         let plan =
             Plan::from_json(&text).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
-        match self.attempt(plan.clone()) {
-            Ok(_) => {
+        match self.reproduce(&plan) {
+            None => {
                 println!("{}: {} holds", self.name, path.display());
                 if let (Some(dir), Ok(world)) = (trace, self.play(plan)) {
                     self.write_text(dir, world.plan().seed, &world.trace().to_string());
                 }
                 None
             }
-            Err(failed) => {
+            Some(failed) => {
                 let mut failure = Failure::new(self.name, &failed, &failed, 0);
                 self.write(&mut failure);
                 Some(failure)
@@ -379,6 +396,9 @@ fn target(program: &Path) -> Option<&Path> {
 
 /// The random stream that decides which seeds run twice.
 const TWICE: u64 = 0x7477_6963;
+
+/// So many runs miss a failure that occurs in every second one once in a million times.
+const REPEATS_MAX: u32 = 20;
 
 /// The maximum time that a user should wait for a shorter plan.
 const SHRINK_TIME_MAX: Duration = Duration::from_secs(30);
