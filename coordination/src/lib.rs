@@ -30,6 +30,7 @@ mod task;
 mod txn;
 mod waiters;
 mod watch;
+mod work_queue;
 
 pub use client::Client;
 pub use command::{Applied, Command, Done, KeyValue, LeaseId};
@@ -42,3 +43,9 @@ pub use quorate_clocks::{Generation, Revision};
 pub use store::Store;
 pub use txn::{Compare, Txn};
 pub use watch::{Change, Changes, Watch};
+pub use work_queue::{
+    DeadLetter, JobId, QueueError, QueueLimits, QueueStats, QueueStore, Receipt, Received,
+    WorkQueue,
+};
+#[doc(hidden)]
+pub use work_queue::{QueueAction, QueueAnswer, QueueCommand};

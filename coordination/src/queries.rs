@@ -169,7 +169,7 @@ impl Query<Store> for AwaitChanges {
 }
 
 /// Returns the items of one page, at least one, and the first item that is left.
-fn fill_page<T>(
+pub(crate) fn fill_page<T>(
     items: impl Iterator<Item = T>,
     bytes_of: impl Fn(&T) -> usize,
 ) -> (Vec<T>, Option<T>) {
@@ -193,7 +193,7 @@ const fn bytes_of(entry: &KeyValue) -> usize {
 const PAGE_BYTES: usize = 1 << 20;
 
 /// About the size of the names and numbers of an entry.
-const FIELD_BYTES: usize = 128;
+pub(crate) const FIELD_BYTES: usize = 128;
 
 /// A client has tried all addresses before this pause.
 const PAUSE: Duration = Duration::from_millis(250);

@@ -18,6 +18,7 @@ use serde::{Deserialize, Serialize};
 use self::key::Key;
 use self::leases::Granted;
 pub(crate) use self::leases::{STEP, TTL_MIN, Ticket, lock_key};
+pub(crate) use self::restore::micros_of;
 use crate::keys::copy;
 use crate::{Applied, Change, Command, Compare, Done, KeyValue, Keys, LeaseId, Refused, Txn};
 

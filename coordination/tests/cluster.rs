@@ -7,33 +7,63 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use futures::future::{FutureExt as _, LocalBoxFuture};
-use quorate::Node;
-use quorate_coordination::{Config, ConsistentCore, NodeId};
+use quorate::{Node, StateMachine};
+use quorate_coordination::{Config, ConsistentCore, NodeId, QueueStore, Store, WorkQueue};
 use quorate_core::{SplitMix64, Timer as _};
 use quorate_raft_store::RaftStore;
-use quorate_sim::{Bandwidth, Disk, Knobs, Network, VirtualTime};
+use quorate_sim::{Bandwidth, Disk, Knobs, Network, VirtualTime, VirtualTimer};
 use quorate_wal::RecordStore;
 
 pub(crate) const SECOND: Duration = Duration::from_secs(1);
 
 /// The processes 0 to 2, whose nodes are n1 to n3.
-pub(crate) struct Cluster {
+pub(crate) struct Cluster<M = ConsistentCore> {
     pub(crate) time: VirtualTime,
     pub(crate) network: Network,
     pub(crate) random: SplitMix64,
     /// By how many parts in a billion a clock may be too fast or too slow.
     max_drift: u64,
     segment_bytes: u32,
-    processes: [Process; 3],
+    processes: [Process<M>; 3],
 }
 
-#[derive(Default)]
-struct Process {
+struct Process<M> {
     disk: Disk,
-    core: Option<ConsistentCore>,
+    core: Option<M>,
     /// The node, the task of the member, and the jobs of the test.
     futures: Vec<LocalBoxFuture<'static, ()>>,
     is_suspended: bool,
+}
+
+impl<M> Process<M> {
+    fn new() -> Self {
+        Self { disk: Disk::default(), core: None, futures: Vec::new(), is_suspended: false }
+    }
+}
+
+/// The handle of a process.
+pub(crate) trait Member: Clone + 'static {
+    type State: StateMachine;
+
+    fn over(node: Node<Self::State>, timer: VirtualTimer) -> (Self, LocalBoxFuture<'static, ()>);
+}
+
+impl Member for ConsistentCore {
+    type State = Store;
+
+    fn over(node: Node<Store>, timer: VirtualTimer) -> (Self, LocalBoxFuture<'static, ()>) {
+        let (member, task) = Self::over(node, timer);
+        (member, task.boxed_local())
+    }
+}
+
+impl Member for WorkQueue<u64> {
+    type State = QueueStore;
+
+    fn over(node: Node<QueueStore>, timer: VirtualTimer) -> (Self, LocalBoxFuture<'static, ()>) {
+        let (member, task) = Self::over(node, timer);
+        (member, task.boxed_local())
+    }
 }
 
 /// The result of a job, once it has ended.
@@ -63,10 +93,16 @@ impl Cluster {
     }
 
     pub(crate) fn with(seed: u64, knobs: &Knobs, max_drift: u64) -> Self {
+        Self::of_members(seed, knobs, max_drift)
+    }
+}
+
+impl<M: Member> Cluster<M> {
+    pub(crate) fn of_members(seed: u64, knobs: &Knobs, max_drift: u64) -> Self {
         let time = VirtualTime::new();
         let network = Network::new(&time, 3, seed, knobs);
         let random = SplitMix64::new(seed);
-        let processes = Default::default();
+        let processes = [(); 3].map(|()| Process::new());
         let mut cluster =
             Self { time, network, random, max_drift, segment_bytes: 1 << 16, processes };
         (0..3).for_each(|process| cluster.start(process));
@@ -87,14 +123,14 @@ impl Cluster {
         let config = Config::new(id, "", (1..=3).map(|id| (NodeId(id), id)));
         let made = Node::over(config, seed, storage, self.network.join(id), timer());
         let (node, running) = made.expect("the node starts");
-        let (core, task) = ConsistentCore::over(node, timer());
+        let (core, task) = M::over(node, timer());
         let running = running.map(|ended| ended.expect("no node fails")).boxed_local();
         self.processes[process].core = Some(core);
-        self.processes[process].futures = vec![running, task.boxed_local()];
+        self.processes[process].futures = vec![running, task];
     }
 
     pub(crate) fn crash(&mut self, process: usize) {
-        let disk = std::mem::take(&mut self.processes[process]).disk;
+        let disk = std::mem::replace(&mut self.processes[process], Process::new()).disk;
         disk.crash(self.random.next_u64());
         self.processes[process].disk = disk;
     }
@@ -117,7 +153,7 @@ impl Cluster {
     }
 
     /// Takes the handle of the cluster, so that the caller has the last one.
-    pub(crate) fn take_core(&mut self, process: usize) -> ConsistentCore {
+    pub(crate) fn take_core(&mut self, process: usize) -> M {
         self.processes[process].core.take().expect("the process runs")
     }
 
@@ -125,7 +161,7 @@ impl Cluster {
     pub(crate) fn spawn<T: 'static>(
         &mut self,
         process: usize,
-        job: impl AsyncFnOnce(ConsistentCore) -> T + 'static,
+        job: impl AsyncFnOnce(M) -> T + 'static,
     ) -> Slot<T> {
         let slot = Slot::default();
         let (result, process) = (Rc::clone(&slot), &mut self.processes[process]);
@@ -136,11 +172,7 @@ impl Cluster {
     }
 
     /// Runs all processes until `job` has ended, which must take less than ten minutes.
-    pub(crate) fn call<T>(
-        &mut self,
-        process: usize,
-        job: impl AsyncFnOnce(ConsistentCore) -> T,
-    ) -> T {
+    pub(crate) fn call<T>(&mut self, process: usize, job: impl AsyncFnOnce(M) -> T) -> T {
         let core = self.processes[process].core.clone().expect("the process runs");
         self.within(600 * SECOND, job(core)).expect("the job ends")
     }

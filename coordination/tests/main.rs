@@ -17,3 +17,4 @@ mod scripts;
 mod simulation;
 mod store;
 mod watches;
+mod work_queue;

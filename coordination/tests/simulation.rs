@@ -4,6 +4,8 @@
 //! `SEED=17 cargo test -p quorate-coordination simulation:: -- --nocapture` repeats one run and
 //! prints its events.
 
+mod work_queue;
+
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::pin::pin;

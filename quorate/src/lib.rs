@@ -49,6 +49,8 @@ mod status;
 mod threads;
 #[cfg(feature = "tls")]
 mod tls;
+#[doc(hidden)]
+pub mod values;
 mod wire;
 mod work;
 

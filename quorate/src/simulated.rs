@@ -1,4 +1,5 @@
-//! Nodes whose driver is a simulator. For the tests of this crate, and no part of the API.
+//! Nodes whose driver is a simulator. For the tests of this crate and for `quorate-testing`, and
+//! no part of the API.
 
 mod backup;
 mod remote;

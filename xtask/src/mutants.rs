@@ -19,7 +19,7 @@ pub(crate) use list::findings;
 use workshop::{Verdict, Workshop};
 
 /// The values of the argument `family`.
-pub const NAMES: [&str; 15] = [
+pub const NAMES: [&str; 16] = [
     "node",
     "kv",
     "raft",
@@ -35,6 +35,7 @@ pub const NAMES: [&str; 15] = [
     "wal",
     "check",
     "sim",
+    "testing",
 ];
 
 /// Which mistakes to try.

@@ -161,6 +161,7 @@ const FAMILIES: &[Family] = &[
         filter: "raft_keeps_its_laws",
         seeds: 100,
     },
+    Family { name: "testing", package: "quorate-testing", dir: "testing", filter: "", seeds: 50 },
     Family { name: "wal", package: "quorate-wal", dir: "wal", filter: "", seeds: 300 },
     Family {
         name: "clocks",

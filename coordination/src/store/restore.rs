@@ -17,8 +17,7 @@ impl Store {
         for id in ids {
             self.revoke(id).expect("the lease exists, and deletions have no limit");
         }
-        let micros = time.duration_since(UNIX_EPOCH).unwrap_or_default().as_micros();
-        let micros = u64::try_from(micros).unwrap_or(u64::MAX).min(MICROS_MAX);
+        let micros = micros_of(time);
         // The ids of leases derive from this number, and must not repeat either.
         self.last_number = self.last_number.max(micros);
         // At least one revision is skipped, so that even an up-to-date watch ends as compacted.
@@ -28,6 +27,12 @@ impl Store {
         self.costs.clear();
         self.history_bytes = 0;
     }
+}
+
+/// Returns the number at which counters continue after a recovery at `time`.
+pub(crate) fn micros_of(time: SystemTime) -> u64 {
+    let micros = time.duration_since(UNIX_EPOCH).unwrap_or_default().as_micros();
+    u64::try_from(micros).unwrap_or(u64::MAX).min(MICROS_MAX)
 }
 
 /// Even an absurd clock leaves revisions for further writes.

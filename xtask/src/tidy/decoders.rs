@@ -57,6 +57,7 @@ const TARGETS: &[(&str, &str)] = &[
     ("consensus/src/paxos/message.rs", "paxos_register"),
     ("consensus/src/raft/message/wire.rs", "raft_message"),
     ("consensus/src/raft/record.rs", "raft_record"),
+    ("coordination/src/work_queue/store.rs", "coordination_queue"),
     ("core/src/wire.rs", "core_forms"),
     ("crdt/src/bounded_counter.rs", "crdt_forms"),
     ("crdt/src/causal_log.rs", "crdt_forms"),

@@ -102,6 +102,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "quorate-transport",
         ],
     ),
+    ("quorate-testing", &["quorate", "quorate-raft-store", "quorate-sim", "quorate-wal"]),
     ("quorate-cli", &["quorate"]),
     ("quorate-coordination", &["quorate-core", "quorate", "quorate-clocks", "quorate-transport"]),
     ("quorate-crdt", &["quorate-core", "quorate-clocks"]),

@@ -1,0 +1,133 @@
+//! How a process reaches the queues: by its own node, or by calls to the members.
+
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use futures::channel::oneshot;
+use futures::future::{BoxFuture, FutureExt as _, pending, poll_fn, select};
+use parking_lot::Mutex;
+use quorate::{Client, Node, Query};
+use quorate_core::Timer;
+
+use super::ticks::write_ticks;
+use super::{QueueAnswer, QueueCommand, QueueError, QueueStore};
+
+/// The part that all handles of a process share.
+pub(super) struct Link {
+    route: Route,
+    sleep: Box<dyn Fn(Duration) -> BoxFuture<'static, ()> + Send + Sync>,
+}
+
+pub(super) enum Route {
+    Member(Member),
+    Remote(Client<QueueStore>),
+}
+
+/// The node of this process.
+pub(super) struct Member {
+    node: Node<QueueStore>,
+    /// Whether the state has caught up with the log once.
+    has_caught_up: AtomicBool,
+    /// Holds a clone of the node. The last handle drops it at once, and not when the task is polled
+    /// next, so that a following start can wait for the directory.
+    ticks: Arc<Mutex<BoxFuture<'static, ()>>>,
+    /// Wakes the task when it is dropped.
+    _alive: oneshot::Sender<Infallible>,
+}
+
+impl Member {
+    /// Returns the member and its task.
+    pub(super) fn new(
+        node: Node<QueueStore>,
+        timer: Arc<impl Timer + 'static>,
+    ) -> (Self, BoxFuture<'static, ()>) {
+        let for_ticks = node.clone();
+        let ticks = async move { write_ticks(&for_ticks, &*timer).await };
+        let ticks = Arc::new(Mutex::new(ticks.boxed()));
+        let polled = Arc::clone(&ticks);
+        let (alive, dropped) = oneshot::channel();
+        let task = select(dropped, poll_fn(move |cx| polled.lock().poll_unpin(cx))).map(drop);
+        (Self { node, has_caught_up: AtomicBool::new(false), ticks, _alive: alive }, task.boxed())
+    }
+
+    async fn write(&self, command: QueueCommand) -> Result<QueueAnswer, QueueError> {
+        // In the directory of another state, the node stops during this read. A command would
+        // reach the log first, and then stop the rightful program too.
+        if !self.has_caught_up.load(Ordering::Relaxed) {
+            self.node.read(|_| ()).await?;
+            self.has_caught_up.store(true, Ordering::Relaxed);
+        }
+        self.node.write(command).await?
+    }
+}
+
+impl Drop for Member {
+    fn drop(&mut self) {
+        // A waker may run any code, so drop the future after the lock is released.
+        let ticks = std::mem::replace(&mut *self.ticks.lock(), pending().boxed());
+        drop(ticks);
+    }
+}
+
+impl Link {
+    pub(super) fn new(route: Route, timer: Arc<impl Timer + 'static>) -> Arc<Self> {
+        let sleep = move |time: Duration| {
+            let timer = Arc::clone(&timer);
+            let sleep = async move {
+                match timer.now().checked_add(time) {
+                    _ if time.is_zero() => {}
+                    Some(end) => timer.sleep_until(end).await,
+                    None => pending().await,
+                }
+            };
+            sleep.boxed()
+        };
+        Arc::new(Self { route, sleep: Box::new(sleep) })
+    }
+
+    pub(super) const fn node(&self) -> Option<&Node<QueueStore>> {
+        match &self.route {
+            Route::Member(Member { node, .. }) => Some(node),
+            Route::Remote(_) => None,
+        }
+    }
+
+    pub(super) async fn sleep(&self, time: Duration) {
+        (self.sleep)(time).await;
+    }
+
+    pub(super) async fn write(&self, command: QueueCommand) -> Result<QueueAnswer, QueueError> {
+        match &self.route {
+            Route::Member(member) => member.write(command).await,
+            Route::Remote(client) => client.write(command).await?,
+        }
+    }
+
+    pub(super) async fn read<Q: Query<QueueStore>>(
+        &self,
+        query: Q,
+    ) -> Result<Q::Answer, QueueError> {
+        match &self.route {
+            Route::Member(Member { node, .. }) => Ok(node.read(|store| query.run(store)).await?),
+            Route::Remote(client) => Ok(client.read(query).await?),
+        }
+    }
+
+    pub(super) async fn wait_for<Q: Query<QueueStore>>(
+        &self,
+        query: Q,
+    ) -> Result<Q::Answer, QueueError> {
+        match &self.route {
+            Route::Member(Member { node, .. }) => {
+                let mut waiting = Some(query);
+                let run_if_ready = move |store: &QueueStore| {
+                    waiting.take_if(|query| query.is_ready(store)).map(|query| query.run(store))
+                };
+                Ok(node.wait_for(run_if_ready).await?)
+            }
+            Route::Remote(client) => Ok(client.wait_for(query).await?),
+        }
+    }
+}

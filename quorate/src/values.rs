@@ -1,0 +1,35 @@
+//! Users' values in the stored form of a node. For `quorate-coordination` and `quorate-testing`,
+//! and no part of the API.
+
+#![expect(clippy::missing_errors_doc, reason = "each error names a field, and quotes no value")]
+
+use bytes::Bytes;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use crate::codec::{self, Prefixes};
+use crate::machine::StateMachine;
+use crate::replicated::Replicated;
+
+/// Encodes `value` as a command is encoded, and checks that it reads back.
+pub fn encode_value<T: Serialize + DeserializeOwned>(value: &T) -> Result<Bytes, String> {
+    codec::encode_command(value, Prefixes::Allowed).map_err(|error| error.to_string())
+}
+
+/// Decodes bytes from any source. Fails at an unknown field that is not empty.
+pub fn decode_value<T: Serialize + DeserializeOwned + Send>(bytes: &[u8]) -> Result<T, String> {
+    codec::with_stack_for(bytes, || codec::decode_command(bytes, |_| None))
+        .map_err(|error| error.finding_without_variant())
+}
+
+/// Encodes a snapshot of `state`, and checks that it reads back.
+pub fn encode_snapshot<S: StateMachine>(state: S) -> Result<Bytes, String> {
+    let mut replicated = Replicated::default();
+    replicated.state = state;
+    replicated.encode_in_any_form().map_err(|error| error.to_string())
+}
+
+/// Decodes the state in a snapshot.
+pub fn decode_snapshot<S: StateMachine>(bytes: Bytes) -> Result<S, String> {
+    Replicated::decode(bytes).map(|replicated| replicated.state).map_err(|error| error.to_string())
+}
