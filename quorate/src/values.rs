@@ -1,7 +1,5 @@
 //! Users' values in the stored form of a node. For `quorate-coordination` and `quorate-testing`,
-//! and no part of the API.
-
-#![expect(clippy::missing_errors_doc, reason = "each error names a field, and quotes no value")]
+//! and no part of the API. Each error names a field, and quotes no value.
 
 use bytes::Bytes;
 use serde::Serialize;

@@ -112,11 +112,17 @@ impl<R: fmt::Display> fmt::Display for Reply<R> {
 #[derive(Debug)]
 pub struct Done<R> {
     pub(crate) replies: Vec<(OpId, Reply<R>)>,
+    pub(crate) notes: Vec<(NodeId, String)>,
 }
 
 impl<R> Done<R> {
     pub(crate) const fn new() -> Self {
-        Self { replies: Vec::new() }
+        Self { replies: Vec::new(), notes: Vec::new() }
+    }
+
+    /// Adds a line about `node` to the trace and the picture.
+    pub fn note(&mut self, node: NodeId, text: String) {
+        self.notes.push((node, text));
     }
 
     /// Replies that the operation `id` was carried out and returned `returned`.

@@ -60,6 +60,10 @@ pub trait System: Sized + Sync + 'static {
     /// The result of a successful request.
     type Return: Clone + Display;
 
+    /// Whether traces and pictures show the inputs and outputs of the cores. With `false`, they
+    /// show clients, faults, roles and [notes](Done::note), which suits a test of an application.
+    const IS_CORE_TRACED: bool = true;
+
     /// Starts a node. The first start and a restart after a crash use the same code.
     ///
     /// # Errors

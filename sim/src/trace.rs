@@ -114,6 +114,9 @@ impl<S: System> Trace<S> {
     }
 
     fn keep(&mut self, line: Line<S>) {
+        if !S::IS_CORE_TRACED && line.what.is_of_core() {
+            return;
+        }
         if self.lines.len() == LINES_MAX {
             self.forget();
         }
@@ -129,6 +132,24 @@ impl<S: System> Trace<S> {
             TraceEvent::Boots | TraceEvent::Crashes => _ = self.roles.remove(&node),
             _ => {}
         }
+    }
+}
+
+impl<S: System> TraceEvent<S> {
+    const fn is_of_core(&self) -> bool {
+        matches!(
+            self,
+            Self::Received { .. }
+                | Self::Lost { .. }
+                | Self::Send { .. }
+                | Self::Persist { .. }
+                | Self::Fetch { .. }
+                | Self::Deliver(_)
+                | Self::Event(_)
+                | Self::Persisted(_)
+                | Self::Fetched(_)
+                | Self::TimedOut
+        )
     }
 }
 

@@ -141,6 +141,9 @@ impl System for Cluster {
     type Operation = Operation;
     type Return = Returned;
 
+    // The messages of Raft would outnumber the steps of the state by fifty to one.
+    const IS_CORE_TRACED: bool = false;
+
     fn boot(&self, boot: &Boot<'_, Relay>) -> Result<(Relay, RaftStore<Disk>), Refused> {
         let mut log = quorate_wal::Config::default();
         log.seed = Some(boot.seed());
@@ -204,14 +207,25 @@ impl System for Cluster {
         let (_, sequence) = process.application.state();
         process.run().lock().check(|run| {
             if is_saved {
+                done.note(
+                    node.id,
+                    format!("writes a snapshot after command {}", sequence.position),
+                );
                 run.replicas.save(node.id, sequence.position)?;
             }
             if is_restored {
+                done.note(
+                    node.id,
+                    format!("reads the snapshot after command {}", sequence.position),
+                );
                 run.replicas.restore(node.id, sequence.position)?;
             }
             for (write, position) in sequence.pending.take() {
                 run.order.applied(write, position).map_err(own_mistake)?;
-                run.replicas.apply(node.id, write, position)?;
+                let applied = run.replicas.apply(node.id, write, position);
+                let command = run.replicas.command(position).unwrap_or_default();
+                done.note(node.id, format!("applies command {position}: {command}"));
+                applied?;
             }
             Ok(())
         });

@@ -30,6 +30,9 @@ pub(crate) trait Replicas: Send {
     /// Replaces the state of `node` by a snapshot.
     fn restore(&mut self, node: NodeId, position: usize) -> Result<(), Finding>;
 
+    /// Returns the text of the command at `position`.
+    fn command(&self, position: usize) -> Option<&str>;
+
     /// Returns the text of the answer at `position`.
     fn answer(&self, position: usize) -> Option<String>;
 
@@ -162,6 +165,10 @@ impl<S: StateMachine> Replicas for States<S> {
             self.model()?.totals.lock().restores += 1;
         }
         self.compare(node, position, None)
+    }
+
+    fn command(&self, position: usize) -> Option<&str> {
+        Some(&self.model.as_ref().ok()?.log.get(position - 1)?.text)
     }
 
     fn answer(&self, position: usize) -> Option<String> {

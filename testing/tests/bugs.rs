@@ -122,6 +122,9 @@ fn a_field_that_snapshots_lose_is_found_and_shrunk() {
         expect(with("lost_field", Bug::AnswersHidden), SNAPSHOTS, "`answer` is 1 instead");
     assert!(failure.after.faults <= 2 && failure.after.operations <= 10, "{failure}");
     assert!(failure.after.events < failure.before.events, "{failure}");
+    let picture = failure.recording.unwrap().to_svg();
+    assert!(picture.contains("reads the snapshot") && picture.contains("applies command"));
+    assert!(!picture.contains("AppendReply"));
 }
 
 #[test]

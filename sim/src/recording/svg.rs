@@ -354,7 +354,10 @@ fn said(event: &Event) -> (String, &str) {
     match event.kind {
         // The column to the left already has the family.
         Kind::Fault { .. } => (String::new(), text),
-        Kind::Violation { .. } if !text.is_empty() => (format!("{head}:"), text),
+        // A row has one line. The page has the whole text above the picture.
+        Kind::Violation { .. } if !text.is_empty() => {
+            (format!("{head}:"), text.lines().next().unwrap_or(text))
+        }
         // The text of many messages already begins with their class.
         _ => {
             let text = text.strip_prefix(head.as_str()).unwrap_or(text).trim_start();

@@ -293,6 +293,7 @@ impl<S: System> World<S> {
     /// Schedules the arrival of all replies that nodes have given.
     #[inline]
     pub(super) fn answer_clients(&mut self) {
+        self.trace_notes();
         for (id, reply) in std::mem::take(&mut self.done.replies) {
             let client = usize::try_from(id.client()).expect("a million clients at most");
             let Some(it) = self.clients.clients.get(client) else { continue };
@@ -300,6 +301,14 @@ impl<S: System> World<S> {
                 let turn = it.turn;
                 self.answer(client, turn, NodeReply::Reply(reply));
             }
+        }
+    }
+
+    /// Moves the notes of the system to the trace.
+    #[inline]
+    pub(super) fn trace_notes(&mut self) {
+        for (node, text) in self.done.notes.drain(..) {
+            self.trace.remark(self.now, node, TraceEvent::Note(text));
         }
     }
 

@@ -369,6 +369,8 @@ impl<S: System> World<S> {
             law.delivered(live, &delivery).map_err(|why| Broken::law(law.name(), why))?;
         }
         self.system.deliver(live, delivery, &mut self.done);
+        // The power may fail before the next output.
+        self.trace_notes();
         Ok(())
     }
 
