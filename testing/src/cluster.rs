@@ -21,6 +21,7 @@ use quorate_sim::{
     Badge, Boot, Delay, Disk, Done, Draw, Family, Faults, Invoked, Law, Node, Nodes, OpId, Plan,
     Ratio, Refused, Reply, Suite, System,
 };
+use quorate_wal::RecordStore;
 use serde::{Deserialize, Serialize};
 
 use crate::finding::{Finding, LINEARIZABLE, guarded};
@@ -148,15 +149,16 @@ impl System for Cluster {
         let mut log = quorate_wal::Config::default();
         log.seed = Some(boot.seed());
         log.segment_bytes = 16 << 10;
-        let (storage, _) = RaftStore::inline_marked(boot.disk(), log).map_err(Refused::new)?;
+        // No fault corrupts synced records, so the log needs no mark, which a full disk refuses.
+        let (records, _) = RecordStore::open_inline(boot.disk(), log).map_err(Refused::new)?;
+        let storage = RaftStore::inline(records);
         let mut config = Config::new(boot.id(), "", boot.ids().iter().map(|node| (*node, node)));
         config.election_timeout = Duration::from_millis(200)..Duration::from_millis(400);
         config.heartbeat_interval = Duration::from_millis(50);
         config.request_timeout = Duration::from_secs(1);
         // Snapshots are frequent, and each node that has lagged needs one.
         let limits = Limits { min_log_bytes: 100, kept_bytes: 0, ..Limits::default() };
-        let notes = Notes { is_in_doubt: storage.is_in_doubt(), ..Notes::default() };
-        let options = Options { limits, notes };
+        let options = Options { limits, notes: Notes::default() };
         let relay = simulated::start(&config, options, boot.seed(), storage.replay(), boot.now());
         Ok((relay.map_err(Refused::new)?, storage))
     }
@@ -233,11 +235,6 @@ impl System for Cluster {
     }
 
     fn event(&self, node: &mut Node<Self>, event: Event, done: &mut Done<Returned>) {
-        if event == Event::DoubtEnded {
-            node.storage.end_doubt();
-            // After a failure, the next start is in doubt again.
-            _ = node.storage.save_mark().now_or_never();
-        }
         node.application.application.event(event);
         node.application.answer(done);
     }
