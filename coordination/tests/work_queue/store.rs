@@ -49,6 +49,7 @@ fn a_key_adds_one_job_in_five_minutes() {
     assert_ne!(store.apply(once("other")).unwrap(), first);
     for command in [tick(0, 0), on("q", QueueAction::Purge), tick(1, 300_000)] {
         store.apply(command).unwrap();
+        store = values::decode_snapshot(values::encode_snapshot(store).unwrap()).unwrap();
         assert_eq!(store.apply(once("q")).unwrap(), first);
     }
     store.apply(tick(2, 1)).unwrap();
