@@ -46,6 +46,8 @@ mod start;
 mod state;
 mod status;
 mod threads;
+#[doc(hidden)]
+pub mod values;
 mod wire;
 mod work;
 

@@ -19,7 +19,7 @@ pub(crate) use list::findings;
 use workshop::{Verdict, Workshop};
 
 /// The values of the argument `family`.
-pub const NAMES: [&str; 16] = [
+pub const NAMES: [&str; 18] = [
     "node",
     "kv",
     "raft",
@@ -37,6 +37,7 @@ pub const NAMES: [&str; 16] = [
     "wal",
     "check",
     "sim",
+    "testing",
 ];
 
 /// Which mistakes to try.

@@ -113,6 +113,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "quorate-transport",
         ],
     ),
+    ("quorate-testing", &["quorate", "quorate-raft-store", "quorate-sim", "quorate-wal"]),
     ("quorate-cli", &["quorate"]),
     ("quorate-coordination", &["quorate-core", "quorate", "quorate-clocks", "quorate-transport"]),
     ("quorate-codec", &[]),
