@@ -126,8 +126,9 @@ enum Confirmation {
         /// The followers whose requests the round answers.
         peers: BTreeMap<NodeId, ReadRequest>,
     },
-    /// A follower waits for a reply of the leader.
-    Leader { counter: u64, at: Instant },
+    /// A follower waits for a reply of the leader. All requests from `first` to `counter` were sent
+    /// after the reads began, so the index in a reply to any of them is recent enough.
+    Leader { first: u64, counter: u64, at: Instant },
 }
 
 impl Reads {
@@ -211,16 +212,16 @@ impl Raft {
             && !self.reads.waiting.is_empty()
         {
             let reads = std::mem::take(&mut self.reads.waiting);
-            self.ask_leader(leader, reads);
+            self.ask_leader(leader, self.reads.requests + 1, reads);
         }
     }
 
-    fn ask_leader(&mut self, leader: NodeId, reads: VecDeque<Pending>) {
+    fn ask_leader(&mut self, leader: NodeId, first: u64, reads: VecDeque<Pending>) {
         self.reads.requests += 1;
         let counter = self.reads.requests;
         let at = self.now;
         self.reads.batch =
-            Some(ReadBatch { confirmation: Confirmation::Leader { counter, at }, reads });
+            Some(ReadBatch { confirmation: Confirmation::Leader { first, counter, at }, reads });
         let incarnation = self.hard_state.incarnation;
         self.send(leader, Body::ReadRequest(ReadRequest { incarnation, counter }));
     }
@@ -230,12 +231,12 @@ impl Raft {
     pub(super) fn ask_again(&mut self, leader: NodeId, is_new: bool) {
         let patience = self.config.heartbeat_interval;
         let is_late = |at| patience <= self.now.saturating_duration_since(at);
-        if let Some(ReadBatch { confirmation: Confirmation::Leader { at, .. }, .. }) =
-            &self.reads.batch
-            && (is_new || is_late(*at))
+        if let Some(ReadBatch { confirmation: Confirmation::Leader { first, at, .. }, .. }) =
+            self.reads.batch
+            && (is_new || is_late(at))
             && let Some(ReadBatch { reads, .. }) = self.reads.batch.take()
         {
-            self.ask_leader(leader, reads);
+            self.ask_leader(leader, first, reads);
         }
     }
 
@@ -255,7 +256,12 @@ impl Raft {
     pub(super) fn handle_read_reply(&mut self, request: ReadRequest, index: Option<Index>) {
         let is_own = request.incarnation == self.hard_state.incarnation;
         let batch = self.reads.batch.take_if(|batch| match batch.confirmation {
-            Confirmation::Leader { counter, .. } => is_own && counter == request.counter,
+            // On a slow link, each request is repeated before its reply arrives. A refusal counts
+            // only for the last request, because that may have gone to a new leader.
+            Confirmation::Leader { first, counter, .. } => {
+                let oldest = if index.is_some() { first } else { counter };
+                is_own && (oldest..=counter).contains(&request.counter)
+            }
             Confirmation::Round { .. } => false,
         });
         match (batch, index) {
