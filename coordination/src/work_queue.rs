@@ -139,7 +139,8 @@ impl<T: Serialize + DeserializeOwned + Send> WorkQueue<T> {
     /// nothing. A member also waits while it is cut off.
     ///
     /// If the future is dropped just as it takes a job, that job returns after its timeout, and has
-    /// used an attempt. [`receive_within`](Self::receive_within) avoids this.
+    /// used an attempt. [`receive_within`](Self::receive_within) avoids this. Clones of a handle
+    /// take turns, so a future that is kept but no longer polled holds up their calls.
     ///
     /// # Errors
     ///
@@ -205,7 +206,7 @@ impl<T: Serialize + DeserializeOwned + Send> WorkQueue<T> {
         self.write(QueueAction::Extend { receipt, timeout_millis: millis(timeout) }).await.map(drop)
     }
 
-    /// Runs `work`, and extends the job after each third of the visibility timeout of this handle.
+    /// Runs `work`, and extends the job at once and after each third of this handle's timeout.
     /// `work` must not block its thread. If it hangs, it keeps the job, so give it a time limit.
     ///
     /// # Errors
@@ -220,12 +221,12 @@ impl<T: Serialize + DeserializeOwned + Send> WorkQueue<T> {
     ) -> Result<R, QueueError> {
         let extend = async {
             loop {
-                self.link.sleep(self.visibility_timeout / 3).await;
                 if let Err(error) = self.extend(receipt, self.visibility_timeout).await
                     && error.is_permanent()
                 {
                     return error;
                 }
+                self.link.sleep(self.visibility_timeout / 3).await;
             }
         };
         match select(pin!(work), pin!(extend)).await {

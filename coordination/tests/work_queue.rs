@@ -100,6 +100,19 @@ fn a_job_that_is_extended_stays_hidden_until_it_is_purged() {
 }
 
 #[test]
+fn a_job_is_extended_although_little_of_its_time_is_left() {
+    let mut cluster = cluster();
+    let timer = cluster.time.timer();
+    cluster.call(0, async |queue| {
+        queue.send(7).await.unwrap();
+        let receipt = queue.receive().await.unwrap().receipt;
+        timer.sleep_until(timer.now() + 27 * SECOND).await;
+        let work = timer.sleep_until(timer.now() + 40 * SECOND);
+        assert_eq!(queue.extend_while(receipt, work).await, Ok(()));
+    });
+}
+
+#[test]
 fn an_outage_ends_no_timeout_and_does_not_look_empty() {
     let mut cluster = cluster();
     let received = cluster.call(0, async |queue| {
@@ -129,7 +142,7 @@ fn a_delay_outlasts_restarts_of_all_members() {
 #[test]
 fn the_clock_of_a_busy_queue_keeps_up_over_slow_links() {
     let mut knobs = Knobs::calm();
-    knobs.delay = Delay::Const { nanos: 25_000_000 };
+    knobs.delay = Delay::Const { nanos: 150_000_000 };
     let mut cluster = Queues::of_members(1, &knobs, 0);
     cluster.wait(15 * SECOND);
     cluster.spawn(1, async |queue| {

@@ -39,7 +39,10 @@ pub enum QueueError {
         dead: u64,
     },
     /// The jobs and idempotency keys of all queues have reached their limit.
-    #[error("all queues together are limited to {max_bytes} bytes: wait for the workers, or purge")]
+    #[error(
+        "all queues together are limited to {max_bytes} bytes: wait for the workers and for \
+         idempotency keys to expire, or purge"
+    )]
     NoSpace {
         /// The limit.
         max_bytes: u64,

@@ -49,7 +49,7 @@ pub(super) async fn write_ticks(node: &Node<QueueStore>, timer: &impl Timer) {
         if measured.ticks != Some(next.ticks) {
             measured = Measured { ticks: Some(next.ticks), ..Measured::default() };
         } else if now <= paused_at + AGE_MAX {
-            measured.elapsed += step;
+            measured.elapsed += step.min(STEP_MAX);
         }
         if measured.elapsed < next.due_after.min(CHECKPOINT) {
             measured.due_since = None;
@@ -84,3 +84,6 @@ const CHECKPOINT: Duration = Duration::from_secs(5);
 
 /// The other members wait so long for a tick of the last writer.
 const TAKEOVER: Duration = Duration::from_secs(1);
+
+/// A step includes the write of the last tick, which may have waited through an outage.
+const STEP_MAX: Duration = Duration::from_secs(2);
