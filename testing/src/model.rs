@@ -263,8 +263,8 @@ fn state_tree(state: &impl Serialize) -> Result<Tree, Finding> {
 
 /// Compares `found`, the tree of `value`, with `expected`.
 ///
-/// A custom serializer can write a hash table as a list. Its order then changes when the value is
-/// read back, and does not count.
+/// A custom serializer can write a hash table as a list. Its order then varies between the copies
+/// that are read back, and does not count.
 fn is_equal<T: Serialize + DeserializeOwned + Send>(
     value: &T,
     found: &Tree,
@@ -278,7 +278,8 @@ fn is_equal<T: Serialize + DeserializeOwned + Send>(
     }
     let Ok(bytes) = values::encode_value(value) else { return false };
     let read_back = || Tree::of(&values::decode_value::<T>(&bytes).ok()?).ok();
-    (0..TRIES).any(|_| read_back().is_some_and(|again| again != *found))
+    let copies: Vec<Tree> = (0..TRIES).filter_map(|_| read_back()).collect();
+    found.matches(expected, &Vec::from_iter(&copies))
 }
 
 /// A hash table of two entries does not have the same order so many times by chance.

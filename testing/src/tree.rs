@@ -65,6 +65,24 @@ impl Tree {
         Some(format!("`{path}` is {} instead of {}", self.brief(), expected.brief()))
     }
 
+    /// Compares with `expected`, and ignores only the order of lists that varies among `copies`.
+    pub(crate) fn matches(&self, expected: &Self, copies: &[&Self]) -> bool {
+        if self == expected {
+            return true;
+        }
+        if self.digest() != expected.digest() {
+            return false;
+        }
+        let order = |tree: &Self| Vec::from_iter(tree.parts.iter().map(|it| it.value.digest()));
+        if copies.windows(2).any(|pair| order(pair[0]) != order(pair[1])) {
+            return true;
+        }
+        self.parts.iter().zip(&expected.parts).enumerate().all(|(at, (part, other))| {
+            let copies = copies.iter().filter_map(|copy| Some(&copy.parts.get(at)?.value));
+            part.value.matches(&other.value, &Vec::from_iter(copies))
+        })
+    }
+
     /// Returns a hash for which the order of lists does not count.
     pub(crate) fn digest(&self) -> u64 {
         let mut parts: Vec<_> =
@@ -108,3 +126,17 @@ impl fmt::Display for Tree {
 
 /// About three lines of a terminal.
 const CHARS_SHOWN: usize = 300;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn one_list_without_an_order_excuses_no_other() {
+        let tree = |table: &[u8], queue: &[u8]| Tree::of(&(table, queue)).unwrap();
+        let found = tree(&[1, 2], &[3, 4]);
+        let copies = [&found, &tree(&[2, 1], &[3, 4])];
+        assert!(found.matches(&tree(&[2, 1], &[3, 4]), &copies));
+        assert!(!found.matches(&tree(&[2, 1], &[4, 3]), &copies));
+    }
+}

@@ -119,7 +119,7 @@ impl Serializer for Writer {
     fn collect_seq<I: IntoIterator<Item: Serialize>>(self, items: I) -> Written {
         // Serde has no sets, so only the name of the type tells that the order has no meaning.
         let collection = type_name::<I>().split('<').next().unwrap_or_default();
-        let is_set = collection.ends_with("HashSet") || collection.ends_with("BinaryHeap");
+        let is_set = ["HashSet", "HashMap", "BinaryHeap"].iter().any(|it| collection.ends_with(it));
         let mut tree = Tree::new("", if is_set { Shape::Set } else { Shape::List });
         for item in items {
             tree.push("", &item)?;
