@@ -13,7 +13,7 @@ use quorate_membership::Change;
 use quorate_resilience::balance::PowerOfTwo;
 use quorate_resilience::retry::{self, Budget, Class, Next, Policy, Retry};
 use quorate_resilience::{Balancer, CircuitBreaker, ConfigError, Outcome, Pick, breaker};
-use quorate_transport::rpc::{RequestError, Response};
+use quorate_transport::rpc::{Cause, RequestError, Response};
 
 use crate::routes::{Discovery, Peer, Routes};
 use crate::{Call, CallError, Config};
@@ -196,6 +196,10 @@ impl<R: Runtime> Pool<R> {
                 Ok(response) => return Ok(response),
                 Err(error) => error,
             };
+            // The owner of the key runs, and its next call would miss a write to another member.
+            if call.key.is_some() && is_overload(&last_error) {
+                break;
+            }
             tried.insert(node);
             tried_now.insert(node);
             let is_final = may_have_arrived(&last_error) || last_error.is_permanent();
@@ -251,8 +255,9 @@ impl<R: Runtime> Pool<R> {
                 permit.success(now);
                 Some(Outcome::Success)
             }
-            // A mistake of the caller says nothing about the member.
+            // A mistake or a limit of the caller says nothing about the member.
             Err(error) if error.is_permanent() => None,
+            Err(RequestError::NotSent(Cause::Full)) => None,
             Err(error) => {
                 *peer.last_failure.lock() = error.clone();
                 self.shared.failed_requests.fetch_add(1, Ordering::Relaxed);
@@ -285,6 +290,12 @@ const fn may_have_arrived(error: &CallError) -> bool {
         CallError::Request { error, .. } => !matches!(error, RequestError::NotSent(_)),
         _ => false,
     }
+}
+
+/// Returns whether the server or the own client has too many requests.
+const fn is_overload(error: &CallError) -> bool {
+    let CallError::Request { error, .. } = error else { return false };
+    matches!(error, RequestError::Rejected { .. } | RequestError::NotSent(Cause::Full))
 }
 
 fn classify(error: &CallError) -> Class {

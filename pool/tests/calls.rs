@@ -45,6 +45,16 @@ fn a_key_follows_its_preference_list_and_returns_to_a_restarted_owner_at_once() 
 }
 
 #[test]
+fn a_key_stays_with_an_owner_that_is_only_busy() {
+    let mut config = Config::default();
+    config.rpc.max_calls = 1;
+    let site = Site::calm(config);
+    let (first, second) = site.time.run(join(site.pool.call(keyed()), site.pool.call(keyed())));
+    assert_eq!(first.unwrap().body, second.unwrap().body);
+    assert_eq!(site.pool.stats().failed_requests, 0);
+}
+
+#[test]
 fn with_one_candidate_a_key_moves_only_with_the_list() {
     let mut config = without_budget();
     config.max_candidates = NonZeroUsize::MIN;
