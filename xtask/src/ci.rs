@@ -238,7 +238,7 @@ fn names(list: &str, version: &str) -> bool {
 }
 
 /// The benchmarks, each with the directory of the crate that it measures.
-const BENCHES: [(&str, &str); 18] = [
+const BENCHES: [(&str, &str); 20] = [
     ("check", "check"),
     ("clocks", "clocks"),
     ("codec", "codec"),
@@ -251,9 +251,11 @@ const BENCHES: [(&str, &str); 18] = [
     ("million_keys", "coordination"),
     ("node", "quorate"),
     ("partitioning", "partitioning"),
+    ("pool", "pool"),
     ("raft_store", "raft-store"),
     ("resilience", "resilience"),
     ("sim", "sim"),
+    ("testing", "testing"),
     ("transactions", "transactions"),
     ("transport", "transport"),
     ("wal", "wal"),
