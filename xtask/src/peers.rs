@@ -24,7 +24,7 @@ pub fn run(root: &Path, family: Option<&str>, quick: bool, json: bool) -> Result
 fn arguments(family: Option<&str>, quick: bool, json: bool) -> Vec<&str> {
     let mut arguments = vec!["run", "--release", "--manifest-path", MANIFEST];
     // These families need none of the libraries that the others are compared with.
-    if matches!(family, Some("coordination" | "node")) {
+    if matches!(family, Some("coordination" | "node" | "node-secured")) {
         arguments.push("--no-default-features");
     }
     arguments.push("--");

@@ -5,9 +5,9 @@
 //!
 //! A family is `clocks`, `consensus`, `coordination`, `crdt`, `membership`, `node`, `partitioning`,
 //! `resilience`, `sim`, `transactions`, `transport` or `wal`. `wal-appends`, `wal-reads`,
-//! `wal-waits` and `wal-losses` are parts of `wal`. In rows with a ratio below 1, the other library
-//! is better; these rows are kept. A run of a family without `--quick` writes its section of
-//! `RESULTS.md`.
+//! `wal-waits` and `wal-losses` are parts of `wal`, and `node-secured` is one of `node`. In rows
+//! with a ratio below 1, the other library is better; these rows are kept. A run of a family
+//! without `--quick` writes its section of `RESULTS.md`.
 
 #[cfg(feature = "libraries")]
 mod clocks;
@@ -116,8 +116,9 @@ const FAMILIES: &[(&str, Run)] = &[
     ("wal", wal::run),
 ];
 
-/// Parts of `wal`, which can be run alone. They do not write to `RESULTS.md`.
+/// Parts of families, which can be run alone. They do not write to `RESULTS.md`.
 const PARTS: &[(&str, Run)] = &[
+    ("node-secured", node::run_secured),
     #[cfg(feature = "libraries")]
     ("wal-appends", wal::appends),
     #[cfg(feature = "libraries")]

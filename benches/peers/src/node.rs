@@ -23,28 +23,42 @@ pub fn run(is_quick: bool) -> io::Result<Results> {
     let ours = Program::Kv(build::ours()?);
     let released = Program::Kv(build::released()?);
     let hiqlite = Program::Hiqlite(build::hiqlite()?);
-    let secured = Program::Secured(Secured::with_features()?);
-    let plain = Program::Secured(Secured::without_features()?);
 
     let mut rows = Vec::new();
     match env::var_os("ETCD_BIN").map(PathBuf::from) {
         Some(etcd) => rows.extend(with_etcd(&ours, &etcd, rounds)?),
         None => eprintln!("node: ETCD_BIN is not set, so there are no rows for etcd"),
     }
-    let in_turns = |name, ours: &Program, theirs: &Program, peer| {
-        let (mut our_times, mut their_times) = (Vec::new(), Vec::new());
-        for _ in 0..rounds {
-            our_times.push(write_many(ours)?.time);
-            their_times.push(write_many(theirs)?.time);
-        }
-        io::Result::Ok(row(name, peer, "us", (our_times, their_times)))
-    };
     let name = "**64 clients write**";
-    rows.push(in_turns(name, &ours, &released, peer("kv", build::RELEASED, 0.9))?);
-    rows.push(in_turns(name, &ours, &hiqlite, peer("hiqlite", "0.15.3", 2.0))?);
-    let name = "64 clients write, with TLS and metrics";
-    rows.push(in_turns(name, &secured, &plain, peer("ourselves", "without", 0.9))?);
+    rows.push(in_turns(name, &ours, &released, peer("kv", build::RELEASED, 0.9), rounds)?);
+    rows.push(in_turns(name, &ours, &hiqlite, peer("hiqlite", "0.15.3", 2.0), rounds)?);
+    rows.extend(run_secured(is_quick)?.rows);
     Ok(Results { rows, ..Results::default() })
+}
+
+/// Measures the cost of TLS and metrics. The difference is small, so it takes more rounds.
+pub fn run_secured(is_quick: bool) -> io::Result<Results> {
+    let rounds = if is_quick { 1 } else { 11 };
+    let secured = Program::Secured(Secured::with_features()?);
+    let plain = Program::Secured(Secured::without_features()?);
+    let name = "64 clients write, with TLS and metrics";
+    let row = in_turns(name, &secured, &plain, peer("ourselves", "without", 0.9), rounds)?;
+    Ok(Results { rows: vec![row], ..Results::default() })
+}
+
+fn in_turns(
+    name: &str,
+    ours: &Program,
+    theirs: &Program,
+    peer: Peer,
+    rounds: usize,
+) -> io::Result<Row> {
+    let (mut our_times, mut their_times) = (Vec::new(), Vec::new());
+    for _ in 0..rounds {
+        our_times.push(write_many(ours)?.time);
+        their_times.push(write_many(theirs)?.time);
+    }
+    Ok(row(name, peer, "us", (our_times, their_times)))
 }
 
 fn with_etcd(ours: &Program, etcd: &Path, rounds: usize) -> io::Result<Vec<Row>> {

@@ -1,12 +1,14 @@
 //! The streams below and above rustls.
 
+use std::cell::Cell;
 use std::future::poll_fn;
 use std::io::{self, IoSlice};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 
+use bytes::Bytes;
 use futures::FutureExt as _;
 use futures::io::{AsyncRead, AsyncReadExt as _, AsyncWrite};
 use futures_rustls::TlsStream;
@@ -19,11 +21,13 @@ pub(super) struct Encrypted(pub(super) TlsStream<Watched>);
 
 /// The stream below rustls. It notes the arrival of bytes, which rustls shows only once a record of
 /// up to 16 KiB is complete. On a slow link, that may take longer than the allowed silence.
+///
+/// It also reads ahead, because rustls would make one system call for each 4 KiB.
 pub(super) struct Watched {
     stream: Stream,
     activity: Activity,
-    /// A byte that was taken from `stream`, and that the next read returns.
-    peeked: Option<u8>,
+    /// The bytes that were taken from `stream`, and that the next reads return.
+    ahead: Bytes,
 }
 
 /// Says whether bytes have arrived at a [`Watched`] stream.
@@ -36,13 +40,32 @@ pub(crate) async fn peek(mut stream: Stream) -> Result<(u8, Stream), End> {
     if stream.read(&mut first).await? == 0 {
         return Err(End::Closed);
     }
-    let stream = Watched { stream, activity: Activity::default(), peeked: Some(first[0]) };
+    let ahead = Bytes::copy_from_slice(&first);
+    let stream = Watched { stream, activity: Activity::default(), ahead };
     Ok((first[0], Box::new(stream)))
 }
 
 impl Watched {
     pub(super) const fn new(stream: Stream, activity: Activity) -> Self {
-        Self { stream, activity, peeked: None }
+        Self { stream, activity, ahead: Bytes::new() }
+    }
+
+    fn poll_stream(&mut self, cx: &mut Context<'_>, into: &mut [u8]) -> Poll<io::Result<usize>> {
+        let polled = Pin::new(&mut self.stream).poll_read(cx, into);
+        if let Poll::Ready(Ok(1..)) = polled {
+            self.activity.0.store(true, Ordering::Relaxed);
+        }
+        polled
+    }
+
+    /// Fills `ahead`, which stays empty at the end of the stream.
+    fn poll_ahead(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let mut scratch = SCRATCH.take();
+        scratch.resize(AHEAD_BYTES, 0);
+        let polled = self.poll_stream(cx, &mut scratch);
+        let filled = polled.map_ok(|count| self.ahead = Bytes::copy_from_slice(&scratch[..count]));
+        SCRATCH.set(scratch);
+        filled
     }
 }
 
@@ -98,17 +121,15 @@ impl AsyncRead for Watched {
         cx: &mut Context<'_>,
         into: &mut [u8],
     ) -> Poll<io::Result<usize>> {
-        if let Some(first) = into.first_mut()
-            && let Some(peeked) = self.peeked.take()
-        {
-            *first = peeked;
-            return Poll::Ready(Ok(1));
+        if self.ahead.is_empty() {
+            if into.len() >= AHEAD_BYTES {
+                return self.poll_stream(cx, into);
+            }
+            ready!(self.poll_ahead(cx))?;
         }
-        let polled = Pin::new(&mut self.stream).poll_read(cx, into);
-        if let Poll::Ready(Ok(1..)) = polled {
-            self.activity.0.store(true, Ordering::Relaxed);
-        }
-        polled
+        let count = into.len().min(self.ahead.len());
+        into[..count].copy_from_slice(&self.ahead.split_to(count));
+        Poll::Ready(Ok(count))
     }
 }
 
@@ -137,3 +158,11 @@ impl AsyncWrite for Watched {
         Pin::new(&mut self.stream).poll_close(cx)
     }
 }
+
+thread_local! {
+    /// All connections of a thread share this buffer, so that an idle one needs none.
+    static SCRATCH: Cell<Vec<u8>> = const { Cell::new(Vec::new()) };
+}
+
+/// The length of the shortest read of a connection without TLS, which therefore makes no copy.
+const AHEAD_BYTES: usize = 32 << 10;
