@@ -126,10 +126,28 @@ async fn a_restore_needs_an_empty_directory_and_a_correct_clock() {
 async fn a_node_does_not_start_from_an_unfinished_restore() {
     let site = Site::new();
     let config = site.config_among(1, &[1]);
-    restore(&config, &backup_of(&site, &[]).await[..]).expect("the backup is whole");
-    fs::write(config.data.join("RESTORING"), "").expect("there is room");
+    // The restore cannot remove this note, because it is a directory.
+    let note = config.data.join("SKIP");
+    fs::create_dir_all(&note).expect("there is room");
+    let failed = restore(&config, &backup_of(&site, &[]).await[..]);
+    assert!(matches!(failed, Err(BackupError::Unfinished { .. })), "{failed:?}");
+    fs::remove_dir(note).expect("the directory is empty");
     let refused = Node::<Words>::start(config).await;
     assert!(matches!(refused, Err(StartError::HalfRestored { .. })), "{refused:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_backup_that_is_given_up_frees_its_place() {
+    let site = Site::new();
+    let node = site.serve(site.config_among(1, &[1])).await;
+    let client = site.client::<()>(&[1]);
+    // A node has two places.
+    for _ in 0..3 {
+        client.backup().await.expect("a place is free").cancel().await;
+        let saved = client.backup().await.expect("a place is free").save(site.path(1)).await;
+        assert!(matches!(saved, Err(BackupError::File { .. })), "{saved:?}");
+    }
+    node.stop().await;
 }
 
 /// The times of all restores.

@@ -33,7 +33,7 @@ impl Backups {
     pub(super) fn piece(&self, backup: u64, piece: u64) -> Result<Answer, ClientError> {
         let mut kept = lock(&self.kept);
         let Some(found) = kept.get_mut(&backup) else {
-            let reason = "the node has restarted, or has dropped the idle backup: begin a new one";
+            let reason = "the node has restarted, or has dropped the idle backup";
             return Err(ClientError::Refused { reason: reason.to_owned() });
         };
         found.used_at = Instant::now();
