@@ -3,8 +3,8 @@
 #![expect(clippy::unwrap_used, reason = "a panic in a function of a test fails that test")]
 
 mod changes;
+mod kinds;
 mod members;
-mod types;
 
 use futures::future::{join_all, try_join_all};
 use quorate_crdt::hosted::{Element, Replicated};
