@@ -351,7 +351,9 @@ const NODE_NOTES: &str = "
 - `node`, hiqlite: its log is synced before each acknowledgement (`LogSync::Immediate`), and it runs
   SQL for each write. A round has 5,000 writes instead of 100,000, and no snapshot.
 - `node`, TLS and metrics: one program with the state of `kv`, built with and without the features
-  `tls` and `http`. Both ports use TLS.
+  `tls` and `http`. Both ports use TLS. `node-secured` measures this row alone, in eleven rounds.
+  TLS adds no system calls, and takes about 4 % of the processor time of the nodes. But each batch
+  waits while it is encrypted and decrypted on two links in a row. Runs differ by about 0.1.
 ";
 
 const MEMBERSHIP_NOTES: &str = "
