@@ -161,7 +161,6 @@ const FAMILIES: &[Family] = &[
         filter: "raft_keeps_its_laws",
         seeds: 100,
     },
-    Family { name: "testing", package: "quorate-testing", dir: "testing", filter: "", seeds: 50 },
     Family { name: "wal", package: "quorate-wal", dir: "wal", filter: "", seeds: 300 },
     Family {
         name: "clocks",
@@ -215,6 +214,7 @@ const FAMILIES: &[Family] = &[
         seeds: 200,
     },
     Family { name: "sim", package: "quorate-sim", dir: "sim", filter: "a_correct", seeds: 200 },
+    Family { name: "testing", package: "quorate-testing", dir: "testing", filter: "", seeds: 50 },
     Family { name: "node", package: "quorate", dir: "quorate", filter: "", seeds: 10 },
     Family {
         name: "kv",
