@@ -86,6 +86,34 @@ async fn concurrent_transfers_overdraw_nothing_and_survive_a_restart() {
     }
 }
 
+/// The next version of `Account`, whose `commit` has another effect.
+#[derive(Default, Deserialize, Serialize)]
+struct WithFee(i64);
+
+impl Resource for WithFee {
+    type Work = i64;
+
+    fn prepare(&self, _: &i64, _: &[i64]) -> bool {
+        true
+    }
+
+    fn commit(&mut self, change: i64) {
+        self.0 += change - 1;
+    }
+}
+
+#[tokio::test]
+async fn after_a_stop_a_new_program_repeats_no_commit() {
+    let site = Site::new();
+    for _ in 0..3 {
+        let node = start::<Account>(&site, 1).await;
+        ends(node.transact([(NodeId(1), -10)])).await.unwrap();
+        node.stop().await;
+        assert_eq!(start::<WithFee>(&site, 1).await.read(|it| it.0).await, Ok(90));
+        site.empty(1);
+    }
+}
+
 #[tokio::test]
 async fn a_transaction_is_visible_everywhere_when_it_returns() {
     let site = Site::new();

@@ -149,9 +149,20 @@ impl<R: Resource> Ledger<R> {
         self.now = self.now.max(now);
         self.take_outputs().expect("only a start reads stored work");
         let min_bytes = self.config.checkpoint_after.saturating_mul(RECORD_BYTES);
-        if self.is_disk_full || self.log_bytes <= min_bytes.max(self.snapshot_bytes) {
-            return;
+        if !self.is_disk_full && self.log_bytes > min_bytes.max(self.snapshot_bytes) {
+            self.checkpoint();
         }
+    }
+
+    /// Writes a snapshot if a start would otherwise repeat commits.
+    pub(super) fn prepare_stop(&mut self) {
+        if self.last_commit.is_some() {
+            self.checkpoint();
+        }
+    }
+
+    /// Writes a snapshot, and lets the protocol drop the commits in it.
+    fn checkpoint(&mut self) {
         let error = self.write_snapshot().err().map(|error| error.to_string());
         self.outputs.push_back(Output::Event(Notice::Snapshot { error: error.clone() }));
         if error.is_some() {

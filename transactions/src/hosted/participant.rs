@@ -188,9 +188,11 @@ impl<R: Resource> Participant<R> {
         self.running.status()
     }
 
-    /// Stops the node for all clones, and waits until its port and its directory are free. Dropping
-    /// the last handle does the same, but blocks.
+    /// Writes a snapshot, stops the node for all clones, and waits until its port and its directory
+    /// are free. Dropping the last handle writes no snapshot, and blocks.
     pub async fn stop(&self) {
+        // An error means that the node has stopped already.
+        _ = self.running.with(|ledger, _, _| ledger.prepare_stop()).await;
         self.running.stop().await;
     }
 

@@ -52,5 +52,8 @@ pub trait Resource: Default + Serialize + DeserializeOwned + Send + 'static {
     /// A restart repeats the calls since the last snapshot. So the result must depend only on the
     /// arguments, and the method must change nothing but `self`. A panic stops the node, also at
     /// each start until the program is corrected.
+    ///
+    /// For the same reason, a new program must not change the effect of existing work: add a
+    /// variant instead. Otherwise let all transactions end, and call `stop` before the upgrade.
     fn commit(&mut self, work: Self::Work);
 }
