@@ -14,7 +14,12 @@ fn named_set(c: &mut Criterion) {
     let directory = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
     let config = Config::new(NodeId(1), directory.path(), [(NodeId(1), "127.0.0.1:0")]);
     let set = block_on(Replicated::start(config)).unwrap().value::<OrSet<u64>>("set");
-    block_on(set.write(|set| (0..10_000).for_each(|element| set.add(element)))).unwrap();
+    let filled = set.write(|set| {
+        for element in 0..10_000 {
+            set.add(element);
+        }
+    });
+    block_on(filled).unwrap();
     c.bench_function("host/read", |b| b.iter(|| block_on(set.read(OrSet::len)).unwrap()));
 
     let mut group = c.benchmark_group("host/durable add to a set of 10,000");

@@ -159,7 +159,7 @@ impl<T: Serialize + DeserializeOwned + Send> WorkQueue<T> {
     ///
     /// # Errors
     ///
-    /// Those of `receive`. An unreachable cluster is an error, and never looks empty.
+    /// The errors of `receive`. An unreachable cluster is an error, and never looks empty.
     #[doc(alias("long polling", "try_receive"))]
     pub async fn receive_within(&self, wait: Duration) -> Result<Option<Received<T>>, QueueError> {
         self.receive_until(self.link.sleep(wait)).await

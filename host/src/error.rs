@@ -39,7 +39,7 @@ pub enum StartError {
         path: PathBuf,
         /// The id, the protocol and the cluster of this node.
         expected: String,
-        /// Those of the directory.
+        /// The id, the protocol and the cluster that the directory names.
         found: String,
     },
     /// The directory has a log that names no owner. It is unchanged.

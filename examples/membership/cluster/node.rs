@@ -35,7 +35,11 @@ pub(crate) fn run(options: &Options) -> crate::Result {
     let cluster = Cluster::start(config, &options.seed.join(","))?;
     print_line(format_args!("listening at {}", cluster.address()));
     let changes = block_on_stream(cluster.changes());
-    std::thread::Builder::new().spawn(move || changes.for_each(print_line))?;
+    std::thread::Builder::new().spawn(move || {
+        for change in changes {
+            print_line(change);
+        }
+    })?;
 
     if options.until_input_ends {
         io::copy(&mut io::stdin(), &mut io::sink())?;
