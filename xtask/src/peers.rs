@@ -49,7 +49,7 @@ pub fn render(root: &Path) -> Result<(), String> {
 fn arguments(family: Option<&str>, quick: bool, json: bool) -> Vec<&str> {
     let mut arguments = vec!["run", "--release", "--manifest-path", MANIFEST];
     // These families need none of the libraries that the others are compared with.
-    if matches!(family, Some("coordination" | "node" | "node-secured")) {
+    if matches!(family, Some("coordination" | "etcd" | "node" | "node-secured")) {
         arguments.push("--no-default-features");
     }
     arguments.push("--");
@@ -83,6 +83,7 @@ mod tests {
         let given = |family, quick, json| arguments(family, quick, json)[4..].join(" ");
         assert_eq!(given(None, false, false), "--");
         assert_eq!(given(Some("node"), false, false), "--no-default-features -- node");
+        assert_eq!(given(Some("etcd"), false, false), "--no-default-features -- etcd");
         assert_eq!(given(Some("wal"), true, false), "-- wal --quick");
         assert_eq!(given(None, true, true), "-- --quick --json");
     }

@@ -3,12 +3,12 @@
 //!
 //! `cargo run --release --manifest-path benches/peers/Cargo.toml -- [family] [--quick] [--json]`
 //!
-//! A family is `clocks`, `consensus`, `coordination`, `crdt`, `membership`, `node`, `partitioning`,
-//! `resilience`, `sim`, `transactions`, `transport` or `wal`. `wal-appends`, `wal-reads`,
-//! `wal-waits` and `wal-losses` are parts of `wal`, and `node-secured` is one of `node`. In rows
-//! with a ratio below 1, the other library is better; these rows are kept. A run of a family
-//! without `--quick` writes its section of `recorded.txt`, from which `cargo xtask peers` makes
-//! `RESULTS.md`.
+//! A family is `clocks`, `consensus`, `coordination`, `crdt`, `etcd`, `membership`, `node`,
+//! `partitioning`, `resilience`, `sim`, `transactions`, `transport` or `wal`. `wal-appends`,
+//! `wal-reads`, `wal-waits` and `wal-losses` are parts of `wal`, and `node-secured` is one of
+//! `node`. In rows with a ratio below 1, the other library is better; these rows are kept. A run of
+//! a family without `--quick` writes its section of `recorded.txt`, from which `cargo xtask peers`
+//! makes `RESULTS.md`.
 
 #[cfg(feature = "libraries")]
 mod clocks;
@@ -17,6 +17,7 @@ mod consensus;
 mod coordination;
 #[cfg(feature = "libraries")]
 mod crdt;
+mod etcd;
 #[cfg(feature = "libraries")]
 mod membership;
 mod node;
@@ -69,7 +70,8 @@ fn main() -> io::Result<()> {
     for &(name, run) in FAMILIES {
         if family.is_none_or(|it| it == name) {
             let part = run(is_quick)?;
-            if !is_quick {
+            let is_partial = name == "etcd" && etcd::is_partial();
+            if !is_quick && !is_partial {
                 report::write(name, &part)?;
             }
             results.add(part);
@@ -100,6 +102,7 @@ const FAMILIES: &[(&str, Run)] = &[
     ("coordination", coordination::run),
     #[cfg(feature = "libraries")]
     ("crdt", crdt::run),
+    ("etcd", etcd::run),
     #[cfg(feature = "libraries")]
     ("membership", membership::run),
     ("node", node::run),

@@ -2,7 +2,7 @@
 //! release. All run in turns, each member as a process with a folder on the same disk. The clients
 //! are one more process.
 
-mod build;
+pub mod build;
 pub mod cluster;
 pub mod etcd;
 mod secured;

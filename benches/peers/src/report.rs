@@ -223,6 +223,7 @@ fn section(family: &str, results: &Results) -> io::Result<String> {
         "consensus" => CONSENSUS_NOTES,
         "coordination" => COORDINATION_NOTES,
         "crdt" => CRDT_NOTES,
+        "etcd" => ETCD_NOTES,
         "membership" => MEMBERSHIP_NOTES,
         "node" => NODE_NOTES,
         "partitioning" => PARTITIONING_NOTES,
@@ -329,6 +330,24 @@ const CRDT_NOTES: &str = "
   of seen changes, to an index and to the entry. So a peer gets only the changes that it lacks,
   and a reset takes exactly what it has seen. The counters of the others are maps of sums without
   either.
+";
+
+const ETCD_NOTES: &str = "
+- `etcd`: three processes of `mini-etcd` or of etcd share one disk, and sync their logs. Only one
+  cluster runs at a time. Both get the same requests from one client, made with tonic, which has one
+  thread and one connection to each member. It checks revisions, counts, values and events. Values
+  have 256 bytes. Each of three rounds has a new cluster with 10,000 keys.
+- `etcd`, puts and gets: each stream waits for an answer before it sends its next request. Puts go
+  to the leader, and gets are linearizable. CPU time is that of the three members.
+- `etcd`, watches: 1,000 watches of one key are spread over all members. A time lasts from sending a
+  put until every watch has its event. The Go client multiplexes its watches on one stream.
+- `etcd`, restart: transactions of 128 puts write the keys once. All members are then killed with
+  `SIGKILL` and started, three times. Their files stay in the page cache. A time ends when every
+  member has answered a linearizable read of the last key, so it includes an election. Memory is
+  the resident set of the median member at that moment. The kernel can reclaim its mapped files,
+  such as the database of etcd.
+- `etcd`, settings: both sides have their defaults, except that etcd has `--snapshot-count 100` for
+  the restart. By default it would take no snapshot here, and load its whole log into memory.
 ";
 
 const NODE_NOTES: &str = "

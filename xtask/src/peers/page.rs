@@ -93,6 +93,10 @@ mod tests {
                 "| b | c 1 | 2.00 s | - | - | 33, 35 |\n",
             ),
             (
+                format!("{header}| a | b | c 1 | s | 1 | 2 | 2 | 3 missed | d (floor 1.0 met) |"),
+                "| 2.00 | d |\n",
+            ),
+            (
                 format!("{header}| a | b | tonic 9 | s | 1 | 2 | 2 | - | d |"),
                 "| **The work differs:** tonic speaks gRPC over HTTP/2; d |\n",
             ),

@@ -44,11 +44,12 @@ impl<'a> Row<'a> {
 
     /// Returns the difference in the work, and the recorded note without any target.
     pub(super) fn remarks(&self) -> String {
-        let note = match self.note.split_once(" (at most ") {
+        let note = self.note.split_once("(floor ").map_or(self.note, |(it, _)| it.trim_end());
+        let note = match note.split_once(" (at most ") {
             Some((before, rest)) => {
                 format!("{before}{}", rest.split_once(')').map_or("", |(_, after)| after))
             }
-            None => self.note.to_owned(),
+            None => note.to_owned(),
         };
         match self.difference() {
             Some(text) if note.is_empty() => format!("**The work differs:** {text}"),

@@ -30,6 +30,16 @@ pub fn released() -> io::Result<PathBuf> {
     build(&folder, "kv-released")
 }
 
+/// Builds `mini-etcd` of the workspace `systems`.
+pub fn mini_etcd() -> io::Result<PathBuf> {
+    let target = root().join("target");
+    let mut cargo = Command::new("cargo");
+    cargo.args(["build", "--release", "--manifest-path", "systems/Cargo.toml"]);
+    cargo.args(["--bin", "mini-etcd", "--target-dir"]).arg(&target);
+    succeed(cargo.current_dir(root()))?;
+    Ok(target.join("release/mini-etcd"))
+}
+
 /// Builds the program in `benches/peers/hiqlite`.
 pub fn hiqlite() -> io::Result<PathBuf> {
     let target = target().join("hiqlite");

@@ -18,6 +18,8 @@ use super::secured::Secured;
 pub enum Program {
     Kv(PathBuf),
     Etcd(PathBuf),
+    /// Its clients are those of etcd.
+    MiniEtcd(PathBuf),
     /// Its clients only write.
     Hiqlite(PathBuf),
     /// Its clients only write.
@@ -44,6 +46,8 @@ pub struct Cluster<'a> {
     members: Vec<Child>,
     /// The addresses for clients.
     clients: Vec<String>,
+    /// The addresses for other members.
+    peers: Vec<String>,
     folder: TempDir,
 }
 
@@ -54,18 +58,41 @@ impl Load {
 impl<'a> Cluster<'a> {
     /// Starts three members, and waits until they accept writes.
     pub fn start(program: &'a Program) -> io::Result<Self> {
-        let folder = tempfile::tempdir_in(FOLDER)?;
-        let addresses = free_addresses(6)?;
-        let (peers, clients) = addresses.split_at(3);
-        let mut cluster = Self { program, members: Vec::new(), clients: clients.to_vec(), folder };
-        for index in 0..clients.len() {
-            let data = cluster.folder.path().join(index.to_string());
-            fs::create_dir(&data)?;
-            let mut command = cluster.member(index, peers, &data)?;
-            cluster.members.push(command.stdout(Stdio::null()).stderr(Stdio::null()).spawn()?);
-        }
+        let mut cluster = Self::new(program)?;
+        cluster.spawn(&[])?;
         cluster.load(&Load { clients: 1, operations: 1, is_read: false })?;
         Ok(cluster)
+    }
+
+    /// Chooses the addresses and the directory of three members, and starts none.
+    pub fn new(program: &'a Program) -> io::Result<Self> {
+        fs::create_dir_all(FOLDER)?;
+        let folder = tempfile::tempdir_in(FOLDER)?;
+        let mut peers = free_addresses(6)?;
+        let clients = peers.split_off(3);
+        Ok(Self { program, members: Vec::new(), clients, peers, folder })
+    }
+
+    /// Starts the members with additional `flags`, and does not wait for them.
+    pub fn spawn(&mut self, flags: &[&str]) -> io::Result<()> {
+        for index in 0..self.clients.len() {
+            let data = self.folder.path().join(index.to_string());
+            fs::create_dir_all(&data)?;
+            let mut command = self.member(index, &self.peers, &data)?;
+            command.args(flags).stdout(Stdio::null()).stderr(Stdio::null());
+            self.members.push(command.spawn()?);
+        }
+        Ok(())
+    }
+
+    /// Kills all members with `SIGKILL`, and keeps their files.
+    pub fn kill(&mut self) {
+        for member in &mut self.members {
+            _ = member.kill();
+        }
+        for mut member in self.members.drain(..) {
+            _ = member.wait();
+        }
     }
 
     /// Runs clients until they have made all operations.
@@ -95,7 +122,7 @@ impl<'a> Cluster<'a> {
     /// Returns how long no write succeeds after the leader was killed.
     pub fn kill_leader(&mut self) -> io::Result<Duration> {
         let leader = match self.program {
-            Program::Etcd(_) => etcd::leader(&self.clients)?,
+            Program::Etcd(_) | Program::MiniEtcd(_) => etcd::leader(&self.clients)?,
             Program::Hiqlite(_) | Program::Secured(_) => None,
             Program::Kv(path) => {
                 let endpoints = self.clients.join(",");
@@ -120,6 +147,26 @@ impl<'a> Cluster<'a> {
         &self.clients
     }
 
+    /// Returns the process ids of the members.
+    pub fn process_ids(&self) -> impl Iterator<Item = u32> {
+        self.members.iter().map(Child::id)
+    }
+
+    /// Returns the time of all processors that the members have used.
+    pub fn members_cpu(&self) -> io::Result<Duration> {
+        self.members.iter().map(cpu).sum()
+    }
+
+    /// Fails if the process of a member has ended.
+    pub fn check_running(&self) -> io::Result<()> {
+        for (node, member) in (1..).zip(&self.members) {
+            if state(member)? == 'Z' {
+                return Err(io::Error::other(format!("member {node} has exited")));
+            }
+        }
+        Ok(())
+    }
+
     fn member(&self, index: usize, peers: &[String], data: &Path) -> io::Result<Command> {
         let node = (index + 1).to_string();
         let client = &self.clients[index];
@@ -129,9 +176,13 @@ impl<'a> Cluster<'a> {
                 command = etcd::member(path, index, peers, client);
                 command.arg(data);
             }
+            Program::MiniEtcd(path) => {
+                command = Command::new(path);
+                command.args(["--id", &node, "--peers", &numbered(peers), "--listen", client]);
+                command.arg("--data").arg(data);
+            }
             Program::Kv(path) => {
-                let all = (1..).zip(peers).map(|(node, peer)| format!("{node}={peer}"));
-                let peers = all.collect::<Vec<_>>().join(",");
+                let peers = numbered(peers);
                 command = Command::new(path);
                 command.args(["node", "--id", &node, "--client", client, "--peers", &peers]);
                 command.arg("--data").arg(data);
@@ -152,7 +203,7 @@ impl<'a> Cluster<'a> {
         let (clients, operations) = (load.clients.to_string(), load.operations.to_string());
         let endpoints = self.clients.join(",");
         Ok(match self.program {
-            Program::Etcd(_) => {
+            Program::Etcd(_) | Program::MiniEtcd(_) => {
                 let kind = if load.is_read { "get" } else { "put" };
                 // Writes go to the leader, as those of `kv` do. A single write may find none.
                 let is_for_leader = !load.is_read && 1 < load.operations;
@@ -183,19 +234,18 @@ impl<'a> Cluster<'a> {
             }
         })
     }
-
-    fn members_cpu(&self) -> io::Result<Duration> {
-        self.members.iter().map(cpu).sum()
-    }
 }
 
 impl Drop for Cluster<'_> {
     fn drop(&mut self) {
-        for member in &mut self.members {
-            _ = member.kill();
-            _ = member.wait();
-        }
+        self.kill();
     }
+}
+
+/// Returns the addresses as `1=A,2=B,3=C`.
+fn numbered(peers: &[String]) -> String {
+    let all = (1..).zip(peers).map(|(node, peer)| format!("{node}={peer}"));
+    all.collect::<Vec<_>>().join(",")
 }
 
 /// Returns addresses on this machine that were free a moment ago.

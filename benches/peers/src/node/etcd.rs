@@ -16,31 +16,41 @@ use tonic::transport::{Channel, Endpoint};
 use tonic_prost::ProstCodec;
 
 #[derive(Clone, PartialEq, prost::Message)]
-struct Put {
+pub struct Put {
     #[prost(bytes = "bytes", tag = "1")]
-    key: Bytes,
+    pub key: Bytes,
     #[prost(bytes = "bytes", tag = "2")]
-    value: Bytes,
+    pub value: Bytes,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
-struct Range {
+pub struct Range {
     #[prost(bytes = "bytes", tag = "1")]
-    key: Bytes,
+    pub key: Bytes,
+    #[prost(bytes = "bytes", tag = "2")]
+    pub range_end: Bytes,
+    #[prost(bool, tag = "9")]
+    pub count_only: bool,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
-struct Found {
+pub struct Found {
+    #[prost(message, optional, tag = "1")]
+    pub header: Option<Header>,
     #[prost(message, repeated, tag = "2")]
-    values: Vec<KeyValue>,
+    pub values: Vec<KeyValue>,
+    #[prost(uint64, tag = "4")]
+    pub count: u64,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
-struct KeyValue {
+pub struct KeyValue {
     #[prost(bytes = "bytes", tag = "1")]
-    key: Bytes,
+    pub key: Bytes,
+    #[prost(uint64, tag = "3")]
+    pub mod_revision: u64,
     #[prost(bytes = "bytes", tag = "5")]
-    value: Bytes,
+    pub value: Bytes,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -52,9 +62,11 @@ struct Status {
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
-struct Header {
+pub struct Header {
     #[prost(uint64, tag = "2")]
-    member: u64,
+    pub member: u64,
+    #[prost(uint64, tag = "3")]
+    pub revision: u64,
 }
 
 /// Returns the command that starts a member. Its folder follows as the last argument.
@@ -129,7 +141,7 @@ async fn operate(
         // A new cluster has no leader yet.
         loop {
             let answer = if is_read {
-                let range = Range { key: key.clone() };
+                let range = Range { key: key.clone(), ..Range::default() };
                 call::<_, Found>(&mut grpc, "/etcdserverpb.KV/Range", range, within).await.map(drop)
             } else {
                 let put = Put { key: key.clone(), value: value.clone() };
