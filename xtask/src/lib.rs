@@ -2,6 +2,7 @@
 
 mod changes;
 pub mod ci;
+pub mod clients;
 pub mod compat;
 pub mod fuzz;
 pub mod metadata;

@@ -5,7 +5,7 @@ use std::process::ExitCode;
 
 use clap::builder::PossibleValuesParser;
 use clap::{Parser, Subcommand, value_parser};
-use xtask::{ci, compat, fuzz, mutants, outside, patterns, peers, sim, test, tidy};
+use xtask::{ci, clients, compat, fuzz, mutants, outside, patterns, peers, sim, test, tidy};
 
 /// Commands for developers of this workspace.
 #[derive(Debug, Parser)]
@@ -98,6 +98,18 @@ enum Command {
     },
     /// Checks the current crates with the programs, directories and running clusters of releases.
     Compat,
+    /// Runs outside clients against the servers of `systems/`, and against the original servers.
+    Clients {
+        /// Default: all.
+        #[arg(value_parser = PossibleValuesParser::new(clients::names()))]
+        system: Option<String>,
+        /// Only groups of cases whose names contain this text.
+        #[arg(long, value_name = "TEXT")]
+        case: Option<String>,
+        /// Runs the slow groups against the original server, too.
+        #[arg(long)]
+        control: bool,
+    },
     /// Uses the committed crates without a checkout: the program of the README, `kv`, and packages.
     Outside,
     /// Checks the book, the index of patterns, all links, and the figures in READMEs.
@@ -132,6 +144,11 @@ fn main() -> ExitCode {
             mutants::run(root, mutants::Choice { family, name, changed, minutes })
         }
         Command::Compat => compat::run(root),
+        Command::Clients { system, case, control } => {
+            let system = system.as_deref();
+            let case = case.as_deref();
+            clients::run(root, clients::Choice { system, case, control })
+        }
         Command::Outside => outside::run(root),
         Command::Patterns { update } => patterns::run(root, update),
     };
@@ -167,6 +184,7 @@ mod tests {
             ("fuzz --seconds 0", ErrorKind::ValueValidation),
             ("fuzz wal --seed 0", ErrorKind::ValueValidation),
             ("mutants chess", ErrorKind::InvalidValue),
+            ("clients chess", ErrorKind::InvalidValue),
             ("ci now", ErrorKind::UnknownArgument),
         ] {
             let words = ["xtask"].into_iter().chain(line.split_whitespace());
@@ -192,6 +210,8 @@ mod tests {
             "mutants",
             "mutants wal",
             "patterns",
+            "clients",
+            "clients etcd --case patroni --control",
         ] {
             let words = ["xtask"].into_iter().chain(line.split_whitespace());
             assert!(Arguments::try_parse_from(words).is_ok(), "{line}");

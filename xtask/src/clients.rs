@@ -1,0 +1,87 @@
+//! Runs outside clients against the servers of `systems/`, and against the originals as a control.
+
+mod etcd;
+mod files;
+mod http;
+mod install;
+mod patroni;
+mod process;
+mod report;
+mod wait;
+
+use std::env;
+use std::path::{Path, PathBuf};
+
+use self::install::Installer;
+use self::report::Report;
+use crate::metadata::Metadata;
+use crate::shell;
+
+/// Selects the cases to run.
+#[derive(Clone, Copy, Debug)]
+pub struct Choice<'a> {
+    /// The system, or `None` for all.
+    pub system: Option<&'a str>,
+    /// A text that the name of a group must contain.
+    pub case: Option<&'a str>,
+    /// Whether slow groups also run against the original server.
+    pub control: bool,
+}
+
+/// Returns the names of the systems.
+pub fn names() -> impl Iterator<Item = &'static str> {
+    SYSTEMS.iter().map(|system| system.name)
+}
+
+/// Runs the chosen groups, and prints one line for each case.
+///
+/// Outside programs stay in `target/clients`. After a failure, `target/clients/runs` has the data
+/// and the output of all processes of the group.
+///
+/// # Errors
+///
+/// If a case fails or cannot run, or if `choice` matches no group.
+pub fn run(root: &Path, choice: Choice<'_>) -> Result<(), String> {
+    let target = Metadata::read(root)?.target_directory;
+    let mut report = Report::new(target.join("clients/runs"));
+    let installer = Installer { directory: target.join("clients") };
+    let context = Context { root, target, installer, choice };
+    for system in SYSTEMS {
+        if choice.system.is_none_or(|name| name == system.name) {
+            (system.run)(&context, &mut report)?;
+        }
+    }
+    report.finish()
+}
+
+struct System {
+    name: &'static str,
+    run: fn(&Context<'_>, &mut Report) -> Result<(), String>,
+}
+
+/// The inputs that all systems share.
+struct Context<'a> {
+    root: &'a Path,
+    target: PathBuf,
+    installer: Installer,
+    choice: Choice<'a>,
+}
+
+impl Context<'_> {
+    /// Builds a program of `systems/`, unless the environment `variable` has its path.
+    fn server(&self, name: &str, variable: &str) -> Result<PathBuf, String> {
+        if let Some(path) = env::var_os(variable).map(PathBuf::from) {
+            let fail = |error| format!("{variable}={}: {error}", path.display());
+            return path.canonicalize().map_err(fail);
+        }
+        let mut cargo = shell::cargo(self.root);
+        cargo.args(["build", "--release", "--manifest-path", "systems/Cargo.toml", "--bin", name]);
+        cargo.arg("--target-dir").arg(&self.target);
+        if !cargo.status().is_ok_and(|status| status.success()) {
+            return Err(format!("{name} cannot be built"));
+        }
+        Ok(self.target.join("release").join(name))
+    }
+}
+
+const SYSTEMS: &[System] = &[System { name: "etcd", run: etcd::run }];
