@@ -48,6 +48,10 @@ pub(crate) struct Progress {
     pub(crate) applied: AtomicU64,
     /// Whether commands may use version 2 of the formats.
     pub(crate) is_upgraded: AtomicBool,
+    /// Whether this node has committed an entry that raises the cluster version to 2.
+    pub(crate) has_raised_version: AtomicBool,
+    /// The term of the last change of the leader.
+    pub(crate) term: AtomicU64,
     /// Whether the storage may forget its doubt.
     pub(crate) has_doubt_ended: AtomicBool,
     /// The lowest stamp with which the state would apply a new write of a remote client.
@@ -178,7 +182,8 @@ impl<S: StateMachine> Application<Relay> for Dispatcher<S> {
 
     fn event(&mut self, event: Event) {
         match event {
-            Event::Raft(raft::Event::LeaderChanged { leader, .. }) => {
+            Event::Raft(raft::Event::LeaderChanged { leader, term, .. }) => {
+                self.progress.term.store(term.0, Ordering::Relaxed);
                 self.progress.set_leader(leader);
             }
             Event::Raft(_) => {}

@@ -8,6 +8,7 @@
 //!                                132 restored      identity | u64 microseconds since 1970
 //!                                133 max_clients   key | u32, not 0
 //!                                134 batch         key | batch; the key only finds the caller
+//!                                135 version_2     key
 //!                                0 to 127          not written by a node of this crate
 //! key        u128 sender | u64 number | u64 oldest open number
 //! member     u64 node | u8 0 = removed, 1 = added, 2 = added as a read replica | address
@@ -40,6 +41,8 @@ pub(crate) enum Entry {
     MaxClients(Key, NonZeroU32),
     /// Commands of a remote client.
     Batch(Key, Batch),
+    /// Raises the cluster version, before a command that older nodes cannot read.
+    Version2(Key),
     /// An entry of an older program, which `StateMachine::migrate_command` reads.
     Foreign(Bytes),
 }
@@ -79,7 +82,8 @@ impl Entry {
             Self::Write(key, _)
             | Self::Member(key, _)
             | Self::MaxClients(key, _)
-            | Self::Batch(key, _) => Some(*key),
+            | Self::Batch(key, _)
+            | Self::Version2(key) => Some(*key),
             Self::Cluster(_) | Self::Restored { .. } | Self::Foreign(_) => None,
         }
     }
@@ -88,7 +92,9 @@ impl Entry {
     pub(crate) const fn needs_version_2(&self) -> bool {
         match self {
             Self::Member(_, member) => member.is_reader,
-            Self::Restored { .. } | Self::MaxClients(..) | Self::Batch(..) => true,
+            Self::Restored { .. } | Self::MaxClients(..) | Self::Batch(..) | Self::Version2(_) => {
+                true
+            }
             Self::Write(..) | Self::Cluster(_) | Self::Foreign(_) => false,
         }
     }
@@ -118,6 +124,10 @@ impl Wire for Entry {
                 out.put_u32_le(count.get());
             }
             Self::Batch(key, batch) => encode_batch(*key, batch, out),
+            Self::Version2(key) => {
+                out.put_u8(VERSION_2);
+                encode_key(*key, out);
+            }
             Self::Foreign(bytes) => out.extend_from_slice(bytes),
         }
     }
@@ -149,6 +159,7 @@ impl Wire for Entry {
                 Self::MaxClients(key, count.ok_or(zero)?)
             }
             BATCH => Self::Batch(decode_key(Group::Node, input)?, Batch::decode(input)?),
+            VERSION_2 => Self::Version2(decode_key(Group::Node, input)?),
             found => return Err(DecodeError::UnknownKind { field: "form", found }),
         };
         if !input.is_empty() {
@@ -211,5 +222,6 @@ const CLUSTER: u8 = 131;
 const RESTORED: u8 = 132;
 const MAX_CLIENTS: u8 = 133;
 const BATCH: u8 = 134;
+const VERSION_2: u8 = 135;
 
 const KEY_BYTES: usize = 32;

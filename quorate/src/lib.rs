@@ -69,4 +69,4 @@ pub use quorate_consensus::{self, Index, NodeId};
 pub use quorate_core;
 #[cfg(feature = "tls")]
 pub use quorate_transport::{TlsConfig, TlsStage};
-pub use status::{PeerProblem, Reason, Status};
+pub use status::{PeerProblem, Reason, Status, Summary};

@@ -99,6 +99,18 @@ pub trait StateMachine: Clone + Default + Serialize + DeserializeOwned + Send + 
         _ = time;
     }
 
+    /// Returns whether the members that run version 0.1.0 of this crate cannot read `command`. The
+    /// default is `false`.
+    ///
+    /// These members know no trials. Such a command is therefore refused as
+    /// [`NotUpgraded`](crate::WriteError::NotUpgraded) until all members have shown a newer
+    /// version. The cluster version then rises to 2, and 0.1.0 cannot return.
+    #[must_use]
+    fn needs_version_2(command: &Self::Command) -> bool {
+        _ = command;
+        false
+    }
+
     /// Reads a command that serde cannot read, or of which it would ignore a part. The node stops
     /// if this returns `None`, which is the default.
     #[must_use]

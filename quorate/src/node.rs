@@ -15,6 +15,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use futures::FutureExt as _;
 use futures::channel::oneshot;
 use futures::future::{BoxFuture, Shared};
+use quorate_consensus::Term;
 use quorate_core::{Certainty, Instant, NodeId};
 use quorate_transport::{Handle, Host};
 
@@ -30,7 +31,7 @@ use crate::requests::Request;
 use crate::running::Runner;
 use crate::service::Service;
 use crate::state::{Caller, Task};
-use crate::status::Status;
+use crate::status::{Status, Summary};
 use crate::threads::Queues;
 
 /// A node that replicates the state `S`. Cheap to clone.
@@ -237,6 +238,29 @@ impl<S: StateMachine> Node<S> {
         status.command_error.clone_from(&self.command_error());
         status.refused_calls = self.shared.service.refused_calls();
         Ok(status)
+    }
+
+    /// Returns the parts of the status that a server needs for each request. Does not wait.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// use quorate::{Node, StateMachine};
+    ///
+    /// fn accepts_calls<S: StateMachine>(node: &Node<S>) -> bool {
+    ///     let summary = node.summary();
+    ///     summary.leader.is_some() && summary.open_requests < 1000
+    /// }
+    /// ```
+    #[must_use]
+    pub fn summary(&self) -> Summary {
+        let progress = self.progress();
+        Summary {
+            identity: progress.identity.get().map(|identity| identity.id),
+            leader: progress.leader(),
+            term: Term(progress.term.load(Ordering::Relaxed)),
+            open_requests: self.shared.open.load(Ordering::Relaxed),
+        }
     }
 
     /// Stops the node: hands leadership over, waits for open requests for at most an election

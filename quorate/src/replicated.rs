@@ -31,6 +31,8 @@ pub(crate) struct Replicated<S> {
     requests: Requests,
     /// The nodes that were added or removed since the cluster was founded.
     pub(crate) members: BTreeMap<NodeId, Member>,
+    /// Whether the state may have parts that older nodes cannot read.
+    is_version_2: bool,
 }
 
 /// The effect of an entry, apart from that on the state.
@@ -117,6 +119,11 @@ impl<S: StateMachine> Replicated<S> {
                 }
                 Ok(Effect::Set(key.request))
             }
+            // A repeat has no effect, so the table of requests is not needed.
+            Entry::Version2(key) => {
+                self.is_version_2 = true;
+                Ok(Effect::Set(key.request))
+            }
             // The core handles this entry.
             Entry::Cluster(_) => Ok(Effect::None),
             Entry::Restored { micros, .. } => {
@@ -169,10 +176,11 @@ impl<S: StateMachine> Replicated<S> {
 
     /// Encodes a snapshot, and checks that the state reads back.
     pub(crate) fn encode(self, encoding: Encoding) -> Result<Bytes, EncodeError> {
-        let Self { state, requests, members } = self;
+        let Self { state, requests, members, is_version_2 } = self;
         let Encoding { label, form, prefixes } = encoding;
         let mut out = BytesMut::new();
-        let is_version_2 = requests.needs_version_2() || members.values().any(|it| it.is_reader);
+        let is_version_2 =
+            is_version_2 || requests.needs_version_2() || members.values().any(|it| it.is_reader);
         Header { label, members, max_clients: requests.max_clients, is_version_2 }.encode(&mut out);
         requests.encode(&mut out);
         drop(requests);
@@ -182,14 +190,15 @@ impl<S: StateMachine> Replicated<S> {
 
     /// Decodes a snapshot.
     pub(crate) fn decode(mut bytes: Bytes) -> Result<Self, Unreadable> {
-        let Some(Header { members, max_clients, .. }) = Header::decode(&mut bytes)? else {
+        let Some(Header { members, max_clients, is_version_2, .. }) = Header::decode(&mut bytes)?
+        else {
             let state = S::migrate_state(&bytes).ok_or(Unreadable::Foreign)?;
             return Ok(Self { state, ..Self::default() });
         };
         let mut requests = Requests::decode(&mut bytes)?;
         requests.max_clients = max_clients;
         let state = codec::decode_state(&bytes, S::migrate_state)?;
-        Ok(Self { state, requests, members })
+        Ok(Self { state, requests, members, is_version_2 })
     }
 
     fn apply_once(

@@ -5,7 +5,7 @@ use std::fmt;
 use std::net::SocketAddr;
 use std::time::SystemTime;
 
-use quorate_consensus::{Index, Membership, raft};
+use quorate_consensus::{Index, Membership, Term, raft};
 use quorate_core::NodeId;
 use serde::{Deserialize, Serialize};
 
@@ -72,6 +72,21 @@ pub struct Status {
     pub refused_calls: u64,
     /// When the certificate of this node expires. `None` without TLS.
     pub certificate_expires_at: Option<SystemTime>,
+}
+
+/// A few facts about a node, from [`Node::summary`](crate::Node::summary).
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+#[non_exhaustive]
+pub struct Summary {
+    /// The identity of the cluster. `None` while this node is empty.
+    pub identity: Option<u64>,
+    /// The leader, if this node knows one.
+    pub leader: Option<NodeId>,
+    /// The term of the last change of the leader, or 0 if there was none since the start.
+    pub term: Term,
+    /// The requests that count for [`Config::max_requests`](crate::Config::max_requests). A request
+    /// whose caller has given up counts until it ends.
+    pub open_requests: usize,
 }
 
 /// A peer that a node waits for, or refuses. `Display` says what to do.

@@ -1,13 +1,14 @@
-//! A cluster that the release 6f20824 has founded begins to use remote clients.
+//! A cluster that the release 6f20824 has founded begins to use version 2 of the formats.
 
 use std::time::Duration;
 
 use quorate::simulated::{Application, Options, RemoteClient};
-use quorate::{ClientError, NodeId, Reason};
+use quorate::{ClientError, NodeId, Reason, StateMachine, WriteError};
+use serde::{Deserialize, Serialize};
 
-use crate::conformance::read;
+use crate::conformance::{read, store};
 use crate::lockstep::Cluster;
-use crate::site::Words;
+use crate::site::{Site, Words, start, stop_all, until};
 
 /// Returns three nodes with a computed identity, to which older nodes could belong.
 fn upgraded_cluster() -> Cluster<Words> {
@@ -96,4 +97,47 @@ fn an_addition_that_waits_for_an_answer_can_be_taken_back() {
     cluster.start(4, &[]);
     cluster.run();
     assert!(!cluster.relay(1).status().membership.contains(NodeId(4)));
+}
+
+/// `Words`, of which those in upper case are new commands.
+#[derive(Clone, Default, Deserialize, Serialize)]
+struct NewerWords(Vec<String>);
+
+impl StateMachine for NewerWords {
+    type Command = String;
+    type Answer = usize;
+
+    fn apply(&mut self, word: String) -> usize {
+        self.0.push(word);
+        self.0.len()
+    }
+
+    fn needs_version_2(word: &String) -> bool {
+        word.starts_with(char::is_uppercase)
+    }
+}
+
+#[tokio::test]
+async fn the_first_new_command_needs_a_new_answer_of_every_member() {
+    let site = Site::new();
+    store(&site.config(1).data, read("records_1")).await;
+    let run = async |id| start::<NewerWords>(site.joiner(id, &[1, 2, 3])).await;
+    let nodes = [run(1).await, run(2).await, run(3).await];
+    for id in [2, 3] {
+        nodes[0].add(NodeId(id), site.address(id)).await.expect("it runs");
+    }
+    nodes[2].stop().await;
+    let refused = nodes[0].write("TEA".to_owned()).await;
+    assert!(matches!(refused, Err(WriteError::NotUpgraded { node: NodeId(3), .. })), "{refused:?}");
+    let count = nodes[0].write("tea".to_owned()).await.expect("old commands still work");
+
+    let third = run(3).await;
+    until(&nodes[0], |status| status.peer_problems.is_empty()).await;
+    assert_eq!(nodes[0].write("TEA".to_owned()).await, Ok(count + 1));
+
+    // The log tells the version to the other members.
+    nodes[1].read(|_| ()).await.expect("there is a leader");
+    third.stop().await;
+    assert_eq!(nodes[1].write("TEA".to_owned()).await, Ok(count + 2));
+    stop_all(&nodes).await;
 }

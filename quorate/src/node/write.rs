@@ -8,6 +8,7 @@ use bytes::Bytes;
 use super::{Node, RequestKey};
 use crate::codec;
 use crate::error::WriteError;
+use crate::identity::Identity;
 use crate::machine::StateMachine;
 use crate::meter::Kind;
 use crate::relay::{Content, Relay};
@@ -46,9 +47,13 @@ impl<S: StateMachine> Node<S> {
     /// }
     /// ```
     pub async fn write(&self, command: S::Command) -> Result<S::Answer, WriteError> {
+        let needs_version_2 = S::needs_version_2(&command);
         let command = self.encode(&command);
         let written = async {
             let content = Content::Command(command?);
+            if needs_version_2 {
+                self.raise_version().await?;
+            }
             self.request(|relay, now| relay.write(now, content), Caller::Write).await
         };
         self.observe(Kind::Write, written).await
@@ -97,10 +102,14 @@ impl<S: StateMachine> Node<S> {
         key: RequestKey,
         command: S::Command,
     ) -> Result<S::Answer, WriteError> {
+        let needs_version_2 = S::needs_version_2(&command);
         let command = self.encode(&command);
         let RequestKey { client, number } = key;
         let written = async {
             let command = command?;
+            if needs_version_2 {
+                self.raise_version().await?;
+            }
             let open = move |relay: &mut Relay, now| relay.write_once(now, client, number, command);
             self.request(open, Caller::Write).await
         };
@@ -132,6 +141,25 @@ impl<S: StateMachine> Node<S> {
     /// ```
     pub async fn set_max_clients(&self, count: NonZeroU32) -> Result<(), WriteError> {
         self.change(Content::MaxClients(count)).await
+    }
+
+    /// Makes sure that the cluster has version 2. An upgraded cluster needs an entry for that.
+    async fn raise_version(&self) -> Result<(), WriteError> {
+        let progress = self.progress();
+        if progress.has_raised_version.load(Ordering::Relaxed)
+            || progress.identity.get().is_some_and(Identity::is_random)
+        {
+            return Ok(());
+        }
+        match self.change(Content::Version2).await {
+            Ok(()) => {
+                progress.has_raised_version.store(true, Ordering::Relaxed);
+                Ok(())
+            }
+            // The command of the caller was certainly not written.
+            Err(WriteError::Unknown) => Err(WriteError::NoLeader),
+            Err(error) => Err(error),
+        }
     }
 
     /// Encodes a command, and checks that it reads back.

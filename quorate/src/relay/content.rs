@@ -22,6 +22,8 @@ pub(crate) enum Content {
         is_forced: bool,
     },
     MaxClients(NonZeroU32),
+    /// Raises the cluster version.
+    Version2,
 }
 
 impl Content {
@@ -33,6 +35,7 @@ impl Content {
             Self::Batch(batch) => encode_batch(key, batch, &mut out),
             Self::Member { member, .. } => Entry::Member(key, member.clone()).encode(&mut out),
             Self::MaxClients(count) => Entry::MaxClients(key, *count).encode(&mut out),
+            Self::Version2 => Entry::Version2(key).encode(&mut out),
         }
         out.freeze()
     }
@@ -42,7 +45,7 @@ impl Content {
         match self {
             Self::Command(command) => Some(command),
             Self::Batch(batch) if batch.writes.len() == 1 => Some(&batch.writes[0].command),
-            Self::Batch(_) | Self::Member { .. } | Self::MaxClients(_) => None,
+            Self::Batch(_) | Self::Member { .. } | Self::MaxClients(_) | Self::Version2 => None,
         }
     }
 
@@ -51,7 +54,7 @@ impl Content {
             Self::Command(command) => command.len(),
             Self::Batch(batch) => batch.bytes(),
             Self::Member { member, .. } => member.address.len(),
-            Self::MaxClients(_) => 0,
+            Self::MaxClients(_) | Self::Version2 => 0,
         }
     }
 

@@ -88,7 +88,7 @@ impl Relay {
             // Some member may run another program, so the command needs trials.
             Content::Command(_) | Content::Batch(_) if !are_all_trusted => true,
             _ if self.begins_version_2(content) => true,
-            Content::Batch(_) => false,
+            Content::Batch(_) | Content::Version2 => false,
             // A removal must leave a working majority, unless it is forced.
             Content::Member { member, is_forced } => !member.is_voter() && !is_forced,
             Content::Command(_) | Content::MaxClients(_) => self.needs_upgrade(content),
@@ -154,7 +154,7 @@ impl Relay {
             Verdict::Pass => match &content {
                 Content::Command(_) | Content::Batch(_) => self.vet_commands(request, &content),
                 Content::Member { member, .. } => self.vet_removal(request, member),
-                Content::MaxClients(_) => Verdict::Pass,
+                Content::MaxClients(_) | Content::Version2 => Verdict::Pass,
             },
             other => other,
         };
@@ -185,7 +185,7 @@ impl Relay {
     /// Returns whether `content` would be the first entry that older nodes cannot read.
     fn begins_version_2(&self, content: &Content) -> bool {
         let is_new = match content {
-            Content::Batch(_) => true,
+            Content::Batch(_) | Content::Version2 => true,
             Content::Member { member, .. } => member.is_reader,
             Content::Command(_) | Content::MaxClients(_) => false,
         };
@@ -199,7 +199,7 @@ impl Relay {
         }
         match content {
             Content::Command(command) => codec::has_prefix(command),
-            Content::Member { .. } | Content::Batch(_) => false,
+            Content::Member { .. } | Content::Batch(_) | Content::Version2 => false,
             Content::MaxClients(_) => true,
         }
     }
