@@ -7,7 +7,8 @@ use bytes::Bytes;
 use quorate_clocks::Revision;
 use serde::{Deserialize, Serialize};
 
-use crate::Txn;
+use crate::keys::copy;
+use crate::{Limits, Txn};
 
 /// A change of a [`Store`](crate::Store). Its answer is a `Result<Applied, Refused>`.
 #[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
@@ -15,7 +16,7 @@ use crate::Txn;
 pub enum Command {
     /// Runs a transaction.
     Txn(Txn),
-    /// Drops history. The store also does this by itself, above 32 MiB.
+    /// Drops history. The store also does this by itself, at its [`Limits`].
     Compact {
         /// The oldest revision that stays readable. It must be after the present oldest one.
         first: Revision,
@@ -37,13 +38,35 @@ pub enum Command {
     /// Takes up to a minute from each lease that still has the given number, which changes with
     /// each renewal. Ends the leases that have no time left. Only the members write this command.
     Expire(Vec<(LeaseId, u64)>),
+    /// Like `Compact`, and also accepts a revision that the store has dropped by itself. So its
+    /// outcome does not depend on the limits.
+    Trim {
+        /// The oldest revision that is still needed. It must be after that of the last `Trim`.
+        first: Revision,
+    },
+    /// Changes the limits of the store, unless another command has changed them meanwhile.
+    /// [`Applied::succeeded`] tells which.
+    SetLimits {
+        /// The limits that the caller has read.
+        old: Limits,
+        /// The limits from now on.
+        new: Limits,
+    },
+    /// Writes or removes a note, such as the name of a member. Notes are no keys: they take no
+    /// revision, no list or watch shows them, and a full store accepts them.
+    SetNote {
+        /// The name. A store has up to 1,024 notes, of 4 KiB each with their names.
+        name: String,
+        /// The value, or `None` to remove the note.
+        value: Option<Bytes>,
+    },
 }
 
 /// The answer to a command.
 #[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
 #[non_exhaustive]
 pub struct Applied {
-    /// Whether the conditions of the transaction were true. For other commands, `true`.
+    /// Whether the conditions of the command were true. Without conditions, `true`.
     pub succeeded: bool,
     /// The newest revision after the command.
     pub revision: Revision,
@@ -83,9 +106,41 @@ pub struct KeyValue {
     pub lease: Option<LeaseId>,
 }
 
+/// A [`KeyValue`] that borrows its key and its value.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+#[non_exhaustive]
+pub struct KeyValueRef<'a> {
+    /// The key.
+    pub key: &'a [u8],
+    /// The value.
+    pub value: &'a Bytes,
+    /// The revision that has created the key.
+    pub create_revision: Revision,
+    /// The revision of this value.
+    pub mod_revision: Revision,
+    /// The number of writes since the key was created, from 1.
+    pub version: u64,
+    /// The lease with whose end the key is deleted.
+    pub lease: Option<LeaseId>,
+}
+
 /// Identifies a lease. It is never 0, and is printed in hexadecimal.
 #[derive(Clone, Copy, Debug, Deserialize, Eq, Hash, Ord, PartialEq, PartialOrd, Serialize)]
 pub struct LeaseId(pub u64);
+
+impl From<KeyValueRef<'_>> for KeyValue {
+    fn from(entry: KeyValueRef<'_>) -> Self {
+        let KeyValueRef { key, value, create_revision, mod_revision, version, lease } = entry;
+        Self { key: copy(key), value: value.clone(), create_revision, mod_revision, version, lease }
+    }
+}
+
+impl<'a> From<&'a KeyValue> for KeyValueRef<'a> {
+    fn from(entry: &'a KeyValue) -> Self {
+        let KeyValue { ref key, ref value, create_revision, mod_revision, version, lease } = *entry;
+        Self { key, value, create_revision, mod_revision, version, lease }
+    }
+}
 
 impl fmt::Display for LeaseId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -10,13 +10,15 @@ use quorate_core::Timer;
 use quorate_transport::TokioTimer;
 
 use crate::cut_off::CutOff;
+use crate::expiry::Ages;
 use crate::keys::copy;
 use crate::link::{Link, Member};
 use crate::process::{Process, TTL};
 use crate::store::TTL_MIN;
 use crate::waiters::Waiters;
 use crate::{
-    Applied, Command, Failed, KeyValue, Keys, Lease, Lock, Refused, Store, Txn, Watch, queries,
+    Applied, Candidate, Command, Failed, KeyValue, Keys, Lease, LeaseId, Lock, Refused, Store, Txn,
+    Watch, Watches, queries,
 };
 
 /// The member of a small consistent store in this process. It is cheap to clone.
@@ -62,6 +64,7 @@ use crate::{
 pub struct ConsistentCore {
     node: Node<Store>,
     process: Arc<Process>,
+    ages: Ages,
     ttl: Duration,
 }
 
@@ -89,10 +92,15 @@ impl ConsistentCore {
     /// wakes watches.
     pub fn over(node: Node<Store>, timer: impl Timer) -> (Self, impl Future<Output = ()> + Send) {
         queries::serve(&node);
-        let member =
-            Member { node: node.clone(), waiters: Waiters::default(), cut_off: CutOff::default() };
+        let ages = Ages::default();
+        let member = Member {
+            node: node.clone(),
+            waiters: Waiters::default(),
+            cut_off: CutOff::default(),
+            ages: ages.clone(),
+        };
         let (process, task) = Process::new(Link::Member(member), timer);
-        (Self { node, process, ttl: TTL }, task)
+        (Self { node, process, ages, ttl: TTL }, task)
     }
 
     /// Returns the node below this member: for its status, changes of the members, reads of any
@@ -176,6 +184,11 @@ impl ConsistentCore {
         Watch::new(Arc::downgrade(&self.process), keys.into(), Some(first))
     }
 
+    /// Returns an empty set of watches, which can also report its progress.
+    pub fn watches(&self) -> Watches {
+        Watches::new(Arc::downgrade(&self.process))
+    }
+
     /// Waits until this caller holds the lock `name`. Callers get it in the order in which they
     /// have asked, and a holder that asks again waits for itself. Dropping the future leaves the
     /// queue, and a caller whose lease ends while it waits goes to its end.
@@ -208,6 +221,22 @@ impl ConsistentCore {
         self.process.request(self.ttl, Some((copy(election), copy(value)))).await
     }
 
+    /// Joins the queue of the lock or election `name` under a `lease` that the caller renews, such
+    /// as one from [`Command::Grant`]. A lease that is in the queue keeps its place, and gets the
+    /// new `value`. So the call may be repeated, at any member.
+    ///
+    /// # Errors
+    ///
+    /// [`Failed`] if the name is empty, the lease has ended, or the node cannot write.
+    pub async fn enqueue(
+        &self,
+        name: impl AsRef<[u8]>,
+        value: impl AsRef<[u8]>,
+        lease: LeaseId,
+    ) -> Result<Candidate, Failed> {
+        Candidate::enqueue(self.clone(), copy(name), copy(value), lease).await
+    }
+
     /// Returns the entry of the leader of `election`, or of the holder of that lock. Its value is
     /// that of [`campaign`](Self::campaign), and its create revision is the token.
     ///
@@ -231,11 +260,29 @@ impl ConsistentCore {
         Ok(self.process.request(self.ttl, None).await?.lease)
     }
 
+    /// Returns the time after which this member would end `lease`, or `None` if it has ended.
+    ///
+    /// The time is for display, and changes once a second. A holder must not rely on it: after a
+    /// restart of this member, another one may end the lease up to a minute earlier.
+    ///
+    /// # Errors
+    ///
+    /// [`Failed`] if the node cannot read.
+    #[doc(alias = "time_to_live")]
+    pub async fn time_left(&self, lease: LeaseId) -> Result<Option<Duration>, Failed> {
+        let ages = self.ages.clone();
+        Ok(self.node.read(move |store| store.time_left(lease, |number| ages.of(number))).await?)
+    }
+
     /// Ends the locks and leases of this process, and then stops the node. `lost` ends for each of
     /// them first. If they cannot be revoked within 2 s, they expire after their ttl.
     pub async fn stop(&self) {
         self.process.stop().await;
         self.node.stop().await;
+    }
+
+    pub(crate) fn link(&self) -> &Link {
+        &self.process.link
     }
 }
 

@@ -76,6 +76,17 @@ pub enum Refused {
         /// The limit.
         max: usize,
     },
+    /// A transaction keeps the value or the lease of a key that does not exist.
+    #[error("the key does not exist: put it first")]
+    NoKey,
+    /// A note is too long, or there are too many.
+    #[error("a store has up to {max_notes} notes of {max_bytes} bytes: use a key instead")]
+    NoRoomForNote {
+        /// The limit of their number.
+        max_notes: usize,
+        /// The limit of a name and its value.
+        max_bytes: usize,
+    },
 }
 
 impl Failed {

@@ -3,14 +3,32 @@
 //! The documentation of [`Lease`](crate::Lease) shows how a member measures the age of a lease.
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use quorate::{Node, ReadError};
 use quorate_core::{Instant, Timer};
 
 use crate::cut_off::AGE_MAX;
 use crate::store::STEP;
 use crate::{Command, LeaseId, Store};
+
+/// The samples of a member as of its last read, from which it tells the time that a lease has left.
+#[derive(Clone, Default)]
+pub(crate) struct Ages(Arc<Mutex<VecDeque<Sample>>>);
+
+impl Ages {
+    /// Returns for how long the lease number `number` has existed at least.
+    pub(crate) fn of(&self, number: u64) -> Duration {
+        let samples = self.0.lock();
+        let first = samples.iter().find(|sample| sample.last_number >= number);
+        match (first, samples.back()) {
+            (Some(first), Some(last)) => last.at.saturating_duration_since(first.at),
+            _ => Duration::ZERO,
+        }
+    }
+}
 
 /// An observation: all lease numbers up to `last_number` were given out before the time `at`.
 #[derive(Clone, Copy)]
@@ -27,10 +45,11 @@ struct Scan {
 }
 
 /// Reads the store once a second, and writes `Expire` for the leases that are due. Never ends.
-pub(crate) async fn expire_leases(node: &Node<Store>, timer: &impl Timer) {
+pub(crate) async fn expire_leases(node: &Node<Store>, timer: &impl Timer, ages: &Ages) {
     // Oldest first.
     let mut samples: VecDeque<Sample> = VecDeque::new();
     loop {
+        ages.0.lock().clone_from(&samples);
         timer.sleep_until(timer.now() + INTERVAL).await;
         let earlier_samples = samples.clone();
         let asked_at = timer.now();

@@ -13,6 +13,7 @@
 //! [`with_ttl`]: crate::ConsistentCore::with_ttl
 //! [`require_leader`]: crate::Watch::require_leader
 
+mod candidate;
 mod client;
 mod command;
 mod consistent_core;
@@ -21,6 +22,7 @@ mod error;
 mod expiry;
 mod keys;
 mod lease;
+mod limits;
 mod link;
 mod process;
 mod queries;
@@ -30,20 +32,24 @@ mod task;
 mod txn;
 mod waiters;
 mod watch;
+mod watches;
 mod work_queue;
 
 pub use bytes::Bytes;
+pub use candidate::Candidate;
 pub use client::Client;
-pub use command::{Applied, Command, Done, KeyValue, LeaseId};
+pub use command::{Applied, Command, Done, KeyValue, KeyValueRef, LeaseId};
 pub use consistent_core::ConsistentCore;
 pub use error::{Failed, Refused};
 pub use keys::Keys;
 pub use lease::{Lease, Lock};
+pub use limits::Limits;
 pub use quorate::{self, ClientConfig, Config, NodeId, StartError};
 pub use quorate_clocks::{Generation, Revision};
 pub use store::Store;
 pub use txn::{Compare, Txn};
 pub use watch::{Change, Changes, Watch};
+pub use watches::{Notice, Watches};
 pub use work_queue::{
     DeadLetter, JobId, QueueError, QueueLimits, QueueStats, QueueStore, Receipt, Received,
     WorkQueue,

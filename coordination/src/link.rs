@@ -3,6 +3,7 @@
 use quorate::Node;
 
 use crate::cut_off::CutOff;
+use crate::expiry::Ages;
 use crate::waiters::Waiters;
 use crate::{Applied, Command, Failed, Store};
 
@@ -19,6 +20,7 @@ pub(crate) struct Member {
     pub(crate) node: Node<Store>,
     pub(crate) waiters: Waiters,
     pub(crate) cut_off: CutOff,
+    pub(crate) ages: Ages,
 }
 
 impl Link {

@@ -98,7 +98,8 @@ impl Query<Store> for List {
 
     fn run(self, store: &Store) -> Self::Answer {
         let revision = self.at.unwrap_or_else(|| store.revision());
-        let (items, rest) = fill_page(store.entries_at(&self.keys, revision)?, bytes_of);
+        let entries = store.entries(&self.keys, revision)?.map(KeyValue::from);
+        let (items, rest) = fill_page(entries, bytes_of);
         Ok(Page { items, revision, has_more: rest.is_some() })
     }
 }
@@ -134,10 +135,7 @@ impl Query<Store> for AwaitChanges {
         let first = self.start().min(Revision(store.revision().0 + 1));
         let last = store.revision().min(Revision(first.0 + REVISIONS_MAX - 1));
         let changes = store.changes_between(&self.keys, first, last, self.skipped)?;
-        let bytes_of_change = |change: &Change| {
-            change.key.len() + change.now.iter().chain(&change.before).map(bytes_of).sum::<usize>()
-        };
-        let (mut items, rest) = fill_page(changes, bytes_of_change);
+        let (mut items, rest) = fill_page(changes, Change::bytes);
         let Some(Change { revision: cut, .. }) = rest else {
             return Ok(Page { items, revision: last, has_more: false });
         };
@@ -185,7 +183,7 @@ pub(crate) fn fill_page<T>(
     (page, None)
 }
 
-const fn bytes_of(entry: &KeyValue) -> usize {
+pub(crate) const fn bytes_of(entry: &KeyValue) -> usize {
     entry.key.len() + entry.value.len() + FIELD_BYTES
 }
 

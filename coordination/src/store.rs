@@ -1,32 +1,40 @@
 //! The replicated state: keys with their history, and leases.
 
+mod chain;
+mod changes;
+mod deque;
+mod history;
 mod key;
 mod leases;
+mod notes;
 mod restore;
 mod write;
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::ops::Bound;
-use std::sync::Arc;
 use std::time::SystemTime;
 
 use bytes::Bytes;
+use imbl::{OrdMap, OrdSet};
 use quorate::StateMachine;
-use quorate_clocks::{Revision, RevisionEntry, RevisionStore};
+use quorate_clocks::Revision;
 use serde::{Deserialize, Serialize};
 
-use self::key::Key;
+use self::deque::Deque;
+use self::history::History;
 use self::leases::Granted;
 pub(crate) use self::leases::{STEP, TTL_MIN, Ticket, lock_key};
 pub(crate) use self::restore::micros_of;
-use crate::keys::copy;
-use crate::{Applied, Change, Command, Compare, Done, KeyValue, Keys, LeaseId, Refused, Txn};
+use crate::{
+    Applied, Command, Compare, Done, KeyValue, KeyValueRef, Keys, LeaseId, Limits, Refused, Txn,
+};
 
 /// The replicated state machine of each member. [`Node::read`](quorate::Node::read) and the other
 /// reads of a node pass it to a closure.
 ///
 /// An empty store has revision 1. Each command that changes a key takes the next one. The store has
 /// no clock: leases end by commands.
+///
+/// A clone shares the keys and values, and takes microseconds. So a long scan need not delay other
+/// requests: return a clone from the closure, and scan it on another thread.
 ///
 /// Source: Joshi, "Patterns of Distributed Systems" (2023), Consistent Core. Revisions and
 /// transactions follow etcd.
@@ -56,44 +64,33 @@ use crate::{Applied, Change, Command, Compare, Done, KeyValue, Keys, LeaseId, Re
 /// ```
 #[derive(Clone, Debug, Default, Deserialize, Eq, PartialEq, Serialize)]
 pub struct Store {
-    /// The keys with their history. Values are shared, because requests wait while a snapshot
-    /// clones this field.
-    keys: RevisionStore<Key, Arc<Value>>,
+    keys: History,
     /// The length of the present keys and values.
     bytes: u64,
     /// The cost in bytes of each revision in the history, oldest first. The revision 1 of an empty
     /// store has no changes, and no entry here.
-    costs: VecDeque<u64>,
+    costs: Deque<u64>,
     /// The sum of `costs`.
     history_bytes: u64,
-    leases: BTreeMap<LeaseId, Granted>,
+    leases: OrdMap<LeaseId, Granted>,
     /// The last sequence number that a lease has got.
     last_number: u64,
     /// An index of the keys of locks. A search in `keys` would also scan the deleted ones.
-    queues: BTreeSet<Ticket>,
-}
-
-/// The bytes of a value, and its lease. Snapshots store it as a pair, so its fields have no names.
-#[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
-struct Value(Bytes, Option<LeaseId>);
-
-impl Value {
-    const fn bytes(&self) -> &Bytes {
-        &self.0
-    }
-
-    const fn lease(&self) -> Option<LeaseId> {
-        self.1
-    }
+    queues: OrdSet<Ticket>,
+    // Only commands of version 2 set the following fields. Until then, snapshots leave them out.
+    #[serde(default, skip_serializing_if = "Limits::are_default")]
+    limits: Limits,
+    #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
+    notes: OrdMap<String, Bytes>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    trimmed: Option<Revision>,
 }
 
 impl Store {
     /// Returns the present entry of `key`.
     #[must_use]
     pub fn get(&self, key: &[u8]) -> Option<KeyValue> {
-        let keys = (Bound::Included(key), Bound::Included(key));
-        let (key, entry) = self.keys.range_at::<[u8]>(keys, self.revision()).ok()?.next()?;
-        Some(key_value(key, entry))
+        self.keys.get(key, self.revision()).map(KeyValue::from)
     }
 
     /// Returns the entries of `keys` at the revision `at`, in the order of their keys.
@@ -102,30 +99,48 @@ impl Store {
     ///
     /// [`Refused`] if the revision is compacted or in the future, or `keys` is the empty key.
     pub fn list(&self, keys: &Keys, at: Revision) -> Result<Vec<KeyValue>, Refused> {
-        Ok(self.entries_at(keys, at)?.collect())
+        Ok(self.entries(keys, at)?.map(KeyValue::from).collect())
     }
 
-    /// Returns the changes of `keys` in the revision `first` and all later ones, in order. `first`
-    /// may be the next revision. Takes time in proportion to the changes of all keys since `first`.
+    /// Like [`list`](Self::list), without copies. Use it to count keys, or to take a page of them.
     ///
     /// # Errors
     ///
-    /// [`Refused`] if the revision is compacted or after the next one, or `keys` is the empty key.
-    pub fn changes(&self, keys: &Keys, first: Revision) -> Result<Vec<Change>, Refused> {
-        self.changes_until(keys, first, self.revision())
+    /// Those of [`list`](Self::list).
+    pub fn entries<'a>(
+        &'a self,
+        keys: &'a Keys,
+        at: Revision,
+    ) -> Result<impl Iterator<Item = KeyValueRef<'a>>, Refused> {
+        keys.check()?;
+        self.check_readable(at)?;
+        Ok(self.keys.range(keys, at))
+    }
+
+    /// Returns how many keys a scan of `keys` would pass, but at most `max`. Deleted keys count
+    /// while they are in the history.
+    #[must_use]
+    pub fn scan_length(&self, keys: &Keys, max: usize) -> usize {
+        if keys.is_one() { max.min(1) } else { self.keys.scan_length(keys, max) }
+    }
+
+    /// Returns whether all `conditions` are true at the newest revision.
+    #[must_use]
+    pub fn are_true(&self, conditions: &[Compare]) -> bool {
+        conditions.iter().all(|condition| condition.holds(|key| self.get(key)))
     }
 
     /// Returns the newest revision.
     #[must_use]
     pub const fn revision(&self) -> Revision {
-        self.keys.current()
+        self.keys.current
     }
 
     /// Returns the oldest revision that can be read.
     #[must_use]
     pub const fn first_revision(&self) -> Revision {
         // One more revision is kept, so that each change has the entry before it.
-        Revision(self.keys.low_water_mark().0 + 1)
+        Revision(self.keys.compacted.0 + 1)
     }
 
     /// Returns the length of the present keys and values.
@@ -134,61 +149,16 @@ impl Store {
         self.bytes
     }
 
-    /// Like [`list`](Self::list), for a caller that may need only the first entries.
-    pub(crate) fn entries_at<'a>(
-        &'a self,
-        keys: &'a Keys,
-        at: Revision,
-    ) -> Result<impl Iterator<Item = KeyValue> + 'a, Refused> {
-        keys.check()?;
-        self.check_kept(at)?;
-        let entries = self.keys.range_at::<[u8]>(keys.bounds(), at).map_err(|_| self.future())?;
-        Ok(entries.map(|(key, entry)| key_value(key, entry)))
+    /// Returns the present limits.
+    #[must_use]
+    pub const fn limits(&self) -> Limits {
+        self.limits
     }
 
-    /// Returns the changes of `keys` in the revisions `first` to `last`.
-    pub(crate) fn changes_until(
-        &self,
-        keys: &Keys,
-        first: Revision,
-        last: Revision,
-    ) -> Result<Vec<Change>, Refused> {
-        Ok(self.changes_between(keys, first, last, 0)?.collect())
-    }
-
-    /// Like `changes_until`, without the first `skipped` changes, for a caller that may stop early.
-    pub(crate) fn changes_between<'a>(
-        &'a self,
-        keys: &'a Keys,
-        first: Revision,
-        last: Revision,
-        skipped: usize,
-    ) -> Result<impl Iterator<Item = Change> + 'a, Refused> {
-        keys.check()?;
-        // No change has the revision 0, so a request from 0 is complete from 1 on.
-        let first = first.max(Revision(1));
-        self.check_kept(first)?;
-        let history = self.keys.changes(first).map_err(|_| self.future())?;
-        let history = history.take_while(move |change| change.revision <= last);
-        let matching = history.filter(|change| keys.contains(change.key.as_ref()));
-        Ok(matching.skip(skipped).map(|quorate_clocks::Change { revision, key, entry, .. }| {
-            let previous = self.keys.get_at(key, Revision(revision.0 - 1)).ok().flatten();
-            Change {
-                revision,
-                key: copy(key),
-                now: entry.map(|entry| key_value(key, entry)),
-                before: previous.map(|entry| key_value(key, entry)),
-            }
-        }))
-    }
-
-    /// Returns each key that has changed after `revision`, or `None` if the history is too short.
-    pub(crate) fn keys_after(
-        &self,
-        revision: Revision,
-    ) -> Option<impl Iterator<Item = (Revision, &[u8])>> {
-        let changes = self.keys.changes(Revision(revision.0 + 1)).ok()?;
-        Some(changes.map(|change| (change.revision, change.key.as_ref())))
+    /// Returns the revision of the last [`Command::Trim`].
+    #[must_use]
+    pub const fn trimmed(&self) -> Option<Revision> {
+        self.trimmed
     }
 
     /// Runs the first branch of `txn` whose conditions are all true.
@@ -207,8 +177,15 @@ impl Store {
         Ok(Applied { succeeded: taken == Some(0), revision: self.revision(), results })
     }
 
-    fn are_true(&self, conditions: &[Compare]) -> bool {
-        conditions.iter().all(|condition| condition.holds(|key| self.get(key)))
+    fn trim(&mut self, first: Revision) -> Result<(), Refused> {
+        if self.trimmed.is_some_and(|trimmed| first <= trimmed) {
+            return Err(Refused::Compacted { first: self.first_revision() });
+        }
+        if first > self.first_revision() {
+            self.compact(first)?;
+        }
+        self.trimmed = Some(first);
+        Ok(())
     }
 
     /// Drops the history before the revision `first`.
@@ -224,8 +201,13 @@ impl Store {
             self.history_bytes -= self.costs.pop_front().unwrap_or_default();
         }
         // The state before `first` stays too, so that the changes in `first` have their old entry.
-        self.keys.compact(Revision(first.0 - 1)).expect("the revision is kept, and not the oldest");
+        self.keys.compact(Revision(first.0 - 1));
         Ok(())
+    }
+
+    fn check_readable(&self, revision: Revision) -> Result<(), Refused> {
+        self.check_kept(revision)?;
+        if revision > self.revision() { Err(self.future()) } else { Ok(()) }
     }
 
     fn check_kept(&self, revision: Revision) -> Result<(), Refused> {
@@ -248,6 +230,26 @@ impl StateMachine for Store {
             Command::Txn(txn) => return self.apply_txn(txn),
             Command::Compact { first } => {
                 self.compact(first)?;
+                Vec::new()
+            }
+            Command::Trim { first } => {
+                self.trim(first)?;
+                Vec::new()
+            }
+            Command::SetLimits { old, .. } if old != self.limits => {
+                return Ok(Applied {
+                    succeeded: false,
+                    revision: self.revision(),
+                    results: Vec::new(),
+                });
+            }
+            Command::SetLimits { new, .. } => {
+                self.limits = new;
+                self.limit_history();
+                Vec::new()
+            }
+            Command::SetNote { name, value } => {
+                self.set_note(name, value)?;
                 Vec::new()
             }
             Command::Grant { id, ttl, entry } => {
@@ -276,6 +278,19 @@ impl StateMachine for Store {
         Ok(Applied { succeeded: true, revision: self.revision(), results })
     }
 
+    fn needs_version_2(command: &Command) -> bool {
+        // Exhaustive on purpose: a new command must not reach the members of 0.1.0 by default.
+        match command {
+            Command::Txn(txn) => txn.needs_version_2(),
+            Command::Trim { .. } | Command::SetLimits { .. } | Command::SetNote { .. } => true,
+            Command::Compact { .. }
+            | Command::Grant { .. }
+            | Command::Renew(_)
+            | Command::Revoke(_)
+            | Command::Expire(_) => false,
+        }
+    }
+
     /// Ends all leases and the history, and raises the revision to `time` in microseconds.
     ///
     /// `recover_alone` may have lost the newest revisions. Former holders may have fencing tokens
@@ -284,18 +299,5 @@ impl StateMachine for Store {
     /// greater than all of them.
     fn after_restore(&mut self, time: SystemTime) {
         self.skip_lost_revisions(time);
-    }
-}
-
-/// Converts a stored entry to its public form.
-fn key_value(key: impl AsRef<[u8]>, entry: RevisionEntry<'_, Arc<Value>>) -> KeyValue {
-    let RevisionEntry { value, create_revision, mod_revision, version, .. } = entry;
-    KeyValue {
-        key: copy(key),
-        value: value.bytes().clone(),
-        create_revision,
-        mod_revision,
-        version,
-        lease: value.lease(),
     }
 }

@@ -76,7 +76,7 @@ impl<T: Timer> Task<T> {
 
     /// Wakes watches, and ends the leases of failed processes. Ends only with the node.
     async fn do_duties_of_member(&self) {
-        let Link::Member(Member { node, waiters, cut_off }) = &self.link else {
+        let Link::Member(Member { node, waiters, cut_off, ages }) = &self.link else {
             return pending().await;
         };
         let waiters = waiters.clone();
@@ -87,7 +87,7 @@ impl<T: Timer> Task<T> {
         });
         select_biased! {
             _ = waking.fuse() => {}
-            () = expire_leases(node, &self.timer).fuse() => {}
+            () = expire_leases(node, &self.timer, ages).fuse() => {}
             () = cut_off.check(node, &self.timer).fuse() => {}
         }
     }

@@ -76,8 +76,26 @@ pub(crate) struct Branch {
 #[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
 pub(crate) enum Operation {
     Get(Keys),
-    Put { key: Bytes, value: Bytes, lease: Option<LeaseId> },
+    Put {
+        key: Bytes,
+        value: Bytes,
+        lease: Option<LeaseId>,
+    },
     Delete(Keys),
+    GetAt {
+        keys: Keys,
+        at: Revision,
+    },
+    /// Keeps the lease and, for `None`, the value.
+    SetValue {
+        key: Bytes,
+        value: Option<Bytes>,
+    },
+    /// Keeps the value.
+    SetLease {
+        key: Bytes,
+        lease: Option<LeaseId>,
+    },
 }
 
 /// The field of a key that a condition compares, and the value that it is compared with.
@@ -88,6 +106,7 @@ enum Operand {
     Modified(Revision),
     Value(Bytes),
     Lease(Option<LeaseId>),
+    SignedLease(i64),
 }
 
 impl Txn {
@@ -114,10 +133,15 @@ impl Txn {
         self
     }
 
-    /// Adds a read. All reads of a transaction together may return 1 MiB, where an entry counts as
-    /// at least 16 bytes. Up to 128 reads and deletions may be of ranges.
+    /// Adds a read. All reads of a transaction together may return 1 MiB by default, where an entry
+    /// counts as at least 16 bytes. Up to 128 reads and deletions may be of ranges.
     pub fn get(self, keys: impl Into<Keys>) -> Self {
         self.then(Operation::Get(keys.into()))
+    }
+
+    /// Adds a read of the revision `at`, which must be in the history.
+    pub fn get_at(self, keys: impl Into<Keys>, at: Revision) -> Self {
+        self.then(Operation::GetAt { keys: keys.into(), at })
     }
 
     /// Adds a write. If the key has a lease, it no longer has one.
@@ -135,6 +159,24 @@ impl Txn {
         self.then(Operation::Put { key: copy(key), value: copy(value), lease: Some(lease) })
     }
 
+    /// Adds a write that keeps the lease of the key. Like the next two, it refuses the transaction
+    /// as [`Refused::NoKey`] if the key does not exist.
+    #[doc(alias = "ignore_lease")]
+    pub fn set_value(self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> Self {
+        self.then(Operation::SetValue { key: copy(key), value: Some(copy(value)) })
+    }
+
+    /// Adds a write that keeps the value of the key, and gives it another lease or none.
+    #[doc(alias = "ignore_value")]
+    pub fn set_lease(self, key: impl AsRef<[u8]>, lease: Option<LeaseId>) -> Self {
+        self.then(Operation::SetLease { key: copy(key), lease })
+    }
+
+    /// Adds a write that keeps both. The key gets a new revision, which its watches see.
+    pub fn touch(self, key: impl AsRef<[u8]>) -> Self {
+        self.then(Operation::SetValue { key: copy(key), value: None })
+    }
+
     /// Adds a deletion.
     pub fn delete(self, keys: impl Into<Keys>) -> Self {
         self.then(Operation::Delete(keys.into()))
@@ -150,6 +192,11 @@ impl Txn {
     /// Returns the branches in the order in which they are tried.
     pub(crate) fn into_branches(self) -> Vec<Branch> {
         std::iter::once(self.first).chain(self.otherwise).collect()
+    }
+
+    /// Returns whether a branch has a part that version 0.1.0 does not know.
+    pub(crate) fn needs_version_2(&self) -> bool {
+        self.first.needs_version_2() || self.otherwise.iter().any(Branch::needs_version_2)
     }
 
     fn then(mut self, operation: Operation) -> Self {
@@ -184,6 +231,11 @@ impl Compare {
         Self::new(key, is, Operand::Lease(lease))
     }
 
+    /// Like [`lease`](Self::lease), with the ids ordered as signed numbers, as etcd has them.
+    pub fn signed_lease(key: impl AsRef<[u8]>, is: Ordering, id: i64) -> Self {
+        Self::new(key, is, Operand::SignedLease(id))
+    }
+
     fn new(key: impl AsRef<[u8]>, is: Ordering, with: Operand) -> Self {
         let accepts = Accepts { less: is.is_lt(), equal: is.is_eq(), greater: is.is_gt() };
         Self { key: copy(key), with, accepts }
@@ -205,6 +257,9 @@ impl Compare {
             Operand::Lease(lease) => {
                 let found = entry.and_then(|entry| entry.lease);
                 lease_number(found).cmp(&lease_number(*lease))
+            }
+            Operand::SignedLease(id) => {
+                lease_number(entry.and_then(|entry| entry.lease)).cast_signed().cmp(id)
             }
             Operand::Value(value) => match entry {
                 Some(entry) => entry.value.cmp(value),
@@ -246,8 +301,16 @@ impl Operation {
     /// Returns whether the operation reads or deletes a range, and not a single key.
     pub(crate) fn is_range(&self) -> bool {
         match self {
-            Self::Get(keys) | Self::Delete(keys) => !keys.is_one(),
-            Self::Put { .. } => false,
+            Self::Get(keys) | Self::GetAt { keys, .. } | Self::Delete(keys) => !keys.is_one(),
+            Self::Put { .. } | Self::SetValue { .. } | Self::SetLease { .. } => false,
+        }
+    }
+
+    /// Returns the lease that the operation names.
+    pub(crate) const fn lease(&self) -> Option<LeaseId> {
+        match self {
+            Self::Put { lease, .. } | Self::SetLease { lease, .. } => *lease,
+            Self::Get(_) | Self::GetAt { .. } | Self::Delete(_) | Self::SetValue { .. } => None,
         }
     }
 }
@@ -261,10 +324,16 @@ impl Branch {
         let mut written = BTreeSet::new();
         for operation in &self.then {
             match operation {
-                Operation::Get(keys) | Operation::Delete(keys) => keys.check()?,
-                Operation::Put { key, .. } if key.is_empty() => return Err(Refused::EmptyKey),
-                Operation::Put { key, .. } => {
-                    let is_new = written.insert(key.clone());
+                Operation::Get(keys) | Operation::GetAt { keys, .. } | Operation::Delete(keys) => {
+                    keys.check()?;
+                }
+                Operation::Put { key, .. }
+                | Operation::SetValue { key, .. }
+                | Operation::SetLease { key, .. } => {
+                    if key.is_empty() {
+                        return Err(Refused::EmptyKey);
+                    }
+                    let is_new = written.insert(&key[..]);
                     if !is_new {
                         return Err(Refused::Twice(key.clone()));
                     }
@@ -276,10 +345,18 @@ impl Branch {
             if let Operation::Delete(keys) = operation
                 && let Some(key) = written.range::<[u8], _>(keys.bounds()).next()
             {
-                return Err(Refused::Twice(key.clone()));
+                return Err(Refused::Twice(copy(key)));
             }
         }
         Ok(())
+    }
+
+    fn needs_version_2(&self) -> bool {
+        let is_old = |it: &Operation| {
+            matches!(it, Operation::Get(_) | Operation::Put { .. } | Operation::Delete(_))
+        };
+        self.when.iter().any(|it| matches!(it.with, Operand::SignedLease(_)))
+            || !self.then.iter().all(is_old)
     }
 }
 

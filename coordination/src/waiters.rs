@@ -19,12 +19,23 @@ use crate::{Keys, Store};
 #[derive(Clone, Default)]
 pub(crate) struct Waiters(Arc<Mutex<Index>>);
 
-/// Waits for the next change of some keys. Dropping it leaves nothing behind.
+/// Waits for the next change of some keys.
 pub(crate) struct Waiter {
-    waiters: Waiters,
-    id: WaiterId,
+    _registration: Registration,
     changed: oneshot::Receiver<Revision>,
 }
+
+/// A place in the index. Dropping it leaves nothing behind.
+pub(crate) struct Registration {
+    waiters: Waiters,
+    id: WaiterId,
+}
+
+/// Receives the first revision that may concern a waiter.
+type Signal = Box<dyn FnOnce(Revision) -> Option<FollowUp> + Send>;
+
+/// Runs after all signals, and before the next change of the store.
+pub(crate) type FollowUp = Box<dyn FnOnce(&Store, &Waiters)>;
 
 /// Orders waiters by prefix, so that a range of the index has all waiters with one prefix.
 #[derive(Clone, Eq, Ord, PartialEq, PartialOrd)]
@@ -35,15 +46,15 @@ struct WaiterId {
     number: u64,
 }
 
-/// The keys that a waiter waits for, and the channel that wakes it.
+/// The keys that a waiter waits for, and the signal that wakes it.
 struct Subscription {
     keys: Keys,
-    sender: oneshot::Sender<Revision>,
+    signal: Signal,
 }
 
 /// A waiter that has left the index, and the first revision that may concern it.
 struct Wakeup {
-    sender: oneshot::Sender<Revision>,
+    signal: Signal,
     revision: Revision,
 }
 
@@ -62,23 +73,36 @@ impl Waiters {
     /// Adds a waiter. Call it only inside a read of the store, so that no change comes in between.
     pub(crate) fn add(&self, keys: Keys) -> Waiter {
         let (sender, changed) = oneshot::channel();
+        let signal = Box::new(|revision| {
+            _ = sender.send(revision);
+            None
+        });
+        Waiter { _registration: self.register(keys, signal), changed }
+    }
+
+    /// Like [`add`](Self::add), for a caller that has its own way to wait.
+    pub(crate) fn register(&self, keys: Keys, signal: Signal) -> Registration {
         let mut index = self.0.lock();
         index.last_number += 1;
         let id = WaiterId { prefix: keys.common_prefix(), number: index.last_number };
-        // After `close`, the sender is dropped instead, which ends the wait with an error.
+        // After `close`, the signal is dropped instead, which ends the wait with an error.
         if !index.is_closed {
             index.prefix_lengths.insert(id.prefix.len());
-            index.waiting.insert(id.clone(), Subscription { keys, sender });
+            index.waiting.insert(id.clone(), Subscription { keys, signal });
         }
-        Waiter { waiters: self.clone(), id, changed }
+        Registration { waiters: self.clone(), id }
     }
 
     /// Wakes the waiters whose keys have changed since the last call.
     pub(crate) fn wake(&self, store: &Store) {
         // A waker may run any code, so wake after the lock is released.
         let wakeups = self.0.lock().take_changed(store);
-        for Wakeup { sender, revision } in wakeups {
-            _ = sender.send(revision);
+        let mut follow_ups = Vec::new();
+        for Wakeup { signal, revision } in wakeups {
+            follow_ups.extend(signal(revision));
+        }
+        for follow_up in follow_ups {
+            follow_up(store, self);
         }
     }
 
@@ -87,7 +111,7 @@ impl Waiters {
         let mut index = self.0.lock();
         index.is_closed = true;
         let waiting = std::mem::take(&mut index.waiting);
-        // Dropping a sender wakes its waiter, so release the lock first.
+        // Dropping a signal wakes its waiter, so release the lock first.
         drop(index);
         drop(waiting);
     }
@@ -105,15 +129,15 @@ impl Index {
         let Some(changes) = store.keys_after(last_seen) else {
             // After a snapshot, the history may not tell which keys have changed, so all wake up.
             let revision = Revision(last_seen.0 + 1);
-            for Subscription { sender, .. } in std::mem::take(&mut self.waiting).into_values() {
-                wakeups.push(Wakeup { sender, revision });
+            for Subscription { signal, .. } in std::mem::take(&mut self.waiting).into_values() {
+                wakeups.push(Wakeup { signal, revision });
             }
             return wakeups;
         };
         for (revision, key) in changes {
             for id in self.waiting_for(key) {
-                if let Some(Subscription { sender, .. }) = self.waiting.remove(&id) {
-                    wakeups.push(Wakeup { sender, revision });
+                if let Some(Subscription { signal, .. }) = self.waiting.remove(&id) {
+                    wakeups.push(Wakeup { signal, revision });
                 }
             }
         }
@@ -144,9 +168,9 @@ impl Waiter {
     }
 }
 
-impl Drop for Waiter {
+impl Drop for Registration {
     fn drop(&mut self) {
-        // Dropping the sender may run a waker, so drop it after the lock is released.
+        // Dropping the signal may run a waker, so drop it after the lock is released.
         let removed = self.waiters.0.lock().waiting.remove(&self.id);
         drop(removed);
     }

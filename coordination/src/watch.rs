@@ -15,7 +15,7 @@ use crate::client::pages;
 use crate::cut_off::Alarm;
 use crate::link::{Link, Member};
 use crate::process::Process;
-use crate::queries::Holder;
+use crate::queries::{Holder, bytes_of};
 use crate::waiters::{Waiter, Waiters};
 use crate::{Failed, KeyValue, Keys, Refused, Store};
 
@@ -164,6 +164,13 @@ impl Watch {
         };
         self.alarm = None;
         answer
+    }
+}
+
+impl Change {
+    /// Returns about the size of the encoded change.
+    pub(crate) fn bytes(&self) -> usize {
+        self.key.len() + self.now.iter().chain(&self.before).map(bytes_of).sum::<usize>()
     }
 }
 

@@ -110,6 +110,34 @@ fn stored_commands_keep_their_effect_and_stored_states_their_content() {
     assert!(rmp_serde::to_vec_named(&present).unwrap() == include_bytes!("vectors/version_1"));
 }
 
+#[test]
+fn the_commands_of_version_2_say_so_and_keep_their_effect() {
+    let mut store = Store::default();
+    for command in commands() {
+        assert!(!Store::needs_version_2(&command), "{command:?}");
+        _ = store.apply(command);
+    }
+    let mut limits = store.limits();
+    limits.max_bytes = 1000;
+    let newer = vec![
+        Command::SetLimits { old: store.limits(), new: limits },
+        Command::SetNote { name: "name".to_owned(), value: Some("n1".into()) },
+        Command::Trim { first: Revision(2) },
+        Command::Txn(Txn::new().get_at("a", Revision(3))),
+        Command::Txn(Txn::new().set_value("a", "3")),
+        Command::Txn(Txn::new().set_lease("a", None)),
+        Command::Txn(Txn::new().when(Compare::signed_lease("a", Ordering::Greater, -1))),
+        Command::Txn(Txn::new().touch("missing")),
+        Command::Txn(Txn::new().otherwise(Txn::new().touch("a"))),
+    ];
+    assert!(newer.iter().all(Store::needs_version_2));
+    let answers = Vec::from_iter(newer.iter().map(|command| store.apply(command.clone())));
+    let present = (newer, answers, store);
+    let stored = std::fs::read("tests/vectors/version_2").unwrap();
+    assert_eq!(present, rmp_serde::from_slice(&stored).unwrap());
+    assert!(rmp_serde::to_vec_named(&present).unwrap() == stored);
+}
+
 /// A value with a prefix would stop the members of the first release, and prevent a rollback.
 #[tokio::test]
 async fn a_node_stores_commands_and_states_in_the_form_of_the_first_release() {

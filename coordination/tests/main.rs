@@ -2,10 +2,12 @@
 
 #![expect(clippy::unwrap_used, reason = "a panic in a function of a test fails that test")]
 
+mod candidates;
 mod clients;
 mod cluster;
 mod conformance;
 mod costs;
+mod history;
 mod leases;
 mod picture;
 #[expect(unreachable_pub, reason = "the file belongs to a library")]
@@ -16,5 +18,6 @@ mod recovery;
 mod scripts;
 mod simulation;
 mod store;
+mod watch_sets;
 mod watches;
 mod work_queue;

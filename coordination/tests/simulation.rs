@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use futures::FutureExt as _;
 use futures::future::select;
-use quorate_coordination::{Change, ConsistentCore, Keys, Lease, Lock, Revision, Txn};
+use quorate_coordination::{Change, ConsistentCore, Keys, Lease, Lock, Notice, Revision, Txn};
 use quorate_core::{SplitMix64, Timer as _};
 use quorate_sim::check::watch::{self, Event, Received};
 use quorate_sim::{Knobs, Ratio, VirtualTime, check_seeds};
@@ -40,6 +40,8 @@ struct Ledger {
     /// What the watch of each process has received, across its restarts.
     watches: [watch::Watch; 3],
     next: [u64; 3],
+    /// The watches of all sets. Each start of a process adds two, which begin at revision 2.
+    of_sets: Vec<watch::Watch>,
     has_ended: bool,
 }
 
@@ -159,6 +161,43 @@ impl Job {
             ledger.next[self.process] = answer.revision.0 + 1;
         }
     }
+
+    /// Follows two prefixes with one set, which often reports its progress.
+    async fn follow_set(mut self, core: ConsistentCore) {
+        let mut watches = core.watches();
+        let offset = self.ledger.borrow().of_sets.len();
+        for (id, prefix) in (0..).zip(["L/", "a/"]) {
+            let mut seen = watch::Watch::default();
+            seen.key = prefix.to_owned();
+            seen.from = 2;
+            seen.is_prefix = true;
+            seen.wants_previous = true;
+            self.ledger.borrow_mut().of_sets.push(seen);
+            watches.insert(id, Keys::prefix(prefix), Revision(2));
+        }
+        loop {
+            if self.random.below(3) == 0 {
+                watches.request_progress();
+            }
+            let notice = futures::select_biased! {
+                () = self.pause(1).fuse() => continue,
+                notice = watches.next().fuse() => notice.unwrap(),
+            };
+            let seen = &mut self.ledger.borrow_mut().of_sets[offset..][..2];
+            match notice {
+                Notice::Changed { id, changes } => {
+                    let events = changes.changes.iter().map(event).map(Received::Event);
+                    seen[usize::try_from(id).unwrap()].received.extend(events);
+                }
+                Notice::Progress(revision) => {
+                    for watch in seen {
+                        watch.received.push(Received::Bookmark(revision.0));
+                    }
+                }
+                Notice::Ended { reason, .. } => panic!("{reason}"),
+            }
+        }
+    }
 }
 
 fn event(change: &Change) -> Event {
@@ -177,6 +216,8 @@ fn start(cluster: &mut Cluster, process: usize, ledger: &Rc<RefCell<Ledger>>) {
         Job { process, ledger: Rc::clone(ledger), random }
     };
     let [locker, holder, follower] = [job(), job(), job()];
+    let reader = follower.clone();
+    cluster.spawn(process, async |core| reader.follow_set(core).await);
     cluster.spawn(process, async |core| locker.take_locks(core).await);
     cluster.spawn(process, async |core| holder.hold_leases(core).await);
     cluster.spawn(process, async |core| follower.follow(core).await);
@@ -272,12 +313,13 @@ fn judge(cluster: &mut Cluster, ledger: &RefCell<Ledger>) -> Result<(), String> 
     if !tokens.values().is_sorted() {
         return Err(format!("the tokens of the writes, by revision, are {tokens:?}"));
     }
-    let mut watches = ledger.borrow().watches.clone();
+    let mut watches = ledger.borrow().watches.to_vec();
     for watch in &mut watches {
         (watch.from, watch.is_prefix, watch.wants_previous) = (2, true, true);
         // Each watch must have all changes by now.
         watch.received.extend(changes.last().map(|last| Received::Bookmark(last.revision)));
     }
+    watches.extend_from_slice(&ledger.borrow().of_sets);
     let report = watch::check(&changes, &watches);
     if report.is_valid() { Ok(()) } else { Err(format!("watches: {report}")) }
 }

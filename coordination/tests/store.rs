@@ -121,3 +121,64 @@ fn keys_of_any_length_keep_their_bytes_and_their_order() {
     let stored = rmp_serde::to_vec_named(&store).unwrap();
     assert!(rmp_serde::from_slice::<Store>(&stored).unwrap() == store);
 }
+
+#[test]
+fn a_store_above_lowered_limits_drops_history_and_takes_deletions() {
+    let mut store = Store::default();
+    for key in ["a", "b", "c"] {
+        run(&mut store, Txn::new().put(key, [0; 99])).unwrap();
+    }
+    let mut limits = store.limits();
+    limits.max_bytes = 50;
+    limits.max_history_bytes = 600;
+    limits.max_read_bytes = 150;
+    let old = store.limits();
+    assert!(store.apply(Command::SetLimits { old, new: limits }).unwrap().succeeded);
+    assert!(!store.apply(Command::SetLimits { old, new: old }).unwrap().succeeded);
+    assert_eq!(store.first_revision(), Revision(3));
+    assert_eq!(run(&mut store, Txn::new().get(Keys::all())), Err(Refused::TooLarge { max: 150 }));
+    assert_eq!(run(&mut store, Txn::new().put("d", "")), Err(Refused::NoSpace { max_bytes: 50 }));
+    assert_eq!(run(&mut store, Txn::new().delete("a")), Ok(Revision(5)));
+    assert_eq!([9, 2].map(|max| store.scan_length(&Keys::all(), max)), [3, 2]);
+}
+
+#[test]
+fn a_write_can_keep_the_value_or_the_lease() {
+    let mut store = Store::default();
+    let lease = grant(&mut store, "L", Bytes::new()).unwrap();
+    assert_eq!(run(&mut store, Txn::new().set_value("k", "")), Err(Refused::NoKey));
+    run(&mut store, Txn::new().put("k", "a")).unwrap();
+    let unknown = LeaseId(1);
+    assert_eq!(
+        run(&mut store, Txn::new().set_lease("k", Some(unknown))),
+        Err(Refused::NoLease(unknown))
+    );
+    for (txn, value, is_leased) in [
+        (Txn::new().set_lease("k", Some(lease)), "a", true),
+        (Txn::new().set_value("k", "b"), "b", true),
+        (Txn::new().touch("k"), "b", true),
+        (Txn::new().set_lease("k", None), "b", false),
+    ] {
+        let revision = run(&mut store, txn).unwrap();
+        let entry = store.get(b"k").unwrap();
+        assert_eq!((entry.mod_revision, entry.value), (revision, value.into()));
+        assert_eq!(store.keys_of(lease).any(|key| key == "k"), is_leased);
+    }
+    let past = store.list(&"k".into(), Revision(3)).unwrap();
+    let applied = store.apply(Command::Txn(Txn::new().delete("k").get_at("k", Revision(3))));
+    assert_eq!(applied.unwrap().results[1], Done::Found(past));
+}
+
+#[test]
+fn notes_are_no_keys_and_have_limits() {
+    let mut store = Store::default();
+    let mut set = |name: &str, bytes: Option<usize>| {
+        let value = bytes.map(|bytes| vec![0; bytes].into());
+        store.apply(Command::SetNote { name: name.to_owned(), value }).is_ok()
+    };
+    assert!((0..1024).all(|number| set(&number.to_string(), Some(0))));
+    assert!(!set("further", Some(0)) && !set("7", Some(4096)) && set("7", Some(4095)));
+    assert!(set("1021", None) && set("further", Some(0)));
+    assert_eq!(Vec::from_iter(store.notes("102").map(|(rest, _)| rest)), ["", "0", "2", "3"]);
+    assert_eq!((store.revision(), store.bytes()), (Revision(1), 0));
+}

@@ -9,8 +9,7 @@ use serde::{Deserialize, Serialize, Serializer};
 
 /// A key that is stored and ordered as `Bytes` are.
 ///
-/// Short keys are stored inline. A snapshot clones all keys while requests wait, and each clone of
-/// an `Arc` is a cache miss.
+/// Short keys are stored inline, which saves an allocation, and a cache miss in each comparison.
 #[derive(Clone, Debug, Deserialize, Eq, PartialEq)]
 #[serde(from = "Bytes")]
 pub(super) enum Key {
@@ -22,12 +21,18 @@ pub(super) enum Key {
 
 impl From<Bytes> for Key {
     fn from(key: Bytes) -> Self {
+        Self::from(&key[..])
+    }
+}
+
+impl From<&[u8]> for Key {
+    fn from(key: &[u8]) -> Self {
         if key.len() > SHORT_BYTES_MAX {
-            return Self::Long(Arc::from(&key[..]));
+            return Self::Long(Arc::from(key));
         }
         let length = u8::try_from(key.len()).expect("a short key has at most 22 bytes");
         let mut bytes = [0; SHORT_BYTES_MAX];
-        bytes[..key.len()].copy_from_slice(&key);
+        bytes[..key.len()].copy_from_slice(key);
         Self::Short { length, bytes }
     }
 }

@@ -2,10 +2,10 @@
 //!
 //! The documentation of [`Lock`](crate::Lock) describes the keys of a queue.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bytes::Bytes;
+use imbl::OrdSet;
 use quorate_clocks::Revision;
 use quorate_core::SplitMix64;
 use serde::{Deserialize, Serialize};
@@ -18,7 +18,7 @@ use crate::{KeyValue, LeaseId, Refused};
 #[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
 pub(super) struct Granted {
     /// The keys that are deleted when the lease ends.
-    keys: BTreeSet<Bytes>,
+    keys: OrdSet<Bytes>,
     ttl: Duration,
     /// The time that the lease had left when it got its number.
     left: Duration,
@@ -47,6 +47,33 @@ pub(crate) struct Ticket {
 }
 
 impl Store {
+    /// Returns the ids of all leases, in ascending order.
+    #[must_use]
+    pub fn leases(&self) -> impl ExactSizeIterator<Item = LeaseId> {
+        self.leases.keys().copied()
+    }
+
+    /// Returns the ttl with which a lease was granted, or `None` if it has ended.
+    #[must_use]
+    pub fn ttl(&self, lease: LeaseId) -> Option<Duration> {
+        Some(self.leases.get(&lease)?.ttl)
+    }
+
+    /// Returns the keys that are deleted when `lease` ends, in order.
+    pub fn keys_of(&self, lease: LeaseId) -> impl Iterator<Item = &Bytes> {
+        self.leases.get(&lease).into_iter().flat_map(|lease| &lease.keys)
+    }
+
+    /// Returns the time that `lease` has left. `age_of` tells for how long a number has existed.
+    pub(crate) fn time_left(
+        &self,
+        lease: LeaseId,
+        age_of: impl Fn(u64) -> Duration,
+    ) -> Option<Duration> {
+        let lease = self.leases.get(&lease)?;
+        Some(lease.left.saturating_sub(age_of(lease.number).min(STEP)))
+    }
+
     /// Returns the entry that holds the lock `name`.
     pub(crate) fn holder(&self, name: &Bytes) -> Option<KeyValue> {
         let before_all = Ticket { name: name.clone(), created: Revision(0), lease: LeaseId(0) };
@@ -63,7 +90,7 @@ impl Store {
 
     /// Returns the ticket whose turn is directly before that of `ticket`.
     pub(crate) fn ahead_of(&self, ticket: &Ticket) -> Option<&Ticket> {
-        self.queues.range(..ticket).next_back().filter(|ahead| ahead.name == ticket.name)
+        self.queues.range(..ticket.clone()).next_back().filter(|ahead| ahead.name == ticket.name)
     }
 
     /// Returns the number of the last grant or renewal.
@@ -95,7 +122,7 @@ impl Store {
             Some(id) => id,
         };
         let ttl = ttl.max(TTL_MIN);
-        self.leases.insert(id, Granted { keys: BTreeSet::new(), ttl, left: ttl, number });
+        self.leases.insert(id, Granted { keys: OrdSet::new(), ttl, left: ttl, number });
         if let Some((name, value)) = entry
             && let Err(refused) = self.join_queue(&name, value, id)
         {

@@ -7,13 +7,14 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use quorate_clocks::Revision;
 
 use super::Store;
+use super::deque::Deque;
 use crate::LeaseId;
 
 impl Store {
     /// Ends all leases and the history, and continues above every revision that may be lost.
     pub(super) fn skip_lost_revisions(&mut self, time: SystemTime) {
         // A lost command may have passed a lock to another holder.
-        let ids: Vec<LeaseId> = self.leases.keys().copied().collect();
+        let ids: Vec<LeaseId> = self.leases().collect();
         for id in ids {
             self.revoke(id).expect("the lease exists, and deletions have no limit");
         }
@@ -22,9 +23,9 @@ impl Store {
         self.last_number = self.last_number.max(micros);
         // At least one revision is skipped, so that even an up-to-date watch ends as compacted.
         let first = Revision(micros.max(self.revision().0 + 2));
-        self.keys.skip_to(first);
-        self.keys.compact(Revision(first.0 - 1)).expect("the revision was just skipped");
-        self.costs.clear();
+        self.keys.current = first;
+        self.keys.compact(Revision(first.0 - 1));
+        self.costs = Deque::default();
         self.history_bytes = 0;
     }
 }
