@@ -39,6 +39,7 @@ impl Ports {
     }
 
     /// Returns the addresses of the ports.
+    #[must_use]
     pub fn addresses(&self) -> &[SocketAddr] {
         &self.addresses
     }

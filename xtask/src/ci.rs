@@ -92,6 +92,7 @@ fn steps(root: &Path, metadata: &Metadata, changes: &Changes, all: bool) -> Vec<
     }
     steps.extend(demo(root, &concerned));
     steps.extend(benches(root, changes, &concerned));
+    steps.extend(systems(root, changes, &concerned));
     steps.extend(elsewhere(root, changes, all));
     steps.extend(models(root, changes));
     if all {
@@ -173,14 +174,37 @@ fn benches(root: &Path, changes: &Changes, concerned: &BTreeSet<&Path>) -> Optio
     Some(Step::new(format!("test --workspace{chosen}")))
 }
 
+/// Checks that all systems compile, and tests those whose code or crates have changed.
+fn systems(root: &Path, changes: &Changes, concerned: &BTreeSet<&Path>) -> Vec<Step> {
+    let manifest = "--manifest-path systems/Cargo.toml";
+    let place = format!("{manifest} --locked --target-dir target");
+    let mut steps = vec![
+        Step::new(format!("fmt {manifest} --all --check")),
+        Step::new(format!("clippy {place} --all-targets -- -D warnings")),
+    ];
+    let concerns_all = changes.concern("systems/shared", "")
+        || changes.has("systems/Cargo.toml")
+        || changes.has("systems/Cargo.lock");
+    for (name, crates) in SYSTEMS {
+        let has_changed_crate = crates.iter().any(|dir| concerned.contains(&*root.join(dir)));
+        if concerns_all || has_changed_crate || changes.concern(&format!("systems/{name}"), "") {
+            steps.push(Step::new(format!("test {place} -p mini-{name}")));
+        } else {
+            println!("mini-{name}: not tested, because it has not changed");
+        }
+    }
+    steps
+}
+
 /// Checks the separate workspaces, if they have changed. `fuzz` also uses private parts of the
 /// crates. The peers take long to build, so only `--all` checks them.
 fn elsewhere(root: &Path, changes: &Changes, all: bool) -> Vec<Step> {
     let step = |Elsewhere { dir, flags, tool, .. }: &Elsewhere| {
         let manifest = format!("{dir}/Cargo.toml");
         let text = std::fs::read_to_string(root.join(&manifest)).ok()?;
-        // Both include files of the examples as modules.
-        if !changes.concern(dir, &text) && !changes.concern("examples", "") {
+        // Both include files of the examples or the systems as modules.
+        let has_changed_module = ["examples", "systems"].iter().any(|it| changes.concern(it, ""));
+        if !changes.concern(dir, &text) && !has_changed_module {
             println!("{dir}: not checked, because it has not changed");
             return None;
         }
@@ -261,6 +285,9 @@ const BENCHES: [(&str, &str); 20] = [
     ("wal", "wal"),
 ];
 
+/// The systems, each with the directories of the topmost crates that it uses.
+const SYSTEMS: [(&str, &[&str]); 1] = [("etcd", &["check", "coordination"])];
+
 /// A workspace below this one, with the flags and the tool that it needs.
 struct Elsewhere {
     dir: &'static str,
@@ -322,6 +349,18 @@ mod tests {
             lines,
             ["RUSTFLAGS=\"--cfg fuzzing\" cargo check --manifest-path fuzz/Cargo.toml"]
         );
+    }
+
+    #[test]
+    fn a_system_is_tested_if_it_or_one_of_its_crates_has_changed() {
+        let is_tested = |file, dir| {
+            let concerned = root().join(dir);
+            let steps = systems(root(), &Changes::of(&[file]), &BTreeSet::from([&*concerned]));
+            lines(steps).iter().any(|line| line.ends_with("-p mini-etcd"))
+        };
+        assert!(is_tested("systems/etcd/etcd.proto", "crdt"));
+        assert!(is_tested("wal/src/log.rs", "coordination"));
+        assert!(!is_tested("crdt/src/lib.rs", "crdt"));
     }
 
     #[test]

@@ -19,7 +19,7 @@ pub(crate) use list::findings;
 use workshop::{Verdict, Workshop};
 
 /// The values of the argument `family`.
-pub const NAMES: [&str; 18] = [
+pub const NAMES: [&str; 19] = [
     "node",
     "kv",
     "raft",
@@ -38,6 +38,7 @@ pub const NAMES: [&str; 18] = [
     "check",
     "sim",
     "testing",
+    "etcd",
 ];
 
 /// Which mistakes to try.
@@ -104,6 +105,7 @@ fn is_chosen(mutant: &Mutant, choice: Choice<'_>, changes: &Changes) -> bool {
         "node" => "quorate",
         "raft" => "consensus",
         "kv" => "examples/kv",
+        "etcd" => "systems/etcd",
         _ => name,
     });
     let mut files = mutant.edits().map(|edit| mutant.path_of(&edit.file));

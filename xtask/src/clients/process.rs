@@ -60,10 +60,11 @@ impl Process {
         self.wait(seconds)
     }
 
-    /// Sends SIGINT, and waits for the end.
+    /// Sends SIGTERM, and waits for the end.
     pub(super) fn interrupt(mut self) -> Result<Output, String> {
         self.ensure_running()?;
-        signal(self.child.id(), "INT")?;
+        // A background job of a shell passes on to its children that SIGINT is ignored.
+        signal(self.child.id(), "TERM")?;
         self.wait(COMMAND_SECONDS)
     }
 

@@ -104,7 +104,8 @@ impl Workshop {
         let packages = self.tree.packages().find(|package| package.dir == dir);
         let package = packages.ok_or_else(|| format!("{dir} has no package"))?.name();
         let cargo = |arguments: &[&str]| {
-            let mut command = shell::cargo(&self.copy);
+            // In the directory of the package, cargo also finds the workspace `systems`.
+            let mut command = shell::cargo(&self.copy.join(dir));
             // Each build only differs in a few functions.
             command.args(arguments).args(["-p", package]).env("CARGO_INCREMENTAL", "1");
             command.env("CARGO_TARGET_DIR", &self.target).env("RUSTFLAGS", "--cap-lints allow");

@@ -46,7 +46,7 @@ struct Outcome {
 }
 
 fn judge(case: &Case<'_>, found: &Outcome, control: &Outcome) -> Result<(), String> {
-    // Without a handler for SIGINT, an interrupted command has no exit code.
+    // Without a handler for SIGTERM, an interrupted command has no exit code.
     let has_succeeded = control.code == Some(0) || case.is_interrupted && control.code.is_none();
     let is_as_stated = match case.failure {
         Some(text) => !has_succeeded && control.error.contains(text),

@@ -1,0 +1,219 @@
+//! One member: its `ConsistentCore`, and the rules that all calls share.
+
+mod upkeep;
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use quorate::{Config, Node, NodeId, StartError, Status};
+use quorate_coordination::{Applied, Command, ConsistentCore, Failed, Refused, Revision, Store};
+use tokio::sync::{Notify, Semaphore, watch};
+use tokio::task::{JoinSet, spawn_blocking};
+
+use crate::errors::{NO_LEADER, Result, STOPPED, TOO_MANY_REQUESTS, status_of};
+use crate::proto::{Acknowledgement, ResponseHeader, signed};
+use crate::services::alarms;
+use crate::services::pages::PageCounts;
+use crate::services::renewals::Renewals;
+
+pub(crate) struct Member {
+    pub(crate) id: NodeId,
+    pub(crate) core: ConsistentCore,
+    pub(crate) settings: Settings,
+    pub(crate) renewals: Renewals,
+    pub(crate) page_counts: PageCounts,
+    /// Limits the long reads and encodings, each of which takes a thread and much memory.
+    threads: Arc<Semaphore>,
+    /// Limits the snapshots for clients, each of which holds the encoded store.
+    pub(crate) snapshots: Arc<Semaphore>,
+    /// Fires repeatedly while this member is cut off from the leader.
+    pub(crate) cut_off: Arc<Notify>,
+    facts: Mutex<Facts>,
+    /// Whether the store has the limits, the name and the URL from the settings.
+    is_registered: watch::Sender<bool>,
+    is_cut_off: AtomicBool,
+}
+
+pub(crate) struct Settings {
+    pub(crate) name: String,
+    pub(crate) client_url: String,
+    pub(crate) quota_bytes: Option<u64>,
+    pub(crate) history_bytes: Option<u64>,
+    pub(crate) max_client_requests: usize,
+    pub(crate) progress_interval: Duration,
+}
+
+/// Facts about the local store, for calls that do not read it. All are 0 until it has caught up.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Facts {
+    pub(crate) revision: Revision,
+    pub(crate) bytes: u64,
+    pub(crate) leases: usize,
+    pub(crate) has_alarm: bool,
+}
+
+/// The writes that a read must include.
+#[derive(Clone, Copy)]
+pub(crate) enum Consistency {
+    /// All that were acknowledged before. This needs a majority.
+    Linearizable,
+    /// Those that this member has applied.
+    Serializable,
+}
+
+impl Member {
+    /// Starts the node, and adds the background work of the member to `tasks`.
+    pub(crate) async fn start(
+        mut config: Config,
+        settings: Settings,
+        tasks: &mut JoinSet<()>,
+    ) -> std::result::Result<Arc<Self>, StartError> {
+        config.max_command_bytes = COMMAND_BYTES_MAX;
+        config.max_requests = settings.max_client_requests + RESERVED_REQUESTS;
+        config.request_timeout = REQUEST_TIMEOUT;
+        let id = config.node;
+        let core = ConsistentCore::start(config).await?;
+        let member = Arc::new(Self {
+            id,
+            renewals: Renewals::start(core.node().clone(), tasks),
+            core,
+            settings,
+            page_counts: PageCounts::default(),
+            threads: Arc::new(Semaphore::new(4)),
+            snapshots: Arc::new(Semaphore::new(2)),
+            cut_off: Arc::default(),
+            facts: Mutex::default(),
+            is_registered: watch::Sender::new(false),
+            is_cut_off: AtomicBool::new(false),
+        });
+        tasks.spawn(upkeep::run(Arc::clone(&member)));
+        Ok(member)
+    }
+
+    pub(crate) const fn node(&self) -> &Node<Store> {
+        self.core.node()
+    }
+
+    /// Writes a command of a client, once. After a timeout it may have been applied, so only the
+    /// client may decide to repeat it.
+    pub(crate) async fn write(&self, command: Command) -> Result<Applied> {
+        self.wait_until_registered().await?;
+        self.admit()?;
+        let answer = self.node().write(command).await.map_err(status_of)?;
+        self.settle(answer.map_err(Failed::from)).await
+    }
+
+    /// Translates the outcome of a write. A full store raises the alarm first.
+    pub(crate) async fn settle<T>(&self, outcome: std::result::Result<T, Failed>) -> Result<T> {
+        if matches!(outcome, Err(Failed::Refused(Refused::NoSpace { .. }))) {
+            // Boxed, so that this rare step does not enlarge the future of every write.
+            Box::pin(alarms::raise(self)).await;
+        }
+        outcome.map_err(status_of)
+    }
+
+    /// Runs `read` between two commands. Writes wait for it, so it must be short.
+    pub(crate) async fn read<T: Send + 'static>(
+        &self,
+        consistency: Consistency,
+        read: impl FnOnce(&Store) -> T + Send + 'static,
+    ) -> Result<T> {
+        self.admit()?;
+        let result = match consistency {
+            Consistency::Linearizable => self.node().read(read).await,
+            Consistency::Serializable => self.node().read_stale(Duration::MAX, read).await,
+        };
+        result.map_err(status_of)
+    }
+
+    /// Runs a long read on a clone of the store and on another thread, so that it delays no write.
+    pub(crate) async fn scan<T: Send + 'static>(
+        &self,
+        consistency: Consistency,
+        scan: impl FnOnce(&Store) -> Result<T> + Send + 'static,
+    ) -> Result<T> {
+        let store = self.read(consistency, Store::clone).await?;
+        self.offload(move || scan(&store)).await?
+    }
+
+    /// Runs long work on another thread, because this one also sends heartbeats.
+    pub(crate) async fn offload<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> Result<T> {
+        let thread = Arc::clone(&self.threads).acquire_owned().await;
+        let running = spawn_blocking(move || {
+            // The thread goes on if the client cancels its call.
+            let _thread = thread;
+            work()
+        });
+        running.await.map_err(|_| STOPPED.into())
+    }
+
+    /// Refuses a request of a client while the node is nearly full.
+    pub(crate) fn admit(&self) -> Result<()> {
+        if self.node().summary().open_requests >= self.settings.max_client_requests {
+            return Err(TOO_MANY_REQUESTS.into());
+        }
+        Ok(())
+    }
+
+    /// Waits for the settings, so that no early write meets the limits of a plain store.
+    pub(crate) async fn wait_until_registered(&self) -> Result<()> {
+        if *self.is_registered.borrow() {
+            return Ok(());
+        }
+        let mut is_registered = self.is_registered.subscribe();
+        let registered = tokio::time::timeout(REQUEST_TIMEOUT, is_registered.wait_for(|it| *it));
+        Box::pin(registered).await.map(drop).map_err(|_| NO_LEADER.into())
+    }
+
+    pub(crate) async fn status(&self) -> Result<Status> {
+        self.node().status().await.map_err(status_of)
+    }
+
+    pub(crate) fn has_leader(&self) -> bool {
+        self.node().summary().leader.is_some()
+    }
+
+    pub(crate) fn is_cut_off(&self) -> bool {
+        self.is_cut_off.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn facts(&self) -> Facts {
+        *self.facts.lock()
+    }
+
+    pub(crate) fn header(&self, revision: Revision) -> Option<ResponseHeader> {
+        let summary = self.node().summary();
+        Some(ResponseHeader {
+            cluster_id: summary.identity.unwrap_or_default(),
+            member_id: self.id.0,
+            revision: signed(revision.0),
+            raft_term: summary.term.0,
+        })
+    }
+
+    /// Returns a header with the newest revision of this member.
+    pub(crate) fn present_header(&self) -> Option<ResponseHeader> {
+        self.header(self.facts().revision)
+    }
+
+    pub(crate) fn acknowledge(&self, applied: &Applied) -> Acknowledgement {
+        Acknowledgement { header: self.header(applied.revision) }
+    }
+}
+
+/// Below 3.5.13, Kubernetes serves no consistent lists from its cache.
+pub(crate) const ETCD_VERSION: &str = "3.5.16";
+
+/// Longer than two elections, and shorter than the 5 s after which `etcdctl` gives up.
+pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_millis(4500);
+
+/// A request has up to 1.5 MiB, and its command may name a key several times.
+const COMMAND_BYTES_MAX: usize = 2 << 20;
+
+/// Clients cannot take these, so leases are renewed and ended under any load.
+const RESERVED_REQUESTS: usize = 1000;

@@ -1,0 +1,133 @@
+//! Starts the members of this process, and stops them.
+
+mod restore;
+
+use std::net::SocketAddr;
+use std::process::ExitCode;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::{join_all, try_join_all};
+use quorate::{Config, StopError};
+use quorate_systems::{Failure, Interrupt, Layout, Site, System, report, say, with_causes};
+use tokio::task::JoinSet;
+use tokio_rustls::TlsAcceptor;
+
+use crate::member::{Member, Settings};
+use crate::{Arguments, demo, wire};
+
+/// Runs the program until it is interrupted, or a member fails.
+#[must_use]
+pub fn run(arguments: &Arguments) -> ExitCode {
+    quorate_systems::run(&arguments.common, async |mut interrupt| {
+        if !arguments.common.demo {
+            return serve(arguments, interrupt).await;
+        }
+        tokio::select! {
+            result = demo::run() => result,
+            () = interrupt.wait() => Err("the demo was interrupted".into()),
+        }
+    })
+}
+
+async fn serve(arguments: &Arguments, mut interrupt: Interrupt) -> Result<(), Failure> {
+    let tls = wire::tls::acceptor(arguments)?;
+    let authenticates_clients = arguments.trusted_ca_file.is_some();
+    let system = System { name: "mini-etcd", port: 2379, authenticates_clients };
+    let mut layout = Layout::open(&arguments.common, system)?;
+    if arguments.recover {
+        return restore::recover(&layout.sites[0].config);
+    }
+    let mut members = Vec::new();
+    let running = async {
+        let mut endings = Vec::new();
+        for site in layout.sites.drain(..) {
+            let (member, tasks) = start_member(arguments, site, tls.clone()).await?;
+            members.push(Arc::clone(&member));
+            endings.push(wait_for_end(member, tasks));
+        }
+        greet(&members, arguments);
+        tokio::select! {
+            ended = try_join_all(endings) => ended.map(drop),
+            // The ports stay open meanwhile, so that open requests get their answers.
+            () = async { interrupt.wait().await; stop(&members).await; } => Ok(()),
+        }
+    };
+    let result = running.await;
+    stop(&members).await;
+    result
+}
+
+async fn start_member(
+    arguments: &Arguments,
+    site: Site,
+    tls: Option<TlsAcceptor>,
+) -> Result<(Arc<Member>, JoinSet<()>), Failure> {
+    let Site { mut config, listener } = site;
+    if let Some(file) = &arguments.restore {
+        restore::prepare(&mut config, file)?;
+    }
+    let scheme = if tls.is_some() { "https" } else { "http" };
+    let address = reachable_address(listener.local_addr()?, &config);
+    let settings = Settings {
+        name: arguments.name.clone().unwrap_or_else(|| format!("n{:x}", config.node.0)),
+        client_url: arguments.client_url.clone().unwrap_or_else(|| format!("{scheme}://{address}")),
+        quota_bytes: arguments.quota_backend_bytes,
+        history_bytes: arguments.history_bytes,
+        max_client_requests: arguments.max_client_requests.into(),
+        progress_interval: arguments.watch_progress_notify_interval,
+    };
+    let mut tasks = JoinSet::new();
+    let member = Member::start(config.clone(), settings, &mut tasks).await?;
+    let served = Arc::clone(&member);
+    tasks.spawn(async move {
+        // If the peers run as another cluster, serving alone would split the brain.
+        restore::add_peers(&served, &config).await;
+        wire::serve(served, listener, tls).await;
+    });
+    Ok((member, tasks))
+}
+
+/// Returns `listen`, or for `0.0.0.0` its port at the host by which the peers know this member.
+fn reachable_address(listen: SocketAddr, config: &Config) -> String {
+    match config.peers[&config.node].rsplit_once(':') {
+        Some((host, _)) if listen.ip().is_unspecified() => format!("{host}:{}", listen.port()),
+        _ => listen.to_string(),
+    }
+}
+
+fn greet(members: &[Arc<Member>], arguments: &Arguments) {
+    let mut urls = Vec::new();
+    for member in members {
+        let Settings { name, client_url, .. } = &member.settings;
+        say(format_args!("{name}  {client_url}"));
+        urls.push(client_url.as_str());
+    }
+    let certificates = match (&arguments.cert_file, &arguments.trusted_ca_file) {
+        (None, _) => "",
+        (Some(_), None) => " --cacert FILE",
+        (Some(_), Some(_)) => " --cacert FILE --cert FILE --key FILE",
+    };
+    let urls = urls.join(",");
+    say(format_args!("try: etcdctl --endpoints {urls}{certificates} put greeting hello"));
+}
+
+/// Waits until the node has ended, and then ends its `tasks`.
+async fn wait_for_end(member: Arc<Member>, tasks: JoinSet<()>) -> Result<(), Failure> {
+    let name = &member.settings.name;
+    match member.node().stopped().await {
+        Ok(()) => {}
+        Err(StopError::Removed) => report(format_args!("{name}: removed from the cluster")),
+        Err(error) => return Err(format!("{name}: {}", with_causes(&error)).into()),
+    }
+    tokio::time::sleep(LAST_ANSWERS).await;
+    drop(tasks);
+    Ok(())
+}
+
+async fn stop(members: &[Arc<Member>]) {
+    join_all(members.iter().map(|member| member.core.stop())).await;
+}
+
+/// The time that a removed member has to answer the request for its removal.
+const LAST_ANSWERS: Duration = Duration::from_millis(200);

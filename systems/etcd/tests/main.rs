@@ -1,0 +1,12 @@
+//! Tests of real processes. `mutants/traps.toml` names the test for each known mistake.
+
+#![expect(clippy::unwrap_used, reason = "a panic in a function of a test fails that test")]
+
+mod faults;
+mod keys;
+mod kit;
+mod leases;
+mod locks;
+mod operations;
+mod watches;
+mod wire;

@@ -1,0 +1,56 @@
+//! The arguments that every system has.
+
+use std::path::PathBuf;
+
+use clap::{Args, value_parser};
+use quorate::NodeId;
+
+/// The nodes that this process runs, and where.
+#[derive(Args, Debug)]
+pub struct Arguments {
+    /// The number of nodes in this process.
+    #[arg(long, value_name = "N", default_value_t = 3, conflicts_with = "id")]
+    #[arg(value_parser = value_parser!(u16).range(1..=9))]
+    pub(crate) nodes: u16,
+    /// The address for clients. Further nodes take the next ports, or free ones for port 0.
+    #[arg(long, value_name = "HOST:PORT")]
+    pub(crate) listen: Option<String>,
+    /// The directory for lasting data. Default: a temporary one.
+    #[arg(long, value_name = "DIR")]
+    pub(crate) data: Option<PathBuf>,
+    /// Runs only the node with this id, in hexadecimal.
+    #[arg(long, value_parser = parse_id, requires_all = ["peers", "listen", "data"])]
+    pub(crate) id: Option<NodeId>,
+    /// The addresses at which all nodes, including this one, call each other.
+    #[arg(long, value_name = "ID=HOST:PORT,..", value_delimiter = ',', requires = "id")]
+    #[arg(value_parser = parse_peer)]
+    pub(crate) peers: Vec<(NodeId, String)>,
+    /// Never founds a cluster, and waits until a running one has added this node.
+    #[arg(long, requires = "id")]
+    pub(crate) join: bool,
+    /// The address for /metrics, /livez and /readyz. Further nodes take the next ports.
+    #[arg(long, value_name = "HOST:PORT")]
+    pub(crate) http: Option<String>,
+    /// Allows ports without authentication on other addresses than loopback.
+    #[arg(long)]
+    pub(crate) trust_network: bool,
+    /// Runs three processes under faults, and checks that nothing is lost.
+    #[arg(long, exclusive = true)]
+    pub demo: bool,
+    /// Ends when the standard input is closed, so that a child never outlives its parent.
+    #[arg(long, hide = true)]
+    pub(crate) child: bool,
+}
+
+fn parse_id(text: &str) -> Result<NodeId, &'static str> {
+    match u64::from_str_radix(text.trim(), 16) {
+        Ok(id) if id > 0 => Ok(NodeId(id)),
+        _ => Err("an id is a hexadecimal number above 0, such as 1 or 8e9e05c52164694d"),
+    }
+}
+
+fn parse_peer(text: &str) -> Result<(NodeId, String), &'static str> {
+    let (id, address) = text.split_once('=').ok_or("a peer looks like 1=127.0.0.1:7001")?;
+    let address = address.trim().trim_start_matches("http://");
+    Ok((parse_id(id)?, address.to_owned()))
+}

@@ -1,0 +1,147 @@
+//! The nodes of a system as child processes, and their faults.
+
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::io::{BufRead as _, BufReader};
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
+
+use rustix::process::{Pid, Signal, kill_process};
+use tempfile::TempDir;
+
+use crate::{Failure, Ports};
+
+/// Processes on loopback, for demos and tests. Dropping it ends them, and removes their data.
+///
+/// The methods panic for an id that is no node of the cluster.
+#[derive(Debug)]
+pub struct Cluster {
+    program: PathBuf,
+    nodes: BTreeMap<u64, Process>,
+    root: TempDir,
+}
+
+#[derive(Debug)]
+struct Process {
+    /// The port for peers, and that for clients.
+    ports: Ports,
+    child: Option<Child>,
+}
+
+impl Cluster {
+    /// Starts the nodes 1 to `count` of `program`, with further `arguments`.
+    ///
+    /// # Errors
+    ///
+    /// If a node does not start.
+    pub fn found(
+        program: impl AsRef<Path>,
+        count: u64,
+        arguments: &[&str],
+    ) -> Result<Self, Failure> {
+        let root = TempDir::with_prefix("quorate-cluster")?;
+        let mut cluster =
+            Self { program: program.as_ref().to_owned(), nodes: BTreeMap::new(), root };
+        for id in 1..=count {
+            cluster.add(id, Ports::reserve(2)?);
+        }
+        for id in 1..=count {
+            cluster.start(id, arguments)?;
+        }
+        Ok(cluster)
+    }
+
+    /// Adds a node without starting it. The first of `ports` is for peers, the second for clients.
+    pub fn add(&mut self, id: u64, ports: Ports) {
+        self.nodes.insert(id, Process { ports, child: None });
+    }
+
+    /// Starts a node with its data, and waits for its first line. A running one is killed first.
+    ///
+    /// # Errors
+    ///
+    /// If the node ends instead. The error has its output.
+    pub fn start(&mut self, id: u64, arguments: &[&str]) -> Result<(), Failure> {
+        self.kill(id);
+        let peer = |(id, node): (_, &Process)| format!("{id:x}={}", node.ports.addresses()[0]);
+        let peers: Vec<String> = self.nodes.iter().map(peer).collect();
+        let log = self.directory(id).with_extension("log");
+        let mut child = Command::new(&self.program)
+            .args(["--child", "--id", &format!("{id:x}"), "--peers", &peers.join(",")])
+            .args(["--listen", &self.address(id).to_string(), "--data"])
+            .arg(self.directory(id))
+            .args(arguments)
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .stderr(File::create(&log)?)
+            .spawn()?;
+        let output = child.stdout.take();
+        self.process(id).child = Some(child);
+        if output.and_then(|output| BufReader::new(output).lines().next()).is_none() {
+            return Err(std::fs::read_to_string(log)?.into());
+        }
+        Ok(())
+    }
+
+    /// Ends a node as `kill -9` does, if it runs.
+    pub fn kill(&mut self, id: u64) {
+        self.process(id).kill();
+    }
+
+    /// Suspends a node by SIGSTOP. Its connections stay open.
+    pub fn suspend(&self, id: u64) {
+        self.signal(id, Signal::STOP);
+    }
+
+    /// Lets a suspended node continue.
+    pub fn resume(&self, id: u64) {
+        self.signal(id, Signal::CONT);
+    }
+
+    /// Returns the address of a node for clients.
+    #[must_use]
+    pub fn address(&self, id: u64) -> SocketAddr {
+        self.nodes[&id].ports.addresses()[1]
+    }
+
+    /// Returns the directory of a node.
+    #[must_use]
+    pub fn directory(&self, id: u64) -> PathBuf {
+        self.root.path().join(format!("n{id:x}"))
+    }
+
+    /// Returns the memory of a running node. Only Linux tells it.
+    #[must_use]
+    pub fn resident_bytes(&self, id: u64) -> Option<u64> {
+        let process = self.nodes[&id].child.as_ref()?.id();
+        let status = std::fs::read_to_string(format!("/proc/{process}/status")).ok()?;
+        let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"))?;
+        Some(line.split_whitespace().next()?.parse::<u64>().ok()? * 1024)
+    }
+
+    fn process(&mut self, id: u64) -> &mut Process {
+        self.nodes.get_mut(&id).expect("the id is that of a node")
+    }
+
+    fn signal(&self, id: u64, signal: Signal) {
+        if let Some(child) = &self.nodes[&id].child {
+            _ = kill_process(Pid::from_child(child), signal);
+        }
+    }
+}
+
+impl Process {
+    fn kill(&mut self) {
+        if let Some(mut child) = self.child.take() {
+            _ = child.kill();
+            _ = child.wait();
+        }
+    }
+}
+
+impl Drop for Process {
+    fn drop(&mut self) {
+        self.kill();
+    }
+}

@@ -1,0 +1,88 @@
+//! The files that keep a directory with its system.
+//!
+//! | file | content |
+//! |---|---|
+//! | `SYSTEM` | the owner: `node 2 of mini-etcd`, or `3 nodes of mini-etcd` with `n1` to `n3` |
+//! | `PEERS` | for several nodes, the address of each one for its peers |
+
+use std::fs::{self, File};
+use std::io::{self, ErrorKind, Write as _};
+use std::net::{Ipv4Addr, TcpListener};
+use std::path::Path;
+
+use rustix::fs::{FlockOperation, flock};
+
+use crate::Failure;
+
+/// Marks `directory` as that of `owner`, and returns its lock. Fails if it has other data.
+pub(crate) fn claim(directory: &Path, owner: &str) -> Result<File, Failure> {
+    let name = directory.display();
+    let found = read_or_create(directory, "SYSTEM", || {
+        if has_foreign_data(directory)? {
+            return Err(io::Error::other(
+                "it has data of another program: pass an empty directory",
+            ));
+        }
+        Ok(format!("{owner}\n"))
+    })?;
+    let found = found.trim();
+    if found != owner {
+        return Err(format!("{name} has the data of {found}, but this process runs {owner}").into());
+    }
+    let lock = File::open(directory.join("SYSTEM"))?;
+    flock(&lock, FlockOperation::NonBlockingLockExclusive)
+        .map_err(|_| format!("cannot lock {name}: if a node runs there, stop it first"))?;
+    Ok(lock)
+}
+
+/// Returns the addresses of `count` nodes for their peers. Logs may contain them, so they stay.
+pub(crate) fn lasting_peers(directory: &Path, count: usize) -> Result<Vec<String>, Failure> {
+    let text = read_or_create(directory, "PEERS", || {
+        // Outgoing connections take higher ports.
+        let ports = (20_000..32_000).skip(std::process::id() as usize % 1000 * 10);
+        let free = ports.filter(|port| TcpListener::bind((Ipv4Addr::LOCALHOST, *port)).is_ok());
+        Ok(free.take(count).map(|port| format!("127.0.0.1:{port}\n")).collect())
+    })?;
+    let peers: Vec<String> = text.split_whitespace().map(str::to_owned).collect();
+    if peers.len() != count {
+        return Err(format!("{}/PEERS needs {count} addresses", directory.display()).into());
+    }
+    Ok(peers)
+}
+
+fn read_or_create(
+    directory: &Path,
+    name: &str,
+    content: impl FnOnce() -> io::Result<String>,
+) -> Result<String, Failure> {
+    let path = directory.join(name);
+    let create = || {
+        fs::create_dir_all(directory)?;
+        let text = content()?;
+        let mut file = tempfile::NamedTempFile::new_in(directory)?;
+        file.write_all(text.as_bytes())?;
+        file.as_file().sync_all()?;
+        file.persist_noclobber(&path)?;
+        File::open(directory)?.sync_all()?;
+        Ok(text)
+    };
+    let text = match fs::read_to_string(&path) {
+        Err(error) if error.kind() == ErrorKind::NotFound => create(),
+        result => result,
+    };
+    let text = text.map_err(|error| format!("cannot use {}: {error}", directory.display()))?;
+    Ok(text.trim_start_matches('\u{feff}').to_owned())
+}
+
+/// Returns whether `directory` has a log or a folder. Other files, such as certificates, may stay.
+fn has_foreign_data(directory: &Path) -> io::Result<bool> {
+    for entry in fs::read_dir(directory)? {
+        let entry = entry?;
+        let name = entry.file_name().to_string_lossy().into_owned();
+        let is_of_volume = name == "lost+found" || name.starts_with('.');
+        if name == "NODE" || name.ends_with(".wal") || (entry.path().is_dir() && !is_of_volume) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}

@@ -1,0 +1,144 @@
+//! Turns the arguments into the ports and directories of the nodes in this process.
+
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::net::{SocketAddr, ToSocketAddrs as _};
+use std::path::Path;
+
+use quorate::{Config, NodeId};
+use tempfile::TempDir;
+use tokio::net::TcpListener;
+
+use crate::{Arguments, Failure, Ports, directory, listener};
+
+/// The facts about a system that its layout depends on.
+#[derive(Clone, Copy, Debug)]
+pub struct System {
+    /// The name of the program. Directories store it.
+    pub name: &'static str,
+    /// The usual port of the original.
+    pub port: u16,
+    /// Whether clients must prove who they are.
+    pub authenticates_clients: bool,
+}
+
+/// The nodes of this process. Dropping it removes temporary data.
+#[derive(Debug, Default)]
+pub struct Layout {
+    /// The nodes, in the order of their ids.
+    pub sites: Vec<Site>,
+    lock: Option<File>,
+    temporary: Option<TempDir>,
+    reserved: Option<Ports>,
+}
+
+/// The place of one node.
+#[derive(Debug)]
+pub struct Site {
+    /// Its id, directory and peers.
+    pub config: Config,
+    /// Its open port for clients.
+    pub listener: TcpListener,
+}
+
+impl Layout {
+    /// Opens the ports for clients, and then claims the directory.
+    ///
+    /// # Errors
+    ///
+    /// If a port is in use or would be exposed, or the directory belongs to another owner.
+    pub fn open(arguments: &Arguments, system: System) -> Result<Self, Failure> {
+        let usual = format!("127.0.0.1:{}", system.port);
+        let listen = resolve(arguments.listen.as_ref().unwrap_or(&usual))?;
+        let http = arguments.http.as_deref().map(resolve).transpose()?;
+        if !system.authenticates_clients {
+            check_exposure(listen, arguments)?;
+        }
+        let count = if arguments.id.is_some() { 1 } else { arguments.nodes };
+        let mut listeners = Vec::new();
+        for offset in 0..count {
+            listeners.push(listener::bind(shifted(listen, offset)?)?);
+        }
+
+        let mut layout = Self::default();
+        let data = match &arguments.data {
+            Some(data) => data.clone(),
+            None => layout.temporary.insert(TempDir::with_prefix(system.name)?).path().to_owned(),
+        };
+        let configs = match arguments.id {
+            Some(id) => vec![layout.one_node(arguments, id, &data, system)?],
+            None => layout.all_nodes(count.into(), &data, system)?,
+        };
+        for ((mut config, listener), offset) in configs.into_iter().zip(listeners).zip(0..) {
+            if let Some(http) = http {
+                config.http_address = Some(shifted(http, offset)?.to_string());
+            }
+            layout.sites.push(Site { config, listener });
+        }
+        Ok(layout)
+    }
+
+    fn all_nodes(
+        &mut self,
+        count: usize,
+        data: &Path,
+        system: System,
+    ) -> Result<Vec<Config>, Failure> {
+        let noun = if count == 1 { "node" } else { "nodes" };
+        self.lock = Some(directory::claim(data, &format!("{count} {noun} of {}", system.name))?);
+        let addresses = if self.temporary.is_some() {
+            let ports = self.reserved.insert(Ports::reserve(count)?);
+            ports.addresses().iter().map(ToString::to_string).collect()
+        } else {
+            directory::lasting_peers(data, count)?
+        };
+        let peers: BTreeMap<_, _> = (1..).map(NodeId).zip(addresses).collect();
+        let config = |id: &NodeId| Config::new(*id, data.join(id.to_string()), peers.clone());
+        Ok(peers.keys().map(config).collect())
+    }
+
+    fn one_node(
+        &mut self,
+        arguments: &Arguments,
+        id: NodeId,
+        data: &Path,
+        system: System,
+    ) -> Result<Config, Failure> {
+        let mut config = Config::new(id, data, arguments.peers.clone());
+        if config.peers.len() < arguments.peers.len() {
+            return Err("--peers names an id twice".into());
+        }
+        let own = config.peers.get(&id);
+        let own =
+            own.ok_or_else(|| format!("--peers has no address for {:x}, which is --id", id.0))?;
+        check_exposure(resolve(own)?, arguments)?;
+        self.lock = Some(directory::claim(data, &format!("node {:x} of {}", id.0, system.name))?);
+        if arguments.join {
+            config.founders.clear();
+        }
+        Ok(config)
+    }
+}
+
+fn check_exposure(address: SocketAddr, arguments: &Arguments) -> Result<(), Failure> {
+    if address.ip().is_loopback() || arguments.trust_network {
+        return Ok(());
+    }
+    let remedy = "use a loopback address, or pass --trust-network";
+    Err(format!("anyone who reaches {address} could read and write: {remedy}").into())
+}
+
+fn resolve(address: &str) -> Result<SocketAddr, Failure> {
+    let found = address.to_socket_addrs().ok().and_then(|mut all| all.next());
+    Ok(found.ok_or_else(|| format!("cannot resolve `{address}`: pass HOST:PORT"))?)
+}
+
+/// Returns the address of the node that comes `offset` places after the one at `first`.
+fn shifted(first: SocketAddr, offset: u16) -> Result<SocketAddr, Failure> {
+    if first.port() == 0 {
+        return Ok(first);
+    }
+    let port = first.port().checked_add(offset);
+    let port = port.ok_or_else(|| format!("too few ports follow {first}: pass a lower one"))?;
+    Ok(SocketAddr::new(first.ip(), port))
+}

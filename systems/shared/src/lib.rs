@@ -1,0 +1,18 @@
+//! The parts that all systems share: the command line, directories, signals, the port for clients,
+//! and clusters of child processes with their faults.
+
+mod arguments;
+mod cluster;
+mod directory;
+mod layout;
+mod listener;
+#[path = "../../../examples/kv/ports.rs"]
+mod ports;
+mod program;
+
+pub use arguments::Arguments;
+pub use cluster::Cluster;
+pub use layout::{Layout, Site, System};
+pub use listener::accept;
+pub use ports::Ports;
+pub use program::{Failure, Interrupt, report, run, say, with_causes};

@@ -1,0 +1,96 @@
+//! The start and the end of a program: its runtime, signals, output and exit code.
+
+use std::error::Error;
+use std::fmt::Display;
+use std::io::{self, Write as _};
+use std::process::ExitCode;
+use std::thread;
+use std::time::Duration;
+
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use tokio::runtime::Builder;
+use tokio::signal::unix::{Signal, SignalKind, signal};
+
+use crate::Arguments;
+
+/// An error that ends the program. Only a person reads it.
+pub type Failure = Box<dyn Error + Send + Sync>;
+
+/// Ctrl-C, or the request of a supervisor to stop.
+#[derive(Debug)]
+pub struct Interrupt {
+    interrupt: Signal,
+    terminate: Signal,
+}
+
+impl Interrupt {
+    /// Waits for a signal. One that came before this call counts too.
+    pub async fn wait(&mut self) {
+        tokio::select! {
+            _ = self.interrupt.recv() => {}
+            _ = self.terminate.recv() => {}
+        }
+    }
+}
+
+/// Runs `program` on a new runtime. A failure becomes one line, and the exit code 1.
+pub fn run(
+    arguments: &Arguments,
+    program: impl AsyncFnOnce(Interrupt) -> Result<(), Failure>,
+) -> ExitCode {
+    match try_run(arguments, program) {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(failure) => {
+            report(format_args!("error: {}", with_causes(&*failure)));
+            ExitCode::FAILURE
+        }
+    }
+}
+
+/// Prints a line. Unlike `println`, it does not panic if the reader has closed its pipe.
+pub fn say(line: impl Display) {
+    _ = writeln!(io::stdout(), "{line}");
+}
+
+/// Like [`say`], on the standard error.
+pub fn report(line: impl Display) {
+    _ = writeln!(io::stderr(), "{line}");
+}
+
+/// Returns the message of `error`, followed by those of its causes.
+#[must_use]
+pub fn with_causes(error: &dyn Error) -> String {
+    match error.source() {
+        Some(cause) => format!("{error}: {}", with_causes(cause)),
+        None => error.to_string(),
+    }
+}
+
+fn try_run(
+    arguments: &Arguments,
+    program: impl AsyncFnOnce(Interrupt) -> Result<(), Failure>,
+) -> Result<(), Failure> {
+    if arguments.child {
+        thread::Builder::new().spawn(|| {
+            _ = io::copy(&mut io::stdin(), &mut io::sink());
+            std::process::exit(0);
+        })?;
+    }
+    // Each client needs a file descriptor. If the limit stays, fewer clients are accepted.
+    let maximum = getrlimit(Resource::Nofile).maximum;
+    _ = setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum });
+
+    // The states and the logs have threads of their own, which get the other cores.
+    let workers = thread::available_parallelism().map_or(1, |cores| cores.get().div_ceil(2));
+    // A single thread runs its tasks in their order, so many answers share one write to a socket.
+    let mut builder =
+        if workers == 1 { Builder::new_current_thread() } else { Builder::new_multi_thread() };
+    let runtime = builder.worker_threads(workers).enable_all().build()?;
+    let result = runtime.block_on(async {
+        let interrupt = signal(SignalKind::interrupt())?;
+        let terminate = signal(SignalKind::terminate())?;
+        program(Interrupt { interrupt, terminate }).await
+    });
+    runtime.shutdown_timeout(Duration::from_secs(1));
+    result
+}
