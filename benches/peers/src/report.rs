@@ -348,6 +348,9 @@ const ETCD_NOTES: &str = "
   such as the database of etcd.
 - `etcd`, settings: both sides have their defaults, except that etcd has `--snapshot-count 100` for
   the restart. By default it would take no snapshot here, and load its whole log into memory.
+- `etcd`, rows that we lose: each stream of `mini-etcd` is a task of hyper that reads and encodes
+  the change by itself. `mini-etcd` keeps all values on its heap, and a start also holds the encoded
+  snapshot and entries of the log.
 ";
 
 const NODE_NOTES: &str = "

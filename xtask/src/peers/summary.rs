@@ -110,6 +110,7 @@ const fn choice(label: &'static str, operation: &'static str, peer: &'static str
 const CHOICES: &[Choice] = &[
     choice("Replicated store: write, 64 clients", "64 clients write", "etcd"),
     choice("Replicated store: write, 1 client", "1 client writes", "etcd"),
+    choice("mini-etcd: put, 64 streams", "put 256 B, 64 streams", "etcd"),
     choice("Raft: commit 128 B, 64 at a time", "commit 128 B, depth 64", "raft"),
     choice("Raft: commit 16 B, 64 at a time", "commit 16 B, depth 64", "omnipaxos"),
     choice("Raft: async commit, 64 clients", "async commit 128 B, 64 clients", "openraft"),
