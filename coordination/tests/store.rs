@@ -164,6 +164,9 @@ fn a_write_can_keep_the_value_or_the_lease() {
         assert_eq!((entry.mod_revision, entry.value), (revision, value.into()));
         assert_eq!(store.keys_of(lease).any(|key| key == "k"), is_leased);
     }
+    let future = Txn::new().get_at("k", Revision(8)).delete("k");
+    assert_eq!(run(&mut store, future.clone().touch("missing")), Err(Refused::NoKey));
+    assert_eq!(run(&mut store, future), Err(Refused::Future { last: Revision(7) }));
     let past = store.list(&"k".into(), Revision(3)).unwrap();
     let applied = store.apply(Command::Txn(Txn::new().delete("k").get_at("k", Revision(3))));
     assert_eq!(applied.unwrap().results[1], Done::Found(past));

@@ -20,11 +20,7 @@ impl Store {
         let max_bytes = self.limits.max_bytes;
         let mut effects =
             Effects { max_read_bytes: self.limits.max_read_bytes as usize, ..Effects::default() };
-        for operation in &operations {
-            if let Operation::GetAt { at, .. } = operation {
-                self.check_readable(*at)?;
-            }
-        }
+        let revisions_exist = self.check_revisions(&operations);
         // An early return drops the batch, which leaves the store as it was.
         let mut batch = self.keys.begin().ok_or(Refused::NoSpace { max_bytes })?;
         let mut results = Vec::with_capacity(operations.len());
@@ -36,6 +32,9 @@ impl Store {
             }
             results.push(effects.run(&mut batch, operation)?);
         }
+
+        // As in etcd, the refusal of a write comes before that of a read.
+        revisions_exist?;
 
         let bytes = self.bytes + effects.written_bytes - effects.removed_bytes;
         // A store is above its limit if the limit was lowered. Deletions must still work.
@@ -59,6 +58,15 @@ impl Store {
             self.limit_history();
         }
         Ok(results)
+    }
+
+    fn check_revisions(&self, operations: &[Operation]) -> Result<(), Refused> {
+        for operation in operations {
+            if let Operation::GetAt { at, .. } = operation {
+                self.check_readable(*at)?;
+            }
+        }
+        Ok(())
     }
 
     /// Drops the oldest revisions above the limit. Each change costs at least [`CHANGE_BYTES`], so

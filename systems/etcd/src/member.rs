@@ -12,7 +12,7 @@ use quorate_coordination::{Applied, Command, ConsistentCore, Failed, Refused, Re
 use tokio::sync::{Notify, Semaphore, watch};
 use tokio::task::{JoinSet, spawn_blocking};
 
-use crate::errors::{NO_LEADER, Result, STOPPED, TOO_MANY_REQUESTS, status_of};
+use crate::errors::{NO_LEADER, Result, STOPPED, TIMED_OUT, TOO_MANY_REQUESTS, status_of};
 use crate::proto::{Acknowledgement, ResponseHeader, signed};
 use crate::services::alarms;
 use crate::services::pages::PageCounts;
@@ -168,6 +168,21 @@ impl Member {
         let mut is_registered = self.is_registered.subscribe();
         let registered = tokio::time::timeout(REQUEST_TIMEOUT, is_registered.wait_for(|it| *it));
         Box::pin(registered).await.map(drop).map_err(|_| NO_LEADER.into())
+    }
+
+    /// Waits out an election or a start. `no leader` ends the watches of the Go client for good, so
+    /// only a member that is cut off says it.
+    pub(crate) async fn wait_for_leader(&self) -> Result<()> {
+        let elected = async {
+            while !self.has_leader() {
+                if self.is_cut_off() {
+                    return Err(NO_LEADER.into());
+                }
+                tokio::time::sleep(Duration::from_millis(50)).await;
+            }
+            Ok(())
+        };
+        tokio::time::timeout(REQUEST_TIMEOUT, elected).await.map_err(|_| TIMED_OUT)?
     }
 
     pub(crate) async fn status(&self) -> Result<Status> {

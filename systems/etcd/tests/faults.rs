@@ -85,3 +85,15 @@ async fn clients_cannot_take_the_requests_that_leases_need() {
     let renewal = client.call::<Empty>("LeaseKeepAlive", Lease { id }).await;
     assert_eq!(renewal.unwrap_err().code(), Code::Unavailable);
 }
+
+#[tokio::test]
+async fn a_starting_member_never_tells_a_watch_to_give_up() {
+    let (mut cluster, _) = start::<2>(&[]).await;
+    cluster.kill(2);
+    cluster.start(1, &[]).unwrap();
+    let client = Client::new(cluster.address(1)).requiring_leader();
+    let open = async || client.stream::<Empty, Empty>("Watch", futures::stream::empty()).await;
+    assert_error(open().await, Code::Unavailable, "request timed out");
+    cluster.start(2, &[]).unwrap();
+    until(async || open().await.is_ok()).await;
+}

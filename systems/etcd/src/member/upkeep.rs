@@ -32,8 +32,10 @@ pub(super) async fn run(member: Arc<Member>) {
             sleep(CHECK_INTERVAL).await;
         }
         member.is_registered.send_replace(true);
+        // A member that still starts is not cut off.
+        detect_isolation(&member).await;
     };
-    _ = tokio::join!(observing, registering, detect_isolation(&member), report_problems(&member));
+    _ = tokio::join!(observing, registering, report_problems(&member));
 }
 
 /// Writes the settings that the store lacks. Returns `false` if another member came in between.

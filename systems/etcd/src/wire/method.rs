@@ -99,7 +99,7 @@ impl Method {
         let caller = Arc::clone(&requests.caller);
         let requires_leader = hasleader.is_some_and(|value| value == "true");
         if requires_leader && !caller.member.has_leader() {
-            return Err(NO_LEADER.into());
+            Box::pin(caller.member.wait_for_leader()).await?;
         }
         match &self.function {
             Function::Unary(function) => {

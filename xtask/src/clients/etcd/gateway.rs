@@ -15,8 +15,10 @@ use crate::clients::{files, wait};
 
 /// Reports one case for each path. `differences.txt` gets all requests with different answers.
 pub(super) fn compare(setup: Setup<'_>, report: &mut Report) -> Result<(), String> {
+    let control = Cluster::found(Setup { server: Server::Etcd, ..setup }, "store")?;
     let mut comparison = Comparison {
-        control: Cluster::found(Setup { server: Server::Etcd, ..setup }, "store")?,
+        control_member: control.leader()?,
+        control,
         ours: Cluster::found(setup, "store")?,
         generator: Generator::new(SEED),
         tallies: BTreeMap::new(),
@@ -44,6 +46,9 @@ pub(super) fn compare(setup: Setup<'_>, report: &mut Report) -> Result<(), Strin
 
 struct Comparison<'a> {
     control: Cluster<'a>,
+    /// All requests go to the leader of etcd. Its other members skip the reads of a transaction,
+    /// and so apply one that a read of a missing revision has failed at the called member.
+    control_member: u64,
     ours: Cluster<'a>,
     generator: Generator,
     tallies: BTreeMap<&'static str, Tally>,
@@ -62,7 +67,7 @@ impl Comparison<'_> {
         for member in FOUNDERS.into_iter().cycle().take(ROUNDS) {
             // This read also brings the member up to date for serializable reads.
             let found = post(&self.ours, member, &everything)?;
-            let expected = post(&self.control, member, &everything)?;
+            let expected = post(&self.control, self.control_member, &everything)?;
             ensure_equal(describe(&found), describe(&expected))
                 .map_err(|why| format!("the stores have diverged\n{why}"))?;
             for _ in 0..DRAWS_PER_ROUND {
@@ -75,16 +80,10 @@ impl Comparison<'_> {
     }
 
     fn send(&mut self, member: u64, mut request: Request) -> Result<(), String> {
-        if self.has_ties(member, &request)? {
+        if self.has_ties(&request)? {
             request.body["sort_target"] = json!("KEY");
         }
-        if matches!(request.path, "lease/timetolive" | "lease/keepalive") {
-            // The leader of etcd answers these from its applied state, which may be behind.
-            for founder in FOUNDERS {
-                post(&self.control, founder, &Request::new("kv/range", json!({ "key": "AA==" })))?;
-            }
-        }
-        let expected = post(&self.control, member, &request)?;
+        let expected = post(&self.control, self.control_member, &request)?;
         let found = post(&self.ours, member, &request)?;
         let tally = self.tallies.entry(request.path).or_default();
         if expected.status == 200 {
@@ -105,7 +104,7 @@ impl Comparison<'_> {
     }
 
     /// Returns whether the request sorts equal values, whose order etcd does not specify.
-    fn has_ties(&self, member: u64, request: &Request) -> Result<bool, String> {
+    fn has_ties(&self, request: &Request) -> Result<bool, String> {
         let field = match request.body["sort_target"].as_str() {
             Some("VERSION") => "version",
             Some("CREATE") => "create_revision",
@@ -114,7 +113,7 @@ impl Comparison<'_> {
         };
         let mut unlimited = Request::new(request.path, request.body.clone());
         unlimited.body["limit"] = json!(0);
-        let response = post(&self.control, member, &unlimited)?;
+        let response = post(&self.control, self.control_member, &unlimited)?;
         let entries = http::elements(&response.messages[0]["kvs"]);
         let values: BTreeSet<_> = entries.iter().map(|entry| entry[field].as_str()).collect();
         Ok(values.len() < entries.len())
@@ -170,7 +169,7 @@ fn describe(response: &Response) -> String {
 
 const SEED: u64 = 1;
 
-/// The members take turns in rounds, and the whole stores are compared before each round.
+/// Our members take turns in rounds, and the whole stores are compared before each round.
 const ROUNDS: usize = 60;
 const DRAWS_PER_ROUND: usize = 50;
 
