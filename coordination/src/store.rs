@@ -106,7 +106,7 @@ impl Store {
     ///
     /// # Errors
     ///
-    /// Those of [`list`](Self::list).
+    /// The errors of [`list`](Self::list).
     pub fn entries<'a>(
         &'a self,
         keys: &'a Keys,

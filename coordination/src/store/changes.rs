@@ -21,7 +21,7 @@ impl Store {
     ///
     /// # Errors
     ///
-    /// Those of [`changes`](Self::changes).
+    /// The errors of [`changes`](Self::changes).
     pub fn changes_until(
         &self,
         keys: &Keys,

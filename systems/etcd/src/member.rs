@@ -57,9 +57,9 @@ pub(crate) struct Facts {
 /// The writes that a read must include.
 #[derive(Clone, Copy)]
 pub(crate) enum Consistency {
-    /// All that were acknowledged before. This needs a majority.
+    /// All writes that were acknowledged before. This needs a majority.
     Linearizable,
-    /// Those that this member has applied.
+    /// The writes that this member has applied.
     Serializable,
 }
 
@@ -224,7 +224,7 @@ impl Member {
 /// Below 3.5.13, Kubernetes serves no consistent lists from its cache.
 pub(crate) const ETCD_VERSION: &str = "3.5.16";
 
-/// Longer than two elections, and shorter than the 5 s after which `etcdctl` gives up.
+/// Longer than two election timeouts, and shorter than the 5 s of `etcdctl`.
 pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_millis(4500);
 
 /// A request has up to 1.5 MiB, and its command may name a key several times.
