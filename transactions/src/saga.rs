@@ -25,6 +25,8 @@ mod attempt;
 mod config;
 mod definition;
 mod delivery;
+#[doc(hidden)]
+pub mod detached;
 #[cfg(feature = "driver")]
 mod guard;
 mod instance;

@@ -1,12 +1,32 @@
 //! Begins the attempts of steps and undos, and decides what follows from their results.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use quorate_core::Instant;
 
 use super::definition::Kind;
+use super::instance::Instance;
 use super::record::{Change, End};
-use super::{CommandError, Delivery, Executor, Failure, StepId, Task};
+use super::{CommandError, Config, Delivery, Executor, Failure, SagaId, StepId, Task};
 use crate::retry::pause;
+
+/// The next action for a step whose attempt is due.
+pub(super) enum Launch {
+    Run(Task),
+    /// The step ends without a further attempt.
+    End(End),
+    /// The step is parked, or runs already.
+    Nothing,
+}
+
+/// The consequence of a result.
+pub(super) enum Sequel {
+    /// The step or its undo ends with this change.
+    End(Change),
+    /// The attempt is repeated after this pause.
+    Repeat(Duration),
+}
 
 impl Executor {
     /// Handles the result of `task`.
@@ -17,37 +37,16 @@ impl Executor {
         result: Result<Bytes, Failure>,
     ) -> Result<(), CommandError> {
         self.advance(now);
-        let saga = self.open.get(&task.id).ok_or(CommandError::NotOpen)?;
+        let &Task { id, number, index, .. } = task;
+        let saga = self.open.get_mut(&id).ok_or(CommandError::NotOpen)?;
         if !saga.is_running(task) {
             return Err(CommandError::TooLate);
         }
-        let index = task.index;
-        let has_undo = saga.graph.steps[index].kind == Kind::Undoable;
-        // A refusal proves that the step has had no effect only if no attempt came before.
-        let is_first = task.attempt == 1 && !saga.steps[index].is_restored;
-        let max_bytes = self.config.max_output_bytes;
-        match result {
-            // An undo has succeeded. No step needs its output.
-            Ok(_) if task.is_undo => self.end_step(task.id, index, End::Done),
-            // A step has succeeded, and its output fits into a record.
-            Ok(bytes) if bytes.len() <= max_bytes => {
-                self.change(task.id, Change::Step { index, end: End::Done, bytes });
+        match saga.end_attempt(&self.config, task, result) {
+            Sequel::End(change) => self.change(id, change),
+            Sequel::Repeat(pause) => {
+                self.deadlines.set(StepId { id, number, index }, self.now + pause);
             }
-            // The output is too long. After its last attempt, the step is undone.
-            Ok(_) if has_undo => self.fail_attempt(task, Failure::TooLarge),
-            // A step without an undo would be repeated without end, so its saga is parked.
-            Ok(_) => self.end_step(task.id, index, End::TooLarge),
-            // An undo must succeed in the end, so its refusal is only a failed attempt.
-            Err(Failure::Refused(message)) if task.is_undo => {
-                self.fail_attempt(task, Failure::Refused(cut(message, MESSAGE_BYTES_MAX)));
-            }
-            // The service has refused the step, which ends it.
-            Err(Failure::Refused(message)) => {
-                let end = if is_first { End::Refused } else { End::RefusedLate };
-                self.change(task.id, Change::Step { index, end, bytes: cut(message, max_bytes) });
-            }
-            // The effect is unknown, so the attempt is repeated.
-            Err(failure) => self.fail_attempt(task, failure),
         }
         Ok(())
     }
@@ -67,43 +66,86 @@ impl Executor {
             // The saga has ended, and a later one has its id.
             return;
         }
-        let is_stopped = saga.is_stopped(index);
-        let step = &mut saga.steps[index];
+        match saga.launch(id, index) {
+            Launch::Run(task) => self.outputs.deliver(Delivery::Run(task)),
+            Launch::End(end) => self.end_step(id, index, end),
+            Launch::Nothing => {}
+        }
+    }
+}
+
+impl Instance {
+    /// Begins the next attempt of a step or of its undo, if the step needs one.
+    pub(super) fn launch(&mut self, id: SagaId, index: usize) -> Launch {
+        let is_stopped = self.is_stopped(index);
+        let step = &mut self.steps[index];
         if !step.is_active || step.is_running {
             // An operator has parked the step while it waited for a write, and may have resumed it.
-            return;
+            return Launch::Nothing;
         }
         if is_stopped && step.attempts != 0 {
             // The saga has turned back after an attempt with unknown effect, which needs an undo.
-            self.end_step(id, index, End::Exhausted);
+            Launch::End(End::Exhausted)
         } else if is_stopped && !step.is_restored {
             // The saga has turned back before any attempt, so there is nothing to undo.
-            self.end_step(id, index, End::NotRun);
+            Launch::End(End::NotRun)
         } else {
             step.attempts = step.attempts.saturating_add(1);
             step.is_running = true;
-            self.outputs.deliver(Delivery::Run(saga.task(id, index)));
+            Launch::Run(self.task(id, index))
+        }
+    }
+
+    /// Decides what follows from the result of the running attempt `task`.
+    pub(super) fn end_attempt(
+        &mut self,
+        config: &Config,
+        task: &Task,
+        result: Result<Bytes, Failure>,
+    ) -> Sequel {
+        let index = task.index;
+        let has_undo = self.graph.steps[index].kind == Kind::Undoable;
+        // A refusal proves that the step has had no effect only if no attempt came before.
+        let is_first = task.attempt == 1 && !self.steps[index].is_restored;
+        let max_bytes = config.max_output_bytes;
+        let end_with = |end, bytes| Sequel::End(Change::Step { index, end, bytes });
+        match result {
+            // An undo has succeeded. No step needs its output.
+            Ok(_) if task.is_undo => end_with(End::Done, Bytes::new()),
+            // A step has succeeded, and its output fits into a record.
+            Ok(bytes) if bytes.len() <= max_bytes => end_with(End::Done, bytes),
+            // The output is too long. After its last attempt, the step is undone.
+            Ok(_) if has_undo => self.fail_attempt(config, task, Failure::TooLarge),
+            // A step without an undo would be repeated without end, so its saga is parked.
+            Ok(_) => end_with(End::TooLarge, Bytes::new()),
+            // An undo must succeed in the end, so its refusal is only a failed attempt.
+            Err(Failure::Refused(message)) if task.is_undo => {
+                self.fail_attempt(config, task, Failure::Refused(cut(message, MESSAGE_BYTES_MAX)))
+            }
+            // The service has refused the step, which ends it.
+            Err(Failure::Refused(message)) => {
+                let end = if is_first { End::Refused } else { End::RefusedLate };
+                end_with(end, cut(message, max_bytes))
+            }
+            // The effect is unknown, so the attempt is repeated.
+            Err(failure) => self.fail_attempt(config, task, failure),
         }
     }
 
     /// Makes the step of `task` pause, or ends it if that was its last attempt.
-    fn fail_attempt(&mut self, task: &Task, failure: Failure) {
-        let &Task { id, number, index, attempt, .. } = task;
-        let config = &self.config;
-        let saga = self.open.get_mut(&id).expect("the caller has found the saga");
-        saga.steps[index].last_error = Some(Box::new(failure));
+    fn fail_attempt(&mut self, config: &Config, task: &Task, failure: Failure) -> Sequel {
+        let &Task { number, index, attempt, .. } = task;
+        self.steps[index].last_error = Some(Box::new(failure));
         let limit = if task.is_undo { config.undo_attempts } else { config.step_attempts };
         // The pivot and retryable steps are repeated without a limit.
-        let is_limited = saga.graph.steps[index].kind == Kind::Undoable;
-        if saga.is_stopped(index) || (is_limited && attempt >= limit) {
-            self.end_step(id, index, End::Exhausted);
-            return;
+        let is_limited = self.graph.steps[index].kind == Kind::Undoable;
+        if self.is_stopped(index) || (is_limited && attempt >= limit) {
+            return Sequel::End(Change::Step { index, end: End::Exhausted, bytes: Bytes::new() });
         }
-        saga.steps[index].is_running = false;
+        self.steps[index].is_running = false;
         // Each step has its own jitter, so that repeats do not come in bursts.
         let seed = number.rotate_left(32) ^ index as u64;
-        let at = self.now + pause(config.min_pause, config.max_pause, seed, attempt);
-        self.deadlines.set(StepId { id, number, index }, at);
+        Sequel::Repeat(pause(config.min_pause, config.max_pause, seed, attempt))
     }
 }
 

@@ -1,9 +1,11 @@
 //! The settings of an executor, and its errors. After an error, nothing has changed.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use thiserror::Error;
 
+use super::definition::Graph;
 use super::{Definition, DefinitionError};
 
 /// Settings of an [`Executor`](super::Executor).
@@ -150,5 +152,18 @@ impl Config {
             rereads_log: true,
             salvage: false,
         }
+    }
+
+    /// Checks the settings, and returns the graphs of the definitions in their order.
+    pub(super) fn graphs(&self) -> Result<Vec<Arc<Graph>>, ConfigError> {
+        if self.min_pause.min(self.attempt_timeout).is_zero() {
+            return Err(ConfigError::ZeroTime);
+        }
+        let mut graphs = Vec::new();
+        for definition in &self.definitions {
+            let invalid = |error| ConfigError::Definition(definition.name.clone(), error);
+            graphs.push(Arc::new(definition.graph(self.max_steps).map_err(invalid)?));
+        }
+        Ok(graphs)
     }
 }

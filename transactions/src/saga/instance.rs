@@ -50,7 +50,7 @@ pub(super) struct Step {
     /// Whether an attempt is delivered, and has no result.
     pub(super) is_running: bool,
     /// Whether the step or its undo waits for an operator.
-    is_parked: bool,
+    pub(super) is_parked: bool,
     output: Option<Bytes>,
     /// Whether the step must be undone if the saga turns back.
     has_effect: bool,

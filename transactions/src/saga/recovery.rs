@@ -112,14 +112,9 @@ impl Executor {
     }
 
     fn empty(config: Config, now: Instant) -> Result<Self, ConfigError> {
-        if config.min_pause.min(config.attempt_timeout).is_zero() {
-            return Err(ConfigError::ZeroTime);
-        }
         let mut graphs = BTreeMap::new();
         let mut newest_graphs = BTreeMap::new();
-        for definition in &config.definitions {
-            let invalid = |error| ConfigError::Definition(definition.name.clone(), error);
-            let graph = Arc::new(definition.graph(config.max_steps).map_err(invalid)?);
+        for graph in config.graphs()? {
             newest_graphs.insert(graph.name.clone(), Arc::clone(&graph));
             graphs.insert(graph.hash, graph);
         }

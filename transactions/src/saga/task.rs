@@ -101,7 +101,8 @@ impl Task {
         self.is_undo
     }
 
-    /// Returns the number of the attempt. It begins with 1, also after a restart.
+    /// Returns the number of the attempt. It begins with 1, also after a restart. Only
+    /// `quorate-postgres` counts across restarts.
     #[must_use]
     pub const fn attempt(&self) -> u32 {
         self.attempt

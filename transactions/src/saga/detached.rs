@@ -1,0 +1,307 @@
+//! One saga without an executor, for a driver that stores each saga by itself and moves it between
+//! processes. Only `quorate-postgres` uses this module, whose names are not stable.
+//!
+//! The rules are those of [`Executor`](super::Executor), by the same code. In addition, attempts
+//! are stored before they begin, so that a step that crashes its process is parked.
+
+mod stored;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use quorate_core::Instant;
+
+pub use self::stored::{RestoreError, Stored};
+use super::attempt::{Launch, Sequel};
+use super::definition::Graph;
+use super::instance::Instance;
+use super::record::{Change, End};
+use super::{CommandError, Config, ConfigError, Failure, Outcome, Resolution, SagaId, Task};
+
+/// An open saga.
+///
+/// # Invariants
+///
+/// - `attempts` has exactly the steps that are active or parked.
+/// - The driver stores the new changes and the attempts in one write, before it runs a task or
+///   reports an outcome.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Saga {
+    rules: Arc<Rules>,
+    id: SagaId,
+    instance: Instance,
+    attempts: BTreeMap<usize, Attempts>,
+}
+
+/// Valid definitions and settings.
+#[derive(Debug, PartialEq)]
+pub struct Rules {
+    config: Config,
+    max_crashes: u32,
+    graphs: Vec<Arc<Graph>>,
+}
+
+/// The step of a saga that most needs the attention of an operator.
+#[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
+pub struct Summary<'a> {
+    /// The name of the step.
+    pub step: &'a str,
+    /// Whether the saga has turned back.
+    pub is_undoing: bool,
+    /// The attempts of the step, or of its undo.
+    pub attempts: u32,
+    /// Empty if no attempt has failed.
+    pub last_error: &'a str,
+}
+
+/// The attempts of a step or of its undo. Their number is in the `Instance`.
+#[derive(Clone, Debug, Default, PartialEq)]
+struct Attempts {
+    /// The attempts in a row that have begun, and have no result.
+    unanswered: u32,
+    /// Whether crashes have parked an undoable step. An `Instance` parks only the other kinds.
+    is_halted: bool,
+    due_at: Instant,
+    last_error: String,
+}
+
+impl Rules {
+    /// Checks `config`. A step is parked after `max_crashes` attempts in a row without a result.
+    ///
+    /// # Errors
+    ///
+    /// [`ConfigError`] if a setting or a definition is invalid.
+    pub fn new(config: Config, max_crashes: u32) -> Result<Arc<Self>, ConfigError> {
+        let graphs = config.graphs()?;
+        Ok(Arc::new(Self { config, max_crashes: max_crashes.max(1), graphs }))
+    }
+
+    /// Returns the hash of the definition with which new sagas of this name begin.
+    #[must_use]
+    pub fn newest(&self, name: &str) -> Option<u128> {
+        self.graphs.iter().rfind(|graph| graph.name == name).map(|graph| graph.hash)
+    }
+
+    /// Returns the hashes of all definitions.
+    pub fn hashes(&self) -> impl Iterator<Item = u128> {
+        self.graphs.iter().map(|graph| graph.hash)
+    }
+}
+
+impl Saga {
+    /// Begins the attempts that are due. Afterwards, none is due at `now`.
+    pub fn advance(&mut self, now: Instant) -> Vec<Task> {
+        let mut tasks = Vec::new();
+        loop {
+            // The end of a step can make undos due.
+            let is_due = |index: &usize| self.due_at(*index).is_some_and(|at| at <= now);
+            let due: Vec<usize> = self.attempts.keys().copied().filter(is_due).collect();
+            if due.is_empty() {
+                return tasks;
+            }
+            for index in due {
+                tasks.extend(self.launch(index));
+            }
+        }
+    }
+
+    /// Handles the result of `task`, unless that attempt has ended already. `detail` replaces the
+    /// text of a failure.
+    pub fn complete(
+        &mut self,
+        now: Instant,
+        task: &Task,
+        result: Result<Bytes, Failure>,
+        detail: Option<String>,
+    ) {
+        if !self.instance.is_running(task) {
+            return;
+        }
+        let attempts = self.attempts.entry(task.index).or_default();
+        attempts.unanswered = 0;
+        match self.instance.end_attempt(&self.rules.config, task, result) {
+            Sequel::End(change) => self.change(change),
+            Sequel::Repeat(pause) => attempts.due_at = now + pause,
+        }
+        let step = &self.instance.steps[task.index];
+        // Without attempts, the entry already belongs to the undo of the failed step.
+        if step.attempts > 0
+            && let Some(failure) = &step.last_error
+            && let Some(attempts) = self.attempts.get_mut(&task.index)
+        {
+            let text = detail.unwrap_or_else(|| failure.to_string());
+            attempts.last_error = text.chars().take(ERROR_CHARS_MAX).collect();
+        }
+    }
+
+    /// Turns the saga back.
+    ///
+    /// # Errors
+    ///
+    /// The errors of [`Executor::cancel`](super::Executor::cancel).
+    pub fn cancel(&mut self) -> Result<(), CommandError> {
+        self.command(Change::Cancelled)
+    }
+
+    /// Parks the pivot, the retryable steps or the undos that are active.
+    ///
+    /// # Errors
+    ///
+    /// The errors of [`Executor::park`](super::Executor::park).
+    pub fn park(&mut self) -> Result<(), CommandError> {
+        let steps = self.instance.parkable();
+        if steps.is_empty() {
+            return Err(CommandError::NothingToPark);
+        }
+        for index in steps {
+            self.end_step(index, End::Parked);
+        }
+        Ok(())
+    }
+
+    /// Continues a parked saga. An undoable step that has crashed takes `Retry` or `Undo`.
+    ///
+    /// # Errors
+    ///
+    /// The errors of [`Executor::resume`](super::Executor::resume).
+    pub fn resume(&mut self, to: Resolution) -> Result<(), CommandError> {
+        match to {
+            Resolution::Undo if self.is_halted() => self.cancel(),
+            Resolution::Retry if self.is_halted() => {
+                // The number of attempts stays, because the earlier ones may have had an effect.
+                for attempts in self.attempts.values_mut() {
+                    *attempts = Attempts::default();
+                }
+                Ok(())
+            }
+            _ => self.command(Change::Resumed(to)),
+        }
+    }
+
+    /// Returns the time at which [`advance`](Self::advance) has work next.
+    #[must_use]
+    pub fn next_attempt(&self) -> Option<Instant> {
+        self.attempts.keys().filter_map(|index| self.due_at(*index)).min()
+    }
+
+    /// Returns whether a task of [`advance`](Self::advance) has no result yet.
+    #[must_use]
+    pub fn is_running(&self) -> bool {
+        self.attempts.keys().any(|index| self.instance.steps[*index].is_running)
+    }
+
+    /// Returns whether a step waits for an operator. Other steps may still run.
+    #[must_use]
+    pub fn is_parked(&self) -> bool {
+        self.instance.is_parked() || self.is_halted()
+    }
+
+    /// Returns whether the saga would be close to the limit of crashes if its process died now.
+    /// A driver runs only one such saga at a time, so that it parks only the cause of the crashes.
+    #[must_use]
+    pub fn is_suspect(&self) -> bool {
+        // One crash says nothing, because it hits all sagas of a process.
+        let limit = self.rules.max_crashes.saturating_sub(ISOLATED_ATTEMPTS).max(2);
+        self.attempts.values().any(|attempts| attempts.unanswered >= limit)
+    }
+
+    /// Returns the outcome, if nothing is left to do.
+    #[must_use]
+    pub fn outcome(&self) -> Option<Outcome> {
+        self.instance.finished(Instant::default()).map(|finished| finished.outcome)
+    }
+
+    /// Describes a parked step, or else a failing one, or else the first active one.
+    #[must_use]
+    pub fn summary(&self) -> Summary<'_> {
+        let steps = &self.instance.steps;
+        // `true` is greater than `false`, and `max_by_key` returns the last of equal items.
+        let chosen = self.attempts.iter().rev().max_by_key(|(index, attempts)| {
+            (steps[**index].is_parked || attempts.is_halted, !attempts.last_error.is_empty())
+        });
+        let Some((&index, attempts)) = chosen else { return Summary::default() };
+        Summary {
+            step: &self.instance.graph.steps[index].name,
+            is_undoing: self.instance.reason.is_some(),
+            attempts: steps[index].attempts,
+            last_error: &attempts.last_error,
+        }
+    }
+
+    fn is_halted(&self) -> bool {
+        self.instance.reason.is_none() && self.attempts.values().any(|it| it.is_halted)
+    }
+
+    fn due_at(&self, index: usize) -> Option<Instant> {
+        let step = &self.instance.steps[index];
+        if !step.is_active || step.is_running {
+            return None;
+        }
+        if self.instance.is_stopped(index) {
+            // The step gets no further attempt, so the undos need not wait for it.
+            return Some(Instant::default());
+        }
+        let attempts = &self.attempts[&index];
+        (!attempts.is_halted).then_some(attempts.due_at)
+    }
+
+    fn launch(&mut self, index: usize) -> Option<Task> {
+        let attempts = self.attempts.get_mut(&index)?;
+        let crashes = attempts.unanswered;
+        if crashes > 0 {
+            attempts.last_error = format!("{UNANSWERED} ({crashes} in a row)");
+        }
+        if crashes >= self.rules.max_crashes && !self.instance.is_stopped(index) {
+            attempts.unanswered = 0;
+            if self.instance.parkable().contains(&index) {
+                self.end_step(index, End::Parked);
+            } else {
+                attempts.is_halted = true;
+            }
+            return None;
+        }
+        match self.instance.launch(self.id, index) {
+            Launch::Run(task) => {
+                attempts.unanswered = crashes.saturating_add(1);
+                return Some(task);
+            }
+            Launch::End(end) => self.end_step(index, end),
+            Launch::Nothing => {}
+        }
+        None
+    }
+
+    fn command(&mut self, change: Change) -> Result<(), CommandError> {
+        self.instance.permits(&change)?;
+        self.change(change);
+        let steps = &self.instance.steps;
+        self.attempts.retain(|index, _| steps[*index].is_active || steps[*index].is_parked);
+        Ok(())
+    }
+
+    fn end_step(&mut self, index: usize, end: End) {
+        self.change(Change::Step { index, end, bytes: Bytes::new() });
+    }
+
+    fn change(&mut self, change: Change) {
+        let ended = change.step();
+        let ready = self.instance.apply(change).expect("the caller has checked the change");
+        if let Some(index) = ended
+            && !self.instance.steps[index].is_parked
+        {
+            self.attempts.remove(&index);
+        }
+        for index in ready {
+            self.attempts.insert(index, Attempts::default());
+        }
+    }
+}
+
+/// The last attempts before the limit of crashes, which run apart from other suspects.
+const ISOLATED_ATTEMPTS: u32 = 2;
+
+/// The length to which the text of an error is cut.
+const ERROR_CHARS_MAX: usize = 512;
+
+const UNANSWERED: &str = "an attempt has no result: its process has died or lost the lease";
