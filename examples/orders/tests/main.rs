@@ -1,0 +1,101 @@
+//! Runs two replicas as processes, and sends them the requests of the README with `curl`.
+#![cfg(test)]
+
+use std::io::{BufRead as _, BufReader};
+use std::process::{Child, Command, Stdio};
+use std::sync::mpsc::{self, Receiver};
+use std::thread;
+use std::time::Duration;
+
+use quorate_test_server::Server;
+
+struct Replica {
+    process: Child,
+    lines: Receiver<String>,
+    port: String,
+}
+
+impl Replica {
+    #[expect(clippy::disallowed_methods, reason = "reading a pipe blocks")]
+    fn start(server: &Server) -> Self {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_orders"));
+        command.arg("127.0.0.1:0").env("DATABASE_URL", server.url("postgres"));
+        let mut process = command.stdout(Stdio::piped()).stderr(Stdio::null()).spawn().unwrap();
+        let output = BufReader::new(process.stdout.take().unwrap());
+        let (sender, lines) = mpsc::channel();
+        thread::spawn(move || output.lines().try_for_each(|line| sender.send(line.unwrap())));
+        let mut replica = Self { process, lines, port: String::new() };
+        replica.port = replica.line().strip_prefix("listening on 127.0.0.1:").unwrap().to_owned();
+        replica
+    }
+
+    fn line(&self) -> String {
+        self.lines.recv_timeout(Duration::from_secs(60)).unwrap()
+    }
+}
+
+impl Drop for Replica {
+    fn drop(&mut self) {
+        _ = self.process.kill();
+        _ = self.process.wait();
+    }
+}
+
+/// Runs `commands` in a shell that has the function `order` of the README.
+fn shell(commands: &str) -> String {
+    let (_, rest) = include_str!("../README.md").split_once("```sh\n").unwrap();
+    let (order, _) = rest.split_once("```").unwrap();
+    let curl = r#"curl() { command curl -s --noproxy '*' --max-time 60 "$@"; }"#;
+    let output =
+        Command::new("sh").arg("-c").arg([curl, order, commands].join("\n")).output().unwrap();
+    assert!(output.status.success(), "{commands}: {output:?}");
+    String::from_utf8(output.stdout).unwrap()
+}
+
+#[test]
+fn one_key_at_two_replicas_places_one_order() {
+    let Some(server) = Server::start() else { return };
+    let first = Replica::start(&server);
+    // The first event shows that the first replica has the relay.
+    let a = &first.port;
+    assert_eq!(shell(&format!("order {a} sold-out 500")), "order 1\n202\n");
+    assert_eq!(first.line(), "event 1: order 1 placed");
+    let second = Replica::start(&server);
+    let b = &second.port;
+
+    let both = shell(&format!("order {a} k 2 & order {b} k 2; wait"));
+    let count = |line: &str| both.lines().filter(|it| *it == line).count();
+    assert!(count("order 2") >= 1 && count("order 2") + count("409") == 2, "{both}");
+    for port in [a, b] {
+        assert_eq!(shell(&format!("order {port} k 2")), "order 2\n202\n");
+        assert!(shell(&format!("order {port} k 3")).ends_with("\n422\n"));
+        assert_eq!(
+            shell(&format!("curl 127.0.0.1:{port}/orders/2")),
+            "done with output \"paid\"\n"
+        );
+    }
+    assert_eq!(shell(&format!("curl 127.0.0.1:{a}/orders/3")), "no such order\n");
+    for line in ["event 2: order 2 placed", "event 3: order 2 reserved", "event 4: order 2 paid"] {
+        assert_eq!(first.line(), line);
+    }
+
+    // The other replica continues without a repeat.
+    shell(&format!("kill {}", first.process.id()));
+    assert_eq!(
+        first.lines.recv_timeout(Duration::from_secs(60)),
+        Err(mpsc::RecvTimeoutError::Disconnected)
+    );
+    let refused = shell(&format!("order {b} dear 50; curl 127.0.0.1:{b}/orders/3"));
+    assert_eq!(refused, "order 3\n202\nundone because of \"the balance is too low\"\n");
+    for line in
+        ["event 5: order 3 placed", "event 6: order 3 reserved", "event 7: order 3 released"]
+    {
+        assert_eq!(second.line(), line);
+    }
+    let psql =
+        format!("'{}' -X -At '{}'", server.program("psql").display(), server.url("postgres"));
+    assert_eq!(
+        shell(&format!("{psql} -c 'select count, balance from stock, accounts'")),
+        "98|90\n"
+    );
+}

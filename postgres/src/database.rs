@@ -1,0 +1,145 @@
+//! The handle for the tables of this crate.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::{fmt, io};
+
+use parking_lot::Mutex;
+use sqlx::{AssertSqlSafe, PgPool};
+
+use crate::events::event;
+use crate::meter::Meter;
+use crate::migration::Catalog;
+use crate::{Config, Error, cleanup};
+
+/// The tables of this crate in your database. It is a handle, and cheap to clone.
+///
+/// [`guard`](Self::guard) and [`publish`](Self::publish) write in a transaction of yours, which
+/// must belong to the same database. [`Sagas`](crate::saga::Sagas) and
+/// [`Relay`](crate::outbox::Relay) work in the background.
+///
+/// # Examples
+///
+/// ```no_run
+/// use quorate_postgres::{Config, Database, Error};
+///
+/// async fn open(pool: sqlx::PgPool) -> Result<Database, Error> {
+///     let mut config = Config::default();
+///     config.schema = "billing".into();
+///     Database::open(pool, config).await
+/// }
+/// ```
+#[derive(Clone)]
+pub struct Database(pub(crate) Arc<Shared>);
+
+pub(crate) struct Shared {
+    pool: PgPool,
+    config: Config,
+    catalog: Catalog,
+    meter: Meter,
+    /// The last error of each background task that is failing, by the name of the task.
+    problems: Mutex<BTreeMap<String, String>>,
+}
+
+impl Database {
+    /// Creates or migrates the schema, and checks its version and the rights of the role. Any
+    /// number of replicas may do so at once.
+    ///
+    /// A task on the present tokio runtime deletes expired rows, until the last handle is dropped.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::NoSchema`], [`Error::NewerSchema`] or [`Error::NoRight`] if the schema is unusable.
+    /// [`Error::Invalid`] for a wrong setting. A failed migration changes nothing.
+    pub async fn open(pool: PgPool, config: Config) -> Result<Self, Error> {
+        config.check()?;
+        let catalog = Catalog::open(&pool, &config).await?;
+        let meter = Meter::default();
+        let shared = Arc::new(Shared { pool, config, catalog, meter, problems: Mutex::default() });
+        if let Some(interval) = shared.config.cleanup_interval {
+            tokio::spawn(cleanup::run(Arc::downgrade(&shared), interval));
+        }
+        Ok(Self(shared))
+    }
+
+    /// Returns the pool that `open` has got.
+    #[must_use]
+    pub fn pool(&self) -> &PgPool {
+        &self.0.pool
+    }
+
+    /// Returns a line for each background task of this process whose last try has failed. The tasks
+    /// retry by themselves. Show the lines in a health check.
+    #[doc(alias = "health")]
+    #[must_use]
+    pub fn problems(&self) -> Vec<String> {
+        self.0.problems.lock().iter().map(|(task, error)| format!("{task}: {error}")).collect()
+    }
+
+    pub(crate) fn config(&self) -> &Config {
+        &self.0.config
+    }
+
+    pub(crate) fn meter(&self) -> &Meter {
+        &self.0.meter
+    }
+
+    pub(crate) fn sql(&self, statement: &'static str) -> AssertSqlSafe<String> {
+        self.0.catalog.sql(statement)
+    }
+
+    pub(crate) fn explain(&self, error: sqlx::Error) -> Error {
+        self.0.catalog.explain(error)
+    }
+
+    /// Awaits a transaction of this crate. A connection can go silent without an error, so there is
+    /// a timeout, which leaves time for a second try within the lease.
+    pub(crate) async fn in_time<T>(
+        &self,
+        transaction: impl Future<Output = sqlx::Result<T>>,
+    ) -> Result<T, Error> {
+        let limit = self.config().lease / 2;
+        match tokio::time::timeout(limit, transaction).await {
+            Ok(result) => result.map_err(|error| self.explain(error)),
+            Err(_) => {
+                let text = format!("no answer within {limit:?}: on a slow link, raise `lease`");
+                Err(Error::Database(io::Error::new(io::ErrorKind::TimedOut, text).into()))
+            }
+        }
+    }
+
+    /// Escapes the characters that a column of type `text` would refuse.
+    pub(crate) fn text(&self, text: &str) -> String {
+        let mut escaped = String::with_capacity(text.len());
+        for character in text.chars() {
+            if character != '\0' && (character.is_ascii() || self.0.catalog.takes_unicode) {
+                escaped.push(character);
+            } else {
+                escaped.extend(character.escape_unicode());
+            }
+        }
+        escaped
+    }
+
+    /// Notes that the background task `task` has failed. A repeated error causes no further event.
+    pub(crate) fn note_problem(&self, task: &str, problem: impl fmt::Display) {
+        let problem = problem.to_string();
+        let former = self.0.problems.lock().insert(task.to_owned(), problem.clone());
+        if former.as_ref() != Some(&problem) {
+            event!(warn, "problem found", task = task, problem = problem);
+        }
+    }
+
+    pub(crate) fn end_problem(&self, task: &str) {
+        let former = self.0.problems.lock().remove(task);
+        if let Some(problem) = former {
+            event!(info, "problem ended", task = task, problem = problem);
+        }
+    }
+}
+
+impl fmt::Debug for Database {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Database").field("config", self.config()).finish_non_exhaustive()
+    }
+}

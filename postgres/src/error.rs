@@ -1,0 +1,151 @@
+//! The errors of this crate.
+
+use quorate_core::Certainty;
+use quorate_transactions::saga::{CommandError, ConfigError};
+
+/// Why a call has failed. All calls share this type, because they share a transaction.
+///
+/// After [`Database`](Self::Database), [`NoSchema`](Self::NoSchema), [`NoRight`](Self::NoRight) and
+/// [`Pooler`](Self::Pooler), roll your transaction back. The other errors leave it usable. No
+/// message of this crate has a key or a payload.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum Error {
+    /// A statement or the connection has failed. See [`is_conflict`](Self::is_conflict).
+    #[error(transparent)]
+    Database(#[from] sqlx::Error),
+    /// The tables are missing, or older than the program.
+    #[error(
+        "the schema {schema} is missing or incomplete: check the name of the database, and set \
+         `Config::migrates` or apply the migrations of quorate-postgres"
+    )]
+    NoSchema {
+        /// The quoted name.
+        schema: String,
+    },
+    /// A later version of this crate has migrated the schema.
+    #[error(
+        "the schema has version {found}, but this program knows only version {known}: upgrade \
+         quorate-postgres"
+    )]
+    NewerSchema {
+        /// The version of the schema.
+        found: usize,
+        /// The last version that this program has a migration for.
+        known: usize,
+    },
+    /// The role of the connection lacks a privilege.
+    #[error("{denied}: let the owner run `{grant}`")]
+    NoRight {
+        /// The operation that was denied.
+        denied: String,
+        /// The statements that give the privilege.
+        grant: String,
+    },
+    /// A connection pooler has lost or confused prepared statements.
+    #[error(
+        "the connection pooler does not keep prepared statements: set `max_prepared_statements` \
+         in PgBouncer 1.21 or newer, or add `statement-cache-capacity=0` to the URL"
+    )]
+    Pooler,
+    /// A setting or a name breaks the rule in this text.
+    #[error("{0}")]
+    Invalid(&'static str),
+    /// A key or a payload exceeds its limit. Nothing is stored.
+    #[error("the {what} has {bytes} bytes, but the limit is {max_bytes}: pass a shorter one")]
+    TooLarge {
+        /// The kind of the value, such as `payload`.
+        what: &'static str,
+        /// Its length.
+        bytes: usize,
+        /// 1,024, or [`max_payload_bytes`](crate::Config::max_payload_bytes).
+        max_bytes: usize,
+    },
+    /// The key or the id of the saga was first used for another request. Nothing has run.
+    #[error("the key or id belongs to another request: take a new one")]
+    Mismatch,
+    /// A definition or a setting of the sagas is invalid.
+    #[error(transparent)]
+    Definition(#[from] ConfigError),
+    /// No definition has this name.
+    #[error("no definition is called `{0}`: add it to the `Config`")]
+    NoDefinition(String),
+    /// No committed saga has the id, or its retention has ended.
+    #[error("the saga is unknown or has expired: commit the transaction that submits it first")]
+    UnknownSaga,
+    /// The command does not suit the state of the saga, which is unchanged.
+    #[error(transparent)]
+    Command(#[from] CommandError),
+    /// The rows of a saga were changed by another program, with this result.
+    #[error("the saga is corrupt ({0}): restore its rows and retry it, or abandon it")]
+    Corrupt(String),
+    /// The sagas of this replica have stopped. Other replicas continue them.
+    #[error("this replica has stopped: ask another one")]
+    Stopped,
+}
+
+/// Any error of a step or of a delivery. `?` converts to it.
+pub type BoxError = Box<dyn std::error::Error + Send + Sync>;
+
+impl Error {
+    /// Returns whether the transaction has lost against a concurrent one: a serialization failure
+    /// (SQLSTATE 40001) or a deadlock (40P01). Repeat the whole transaction.
+    #[must_use]
+    pub fn is_conflict(&self) -> bool {
+        let Self::Database(error) = self else { return false };
+        matches!(sqlstate(error).as_str(), "40001" | "40P01")
+    }
+
+    /// Returns a copy of an error that lasts until an operator acts, and `None` for other errors.
+    pub(crate) fn lasting(&self) -> Option<Self> {
+        match self {
+            Self::NoSchema { schema } => Some(Self::NoSchema { schema: schema.clone() }),
+            Self::NoRight { denied, grant } => {
+                Some(Self::NoRight { denied: denied.clone(), grant: grant.clone() })
+            }
+            Self::Pooler => Some(Self::Pooler),
+            _ => None,
+        }
+    }
+}
+
+impl Certainty for Error {
+    /// A connection that fails during `COMMIT` leaves the outcome unknown.
+    fn is_definite(&self) -> bool {
+        self.is_conflict() || !matches!(self, Self::Database(_) | Self::Stopped)
+    }
+
+    fn is_permanent(&self) -> bool {
+        matches!(self, Self::Invalid(_) | Self::TooLarge { .. } | Self::Mismatch)
+    }
+}
+
+/// Returns the code of an error of the server, or an empty text.
+pub(crate) fn sqlstate(error: &sqlx::Error) -> String {
+    error.as_database_error().and_then(|error| error.code()).unwrap_or_default().into_owned()
+}
+
+pub(crate) const fn check_length(
+    what: &'static str,
+    value: &[u8],
+    max_bytes: usize,
+) -> Result<(), Error> {
+    if value.len() > max_bytes {
+        return Err(Error::TooLarge { what, bytes: value.len(), max_bytes });
+    }
+    Ok(())
+}
+
+/// Returns the message of `error` with its causes, which HTTP clients leave out of their own.
+pub(crate) fn describe(error: &(dyn std::error::Error + 'static)) -> String {
+    let mut text = error.to_string();
+    for cause in std::iter::successors(error.source(), |cause| cause.source()).take(CAUSES_MAX) {
+        let cause = cause.to_string();
+        if !text.contains(&cause) {
+            text = format!("{text}: {cause}");
+        }
+    }
+    if text.is_empty() { "an error without a message".to_owned() } else { text }
+}
+
+const CAUSES_MAX: usize = 8;

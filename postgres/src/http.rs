@@ -1,0 +1,210 @@
+//! A tower layer for the HTTP header `Idempotency-Key`.
+//!
+//! Source: Jena and Dalal, "The Idempotency-Key HTTP Header Field", an IETF draft, for the codes.
+
+mod body;
+mod exchange;
+mod key;
+mod problem;
+mod stored;
+
+use std::fmt;
+use std::ops::DerefMut;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::FutureExt as _;
+use futures::future::BoxFuture;
+use http::request::Parts;
+use http::{Request, Response};
+use http_body::Body;
+use sqlx::PgTransaction;
+use tokio::sync::{Mutex, MutexGuard};
+use tower_layer::Layer;
+use tower_service::Service;
+
+use self::exchange::{Begun, Exchange};
+use self::key::Key;
+use self::problem::Problem;
+use crate::{Database, Error};
+
+/// Runs each request in a transaction, and stores its response in that transaction under its
+/// `Idempotency-Key`. The handler gets the transaction as the extension [`RequestTransaction`].
+///
+/// | request | response |
+/// |---|---|
+/// | a repeat | the stored status, headers and body, and `Idempotent-Replayed: true` |
+/// | a repeat while the first request runs, on any replica | 409 |
+/// | the same key with another method, path, query or body | 422 |
+/// | no key; an empty one, a long one, or two | 400 |
+/// | a body above `max_payload_bytes` | 413; 500 if it is that of the response |
+/// | the database fails | 503: repeat with the same key |
+/// | `GET`, `HEAD`, `OPTIONS`, `TRACE` | passes through, without a transaction |
+///
+/// | the handler answers | its changes | a repeat |
+/// |---|---|---|
+/// | below 400 | commit | gets the response |
+/// | 401, 403, 408, 409, 425, 429, 5xx; it panics or is dropped | roll back | runs again |
+/// | another 4xx | roll back | gets the response |
+///
+/// Put authentication and compression outside of this layer, because a repeat never reaches the
+/// inner service. `Router::nest` of axum hides the first part of the path, so add the layer after
+/// nesting. Bodies are buffered, and their trailers are dropped. A 500 or 503 of the layer has its
+/// cause in the extension `Arc<Error>`.
+///
+/// # Examples
+///
+/// ```no_run
+/// use axum::http::StatusCode;
+/// use axum::routing::post;
+/// use axum::{Extension, Router};
+/// use quorate_postgres::Database;
+/// use quorate_postgres::http::{IdempotencyLayer, RequestTransaction};
+///
+/// fn routes(database: &Database) -> Router {
+///     let layer = IdempotencyLayer::new(database, |request| {
+///         request.headers.get("x-api-key").map(|key| key.as_bytes().to_vec()).unwrap_or_default()
+///     });
+///     Router::new().route("/notes", post(add_note)).layer(layer)
+/// }
+///
+/// async fn add_note(tx: Extension<RequestTransaction>, text: String) -> Result<(), StatusCode> {
+///     let mut tx = tx.lock().map_err(|_| StatusCode::INTERNAL_SERVER_ERROR)?;
+///     let insert = sqlx::query("insert into notes values ($1)").bind(text);
+///     insert.execute(&mut **tx).await.map_err(|_| StatusCode::SERVICE_UNAVAILABLE)?;
+///     Ok(())
+/// }
+/// ```
+#[derive(Clone)]
+#[must_use]
+pub struct IdempotencyLayer {
+    database: Database,
+    caller: Arc<Identify>,
+    requires_key: bool,
+    idle_timeout: Duration,
+}
+
+type Identify = dyn Fn(&Parts) -> Vec<u8> + Send + Sync;
+
+/// The service of an [`IdempotencyLayer`]. Both of its body types must implement `From<Bytes>`, as
+/// the body of axum does.
+#[derive(Clone, Debug)]
+pub struct Idempotency<S> {
+    layer: IdempotencyLayer,
+    inner: S,
+}
+
+/// The transaction of a request. The layer ends it after the handler has answered.
+///
+/// Make all changes through it. A second connection does not commit with the response, and the
+/// requests that hold the whole pool would all wait for one.
+#[derive(Clone, Debug)]
+pub struct RequestTransaction(Arc<Mutex<Option<PgTransaction<'static>>>>);
+
+impl IdempotencyLayer {
+    /// Makes a layer that requires a key.
+    ///
+    /// `caller` returns the user or tenant of a request. Each caller has keys of its own, so none
+    /// can read the response of another. Take a value that is equal for each repeat, unlike a token
+    /// that is refreshed. Only its SHA-256 is stored.
+    pub fn new(
+        database: &Database,
+        caller: impl Fn(&Parts) -> Vec<u8> + Send + Sync + 'static,
+    ) -> Self {
+        let idle_timeout = Duration::from_secs(60);
+        Self {
+            database: database.clone(),
+            caller: Arc::new(caller),
+            requires_key: true,
+            idle_timeout,
+        }
+    }
+
+    /// Accepts requests without a key. They get a transaction, but each repeat runs again.
+    pub fn with_optional_key(self) -> Self {
+        Self { requires_key: false, ..self }
+    }
+
+    /// Sets the longest pause of a handler between two statements, up to 1 day. The database then
+    /// rolls it back, which frees the key of a replica that hangs. Default: 60 s.
+    pub fn with_idle_timeout(self, idle_timeout: Duration) -> Self {
+        Self { idle_timeout, ..self }
+    }
+}
+
+impl RequestTransaction {
+    /// Borrows the transaction. Pass `&mut **tx` to sqlx, and `&mut tx` to this crate.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Invalid`] if it is borrowed already, or if the handler has answered.
+    pub fn lock(&self) -> Result<impl DerefMut<Target = PgTransaction<'static>>, Error> {
+        let slot = self
+            .0
+            .try_lock()
+            .map_err(|_| Error::Invalid("the transaction is borrowed: drop its first guard"))?;
+        MutexGuard::try_map(slot, Option::as_mut)
+            .map_err(|_| Error::Invalid("the transaction has ended with the response"))
+    }
+}
+
+impl<S> Layer<S> for IdempotencyLayer {
+    type Service = Idempotency<S>;
+
+    fn layer(&self, inner: S) -> Idempotency<S> {
+        Idempotency { layer: self.clone(), inner }
+    }
+}
+
+impl<S, B, R> Service<Request<B>> for Idempotency<S>
+where
+    S: Service<Request<B>, Response = Response<R>, Future: Send, Error: Send>
+        + Clone
+        + Send
+        + 'static,
+    B: Body + From<Bytes> + Send + 'static,
+    R: Body + From<Bytes> + Send + 'static,
+{
+    type Response = Response<R>;
+    type Error = S::Error;
+    type Future = BoxFuture<'static, Result<Response<R>, S::Error>>;
+
+    fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), S::Error>> {
+        self.inner.poll_ready(context)
+    }
+
+    fn call(&mut self, request: Request<B>) -> Self::Future {
+        if request.method().is_safe() {
+            return self.inner.call(request).boxed();
+        }
+        // Only the service that was polled is ready, and not its clone.
+        let clone = self.clone();
+        let Self { layer, mut inner } = std::mem::replace(self, clone);
+        let serve = async move {
+            let (key, mut request) = match Key::read(&layer, request).await {
+                Ok(read) => read,
+                Err(problem) => return Ok(problem.into_response()),
+            };
+            let exchange = match Exchange::begin(&layer, key).await {
+                Ok(Begun::Run(exchange)) => exchange,
+                Ok(Begun::Replay(response)) => return Ok(response.map(R::from)),
+                Err(problem) => return Ok(problem.into_response()),
+            };
+            request.extensions_mut().insert(exchange.transaction());
+            let response = inner.call(request).await?;
+            Ok(exchange.end(response).await.unwrap_or_else(Problem::into_response))
+        };
+        serve.boxed()
+    }
+}
+
+impl fmt::Debug for IdempotencyLayer {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("IdempotencyLayer")
+            .field("requires_key", &self.requires_key)
+            .field("idle_timeout", &self.idle_timeout)
+            .finish_non_exhaustive()
+    }
+}

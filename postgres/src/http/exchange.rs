@@ -1,0 +1,133 @@
+//! The transaction around one request.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use http::{HeaderValue, Response, StatusCode};
+use http_body::Body;
+use sqlx::{AssertSqlSafe, PgTransaction};
+use tokio::sync::Mutex;
+
+use super::body::{self, ReadError};
+use super::key::Key;
+use super::problem::Problem;
+use super::{IdempotencyLayer, RequestTransaction};
+use crate::Database;
+use crate::config::DAY;
+use crate::meter::Count;
+
+/// A request whose handler runs. Dropping it rolls the transaction back.
+pub(super) struct Exchange {
+    database: Database,
+    key: Option<Key>,
+    transaction: RequestTransaction,
+}
+
+pub(super) enum Begun {
+    Run(Exchange),
+    Replay(Response<Bytes>),
+}
+
+impl Exchange {
+    pub(super) async fn begin(
+        layer: &IdempotencyLayer,
+        key: Option<Key>,
+    ) -> Result<Begun, Problem> {
+        let database = &layer.database;
+        let failed = |error| Problem::Database(database.explain(error));
+        // 0 would turn the timeout off.
+        let limit = layer.idle_timeout.min(DAY).as_millis().max(1);
+        let begin = format!("begin; set local idle_in_transaction_session_timeout = {limit}");
+        let mut tx = database.pool().begin_with(AssertSqlSafe(begin)).await.map_err(failed)?;
+        if let Some(key) = &key {
+            // The lock comes first, so that the query sees the response of its last holder.
+            let is_locked = key.try_lock(database, &mut tx).await.map_err(failed)?;
+            let meter = database.meter();
+            match key.find(database, &mut tx).await.map_err(failed)? {
+                Some(mut stored) if stored.fingerprint == key.fingerprint => {
+                    meter.add(Count::CallsReplayed, 1);
+                    let headers = stored.response.headers_mut();
+                    headers.insert("idempotent-replayed", HeaderValue::from_static("true"));
+                    return Ok(Begun::Replay(stored.response));
+                }
+                Some(_) => {
+                    meter.add(Count::CallsMismatched, 1);
+                    return Err(Problem::Mismatch);
+                }
+                None if is_locked => meter.add(Count::CallsRun, 1),
+                None => {
+                    meter.add(Count::CallsConcurrent, 1);
+                    return Err(Problem::Concurrent);
+                }
+            }
+        }
+        sqlx::raw_sql("savepoint quorate_request").execute(&mut *tx).await.map_err(failed)?;
+        let transaction = RequestTransaction(Arc::new(Mutex::new(Some(tx))));
+        Ok(Begun::Run(Self { database: database.clone(), key, transaction }))
+    }
+
+    pub(super) fn transaction(&self) -> RequestTransaction {
+        self.transaction.clone()
+    }
+
+    /// Ends the transaction as the status of `response` says, before any byte of it is sent.
+    pub(super) async fn end<R: Body + From<Bytes>>(
+        self,
+        response: Response<R>,
+    ) -> Result<Response<R>, Problem> {
+        let mut tx = self.take().ok_or(Problem::Misuse(STILL_BORROWED))?;
+        let is_final = !is_temporary(response.status());
+        let result = if is_final { self.record(&mut tx, response).await } else { Ok(response) };
+        if is_final && result.is_ok() {
+            tx.commit().await.map_err(|error| Problem::Database(error.into()))?;
+        } else {
+            // Awaited, so that a repeat finds the key unlocked. A lost connection rolls back, too.
+            _ = tx.rollback().await;
+        }
+        result
+    }
+
+    async fn record<R: Body + From<Bytes>>(
+        &self,
+        tx: &mut PgTransaction<'static>,
+        response: Response<R>,
+    ) -> Result<Response<R>, Problem> {
+        let database = &self.database;
+        let failed = |error| Problem::Database(database.explain(error));
+        // If the handler has ignored a failed statement, `release` fails. `commit` would roll back,
+        // and report success.
+        let is_refusal = response.status().is_client_error();
+        let end =
+            if is_refusal { "rollback to quorate_request" } else { "release quorate_request" };
+        sqlx::raw_sql(end).execute(&mut **tx).await.map_err(failed)?;
+        let Some(key) = &self.key else { return Ok(response) };
+        let (head, body) = response.into_parts();
+        let body = body::read(body, database.config().max_payload_bytes).await;
+        let body = body.map_err(|error| match error {
+            ReadError::TooLarge => Problem::Misuse(TOO_LARGE),
+            ReadError::Broken => Problem::Misuse(BROKEN),
+        })?;
+        key.store(database, tx, &head, &body).await.map_err(failed)?;
+        Ok(Response::from_parts(head, body.into()))
+    }
+
+    fn take(&self) -> Option<PgTransaction<'static>> {
+        self.transaction.0.try_lock().ok()?.take()
+    }
+}
+
+impl Drop for Exchange {
+    fn drop(&mut self) {
+        // A task of the handler may still have a clone, which must not keep the key locked.
+        drop(self.take());
+    }
+}
+
+/// Returns whether the same request may get another answer later.
+fn is_temporary(status: StatusCode) -> bool {
+    matches!(status.as_u16(), 401 | 403 | 408 | 409 | 425 | 429 | 500..)
+}
+
+const STILL_BORROWED: &str = "the handler still holds its transaction, so nothing is committed";
+const TOO_LARGE: &str = "the response exceeds max_payload_bytes, so nothing is committed";
+const BROKEN: &str = "the body of the response has failed, so nothing is committed";

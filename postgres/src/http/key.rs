@@ -1,0 +1,61 @@
+//! The key and the fingerprint of a request.
+
+use bytes::Bytes;
+use http::{HeaderMap, Request};
+use http_body::Body;
+
+use super::IdempotencyLayer;
+use super::body::{self, ReadError};
+use super::problem::Problem;
+use crate::call::fingerprint;
+use crate::config::KEY_BYTES_MAX;
+
+pub(super) struct Key {
+    pub(super) value: Vec<u8>,
+    /// The hash of the caller.
+    pub(super) caller: [u8; 32],
+    /// The hash of the method, the path with the query, and the body.
+    pub(super) fingerprint: [u8; 32],
+}
+
+impl Key {
+    /// Returns the key of `request`, and the request with a buffered body. Even without a key, the
+    /// body is read before the transaction begins, so that a slow client holds no connection.
+    pub(super) async fn read<B: Body + From<Bytes>>(
+        layer: &IdempotencyLayer,
+        request: Request<B>,
+    ) -> Result<(Option<Self>, Request<B>), Problem> {
+        let (parts, body) = request.into_parts();
+        let value = header_of(&parts.headers)?;
+        if value.is_none() && layer.requires_key {
+            return Err(Problem::InvalidKey);
+        }
+        let max_bytes = layer.database.config().max_payload_bytes;
+        let body = body::read(body, max_bytes).await.map_err(|error| match error {
+            ReadError::TooLarge => Problem::RequestTooLarge,
+            ReadError::Broken => Problem::BrokenRequest,
+        })?;
+        // The host is left out: only HTTP/2 has it in the URI, and each replica has another one.
+        let target = parts.uri.path_and_query().map_or("", |target| target.as_str());
+        let key = value.map(|value| Self {
+            value,
+            caller: fingerprint(&[&(layer.caller)(&parts)]),
+            fingerprint: fingerprint(&[parts.method.as_str().as_bytes(), target.as_bytes(), &body]),
+        });
+        Ok((key, Request::from_parts(parts, body.into())))
+    }
+}
+
+fn header_of(headers: &HeaderMap) -> Result<Option<Vec<u8>>, Problem> {
+    let mut values = headers.get_all("idempotency-key").iter();
+    let Some(value) = values.next() else { return Ok(None) };
+    // The draft puts the key in quotes, and most clients do not.
+    let key = match value.as_bytes() {
+        [b'"', key @ .., b'"'] => key,
+        key => key,
+    };
+    if values.next().is_some() || !(1..=KEY_BYTES_MAX).contains(&key.len()) {
+        return Err(Problem::InvalidKey);
+    }
+    Ok(Some(key.to_vec()))
+}

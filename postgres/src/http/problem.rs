@@ -1,0 +1,70 @@
+//! The responses of the layer itself, in the format of RFC 9457.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use http::header::{CONTENT_TYPE, RETRY_AFTER};
+use http::{HeaderValue, Response, StatusCode};
+
+use crate::Error;
+use crate::events::event;
+
+pub(super) enum Problem {
+    InvalidKey,
+    BrokenRequest,
+    RequestTooLarge,
+    Concurrent,
+    Mismatch,
+    /// The handler has made the mistake in this text.
+    Misuse(&'static str),
+    Database(Error),
+}
+
+impl Problem {
+    pub(super) fn into_response<R: From<Bytes>>(self) -> Response<R> {
+        let (status, detail) = self.describe();
+        // Both texts are constants without quotes.
+        let title = status.canonical_reason().unwrap_or_default();
+        let code = status.as_u16();
+        let body = format!(r#"{{"status":{code},"title":"{title}","detail":"{detail}"}}"#) + "\n";
+        let mut response = Response::new(Bytes::from(body).into());
+        *response.status_mut() = status;
+        let headers = response.headers_mut();
+        headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/problem+json"));
+        if matches!(self, Self::Concurrent | Self::Database(_)) {
+            headers.insert(RETRY_AFTER, HeaderValue::from_static("1"));
+        }
+        let error = match self {
+            Self::Database(error) => error,
+            Self::Misuse(mistake) => Error::Invalid(mistake),
+            _ => return response,
+        };
+        event!(warn, "request failed", reason = error.to_string());
+        response.extensions_mut().insert(Arc::new(error));
+        response
+    }
+
+    const fn describe(&self) -> (StatusCode, &'static str) {
+        match self {
+            Self::InvalidKey => {
+                (StatusCode::BAD_REQUEST, "send one header Idempotency-Key of 1 to 1024 bytes")
+            }
+            Self::BrokenRequest => {
+                (StatusCode::BAD_REQUEST, "the body is incomplete: send it again")
+            }
+            Self::RequestTooLarge => (StatusCode::PAYLOAD_TOO_LARGE, "send a shorter body"),
+            Self::Concurrent => {
+                (StatusCode::CONFLICT, "a request with this key is running: repeat it later")
+            }
+            Self::Mismatch => (
+                StatusCode::UNPROCESSABLE_ENTITY,
+                "the key belongs to another request: take a new one",
+            ),
+            Self::Misuse(mistake) => (StatusCode::INTERNAL_SERVER_ERROR, mistake),
+            Self::Database(_) => (
+                StatusCode::SERVICE_UNAVAILABLE,
+                "the outcome is unknown: repeat the request with the same key",
+            ),
+        }
+    }
+}

@@ -1,0 +1,31 @@
+#![doc = include_str!("../README.md")]
+//!
+//! [`Sagas`]: crate::saga::Sagas
+//! [`Relay`]: crate::outbox::Relay
+// Every item needs a driver, and there is only one.
+#![cfg(feature = "sqlx-0_9")]
+
+mod call;
+mod cleanup;
+mod config;
+mod database;
+mod error;
+mod events;
+mod guard;
+#[cfg(feature = "tower")]
+pub mod http;
+mod link;
+mod meter;
+mod migration;
+pub mod outbox;
+pub mod saga;
+mod worker;
+
+pub use bytes::Bytes;
+pub use call::{Answer, Call};
+pub use config::Config;
+pub use database::Database;
+pub use error::{BoxError, Error};
+pub use migration::migrations;
+pub use quorate_transactions::Operation;
+pub use sqlx;

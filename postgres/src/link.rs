@@ -1,0 +1,145 @@
+//! The transactions that this crate begins itself.
+//!
+//! Even a single statement gets a transaction. sqlx prepares and runs it in two round trips, which
+//! a pooler could otherwise send to two different sessions.
+
+use sqlx::pool::PoolConnection;
+use sqlx::postgres::{PgArguments, PgRow};
+use sqlx::query::{Query, QueryScalar};
+use sqlx::{AssertSqlSafe, FromRow, PgConnection, Postgres};
+
+use crate::Database;
+
+/// The connection of a background task. It is taken out of the pool, so that a lease is renewed
+/// even while steps and requests occupy the whole pool.
+pub(crate) struct Link {
+    database: Database,
+    connection: Option<PgConnection>,
+}
+
+/// An open transaction. If it is dropped, its connection is closed: the connection may be dead,
+/// or lead to a former primary.
+pub(crate) struct Session<'a> {
+    pub(crate) database: &'a Database,
+    source: Source<'a>,
+    is_open: bool,
+}
+
+enum Source<'a> {
+    Link(&'a mut Option<PgConnection>),
+    Pool(Option<PoolConnection<Postgres>>),
+}
+
+impl Link {
+    pub(crate) async fn open(database: &Database) -> sqlx::Result<Self> {
+        let mut link = Self { database: database.clone(), connection: None };
+        link.connect().await?;
+        Ok(link)
+    }
+
+    /// Replaces a closed connection. This may wait as long as any other user of the pool.
+    pub(crate) async fn connect(&mut self) -> sqlx::Result<()> {
+        if self.connection.is_none() {
+            self.connection = Some(self.database.pool().acquire().await?.detach());
+        }
+        Ok(())
+    }
+
+    pub(crate) async fn begin(&mut self) -> sqlx::Result<Session<'_>> {
+        self.session().await?.begin().await
+    }
+
+    /// Runs a statement without parameters in one round trip.
+    pub(crate) async fn peek(&mut self, statement: &'static str) -> sqlx::Result<PgRow> {
+        let mut session = self.session().await?;
+        let statement = sqlx::raw_sql(session.database.sql(statement));
+        let row = statement.fetch_one(session.connection()).await?;
+        session.is_open = false;
+        Ok(row)
+    }
+
+    async fn session(&mut self) -> sqlx::Result<Session<'_>> {
+        self.connect().await?;
+        let source = Source::Link(&mut self.connection);
+        Ok(Session { database: &self.database, source, is_open: true })
+    }
+}
+
+impl<'a> Session<'a> {
+    /// Begins a transaction on a connection of the pool.
+    pub(crate) async fn pooled(database: &'a Database) -> sqlx::Result<Self> {
+        let source = Source::Pool(Some(database.pool().acquire().await?));
+        Self { database, source, is_open: true }.begin().await
+    }
+
+    pub(crate) fn connection(&mut self) -> &mut PgConnection {
+        let connection = match &mut self.source {
+            Source::Link(connection) => connection.as_mut(),
+            Source::Pool(connection) => connection.as_deref_mut(),
+        };
+        connection.expect("only `drop` takes the connection")
+    }
+
+    pub(crate) async fn commit(mut self) -> sqlx::Result<()> {
+        sqlx::raw_sql("commit").execute(self.connection()).await?;
+        self.is_open = false;
+        Ok(())
+    }
+
+    pub(crate) fn query(&self, statement: &'static str) -> Query<'static, Postgres, PgArguments> {
+        sqlx::query(self.database.sql(statement))
+    }
+
+    pub(crate) fn query_scalar<T>(
+        &self,
+        statement: &'static str,
+    ) -> QueryScalar<'static, Postgres, T, PgArguments>
+    where
+        (T,): for<'r> FromRow<'r, PgRow>,
+    {
+        sqlx::query_scalar(self.database.sql(statement))
+    }
+
+    async fn begin(mut self) -> sqlx::Result<Self> {
+        // The timeouts free the locks of a process that is suspended within a transaction.
+        let limit = (self.database.config().lease / 2).as_millis();
+        let begin = format!(
+            "begin isolation level read committed;
+             set local idle_in_transaction_session_timeout = {limit};
+             set local statement_timeout = {limit};
+             {INDEX_PLANS}; {DURABLE}"
+        );
+        sqlx::raw_sql(AssertSqlSafe(begin)).execute(self.connection()).await?;
+        Ok(self)
+    }
+}
+
+impl Drop for Session<'_> {
+    fn drop(&mut self) {
+        if !self.is_open {
+            return;
+        }
+        match &mut self.source {
+            Source::Link(connection) => drop(connection.take()),
+            Source::Pool(connection) => drop(connection.take().map(PoolConnection::detach)),
+        }
+    }
+}
+
+/// Returns a count or a limit as a parameter.
+pub(crate) fn bigint(number: usize) -> i64 {
+    i64::try_from(number).unwrap_or(i64::MAX)
+}
+
+/// A queue is mostly empty when it is analyzed, so its statistics suggest full scans that a backlog
+/// makes slow. Plain index scans also mark the entries of deleted rows, and skip them later.
+const INDEX_PLANS: &str = "
+    set local enable_seqscan = off;
+    set local enable_bitmapscan = off;
+    set local jit = off;
+    set local plan_cache_mode = force_generic_plan";
+
+/// Steps and consumers act on a commit, so a crash must not undo it.
+const DURABLE: &str = "
+    select set_config('synchronous_commit', 'on', true)
+    where current_setting('synchronous_commit') = 'off'";

@@ -1,0 +1,199 @@
+//! Writes the state of many sagas at once. The caller has locked their rows.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use quorate_core::Instant;
+use quorate_transactions::saga::detached::Saga;
+
+use super::queue::BATCH_BYTES_MAX;
+use super::{Outcome, SagaId};
+use crate::config::seconds;
+use crate::link::{Session, bigint};
+
+/// The rows of one write.
+#[derive(Default)]
+pub(super) struct Batch {
+    open: Vec<Open>,
+    changes: Vec<Change>,
+    finished: Vec<Finished>,
+    bytes: usize,
+}
+
+/// One saga of a batch.
+pub(super) struct Update<'a> {
+    pub(super) id: SagaId,
+    pub(super) saga: &'a Saga,
+    /// The number of its changes that the database has.
+    pub(super) stored_changes: usize,
+    pub(super) lease: Lease,
+}
+
+/// The effect of a write on the lease of a saga.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(super) enum Lease {
+    /// The end of the lease stays, so the write changes no index.
+    Keep,
+    Renew,
+    /// Any replica may claim the saga when its next attempt is due.
+    Release,
+}
+
+struct Open {
+    id: SagaId,
+    lease: Lease,
+    /// The time until the next attempt.
+    pause: Option<Duration>,
+    change_count: usize,
+    added_bytes: usize,
+    encoded_attempts: Bytes,
+    is_suspect: bool,
+    is_parked: bool,
+    is_undoing: bool,
+    step: String,
+    attempts: u32,
+    last_error: String,
+}
+
+struct Change {
+    id: SagaId,
+    position: usize,
+    bytes: Bytes,
+}
+
+struct Finished {
+    id: SagaId,
+    outcome: &'static str,
+    output: Bytes,
+}
+
+impl Batch {
+    pub(super) fn push(&mut self, now: Instant, update: &Update<'_>) {
+        let &Update { id, saga, stored_changes, lease } = update;
+        if let Some(outcome) = saga.outcome() {
+            return self.finish(id, outcome);
+        }
+        let mut added_bytes = 0;
+        for (position, bytes) in (stored_changes..).zip(saga.changes_from(stored_changes)) {
+            added_bytes += bytes.len();
+            self.changes.push(Change { id, position, bytes });
+        }
+        let pause = saga.next_attempt().map(|at| at.saturating_duration_since(now));
+        let restored_at =
+            if lease == Lease::Release { now + pause.unwrap_or_default() } else { now };
+        let encoded_attempts = saga.encode_attempts(restored_at);
+        self.bytes += added_bytes + encoded_attempts.len();
+        let summary = saga.summary();
+        self.open.push(Open {
+            id,
+            lease,
+            pause,
+            change_count: saga.change_count(),
+            added_bytes,
+            encoded_attempts,
+            is_suspect: saga.is_suspect(),
+            is_parked: saga.is_parked(),
+            is_undoing: summary.is_undoing,
+            step: summary.step.to_owned(),
+            attempts: summary.attempts,
+            last_error: summary.last_error.to_owned(),
+        });
+    }
+
+    /// Ends a saga. With `Outcome::Parked`, it is abandoned.
+    pub(super) fn finish(&mut self, id: SagaId, outcome: Outcome) {
+        let (outcome, output) = match outcome {
+            Outcome::Done(output) => ("done", output),
+            Outcome::Undone(reason) => ("undone", reason),
+            Outcome::Parked => ("abandoned", Bytes::new()),
+        };
+        self.bytes += output.len();
+        self.finished.push(Finished { id, outcome, output });
+    }
+
+    pub(super) const fn is_full(&self) -> bool {
+        self.bytes >= BATCH_BYTES_MAX
+    }
+
+    pub(super) async fn write(&self, tx: &mut Session<'_>) -> sqlx::Result<()> {
+        if !self.open.is_empty() {
+            self.write_open(tx).await?;
+        }
+        if !self.finished.is_empty() {
+            tx.query(FINISH)
+                .bind(column(&self.finished, |row| row.id.0.to_string()))
+                .bind(column(&self.finished, |row| row.outcome))
+                .bind(column(&self.finished, |row| &row.output[..]))
+                .bind(seconds(tx.database.config().saga_retention))
+                .execute(tx.connection())
+                .await?;
+        }
+        Ok(())
+    }
+
+    async fn write_open(&self, tx: &mut Session<'_>) -> sqlx::Result<()> {
+        let Self { open, changes, .. } = self;
+        let database = tx.database;
+        let delay_of = |row: &Open| match row.lease {
+            Lease::Keep => None,
+            Lease::Renew => Some(seconds(database.config().lease)),
+            Lease::Release => row.pause.map(seconds),
+        };
+        tx.query(WRITE)
+            .bind(column(changes, |row| row.id.0.to_string()))
+            .bind(column(changes, |row| bigint(row.position)))
+            .bind(column(changes, |row| &row.bytes[..]))
+            .bind(column(open, |row| row.id.0.to_string()))
+            .bind(column(open, |row| row.lease == Lease::Release))
+            .bind(column(open, delay_of))
+            .bind(column(open, |row| bigint(row.change_count)))
+            .bind(column(open, |row| bigint(row.added_bytes)))
+            .bind(column(open, |row| &row.encoded_attempts[..]))
+            .bind(column(open, |row| row.is_suspect))
+            .bind(column(open, |row| row.is_parked))
+            .bind(column(open, |row| row.is_undoing))
+            .bind(column(open, |row| database.text(&row.step)))
+            .bind(column(open, |row| i64::from(row.attempts)))
+            .bind(column(open, |row| database.text(&row.last_error)))
+            .execute(tx.connection())
+            .await?;
+        Ok(())
+    }
+}
+
+/// Returns one field of all `rows`, as an array for `unnest`.
+fn column<'a, R, T>(rows: &'a [R], field: impl Fn(&'a R) -> T) -> Vec<T> {
+    rows.iter().map(field).collect()
+}
+
+/// `between` stands for `=`, which would allow a join that scans the whole primary key. The planner
+/// takes that join if the table was empty when it was last analyzed.
+const WRITE: &str = "
+    with changes as (
+        insert into {schema}.saga_changes select * from unnest($1::numeric[], $2, $3)
+    )
+    update {schema}.saga_queue q set
+        owner = case when not w.releases then q.owner end,
+        run_at = case
+            when w.delay is not null then statement_timestamp() + make_interval(secs => w.delay)
+            when not w.releases then q.run_at
+        end,
+        change_count = w.change_count, bytes = q.bytes + w.added_bytes,
+        encoded_attempts = w.encoded_attempts, is_suspect = w.is_suspect,
+        is_parked = w.is_parked, is_undoing = w.is_undoing,
+        step = w.step, attempts = w.attempts, last_error = nullif(w.last_error, '')
+    from unnest($4::numeric[], $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, $15) w (
+        id, releases, delay, change_count, added_bytes, encoded_attempts,
+        is_suspect, is_parked, is_undoing, step, attempts, last_error)
+    where q.id between w.id and w.id";
+
+const FINISH: &str = "
+    with queue as (
+        delete from {schema}.saga_queue where id = any($1::numeric[])
+    ), changes as (
+        delete from {schema}.saga_changes where saga = any($1::numeric[])
+    )
+    update {schema}.sagas s set outcome = w.outcome, output = w.output,
+        expires_at = statement_timestamp() + make_interval(secs => $4)
+    from unnest($1::numeric[], $2, $3) w (id, outcome, output)
+    where s.id between w.id and w.id";

@@ -1,0 +1,98 @@
+//! A saga whose lease this replica has.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorate_core::Instant;
+use quorate_transactions::saga::detached::Saga;
+use tokio::task::JoinSet;
+
+use super::attempt::{self, Attempt};
+use super::batch::Lease;
+use super::{Context, SagaId, Task};
+use crate::events::event;
+
+/// A claimed saga. Dropping it aborts its attempts.
+pub(super) struct Held {
+    pub(super) saga: Saga,
+    pub(super) definition: u128,
+    pub(super) token: i64,
+    /// A time before the database has last set the end of the lease.
+    pub(super) renewed_at: Instant,
+    /// The time of the next write: at once after a change, and otherwise for a renewal.
+    pub(super) write_at: Instant,
+    /// Whether the database shows the saga as parked.
+    pub(super) is_parked: bool,
+    /// The attempts that begin after the next write.
+    counted: Vec<Task>,
+    running: JoinSet<()>,
+}
+
+impl Held {
+    pub(super) fn new(saga: Saga, definition: u128, token: i64, claimed_at: Instant) -> Self {
+        Self {
+            is_parked: saga.is_parked(),
+            saga,
+            definition,
+            token,
+            renewed_at: claimed_at,
+            write_at: claimed_at,
+            counted: Vec::new(),
+            running: JoinSet::new(),
+        }
+    }
+
+    /// Counts the attempts that are due.
+    pub(super) fn advance(&mut self, now: Instant) {
+        if self.saga.next_attempt().is_some_and(|at| at <= now) {
+            self.counted.extend(self.saga.advance(now));
+            self.write_at = now;
+        }
+    }
+
+    pub(super) fn complete(&mut self, now: Instant, attempt: Attempt) {
+        // This replica may have lost the saga, and claimed it again.
+        if attempt.token == self.token {
+            self.saga.complete(now, &attempt.task, attempt.result, attempt.detail);
+            self.write_at = now;
+        }
+    }
+
+    /// Notes the commit of a write that has begun at `began`.
+    pub(super) fn note_written(
+        &mut self,
+        id: SagaId,
+        began: Instant,
+        effect: Lease,
+        lease: Duration,
+    ) {
+        if effect == Lease::Renew {
+            self.renewed_at = began;
+        }
+        self.write_at = self.renewed_at + lease / 3;
+        if self.saga.is_parked() && !self.is_parked {
+            event!(warn, "saga parked", saga = id.0, step = self.saga.summary().step);
+        }
+        self.is_parked = self.saga.is_parked();
+    }
+
+    /// Begins the attempts that the last write has counted.
+    pub(super) fn launch(&mut self, context: &Arc<Context>) {
+        // The set keeps each ended task until it is joined.
+        while self.running.try_join_next().is_some() {}
+        for task in self.counted.drain(..) {
+            self.running.spawn(attempt::run(Arc::clone(context), task, self.token));
+        }
+    }
+
+    /// Returns the effect of a write at `now` on the lease.
+    pub(super) fn lease_effect(&self, now: Instant, lease: Duration) -> Lease {
+        if !self.saga.is_running() {
+            Lease::Release
+        } else if now >= self.renewed_at + lease / 3 {
+            Lease::Renew
+        } else {
+            Lease::Keep
+        }
+    }
+}

@@ -1,0 +1,200 @@
+//! The statements that claim, load and lock sagas.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use bytes::Bytes;
+use quorate_core::Instant;
+use quorate_transactions::saga::detached::{RestoreError, Rules, Saga, Stored};
+use sqlx::Row as _;
+use sqlx::postgres::PgRow;
+
+use super::SagaId;
+use crate::config::seconds;
+use crate::link::{Session, bigint};
+
+/// The sagas of one definition that a replica has room for.
+pub(super) struct Room {
+    pub(super) definition: u128,
+    pub(super) is_for_suspects: bool,
+    pub(super) sagas: usize,
+}
+
+/// A saga that a transaction has claimed. The claim holds only if that transaction commits.
+pub(super) struct Claim {
+    pub(super) id: SagaId,
+    pub(super) token: i64,
+    /// The length of its input and its changes.
+    pub(super) bytes: usize,
+}
+
+/// An open saga, as one snapshot shows it.
+pub(super) struct Loaded {
+    pub(super) owner: Option<i64>,
+    pub(super) token: i64,
+    pub(super) definition: u128,
+    pub(super) saga: Result<Saga, RestoreError>,
+}
+
+/// A row that the transaction has locked.
+pub(super) struct Locked {
+    pub(super) token: i64,
+    pub(super) change_count: usize,
+}
+
+/// Takes the lease of the sagas that have been due for the longest time.
+pub(super) async fn claim(
+    tx: &mut Session<'_>,
+    owner: i64,
+    rooms: &[Room],
+) -> sqlx::Result<Vec<Claim>> {
+    let rows = tx
+        .query(CLAIM)
+        .bind(Vec::from_iter(rooms.iter().map(|room| room.definition.to_be_bytes())))
+        .bind(Vec::from_iter(rooms.iter().map(|room| room.is_for_suspects)))
+        .bind(Vec::from_iter(rooms.iter().map(|room| bigint(room.sagas.min(BATCH_SAGAS_MAX)))))
+        .bind(owner)
+        .bind(seconds(tx.database.config().lease))
+        .fetch_all(tx.connection())
+        .await?;
+    let mut claims = Vec::new();
+    for row in &rows {
+        claims.push(Claim {
+            id: id_of(row)?,
+            token: row.try_get("token")?,
+            bytes: count_of(row, "bytes")?,
+        });
+    }
+    Ok(claims)
+}
+
+/// Reads open sagas without a lock.
+pub(super) async fn load(
+    tx: &mut Session<'_>,
+    ids: &[SagaId],
+    rules: &Arc<Rules>,
+    now: Instant,
+) -> sqlx::Result<BTreeMap<SagaId, Loaded>> {
+    let mut sagas = BTreeMap::new();
+    for row in tx.query(LOAD).bind(decimals(ids)).fetch_all(tx.connection()).await? {
+        let id = id_of(&row)?;
+        let definition = u128::from_be_bytes(row.try_get("definition")?);
+        let changes: Vec<Vec<u8>> = row.try_get("changes")?;
+        let is_complete: bool = row.try_get("is_complete")?;
+        let saga = match row.try_get::<Option<Vec<u8>>, _>("input")? {
+            Some(input) if is_complete => {
+                let stored = Stored {
+                    id,
+                    definition,
+                    input: input.into(),
+                    changes: changes.into_iter().map(Bytes::from).collect(),
+                    attempts: Bytes::copy_from_slice(row.try_get("encoded_attempts")?),
+                };
+                Saga::decode(rules, stored, now)
+            }
+            _ => Err(RestoreError::Contradictory),
+        };
+        sagas.insert(
+            id,
+            Loaded { owner: row.try_get("owner")?, token: row.try_get("token")?, definition, saga },
+        );
+    }
+    Ok(sagas)
+}
+
+/// Locks the sagas that `owner` has claimed. A row that another transaction has locked is left
+/// out, so that it does not delay the others.
+pub(super) async fn lock(
+    tx: &mut Session<'_>,
+    owner: i64,
+    ids: &[SagaId],
+) -> sqlx::Result<BTreeMap<SagaId, Locked>> {
+    let mut locked = BTreeMap::new();
+    for row in tx.query(LOCK).bind(decimals(ids)).bind(owner).fetch_all(tx.connection()).await? {
+        let change_count = count_of(&row, "change_count")?;
+        locked.insert(id_of(&row)?, Locked { token: row.try_get("token")?, change_count });
+    }
+    Ok(locked)
+}
+
+/// Returns the sagas among `ids` that still name `owner`.
+pub(super) async fn owned(
+    tx: &mut Session<'_>,
+    owner: i64,
+    ids: &[SagaId],
+) -> sqlx::Result<BTreeSet<SagaId>> {
+    let rows = tx.query(OWNED).bind(decimals(ids)).bind(owner).fetch_all(tx.connection()).await?;
+    rows.iter().map(id_of).collect()
+}
+
+/// Ends the leases of locked sagas.
+pub(super) async fn release(tx: &mut Session<'_>, ids: &[SagaId]) -> sqlx::Result<()> {
+    tx.query(RELEASE).bind(decimals(ids)).execute(tx.connection()).await.map(drop)
+}
+
+/// Parks a saga that cannot be restored, and leaves its history as it is.
+pub(super) async fn park_corrupt(
+    tx: &mut Session<'_>,
+    claim: &Claim,
+    error: &str,
+) -> sqlx::Result<()> {
+    let park = tx.query(PARK_CORRUPT).bind(claim.id.0.to_string()).bind(claim.token).bind(error);
+    park.execute(tx.connection()).await.map(drop)
+}
+
+/// Ids travel as text, because sqlx has no `numeric` without a further dependency.
+pub(super) fn decimals(ids: &[SagaId]) -> Vec<String> {
+    ids.iter().map(|id| id.0.to_string()).collect()
+}
+
+pub(super) fn id_of(row: &PgRow) -> sqlx::Result<SagaId> {
+    row.try_get::<&str, _>("id")?.parse().map(SagaId).map_err(sqlx::Error::decode)
+}
+
+fn count_of(row: &PgRow, column: &str) -> sqlx::Result<usize> {
+    Ok(usize::try_from(row.try_get::<i64, _>(column)?).unwrap_or_default())
+}
+
+/// The most sagas in one statement.
+pub(super) const BATCH_SAGAS_MAX: usize = 1024;
+
+/// A statement takes no further saga above this length, so that it ends in time on a slow link.
+pub(super) const BATCH_BYTES_MAX: usize = 1 << 20;
+
+const CLAIM: &str = "
+    update {schema}.saga_queue
+    set owner = $4, token = token + 1, run_at = statement_timestamp() + make_interval(secs => $5)
+    where id = any(array(
+        select due.id from unnest($1, $2, $3) room (definition, is_suspect, sagas), lateral (
+            select id from {schema}.saga_queue
+            where definition = room.definition and is_suspect = room.is_suspect
+                and run_at <= statement_timestamp()
+            order by run_at limit room.sagas for no key update skip locked
+        ) due))
+    returning id::text, token, bytes";
+
+const LOAD: &str = "
+    select id::text, owner, token, definition, encoded_attempts,
+        (select input from {schema}.sagas s where s.id = q.id),
+        coalesce(c.changes, '{}') as changes,
+        c.count = change_count and coalesce(c.last + 1, 0) = change_count as is_complete
+    from {schema}.saga_queue q, lateral (
+        select array_agg(change order by position) as changes, count(*), max(position) as last
+        from {schema}.saga_changes where saga = q.id
+    ) c
+    where id = any($1::numeric[])";
+
+const LOCK: &str = "
+    select id::text, token, change_count from {schema}.saga_queue
+    where id = any($1::numeric[]) and owner = $2 for no key update skip locked";
+
+const OWNED: &str = "
+    select id::text from {schema}.saga_queue where id = any($1::numeric[]) and owner = $2";
+
+const RELEASE: &str = "
+    update {schema}.saga_queue set owner = null, run_at = statement_timestamp()
+    where id = any($1::numeric[])";
+
+const PARK_CORRUPT: &str = "
+    update {schema}.saga_queue set owner = null, run_at = null, is_parked = true, last_error = $3
+    where id = $1::numeric and token = $2";

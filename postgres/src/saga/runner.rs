@@ -1,0 +1,407 @@
+//! The background task that runs the sagas of one replica.
+//!
+//! A round has up to three transactions: one writes and claims, one loads sagas and outcomes, and
+//! one carries out a command from the view. After an error, the next round repeats the work. It
+//! learns from the tokens and the numbers of changes whether a lost `COMMIT` has taken effect.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorate_core::{Instant, exponential_backoff};
+use tokio::sync::mpsc;
+use tokio::time::{sleep, timeout};
+
+use super::attempt::Attempt;
+use super::batch::{Batch, Lease, Update};
+use super::held::Held;
+use super::queue::{self, BATCH_BYTES_MAX, BATCH_SAGAS_MAX, Claim, Room};
+use super::waiters::{Caller, Waiters};
+use super::{Context, Outcome, SagaId, operator};
+use crate::Error;
+use crate::events::event;
+use crate::link::{Link, Session};
+use crate::meter::Count;
+use crate::worker::{ERROR_PAUSE_MIN, POLL_PAUSE_MIN, Stop, new_owner};
+
+pub(super) enum Message {
+    Ended(Attempt),
+    Wait { id: SagaId, caller: Caller },
+}
+
+/// The state of the background task.
+///
+/// # Invariants
+///
+/// No held saga changes during a transaction, because messages are handled only between rounds.
+pub(super) struct Runner {
+    context: Arc<Context>,
+    inbox: mpsc::UnboundedReceiver<Message>,
+    owner: i64,
+    origin: tokio::time::Instant,
+    lease: Duration,
+    /// The hashes of the definitions. They take turns in the one place for a suspect.
+    definitions: VecDeque<u128>,
+    held: BTreeMap<SagaId, Held>,
+    /// The sagas of the last claim that are not loaded yet, and a time before that claim.
+    claims: VecDeque<Claim>,
+    claimed_at: Instant,
+    next_claim: Instant,
+    claim_pause: Duration,
+    next_command: Instant,
+    waiters: Waiters,
+    is_stopping: bool,
+    /// Last, so that `stop` returns only after the other fields are dropped.
+    stop: Stop,
+}
+
+impl Runner {
+    pub(super) fn new(
+        context: Arc<Context>,
+        inbox: mpsc::UnboundedReceiver<Message>,
+        stop: Stop,
+    ) -> Self {
+        Self {
+            inbox,
+            owner: new_owner(),
+            origin: tokio::time::Instant::now(),
+            lease: context.database.config().lease,
+            definitions: BTreeSet::from_iter(context.rules.hashes()).into_iter().collect(),
+            held: BTreeMap::new(),
+            claims: VecDeque::new(),
+            claimed_at: Instant::default(),
+            next_claim: Instant::default(),
+            claim_pause: POLL_PAUSE_MIN,
+            next_command: Instant::default(),
+            waiters: Waiters::default(),
+            is_stopping: false,
+            stop,
+            context,
+        }
+    }
+
+    pub(super) async fn run(mut self, mut link: Link) {
+        let database = self.context.database.clone();
+        let mut failures = 0_u32;
+        loop {
+            self.prepare();
+            if self.has_stopped() {
+                return database.end_problem(TASK);
+            }
+            if let Err(error) = self.round(&mut link).await {
+                database.note_problem(TASK, &error);
+                self.waiters.note_error(self.now(), &error);
+                let max_pause = ERROR_PAUSE_MAX.min(self.lease / 10);
+                sleep(exponential_backoff(ERROR_PAUSE_MIN, max_pause, failures)).await;
+                failures = failures.saturating_add(1);
+            } else {
+                database.end_problem(TASK);
+                failures = 0;
+                self.await_work().await;
+            }
+        }
+    }
+
+    /// Handles the messages, gives up expired leases, and counts the attempts that are due.
+    fn prepare(&mut self) {
+        self.is_stopping = self.stop.is_requested();
+        for _ in 0..self.inbox.len() {
+            if let Ok(message) = self.inbox.try_recv() {
+                self.handle(message);
+            }
+        }
+        let now = self.now();
+        let expired = self.held.iter().filter(|(_, held)| now >= held.renewed_at + self.lease);
+        for id in Vec::from_iter(expired.map(|(id, _)| *id)) {
+            self.lose(id, "the lease has expired");
+        }
+        if now >= self.claimed_at + self.lease {
+            self.claims.clear();
+        }
+        if !self.is_stopping {
+            for held in self.held.values_mut() {
+                held.advance(now);
+            }
+        }
+    }
+
+    fn handle(&mut self, message: Message) {
+        let now = self.now();
+        match message {
+            Message::Ended(attempt) => {
+                if let Some(held) = self.held.get_mut(&attempt.task.saga()) {
+                    held.complete(now, attempt);
+                }
+            }
+            Message::Wait { id, caller } => {
+                // The caller has usually just committed its saga.
+                self.next_claim = now;
+                self.waiters.add(now, id, caller);
+            }
+        }
+    }
+
+    async fn round(&mut self, link: &mut Link) -> Result<(), Error> {
+        let context = Arc::clone(&self.context);
+        let database = &context.database;
+        if self.held.is_empty() && !self.is_stopping {
+            // No lease is at stake, so this may wait its turn at a busy pool.
+            tokio::select! {
+                connected = link.connect() => connected?,
+                () = self.stop.requested() => return Ok(()),
+            }
+        }
+        database.in_time(self.write_and_claim(link)).await?;
+        database.in_time(self.read(link)).await?;
+        if self.now() >= self.next_command {
+            let has_found = database.in_time(operator::obey_view(link, &context)).await?;
+            if has_found {
+                self.claim_soon();
+            } else {
+                self.next_command = self.now() + COMMAND_INTERVAL;
+            }
+        }
+        Ok(())
+    }
+
+    async fn write_and_claim(&mut self, link: &mut Link) -> sqlx::Result<()> {
+        let began = self.now();
+        let due = self.due_writes(began);
+        let claims = self.may_claim() && began >= self.next_claim;
+        if due.is_empty() && !claims {
+            return Ok(());
+        }
+        let mut tx = link.begin().await?;
+        let mut written = BTreeMap::new();
+        if !due.is_empty() {
+            written = self.write(&mut tx, &due, began).await?;
+        }
+        if claims {
+            // The claims are kept even if the commit fails. Their load shows whether they hold.
+            self.claims = queue::claim(&mut tx, self.owner, &self.rooms(&written)).await?.into();
+            self.claimed_at = began;
+            self.definitions.rotate_left(1);
+            let longer = self.claim_pause.saturating_mul(2).min(self.context.config.poll_interval);
+            self.claim_pause = if self.claims.is_empty() { longer } else { POLL_PAUSE_MIN };
+            self.next_claim = self.now() + self.claim_pause;
+        }
+        tx.commit().await?;
+        for (id, effect) in written {
+            self.after_write(id, effect, began);
+        }
+        Ok(())
+    }
+
+    /// Writes the sagas among `due` whose token is still valid, and returns them.
+    async fn write(
+        &mut self,
+        tx: &mut Session<'_>,
+        due: &[SagaId],
+        now: Instant,
+    ) -> sqlx::Result<BTreeMap<SagaId, Lease>> {
+        let locked = queue::lock(tx, self.owner, due).await?;
+        let mut batch = Batch::default();
+        let mut written = BTreeMap::new();
+        let mut commanded = Vec::new();
+        let mut missing = Vec::new();
+        for &id in due {
+            let held = &self.held[&id];
+            match locked.get(&id) {
+                None => missing.push(id),
+                // A command has raised the token, and has left the lease to this replica, so that
+                // its attempts end before new ones begin.
+                Some(row) if row.token != held.token => {
+                    self.held.remove(&id);
+                    commanded.push(id);
+                }
+                Some(_) if batch.is_full() => {}
+                Some(row) => {
+                    let lease = held.lease_effect(now, self.lease);
+                    let stored_changes = row.change_count;
+                    batch.push(now, &Update { id, saga: &held.saga, stored_changes, lease });
+                    written.insert(id, lease);
+                }
+            }
+        }
+        batch.write(tx).await?;
+        if !commanded.is_empty() {
+            queue::release(tx, &commanded).await?;
+        }
+        if !missing.is_empty() {
+            let busy = queue::owned(tx, self.owner, &missing).await?;
+            for id in missing {
+                match self.held.get_mut(&id) {
+                    Some(held) if busy.contains(&id) => held.write_at = now + ERROR_PAUSE_MIN,
+                    _ => self.lose(id, "the saga has another owner, or has ended"),
+                }
+            }
+        }
+        Ok(written)
+    }
+
+    /// Begins the attempts of a saga and reports its outcome, both of which are durable.
+    fn after_write(&mut self, id: SagaId, effect: Lease, began: Instant) {
+        let now = self.now();
+        let Some(held) = self.held.get_mut(&id) else { return };
+        held.note_written(id, began, effect, self.lease);
+        if let Some(outcome) = held.saga.outcome() {
+            let is_done = matches!(outcome, Outcome::Done(_));
+            let count = if is_done { Count::SagasDone } else { Count::SagasUndone };
+            self.context.database.meter().add(count, 1);
+            event!(debug, "saga finished", saga = id.0, is_done = is_done);
+            self.waiters.answer(id, Some(&outcome));
+        } else if held.is_parked {
+            self.waiters.answer(id, Some(&Outcome::Parked));
+        }
+        if effect == Lease::Release {
+            self.held.remove(&id);
+            self.claim_soon();
+        } else if now < held.renewed_at + self.lease {
+            // The condition fails if the process was suspended during the commit.
+            held.launch(&self.context);
+        }
+    }
+
+    async fn read(&mut self, link: &mut Link) -> sqlx::Result<()> {
+        let mut awaited = self.waiters.take_due(self.now());
+        // The outcome of a saga that runs here needs no query.
+        awaited.retain(|id| self.held.get(id).is_none_or(|held| held.is_parked));
+        if self.claims.is_empty() && awaited.is_empty() {
+            return Ok(());
+        }
+        let mut tx = link.begin().await?;
+        if !self.claims.is_empty() {
+            self.load(&mut tx).await?;
+        }
+        awaited.retain(|id| self.held.get(id).is_none_or(|held| held.is_parked));
+        if !awaited.is_empty() {
+            self.waiters.poll(&mut tx, &awaited).await?;
+        }
+        tx.commit().await
+    }
+
+    /// Loads a batch of the claimed sagas.
+    async fn load(&mut self, tx: &mut Session<'_>) -> sqlx::Result<()> {
+        let mut ids = Vec::new();
+        let mut bytes = 0_usize;
+        for claim in self.claims.iter().take(BATCH_SAGAS_MAX) {
+            ids.push(claim.id);
+            bytes = bytes.saturating_add(claim.bytes);
+            if bytes >= BATCH_BYTES_MAX {
+                break;
+            }
+        }
+        let mut rows = queue::load(tx, &ids, &self.context.rules, self.now()).await?;
+        for claim in Vec::from_iter(self.claims.drain(..ids.len())) {
+            let Some(row) = rows.remove(&claim.id) else { continue };
+            // A greater token with this owner is that of a command, whose change the row has.
+            if row.owner != Some(self.owner) || row.token < claim.token {
+                continue;
+            }
+            match row.saga {
+                Ok(saga) => {
+                    let held = Held::new(saga, row.definition, row.token, self.claimed_at);
+                    self.held.insert(claim.id, held);
+                }
+                Err(error) => {
+                    let reason = Error::Corrupt(error.to_string()).to_string();
+                    event!(warn, "saga parked", saga = claim.id.0, reason = reason);
+                    queue::park_corrupt(tx, &claim, &reason).await?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    async fn await_work(&mut self) {
+        let pause = self.next_round().saturating_duration_since(self.now());
+        if pause.is_zero() || self.has_stopped() {
+            // Short attempts end meanwhile, and join the next write.
+            return tokio::task::yield_now().await;
+        }
+        tokio::select! {
+            message = timeout(pause, self.inbox.recv()) => {
+                if let Ok(Some(message)) = message {
+                    self.handle(message);
+                    tokio::task::yield_now().await;
+                }
+            }
+            () = self.context.has_work.notified() => self.claim_soon(),
+            () = self.stop.requested(), if !self.is_stopping => {}
+        }
+    }
+
+    fn claim_soon(&mut self) {
+        self.claim_pause = POLL_PAUSE_MIN;
+        self.next_claim = self.next_claim.min(self.now() + POLL_PAUSE_MIN);
+    }
+
+    fn lose(&mut self, id: SagaId, reason: &str) {
+        self.held.remove(&id);
+        self.context.database.meter().add(Count::LostLeases, 1);
+        event!(warn, "saga lease lost", saga = id.0, reason = reason);
+    }
+
+    /// Returns the sagas to write, with the oldest lease first.
+    fn due_writes(&self, now: Instant) -> Vec<SagaId> {
+        let mut due = Vec::from_iter(self.held.iter().filter(|(_, held)| held.write_at <= now));
+        due.sort_by_key(|(_, held)| held.renewed_at);
+        due.into_iter().take(BATCH_SAGAS_MAX).map(|(id, _)| *id).collect()
+    }
+
+    /// Returns the free places after the writes `written`.
+    fn rooms(&self, written: &BTreeMap<SagaId, Lease>) -> Vec<Room> {
+        let mut running = BTreeMap::<u128, usize>::new();
+        let mut has_suspect = false;
+        for (id, held) in &self.held {
+            if written.get(id) != Some(&Lease::Release) {
+                *running.entry(held.definition).or_default() += 1;
+                has_suspect |= held.saga.is_suspect();
+            }
+        }
+        let mut rooms = Vec::new();
+        for &definition in &self.definitions {
+            let running = running.get(&definition).copied().unwrap_or_default();
+            let sagas = self.context.config.max_running.saturating_sub(running);
+            rooms.push(Room { definition, is_for_suspects: false, sagas });
+        }
+        if !has_suspect {
+            rooms.push(Room { definition: self.definitions[0], is_for_suspects: true, sagas: 1 });
+        }
+        rooms
+    }
+
+    fn next_round(&self) -> Instant {
+        if !self.claims.is_empty() {
+            return self.claimed_at;
+        }
+        let writes = self.held.values().map(|held| held.write_at);
+        let attempts = self.held.values().filter_map(|held| held.saga.next_attempt());
+        writes
+            .chain(attempts.filter(|_| !self.is_stopping))
+            .chain(self.may_claim().then_some(self.next_claim))
+            .chain(self.waiters.next_poll())
+            .fold(self.next_command, Instant::min)
+    }
+
+    fn may_claim(&self) -> bool {
+        let runs_sagas = self.context.config.max_running > 0 && !self.definitions.is_empty();
+        runs_sagas && !self.is_stopping && self.claims.is_empty()
+    }
+
+    fn has_stopped(&self) -> bool {
+        self.is_stopping && self.held.is_empty() && self.claims.is_empty()
+    }
+
+    fn now(&self) -> Instant {
+        Instant::default() + self.origin.elapsed()
+    }
+}
+
+/// The name in `Database::problems`.
+const TASK: &str = "sagas";
+
+/// The pause between two queries for commands from the view.
+const COMMAND_INTERVAL: Duration = Duration::from_secs(1);
+
+const ERROR_PAUSE_MAX: Duration = Duration::from_secs(1);

@@ -1,0 +1,129 @@
+//! The callers that wait for outcomes. One query serves all of them.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use bytes::Bytes;
+use quorate_core::{Deadlines, Instant};
+use sqlx::Row as _;
+use tokio::sync::oneshot;
+
+use super::queue::{BATCH_BYTES_MAX, BATCH_SAGAS_MAX, decimals, id_of};
+use super::{Outcome, SagaId};
+use crate::Error;
+use crate::link::{Session, bigint};
+
+pub(super) type Caller = oneshot::Sender<Result<Outcome, Error>>;
+
+/// The callers by their sagas.
+///
+/// # Invariants
+///
+/// `waiting` and `polls` have the same keys.
+#[derive(Default)]
+pub(super) struct Waiters {
+    waiting: BTreeMap<SagaId, Waiting>,
+    polls: Deadlines<SagaId>,
+}
+
+struct Waiting {
+    since: Instant,
+    callers: Vec<Caller>,
+}
+
+impl Waiters {
+    pub(super) fn add(&mut self, now: Instant, id: SagaId, caller: Caller) {
+        let waiting = self.waiting.entry(id).or_insert_with(|| {
+            self.polls.set(id, now + PAUSE_MIN);
+            Waiting { since: now, callers: Vec::new() }
+        });
+        waiting.callers.push(caller);
+    }
+
+    /// Returns the sagas to ask for, and forgets the callers that have given up.
+    pub(super) fn take_due(&mut self, now: Instant) -> Vec<SagaId> {
+        let mut due: Vec<SagaId> = self.polls.due(now).copied().take(BATCH_SAGAS_MAX).collect();
+        due.retain(|id| self.schedule(now, *id));
+        due
+    }
+
+    /// Answers the callers of the sagas among `ids` that are finished, parked or unknown.
+    pub(super) async fn poll(&mut self, tx: &mut Session<'_>, ids: &[SagaId]) -> sqlx::Result<()> {
+        let query = tx.query(OUTCOMES).bind(decimals(ids)).bind(bigint(BATCH_BYTES_MAX));
+        for row in query.fetch_all(tx.connection()).await? {
+            let output = Bytes::copy_from_slice(row.try_get("output")?);
+            let outcome = match row.try_get("outcome")? {
+                "unknown" => None,
+                "done" => Some(Outcome::Done(output)),
+                "undone" => Some(Outcome::Undone(output)),
+                _ => Some(Outcome::Parked),
+            };
+            self.answer(id_of(&row)?, outcome.as_ref());
+        }
+        Ok(())
+    }
+
+    /// Answers the callers of `id`. `None` stands for an unknown saga.
+    pub(super) fn answer(&mut self, id: SagaId, outcome: Option<&Outcome>) {
+        let Some(waiting) = self.waiting.remove(&id) else { return };
+        self.polls.remove(&id);
+        for caller in waiting.callers {
+            // The caller may have dropped its future.
+            _ = caller.send(outcome.cloned().ok_or(Error::UnknownSaga));
+        }
+    }
+
+    /// Passes a lasting error on. After other errors, forgets the callers that have given up, so
+    /// that they do not pile up during an outage.
+    pub(super) fn note_error(&mut self, now: Instant, error: &Error) {
+        for waiting in self.waiting.values_mut() {
+            while let Some(error) = error.lasting()
+                && let Some(caller) = waiting.callers.pop()
+            {
+                // The caller may have dropped its future.
+                _ = caller.send(Err(error));
+            }
+        }
+        for id in Vec::from_iter(self.polls.due(now).copied()) {
+            self.schedule(now, id);
+        }
+    }
+
+    pub(super) fn next_poll(&self) -> Option<Instant> {
+        self.polls.earliest()
+    }
+
+    /// Sets the next poll of `id`, and returns whether a caller still waits for it.
+    fn schedule(&mut self, now: Instant, id: SagaId) -> bool {
+        let waiting = self.waiting.get_mut(&id).expect("each poll has an entry");
+        waiting.callers.retain(|caller| !caller.is_closed());
+        if waiting.callers.is_empty() {
+            self.answer(id, None);
+            return false;
+        }
+        let pause = now.saturating_duration_since(waiting.since) / 4;
+        self.polls.set(id, now + pause.clamp(PAUSE_MIN, PAUSE_MAX));
+        true
+    }
+}
+
+/// The range of the pause between two polls of a saga.
+const PAUSE_MIN: Duration = Duration::from_millis(5);
+const PAUSE_MAX: Duration = Duration::from_secs(1);
+
+/// Outputs above the limit of bytes are left to the next poll.
+const OUTCOMES: &str = "
+    with states as materialized (
+        select w.id, coalesce(s.output, '') as output, case
+            when s.id is null then 'unknown'
+            when s.outcome is not null then s.outcome
+            when (select is_parked from {schema}.saga_queue q where q.id = w.id) then 'parked'
+        end as outcome
+        from unnest($1::numeric[]) w (id)
+        left join lateral (select * from {schema}.sagas where id = w.id limit 1) s on true
+    )
+    select id::text, outcome, output from (
+        select *, sum(octet_length(output)) over (rows unbounded preceding) as total
+        from states where outcome is not null
+    ) sized
+    where total - octet_length(output) < $2";
