@@ -1,1 +1,17 @@
-//! x
+//! The tests of `quorate-postgres`. They start a real server, and are skipped if none is installed.
+#![cfg(test)]
+
+mod cleanup;
+mod faults;
+mod guard;
+mod http;
+mod lab;
+mod monitoring;
+mod operators;
+mod outbox;
+mod processes;
+mod proxy;
+mod sagas;
+mod schema;
+mod script;
+mod takeover;

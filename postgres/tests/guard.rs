@@ -1,0 +1,158 @@
+//! Idempotency keys and barriers.
+
+use quorate_postgres::Operation::{Cancel, Confirm, Try};
+use quorate_postgres::{Answer, BoxError, Call, Error};
+
+use crate::lab::{Lab, ODD, done, guard, guard_in, refused};
+
+#[tokio::test]
+async fn a_repeat_gets_the_stored_answer_and_another_request_an_error() {
+    let Some(lab) = Lab::new().await else { return };
+    let answer = Answer::Done(ODD.into());
+    let call = Call::new(ODD, ODD);
+    assert_eq!(guard(&lab.database, &call, answer.clone()).await.unwrap(), answer);
+    let other = lab.replica(|_| {}).await;
+    assert_eq!(guard(&other, &call, done("second")).await.unwrap(), answer);
+    let result = guard(&other, &Call::new(ODD, "another"), done("")).await;
+    assert!(matches!(result, Err(Error::Mismatch)), "{result:?}");
+    assert_eq!(lab.effects().await, "1");
+
+    // Keys that differ after the NUL, or in their kind, are different keys.
+    for call in [Call::new([ODD, b"x"].concat(), ODD), Call::barrier(ODD, Try, ODD)] {
+        assert_eq!(guard(&other, &call, done("new")).await.unwrap(), done("new"));
+    }
+}
+
+#[tokio::test]
+async fn each_order_of_calls_has_the_effects_of_a_barrier() {
+    let Some(lab) = Lab::new().await else { return };
+    let no = "the call contradicts an earlier one";
+    let cases = [
+        ([Try, Cancel, Cancel], [done("a"), done("b"), done("b")], "1 -1"),
+        ([Try, Cancel, Try], [done("a"), done("b"), done("a")], "1 -1"),
+        ([Try, Confirm, Confirm], [done("a"), done("b"), done("b")], "1 0"),
+        ([Try, Confirm, Cancel], [done("a"), done("b"), refused(no)], "1 0"),
+        ([Try, Cancel, Confirm], [done("a"), done("b"), refused(no)], "1 -1"),
+        ([Cancel, Try, Cancel], [done(""), refused("cancelled"), done("")], ""),
+        ([Confirm, Try, Confirm], [refused(no), done("b"), done("c")], "1 0"),
+    ];
+    for (operations, expected, effects) in cases {
+        lab.run("truncate effects").await;
+        let key = format!("{operations:?}");
+        let mut answers = Vec::new();
+        for (operation, output) in operations.into_iter().zip(["a", "b", "c"]) {
+            let call = Call::barrier(&key, operation, format!("{operation:?}"));
+            answers.push(guard(&lab.database, &call, done(output)).await.unwrap());
+        }
+        assert_eq!(answers, expected, "{key}");
+        assert_eq!(lab.effects().await, effects, "{key}");
+    }
+}
+
+#[tokio::test]
+async fn a_concurrent_repeat_or_cancel_waits_for_the_try() {
+    let Some(lab) = Lab::new().await else { return };
+    for (second, effects) in [(Try, "1"), (Cancel, "1 -1")] {
+        lab.run("truncate effects").await;
+        let call = |operation| Call::barrier(effects, operation, "");
+        let mut tx = lab.begin().await;
+        _ = guard_in(&lab.database, &mut tx, &call(Try), done("")).await.unwrap();
+        let second = call(second);
+        let (answer, ()) = tokio::join!(guard(&lab.database, &second, done("")), async {
+            lab.until_blocked().await;
+            tx.commit().await.unwrap();
+        });
+        assert_eq!(answer.unwrap(), done(""));
+        assert_eq!(lab.effects().await, effects);
+    }
+}
+
+#[tokio::test]
+async fn a_refused_try_is_rolled_back_and_stays_refused() {
+    let Some(lab) = Lab::new().await else { return };
+    let call = Call::barrier("key", Try, "");
+    assert_eq!(guard(&lab.database, &call, refused("full")).await.unwrap(), refused("full"));
+    assert_eq!(guard(&lab.database, &call, done("")).await.unwrap(), refused("full"));
+    let cancel = Call::barrier("key", Cancel, "");
+    assert_eq!(guard(&lab.database, &cancel, done("runs")).await.unwrap(), done(""));
+    assert_eq!(lab.effects().await, "");
+}
+
+#[tokio::test]
+async fn a_refused_cancel_runs_again() {
+    let Some(lab) = Lab::new().await else { return };
+    for (operation, answer) in [(Try, done("")), (Cancel, refused("later")), (Cancel, done("now"))]
+    {
+        let call = Call::barrier("key", operation, "");
+        assert_eq!(guard(&lab.database, &call, answer.clone()).await.unwrap(), answer);
+    }
+    assert_eq!(lab.effects().await, "1 -1");
+}
+
+#[tokio::test]
+async fn work_that_fails_or_is_dropped_leaves_nothing_even_if_the_caller_commits() {
+    let Some(lab) = Lab::new().await else { return };
+    let call = Call::new("key", "");
+    for end in ["error", "ignored error", "dropped"] {
+        let mut tx = lab.begin().await;
+        let (has_worked, worked) = tokio::sync::oneshot::channel();
+        let guarded = lab.database.guard(&mut tx, &call, async |tx| {
+            sqlx::query("insert into effects values (9)").execute(&mut **tx).await?;
+            match end {
+                "error" => return Err(BoxError::from("failed")),
+                "ignored error" => drop(sqlx::query("select 1 / 0").execute(&mut **tx).await),
+                _ => {
+                    has_worked.send(()).unwrap();
+                    std::future::pending::<()>().await;
+                }
+            }
+            Ok(done(""))
+        });
+        tokio::select! {
+            result = guarded => assert!(result.is_err(), "{end}"),
+            Ok(()) = worked => {}
+        }
+        sqlx::query("insert into effects values (0)").execute(&mut *tx).await.unwrap();
+        tx.commit().await.unwrap();
+    }
+    assert_eq!(guard(&lab.database, &call, done("runs")).await.unwrap(), done("runs"));
+    assert_eq!(lab.effects().await, "0 0 0 1");
+}
+
+#[tokio::test]
+async fn a_key_is_rolled_back_with_its_transaction() {
+    let Some(lab) = Lab::new().await else { return };
+    let call = Call::new("key", "");
+    let mut tx = lab.begin().await;
+    _ = guard_in(&lab.database, &mut tx, &call, done("first")).await.unwrap();
+    tx.rollback().await.unwrap();
+    assert_eq!(guard(&lab.database, &call, done("second")).await.unwrap(), done("second"));
+}
+
+#[tokio::test]
+async fn a_serialization_failure_reaches_the_caller() {
+    let Some(lab) = Lab::new().await else { return };
+    let call = Call::new("key", "");
+    let begin = "begin isolation level repeatable read; select 1";
+    let mut tx = lab.database.pool().begin_with(begin).await.unwrap();
+    _ = guard(&lab.database, &call, done("")).await.unwrap();
+    let error = guard_in(&lab.database, &mut tx, &call, done("")).await.unwrap_err();
+    assert!(error.is_conflict(), "{error}");
+}
+
+#[tokio::test]
+async fn keys_and_answers_have_limits() {
+    let Some(lab) = Lab::new().await else { return };
+    let guard = async |key_bytes, answer_bytes| {
+        let call = Call::new(vec![7; key_bytes], "");
+        guard(&lab.database, &call, Answer::Done(vec![0; answer_bytes].into())).await.map(drop)
+    };
+    assert!(matches!(guard(0, 0).await, Err(Error::Invalid(_))));
+    assert!(matches!(guard(1025, 0).await, Err(Error::TooLarge { what: "key", .. })));
+    assert!(matches!(
+        guard(1024, (1 << 20) + 1).await,
+        Err(Error::TooLarge { what: "answer", .. })
+    ));
+    guard(1024, 1 << 20).await.unwrap();
+    assert_eq!(lab.effects().await, "1");
+}

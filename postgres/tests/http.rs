@@ -1,0 +1,194 @@
+//! The layer for the header `Idempotency-Key`.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::body::{Body, Bytes, to_bytes};
+use axum::http::{HeaderValue, Request, StatusCode, request};
+use axum::response::{AppendHeaders, IntoResponse as _, Response};
+use axum::routing::{any, get};
+use axum::{Extension, Router};
+use quorate_postgres::http::{IdempotencyLayer, RequestTransaction};
+use quorate_postgres::{Database, Error};
+use tower_service::Service as _;
+
+use crate::lab::{Lab, ODD, holds_soon, open, soon};
+use crate::proxy::{COMMIT, Fault, Proxy};
+use crate::script::Calls;
+
+/// A server whose handler adds an effect, and then waits for the test to give its response.
+struct App {
+    router: Router,
+    calls: Calls<RequestTransaction, Response>,
+}
+
+impl App {
+    fn new(layer: IdempotencyLayer) -> Self {
+        let (calls, ask) = Calls::new();
+        let handler = async move |Extension(tx): Extension<RequestTransaction>| {
+            let insert = sqlx::query("insert into effects values (1)");
+            insert.execute(&mut **tx.lock().unwrap()).await.unwrap();
+            ask(tx).await.unwrap()
+        };
+        let router = Router::new().route("/{name}", any(handler)).route("/", get("home"));
+        Self { router: router.layer(layer), calls }
+    }
+
+    fn spawn(&mut self, request: request::Builder) -> tokio::task::JoinHandle<Response> {
+        let response = self.router.call(request.body(Body::empty()).unwrap());
+        tokio::spawn(async { response.await.unwrap() })
+    }
+
+    /// Sends a request. If the handler runs, it gives `response`.
+    async fn send(
+        &mut self,
+        request: request::Builder,
+        body: impl Into<Body>,
+        response: Response,
+    ) -> Response {
+        let mut sending = std::pin::pin!(self.router.call(request.body(body.into()).unwrap()));
+        tokio::select! {
+            response = &mut sending => return response.unwrap(),
+            call = self.calls.next() => call.answer(response),
+        }
+        soon(sending).await.unwrap()
+    }
+
+    async fn status(&mut self, request: request::Builder, code: u16) -> StatusCode {
+        self.send(request, "", status(code)).await.status()
+    }
+}
+
+fn layer(database: &Database) -> IdempotencyLayer {
+    IdempotencyLayer::new(database, |request| {
+        request.headers.get("user").map(|user| user.as_bytes().to_vec()).unwrap_or_default()
+    })
+}
+
+fn post(key: impl AsRef<[u8]>) -> request::Builder {
+    Request::post("/orders").header("Idempotency-Key", key.as_ref())
+}
+
+fn status(code: u16) -> Response {
+    StatusCode::from_u16(code).unwrap().into_response()
+}
+
+#[tokio::test]
+async fn a_repeat_gets_the_whole_response_and_another_request_422() {
+    let Some(lab) = Lab::new().await else { return };
+    let mut app = App::new(layer(&lab.database));
+    let key = b"it's \xff";
+    let odd = HeaderValue::from_bytes(b"\"\xfe").unwrap();
+    let headers = AppendHeaders([("link", odd), ("link", HeaderValue::from_static(""))]);
+    let first = app.send(post(key), ODD, (StatusCode::CREATED, headers, ODD).into_response()).await;
+
+    let mut app = App::new(layer(&lab.replica(|_| {}).await));
+    let mut repeat = app.send(post(b"\"it's \xff\""), ODD, status(200)).await;
+    assert_eq!(repeat.headers_mut().remove("idempotent-replayed").unwrap(), "true");
+    assert_eq!((repeat.status(), repeat.headers()), (StatusCode::CREATED, first.headers()));
+    for response in [first, repeat] {
+        assert_eq!(to_bytes(response.into_body(), 100).await.unwrap(), ODD);
+    }
+    assert_eq!(app.send(post(key), "another", status(200)).await.status(), 422);
+    for request in [post(key).method("PUT"), post(key).uri("/other"), post(key).uri("/orders?a")] {
+        assert_eq!(app.send(request, ODD, status(200)).await.status(), 422);
+    }
+    assert_eq!(lab.effects().await, "1");
+    assert_eq!(app.send(post(key).header("user", "b"), ODD, status(200)).await.status(), 200);
+}
+
+#[tokio::test]
+async fn a_concurrent_repeat_gets_409_until_the_first_request_has_ended() {
+    let Some(lab) = Lab::new().await else { return };
+    let mut app = App::new(layer(&lab.database));
+    let first = app.spawn(post("key"));
+    let running = app.calls.next().await;
+    assert_eq!(app.status(post("key"), 200).await, 409);
+    assert_eq!(app.status(post("other key"), 400).await, 400);
+    running.answer(status(201));
+    assert_eq!(first.await.unwrap().status(), 201);
+    for repeat in Vec::from_iter((0..8).map(|_| app.spawn(post("key")))) {
+        assert_eq!(soon(repeat).await.unwrap().status(), 201);
+    }
+    assert_eq!(lab.effects().await, "1");
+}
+
+#[tokio::test]
+async fn the_status_decides_what_is_committed() {
+    let Some(lab) = Lab::new().await else { return };
+    let mut app = App::new(layer(&lab.database));
+    for (code, effects, repeat) in
+        [(303, "1", 303), (402, "", 402), (401, "", 200), (429, "", 200), (500, "", 200)]
+    {
+        lab.run("delete from effects").await;
+        assert_eq!(app.status(post(code.to_string()), code).await, code);
+        assert_eq!(lab.effects().await, effects, "{code}");
+        assert_eq!(app.status(post(code.to_string()), 200).await, repeat);
+    }
+}
+
+#[tokio::test]
+async fn invalid_keys_and_long_bodies_have_no_effect() {
+    let Some(lab) = Lab::new().await else { return };
+    let mut app = App::new(layer(&lab.database));
+    let twice = post("a").header("Idempotency-Key", "b");
+    for request in [Request::post("/orders"), post(""), post("\"\""), post([b'a'; 1025]), twice] {
+        assert_eq!(app.status(request, 200).await, 400);
+    }
+    let endless = || {
+        let chunk = Ok::<_, std::convert::Infallible>(Bytes::from(vec![0; 4096]));
+        Body::from_stream(futures::stream::repeat(chunk))
+    };
+    assert_eq!(app.send(post("key"), endless(), status(200)).await.status(), 413);
+    assert_eq!(app.send(post("key"), "", endless().into_response()).await.status(), 500);
+    assert_eq!(app.status(Request::get("/"), 500).await, 200);
+    assert_eq!(lab.effects().await, "");
+}
+
+#[tokio::test]
+async fn requests_without_a_key_commit_unless_a_statement_has_failed() {
+    let Some(lab) = Lab::new().await else { return };
+    let mut app = App::new(layer(&lab.database).with_optional_key());
+    for code in [200, 404, 201] {
+        assert_eq!(app.status(Request::post("/orders"), code).await, code);
+    }
+    let sending = app.spawn(Request::post("/orders"));
+    let call = app.calls.next().await;
+    let tx = call.argument.clone();
+    sqlx::query("select 1 / 0").execute(&mut **tx.lock().unwrap()).await.unwrap_err();
+    call.answer(status(200));
+    let response = sending.await.unwrap();
+    assert!(response.status().is_server_error());
+    assert!(response.extensions().get::<Arc<Error>>().is_some());
+    assert!(tx.lock().is_err());
+    assert_eq!(lab.effects().await, "1 1");
+}
+
+#[tokio::test]
+async fn a_request_that_is_dropped_or_hangs_frees_its_key() {
+    let Some(lab) = Lab::new().await else { return };
+    let mut app = App::new(layer(&lab.database).with_idle_timeout(Duration::MAX));
+    let dropped = app.spawn(post("dropped"));
+    let _keeps_a_clone = app.calls.next().await;
+    dropped.abort();
+    assert!(holds_soon(async || app.status(post("dropped"), 201).await == 201).await);
+
+    let mut slow = App::new(layer(&lab.database).with_idle_timeout(Duration::from_secs(2)));
+    let hanging = slow.spawn(post("hangs"));
+    let late = slow.calls.next().await;
+    assert!(holds_soon(async || app.status(post("hangs"), 201).await == 201).await);
+    late.answer(status(200));
+    assert_eq!(hanging.await.unwrap().status(), 503);
+    assert_eq!(lab.effects().await, "1 1");
+}
+
+#[tokio::test]
+async fn a_lost_commit_is_a_503_whose_repeat_gets_the_response() {
+    let Some(lab) = Lab::new().await else { return };
+    let proxy = Proxy::start(&lab).await;
+    let mut app = App::new(layer(&open(&proxy.url, |_| {}).await.unwrap()));
+    proxy.arm("effects", COMMIT, Fault::LoseAnswer);
+    assert_eq!(app.status(post("key"), 201).await, 503);
+    assert_eq!(app.status(post("key"), 200).await, 201);
+    assert_eq!(lab.effects().await, "1");
+}
