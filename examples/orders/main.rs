@@ -35,15 +35,11 @@ async fn serve() -> Result<(), BoxError> {
     sqlx::raw_sql(include_str!("tables.sql")).execute(&pool).await?;
     let database = Database::open(pool, Config::default()).await?;
 
-    // book: saga
     let order = Definition::new("order").step("reserve", &[]).pivot("pay", &["reserve"]);
     let services = database.clone();
     let act = move |task| steps::act(services.clone(), task);
     let sagas = Sagas::start(&database, saga::Config::new([order]), act).await?;
-    // book: end
-    // book: outbox
     let relay = Relay::start(&database, outbox::Config::new("stdout"), print).await?;
-    // book: end
 
     let stop = stop_signal()?;
     println!("listening on {}", listener.local_addr()?);

@@ -74,8 +74,8 @@ async fn place(
     };
     // book: saga
     shop.sagas.submit(&mut tx, SagaId(id.try_into()?), "order", "").await?;
-    // book: end
     shop.database.publish(&mut tx, "orders", id.to_string(), "placed").await?;
+    // book: end
     Ok((StatusCode::ACCEPTED, format!("order {id}\n")))
 }
 

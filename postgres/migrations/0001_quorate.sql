@@ -31,13 +31,14 @@ create table "quorate".responses (
     -- A SHA-256, because a program may identify its callers by a secret.
     caller bytea not null,
     fingerprint bytea not null,
-    status integer not null,
-    header_names text[] not null,
-    header_values bytea[] not null,
-    body bytea not null,
+    -- The defaults are replaced before the commit.
+    status integer not null default 500,
+    header_names text[] not null default '{}',
+    header_values bytea[] not null default '{}',
+    body bytea not null default '',
     expires_at timestamptz not null,
     primary key (key, caller)
-);
+) with (fillfactor = 90);
 create index responses_expiry on "quorate".responses (expires_at);
 
 -- Events without a position. The ids must rise across sessions, so their cache must stay at 1.
@@ -126,7 +127,7 @@ create table "quorate".saga_changes (
     primary key (saga, position)
 ) with (vacuum_truncate = false, autovacuum_vacuum_scale_factor = 0.02);
 
--- Only `command` can be updated, because the other columns are expressions or the key.
+-- Only `command` can be updated, because the other columns are expressions or have a trigger.
 create view "quorate".open_sagas as
 select
     id,
@@ -138,6 +139,7 @@ select
         from generate_series(0, 3) word
     )::uuid as uuid,
     (select name from "quorate".sagas s where s.id = q.id) as name,
+    encode(definition, 'hex') as definition,
     case
         when is_parked then 'parked'
         when last_error is not null then 'retrying'
@@ -153,6 +155,17 @@ select
     command,
     coalesce(command_error) as command_error
 from "quorate".saga_queue q;
+
+create function "quorate".refuse_change() returns trigger language plpgsql as $$
+begin
+    raise 'only the column command of open_sagas can be changed'
+        using hint = 'To end a saga as it is, set its command to ''abandon''.';
+end
+$$;
+create trigger keep_rows instead of insert or delete on "quorate".open_sagas
+    for each row execute function "quorate".refuse_change();
+create trigger keep_ids before update of id on "quorate".saga_queue
+    for each statement execute function "quorate".refuse_change();
 
 create view "quorate".relay_status as
 select

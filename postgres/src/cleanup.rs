@@ -1,11 +1,13 @@
 //! Deletes expired rows in batches.
 
+use std::collections::VecDeque;
 use std::sync::Weak;
 use std::time::Duration;
 
 use crate::database::Shared;
-use crate::link::Session;
+use crate::link::{Session, bigint};
 use crate::meter::Count;
+use crate::worker::new_owner;
 use crate::{Database, Error};
 
 impl Database {
@@ -16,29 +18,33 @@ impl Database {
     ///
     /// # Errors
     ///
-    /// [`Error::Database`] if a batch fails. Earlier batches stay deleted.
+    /// [`Error::Database`] if a batch fails. The other tables are still cleaned.
     #[doc(alias = "cleanup")]
     pub async fn clean(&self) -> Result<u64, Error> {
         let mut total = 0;
-        // The tables take turns, so that a busy one does not starve the others.
-        let mut statements = vec![KEYS, RESPONSES, SAGAS, EVENTS];
-        while !statements.is_empty() {
-            for statement in std::mem::take(&mut statements) {
-                let deleted = self.in_time(self.delete_batch(statement)).await?;
-                self.meter().add(Count::DeletedRows, deleted);
-                total += deleted;
-                if deleted == u64::from(BATCH_ROWS) {
-                    statements.push(statement);
+        let mut failure = None;
+        // The tables take turns, so that a busy or a failing one does not starve the others.
+        let mut turns = VecDeque::from([KEYS, RESPONSES, SAGAS, EVENTS]);
+        let rows =
+            bigint((BATCH_BYTES / self.config().max_payload_bytes.max(1)).clamp(1, BATCH_ROWS));
+        while let Some(statement) = turns.pop_front() {
+            match self.in_time(self.delete_batch(statement, rows)).await {
+                Ok(deleted) => {
+                    self.meter().add(Count::DeletedRows, deleted);
+                    total += deleted;
+                    if deleted == rows.cast_unsigned() {
+                        turns.push_back(statement);
+                    }
                 }
+                Err(error) => failure = Some(error),
             }
         }
-        Ok(total)
+        failure.map_or(Ok(total), Err)
     }
 
-    async fn delete_batch(&self, statement: &'static str) -> sqlx::Result<u64> {
+    async fn delete_batch(&self, statement: &'static str, rows: i64) -> sqlx::Result<u64> {
         let mut tx = Session::pooled(self).await?;
-        let result =
-            tx.query(statement).bind(i64::from(BATCH_ROWS)).execute(tx.connection()).await?;
+        let result = tx.query(statement).bind(rows).execute(tx.connection()).await?;
         tx.commit().await?;
         Ok(result.rows_affected())
     }
@@ -46,6 +52,7 @@ impl Database {
 
 /// Cleans after each `interval`, while the database has a handle and an open pool.
 pub(crate) async fn run(shared: Weak<Shared>, interval: Duration) {
+    let owner = new_owner();
     loop {
         tokio::time::sleep(interval).await;
         let Some(database) = shared.upgrade().map(Database) else { return };
@@ -53,14 +60,15 @@ pub(crate) async fn run(shared: Weak<Shared>, interval: Duration) {
             return;
         }
         match database.clean().await {
-            Ok(_) => database.end_problem("cleanup"),
-            Err(error) => database.note_problem("cleanup", error),
+            Ok(_) => database.end_problem(owner),
+            Err(error) => database.note_problem(owner, "cleanup", error),
         }
     }
 }
 
-/// Small enough for rows with the longest default payload to be deleted within the timeout.
-const BATCH_ROWS: u32 = 500;
+/// The limits of a batch, if each of its rows has the longest payload.
+const BATCH_BYTES: usize = 256 << 20;
+const BATCH_ROWS: usize = 1000;
 
 const KEYS: &str = "
     delete from {schema}.keys where ctid = any(array(

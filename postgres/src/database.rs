@@ -37,8 +37,8 @@ pub(crate) struct Shared {
     config: Config,
     catalog: Catalog,
     meter: Meter,
-    /// The last error of each background task that is failing, by the name of the task.
-    problems: Mutex<BTreeMap<String, String>>,
+    /// A line for each background task that is failing, by the number of the task.
+    problems: Mutex<BTreeMap<i64, String>>,
 }
 
 impl Database {
@@ -73,7 +73,7 @@ impl Database {
     #[doc(alias = "health")]
     #[must_use]
     pub fn problems(&self) -> Vec<String> {
-        self.0.problems.lock().iter().map(|(task, error)| format!("{task}: {error}")).collect()
+        self.0.problems.lock().values().cloned().collect()
     }
 
     pub(crate) fn config(&self) -> &Config {
@@ -121,19 +121,19 @@ impl Database {
         escaped
     }
 
-    /// Notes that the background task `task` has failed. A repeated error causes no further event.
-    pub(crate) fn note_problem(&self, task: &str, problem: impl fmt::Display) {
-        let problem = problem.to_string();
-        let former = self.0.problems.lock().insert(task.to_owned(), problem.clone());
+    /// Notes that the background task `owner` has failed. A repeated error causes no further event.
+    pub(crate) fn note_problem(&self, owner: i64, task: &str, error: impl fmt::Display) {
+        let problem = format!("{task}: {error}");
+        let former = self.0.problems.lock().insert(owner, problem.clone());
         if former.as_ref() != Some(&problem) {
-            event!(warn, "problem found", task = task, problem = problem);
+            event!(warn, "problem found", problem = problem);
         }
     }
 
-    pub(crate) fn end_problem(&self, task: &str) {
-        let former = self.0.problems.lock().remove(task);
+    pub(crate) fn end_problem(&self, owner: i64) {
+        let former = self.0.problems.lock().remove(&owner);
         if let Some(problem) = former {
-            event!(info, "problem ended", task = task, problem = problem);
+            event!(info, "problem ended", problem = problem);
         }
     }
 }

@@ -2,11 +2,12 @@
 
 use bytes::Bytes;
 use quorate_transactions::{Barrier, Gate, Operation};
-use sqlx::{Connection, PgConnection, PgTransaction, Row as _};
+use sqlx::{PgConnection, PgTransaction, Row as _};
 
 use crate::config::{KEY_BYTES_MAX, seconds};
 use crate::error::check_length;
 use crate::meter::Count;
+use crate::savepoint::Savepoint;
 use crate::{Answer, Call, Database, Error};
 
 /// The decision about a call whose key is locked.
@@ -38,7 +39,8 @@ impl Database {
     /// | a confirm without a reservation, a cancel after a confirm | does not run | `Refused` |
     ///
     /// `work` runs in a savepoint, so it may turn a failed statement into a refusal. Only its
-    /// changes in that transaction happen once. The guard adds four round trips.
+    /// changes in that transaction happen once. The guard adds four round trips. If its future is
+    /// dropped during `work`, as by a timeout, the commit of `tx` fails.
     ///
     /// # Errors
     ///
@@ -78,24 +80,28 @@ impl Database {
             }
         };
         self.meter().add(Count::CallsRun, 1);
-        // A savepoint that is dropped rolls back before the next statement of `tx`.
-        let mut savepoint = Connection::begin(&mut **tx).await.map_err(Error::from)?;
-        let answer = work(&mut savepoint).await?;
-        match &answer {
-            Answer::Done(output) => {
-                // Within the savepoint, so that the work never stays without its record.
-                self.store(&mut savepoint, call, barrier, output).await?;
-                savepoint.commit().await.map_err(Error::from)?;
-            }
-            Answer::Refused(reason) => {
-                savepoint.rollback().await.map_err(Error::from)?;
+        let savepoint = Savepoint::begin(tx).await.map_err(Error::from)?;
+        let error = match savepoint.enclose(work(tx)).await {
+            Ok(Answer::Done(output)) => match self.store(tx, call, barrier, &output).await {
+                Ok(()) => {
+                    savepoint.release(tx).await.map_err(Error::from)?;
+                    return Ok(Answer::Done(output));
+                }
+                Err(error) => error.into(),
+            },
+            Ok(Answer::Refused(reason)) => {
+                savepoint.roll_back(tx).await.map_err(Error::from)?;
                 // A confirm or a cancel must succeed in the end, so its refusal is not final.
                 if call.operation == Operation::Try {
-                    self.store(tx, call, suspended(), reason).await?;
+                    self.store(tx, call, suspended(), &reason).await?;
                 }
+                return Ok(Answer::Refused(reason));
             }
-        }
-        Ok(answer)
+            Err(error) => error,
+        };
+        // If this fails too, the transaction cannot commit.
+        _ = savepoint.roll_back(tx).await;
+        Err(error)
     }
 
     async fn enter(&self, tx: &mut PgConnection, call: &Call) -> Result<Entry, Error> {
@@ -182,10 +188,12 @@ const LOCK: &str = "
     do update set expires_at = greatest(k.expires_at, excluded.expires_at)
     returning state, fingerprint, answer, end_fingerprint, end_answer";
 
+/// The row exists. But an `update` would read the index, and so make serializable transactions with
+/// neighboring keys conflict.
 const STORE_TRY: &str = "
-    update {schema}.keys set state = $3, fingerprint = $4, answer = $5
-    where key = $1 and is_barrier = $2";
+    insert into {schema}.keys (key, is_barrier, expires_at) values ($1, $2, 'infinity')
+    on conflict (key, is_barrier) do update set state = $3, fingerprint = $4, answer = $5";
 
 const STORE_END: &str = "
-    update {schema}.keys set state = $3, end_fingerprint = $4, end_answer = $5
-    where key = $1 and is_barrier = $2";
+    insert into {schema}.keys (key, is_barrier, expires_at) values ($1, $2, 'infinity')
+    on conflict (key, is_barrier) do update set state = $3, end_fingerprint = $4, end_answer = $5";

@@ -40,7 +40,8 @@ use crate::{Database, Error};
 /// | the same key with another method, path, query or body | 422 |
 /// | no key; an empty one, a long one, or two | 400 |
 /// | a body above `max_payload_bytes` | 413; 500 if it is that of the response |
-/// | the database fails | 503: repeat with the same key |
+/// | the database fails, or the commit has a conflict | 503: repeat with the same key |
+/// | a deferred constraint fails, the handler ignores an error, a right is missing | 500 |
 /// | `GET`, `HEAD`, `OPTIONS`, `TRACE` | passes through, without a transaction |
 ///
 /// | the handler answers | its changes | a repeat |
@@ -48,6 +49,9 @@ use crate::{Database, Error};
 /// | below 400 | commit | gets the response |
 /// | 401, 403, 408, 409, 425, 429, 5xx; it panics or is dropped | roll back | runs again |
 /// | another 4xx | roll back | gets the response |
+///
+/// Keep routes that call [`Database::guard`] for a saga out of this layer: a 4xx would roll back
+/// the refusal that their barrier must store.
 ///
 /// Put authentication and compression outside of this layer, because a repeat never reaches the
 /// inner service. `Router::nest` of axum hides the first part of the path, so add the layer after
@@ -83,6 +87,7 @@ pub struct IdempotencyLayer {
     database: Database,
     caller: Arc<Identify>,
     requires_key: bool,
+    begin: &'static str,
     idle_timeout: Duration,
 }
 
@@ -99,7 +104,8 @@ pub struct Idempotency<S> {
 /// The transaction of a request. The layer ends it after the handler has answered.
 ///
 /// Make all changes through it. A second connection does not commit with the response, and the
-/// requests that hold the whole pool would all wait for one.
+/// requests that hold the whole pool would all wait for one. After `set local role`, reset the role
+/// before the handler returns.
 #[derive(Clone, Debug)]
 pub struct RequestTransaction(Arc<Mutex<Option<PgTransaction<'static>>>>);
 
@@ -118,6 +124,7 @@ impl IdempotencyLayer {
             database: database.clone(),
             caller: Arc::new(caller),
             requires_key: true,
+            begin: "begin",
             idle_timeout,
         }
     }
@@ -125,6 +132,11 @@ impl IdempotencyLayer {
     /// Accepts requests without a key. They get a transaction, but each repeat runs again.
     pub fn with_optional_key(self) -> Self {
         Self { requires_key: false, ..self }
+    }
+
+    /// Sets the statement that begins a transaction, such as `begin isolation level serializable`.
+    pub fn with_begin(self, begin: &'static str) -> Self {
+        Self { begin, ..self }
     }
 
     /// Sets the longest pause of a handler between two statements, up to 1 day. The database then

@@ -19,6 +19,7 @@ mod meter;
 mod migration;
 pub mod outbox;
 pub mod saga;
+mod savepoint;
 mod worker;
 
 pub use bytes::Bytes;

@@ -3,10 +3,12 @@
 //! Even a single statement gets a transaction. sqlx prepares and runs it in two round trips, which
 //! a pooler could otherwise send to two different sessions.
 
+use std::time::Duration;
+
 use sqlx::pool::PoolConnection;
 use sqlx::postgres::{PgArguments, PgRow};
 use sqlx::query::{Query, QueryScalar};
-use sqlx::{AssertSqlSafe, FromRow, PgConnection, Postgres};
+use sqlx::{AssertSqlSafe, ConnectOptions as _, FromRow, PgConnection, Postgres};
 
 use crate::Database;
 
@@ -32,17 +34,8 @@ enum Source<'a> {
 
 impl Link {
     pub(crate) async fn open(database: &Database) -> sqlx::Result<Self> {
-        let mut link = Self { database: database.clone(), connection: None };
-        link.connect().await?;
-        Ok(link)
-    }
-
-    /// Replaces a closed connection. This may wait as long as any other user of the pool.
-    pub(crate) async fn connect(&mut self) -> sqlx::Result<()> {
-        if self.connection.is_none() {
-            self.connection = Some(self.database.pool().acquire().await?.detach());
-        }
-        Ok(())
+        let connection = database.pool().acquire().await?.detach();
+        Ok(Self { database: database.clone(), connection: Some(connection) })
     }
 
     pub(crate) async fn begin(&mut self) -> sqlx::Result<Session<'_>> {
@@ -59,7 +52,9 @@ impl Link {
     }
 
     async fn session(&mut self) -> sqlx::Result<Session<'_>> {
-        self.connect().await?;
+        if self.connection.is_none() {
+            self.connection = Some(reconnect(&self.database).await?);
+        }
         let source = Source::Link(&mut self.connection);
         Ok(Session { database: &self.database, source, is_open: true })
     }
@@ -126,10 +121,22 @@ impl Drop for Session<'_> {
     }
 }
 
+/// Prefers the pool, which runs the `after_connect` of the user. But a lease must not wait for a
+/// busy pool, and a pool hides the reason for which it cannot connect.
+async fn reconnect(database: &Database) -> sqlx::Result<PgConnection> {
+    let patience = POOL_WAIT_MAX.min(database.config().lease / 10);
+    match tokio::time::timeout(patience, database.pool().acquire()).await {
+        Ok(Ok(connection)) => Ok(connection.detach()),
+        Ok(Err(_)) | Err(_) => database.pool().connect_options().connect().await,
+    }
+}
+
 /// Returns a count or a limit as a parameter.
 pub(crate) fn bigint(number: usize) -> i64 {
     i64::try_from(number).unwrap_or(i64::MAX)
 }
+
+const POOL_WAIT_MAX: Duration = Duration::from_secs(1);
 
 /// A queue is mostly empty when it is analyzed, so its statistics suggest full scans that a backlog
 /// makes slow. Plain index scans also mark the entries of deleted rows, and skip them later.

@@ -67,16 +67,18 @@ pub(crate) async fn supervise<T>(
     call: impl Future<Output = Result<T, BoxError>>,
 ) -> Result<T, Failed> {
     let call = call.map(|result| result.map_err(|error| describe(&*error)));
-    let failure = match tokio::time::timeout(timeout, AssertUnwindSafe(call).catch_unwind()).await {
-        Ok(Ok(Ok(value))) => return Ok(value),
-        Ok(Ok(Err(text))) => {
-            let text = text.chars().take(ERROR_CHARS_MAX).collect();
-            return Err(Failed { failure: Failure::Unknown, text });
-        }
-        Ok(Err(_panic)) => Failure::Panicked,
-        Err(_elapsed) => Failure::TimedOut,
-    };
-    Err(Failed { text: failure.to_string(), failure })
+    let (failure, text) =
+        match tokio::time::timeout(timeout, AssertUnwindSafe(call).catch_unwind()).await {
+            Ok(Ok(Ok(value))) => return Ok(value),
+            Ok(Ok(Err(text))) => (Failure::Unknown, text),
+            Ok(Err(panic)) => {
+                let message = panic.downcast_ref::<String>().map(String::as_str);
+                let message = message.or_else(|| panic.downcast_ref::<&str>().copied());
+                (Failure::Panicked, format!("panicked: {}", message.unwrap_or("no message")))
+            }
+            Err(_elapsed) => (Failure::TimedOut, format!("timed out after {timeout:?}")),
+        };
+    Err(Failed { failure, text: text.chars().take(ERROR_CHARS_MAX).collect() })
 }
 
 /// The first pause between polls after some work. It doubles up to `poll_interval`.

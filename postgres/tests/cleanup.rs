@@ -81,3 +81,17 @@ async fn many_batches_are_deleted_by_a_call_or_in_the_background() {
         lab.replica(|config| config.cleanup_interval = Some(Duration::from_millis(10))).await;
     lab.until("select count(*) from quorate.responses", "0").await;
 }
+
+#[tokio::test]
+async fn a_rewind_to_deleted_events_leaves_no_backlog() {
+    let Some(lab) = Lab::new().await else { return };
+    let database = lab.replica(no_retention).await;
+    lab.publish(&["a"]).await;
+    let (first, mut batches) = relay(&database, |_| {}).await;
+    batches.accept("1=a").await;
+    soon(first.stop()).await;
+    assert_eq!(database.clean().await.unwrap(), 1);
+    lab.run("update quorate.relay_status set sent = 0, last_error = 'old'").await;
+    let (_second, _) = relay(&database, |_| {}).await;
+    lab.until("select sent, unsent, last_error from quorate.relay_status", "1|0|").await;
+}

@@ -1,10 +1,10 @@
 //! Lost commits, silent connections and restarts of the database.
 
-use quorate_postgres::Call;
 use quorate_postgres::saga::{Outcome, SagaId};
+use quorate_postgres::{Answer, Call};
 
-use crate::lab::{Lab, done, guard, holds_soon, open, short_lease, soon};
-use crate::proxy::{CLAIM, COMMIT, CONFIRM, FINISH, Fault, NUMBER, Proxy, WRITE};
+use crate::lab::{Lab, done, guard, has_metric, holds_soon, open, short_lease, soon};
+use crate::proxy::{CLAIM, COMMIT, CONFIRM, FATAL, FINISH, Fault, NUMBER, Proxy, WRITE};
 use crate::script::{relay, sagas};
 
 const LOSSES: [Fault; 2] = [Fault::LoseRequest, Fault::LoseAnswer];
@@ -42,6 +42,7 @@ async fn a_saga_survives_the_loss_of_each_commit_without_a_repeated_step() {
             soon(worker.stop()).await;
         }
     }
+    assert!(has_metric(&database, "lost_leases_total 0").await);
 }
 
 #[tokio::test]
@@ -140,4 +141,33 @@ async fn a_replica_without_a_database_drops_its_work_and_can_stop() {
         tokio::join!(database.metrics(), flight.until_dropped(), sending.until_dropped());
     assert!(metrics.contains("\nquorate_postgres_is_reachable 0\n"), "{metrics}");
     tokio::join!(soon(sagas.stop()), soon(relay.stop()));
+}
+
+#[tokio::test]
+async fn sagas_that_are_too_large_for_the_link_hold_up_no_other() {
+    let Some(lab) = Lab::new().await else { return };
+    let proxy = Proxy::start(&lab).await;
+    let roomy = |config: &mut quorate_postgres::Config| config.max_payload_bytes = 2 << 20;
+    let large = FATAL.repeat(120_000);
+    let (caller, _) = sagas(&lab.replica(roomy).await, |config| config.max_running = 0).await;
+    let mut tx = lab.begin().await;
+    caller.submit(&mut tx, SagaId(1), "trip", &large).await.unwrap();
+    tx.commit().await.unwrap();
+    lab.submit(&caller, [2]).await;
+    let (_worker, mut steps) = sagas(&open(&proxy.url, roomy).await.unwrap(), |_| {}).await;
+    steps.expect("2 step flight attempt=1").await.answer(Answer::Done(large.into()));
+    lab.submit(&caller, [3]).await;
+    steps.succeed("3 step flight attempt=1").await;
+    steps.succeed("3 step card attempt=1").await;
+}
+
+#[tokio::test]
+async fn a_relay_that_cannot_read_makes_way_for_another() {
+    let Some(lab) = Lab::new().await else { return };
+    let proxy = Proxy::start(&lab).await;
+    lab.publish(&[FATAL]).await;
+    let (_slow, _) = relay(&open(&proxy.url, |_| {}).await.unwrap(), |_| {}).await;
+    lab.until("select count(last_error) from quorate.relay_status", "1").await;
+    let (_relay, mut batches) = relay(&lab.database, |_| {}).await;
+    batches.accept("1=too heavy").await;
 }

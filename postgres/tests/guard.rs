@@ -3,7 +3,8 @@
 use quorate_postgres::Operation::{Cancel, Confirm, Try};
 use quorate_postgres::{Answer, BoxError, Call, Error};
 
-use crate::lab::{Lab, ODD, done, guard, guard_in, refused};
+use crate::lab::{Lab, ODD, done, guard, guard_in, open, refused};
+use crate::proxy::Proxy;
 
 #[tokio::test]
 async fn a_repeat_gets_the_stored_answer_and_another_request_an_error() {
@@ -90,33 +91,71 @@ async fn a_refused_cancel_runs_again() {
 }
 
 #[tokio::test]
-async fn work_that_fails_or_is_dropped_leaves_nothing_even_if_the_caller_commits() {
+async fn work_that_fails_leaves_nothing_even_if_the_caller_commits() {
     let Some(lab) = Lab::new().await else { return };
     let call = Call::new("key", "");
-    for end in ["error", "ignored error", "dropped"] {
+    for ignores_its_error in [false, true] {
         let mut tx = lab.begin().await;
-        let (has_worked, worked) = tokio::sync::oneshot::channel();
         let guarded = lab.database.guard(&mut tx, &call, async |tx| {
-            sqlx::query("insert into effects values (9)").execute(&mut **tx).await?;
-            match end {
-                "error" => return Err(BoxError::from("failed")),
-                "ignored error" => drop(sqlx::query("select 1 / 0").execute(&mut **tx).await),
-                _ => {
-                    has_worked.send(()).unwrap();
-                    std::future::pending::<()>().await;
-                }
-            }
-            Ok(done(""))
+            _ = guard_in(&lab.database, tx, &Call::new("nested", ""), done("")).await.unwrap();
+            let error = sqlx::query("select 1 / 0").execute(&mut **tx).await.unwrap_err();
+            if ignores_its_error { Ok(done("")) } else { Err(BoxError::from(error)) }
         });
-        tokio::select! {
-            result = guarded => assert!(result.is_err(), "{end}"),
-            Ok(()) = worked => {}
-        }
+        assert!(guarded.await.is_err());
         sqlx::query("insert into effects values (0)").execute(&mut *tx).await.unwrap();
         tx.commit().await.unwrap();
     }
     assert_eq!(guard(&lab.database, &call, done("runs")).await.unwrap(), done("runs"));
-    assert_eq!(lab.effects().await, "0 0 0 1");
+    assert_eq!(lab.effects().await, "0 0 1");
+}
+
+#[tokio::test]
+async fn a_guard_that_is_dropped_at_any_statement_never_commits_a_part() {
+    let Some(lab) = Lab::new().await else { return };
+    let proxy = Proxy::start(&lab).await;
+    let database = open(&proxy.url, |_| {}).await.unwrap();
+    let statements = [
+        ("on conflict", true),
+        ("savepoint", false),
+        ("into effects", false),
+        ("set state", false),
+        ("release", true),
+    ];
+    for (statement, commits) in statements {
+        lab.run("delete from effects").await;
+        let mut tx = database.pool().begin().await.unwrap();
+        _ = guard_in(&database, &mut tx, &Call::new([statement; 2].concat(), ""), refused(""))
+            .await
+            .unwrap();
+        sqlx::query("insert into effects values (0)").execute(&mut *tx).await.unwrap();
+        // The key must not match the trap.
+        let call = Call::new(format!("{:?}", statement.as_bytes()), "");
+        let hold = proxy.hold(statement, statement);
+        tokio::select! {
+            _ = guard_in(&database, &mut tx, &call, done("")) => panic!("{statement} is not held"),
+            () = proxy.until_sprung() => drop(hold),
+        }
+        match tx.commit().await {
+            Ok(()) => assert!(commits, "{statement}"),
+            Err(error) => assert!(
+                !commits && error.to_string().contains("a guard was dropped"),
+                "{statement}: {error}"
+            ),
+        }
+        _ = guard(&database, &call, done("")).await.unwrap();
+        assert_eq!(lab.effects().await, if commits { "0 1" } else { "1" }, "{statement}");
+    }
+}
+
+#[tokio::test]
+async fn refusals_in_one_transaction_keep_no_locks() {
+    let Some(lab) = Lab::new().await else { return };
+    let mut tx = lab.begin().await;
+    for key in 0..10 {
+        _ = guard_in(&lab.database, &mut tx, &Call::new([key], ""), refused("")).await.unwrap();
+    }
+    let locks = "select from pg_locks where pid = pg_backend_pid() and locktype = 'transactionid'";
+    assert_eq!(sqlx::query(locks).fetch_all(&mut *tx).await.unwrap().len(), 1);
 }
 
 #[tokio::test]
@@ -155,4 +194,21 @@ async fn keys_and_answers_have_limits() {
     ));
     guard(1024, 1 << 20).await.unwrap();
     assert_eq!(lab.effects().await, "1");
+}
+
+#[tokio::test]
+async fn serializable_calls_with_different_keys_do_not_conflict() {
+    let Some(lab) = Lab::new().await else { return };
+    let mut open = Vec::new();
+    for key in ["a", "b", "c"] {
+        let mut tx =
+            lab.database.pool().begin_with("begin isolation level serializable").await.unwrap();
+        _ = guard_in(&lab.database, &mut tx, &Call::new(key, ""), done("")).await.unwrap();
+        open.push(tx);
+    }
+    for mut tx in open {
+        let call = Call::new(lab.effects().await + "second", "");
+        _ = guard_in(&lab.database, &mut tx, &call, done("")).await.unwrap();
+        tx.commit().await.unwrap();
+    }
 }

@@ -158,7 +158,7 @@ async fn requests_without_a_key_commit_unless_a_statement_has_failed() {
     sqlx::query("select 1 / 0").execute(&mut **tx.lock().unwrap()).await.unwrap_err();
     call.answer(status(200));
     let response = sending.await.unwrap();
-    assert!(response.status().is_server_error());
+    assert_eq!(response.status(), 500);
     assert!(response.extensions().get::<Arc<Error>>().is_some());
     assert!(tx.lock().is_err());
     assert_eq!(lab.effects().await, "1 1");
@@ -191,4 +191,30 @@ async fn a_lost_commit_is_a_503_whose_repeat_gets_the_response() {
     assert_eq!(app.status(post("key"), 201).await, 503);
     assert_eq!(app.status(post("key"), 200).await, 201);
     assert_eq!(lab.effects().await, "1");
+}
+
+#[tokio::test]
+async fn serializable_requests_with_different_keys_do_not_conflict() {
+    let Some(lab) = Lab::new().await else { return };
+    lab.run("alter table effects add level text default current_setting('transaction_isolation')")
+        .await;
+    let mut app = App::new(layer(&lab.database).with_begin("begin isolation level serializable"));
+    let mut running = Vec::new();
+    for key in ["a", "b", "c"] {
+        running.push((app.spawn(post(key)), app.calls.next().await));
+    }
+    for (sending, call) in running {
+        call.answer(status(200));
+        assert_eq!(sending.await.unwrap().status(), 200);
+    }
+    assert_eq!(lab.show("select distinct level from effects").await, "serializable");
+}
+
+#[tokio::test]
+async fn a_deferred_constraint_is_no_reason_to_repeat() {
+    let Some(lab) = Lab::new().await else { return };
+    lab.run("alter table effects add unique (change) deferrable initially deferred").await;
+    let mut app = App::new(layer(&lab.database));
+    assert_eq!(app.status(post("a"), 200).await, 200);
+    assert_eq!(app.status(post("b"), 200).await, 500);
 }

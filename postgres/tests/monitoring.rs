@@ -76,6 +76,6 @@ const METRICS: &[&str] = &[
 const EVENTS: &[&str] = &[
     "attempt failed saga=7 step=\"flight\" reason=\"down\"",
     "saga parked saga=7 step=\"flight\"",
-    "problem found task=\"relay broker\" problem=\"no broker\"",
-    "problem ended task=\"relay broker\" problem=\"no broker\"",
+    "problem found problem=\"relay broker: no broker\"",
+    "problem ended problem=\"relay broker: no broker\"",
 ];

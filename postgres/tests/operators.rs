@@ -1,10 +1,12 @@
 //! Lists and commands, by calls and through the view.
 
-use quorate_postgres::Error;
-use quorate_postgres::saga::{CommandError, Outcome, Resolution, SagaId, State};
+use quorate_postgres::saga::{
+    CommandError, Definition, Outcome, Resolution, SagaId, Sagas, State, Task,
+};
+use quorate_postgres::{Answer, Error};
 
 use crate::lab::{Lab, done, refused, short_lease, soon};
-use crate::script::{long_pauses, sagas};
+use crate::script::{long_pauses, sagas, trip};
 use crate::takeover::EXPIRE;
 
 const ID: SagaId = SagaId(1);
@@ -62,16 +64,19 @@ async fn the_view_takes_commands_and_explains_refusals() {
     steps.succeed("1 step flight attempt=1").await;
     steps.next().await.fail("down");
     lab.until(VIEW, "retrying|card|1|down").await;
-    for wrong in ["command = 'rerty'", "state = 'running'", "run_at = null", "attempts = 0"] {
+    for wrong in ["command = 'rerty'", "state = 'running'", "run_at = null", "id = -1"] {
         let update = sqlx::AssertSqlSafe(format!("update quorate.open_sagas set {wrong}"));
         assert!(sqlx::raw_sql(update).execute(lab.database.pool()).await.is_err(), "{wrong}");
     }
+    sqlx::query("delete from quorate.open_sagas").execute(lab.database.pool()).await.unwrap_err();
     command(&lab, "cancel").await;
     let refusal = lab.show("select command_error from quorate.open_sagas").await;
     assert_eq!(refusal, format!("cancel: {}", CommandError::TooLate));
 
     command(&lab, "retry").await;
-    steps.expect("1 step card attempt=2").await.fail("still down");
+    let card = steps.expect("1 step card attempt=2").await;
+    sagas.resume(ID, Resolution::Retry).await.unwrap();
+    card.fail("still down");
     lab.until(VIEW, "retrying|card|2|still down").await;
     command(&lab, "park").await;
     assert_eq!(lab.show(VIEW).await, "parked|card|2|still down");
@@ -180,4 +185,36 @@ async fn no_text_of_an_error_fails_a_write() {
         steps.next().await.fail(&("'\0\u{1f375}".to_owned() + &"x".repeat(100_000)));
         lab.until(VIEW, &format!("retrying|flight|1|{expected}{}", "x".repeat(509))).await;
     }
+}
+
+#[tokio::test]
+async fn the_view_names_each_step_that_a_command_settles() {
+    let Some(lab) = Lab::new().await else { return };
+    let (sagas, mut steps) = sagas(&lab.database, |config| {
+        let trip = Definition::new("trip").pivot("card", &[]).retryable("mail", &["card"]);
+        config.definitions = vec![trip.retryable("miles", &["card"])];
+    })
+    .await;
+    lab.submit(&sagas, [1]).await;
+    steps.succeed("1 step card attempt=1").await;
+    let _running = [steps.next().await, steps.next().await];
+    sagas.park(ID).await.unwrap();
+    assert_eq!(lab.show(VIEW).await, "parked|mail, miles|1|");
+    assert_eq!(soon(sagas.outcome(ID)).await.unwrap(), Outcome::Parked);
+}
+
+#[tokio::test]
+async fn a_panic_and_a_long_output_are_explained() {
+    let Some(lab) = Lab::new().await else { return };
+    let mut config = trip();
+    long_pauses(&mut config);
+    let act = |task: Task| async move {
+        assert!(task.saga() != ID, "on purpose");
+        Ok(Answer::Done(vec![0; (1 << 20) + 1].into()))
+    };
+    let sagas = Sagas::start(&lab.database, config, act).await.unwrap();
+    lab.submit(&sagas, [1, 2]).await;
+    let long = "the output has 1048577 bytes, but the limit is 1048576: pass a shorter one";
+    let errors = "select last_error from quorate.open_sagas order by id";
+    lab.until(errors, &format!("panicked: on purpose {long}")).await;
 }

@@ -79,11 +79,14 @@ async fn forward(
             length = client.read(&mut request) => length?,
             length = server.read(&mut answer) => {
                 let length @ 1.. = length? else { return Ok(()) };
+                if is_fatal(&answer[..length]) {
+                    return Ok(());
+                }
                 client.write_all(&answer[..length]).await?;
                 continue;
             }
         };
-        if length == 0 {
+        if length == 0 || is_fatal(&request[..length]) {
             return Ok(());
         }
         let text = String::from_utf8_lossy(&request[..length]).to_lowercase();
@@ -103,6 +106,13 @@ async fn forward(
         server.write_all(&request[..length]).await?;
     }
 }
+
+fn is_fatal(bytes: &[u8]) -> bool {
+    bytes.windows(FATAL.len()).any(|window| window == FATAL.as_bytes())
+}
+
+/// A text that ends each connection. It stands for a payload that is too large for a slow link.
+pub(crate) const FATAL: &str = "too heavy";
 
 /// Texts that occur only in one statement of the crate.
 pub(crate) const COMMIT: &str = "commit\0";

@@ -143,9 +143,12 @@ async fn a_saga_waits_for_a_replica_with_its_definition() {
 #[tokio::test]
 async fn sagas_continue_while_the_pool_is_exhausted() {
     let Some(lab) = Lab::new().await else { return };
-    let database = Database::open(pool(&lab.url(), 1), Config::default()).await.unwrap();
+    let url = lab.url() + "&application_name=a";
+    let database = Database::open(pool(&url, 1), Config::default()).await.unwrap();
     let sagas = Sagas::start(&database, trip(), |_| async { Ok(done("ok")) }).await.unwrap();
     let _only = database.pool().acquire().await.unwrap();
+    lab.run("select pg_terminate_backend(pid) from pg_stat_activity where application_name = 'a'")
+        .await;
     lab.submit(&sagas, [1]).await;
     assert_eq!(soon(sagas.outcome(SagaId(1))).await.unwrap(), Outcome::Done("ok".into()));
 }

@@ -1,7 +1,9 @@
 //! Sagas that move between replicas. The tests end leases by SQL, so the old owner does not notice.
 
-use quorate_postgres::Error;
+use std::time::Duration;
+
 use quorate_postgres::saga::{Config, Outcome, SagaId};
+use quorate_postgres::{Answer, Error};
 
 use crate::lab::{Lab, done, has_metric, holds_soon, open, refused, short_lease, soon};
 use crate::proxy::{CLAIM, COMMIT, Proxy, WRITE};
@@ -113,4 +115,24 @@ async fn a_row_that_an_operator_has_locked_holds_up_no_other_saga() {
     steps.succeed("2 step card attempt=1").await;
     tx.rollback().await.unwrap();
     steps.succeed("1 step card attempt=1").await;
+}
+
+#[tokio::test]
+async fn results_that_queue_for_longer_than_the_lease_are_not_lost() {
+    let Some(lab) = Lab::new().await else { return };
+    let slow_writes = "
+        create function dawdle() returns trigger language plpgsql
+            as 'begin perform pg_sleep(0.2); return new; end';
+        create trigger dawdle before insert on quorate.saga_changes
+            for each row execute function dawdle()";
+    lab.run(slow_writes).await;
+    let (sagas, mut steps) =
+        sagas(&lab.replica(|config| config.lease = Duration::from_secs(4)).await, |_| {}).await;
+    lab.submit(&sagas, 0..25).await;
+    for _ in 0..2 * 25 {
+        let attempt = steps.next().await;
+        assert_eq!(attempt.argument.attempt(), 1);
+        let bytes = if attempt.argument.step() == "flight" { 600_000 } else { 0 };
+        attempt.answer(Answer::Done(vec![0; bytes].into()));
+    }
 }

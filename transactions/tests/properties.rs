@@ -1,4 +1,5 @@
 //! Laws that hold for any input.
 
+mod detached;
 mod graphs;
 mod models;

@@ -146,6 +146,7 @@ fn long(root: &Path) -> Vec<Step> {
         Step::new("xtask test --all"),
         Step::new("test --workspace --all-features --doc"),
         Step::new("test -p quorate-sim --test zoo"),
+        Step::new("test -p quorate-postgres --test main all_faults").with("SAGAS", "10000"),
         Step::new("xtask fuzz wal --seconds 60 --seed 20"),
         Step::new("xtask mutants --changed --minutes 5"),
     ];
@@ -237,9 +238,11 @@ fn models(root: &Path, changes: &Changes) -> Vec<Step> {
     dirs.map(|dir| step(dir).with("RUSTFLAGS", "--cfg loom")).collect()
 }
 
-/// Returns a step that checks the libraries with the oldest supported compiler.
+/// Returns a step that checks the libraries with the oldest supported compiler, unless they state
+/// a newer one.
 fn oldest_compiler(metadata: &Metadata) -> impl Iterator<Item = Step> {
-    let packages: String = metadata.published().map(|it| format!(" -p {}", it.name)).collect();
+    let packages = metadata.published().filter(|it| it.rust_version == Some(oldest(metadata)));
+    let packages: String = packages.map(|it| format!(" -p {}", it.name)).collect();
     let line = format!("+{} check --lib --bins --all-features{packages}", oldest(metadata));
     [Step { names_toolchain: true, ..Step::new(line) }].into_iter()
 }
@@ -262,7 +265,7 @@ fn names(list: &str, version: &str) -> bool {
 }
 
 /// The benchmarks, each with the directory of the crate that it measures.
-const BENCHES: [(&str, &str); 20] = [
+const BENCHES: [(&str, &str); 21] = [
     ("check", "check"),
     ("clocks", "clocks"),
     ("codec", "codec"),
@@ -276,6 +279,7 @@ const BENCHES: [(&str, &str); 20] = [
     ("node", "quorate"),
     ("partitioning", "partitioning"),
     ("pool", "pool"),
+    ("postgres", "postgres"),
     ("raft_store", "raft-store"),
     ("resilience", "resilience"),
     ("sim", "sim"),
@@ -376,7 +380,8 @@ mod tests {
 
     #[test]
     fn the_oldest_compiler_checks_published_crates() {
-        let packages = vec![package("a", None), package("b", Some(Vec::new()))];
+        let newer = Package { rust_version: Some("1.94".into()), ..package("c", None) };
+        let packages = vec![package("a", None), package("b", Some(Vec::new())), newer];
         let metadata = Metadata { packages, target_directory: "/t".into() };
         assert_eq!(
             lines(oldest_compiler(&metadata)),

@@ -19,7 +19,7 @@ pub(crate) use list::findings;
 use workshop::{Verdict, Workshop};
 
 /// The values of the argument `family`.
-pub const NAMES: [&str; 19] = [
+pub const NAMES: [&str; 20] = [
     "node",
     "kv",
     "raft",
@@ -31,6 +31,7 @@ pub const NAMES: [&str; 19] = [
     "membership",
     "partitioning",
     "pool",
+    "postgres",
     "resilience",
     "transactions",
     "transport",

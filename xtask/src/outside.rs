@@ -5,12 +5,14 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use quorate_test_server::Server;
+
 use crate::metadata::Metadata;
 use crate::shell;
 
-/// Builds the program of the README in an empty folder and runs it twice, installs and runs `kv`
-/// and `quorate`, and builds the package of each published crate. Only the packages contain changes
-/// that are not committed.
+/// Builds the programs of the README and of `postgres` in empty folders and runs each twice,
+/// installs and runs `kv` and `quorate`, and builds the package of each published crate. Only the
+/// packages contain changes that are not committed.
 ///
 /// # Errors
 ///
@@ -22,6 +24,7 @@ pub fn run(root: &Path) -> Result<(), String> {
     let folder = std::env::temp_dir().join(format!("quorate-outside-{}", std::process::id()));
     let outside = Outside { url: format!("file://{}", root.display()), target, folder };
     let result = outside.run_readme(root).and_then(|()| outside.install());
+    let result = result.and_then(|()| outside.run_postgres(root));
     // An error here only leaves files in the folder for temporary files.
     _ = fs::remove_dir_all(&outside.folder);
     result?;
@@ -33,7 +36,7 @@ pub fn run(root: &Path) -> Result<(), String> {
     metadata.published().for_each(|it| _ = package.args(["-p", &it.name]));
     expect("cargo package", &mut package)?;
     println!(
-        "outside: the program of the README, kv, quorate and {} packages",
+        "outside: the programs of the READMEs, kv, quorate and {} packages",
         metadata.published().count()
     );
     Ok(())
@@ -60,6 +63,7 @@ fn begins(entry: &fs::DirEntry, with: &str) -> bool {
     entry.file_name().to_string_lossy().starts_with(with)
 }
 
+#[derive(Clone)]
 struct Outside {
     url: String,
     target: PathBuf,
@@ -67,8 +71,9 @@ struct Outside {
 }
 
 impl Outside {
-    fn run_readme(&self, root: &Path) -> Result<(), String> {
-        let readme = fs::read_to_string(root.join("README.md"));
+    /// Makes a package from the commands and the first program in the README of `directory`.
+    fn create(&self, directory: &Path) -> Result<(), String> {
+        let readme = fs::read_to_string(directory.join("README.md"));
         let readme = readme.map_err(|error| format!("README.md: {error}"))?;
         let front = Front::read(&readme)?;
         let fail = |error| format!("{}: {error}", self.folder.display());
@@ -79,7 +84,29 @@ impl Outside {
             let words: Vec<&str> = line.split(' ').skip(1).collect();
             expect(&line, self.cargo(&words).arg("--quiet"))?;
         }
-        fs::write(self.folder.join("src/main.rs"), front.program).map_err(fail)?;
+        fs::write(self.folder.join("src/main.rs"), front.program).map_err(fail)
+    }
+
+    fn run_postgres(&self, root: &Path) -> Result<(), String> {
+        let Some(server) = Server::start() else { return Ok(()) };
+        let outside = Self { folder: self.folder.join("trips"), ..self.clone() };
+        outside.create(&root.join("postgres"))?;
+        for run in 1..=2 {
+            let mut command = outside.cargo(&["run", "--quiet"]);
+            let (is_good, output) =
+                shell::shown(command.env("DATABASE_URL", server.url("postgres")))
+                    .map_err(|error| format!("cargo cannot be started: {error}"))?;
+            let expected =
+                format!("trip {run}: undone because of \"card declined\"\nevent {run}: created\n");
+            if !is_good || output != expected {
+                return Err(format!("run {run} of the program for PostgreSQL printed {output:?}"));
+            }
+        }
+        Ok(())
+    }
+
+    fn run_readme(&self, root: &Path) -> Result<(), String> {
+        self.create(root)?;
         for votes in 1..=2 {
             let (is_good, output) = shell::shown(&mut self.cargo(&["run", "--quiet"]))
                 .map_err(|error| format!("cargo cannot be started: {error}"))?;

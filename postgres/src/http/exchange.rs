@@ -11,6 +11,7 @@ use tokio::sync::Mutex;
 use super::body::{self, ReadError};
 use super::key::Key;
 use super::problem::Problem;
+use super::stored::Stored;
 use super::{IdempotencyLayer, RequestTransaction};
 use crate::Database;
 use crate::config::DAY;
@@ -37,29 +38,15 @@ impl Exchange {
         let failed = |error| Problem::Database(database.explain(error));
         // 0 would turn the timeout off.
         let limit = layer.idle_timeout.min(DAY).as_millis().max(1);
-        let begin = format!("begin; set local idle_in_transaction_session_timeout = {limit}");
+        let begin =
+            format!("{}; set local idle_in_transaction_session_timeout = {limit}", layer.begin);
         let mut tx = database.pool().begin_with(AssertSqlSafe(begin)).await.map_err(failed)?;
         if let Some(key) = &key {
-            // The lock comes first, so that the query sees the response of its last holder.
-            let is_locked = key.try_lock(database, &mut tx).await.map_err(failed)?;
-            let meter = database.meter();
-            match key.find(database, &mut tx).await.map_err(failed)? {
-                Some(mut stored) if stored.fingerprint == key.fingerprint => {
-                    meter.add(Count::CallsReplayed, 1);
-                    let headers = stored.response.headers_mut();
-                    headers.insert("idempotent-replayed", HeaderValue::from_static("true"));
-                    return Ok(Begun::Replay(stored.response));
-                }
-                Some(_) => {
-                    meter.add(Count::CallsMismatched, 1);
-                    return Err(Problem::Mismatch);
-                }
-                None if is_locked => meter.add(Count::CallsRun, 1),
-                None => {
-                    meter.add(Count::CallsConcurrent, 1);
-                    return Err(Problem::Concurrent);
-                }
+            if !key.reserve(database, &mut tx).await.map_err(failed)? {
+                let stored = key.find(database, &mut tx).await.map_err(failed)?;
+                return answer_repeat(database, key, stored).map(Begun::Replay);
             }
+            database.meter().add(Count::CallsRun, 1);
         }
         sqlx::raw_sql("savepoint quorate_request").execute(&mut *tx).await.map_err(failed)?;
         let transaction = RequestTransaction(Arc::new(Mutex::new(Some(tx))));
@@ -121,6 +108,24 @@ impl Drop for Exchange {
         // A task of the handler may still have a clone, which must not keep the key locked.
         drop(self.take());
     }
+}
+
+fn answer_repeat(
+    database: &Database,
+    key: &Key,
+    stored: Option<Stored>,
+) -> Result<Response<Bytes>, Problem> {
+    let Some(Stored { fingerprint, mut response }) = stored else {
+        database.meter().add(Count::CallsConcurrent, 1);
+        return Err(Problem::Concurrent);
+    };
+    if fingerprint != key.fingerprint {
+        database.meter().add(Count::CallsMismatched, 1);
+        return Err(Problem::Mismatch);
+    }
+    database.meter().add(Count::CallsReplayed, 1);
+    response.headers_mut().insert("idempotent-replayed", HeaderValue::from_static("true"));
+    Ok(response)
 }
 
 /// Returns whether the same request may get another answer later.

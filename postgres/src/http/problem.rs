@@ -7,6 +7,7 @@ use http::header::{CONTENT_TYPE, RETRY_AFTER};
 use http::{HeaderValue, Response, StatusCode};
 
 use crate::Error;
+use crate::error::sqlstate;
 use crate::events::event;
 
 pub(super) enum Problem {
@@ -31,7 +32,7 @@ impl Problem {
         *response.status_mut() = status;
         let headers = response.headers_mut();
         headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/problem+json"));
-        if matches!(self, Self::Concurrent | Self::Database(_)) {
+        if matches!(status, StatusCode::CONFLICT | StatusCode::SERVICE_UNAVAILABLE) {
             headers.insert(RETRY_AFTER, HeaderValue::from_static("1"));
         }
         let error = match self {
@@ -44,7 +45,7 @@ impl Problem {
         response
     }
 
-    const fn describe(&self) -> (StatusCode, &'static str) {
+    fn describe(&self) -> (StatusCode, &'static str) {
         match self {
             Self::InvalidKey => {
                 (StatusCode::BAD_REQUEST, "send one header Idempotency-Key of 1 to 1024 bytes")
@@ -61,10 +62,20 @@ impl Problem {
                 "the key belongs to another request: take a new one",
             ),
             Self::Misuse(mistake) => (StatusCode::INTERNAL_SERVER_ERROR, mistake),
+            Self::Database(error) if is_mistake(error) => {
+                (StatusCode::INTERNAL_SERVER_ERROR, "the database has refused the request")
+            }
             Self::Database(_) => (
                 StatusCode::SERVICE_UNAVAILABLE,
                 "the outcome is unknown: repeat the request with the same key",
             ),
         }
     }
+}
+
+/// Returns whether a repeat would fail again: for a constraint, a trigger, an earlier statement of
+/// the transaction, or the setup.
+fn is_mistake(error: &Error) -> bool {
+    let Error::Database(error) = error else { return true };
+    ["22", "23", "25P02", "42", "P0"].iter().any(|class| sqlstate(error).starts_with(class))
 }

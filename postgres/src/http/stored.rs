@@ -17,15 +17,21 @@ pub(super) struct Stored {
 }
 
 impl Key {
-    /// Locks the key until the end of `tx`, unless another request has locked it. The lock of an
-    /// inserted row would make a concurrent repeat wait instead.
-    pub(super) async fn try_lock(
+    /// Adds an empty row for the key. Returns `false` if it has one, or another request is running.
+    pub(super) async fn reserve(
         &self,
         database: &Database,
         tx: &mut PgConnection,
     ) -> sqlx::Result<bool> {
-        let lock = lock_number(&[database.config().schema.as_bytes(), &self.caller, &self.value]);
-        sqlx::query_scalar("select pg_try_advisory_xact_lock($1)").bind(lock).fetch_one(tx).await
+        let result = sqlx::query(database.sql(RESERVE))
+            .bind(&self.value)
+            .bind(self.caller)
+            .bind(self.fingerprint)
+            .bind(seconds(database.config().key_retention))
+            .bind(lock_number(&[database.config().schema.as_bytes(), &self.caller, &self.value]))
+            .execute(tx)
+            .await?;
+        Ok(result.rows_affected() == 1)
     }
 
     pub(super) async fn find(
@@ -48,7 +54,7 @@ impl Key {
         Ok(Some(Stored { fingerprint: row.try_get("fingerprint")?, response }))
     }
 
-    /// Fails if the key has a response, which a snapshot from before the lock may have missed.
+    /// Fills the reserved row.
     pub(super) async fn store(
         &self,
         database: &Database,
@@ -64,7 +70,6 @@ impl Key {
             .bind(Vec::from_iter(head.headers.iter().map(|(name, _)| name.as_str())))
             .bind(Vec::from_iter(head.headers.iter().map(|(_, value)| value.as_bytes())))
             .bind(body)
-            .bind(seconds(database.config().key_retention))
             .execute(tx)
             .await?;
         Ok(())
@@ -75,7 +80,17 @@ const FIND: &str = "
     select fingerprint, status, header_names, header_values, body
     from {schema}.responses where key = $1 and caller = $2";
 
+/// Without the advisory lock, a concurrent repeat would wait for the row of the first request.
+const RESERVE: &str = "
+    insert into {schema}.responses (key, caller, fingerprint, expires_at)
+    select $1, $2, $3, statement_timestamp() + make_interval(secs => $4)
+    where pg_try_advisory_xact_lock($5)
+    on conflict do nothing";
+
+/// A first request reads no index, so serializable requests with other keys do not conflict with
+/// it.
 const STORE: &str = "
-    insert into {schema}.responses
-        (key, caller, fingerprint, status, header_names, header_values, body, expires_at)
-    values ($1, $2, $3, $4, $5, $6, $7, statement_timestamp() + make_interval(secs => $8))";
+    insert into {schema}.responses (key, caller, fingerprint, expires_at)
+    values ($1, $2, $3, 'infinity')
+    on conflict (key, caller)
+    do update set status = $4, header_names = $5, header_values = $6, body = $7";

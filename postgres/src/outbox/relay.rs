@@ -14,7 +14,7 @@ use crate::worker::{ERROR_PAUSE_MIN, POLL_PAUSE_MIN, Stop, Worker, new_owner, su
 use crate::{BoxError, Database, Error};
 
 /// Sends the events of the outbox. Start one in each replica: one of them has the lease, and the
-/// others take over if it stops, dies or cannot send.
+/// others take over if it stops, dies or cannot send. Dropping the last handle stops it.
 ///
 /// # Invariants
 ///
@@ -62,14 +62,11 @@ impl Relay {
         F: Future<Output = Result<(), BoxError>> + Send + 'static,
     {
         config.check()?;
-        let task = format!("relay {}", config.name);
         let mut table = Table { link: Link::open(database).await?, config, owner: new_owner() };
         database.in_time(table.register()).await?;
         let (worker, stop) = Worker::new(database);
         let database = database.clone();
-        tokio::spawn(
-            Runner { database, task, table, send, receipt: None, leads: false, stop }.run(),
-        );
+        tokio::spawn(Runner { database, table, send, receipt: None, leads: false, stop }.run());
         Ok(Self(worker))
     }
 
@@ -82,8 +79,6 @@ impl Relay {
 
 struct Runner<S> {
     database: Database,
-    /// The name in [`Database::problems`].
-    task: String,
     table: Table,
     send: S,
     /// The last batch that was sent, until the database knows that.
@@ -97,28 +92,26 @@ impl<S: FnMut(Vec<Event>) -> F, F: Future<Output = Result<(), BoxError>>> Runner
         let mut failures = 0_u32;
         while !self.stop.is_requested() {
             if let Err(problem) = self.turn().await {
-                self.database.note_problem(&self.task, problem);
+                let task = format!("relay {}", self.table.config.name);
+                self.database.note_problem(self.table.owner, &task, problem);
                 let max_pause = self.table.config.max_pause;
                 self.pause(exponential_backoff(ERROR_PAUSE_MIN, max_pause, failures)).await;
                 failures = failures.saturating_add(1);
             } else {
-                self.database.end_problem(&self.task);
+                self.database.end_problem(self.table.owner);
                 failures = 0;
             }
         }
+        event!(info, "relay stopped", relay = self.table.config.name);
         if self.leads {
             // If this fails, the lease expires.
             _ = self.database.in_time(self.table.release(self.receipt, None)).await;
         }
-        self.database.end_problem(&self.task);
+        self.database.end_problem(self.table.owner);
     }
 
     /// Sends one batch, or waits for events or for the lease.
     async fn turn(&mut self) -> Result<(), BoxError> {
-        tokio::select! {
-            connected = self.table.link.connect() => connected?,
-            () = self.stop.requested() => return Ok(()),
-        }
         let lease = self.database.config().lease;
         let renewed_at = Instant::now();
         let cursor = self.database.in_time(self.table.advance(self.receipt)).await?;
@@ -130,10 +123,13 @@ impl<S: FnMut(Vec<Event>) -> F, F: Future<Output = Result<(), BoxError>>> Runner
         };
         let mut events = Vec::new();
         if cursor.sent < cursor.numbered {
-            events = self.database.in_time(self.table.read(cursor.sent)).await?;
+            events = match self.database.in_time(self.table.read(cursor.sent)).await {
+                Ok(events) => events,
+                Err(error) => return Err(self.make_way(error.to_string()).await),
+            };
         }
         let Some(last) = events.last() else {
-            self.database.end_problem(&self.task);
+            self.database.end_problem(self.table.owner);
             return Ok(self.await_news(cursor.numbered, renewed_at + lease / 3).await?);
         };
         let receipt = Receipt { after: cursor.sent, last: last.position.cast_signed() };
@@ -164,14 +160,19 @@ impl<S: FnMut(Vec<Event>) -> F, F: Future<Output = Result<(), BoxError>>> Runner
         database.meter().time(Timed::Send, began.elapsed());
         if let Err(failed) = result {
             database.meter().add(Count::SendFailures, 1);
-            // Another replica may be able to reach the destination.
-            self.leads = false;
-            database.in_time(table.release(None, Some(&failed.text))).await?;
-            return Err(failed.text.into());
+            return Err(self.make_way(failed.text).await);
         }
         database.meter().add(Count::SentEvents, count);
         self.receipt = Some(receipt);
         Ok(())
+    }
+
+    /// Gives up the lease after `error`, because another replica may have better links.
+    async fn make_way(&mut self, error: String) -> BoxError {
+        self.leads = false;
+        // If this fails, the next turn tries again.
+        _ = self.database.in_time(self.table.release(None, Some(&error))).await;
+        error.into()
     }
 
     /// Polls until there is an event after the position `numbered`, or until `end`.

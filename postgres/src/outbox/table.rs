@@ -148,11 +148,16 @@ const CONFIRM: &str = "
     where name = $1 and owner = $2 and sent = $3
         and $4 <= (select last_position from {schema}.numbering)";
 
-/// `least` corrects an operator who has moved `sent` beyond the end, which would skip later events.
+/// Also corrects an operator who has moved `sent` to deleted events, or beyond the end.
 const LEAD: &str = "
     update {schema}.relays
     set owner = $2, lease_until = statement_timestamp() + make_interval(secs => $3),
-        sent = least(sent, (select last_position from {schema}.numbering))
+        last_error = case
+            when sent < (select max(position) from {schema}.events) then last_error
+        end,
+        sent = least(last_position, greatest(sent,
+            coalesce((select min(position) - 1 from {schema}.events), last_position)))
+    from {schema}.numbering
     where name = $1 and (owner = $2 or owner is null or lease_until < statement_timestamp())
     returning sent";
 

@@ -9,6 +9,7 @@ use tokio::time::Instant;
 
 use super::Context;
 use super::runner::Message;
+use crate::error::check_length;
 use crate::events::{event, in_span};
 use crate::meter::{Count, Timed};
 use crate::worker::supervise;
@@ -44,7 +45,11 @@ pub(super) async fn run(context: Arc<Context>, task: Task, token: i64) {
     );
     let mut detail = None;
     let (count, result) = match acting.await {
-        Ok(Answer::Done(output)) => (Count::AttemptsOk, Ok(output)),
+        Ok(Answer::Done(output)) => {
+            let max_bytes = context.database.config().max_payload_bytes;
+            detail = check_length("output", &output, max_bytes).err().map(|it| it.to_string());
+            (Count::AttemptsOk, Ok(output))
+        }
         Ok(Answer::Refused(reason)) => (Count::AttemptsRefused, Err(Failure::Refused(reason))),
         Err(failed) => {
             event!(info, "attempt failed", saga = saga, step = task.step(), reason = failed.text);

@@ -6,7 +6,6 @@ use bytes::Bytes;
 use quorate_core::Instant;
 use quorate_transactions::saga::detached::Saga;
 
-use super::queue::BATCH_BYTES_MAX;
 use super::{Outcome, SagaId};
 use crate::config::seconds;
 use crate::link::{Session, bigint};
@@ -17,7 +16,6 @@ pub(super) struct Batch {
     open: Vec<Open>,
     changes: Vec<Change>,
     finished: Vec<Finished>,
-    bytes: usize,
 }
 
 /// One saga of a batch.
@@ -82,7 +80,6 @@ impl Batch {
         let restored_at =
             if lease == Lease::Release { now + pause.unwrap_or_default() } else { now };
         let encoded_attempts = saga.encode_attempts(restored_at);
-        self.bytes += added_bytes + encoded_attempts.len();
         let summary = saga.summary();
         self.open.push(Open {
             id,
@@ -94,7 +91,7 @@ impl Batch {
             is_suspect: saga.is_suspect(),
             is_parked: saga.is_parked(),
             is_undoing: summary.is_undoing,
-            step: summary.step.to_owned(),
+            step: summary.step,
             attempts: summary.attempts,
             last_error: summary.last_error.to_owned(),
         });
@@ -107,12 +104,7 @@ impl Batch {
             Outcome::Undone(reason) => ("undone", reason),
             Outcome::Parked => ("abandoned", Bytes::new()),
         };
-        self.bytes += output.len();
         self.finished.push(Finished { id, outcome, output });
-    }
-
-    pub(super) const fn is_full(&self) -> bool {
-        self.bytes >= BATCH_BYTES_MAX
     }
 
     pub(super) async fn write(&self, tx: &mut Session<'_>) -> sqlx::Result<()> {

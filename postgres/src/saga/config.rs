@@ -26,8 +26,8 @@ pub struct Config {
     /// The attempts of an undo before its saga is parked. Default: 250, which last about an hour.
     pub undo_attempts: u32,
     /// The attempts of a step in a row whose process dies or loses its lease, before the saga is
-    /// parked. A replica runs the last two for one saga at a time, so that a crashing step parks no
-    /// other saga. That needs a value of at least 4. Default: 5.
+    /// parked. A replica runs the last two for one saga at a time, so that one crashing saga parks
+    /// no other. That needs a value of at least 4, and can fail if several sagas crash. Default: 5.
     pub max_crashes: u32,
     /// The pause before the second attempt. Default: 100 ms.
     pub min_pause: Duration,

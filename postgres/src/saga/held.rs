@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_core::Instant;
+use quorate_transactions::saga::Failure;
 use quorate_transactions::saga::detached::Saga;
 use tokio::task::JoinSet;
 
@@ -23,6 +24,12 @@ pub(super) struct Held {
     pub(super) write_at: Instant,
     /// Whether the database shows the saga as parked.
     pub(super) is_parked: bool,
+    /// The length of the results that the database may lack.
+    pub(super) unwritten_bytes: usize,
+    /// Whether a write of large results has failed. Only a successful one renews the lease then.
+    pub(super) is_postponed: bool,
+    /// Whether a write with an unknown outcome may have ended the lease.
+    pub(super) may_be_released: bool,
     /// The attempts that begin after the next write.
     counted: Vec<Task>,
     running: JoinSet<()>,
@@ -37,6 +44,9 @@ impl Held {
             token,
             renewed_at: claimed_at,
             write_at: claimed_at,
+            unwritten_bytes: 0,
+            is_postponed: false,
+            may_be_released: false,
             counted: Vec::new(),
             running: JoinSet::new(),
         }
@@ -46,15 +56,18 @@ impl Held {
     pub(super) fn advance(&mut self, now: Instant) {
         if self.saga.next_attempt().is_some_and(|at| at <= now) {
             self.counted.extend(self.saga.advance(now));
-            self.write_at = now;
+            self.write_at = self.write_at.min(now);
         }
     }
 
     pub(super) fn complete(&mut self, now: Instant, attempt: Attempt) {
         // This replica may have lost the saga, and claimed it again.
         if attempt.token == self.token {
+            if let Ok(bytes) | Err(Failure::Refused(bytes)) = &attempt.result {
+                self.unwritten_bytes += bytes.len();
+            }
             self.saga.complete(now, &attempt.task, attempt.result, attempt.detail);
-            self.write_at = now;
+            self.write_at = self.write_at.min(now);
         }
     }
 
@@ -69,6 +82,9 @@ impl Held {
         if effect == Lease::Renew {
             self.renewed_at = began;
         }
+        self.unwritten_bytes = 0;
+        self.is_postponed = false;
+        self.may_be_released = false;
         self.write_at = self.renewed_at + lease / 3;
         if self.saga.is_parked() && !self.is_parked {
             event!(warn, "saga parked", saga = id.0, step = self.saga.summary().step);

@@ -84,10 +84,8 @@ pub(super) async fn obey_view(link: &mut Link, context: &Context) -> sqlx::Resul
         Some(command) => command.apply(&mut tx, context, id).await?.map(|()| command),
         None => Err(Error::Invalid("this version of quorate-postgres lacks the command")),
     };
-    if let Err(error) = &verdict {
-        let refuse = tx.query(REFUSE).bind(id.0.to_string()).bind(error.to_string());
-        refuse.execute(tx.connection()).await?;
-    }
+    let refusal = verdict.as_ref().err().map(Error::to_string);
+    tx.query(CLEAR).bind(id.0.to_string()).bind(refusal).execute(tx.connection()).await?;
     tx.commit().await?;
     if let Ok(command) = verdict {
         command.report(id);
@@ -133,8 +131,10 @@ impl Command {
         let verdict = match self {
             Self::Cancel => saga.cancel(),
             Self::Park => saga.park(),
+            // An attempt is running, which is all that the command asks for.
+            Self::Resume(Resolution::Retry) if !saga.is_parked() && is_leased => return Ok(Ok(())),
             // The saga pauses, or its rows were repaired. The write below makes it due.
-            Self::Resume(Resolution::Retry) if !saga.is_parked() && !is_leased => Ok(()),
+            Self::Resume(Resolution::Retry) if !saga.is_parked() => Ok(()),
             Self::Resume(to) => saga.resume(to),
         };
         if let Err(error) = verdict {
@@ -172,6 +172,6 @@ const FENCE: &str = "
     update {schema}.saga_queue set token = token + 1, command = null, command_error = null
     where id = $1::numeric";
 
-const REFUSE: &str = "
+const CLEAR: &str = "
     update {schema}.saga_queue set command = null, command_error = command || ': ' || $2
     where id = $1::numeric";

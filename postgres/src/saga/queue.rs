@@ -42,7 +42,7 @@ pub(super) struct Locked {
     pub(super) change_count: usize,
 }
 
-/// Takes the lease of the sagas that have been due for the longest time.
+/// Takes the lease of the sagas that have been due for the longest time. Small ones come first.
 pub(super) async fn claim(
     tx: &mut Session<'_>,
     owner: i64,
@@ -65,6 +65,7 @@ pub(super) async fn claim(
             bytes: count_of(row, "bytes")?,
         });
     }
+    claims.sort_by_key(|claim| claim.bytes);
     Ok(claims)
 }
 
@@ -127,6 +128,17 @@ pub(super) async fn owned(
     rows.iter().map(id_of).collect()
 }
 
+/// Renews the leases among `ids` that `owner` still has, and returns their sagas.
+pub(super) async fn renew(
+    tx: &mut Session<'_>,
+    owner: i64,
+    ids: &[SagaId],
+) -> sqlx::Result<Vec<SagaId>> {
+    let renew =
+        tx.query(RENEW).bind(decimals(ids)).bind(owner).bind(seconds(tx.database.config().lease));
+    renew.fetch_all(tx.connection()).await?.iter().map(id_of).collect()
+}
+
 /// Ends the leases of locked sagas.
 pub(super) async fn release(tx: &mut Session<'_>, ids: &[SagaId]) -> sqlx::Result<()> {
     tx.query(RELEASE).bind(decimals(ids)).execute(tx.connection()).await.map(drop)
@@ -140,6 +152,21 @@ pub(super) async fn park_corrupt(
 ) -> sqlx::Result<()> {
     let park = tx.query(PARK_CORRUPT).bind(claim.id.0.to_string()).bind(claim.token).bind(error);
     park.execute(tx.connection()).await.map(drop)
+}
+
+/// Returns the ids of as many `sagas` from the front as fit into one statement, by their lengths.
+/// A saga above the limit travels alone, so that its failure hits no other.
+pub(super) fn first_batch(sagas: impl Iterator<Item = (SagaId, usize)>) -> Vec<SagaId> {
+    let mut ids = Vec::new();
+    let mut total = 0_usize;
+    for (id, bytes) in sagas.take(BATCH_SAGAS_MAX) {
+        total = total.saturating_add(bytes);
+        if total > BATCH_BYTES_MAX && !ids.is_empty() {
+            break;
+        }
+        ids.push(id);
+    }
+    ids
 }
 
 /// Ids travel as text, because sqlx has no `numeric` without a further dependency.
@@ -158,7 +185,7 @@ fn count_of(row: &PgRow, column: &str) -> sqlx::Result<usize> {
 /// The most sagas in one statement.
 pub(super) const BATCH_SAGAS_MAX: usize = 1024;
 
-/// A statement takes no further saga above this length, so that it ends in time on a slow link.
+/// The length of the payloads in one statement, so that it ends in time on a slow link.
 pub(super) const BATCH_BYTES_MAX: usize = 1 << 20;
 
 const CLAIM: &str = "
@@ -190,6 +217,13 @@ const LOCK: &str = "
 
 const OWNED: &str = "
     select id::text from {schema}.saga_queue where id = any($1::numeric[]) and owner = $2";
+
+const RENEW: &str = "
+    update {schema}.saga_queue set run_at = statement_timestamp() + make_interval(secs => $3)
+    where id = any(array(
+        select id from {schema}.saga_queue where owner = $2 and id = any($1::numeric[])
+        for no key update skip locked))
+    returning id::text";
 
 const RELEASE: &str = "
     update {schema}.saga_queue set owner = null, run_at = statement_timestamp()

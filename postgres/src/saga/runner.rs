@@ -4,6 +4,8 @@
 //! one carries out a command from the view. After an error, the next round repeats the work. It
 //! learns from the tokens and the numbers of changes whether a lost `COMMIT` has taken effect.
 
+mod write;
+
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,11 +15,10 @@ use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
 
 use super::attempt::Attempt;
-use super::batch::{Batch, Lease, Update};
 use super::held::Held;
-use super::queue::{self, BATCH_BYTES_MAX, BATCH_SAGAS_MAX, Claim, Room};
+use super::queue::{self, BATCH_BYTES_MAX, Claim};
 use super::waiters::{Caller, Waiters};
-use super::{Context, Outcome, SagaId, operator};
+use super::{Context, SagaId, operator};
 use crate::Error;
 use crate::events::event;
 use crate::link::{Link, Session};
@@ -86,16 +87,18 @@ impl Runner {
         loop {
             self.prepare();
             if self.has_stopped() {
-                return database.end_problem(TASK);
+                event!(info, "sagas stopped", schema = database.config().schema);
+                return database.end_problem(self.owner);
             }
             if let Err(error) = self.round(&mut link).await {
-                database.note_problem(TASK, &error);
+                database.note_problem(self.owner, "sagas", &error);
                 self.waiters.note_error(self.now(), &error);
                 let max_pause = ERROR_PAUSE_MAX.min(self.lease / 10);
                 sleep(exponential_backoff(ERROR_PAUSE_MIN, max_pause, failures)).await;
                 failures = failures.saturating_add(1);
+                self.postpone_large_writes();
             } else {
-                database.end_problem(TASK);
+                database.end_problem(self.owner);
                 failures = 0;
                 self.await_work().await;
             }
@@ -144,13 +147,6 @@ impl Runner {
     async fn round(&mut self, link: &mut Link) -> Result<(), Error> {
         let context = Arc::clone(&self.context);
         let database = &context.database;
-        if self.held.is_empty() && !self.is_stopping {
-            // No lease is at stake, so this may wait its turn at a busy pool.
-            tokio::select! {
-                connected = link.connect() => connected?,
-                () = self.stop.requested() => return Ok(()),
-            }
-        }
         database.in_time(self.write_and_claim(link)).await?;
         database.in_time(self.read(link)).await?;
         if self.now() >= self.next_command {
@@ -164,108 +160,9 @@ impl Runner {
         Ok(())
     }
 
-    async fn write_and_claim(&mut self, link: &mut Link) -> sqlx::Result<()> {
-        let began = self.now();
-        let due = self.due_writes(began);
-        let claims = self.may_claim() && began >= self.next_claim;
-        if due.is_empty() && !claims {
-            return Ok(());
-        }
-        let mut tx = link.begin().await?;
-        let mut written = BTreeMap::new();
-        if !due.is_empty() {
-            written = self.write(&mut tx, &due, began).await?;
-        }
-        if claims {
-            // The claims are kept even if the commit fails. Their load shows whether they hold.
-            self.claims = queue::claim(&mut tx, self.owner, &self.rooms(&written)).await?.into();
-            self.claimed_at = began;
-            self.definitions.rotate_left(1);
-            let longer = self.claim_pause.saturating_mul(2).min(self.context.config.poll_interval);
-            self.claim_pause = if self.claims.is_empty() { longer } else { POLL_PAUSE_MIN };
-            self.next_claim = self.now() + self.claim_pause;
-        }
-        tx.commit().await?;
-        for (id, effect) in written {
-            self.after_write(id, effect, began);
-        }
-        Ok(())
-    }
-
-    /// Writes the sagas among `due` whose token is still valid, and returns them.
-    async fn write(
-        &mut self,
-        tx: &mut Session<'_>,
-        due: &[SagaId],
-        now: Instant,
-    ) -> sqlx::Result<BTreeMap<SagaId, Lease>> {
-        let locked = queue::lock(tx, self.owner, due).await?;
-        let mut batch = Batch::default();
-        let mut written = BTreeMap::new();
-        let mut commanded = Vec::new();
-        let mut missing = Vec::new();
-        for &id in due {
-            let held = &self.held[&id];
-            match locked.get(&id) {
-                None => missing.push(id),
-                // A command has raised the token, and has left the lease to this replica, so that
-                // its attempts end before new ones begin.
-                Some(row) if row.token != held.token => {
-                    self.held.remove(&id);
-                    commanded.push(id);
-                }
-                Some(_) if batch.is_full() => {}
-                Some(row) => {
-                    let lease = held.lease_effect(now, self.lease);
-                    let stored_changes = row.change_count;
-                    batch.push(now, &Update { id, saga: &held.saga, stored_changes, lease });
-                    written.insert(id, lease);
-                }
-            }
-        }
-        batch.write(tx).await?;
-        if !commanded.is_empty() {
-            queue::release(tx, &commanded).await?;
-        }
-        if !missing.is_empty() {
-            let busy = queue::owned(tx, self.owner, &missing).await?;
-            for id in missing {
-                match self.held.get_mut(&id) {
-                    Some(held) if busy.contains(&id) => held.write_at = now + ERROR_PAUSE_MIN,
-                    _ => self.lose(id, "the saga has another owner, or has ended"),
-                }
-            }
-        }
-        Ok(written)
-    }
-
-    /// Begins the attempts of a saga and reports its outcome, both of which are durable.
-    fn after_write(&mut self, id: SagaId, effect: Lease, began: Instant) {
-        let now = self.now();
-        let Some(held) = self.held.get_mut(&id) else { return };
-        held.note_written(id, began, effect, self.lease);
-        if let Some(outcome) = held.saga.outcome() {
-            let is_done = matches!(outcome, Outcome::Done(_));
-            let count = if is_done { Count::SagasDone } else { Count::SagasUndone };
-            self.context.database.meter().add(count, 1);
-            event!(debug, "saga finished", saga = id.0, is_done = is_done);
-            self.waiters.answer(id, Some(&outcome));
-        } else if held.is_parked {
-            self.waiters.answer(id, Some(&Outcome::Parked));
-        }
-        if effect == Lease::Release {
-            self.held.remove(&id);
-            self.claim_soon();
-        } else if now < held.renewed_at + self.lease {
-            // The condition fails if the process was suspended during the commit.
-            held.launch(&self.context);
-        }
-    }
-
     async fn read(&mut self, link: &mut Link) -> sqlx::Result<()> {
         let mut awaited = self.waiters.take_due(self.now());
-        // The outcome of a saga that runs here needs no query.
-        awaited.retain(|id| self.held.get(id).is_none_or(|held| held.is_parked));
+        awaited.retain(|id| self.needs_poll(*id));
         if self.claims.is_empty() && awaited.is_empty() {
             return Ok(());
         }
@@ -273,7 +170,7 @@ impl Runner {
         if !self.claims.is_empty() {
             self.load(&mut tx).await?;
         }
-        awaited.retain(|id| self.held.get(id).is_none_or(|held| held.is_parked));
+        awaited.retain(|id| self.needs_poll(*id));
         if !awaited.is_empty() {
             self.waiters.poll(&mut tx, &awaited).await?;
         }
@@ -282,17 +179,15 @@ impl Runner {
 
     /// Loads a batch of the claimed sagas.
     async fn load(&mut self, tx: &mut Session<'_>) -> sqlx::Result<()> {
-        let mut ids = Vec::new();
-        let mut bytes = 0_usize;
-        for claim in self.claims.iter().take(BATCH_SAGAS_MAX) {
-            ids.push(claim.id);
-            bytes = bytes.saturating_add(claim.bytes);
-            if bytes >= BATCH_BYTES_MAX {
-                break;
-            }
-        }
+        let ids = queue::first_batch(self.claims.iter().map(|claim| (claim.id, claim.bytes)));
+        // A large saga may never load in time. It gets one try for each lease.
+        let large = self.claims.pop_front_if(|claim| claim.bytes > BATCH_BYTES_MAX);
         let mut rows = queue::load(tx, &ids, &self.context.rules, self.now()).await?;
-        for claim in Vec::from_iter(self.claims.drain(..ids.len())) {
+        let claims = match large {
+            Some(claim) => vec![claim],
+            None => self.claims.drain(..ids.len()).collect(),
+        };
+        for claim in claims {
             let Some(row) = rows.remove(&claim.id) else { continue };
             // A greater token with this owner is that of a command, whose change the row has.
             if row.owner != Some(self.owner) || row.token < claim.token {
@@ -342,35 +237,6 @@ impl Runner {
         event!(warn, "saga lease lost", saga = id.0, reason = reason);
     }
 
-    /// Returns the sagas to write, with the oldest lease first.
-    fn due_writes(&self, now: Instant) -> Vec<SagaId> {
-        let mut due = Vec::from_iter(self.held.iter().filter(|(_, held)| held.write_at <= now));
-        due.sort_by_key(|(_, held)| held.renewed_at);
-        due.into_iter().take(BATCH_SAGAS_MAX).map(|(id, _)| *id).collect()
-    }
-
-    /// Returns the free places after the writes `written`.
-    fn rooms(&self, written: &BTreeMap<SagaId, Lease>) -> Vec<Room> {
-        let mut running = BTreeMap::<u128, usize>::new();
-        let mut has_suspect = false;
-        for (id, held) in &self.held {
-            if written.get(id) != Some(&Lease::Release) {
-                *running.entry(held.definition).or_default() += 1;
-                has_suspect |= held.saga.is_suspect();
-            }
-        }
-        let mut rooms = Vec::new();
-        for &definition in &self.definitions {
-            let running = running.get(&definition).copied().unwrap_or_default();
-            let sagas = self.context.config.max_running.saturating_sub(running);
-            rooms.push(Room { definition, is_for_suspects: false, sagas });
-        }
-        if !has_suspect {
-            rooms.push(Room { definition: self.definitions[0], is_for_suspects: true, sagas: 1 });
-        }
-        rooms
-    }
-
     fn next_round(&self) -> Instant {
         if !self.claims.is_empty() {
             return self.claimed_at;
@@ -382,6 +248,12 @@ impl Runner {
             .chain(self.may_claim().then_some(self.next_claim))
             .chain(self.waiters.next_poll())
             .fold(self.next_command, Instant::min)
+    }
+
+    /// A saga that runs here reports its own outcome. Only an operator can end it elsewhere.
+    fn needs_poll(&self, id: SagaId) -> bool {
+        let runs_here = self.held.get(&id).is_some_and(|held| !held.is_parked);
+        !runs_here || self.waiters.has_waited_long(self.now(), id)
     }
 
     fn may_claim(&self) -> bool {
@@ -397,9 +269,6 @@ impl Runner {
         Instant::default() + self.origin.elapsed()
     }
 }
-
-/// The name in `Database::problems`.
-const TASK: &str = "sagas";
 
 /// The pause between two queries for commands from the view.
 const COMMAND_INTERVAL: Duration = Duration::from_secs(1);

@@ -21,8 +21,8 @@ pub struct Status {
     pub name: String,
     /// Whether it runs, is stuck or has ended.
     pub state: State,
-    /// The step that is parked, or else failing, or else running. `None` before the first attempt
-    /// and after the end.
+    /// All parked steps, between commas, or else a failing step, or else a running one. `None`
+    /// before the first attempt and after the end.
     pub step: Option<String>,
     /// Whether the open saga has turned back.
     pub is_undoing: bool,

@@ -89,6 +89,10 @@ impl Waiters {
         }
     }
 
+    pub(super) fn has_waited_long(&self, now: Instant, id: SagaId) -> bool {
+        self.waiting.get(&id).is_some_and(|waiting| now >= waiting.since + PAUSE_MAX / 2)
+    }
+
     pub(super) fn next_poll(&self) -> Option<Instant> {
         self.polls.earliest()
     }
@@ -117,7 +121,8 @@ const OUTCOMES: &str = "
         select w.id, coalesce(s.output, '') as output, case
             when s.id is null then 'unknown'
             when s.outcome is not null then s.outcome
-            when (select is_parked from {schema}.saga_queue q where q.id = w.id) then 'parked'
+            when (select is_parked from {schema}.saga_queue q where q.id = w.id) is not false
+                then 'parked'
         end as outcome
         from unnest($1::numeric[]) w (id)
         left join lateral (select * from {schema}.sagas where id = w.id limit 1) s on true

@@ -43,10 +43,10 @@ pub struct Rules {
 }
 
 /// The step of a saga that most needs the attention of an operator.
-#[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
+#[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct Summary<'a> {
-    /// The name of the step.
-    pub step: &'a str,
+    /// The name of the step. All other parked steps follow, because a resolution settles them too.
+    pub step: String,
     /// Whether the saga has turned back.
     pub is_undoing: bool,
     /// The attempts of the step, or of its undo.
@@ -216,13 +216,18 @@ impl Saga {
     #[must_use]
     pub fn summary(&self) -> Summary<'_> {
         let steps = &self.instance.steps;
+        let is_parked = |index: usize| steps[index].is_parked || self.attempts[&index].is_halted;
         // `true` is greater than `false`, and `max_by_key` returns the last of equal items.
-        let chosen = self.attempts.iter().rev().max_by_key(|(index, attempts)| {
-            (steps[**index].is_parked || attempts.is_halted, !attempts.last_error.is_empty())
-        });
+        let chosen =
+            self.attempts.iter().rev().max_by_key(|(index, attempts)| {
+                (is_parked(**index), !attempts.last_error.is_empty())
+            });
         let Some((&index, attempts)) = chosen else { return Summary::default() };
+        let others = self.attempts.keys().copied().filter(|it| *it != index && is_parked(*it));
+        let names =
+            [index].into_iter().chain(others).map(|it| &*self.instance.graph.steps[it].name);
         Summary {
-            step: &self.instance.graph.steps[index].name,
+            step: Vec::from_iter(names).join(", "),
             is_undoing: self.instance.reason.is_some(),
             attempts: steps[index].attempts,
             last_error: &attempts.last_error,

@@ -146,6 +146,8 @@ impl Workshop {
             ("PROPTEST_MAX_SHRINK_ITERS", "0"),
             ("RUST_BACKTRACE", "0"),
         ]);
+        // A skipped test would let each mistake survive.
+        command.env("REQUIRE_POSTGRES", "1");
         if let Some(seeds) = seeds {
             command.env("SEEDS", format!("0..{seeds}"));
         }

@@ -97,6 +97,7 @@ const TARGETS: &[(&str, &str)] = &[
     ("sim/src/recording/read.rs", "sim_recording"),
     ("transactions/src/hosted/record.rs", "transactions_ledger"),
     ("transactions/src/receiver/record.rs", "transactions_forms"),
+    ("transactions/src/saga/detached/stored.rs", "transactions_detached"),
     ("transactions/src/saga/record.rs", "transactions_sagas"),
     ("transactions/src/sessions.rs", "transactions_forms"),
     ("transactions/src/three_phase.rs", "transactions_commits"),

@@ -114,6 +114,7 @@ const ARROWS: &[(&str, &[&str])] = &[
         ],
     ),
     ("quorate-testing", &["quorate", "quorate-raft-store", "quorate-sim", "quorate-wal"]),
+    ("quorate-postgres", &["quorate-core", "quorate-transactions"]),
     ("quorate-cli", &["quorate"]),
     ("quorate-coordination", &["quorate-core", "quorate", "quorate-clocks", "quorate-transport"]),
     ("quorate-codec", &[]),

@@ -1,0 +1,175 @@
+//! The transaction that writes the held sagas, and claims further ones.
+
+use std::collections::BTreeMap;
+
+use quorate_core::Instant;
+
+use super::{ERROR_PAUSE_MAX, Runner};
+use crate::events::event;
+use crate::link::{Link, Session};
+use crate::meter::Count;
+use crate::saga::batch::{Batch, Lease, Update};
+use crate::saga::queue::{self, BATCH_BYTES_MAX, Room};
+use crate::saga::{Outcome, SagaId};
+use crate::worker::{ERROR_PAUSE_MIN, POLL_PAUSE_MIN};
+
+impl Runner {
+    pub(super) async fn write_and_claim(&mut self, link: &mut Link) -> sqlx::Result<()> {
+        let began = self.now();
+        let due = self.due_writes(began);
+        let claims = self.may_claim() && began >= self.next_claim;
+        if due.is_empty() && !claims {
+            return Ok(());
+        }
+        let mut tx = link.begin().await?;
+        let mut written = BTreeMap::new();
+        if !due.is_empty() {
+            written = self.write(&mut tx, &due, began).await?;
+        }
+        let renewed = self.renew_others(&mut tx, &written, began).await?;
+        if claims {
+            // The claims are kept even if the commit fails. Their load shows whether they hold.
+            self.claims = queue::claim(&mut tx, self.owner, &self.rooms(&written)).await?.into();
+            self.claimed_at = began;
+            self.definitions.rotate_left(1);
+            let longer = self.claim_pause.saturating_mul(2).min(self.context.config.poll_interval);
+            self.claim_pause = if self.claims.is_empty() { longer } else { POLL_PAUSE_MIN };
+            self.next_claim = self.now() + self.claim_pause;
+        }
+        tx.commit().await?;
+        for id in renewed {
+            self.held.entry(id).and_modify(|held| held.renewed_at = began);
+        }
+        for (id, effect) in written {
+            self.after_write(id, effect, began);
+        }
+        Ok(())
+    }
+
+    /// Writes the sagas among `due` whose token is still valid, and returns them.
+    async fn write(
+        &mut self,
+        tx: &mut Session<'_>,
+        due: &[SagaId],
+        now: Instant,
+    ) -> sqlx::Result<BTreeMap<SagaId, Lease>> {
+        let locked = queue::lock(tx, self.owner, due).await?;
+        let mut batch = Batch::default();
+        let mut written = BTreeMap::new();
+        let mut commanded = Vec::new();
+        let mut missing = Vec::new();
+        for &id in due {
+            let held = self.held.get_mut(&id).expect("only held sagas are due");
+            match locked.get(&id) {
+                None => missing.push(id),
+                // A command has raised the token, and has left the lease to this replica, so that
+                // its attempts end before new ones begin.
+                Some(row) if row.token != held.token => {
+                    self.held.remove(&id);
+                    commanded.push(id);
+                }
+                Some(row) => {
+                    let lease = held.lease_effect(now, self.lease);
+                    held.may_be_released |= lease == Lease::Release;
+                    let stored_changes = row.change_count;
+                    batch.push(now, &Update { id, saga: &held.saga, stored_changes, lease });
+                    written.insert(id, lease);
+                }
+            }
+        }
+        batch.write(tx).await?;
+        if !commanded.is_empty() {
+            queue::release(tx, &commanded).await?;
+        }
+        if !missing.is_empty() {
+            let busy = queue::owned(tx, self.owner, &missing).await?;
+            for id in missing {
+                match self.held.get_mut(&id) {
+                    Some(held) if busy.contains(&id) => held.write_at = now + ERROR_PAUSE_MIN,
+                    // The commit whose answer was lost has taken effect. Callers find its outcome.
+                    Some(held) if held.may_be_released => drop(self.held.remove(&id)),
+                    _ => self.lose(id, "the saga has another owner, or has ended"),
+                }
+            }
+        }
+        Ok(written)
+    }
+
+    /// Keeps the leases of the sagas that wait for a later batch, and returns them.
+    async fn renew_others(
+        &self,
+        tx: &mut Session<'_>,
+        written: &BTreeMap<SagaId, Lease>,
+        now: Instant,
+    ) -> sqlx::Result<Vec<SagaId>> {
+        let mut ids = Vec::new();
+        for (id, held) in &self.held {
+            let is_due = now >= held.renewed_at + self.lease / 3;
+            if is_due && !held.is_postponed && !written.contains_key(id) {
+                ids.push(*id);
+            }
+        }
+        if ids.is_empty() { Ok(ids) } else { queue::renew(tx, self.owner, &ids).await }
+    }
+
+    /// Begins the attempts of a saga and reports its outcome, both of which are durable.
+    fn after_write(&mut self, id: SagaId, effect: Lease, began: Instant) {
+        let now = self.now();
+        let Some(held) = self.held.get_mut(&id) else { return };
+        held.note_written(id, began, effect, self.lease);
+        if let Some(outcome) = held.saga.outcome() {
+            let is_done = matches!(outcome, Outcome::Done(_));
+            let count = if is_done { Count::SagasDone } else { Count::SagasUndone };
+            self.context.database.meter().add(count, 1);
+            event!(debug, "saga finished", saga = id.0, is_done = is_done);
+            self.waiters.answer(id, Some(&outcome));
+        } else if held.is_parked {
+            self.waiters.answer(id, Some(&Outcome::Parked));
+        }
+        if effect == Lease::Release {
+            self.held.remove(&id);
+            self.claim_soon();
+        } else if now < held.renewed_at + self.lease {
+            // The condition fails if the process was suspended during the commit.
+            held.launch(&self.context);
+        }
+    }
+
+    /// A large result may never be written in time, so the other sagas go first after an error.
+    pub(super) fn postpone_large_writes(&mut self) {
+        let later = self.now() + ERROR_PAUSE_MAX.min(self.lease / 10);
+        for held in self.held.values_mut().filter(|held| held.unwritten_bytes > BATCH_BYTES_MAX) {
+            held.write_at = later;
+            held.is_postponed = true;
+        }
+    }
+
+    /// Returns the sagas to write, in the order in which they became due.
+    fn due_writes(&self, now: Instant) -> Vec<SagaId> {
+        let mut due = Vec::from_iter(self.held.iter().filter(|(_, held)| held.write_at <= now));
+        due.sort_by_key(|(_, held)| held.write_at);
+        queue::first_batch(due.into_iter().map(|(id, held)| (*id, held.unwritten_bytes)))
+    }
+
+    /// Returns the free places after the writes `written`.
+    fn rooms(&self, written: &BTreeMap<SagaId, Lease>) -> Vec<Room> {
+        let mut running = BTreeMap::<u128, usize>::new();
+        let mut has_suspect = false;
+        for (id, held) in &self.held {
+            if written.get(id) != Some(&Lease::Release) {
+                *running.entry(held.definition).or_default() += 1;
+                has_suspect |= held.saga.is_suspect();
+            }
+        }
+        let mut rooms = Vec::new();
+        for &definition in &self.definitions {
+            let running = running.get(&definition).copied().unwrap_or_default();
+            let sagas = self.context.config.max_running.saturating_sub(running);
+            rooms.push(Room { definition, is_for_suspects: false, sagas });
+        }
+        if !has_suspect {
+            rooms.push(Room { definition: self.definitions[0], is_for_suspects: true, sagas: 1 });
+        }
+        rooms
+    }
+}
