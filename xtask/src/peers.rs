@@ -22,6 +22,8 @@ pub fn run(root: &Path, family: Option<&str>, quick: bool, json: bool) -> Result
     }
     let status = shell::cargo(root)
         .args(arguments(family, quick, json))
+        // dtmrs has no other setting for its pool, and is fastest on PostgreSQL with this size.
+        .env("DTMRS_DB_POOL", "16")
         .status()
         .map_err(|error| format!("cargo cannot be started: {error}"))?;
     // A run that fails may have recorded some families.
@@ -51,6 +53,9 @@ fn arguments(family: Option<&str>, quick: bool, json: bool) -> Vec<&str> {
     // These families need none of the libraries that the others are compared with.
     if matches!(family, Some("coordination" | "etcd" | "node" | "node-secured")) {
         arguments.push("--no-default-features");
+    }
+    if family == Some("postgres") {
+        arguments.extend(["--no-default-features", "--features", "postgres"]);
     }
     arguments.push("--");
     arguments.extend(family);
@@ -84,6 +89,8 @@ mod tests {
         assert_eq!(given(None, false, false), "--");
         assert_eq!(given(Some("node"), false, false), "--no-default-features -- node");
         assert_eq!(given(Some("etcd"), false, false), "--no-default-features -- etcd");
+        let postgres = given(Some("postgres"), false, false);
+        assert_eq!(postgres, "--no-default-features --features postgres -- postgres");
         assert_eq!(given(Some("wal"), true, false), "-- wal --quick");
         assert_eq!(given(None, true, true), "-- --quick --json");
     }

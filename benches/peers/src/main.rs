@@ -4,11 +4,11 @@
 //! `cargo run --release --manifest-path benches/peers/Cargo.toml -- [family] [--quick] [--json]`
 //!
 //! A family is `clocks`, `consensus`, `coordination`, `crdt`, `etcd`, `membership`, `node`,
-//! `partitioning`, `resilience`, `sim`, `transactions`, `transport` or `wal`. `wal-appends`,
-//! `wal-reads`, `wal-waits` and `wal-losses` are parts of `wal`, and `node-secured` is one of
-//! `node`. In rows with a ratio below 1, the other library is better; these rows are kept. A run of
-//! a family without `--quick` writes its section of `recorded.txt`, from which `cargo xtask peers`
-//! makes `RESULTS.md`.
+//! `partitioning`, `postgres`, `resilience`, `sim`, `transactions`, `transport` or `wal`.
+//! `wal-appends`, `wal-reads`, `wal-waits` and `wal-losses` are parts of `wal`, and `node-secured`
+//! is one of `node`. In rows with a ratio below 1, the other library is better; these rows are
+//! kept. A run of a family without `--quick` writes its section of `recorded.txt`, from which
+//! `cargo xtask peers` makes `RESULTS.md`.
 
 #[cfg(feature = "libraries")]
 mod clocks;
@@ -23,6 +23,8 @@ mod membership;
 mod node;
 #[cfg(feature = "libraries")]
 mod partitioning;
+#[cfg(feature = "postgres")]
+mod postgres;
 // The simulation of the tests. The rows of `worlds` need only a part of it.
 #[cfg(feature = "libraries")]
 #[expect(dead_code, reason = "only the tests use all of it")]
@@ -108,6 +110,8 @@ const FAMILIES: &[(&str, Run)] = &[
     ("node", node::run),
     #[cfg(feature = "libraries")]
     ("partitioning", partitioning::run),
+    #[cfg(feature = "postgres")]
+    ("postgres", postgres::run),
     #[cfg(feature = "libraries")]
     ("resilience", resilience::run),
     #[cfg(feature = "libraries")]

@@ -227,6 +227,7 @@ fn section(family: &str, results: &Results) -> io::Result<String> {
         "membership" => MEMBERSHIP_NOTES,
         "node" => NODE_NOTES,
         "partitioning" => PARTITIONING_NOTES,
+        "postgres" => concat!("\n", include_str!("postgres/method.md")),
         "resilience" => RESILIENCE_NOTES,
         "sim" => SIM_NOTES,
         "transactions" => TRANSACTIONS_NOTES,
@@ -443,10 +444,10 @@ const TRANSACTIONS_NOTES: &str = "
 - `transactions`, durable sagas: 64 tasks on tokio each start a saga, wait for its end, and start
   the next. The three steps run one after the other, in the same process, and do nothing. Each round
   has new files in the same folder, which are opened before the measurement. Both libraries have
-  their defaults, except that the `tick` of dtmrs is 1 ms. Two differences remain. dtmrs opens
-  SQLite with `synchronous=NORMAL`, so it does not sync each commit, while we sync before each step
-  and each outcome. Its `wait_final` asks every 20 ms, which limits 64 callers to about 3,200 sagas
-  a second.
+  their defaults, except that the `tick` of dtmrs is 1 ms and its pool has 16 connections. Two
+  differences remain. dtmrs opens SQLite with `synchronous=NORMAL`, so it does not sync each commit,
+  while we sync before each step and each outcome. Its `wait_final` asks every 20 ms, which limits
+  64 callers to about 3,200 sagas a second.
 - `transactions`, 10 layers: each step comes after all four steps of the layer before, and returns 4
   bytes. steno requires a single last step, so both sagas have 41 steps. Both run in one thread and
   keep their records in memory. The graphs are built before the measurement. Our `Executor` is

@@ -115,7 +115,7 @@ const fn differs(peer: &'static str, operation: &'static str, text: &'static str
 }
 
 const DIFFERENCES: &[Difference] = &[
-    differs("dtmrs", "", "dtmrs keeps sagas in SQLite, and its callers poll every 20 ms"),
+    differs("dtmrs", "durable", "dtmrs keeps sagas in SQLite, and its callers poll every 20 ms"),
     differs(
         "steno",
         "",
