@@ -133,7 +133,16 @@ impl<S: FnMut(Vec<Event>) -> F, F: Future<Output = Result<(), BoxError>>> Runner
             return Ok(self.await_news(cursor.numbered, renewed_at + lease / 3).await?);
         };
         let receipt = Receipt { after: cursor.sent, last: last.position.cast_signed() };
-        self.deliver(events, receipt, renewed_at).await
+        let config = &self.table.config;
+        let bytes: usize = events.iter().map(|event| event.payload.len()).sum();
+        let is_small = events.len() < config.max_batch && bytes < config.max_batch_bytes / 2;
+        let next_turn = renewed_at + config.poll_interval.min(lease / 3);
+        self.deliver(events, receipt, renewed_at).await?;
+        if is_small {
+            // Many small batches would take the time of the server from the writers.
+            self.pause(next_turn - Instant::now()).await;
+        }
+        Ok(())
     }
 
     /// Calls the function of the user, and keeps the lease meanwhile.

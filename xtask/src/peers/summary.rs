@@ -134,6 +134,9 @@ const CHOICES: &[Choice] = &[
         "recloser",
     ),
     choice("Circuit breaker: rejected call", "open, rejected, ours has a clock", "recloser"),
+    choice("PostgreSQL: saga of 3 steps", "saga of 3 steps, 64 callers, inline", "dtmrs"),
+    choice("PostgreSQL: outbox event", "outbox event, 16 writers", "pgmq"),
+    choice("PostgreSQL: guarded request", "guarded request, 16 clients", "pgbench"),
 ];
 
 const AXIS: &str = "time of the peer divided by ours (logarithmic)";

@@ -81,8 +81,9 @@ savepoint guarded;
 declare guarded cursor with hold for select current_setting('a guard was dropped');
 \endpipeline
 insert into charges values (:cents);
-update {schema}.keys set state = 1, fingerprint = :fingerprint, answer = 'charged'
-    where key = :key and is_barrier = false;
+insert into {schema}.keys (key, is_barrier, expires_at) values (:key, false, 'infinity')
+    on conflict (key, is_barrier)
+    do update set state = 1, fingerprint = :fingerprint, answer = 'charged';
 \startpipeline
 close guarded;
 release guarded;
