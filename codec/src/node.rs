@@ -23,6 +23,12 @@ pub fn fingerprint<T: Serialize>(value: &T) -> Option<u64> {
     (first == second).then_some(first)
 }
 
+/// Returns a hash of `bytes` that is equal on all platforms.
+#[must_use]
+pub fn hash_bytes(bytes: &[u8]) -> u64 {
+    crate::digest::hash_bytes(bytes)
+}
+
 /// Encodes a command for a cluster. Until all members are known to read prefixes, the command gets
 /// one only if it does not read back otherwise.
 pub fn encode_for_members<T: Serialize + DeserializeOwned>(

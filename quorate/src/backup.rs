@@ -1,5 +1,6 @@
 //! Backups, as streams and as files.
 
+mod blocks;
 mod error;
 mod file;
 mod format;
@@ -18,10 +19,11 @@ use tokio::task::spawn_blocking;
 use file::PartialFile;
 use format::Checker;
 
+pub(crate) use blocks::Blocks;
 pub use error::BackupError;
-pub(crate) use format::Pieces;
-pub(crate) use restore::restored_records;
+pub(crate) use format::{Content, Pieces};
 pub use restore::{restore, verify_backup};
+pub(crate) use restore::{restored_records, snapshot_records};
 
 /// A backup that is being taken, from [`Node::backup`](crate::Node::backup) or
 /// [`Client::backup`](crate::Client::backup).

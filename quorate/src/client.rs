@@ -22,7 +22,7 @@ use serde::de::DeserializeOwned;
 use crate::calls::{Answer, Mode, Operation};
 use crate::codec::{self, Prefixes};
 use crate::config::{COMMAND_BYTES_MAX, ConfigError};
-use crate::machine::StateMachine;
+use crate::machine::Machine;
 use crate::query::Query;
 use crate::security::Security;
 use links::{Answered, Kind, Links};
@@ -145,7 +145,7 @@ impl<S> Client<S> {
     }
 }
 
-impl<S: StateMachine> Client<S> {
+impl<S: Machine> Client<S> {
     /// Applies `command` on every node, once, and returns the answer of the state.
     ///
     /// Concurrent calls are applied in any order. If the future is dropped, the command may still
@@ -232,10 +232,7 @@ impl<S> fmt::Debug for Client<S> {
     }
 }
 
-fn operation_of<S: StateMachine, Q: Query<S>>(
-    query: &Q,
-    mode: Mode,
-) -> Result<Operation, ClientError> {
+fn operation_of<S: Machine, Q: Query<S>>(query: &Q, mode: Mode) -> Result<Operation, ClientError> {
     Ok(Operation::Query { mode, name: Q::NAME.to_owned(), query: encode_request(query)? })
 }
 

@@ -47,6 +47,8 @@ pub struct Config {
     /// | `RESTORING` | exists until a [`restore`](crate::restore) has finished |
     /// | `APPLIED` | the greatest index that the node had applied when it ended |
     /// | `SKIP` | one `index@term` in each line: the entries that the operator wants to skip |
+    /// | `STORE` | exists if the state is on disk, in the files of its store |
+    /// | `RESTORED`, `RECOVERING` | a restore or a recovery of such a state, until the next start |
     pub data: PathBuf,
     /// The addresses of all nodes, including this one: `10.0.0.7:7100`, or a name such as
     /// `db-2.internal:7100`.
@@ -115,6 +117,9 @@ pub struct Config {
     /// [`Diverged`](crate::StopError::Diverged). The others write a snapshot and drop their logs,
     /// so that the node receives their state once its directory is emptied.
     pub check_interval: Duration,
+    /// The rate at which this node copies a state on disk from its leader, at least 1 KiB. It must
+    /// exceed that of the writes. High values slow the leader down. Default: 100 MiB.
+    pub copy_bytes_per_second: usize,
 }
 
 impl Config {
@@ -147,6 +152,7 @@ impl Config {
             max_command_bytes: raft.max_proposal_bytes,
             program: None,
             check_interval: Duration::from_secs(3600),
+            copy_bytes_per_second: 100 << 20,
         }
     }
 

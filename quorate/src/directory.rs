@@ -83,6 +83,41 @@ pub(crate) fn end_restore(config: &Config) -> Result<(), StartError> {
     remove(config, RESTORING)
 }
 
+pub(crate) fn has_store(config: &Config) -> Result<bool, StartError> {
+    exists(config, STORE)
+}
+
+pub(crate) fn write_has_store(config: &Config) -> Result<(), StartError> {
+    if has_store(config)? {
+        return Ok(());
+    }
+    write(config, STORE, "The state of this node is on disk.\n")
+}
+
+pub(crate) fn restored_path(config: &Config) -> PathBuf {
+    config.data.join(RESTORED)
+}
+
+/// Opens the backup that a restore has left for the store.
+pub(crate) fn open_restored(config: &Config) -> Result<Option<File>, StartError> {
+    match File::open(restored_path(config)) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        opened => opened.map(Some).map_err(failed(restored_path(config))),
+    }
+}
+
+pub(crate) fn remove_restored(config: &Config) -> Result<(), StartError> {
+    remove(config, RESTORED)
+}
+
+pub(crate) fn is_recovering(config: &Config) -> Result<bool, StartError> {
+    exists(config, RECOVERING)
+}
+
+pub(crate) fn begin_recovery(config: &Config) -> Result<(), StartError> {
+    write(config, RECOVERING, "The next start makes this node a cluster of one.\n")
+}
+
 /// Returns 0 if the index is unknown.
 pub(crate) fn read_applied(config: &Config) -> Index {
     let text = read(config, APPLIED).ok().flatten().unwrap_or_default();
@@ -101,12 +136,14 @@ pub(crate) fn raise_applied(config: &Config, applied: Index) -> Result<(), Start
 pub(crate) fn forget_former_cluster(config: &Config) -> Result<(), StartError> {
     remove(config, REPLACED)?;
     remove(config, DIRECTORIES)?;
-    remove(config, APPLIED)
+    remove(config, APPLIED)?;
+    remove(config, RECOVERING)
 }
 
 /// Removes the files that describe a log that was deleted.
 pub(crate) fn remove_notes(config: &Config) -> Result<(), StartError> {
     forget_former_cluster(config)?;
+    remove_restored(config)?;
     remove(config, SKIP)
 }
 
@@ -218,6 +255,9 @@ const NODE: &str = "NODE";
 const DIRECTORIES: &str = "DIRECTORIES";
 const REPLACED: &str = "REPLACED";
 const RESTORING: &str = "RESTORING";
+const STORE: &str = "STORE";
+const RESTORED: &str = "RESTORED";
+const RECOVERING: &str = "RECOVERING";
 const APPLIED: &str = "APPLIED";
 const SKIP: &str = "SKIP";
 

@@ -16,9 +16,11 @@ use quorate_core::{Instant, NodeId};
 use quorate_transport::Application;
 
 use crate::directory_numbers::DirectoryNumbers;
+use crate::disk::Outgoing;
 use crate::error::StopError;
 use crate::identity::Identity;
-use crate::machine::StateMachine;
+use crate::keeper::Kept;
+use crate::machine::Machine;
 use crate::meter::Meter;
 use crate::relay::{Delivery, Event, Relay};
 use crate::state::{State, Task};
@@ -26,7 +28,7 @@ use crate::status::Status;
 use crate::threads::Queues;
 
 /// The application of a node.
-pub(crate) struct Dispatcher<S: StateMachine> {
+pub(crate) struct Dispatcher<S: Machine> {
     place: Place<S>,
     /// Ends the node. `None` once the node is ending.
     end: Option<oneshot::Sender<Result<(), StopError>>>,
@@ -36,7 +38,7 @@ pub(crate) struct Dispatcher<S: StateMachine> {
 }
 
 /// Where the state runs: on the thread of the driver, or on threads of its own.
-enum Place<S: StateMachine> {
+enum Place<S: Machine> {
     Inline(Box<State<S>>),
     Threads(Queues<S>),
 }
@@ -58,6 +60,7 @@ pub(crate) struct Progress {
     pub(crate) floor: AtomicU64,
     pub(crate) identity: OnceLock<Identity>,
     pub(crate) meter: Meter,
+    pub(crate) outgoing: Outgoing,
     leader: Mutex<Option<NodeId>>,
 }
 
@@ -97,14 +100,15 @@ impl Environment for () {
     fn measure(&self, _: &mut Status) {}
 }
 
-impl<S: StateMachine> Dispatcher<S> {
+impl<S: Machine> Dispatcher<S> {
     /// Makes an application whose state is on the thread of the driver. `end` receives the reason
     /// for which the node must end.
     pub(crate) fn new(
+        state: Kept<S>,
         end: oneshot::Sender<Result<(), StopError>>,
         progress: Arc<Progress>,
     ) -> Self {
-        let place = Place::Inline(Box::new(State::new(Arc::clone(&progress))));
+        let place = Place::Inline(Box::new(State::new(state, Arc::clone(&progress))));
         Self { place, end: Some(end), environment: Box::new(()), progress, bad_frames: 0 }
     }
 
@@ -128,7 +132,7 @@ impl<S: StateMachine> Dispatcher<S> {
             Place::Inline(state) => match state.run(task) {
                 Ok(follow_ups) => {
                     for work in follow_ups {
-                        work.run(&self.progress.meter).pass_to(relay, now);
+                        work.run(&self.progress).pass_to(relay, now);
                     }
                 }
                 Err(error) => self.finish(Err(error)),
@@ -150,7 +154,7 @@ impl<S: StateMachine> Dispatcher<S> {
     }
 
     /// Returns the last applied entry and the state, if it is on this thread.
-    pub(crate) fn state(&self) -> Option<(Index, &S)> {
+    pub(crate) fn state(&self) -> Option<(Index, &S::State)> {
         match &self.place {
             Place::Inline(state) => Some(state.get()),
             Place::Threads(_) => None,
@@ -166,7 +170,7 @@ impl<S: StateMachine> Dispatcher<S> {
     }
 }
 
-impl<S: StateMachine> Application<Relay> for Dispatcher<S> {
+impl<S: Machine> Application<Relay> for Dispatcher<S> {
     /// Not called, because [`deliver_to`](Self::deliver_to) is.
     fn deliver(&mut self, _: Delivery) {}
 

@@ -238,6 +238,18 @@ pub enum StartError {
     /// The system cannot start a thread.
     #[error("cannot start a thread")]
     Thread(#[source] io::Error),
+    /// The store of a state on disk cannot be opened or read.
+    #[error("cannot open the store: {}", store_remedy(.0))]
+    Store(#[source] Arc<io::Error>),
+    /// The store does not belong to the log beside it, or the directory has the other kind of
+    /// state.
+    #[error("the state in {path} cannot be used: {reason}")]
+    OtherState {
+        /// The directory.
+        path: PathBuf,
+        /// The difference, and its remedy.
+        reason: &'static str,
+    },
 }
 
 /// Why a node has ended. Everything that it has acknowledged is on its disk.
@@ -247,6 +259,10 @@ pub enum StopError {
     /// The disk failed. Replace it, or start the node again.
     #[error("the storage of the node has failed")]
     Storage(#[source] Arc<StorageError>),
+    /// The store of a state on disk has failed, or its disk is full. No answer has depended on the
+    /// failure, and the log has all entries that the store lacks.
+    #[error("the store has failed: {}", store_remedy(.0))]
+    Store(#[source] Arc<io::Error>),
     /// A newer program has written an entry or a snapshot that this one cannot read. Start that
     /// program: it continues with this entry.
     #[error("cannot read entry {index}: {reason}")]
@@ -349,5 +365,18 @@ impl Certainty for WriteError {
 impl Certainty for ReadError {
     fn is_definite(&self) -> bool {
         true
+    }
+}
+
+fn store_remedy(error: &io::Error) -> &'static str {
+    match error.kind() {
+        io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => {
+            "free some space, and start the node again"
+        }
+        io::ErrorKind::InvalidData => {
+            "it is corrupt; empty the directory, and let other nodes fill it"
+        }
+        io::ErrorKind::Unsupported => "a newer version has written it; upgrade this program",
+        _ => "check the disk and the rights, and start the node again",
     }
 }

@@ -13,12 +13,12 @@ use quorate_consensus::Index;
 use thiserror::Error;
 
 use crate::codec;
-use crate::machine::StateMachine;
+use crate::machine::Machine;
 
 /// The commands that a node applies after a call of [`Node::follow`](crate::Node::follow).
 ///
 /// The stream ends after its first error. Dropping it costs the node nothing further.
-pub struct Commands<S: StateMachine> {
+pub struct Commands<S: Machine> {
     receiver: UnboundedReceiver<Result<Noted<S::Answer>, FollowError>>,
     buffered_bytes: Arc<AtomicUsize>,
     error: Option<FollowError>,
@@ -79,7 +79,7 @@ pub(crate) enum StoredCommand {
     Foreign(Bytes),
 }
 
-impl<S: StateMachine> Commands<S> {
+impl<S: Machine> Commands<S> {
     /// Returns the next command, once it is applied. Dropping the future loses nothing.
     ///
     /// # Errors
@@ -100,17 +100,17 @@ impl<S: StateMachine> Commands<S> {
         self.buffered_bytes.fetch_sub(bytes, Ordering::Relaxed);
         let command = match command {
             StoredCommand::Own(bytes) => {
-                let decode = || codec::decode_command(&bytes, S::migrate_command);
+                let decode = || codec::decode_command(&bytes, S::migrated);
                 codec::with_stack_for(&bytes, decode).ok()
             }
-            StoredCommand::Foreign(bytes) => S::migrate_command(&bytes),
+            StoredCommand::Foreign(bytes) => S::migrated(&bytes),
         };
         // The state has read the command, so only the lack of a thread lets this fail.
         Ok(Applied { index, command: command.ok_or(FollowError::Gap)?, answer })
     }
 }
 
-impl<S: StateMachine> Stream for Commands<S> {
+impl<S: Machine> Stream for Commands<S> {
     type Item = Result<Applied<S::Command, S::Answer>, FollowError>;
 
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
@@ -126,7 +126,7 @@ impl<S: StateMachine> Stream for Commands<S> {
     }
 }
 
-impl<S: StateMachine> fmt::Debug for Commands<S> {
+impl<S: Machine> fmt::Debug for Commands<S> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Commands").field("error", &self.error).finish_non_exhaustive()
     }
@@ -138,7 +138,7 @@ impl<A: Clone> Followers<A> {
     }
 
     /// Begins a stream of the commands after the present state.
-    pub(crate) fn add<S: StateMachine<Answer = A>>(&mut self) -> Commands<S> {
+    pub(crate) fn add<S: Machine<Answer = A>>(&mut self) -> Commands<S> {
         // While the state does not change, dropped streams would pile up.
         self.streams.retain(|stream| !stream.sender.is_closed());
         let (sender, receiver) = mpsc::unbounded();

@@ -48,16 +48,19 @@ impl Label {
         Self { identity, addresses: BTreeMap::new() }
     }
 
-    /// Returns the first record of the log of `node`.
-    pub(crate) fn into_record(self, node: NodeId) -> Record {
-        let header = Header {
+    pub(crate) const fn into_header(self) -> Header {
+        Header {
             label: self,
             members: BTreeMap::new(),
             max_clients: DEFAULT_MAX_CLIENTS,
             is_version_2: true,
-        };
+        }
+    }
+
+    /// Returns the first record of the log of `node`.
+    pub(crate) fn into_record(self, node: NodeId) -> Record {
         let mut data = BytesMut::new();
-        header.encode_version_2(&mut data);
+        self.into_header().encode_version_2(&mut data);
         let meta =
             SnapshotMeta { last: LogId::default(), membership: Arc::default(), writer: node };
         Record::SnapshotChunk { meta, offset: 0, data: data.freeze(), last: true }

@@ -19,7 +19,7 @@ use tokio::time::{sleep, timeout};
 use crate::config::Config;
 use crate::error::{ReadError, StartError};
 use crate::health::Health;
-use crate::machine::StateMachine;
+use crate::machine::Machine;
 use crate::node::Node;
 
 /// The server. It ends with its last clone.
@@ -35,7 +35,7 @@ type Served<S> = Arc<OnceLock<Node<S>>>;
 
 impl HttpPort {
     /// Listens at the address in `config`, if it has one.
-    pub(crate) async fn open<S: StateMachine>(
+    pub(crate) async fn open<S: Machine>(
         config: &Config,
         node: Served<S>,
     ) -> Result<Option<Self>, StartError> {
@@ -60,7 +60,7 @@ impl HttpPort {
     }
 }
 
-async fn accept<S: StateMachine>(listener: TcpListener, node: Served<S>) {
+async fn accept<S: Machine>(listener: TcpListener, node: Served<S>) {
     let mut tasks = JoinSet::new();
     // Oldest first.
     let mut connections: Vec<AbortHandle> = Vec::new();
@@ -81,7 +81,7 @@ async fn accept<S: StateMachine>(listener: TcpListener, node: Served<S>) {
 }
 
 /// Answers one request.
-async fn serve<S: StateMachine>(stream: TcpStream, node: Served<S>) {
+async fn serve<S: Machine>(stream: TcpStream, node: Served<S>) {
     let node = &node;
     let service =
         service_fn(
@@ -96,7 +96,7 @@ async fn serve<S: StateMachine>(stream: TcpStream, node: Served<S>) {
     _ = timeout(CONNECTION_WITHIN, connection).await;
 }
 
-async fn respond<S: StateMachine>(
+async fn respond<S: Machine>(
     node: Option<&Node<S>>,
     request: Request<Incoming>,
 ) -> Response<String> {
@@ -128,7 +128,7 @@ async fn respond<S: StateMachine>(
     }
 }
 
-async fn metrics<S: StateMachine>(
+async fn metrics<S: Machine>(
     node: &Node<S>,
     is_open_metrics: bool,
 ) -> Result<Response<String>, ReadError> {

@@ -1,9 +1,13 @@
 //! The state that users replicate.
 
+mod either;
+
 use std::time::SystemTime;
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+
+pub use either::Machine;
 
 /// A state that every node holds, and that changes by commands.
 ///

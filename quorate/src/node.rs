@@ -9,6 +9,7 @@ mod read;
 mod write;
 
 use std::fmt;
+use std::marker::PhantomData;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -23,7 +24,8 @@ use crate::closing::Presence;
 use crate::config::Config;
 use crate::dispatcher::{Dispatcher, Environment, Progress};
 use crate::error::{ReadError, StartError, StopError, WriteError};
-use crate::machine::StateMachine;
+use crate::keeper::{Job, Kept};
+use crate::machine::Machine;
 use crate::meter::{Kind, Outcome, Stopwatch, Timed};
 use crate::relay::{Content, Relay};
 use crate::reply::Reply;
@@ -35,6 +37,8 @@ use crate::status::{Status, Summary};
 use crate::threads::Queues;
 
 /// A node that replicates the state `S`. Cheap to clone.
+///
+/// Never name `V`. It is the value that readers see, and lets the compiler infer `S` from a read.
 ///
 /// Every node accepts writes and reads. A write goes to the leader of Raft, which appends it to the
 /// replicated log. Once a majority has synced the entry, each node applies it to its own state.
@@ -59,6 +63,7 @@ use crate::threads::Queues;
 /// | task | methods |
 /// |---|---|
 /// | start | [`start`](Self::start); [`over`](Self::over) with another storage or transport |
+/// | start with a state on disk | [`start_on`](Node::start_on) |
 /// | write | [`write`](Self::write), [`write_once`](Self::write_once) |
 /// | read | [`read`](Self::read), [`read_stale`](Self::read_stale), [`wait_for`](Self::wait_for) |
 /// | feed other systems | [`follow`](Self::follow) |
@@ -79,8 +84,9 @@ use crate::threads::Queues;
 /// | thread | task |
 /// |---|---|
 /// | `quorate-state` | applies entries, and runs reads |
-/// | `quorate-trials` | reads the commands of other programs, also while the state is busy |
+/// | `quorate-trials` | reads commands of other programs and pieces of copies, beside the state |
 /// | `quorate-snapshot` | encodes one snapshot, or computes one fingerprint |
+/// | `quorate-store` | runs one commit of a state on disk |
 ///
 /// # Examples
 ///
@@ -122,14 +128,15 @@ use crate::threads::Queues;
 ///     Ok(())
 /// }
 /// ```
-pub struct Node<S: StateMachine> {
+pub struct Node<S: Machine, V = <S as Machine>::State> {
     shared: Arc<Inner<S>>,
     /// Dropped with the last `Node` of the user, which stops the driver. The clones that answer
     /// clients have none.
     alive: Option<Arc<oneshot::Sender<()>>>,
+    view: PhantomData<fn() -> V>,
 }
 
-struct Inner<S: StateMachine> {
+struct Inner<S: Machine> {
     id: NodeId,
     handle: Handle<Relay, Dispatcher<S>>,
     ending: Ending,
@@ -158,18 +165,19 @@ pub struct RequestKey {
 }
 
 /// A new node, and the parts of the future that runs it.
-pub(crate) struct Parts<S: StateMachine> {
+pub(crate) struct Parts<S: Machine> {
     pub(crate) node: Node<S>,
     pub(crate) runner: Runner<S>,
     /// Reports that the node has ended.
     pub(crate) ended: oneshot::Sender<Result<(), StopError>>,
 }
 
-impl<S: StateMachine> Node<S> {
+impl<S: Machine> Node<S> {
     /// Makes a node around `relay`. With an `environment`, its state has threads of its own.
     pub(crate) fn assemble(
         config: &Config,
         relay: Relay,
+        state: Job<Kept<S>>,
         environment: Option<Box<dyn Environment>>,
     ) -> Result<Parts<S>, StartError> {
         let (end_sender, end) = oneshot::channel();
@@ -179,9 +187,11 @@ impl<S: StateMachine> Node<S> {
         let uses_tcp = environment.is_some();
         // The number of commands is limited by that of open requests.
         let (host, handle) = match environment {
-            None => {
-                Host::new(relay, Dispatcher::new(end_sender, Arc::clone(&progress)), usize::MAX)
-            }
+            None => Host::new(
+                relay,
+                Dispatcher::new(state(), end_sender, Arc::clone(&progress)),
+                usize::MAX,
+            ),
             Some(environment) => {
                 let (queues, threads) = Queues::new();
                 let dispatcher = Dispatcher::with_threads(
@@ -191,7 +201,7 @@ impl<S: StateMachine> Node<S> {
                     environment,
                 );
                 let (host, handle) = Host::new(relay, dispatcher, usize::MAX);
-                threads.start(&handle, Arc::clone(&progress)).map_err(StartError::Thread)?;
+                threads.start(&handle, state, Arc::clone(&progress)).map_err(StartError::Thread)?;
                 (host, handle)
             }
         };
@@ -208,7 +218,7 @@ impl<S: StateMachine> Node<S> {
             command_error: Mutex::default(),
             service: Service::new(config),
         });
-        let node = Self { shared, alive: Some(Arc::new(alive)) };
+        let node = Self { shared, alive: Some(Arc::new(alive)), view: PhantomData };
         Ok(Parts { node, runner: Runner { id: config.node, host, end, dropped, progress }, ended })
     }
 
@@ -318,7 +328,7 @@ impl<S: StateMachine> Node<S> {
 
     /// Returns a clone that does not keep the node running.
     pub(crate) fn detached(&self) -> Self {
-        Self { shared: Arc::clone(&self.shared), alive: None }
+        Self { shared: Arc::clone(&self.shared), alive: None, view: PhantomData }
     }
 
     pub(crate) fn id(&self) -> NodeId {
@@ -402,13 +412,13 @@ impl<S: StateMachine> Node<S> {
     }
 }
 
-impl<S: StateMachine> Clone for Node<S> {
+impl<S: Machine, V> Clone for Node<S, V> {
     fn clone(&self) -> Self {
-        Self { shared: Arc::clone(&self.shared), alive: self.alive.clone() }
+        Self { shared: Arc::clone(&self.shared), alive: self.alive.clone(), view: PhantomData }
     }
 }
 
-impl<S: StateMachine> fmt::Debug for Node<S> {
+impl<S: Machine> fmt::Debug for Node<S> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let open = self.shared.open.load(Ordering::Relaxed);
         f.debug_struct("Node").field("open_requests", &open).finish_non_exhaustive()

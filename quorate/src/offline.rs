@@ -2,18 +2,20 @@
 
 use std::sync::Arc;
 
-use bytes::BytesMut;
+use bytes::{Bytes, BytesMut};
 use futures::FutureExt as _;
 use quorate_consensus::raft::{HardState, Raft, Record, RestoreError};
-use quorate_consensus::{Entry as RaftEntry, Index, Membership, Payload, Term};
+use quorate_consensus::{Entry as RaftEntry, Index, LogId, Membership, Payload, Term};
 use quorate_core::{
     Instant, Output, Protocol as _, Storage as _, StorageError, Wire as _, WriteId,
 };
 use quorate_raft_store::RaftStore;
 use quorate_wal::{Damage, Directory, OpenError, Recovery, Wal};
 
+use crate::backup::snapshot_records;
 use crate::config::Config;
 use crate::directory;
+use crate::disk::MARKER_TAG;
 use crate::entry::{Entry, Member};
 use crate::error::StartError;
 use crate::header::Label;
@@ -83,6 +85,7 @@ pub fn found_alone(config: &Config) -> Result<(), StartError> {
 /// of the recovery by [`after_restore`](crate::StateMachine::after_restore).
 ///
 /// A missing end of the log and a corrupt last record are accepted, even if they were acknowledged.
+/// For a state on disk, this call leaves a note, and the next start makes the change.
 ///
 /// # Errors
 ///
@@ -105,21 +108,40 @@ pub fn found_alone(config: &Config) -> Result<(), StartError> {
 /// }
 /// ```
 pub fn recover_alone(config: &Config) -> Result<(), StartError> {
-    let no_data = || StartError::NoData { path: config.data.clone() };
+    let storage = open_for_recovery(config)?;
+    let records = recovery_records(config, &storage, LogId::default())?;
+    if directory::has_store(config)? {
+        // The store may be ahead of the log, and only the program of the node can open it.
+        directory::begin_recovery(config)?;
+        return append(&storage, Vec::new());
+    }
+    append(&storage, records)?;
+    directory::forget_former_cluster(config)
+}
+
+pub(crate) fn open_for_recovery(config: &Config) -> Result<RaftStore<Directory>, StartError> {
     directory::check_owner(config)?;
     if !directory::has_log(config)? {
-        return Err(no_data());
+        return Err(StartError::NoData { path: config.data.clone() });
     }
     // A corrupt last record is cut off, although it may have been acknowledged.
-    let storage = match open(config, RaftStore::inline_ignoring_mark) {
+    match open(config, RaftStore::inline_ignoring_mark) {
         Err(StartError::Open { source: OpenError::Corrupt(damage), .. })
             if is_last_record(config, damage) =>
         {
             directory::cut_file(config, &damage.file(), damage.offset)?;
-            open(config, RaftStore::inline_ignoring_mark)?
+            open(config, RaftStore::inline_ignoring_mark)
         }
-        opened => opened?,
-    };
+        opened => opened,
+    }
+}
+
+/// Returns the records after which this node is alone. Its store, if any, ends with `stored`.
+pub(crate) fn recovery_records(
+    config: &Config,
+    storage: &RaftStore<Directory>,
+    stored: LogId,
+) -> Result<Vec<Record>, StartError> {
     let mut hard_state = HardState::default();
     let records = storage.replay().inspect(|record| {
         if let Ok(Record::HardState(state)) = record {
@@ -128,15 +150,25 @@ pub fn recover_alone(config: &Config) -> Result<(), StartError> {
     });
     let restored = restore(config, records, 0, Instant::default())?;
     if hard_state.is_log_lost || !restored.raft.membership().contains(config.node) {
-        return Err(no_data());
+        return Err(StartError::NoData { path: config.data.clone() });
     }
-    let former = restored.identity.unwrap_or_else(|| Identity::computed(config.identity()));
+    let former = restored.identity.clone().unwrap_or_else(|| Identity::computed(config.identity()));
     let identity = former.successor(random(), config.cluster);
-    let term = Term(hard_state.term.0 + 1);
-    let hard_state = HardState { term, vote: Some(config.node), ..hard_state };
-    let entries = recovery_entries(&restored.raft, identity, term);
-    append(&storage, vec![Record::HardState(hard_state), Record::Entries(entries)])?;
-    directory::forget_former_cluster(config)
+    let term = Term(hard_state.term.max(stored.term).0 + 1);
+    let mut records =
+        vec![Record::HardState(HardState { term, vote: Some(config.node), ..hard_state })];
+    let raft = &restored.raft;
+    let mut last = raft.status().last_index;
+    if !restored.reaches(stored) {
+        // Without this marker, the store would take the new entries for ones that it has.
+        let mut header = BytesMut::new();
+        Label::of(identity.clone()).into_header().encode(&mut header);
+        header.extend_from_slice(MARKER_TAG);
+        records.extend(snapshot_records(config.node, stored, header.freeze(), Bytes::new()));
+        last = stored.index;
+    }
+    records.push(Record::Entries(recovery_entries(raft, identity, term, last)));
+    Ok(records)
 }
 
 /// Notes that this node skips the command at `index`, because `apply` panics for it, overflows the
@@ -227,7 +259,7 @@ fn is_command(entry: &RaftEntry) -> bool {
 }
 
 /// Returns the entries after which the node of `raft` is alone, in a cluster with `identity`.
-fn recovery_entries(raft: &Raft, identity: Identity, term: Term) -> Vec<RaftEntry> {
+fn recovery_entries(raft: &Raft, identity: Identity, term: Term, last: Index) -> Vec<RaftEntry> {
     let data = |entry: Entry| {
         let mut data = BytesMut::new();
         entry.encode(&mut data);
@@ -248,7 +280,7 @@ fn recovery_entries(raft: &Raft, identity: Identity, term: Term) -> Vec<RaftEntr
         let member = Member::new(node, node == status.id, String::new());
         payloads.push(data(Entry::Member(key, member)));
     }
-    let indexes = (status.last_index.0 + 1..).map(Index);
+    let indexes = (last.0 + 1..).map(Index);
     indexes.zip(payloads).map(|(index, payload)| RaftEntry { index, term, payload }).collect()
 }
 

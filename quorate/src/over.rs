@@ -5,12 +5,13 @@ use quorate_core::{SplitMix64, Storage, Timer, Transport};
 
 use crate::config::Config;
 use crate::error::{StartError, StopError};
+use crate::keeper::in_memory;
 use crate::machine::StateMachine;
 use crate::node::{Node, Parts};
 use crate::program::program;
 use crate::relay::{Limits, Notes, Relay, Setup};
 
-impl<S: StateMachine> Node<S> {
+impl<S: StateMachine> Node<S, S> {
     /// Makes a node that uses any storage, transport and timer, in real or virtual time. The future
     /// runs the node, including its state: poll it until it ends. This call blocks while it reads
     /// the records.
@@ -74,11 +75,13 @@ impl<S: StateMachine> Node<S> {
             program: program::<S>(&config),
             generation: u128::from(random.next_u64()) << 64 | u128::from(random.next_u64()),
             seed: random.next_u64(),
+            store: None,
             limits: Limits::default(),
             notes: Notes { is_in_doubt: storage.is_in_doubt(), ..Notes::default() },
         };
         let relay = Relay::start(setup, storage.replay(), || timer.now())?;
-        let Parts { node, runner, ended } = Self::assemble(&config, relay, None)?;
+        let Parts { node, runner, ended } =
+            Self::assemble(&config, relay, Box::new(in_memory), None)?;
         let running = async move {
             let result = runner.run(storage, transport, timer).await;
             _ = ended.send(result.clone());

@@ -3,7 +3,7 @@
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::machine::StateMachine;
+use crate::machine::Machine;
 
 /// A read of the state `S` that a [`Client`](crate::Client) can send.
 ///
@@ -47,7 +47,7 @@ use crate::machine::StateMachine;
 /// poll.apply("tea".to_owned());
 /// assert_eq!(Votes("tea".to_owned()).run(&poll), 1);
 /// ```
-pub trait Query<S: StateMachine>: Serialize + DeserializeOwned + Send + 'static {
+pub trait Query<S: Machine>: Serialize + DeserializeOwned + Send + 'static {
     /// The name by which nodes recognize the query. Each query of a state needs its own.
     const NAME: &str;
 
@@ -55,11 +55,11 @@ pub trait Query<S: StateMachine>: Serialize + DeserializeOwned + Send + 'static 
     type Answer: Serialize + DeserializeOwned + Send + 'static;
 
     /// Computes the answer. It runs on the thread of the state, so a slow query delays writes.
-    fn run(self, state: &S) -> Self::Answer;
+    fn run(self, state: &S::State) -> Self::Answer;
 
     /// Returns whether [`Client::wait_for`](crate::Client::wait_for) may run the query. The node
     /// calls this after each change of the state, so it should be quick. The default is `true`.
-    fn is_ready(&self, state: &S) -> bool {
+    fn is_ready(&self, state: &S::State) -> bool {
         _ = state;
         true
     }

@@ -11,13 +11,14 @@
 //! | `open`, `content`, `lane`, `vetting`, `reads` | requests, their windows and conditions |
 //! | `members`, `transfer` | adding and removing nodes, and moving the leadership |
 //! | `version` | the first use of forms that older nodes cannot read |
-//! | `saving` | snapshots |
+//! | `saving`, `copies` | snapshots, and the commits and copies of a state on disk |
 //! | `checks`, `skips` | comparing states, and skipping a command that panics |
 
 mod bootstrap;
 mod checks;
 mod contacts;
 mod content;
+mod copies;
 mod directories;
 mod doubt;
 mod lane;
@@ -49,6 +50,7 @@ use crate::identity::Identity;
 use bootstrap::Bootstrap;
 use checks::Checks;
 use contacts::Contacts;
+use copies::Copies;
 use directories::Directories;
 use doubt::Doubt;
 use members::Members;
@@ -63,13 +65,15 @@ use transfer::Transfer;
 
 pub(crate) use contacts::Contact;
 pub(crate) use content::Content;
+pub use copies::{Piece, PieceRequest, StoreOrder};
+pub(crate) use copies::{StoreFacts, StoreReport};
 pub(crate) use members::ChangeRequest;
 pub use message::Message;
 pub(crate) use message::TrialResult;
 pub use output::{Delivery, Event};
 pub(crate) use probes::PROBES_IN_TIMEOUT;
 pub use start::{Limits, Notes};
-pub(crate) use start::{Setup, restore};
+pub(crate) use start::{NO_LOG, Setup, restore};
 
 /// The protocol of a node.
 #[derive(Clone, Debug)]
@@ -97,6 +101,8 @@ pub struct Relay {
     open: OpenRequests,
     reads: Reads,
     saving: Saving,
+    /// `None` for a state in memory.
+    copies: Option<Copies>,
     checks: Checks,
     skips: Skips,
     transfers: Vec<Transfer>,
@@ -121,7 +127,7 @@ pub struct Relay {
     tick_at: Instant,
     outputs: VecDeque<OutputOf<Self>>,
     leader_changes: u64,
-    /// The number of messages from other clusters.
+    /// The number of messages from other clusters, and of invalid copies.
     foreign_messages: u64,
 }
 
@@ -230,7 +236,7 @@ impl Relay {
 
     /// Lets Raft deliver entries, unless the state is busy or waits before a skipped entry.
     fn control_deliveries(&mut self) {
-        let is_held = self.is_state_busy || self.skips.is_holding();
+        let is_held = self.is_state_busy || self.skips.is_holding() || self.is_store_waiting();
         let now = self.now;
         match self.raft_mut() {
             Some(raft) if is_held => raft.hold_deliveries(),
@@ -250,8 +256,11 @@ impl Relay {
         self.check_probes();
         self.review_peers();
         self.check_snapshot();
-        if self.applied < self.delivered && !self.is_progress_requested {
+        self.check_copies();
+        let has_work = self.applied < self.delivered || self.copies.is_some();
+        if has_work && !self.is_progress_requested {
             self.is_progress_requested = true;
+            self.maintain_store();
             self.deliver(Delivery::ProgressDue);
         }
     }
@@ -405,8 +414,11 @@ impl Protocol for Relay {
                 if self.leader == Some(from) {
                     self.leader_seen_at = self.now;
                 }
-                self.raft.handle_message(now, from, message);
+                if self.admits(from, &message) {
+                    self.raft.handle_message(now, from, message);
+                }
             }
+            Body::Copy(message) => self.handle_copy_message(from, message),
             // A follower forwards its requests.
             Body::Requests(entries) => self.handle_requests(entries),
             // A writer with another program needs to know whether this one reads its command.
@@ -422,6 +434,7 @@ impl Protocol for Relay {
     fn handle_persisted(&mut self, now: Instant, write: WriteId) {
         self.observe(now);
         self.note_durable(write);
+        self.begin_store();
         self.check_doubt();
         self.write_snapshot();
     }

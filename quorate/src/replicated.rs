@@ -18,21 +18,24 @@ use thiserror::Error;
 
 use crate::batch::{Batch, BatchAnswers};
 use crate::codec::{self, EncodeError, Form, Prefixes};
+use crate::disk::MARKER_TAG;
 use crate::entry::{Entry, Member};
 use crate::follow::{Followers, StoredCommand};
 use crate::header::{Header, Label};
 use crate::identity::Identity;
-use crate::machine::StateMachine;
+use crate::machine::{Machine, StateMachine};
 use crate::requests::{Key, Known, Request, Requests};
 
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Replicated<S> {
-    pub(crate) state: S,
+pub(crate) struct Replicated<S: Machine> {
+    pub(crate) state: S::State,
     requests: Requests,
     /// The nodes that were added or removed since the cluster was founded.
     pub(crate) members: BTreeMap<NodeId, Member>,
     /// Whether the state may have parts that older nodes cannot read.
     is_version_2: bool,
+    /// The last entry that was skipped. Only a store keeps it.
+    pub(crate) skipped: Index,
 }
 
 /// The effect of an entry, apart from that on the state.
@@ -78,9 +81,31 @@ pub(crate) enum Unreadable {
     Value(#[from] codec::DecodeError),
     #[error("it is from another program, and no migration reads it")]
     Foreign,
+    #[error(
+        "the cluster has a state on disk: empty the directory, and start with `Node::start_on`"
+    )]
+    OnDisk,
+    #[error("the cluster has a state in memory: empty the directory, and start with `Node::start`")]
+    InMemory,
 }
 
-impl<S: StateMachine> Replicated<S> {
+impl<S: Machine> Replicated<S> {
+    pub(crate) fn new(state: S::State) -> Self {
+        Self {
+            state,
+            requests: Requests::default(),
+            members: BTreeMap::new(),
+            is_version_2: false,
+            skipped: Index::ZERO,
+        }
+    }
+
+    pub(crate) fn from_parts(state: S::State, header: Header, mut requests: Requests) -> Self {
+        let Header { members, max_clients, is_version_2, .. } = header;
+        requests.max_clients = max_clients;
+        Self { state, requests, members, is_version_2, skipped: Index::ZERO }
+    }
+
     /// Applies the data of the entry `index`, and shows its commands to the `followers`.
     pub(crate) fn apply(
         &mut self,
@@ -134,12 +159,12 @@ impl<S: StateMachine> Replicated<S> {
                     member.is_reader = false;
                 }
                 let time = UNIX_EPOCH.checked_add(Duration::from_micros(micros));
-                self.state.after_restore(time.unwrap_or(UNIX_EPOCH));
+                S::note_restore(&mut self.state, time.unwrap_or(UNIX_EPOCH));
                 Ok(Effect::Restored)
             }
             Entry::Foreign(bytes) => {
-                let command = S::migrate_command(&bytes).ok_or(Unreadable::Foreign)?;
-                let answer = self.state.apply(command);
+                let command = S::migrated(&bytes).ok_or(Unreadable::Foreign)?;
+                let answer = S::apply_to(&mut self.state, command);
                 if !followers.is_empty() {
                     followers.note(index, StoredCommand::Foreign(bytes), answer, 0);
                 }
@@ -150,6 +175,7 @@ impl<S: StateMachine> Replicated<S> {
 
     /// Counts the requests in the entry `index` as applied, without reading their commands.
     pub(crate) fn skip(&mut self, index: Index, mut data: Bytes) -> Effect<S::Answer> {
+        self.skipped = index;
         let key = match Entry::decode(&mut data) {
             Ok(Entry::Write(key, _)) => key,
             Ok(Entry::Batch(key, batch)) => {
@@ -174,31 +200,33 @@ impl<S: StateMachine> Replicated<S> {
         codec::decode_answer(self.requests.answer(request)?)
     }
 
-    /// Encodes a snapshot, and checks that the state reads back.
-    pub(crate) fn encode(self, encoding: Encoding) -> Result<Bytes, EncodeError> {
-        let Self { state, requests, members, is_version_2 } = self;
-        let Encoding { label, form, prefixes } = encoding;
-        let mut out = BytesMut::new();
-        let is_version_2 =
-            is_version_2 || requests.needs_version_2() || members.values().any(|it| it.is_reader);
-        Header { label, members, max_clients: requests.max_clients, is_version_2 }.encode(&mut out);
-        requests.encode(&mut out);
-        drop(requests);
-        codec::encode_state(state, form, prefixes, &mut out)?;
-        Ok(out.freeze())
+    /// Returns the outcome of an entry that the state already contains, as far as the table has it.
+    pub(crate) fn recall(&self, mut data: Bytes) -> Effect<S::Answer> {
+        let Ok(entry) = Entry::decode(&mut data) else { return Effect::None };
+        let Some(Key { request, .. }) = entry.key() else { return Effect::None };
+        match entry {
+            Entry::Member(_, member) if self.members.get(&member.node) == Some(&member) => {
+                Effect::Member(request, member)
+            }
+            // A remote client repeats its batch, and then gets the stored answers.
+            _ => Effect::Answer(
+                request,
+                self.answer(request).map_or(Outcome::Unknown, Outcome::Answer),
+            ),
+        }
     }
 
-    /// Decodes a snapshot.
-    pub(crate) fn decode(mut bytes: Bytes) -> Result<Self, Unreadable> {
-        let Some(Header { members, max_clients, is_version_2, .. }) = Header::decode(&mut bytes)?
-        else {
-            let state = S::migrate_state(&bytes).ok_or(Unreadable::Foreign)?;
-            return Ok(Self { state, ..Self::default() });
-        };
-        let mut requests = Requests::decode(&mut bytes)?;
-        requests.max_clients = max_clients;
-        let state = codec::decode_state(&bytes, S::migrate_state)?;
-        Ok(Self { state, requests, members, is_version_2 })
+    pub(crate) fn header(&self, label: Label) -> Header {
+        let Self { requests, members, is_version_2, .. } = self;
+        let is_version_2 =
+            *is_version_2 || requests.needs_version_2() || members.values().any(|it| it.is_reader);
+        Header { label, members: members.clone(), max_clients: requests.max_clients, is_version_2 }
+    }
+
+    /// Appends the header and the requests.
+    pub(crate) fn encode_tables(&self, label: Label, out: &mut BytesMut) {
+        self.header(label).encode(out);
+        self.requests.encode(out);
     }
 
     fn apply_once(
@@ -265,7 +293,7 @@ impl<S: StateMachine> Replicated<S> {
         command: &Bytes,
         followers: &mut Followers<S::Answer>,
     ) -> Result<(S::Answer, Option<Bytes>), Unreadable> {
-        let answer = self.state.apply(codec::decode_command(command, S::migrate_command)?);
+        let answer = S::apply_to(&mut self.state, codec::decode_command(command, S::migrated)?);
         let stored = codec::encode_answer(&answer);
         if !followers.is_empty() {
             let answer_bytes = stored.as_ref().map_or(0, Bytes::len);
@@ -274,6 +302,31 @@ impl<S: StateMachine> Replicated<S> {
             followers.note(index, command, answer.clone(), answer_bytes);
         }
         Ok((answer, stored))
+    }
+}
+
+impl<S: StateMachine> Replicated<S> {
+    /// Encodes a snapshot, and checks that the state reads back.
+    pub(crate) fn encode(self, encoding: Encoding) -> Result<Bytes, EncodeError> {
+        let Encoding { label, form, prefixes } = encoding;
+        let mut out = BytesMut::new();
+        self.encode_tables(label, &mut out);
+        drop(self.requests);
+        codec::encode_state(self.state, form, prefixes, &mut out)?;
+        Ok(out.freeze())
+    }
+
+    /// Decodes a snapshot.
+    pub(crate) fn decode(mut bytes: Bytes) -> Result<Self, Unreadable> {
+        let Some(header) = Header::decode(&mut bytes)? else {
+            return S::migrate_state(&bytes).map(Self::new).ok_or(Unreadable::Foreign);
+        };
+        if bytes.starts_with(MARKER_TAG) {
+            return Err(Unreadable::OnDisk);
+        }
+        let requests = Requests::decode(&mut bytes)?;
+        let state = codec::decode_state(&bytes, S::migrate_state)?;
+        Ok(Self::from_parts(state, header, requests))
     }
 
     /// Encodes a snapshot in the first form that reads back. For tests.

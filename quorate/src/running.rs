@@ -15,12 +15,12 @@ use quorate_transport::{DriveError, Host, drive};
 
 use crate::dispatcher::{Dispatcher, Progress};
 use crate::error::StopError;
-use crate::machine::StateMachine;
+use crate::machine::Machine;
 use crate::meter::{Meter, Stopwatch, Timed};
 use crate::relay::Relay;
 
 /// A node that is ready to run.
-pub(crate) struct Runner<S: StateMachine> {
+pub(crate) struct Runner<S: Machine> {
     #[cfg_attr(not(feature = "tracing"), expect(dead_code, reason = "only events name it"))]
     pub(crate) id: NodeId,
     pub(crate) host: Host<Relay, Dispatcher<S>>,
@@ -31,7 +31,7 @@ pub(crate) struct Runner<S: StateMachine> {
     pub(crate) progress: Arc<Progress>,
 }
 
-impl<S: StateMachine> Runner<S> {
+impl<S: Machine> Runner<S> {
     /// Runs the node until it ends.
     pub(crate) async fn run(
         self,

@@ -22,7 +22,7 @@ use crate::client::ClientError;
 use crate::codec::{self, Prefixes};
 use crate::config::Config;
 use crate::entry::Member;
-use crate::machine::StateMachine;
+use crate::machine::Machine;
 use crate::meter::Kind;
 use crate::node::Node;
 use crate::security::Access;
@@ -33,7 +33,7 @@ pub(crate) use port::ClientPort;
 pub(crate) use writes::admit;
 
 /// The state of a node that only remote clients use.
-pub(crate) struct Service<S: StateMachine> {
+pub(crate) struct Service<S: Machine> {
     access: Access,
     queries: Queries<S>,
     backlogs: Backlogs,
@@ -41,7 +41,7 @@ pub(crate) struct Service<S: StateMachine> {
     refused_calls: AtomicU64,
 }
 
-impl<S: StateMachine> Service<S> {
+impl<S: Machine> Service<S> {
     pub(crate) fn new(config: &Config) -> Self {
         Self {
             access: Access::new(config),
@@ -57,7 +57,7 @@ impl<S: StateMachine> Service<S> {
     }
 }
 
-impl<S: StateMachine> Node<S> {
+impl<S: Machine> Node<S> {
     /// Answers one call of a [`Client`](crate::Client), for a program that runs an
     /// [`rpc::Server`] of its own. Other programs set
     /// [`Config::client_address`](crate::Config::client_address) instead.
@@ -144,7 +144,9 @@ impl<S: StateMachine> Node<S> {
         match operation {
             Operation::Ping => Ok(Answer::Done),
             Operation::Stamp => {
-                let index = self.view(ReadPolicy::Lease, patience, |view| view.last.index).await?;
+                let index = self
+                    .view(ReadPolicy::Lease, patience, |view| view.current.applied.index)
+                    .await?;
                 // A client must learn the identity with its stamp.
                 self.progress().identity.get().ok_or(ClientError::NoLeader)?;
                 Ok(Answer::Stamp { index, max_command_bytes: self.max_command_bytes() as u64 })
@@ -171,7 +173,9 @@ impl<S: StateMachine> Node<S> {
                 Ok(Answer::Done)
             }
             Operation::BeginBackup => self.begin_remote_backup(patience).await,
-            Operation::BackupPiece { backup, piece } => self.service().backups.piece(backup, piece),
+            Operation::BackupPiece { backup, piece } => {
+                self.service().backups.piece(backup, piece).await
+            }
         }
     }
 

@@ -86,6 +86,7 @@ impl Config {
         file.set("lease_reads", &mut config.lease_reads, Value::flag)?;
         file.set("max_command_bytes", &mut config.max_command_bytes, Value::bytes)?;
         config.program = file.take("program", Value::number)?;
+        file.set("copy_bytes_per_second", &mut config.copy_bytes_per_second, Value::bytes)?;
         file.set("check_interval", &mut config.check_interval, Value::duration)?;
         #[cfg(feature = "tls")]
         {

@@ -2,6 +2,7 @@
 //! no part of the API.
 
 mod backup;
+mod disk;
 mod remote;
 
 use std::fmt;
@@ -25,7 +26,8 @@ use crate::entry::{Entry, Member};
 use crate::error::{ReadError, StartError, StopError, WriteError};
 use crate::follow::Followers;
 use crate::identity::Credentials;
-use crate::machine::StateMachine;
+use crate::keeper::{Kept, in_memory};
+use crate::machine::{Machine, StateMachine};
 use crate::node::RequestKey;
 use crate::relay::{Content, Setup};
 use crate::replicated::Replicated;
@@ -34,14 +36,17 @@ use crate::state::{Caller, Task, View};
 
 pub use crate::directory_numbers::DirectoryNumbers;
 pub use crate::identity::Identity;
-pub use crate::relay::{Delivery, Event, Limits, Message, Notes, Relay};
+pub use crate::relay::{
+    Delivery, Event, Limits, Message, Notes, Piece, PieceRequest, Relay, StoreOrder,
+};
 pub use crate::replicated::Encoding;
 pub use crate::requests::Request;
 pub use backup::restore;
+pub use disk::OpenStore;
 pub use remote::{RemoteCall, RemoteClient, RemoteReply, RunningCall};
 
 /// The state of a simulated node, and the requests that wait for it.
-pub struct Application<S: StateMachine> {
+pub struct Application<S: Machine> {
     dispatcher: Dispatcher<S>,
     progress: Arc<Progress>,
     end: Receiver<Result<(), StopError>>,
@@ -69,19 +74,30 @@ pub fn start(
     records: impl Iterator<Item = Result<Record, StorageError>>,
     now: Instant,
 ) -> Result<Relay, StartError> {
+    Relay::start(setup(config, options, seed), records, || now)
+}
+
+fn setup(config: &Config, options: Options, seed: u64) -> Setup {
     let mut random = SplitMix64::new(seed);
-    let setup = Setup {
+    Setup {
         config: config.clone(),
         program: config.program.unwrap_or_default(),
         generation: random.next_u64().into(),
         seed: random.next_u64(),
         limits: options.limits,
         notes: options.notes,
-    };
-    Relay::start(setup, records, || now)
+        store: None,
+    }
 }
 
-impl<S: StateMachine> Application<S> {
+impl<S: Machine> Application<S> {
+    fn around(state: Kept<S>) -> Self {
+        let (sender, end) = oneshot::channel();
+        let progress = Arc::new(Progress::default());
+        let dispatcher = Dispatcher::new(state, sender, Arc::clone(&progress));
+        Self { dispatcher, progress, end, open: Arc::default() }
+    }
+
     /// Writes a command.
     pub fn write(
         &mut self,
@@ -177,11 +193,28 @@ impl<S: StateMachine> Application<S> {
         relay: &mut Relay,
         now: Instant,
         policy: ReadPolicy,
-    ) -> Receiver<Result<S, ReadError>> {
+    ) -> Receiver<Result<S::State, ReadError>>
+    where
+        S::State: Clone,
+    {
+        self.read_with(relay, now, policy, Clone::clone)
+    }
+
+    /// Runs `look` on the state, as `Node::read` does.
+    pub fn read_with<R: Send + 'static>(
+        &mut self,
+        relay: &mut Relay,
+        now: Instant,
+        policy: ReadPolicy,
+        look: fn(&S::State) -> R,
+    ) -> Receiver<Result<R, ReadError>> {
         let (reply, result) = Reply::new(&self.open, usize::MAX).expect("there is no limit");
         let read = relay.read(now, policy);
-        let call = Box::new(|view: Result<View<'_, S>, ReadError>| {
-            reply.send(view.map(|view| view.replicated.state.clone()));
+        let call = Box::new(move |view: Result<View<'_, S>, ReadError>| {
+            let seen = view.and_then(|view| view.run(|view| look(view.state())));
+            reply.send(
+                seen.map(|seen| seen.unwrap_or_else(|panic| std::panic::resume_unwind(panic))),
+            );
         });
         self.dispatcher.give(relay, now, Task::Read(read, call));
         result
@@ -210,7 +243,7 @@ impl<S: StateMachine> Application<S> {
 
     /// Returns the last applied entry and the state.
     #[must_use]
-    pub fn state(&self) -> (Index, &S) {
+    pub fn state(&self) -> (Index, &S::State) {
         self.dispatcher.state().expect("the state is not on another thread")
     }
 
@@ -220,7 +253,7 @@ impl<S: StateMachine> Application<S> {
     }
 }
 
-impl<S: StateMachine> fmt::Debug for Application<S> {
+impl<S: Machine> fmt::Debug for Application<S> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Application").field("applied", &self.state().0).finish_non_exhaustive()
     }
@@ -228,16 +261,13 @@ impl<S: StateMachine> fmt::Debug for Application<S> {
 
 impl<S: StateMachine> Default for Application<S> {
     fn default() -> Self {
-        let (sender, end) = oneshot::channel();
-        let progress = Arc::new(Progress::default());
-        let dispatcher = Dispatcher::new(sender, Arc::clone(&progress));
-        Self { dispatcher, progress, end, open: Arc::default() }
+        Self::around(in_memory())
     }
 }
 
 /// Reads arbitrary bytes as an entry, as a snapshot and as a message. What can be read is written,
 /// and read again. Returns how many of the three could be read. Also tries the calls of clients,
-/// their replies, and backups.
+/// their replies, backups, and copies of states on disk.
 ///
 /// # Panics
 ///
@@ -259,6 +289,7 @@ pub fn read_back<S: StateMachine>(bytes: &Bytes) -> usize {
     }
     _ = Credentials::decode(&mut bytes.clone());
     _ = DirectoryNumbers::from_file(bytes);
+    crate::disk::read_back(bytes);
     _ = verify_backup(&bytes[..]);
     if let Ok(call) = calls::Call::decode(&mut bytes.clone()) {
         if let calls::Operation::Write { batch, .. } = &call.operation {

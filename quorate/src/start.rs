@@ -1,6 +1,7 @@
 //! Starts a node with the TCP transport and the log of this workspace, on tokio.
 
 mod environment;
+mod on_disk;
 mod ports;
 
 use std::collections::BTreeMap;
@@ -24,19 +25,21 @@ use tokio::task::spawn_blocking;
 
 use crate::config::Config;
 use crate::directory_numbers::DirectoryNumbers;
+use crate::disk::OwnedStore;
 use crate::error::{StartError, StopError};
 use crate::files::Files;
 use crate::gate::IdentityGate;
-use crate::machine::StateMachine;
+use crate::keeper::{Job, Kept, in_memory};
+use crate::machine::{Machine, StateMachine};
 use crate::node::{Node, Parts};
 use crate::program::program;
-use crate::relay::{Contact, Limits, Notes, PROBES_IN_TIMEOUT, Relay, Setup};
+use crate::relay::{Contact, Limits, Notes, PROBES_IN_TIMEOUT, Relay, Setup, StoreFacts};
 use crate::security::Security;
 use crate::{addresses, closing, directory};
 use environment::TcpAndLog;
 use ports::Ports;
 
-impl<S: StateMachine> Node<S> {
+impl<S: StateMachine> Node<S, S> {
     /// Starts a node on the present tokio runtime, which needs `net` and `time`. Does not wait for
     /// a leader: requests do. [`status`](Self::status) names the peers that the node waits for.
     ///
@@ -79,6 +82,22 @@ impl<S: StateMachine> Node<S> {
     /// }
     /// ```
     pub async fn start(config: Config) -> Result<Self, StartError> {
+        let open = |config: &Config, timer| {
+            if directory::has_store(config)? {
+                return Err(StartError::OtherState { path: config.data.clone(), reason: ON_DISK });
+            }
+            read_log(config, timer, open_log(config)?, None, Box::new(in_memory))
+        };
+        Self::launch(config, open).await
+    }
+}
+
+impl<S: Machine> Node<S> {
+    /// Starts the node that `open` reads from its directory.
+    async fn launch(
+        config: Config,
+        open: impl FnOnce(&Config, TokioTimer) -> Result<Opened<S>, StartError> + Send + 'static,
+    ) -> Result<Self, StartError> {
         let node = config.node;
         let address = config.listen.as_ref().or_else(|| config.peers.get(&node));
         let address = address.ok_or(StartError::NotAPeer { node })?.clone();
@@ -94,13 +113,8 @@ impl<S: StateMachine> Node<S> {
         let ports = Ports::open(&config, &security, &served).await?;
         let timer = TokioTimer::new();
         let own_config = config.clone();
-        let opened = match spawn_blocking(move || open::<S>(&own_config, timer)).await {
-            Ok(opened) => opened,
-            Err(error) if error.is_panic() => resume_unwind(error.into_panic()),
-            // The runtime is shutting down.
-            Err(error) => Err(StartError::Thread(error.into())),
-        };
-        let Opened { relay, storage, files, torn_bytes } = match opened {
+        let opened = blocking(move || open(&own_config, timer)).await;
+        let Opened { relay, state, store, log: Log { storage, torn_bytes }, files } = match opened {
             Ok(opened) => opened,
             Err(error) => {
                 // The caller may repair the directory, and start again at once.
@@ -124,7 +138,7 @@ impl<S: StateMachine> Node<S> {
             torn_bytes,
         };
         let Parts { node, runner, ended } =
-            Self::assemble(&config, relay, Some(Box::new(environment)))?;
+            Self::assemble(&config, relay, state, Some(Box::new(environment)))?;
         closing::register(node.presence(), node.ending());
         served.get_or_init(|| node.detached());
         let upkeep = keep_up(node.detached(), contacts, numbers, Arc::clone(&files), security);
@@ -140,6 +154,7 @@ impl<S: StateMachine> Node<S> {
             let applied = Index(progress.applied.load(Ordering::Relaxed));
             let close = move || {
                 files.close(applied, reason.as_ref());
+                drop(store);
                 _ = log.close();
             };
             _ = spawn_blocking(close).await;
@@ -150,8 +165,19 @@ impl<S: StateMachine> Node<S> {
     }
 }
 
+async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> Result<T, StartError> + Send + 'static,
+) -> Result<T, StartError> {
+    match spawn_blocking(work).await {
+        Ok(result) => result,
+        Err(error) if error.is_panic() => resume_unwind(error.into_panic()),
+        // The runtime is shutting down.
+        Err(error) => Err(StartError::Thread(error.into())),
+    }
+}
+
 /// Does the work of `node` that is no part of its driver. Never ends.
-async fn keep_up<S: StateMachine>(
+async fn keep_up<S: Machine>(
     node: Node<S>,
     contacts: mpsc::Receiver<Contact>,
     mut due_numbers: mpsc::UnboundedReceiver<DirectoryNumbers>,
@@ -179,15 +205,31 @@ async fn keep_up<S: StateMachine>(
 }
 
 /// A node whose log has been read.
-struct Opened {
+struct Opened<S: Machine> {
     relay: Relay,
-    storage: RaftStore<Directory>,
+    state: Job<Kept<S>>,
+    /// Before the log, whose lock covers the store.
+    store: Option<Closing>,
+    log: Log,
     files: Arc<Files>,
+}
+
+struct Log {
+    storage: RaftStore<Directory>,
     torn_bytes: u64,
 }
 
-/// Opens and reads the log. Blocks for a time that grows with its size.
-fn open<S>(config: &Config, timer: TokioTimer) -> Result<Opened, StartError> {
+/// Closes the store when it is dropped, although threads and backups may still refer to it.
+struct Closing(Arc<OwnedStore>);
+
+impl Drop for Closing {
+    fn drop(&mut self) {
+        self.0.close();
+    }
+}
+
+/// Opens the log, which locks the directory.
+fn open_log(config: &Config) -> Result<Log, StartError> {
     directory::check_owner(config)?;
     directory::check_writable(config)?;
     let is_new = !directory::has_log(config)?;
@@ -199,7 +241,20 @@ fn open<S>(config: &Config, timer: TokioTimer) -> Result<Opened, StartError> {
     if is_new {
         directory::remove_notes(config)?;
     }
+    Ok(Log { storage, torn_bytes: recovered.cut.map_or(0, |cut| cut.bytes) })
+}
+
+/// Reads the log. Blocks for a time that grows with its size.
+fn read_log<S: Machine>(
+    config: &Config,
+    timer: TokioTimer,
+    log: Log,
+    store: Option<StoreFacts>,
+    state: Job<Kept<S>>,
+) -> Result<Opened<S>, StartError> {
+    let storage = &log.storage;
     let setup = Setup {
+        store,
         config: config.clone(),
         program: program::<S>(config),
         generation: u128::from(random()) << 64 | u128::from(random()),
@@ -216,7 +271,7 @@ fn open<S>(config: &Config, timer: TokioTimer) -> Result<Opened, StartError> {
     let relay = Relay::start(setup, storage.replay(), || timer.now())?;
     directory::write_owner(config)?;
     let files = Arc::new(Files::new(config.clone()));
-    Ok(Opened { relay, storage, files, torn_bytes: recovered.cut.map_or(0, |cut| cut.bytes) })
+    Ok(Opened { relay, state, store: None, log, files })
 }
 
 async fn listen(
@@ -260,6 +315,8 @@ pub(crate) fn time_since_1970() -> Duration {
 pub(crate) fn random() -> u64 {
     RandomState::new().hash_one(0_u64)
 }
+
+const ON_DISK: &str = "it is on disk, so start the node with `Node::start_on`";
 
 /// Every hello has this number, so that connections of other protocols are refused.
 pub(crate) const PROTOCOL: u64 = u64::from_le_bytes(*b"quorate1");

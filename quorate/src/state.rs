@@ -15,18 +15,19 @@ use crate::dispatcher::Progress;
 use crate::entry::Member;
 use crate::error::{ReadError, StopError, WriteError};
 use crate::follow::Followers;
-use crate::machine::StateMachine;
+use crate::keeper::{Current, Keeper, Kept};
+use crate::machine::Machine;
 use crate::meter::{Stopwatch, Timed};
-use crate::relay::{ChangeRequest, Delivery};
-use crate::replicated::{Effect, Outcome, Replicated, Unreadable};
+use crate::relay::{ChangeRequest, Delivery, StoreOrder};
+use crate::replicated::{Effect, Outcome, Unreadable};
 use crate::reply::Reply;
 use crate::requests::Request;
 use crate::work::{Answers, Report, Work, message_of};
 
 /// The state of one node.
-pub(crate) struct State<S: StateMachine> {
-    replicated: Replicated<S>,
-    applied: LogId,
+pub(crate) struct State<S: Machine> {
+    current: Current<S>,
+    keeper: Box<dyn Keeper<S>>,
     progress: Arc<Progress>,
     /// The entry after which the state is compared with those of other nodes.
     check_at: Option<Index>,
@@ -43,7 +44,7 @@ pub(crate) struct State<S: StateMachine> {
 }
 
 /// The next task of the state.
-pub(crate) enum Task<S: StateMachine> {
+pub(crate) enum Task<S: Machine> {
     Deliver(Delivery),
     /// Registers the caller of a request. This task always comes before the entry of the request.
     Call(Request, Caller<S::Answer>),
@@ -64,10 +65,9 @@ pub(crate) enum Caller<A> {
 pub(crate) type ReadCall<S> = Box<dyn FnOnce(Result<View<'_, S>, ReadError>) + Send>;
 
 /// The state between two entries, as a read sees it.
-pub(crate) struct View<'a, S: StateMachine> {
-    /// The last applied entry.
-    pub(crate) last: LogId,
-    pub(crate) replicated: &'a Replicated<S>,
+pub(crate) struct View<'a, S: Machine> {
+    pub(crate) current: &'a Current<S>,
+    pub(crate) keeper: &'a dyn Keeper<S>,
     pub(crate) followers: &'a mut Followers<S::Answer>,
     /// Receives work that must not delay the state.
     pub(crate) work: &'a mut Vec<Work<S>>,
@@ -75,13 +75,30 @@ pub(crate) struct View<'a, S: StateMachine> {
 
 /// A call of `wait_for`. Its argument is the state, or `None` until the node has caught up. Returns
 /// whether the watch is over, because its condition holds or because its caller is gone.
-pub(crate) type Watch<S> = Box<dyn FnMut(Option<&S>) -> bool + Send>;
+pub(crate) type Watch<S> = Box<dyn FnMut(Option<&<S as Machine>::State>) -> bool + Send>;
 
-impl<S: StateMachine> State<S> {
-    pub(crate) fn new(progress: Arc<Progress>) -> Self {
+impl<'a, S: Machine> View<'a, S> {
+    pub(crate) const fn state(&self) -> &'a S::State {
+        &self.current.replicated.state
+    }
+
+    /// Returns the result or the panic of `read`, unless the store has failed.
+    pub(crate) fn run<R>(
+        self,
+        read: impl FnOnce(Self) -> R,
+    ) -> Result<std::thread::Result<R>, ReadError> {
+        let state = self.state();
+        let result = catch_unwind(AssertUnwindSafe(|| read(self)));
+        S::check_store(state).map_err(|_| ReadError::Stopped)?;
+        Ok(result)
+    }
+}
+
+impl<S: Machine> State<S> {
+    pub(crate) fn new(Kept { current, keeper }: Kept<S>, progress: Arc<Progress>) -> Self {
         Self {
-            replicated: Replicated::default(),
-            applied: LogId::default(),
+            current,
+            keeper,
             progress,
             check_at: None,
             incoming: BytesMut::new(),
@@ -95,8 +112,8 @@ impl<S: StateMachine> State<S> {
     }
 
     /// Returns the last applied entry and the state.
-    pub(crate) const fn get(&self) -> (Index, &S) {
-        (self.applied.index, &self.replicated.state)
+    pub(crate) const fn get(&self) -> (Index, &S::State) {
+        (self.current.applied.index, &self.current.replicated.state)
     }
 
     /// Carries out a task. An error ends the node.
@@ -110,7 +127,7 @@ impl<S: StateMachine> State<S> {
                 self.reads.insert(read, call);
             }
             Task::Watch(mut watch) => {
-                if !watch(self.current()) {
+                if !watch(self.caught_up()) {
                     self.watches.push(watch);
                 }
                 // While the state does not change, abandoned watches would pile up.
@@ -127,30 +144,22 @@ impl<S: StateMachine> State<S> {
         let mut work = Vec::new();
         match delivery {
             Delivery::Committed(entries) => return self.apply(entries),
-            Delivery::Skipped(Entry { index, term, payload }) => {
-                if let Payload::Data(data) = payload {
-                    let effect = self.replicated.skip(index, data);
-                    self.settle(effect, &mut Vec::new());
-                }
-                self.applied = LogId { term, index };
-                self.publish();
-            }
+            Delivery::Skipped(entry) => self.skip(entry)?,
+            Delivery::Store(order) => return self.obey(order),
             Delivery::Snapshot { last, offset, data, is_last } => {
                 if offset == 0 {
                     self.incoming.clear();
                 }
                 self.incoming.extend_from_slice(&data);
                 if is_last {
-                    self.restore(last)?;
-                    work.push(Work::Done(self.all_members()));
-                    work.push(Work::Done(self.answer_from_snapshot()));
+                    return self.restore(last);
                 }
             }
             Delivery::Read { read, outcome } => {
                 if let Some(call) = self.reads.remove(&read) {
                     call(outcome.map(|()| View {
-                        last: self.applied,
-                        replicated: &self.replicated,
+                        current: &self.current,
+                        keeper: &*self.keeper,
                         followers: &mut self.followers,
                         work: &mut work,
                     }));
@@ -164,11 +173,16 @@ impl<S: StateMachine> State<S> {
             Delivery::Ended { request, error } => self.fail(request, error),
             Delivery::Changed { request } => self.confirm_change(request),
             Delivery::SnapshotDue { at, encoding } => {
-                let replicated = Box::new(self.replicated.clone());
-                work.push(Work::Snapshot { at, replicated, encoding });
+                work.extend(self.keeper.snapshot(&self.current, at, encoding));
+            }
+            // A store may be beyond that entry.
+            Delivery::CheckDue { at } if at <= self.current.applied.index => {
+                work.push(Work::Done(Report::Fingerprint { at, fingerprint: None }));
             }
             Delivery::CheckDue { at } => self.check_at = Some(at),
-            Delivery::ProgressDue => work.push(Work::Done(Report::Progress(self.applied.index))),
+            Delivery::ProgressDue => {
+                work.push(Work::Done(Report::Progress(self.current.applied.index)));
+            }
             Delivery::Trial { writer, request, command } => {
                 work.push(Work::Trial { writer, request, command });
             }
@@ -183,10 +197,25 @@ impl<S: StateMachine> State<S> {
         let mut work = Vec::new();
         let mut answers = Vec::new();
         for Entry { index, term, payload } in entries {
+            // After a start or a copy, a store is ahead of the deliveries.
+            if index <= self.current.applied.index {
+                if let Payload::Data(data) = payload
+                    && !self.callers.is_empty()
+                {
+                    work.extend(
+                        self.settle(self.current.replicated.recall(data), &mut answers)
+                            .map(Work::Done),
+                    );
+                }
+                continue;
+            }
             if let Payload::Data(data) = payload {
-                let apply = || self.replicated.apply(index, data, &mut self.followers);
+                let apply = || self.current.replicated.apply(index, data, &mut self.followers);
                 let stopwatch = Stopwatch::start();
-                let effect = guarded(index, apply)?;
+                let effect = guarded(index, apply);
+                // The failure of a store unwinds too, and `apply` may even have caught that.
+                S::check_store(&self.current.replicated.state)?;
+                let effect = effect?;
                 self.progress.meter.time(Timed::Apply, stopwatch);
                 self.followers.publish();
                 // A client that has its answer may let another one write, whose stamp is checked.
@@ -195,18 +224,45 @@ impl<S: StateMachine> State<S> {
                     work.push(Work::Done(report));
                 }
             }
-            self.applied = LogId { term, index };
+            self.current.applied = LogId { term, index };
             // Stored for each entry, so that the status shows where `apply` hangs.
             self.progress.applied.store(index.0, Ordering::Relaxed);
             if self.check_at == Some(index) {
-                let state = Box::new(self.replicated.state.clone());
-                work.push(Work::Check { at: index, state });
+                let compute = self.keeper.fingerprint(&self.current.replicated.state);
+                work.push(Work::Check { at: index, compute });
             }
+            self.keeper.note_applied(&mut self.current)?;
         }
         if !answers.is_empty() {
             work.push(Work::Done(Report::Answers(answers)));
         }
         self.run_watches();
+        Ok(work)
+    }
+
+    fn skip(&mut self, Entry { index, term, payload }: Entry) -> Result<(), StopError> {
+        if index <= self.current.applied.index {
+            return Ok(());
+        }
+        if let Payload::Data(data) = payload {
+            let effect = self.current.replicated.skip(index, data);
+            self.settle(effect, &mut Vec::new());
+        }
+        self.current.applied = LogId { term, index };
+        self.publish();
+        self.keeper.note_applied(&mut self.current)
+    }
+
+    fn obey(&mut self, order: StoreOrder) -> Result<Vec<Work<S>>, StopError> {
+        // A read or a scan on another thread may have found a failure.
+        S::check_store(&self.current.replicated.state)?;
+        let before = self.current.applied;
+        let is_first = matches!(order, StoreOrder::Begin(_));
+        let reports = self.keeper.obey(&mut self.current, order, &self.progress.outgoing)?;
+        let mut work = Vec::from_iter(reports.into_iter().map(Work::Done));
+        if is_first || self.current.applied != before {
+            work.extend(self.note_replaced());
+        }
         Ok(work)
     }
 
@@ -247,7 +303,7 @@ impl<S: StateMachine> State<S> {
             caller.stop_counting();
         }
         // If the entry is a late repeat, the state has a newer change of the same node.
-        let desired = self.replicated.members.get(&member.node).unwrap_or(&member).clone();
+        let desired = self.current.replicated.members.get(&member.node).unwrap_or(&member).clone();
         Report::Members { desired: vec![desired], change: Some(ChangeRequest { request, member }) }
     }
 
@@ -267,20 +323,24 @@ impl<S: StateMachine> State<S> {
     }
 
     /// Replaces the state by the snapshot that has arrived.
-    fn restore(&mut self, last: LogId) -> Result<(), StopError> {
+    fn restore(&mut self, last: LogId) -> Result<Vec<Work<S>>, StopError> {
         let bytes: Bytes = std::mem::take(&mut self.incoming).freeze();
-        self.replicated = guarded(last.index, || Replicated::decode(bytes))?;
-        self.applied = last;
+        guarded(last.index, || self.keeper.restore(&mut self.current, last, bytes))?;
+        Ok(self.note_replaced())
+    }
+
+    /// Handles a state that has jumped to a later entry.
+    fn note_replaced(&mut self) -> Vec<Work<S>> {
         self.followers.report_gap();
         self.publish();
-        Ok(())
+        vec![Work::Done(self.all_members()), Work::Done(self.answer_from_snapshot())]
     }
 
     /// Answers the writes that a snapshot contains. Otherwise, they would be sent again.
     fn answer_from_snapshot(&mut self) -> Report<S> {
         let mut answered = Vec::new();
         for request in self.callers.keys().copied().collect::<Vec<_>>() {
-            if let Some(answer) = self.replicated.answer(request)
+            if let Some(answer) = self.current.replicated.answer(request)
                 && let Some(Caller::Write(caller)) = self.callers.remove(&request)
             {
                 caller.send(Ok(answer));
@@ -291,30 +351,30 @@ impl<S: StateMachine> State<S> {
     }
 
     fn all_members(&self) -> Report<S> {
-        let desired = self.replicated.members.values().cloned().collect();
+        let desired = self.current.replicated.members.values().cloned().collect();
         Report::Members { desired, change: None }
     }
 
     /// Shows a new state to other threads, and to the watches.
     fn publish(&mut self) {
-        self.progress.applied.store(self.applied.index.0, Ordering::Relaxed);
+        self.progress.applied.store(self.current.applied.index.0, Ordering::Relaxed);
         self.publish_floor();
         self.run_watches();
     }
 
     fn publish_floor(&self) {
-        self.progress.floor.store(self.replicated.floor().0, Ordering::Relaxed);
+        self.progress.floor.store(self.current.replicated.floor().0, Ordering::Relaxed);
     }
 
     /// Calls all watches, and drops those that are over.
     fn run_watches(&mut self) {
-        let state = self.is_current.then_some(&self.replicated.state);
+        let state = self.is_current.then_some(&self.current.replicated.state);
         self.watches.retain_mut(|watch| !watch(state));
     }
 
     /// Returns the state, unless it may be older than the start of this node.
-    fn current(&self) -> Option<&S> {
-        self.is_current.then_some(&self.replicated.state)
+    fn caught_up(&self) -> Option<&S::State> {
+        self.is_current.then_some(&self.current.replicated.state)
     }
 }
 

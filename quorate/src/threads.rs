@@ -13,13 +13,14 @@ use quorate_transport::Handle;
 use crate::codec::STACK_BYTES;
 use crate::dispatcher::{Dispatcher, Progress};
 use crate::error::StopError;
-use crate::machine::StateMachine;
-use crate::relay::{Delivery, Relay};
+use crate::keeper::{Job, Kept};
+use crate::machine::Machine;
+use crate::relay::{Delivery, Relay, StoreOrder};
 use crate::state::{State, Task};
 use crate::work::{Report, Work, message_of};
 
 /// The senders of the queues. The threads end when these are dropped.
-pub(crate) struct Queues<S: StateMachine> {
+pub(crate) struct Queues<S: Machine> {
     tasks: mpsc::Sender<Vec<Task<S>>>,
     /// Calls and reads, which are sent with the next delivery. Each send may cost a wakeup.
     callers: Vec<Task<S>>,
@@ -28,13 +29,13 @@ pub(crate) struct Queues<S: StateMachine> {
 }
 
 /// The receivers of the queues, whose threads are not started yet.
-pub(crate) struct Threads<S: StateMachine> {
+pub(crate) struct Threads<S: Machine> {
     tasks: mpsc::Receiver<Vec<Task<S>>>,
     trials: mpsc::Receiver<QueuedTrial<S>>,
     sizes: Arc<Sizes>,
 }
 
-struct QueuedTrial<S: StateMachine> {
+struct QueuedTrial<S: Machine> {
     work: Work<S>,
     /// Its share of [`Sizes::trials`].
     bytes: usize,
@@ -49,7 +50,7 @@ struct Sizes {
 
 type NodeHandle<S> = Handle<Relay, Dispatcher<S>>;
 
-impl<S: StateMachine> Queues<S> {
+impl<S: Machine> Queues<S> {
     pub(crate) fn new() -> (Self, Threads<S>) {
         let (task_sender, tasks) = mpsc::channel();
         let (trial_sender, trials) = mpsc::channel();
@@ -68,6 +69,12 @@ impl<S: StateMachine> Queues<S> {
             Task::Deliver(Delivery::Echo { reader, request, command, echo }) => {
                 let bytes = echo.len();
                 self.push_trial(Work::Echo { reader, request, command, echo }, bytes);
+            }
+            // The core asks for one piece at a time for each follower, which bounds the queue.
+            Task::Deliver(Delivery::Store(StoreOrder::Read { peer, request }))
+                if request.offset > 0 =>
+            {
+                _ = self.trials.send(QueuedTrial { work: Work::Piece { peer, request }, bytes: 0 });
             }
             Task::Deliver(_) | Task::Watch(_) => {
                 self.sizes.tasks.fetch_add(bytes_of(&task), Ordering::Relaxed);
@@ -93,21 +100,26 @@ impl<S: StateMachine> Queues<S> {
     }
 }
 
-impl<S: StateMachine> Threads<S> {
-    pub(crate) fn start(self, node: &NodeHandle<S>, progress: Arc<Progress>) -> io::Result<()> {
+impl<S: Machine> Threads<S> {
+    pub(crate) fn start(
+        self,
+        node: &NodeHandle<S>,
+        state: Job<Kept<S>>,
+        progress: Arc<Progress>,
+    ) -> io::Result<()> {
         let Self { tasks, trials, sizes } = self;
         let trial_node = node.clone();
         let trial_sizes = Arc::clone(&sizes);
         let trial_progress = Arc::clone(&progress);
         spawn("quorate-trials", move || {
             for QueuedTrial { work, bytes } in trials {
-                report(work.run(&trial_progress.meter), &trial_node);
+                report(work.run(&trial_progress), &trial_node);
                 trial_sizes.trials.fetch_sub(bytes, Ordering::Relaxed);
             }
         })?;
         let node = node.clone();
         spawn("quorate-state", move || {
-            let serve = || serve(&tasks, &sizes.tasks, &progress, &node);
+            let serve = || serve(state(), &tasks, &sizes.tasks, &progress, &node);
             let ended = catch_unwind(AssertUnwindSafe(serve)).unwrap_or_else(|panic| {
                 let index = Index(progress.applied.load(Ordering::Relaxed));
                 Err(StopError::Panicked { index, message: message_of(&*panic) })
@@ -120,13 +132,14 @@ impl<S: StateMachine> Threads<S> {
 }
 
 /// Runs the state, until the node has ended.
-fn serve<S: StateMachine>(
+fn serve<S: Machine>(
+    state: Kept<S>,
     tasks: &mpsc::Receiver<Vec<Task<S>>>,
     queued_bytes: &AtomicUsize,
     progress: &Arc<Progress>,
     node: &NodeHandle<S>,
 ) -> Result<(), StopError> {
-    let mut state = State::new(Arc::clone(progress));
+    let mut state = State::new(state, Arc::clone(progress));
     for task in tasks.iter().flatten() {
         let bytes = bytes_of(&task);
         for work in state.run(task)? {
@@ -143,20 +156,20 @@ fn serve<S: StateMachine>(
 }
 
 /// Passes the result of `work` to the core. Work on a clone of the state gets a thread of its own.
-fn finish<S: StateMachine>(work: Work<S>, progress: &Arc<Progress>, node: &NodeHandle<S>) {
+fn finish<S: Machine>(work: Work<S>, progress: &Arc<Progress>, node: &NodeHandle<S>) {
     let Some(failure) = work.failure("the system cannot start a thread") else {
         // Only work that needs a thread has a report for this failure.
-        report(work.run(&progress.meter), node);
+        report(work.run(progress), node);
         return;
     };
     let other = node.clone();
     let progress = Arc::clone(progress);
-    if spawn("quorate-snapshot", move || report(work.run(&progress.meter), &other)).is_err() {
+    if spawn("quorate-snapshot", move || report(work.run(&progress), &other)).is_err() {
         report(failure, node);
     }
 }
 
-fn report<S: StateMachine>(report: Report<S>, node: &NodeHandle<S>) {
+fn report<S: Machine>(report: Report<S>, node: &NodeHandle<S>) {
     // An error means that the node has ended.
     _ = node.with(move |relay, _, now| report.pass_to(relay, now));
 }
@@ -167,7 +180,7 @@ fn spawn(name: &str, run: impl FnOnce() + Send + 'static) -> io::Result<()> {
 }
 
 /// Returns how much memory a waiting task needs, apart from a small constant.
-fn bytes_of<S: StateMachine>(task: &Task<S>) -> usize {
+fn bytes_of<S: Machine>(task: &Task<S>) -> usize {
     match task {
         Task::Deliver(Delivery::Committed(entries)) => entries.iter().map(Entry::cost_bytes).sum(),
         Task::Deliver(Delivery::Snapshot { data, .. }) => data.len(),

@@ -22,12 +22,12 @@ pub fn decode_value<T: Serialize + DeserializeOwned + Send>(bytes: &[u8]) -> Res
 
 /// Encodes a snapshot of `state`, and checks that it reads back.
 pub fn encode_snapshot<S: StateMachine>(state: S) -> Result<Bytes, String> {
-    let mut replicated = Replicated::default();
-    replicated.state = state;
-    replicated.encode_in_any_form().map_err(|error| error.to_string())
+    Replicated::<S>::new(state).encode_in_any_form().map_err(|error| error.to_string())
 }
 
 /// Decodes the state in a snapshot.
 pub fn decode_snapshot<S: StateMachine>(bytes: Bytes) -> Result<S, String> {
-    Replicated::decode(bytes).map(|replicated| replicated.state).map_err(|error| error.to_string())
+    Replicated::<S>::decode(bytes)
+        .map(|replicated| replicated.state)
+        .map_err(|error| error.to_string())
 }

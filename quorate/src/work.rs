@@ -8,30 +8,33 @@ use futures::channel::oneshot;
 use quorate_consensus::Index;
 use quorate_core::{Instant, NodeId};
 
+use crate::backup::Content;
 use crate::codec;
+use crate::dispatcher::Progress;
 use crate::entry::Member;
 use crate::error::WriteError;
-use crate::machine::StateMachine;
-use crate::meter::{Meter, Stopwatch, Timed};
-use crate::relay::{ChangeRequest, Relay, TrialResult};
-use crate::replicated::{Encoding, Replicated};
+use crate::keeper::Job;
+use crate::machine::Machine;
+use crate::meter::{Stopwatch, Timed};
+use crate::relay::{ChangeRequest, PieceRequest, Relay, StoreReport, TrialResult};
 use crate::reply::Reply;
 use crate::requests::Request;
 
 /// Work that needs no access to the state, so it may run on another thread.
-pub(crate) enum Work<S: StateMachine> {
+pub(crate) enum Work<S: Machine> {
     /// The report is complete, and only has to reach the core.
     Done(Report<S>),
     /// Encodes a clone of the state at this entry.
-    Snapshot { at: Index, replicated: Box<Replicated<S>>, encoding: Encoding },
-    /// Encodes a clone of the state for the caller of a backup.
+    Snapshot { at: Index, encode: Job<Result<Bytes, String>> },
+    /// Prepares a clone of the state for the caller of a backup.
     Backup {
-        replicated: Box<Replicated<S>>,
-        encoding: Encoding,
-        caller: oneshot::Sender<Result<Bytes, String>>,
+        encode: Job<Result<Content, String>>,
+        caller: oneshot::Sender<Result<Content, String>>,
     },
     /// Computes the fingerprint of a clone of the state at this entry.
-    Check { at: Index, state: Box<S> },
+    Check { at: Index, compute: Job<Option<u64>> },
+    /// Reads a piece of a copy that has begun.
+    Piece { peer: NodeId, request: PieceRequest },
     /// Reads the command of another node.
     Trial { writer: NodeId, request: Request, command: Bytes },
     /// Compares a command of this node with the encoding that another program gives it.
@@ -39,7 +42,7 @@ pub(crate) enum Work<S: StateMachine> {
 }
 
 /// A message to the core.
-pub(crate) enum Report<S: StateMachine> {
+pub(crate) enum Report<S: Machine> {
     /// The work does not concern the core.
     Nothing,
     /// The answers to the writes of one delivery. Callers that are woken together, on the thread of
@@ -51,6 +54,8 @@ pub(crate) enum Report<S: StateMachine> {
     Members { desired: Vec<Member>, change: Option<ChangeRequest> },
     /// The state contains everything that was committed before this read.
     Confirmed(u64),
+    /// The answer to an order for the store.
+    Store(StoreReport),
     /// The last applied entry.
     Progress(Index),
     /// The encoded state after the entry `at`, or why it cannot be encoded.
@@ -64,28 +69,30 @@ pub(crate) enum Report<S: StateMachine> {
 }
 
 /// Dropping this list sends the answers, also if a later entry has failed.
-pub(crate) type Answers<S> = Vec<Reply<Result<<S as StateMachine>::Answer, WriteError>>>;
+pub(crate) type Answers<S> = Vec<Reply<Result<<S as Machine>::Answer, WriteError>>>;
 
-impl<S: StateMachine> Work<S> {
+impl<S: Machine> Work<S> {
     /// Does the work. A panic in the user's code makes it fail.
-    pub(crate) fn run(self, meter: &Meter) -> Report<S> {
+    pub(crate) fn run(self, progress: &Progress) -> Report<S> {
+        let meter = &progress.meter;
         match self {
             Self::Done(report) => report,
-            Self::Snapshot { at, replicated, encoding } => {
+            Self::Piece { peer, request } => Report::Store(progress.outgoing.read(peer, request)),
+            Self::Snapshot { at, encode } => {
                 let stopwatch = Stopwatch::start();
-                let bytes = attempt(|| replicated.encode(encoding));
+                let bytes = attempt(encode);
                 if let Ok(bytes) = &bytes {
                     meter.time(Timed::Snapshot, stopwatch);
                     meter.note_snapshot(bytes.len());
                 }
                 Report::Snapshot { at, bytes }
             }
-            Self::Backup { replicated, encoding, caller } => {
-                _ = caller.send(attempt(|| replicated.encode(encoding)));
+            Self::Backup { encode, caller } => {
+                _ = caller.send(attempt(encode));
                 Report::Nothing
             }
-            Self::Check { at, state } => {
-                let computed = catch_unwind(AssertUnwindSafe(move || codec::fingerprint(&state)));
+            Self::Check { at, compute } => {
+                let computed = catch_unwind(AssertUnwindSafe(compute));
                 Report::Fingerprint { at, fingerprint: computed.unwrap_or(None) }
             }
             Self::Trial { writer, request, command } => {
@@ -105,12 +112,12 @@ impl<S: StateMachine> Work<S> {
             }
             Self::Backup { .. } => Some(Report::Nothing),
             Self::Check { at, .. } => Some(Report::Fingerprint { at: *at, fingerprint: None }),
-            Self::Done(_) | Self::Trial { .. } | Self::Echo { .. } => None,
+            Self::Done(_) | Self::Piece { .. } | Self::Trial { .. } | Self::Echo { .. } => None,
         }
     }
 }
 
-impl<S: StateMachine> Report<S> {
+impl<S: Machine> Report<S> {
     pub(crate) fn pass_to(self, relay: &mut Relay, now: Instant) {
         match self {
             Self::Nothing => {}
@@ -119,6 +126,7 @@ impl<S: StateMachine> Report<S> {
             Self::Answered(requests) => relay.handle_answered(requests),
             Self::Members { desired, change } => relay.handle_desired_members(now, desired, change),
             Self::Confirmed(read) => relay.handle_confirmed(now, read),
+            Self::Store(report) => relay.handle_store_report(now, report),
             Self::Progress(applied) => relay.handle_progress(applied),
             Self::Snapshot { at, bytes } => relay.save_snapshot(now, at, bytes),
             Self::Fingerprint { at, fingerprint } => relay.handle_fingerprint(at, fingerprint),
@@ -131,9 +139,9 @@ impl<S: StateMachine> Report<S> {
 }
 
 /// Checks whether this program reads the `command` of another one without a loss.
-fn run_trial<S: StateMachine>(command: &[u8]) -> TrialResult {
+fn run_trial<S: Machine>(command: &[u8]) -> TrialResult {
     let tried = attempt(|| {
-        codec::try_command(command, S::migrate_command)?;
+        codec::try_command(command, S::migrated)?;
         Ok::<_, codec::DecodeError>(codec::echo::<S::Command>(command))
     });
     match tried {
@@ -144,7 +152,7 @@ fn run_trial<S: StateMachine>(command: &[u8]) -> TrialResult {
 }
 
 /// Checks whether `echo`, the encoding of another program, has the same value as `command`.
-fn compare_with_echo<S: StateMachine>(command: &[u8], echo: &[u8]) -> TrialResult {
+fn compare_with_echo<S: Machine>(command: &[u8], echo: &[u8]) -> TrialResult {
     let compared = attempt(|| {
         if codec::differs_from_echo::<S::Command>(command, echo) {
             return Err(LOOKS_EMPTY);

@@ -2,6 +2,7 @@
 
 mod cluster;
 mod directory;
+mod hurry;
 mod list;
 mod operator;
 mod remote;
@@ -13,12 +14,11 @@ use quorate::quorate_core::Storage as _;
 use quorate::simulated::{self, Notes, Options, Relay};
 use quorate::{Config, Index, NodeId};
 use quorate_sim::check::Linearizable;
-use quorate_sim::{
-    Boot, Delay, Family, Fault, FaultKind, Faults, Plan, Ratio, Records, Refused, Suite, World,
-};
+use quorate_sim::{Boot, Family, Fault, FaultKind, Faults, Records, Refused, Suite, World};
 
 use crate::held::Held;
 use cluster::{Cluster, Machines, SameStates, draw_limits};
+use hurry::hurry;
 use list::{Operation, Words};
 
 /// The number of seeds in a normal test run. `cargo xtask sim` runs more.
@@ -113,22 +113,6 @@ fn suite(name: &'static str, are_members_changing: bool) -> Suite<Cluster<InMemo
         .impaired(|world, id| world.law().is_some_and(|it: &SameStates| !it.voters.contains(&id)))
         .judge(Linearizable::whole(Words))
         .converges(Duration::from_secs(60), agree)
-}
-
-/// Limits the faults of messages, which stay when all others end. A vote must arrive before the
-/// next election, and an answer before its request ends.
-fn hurry(plan: &mut Plan) {
-    plan.knobs.loss = plan.knobs.loss.min(Ratio::percent(3));
-    let limit = |nanos: &mut u64, max_ms: u64| *nanos = (*nanos).min(max_ms * 1_000_000);
-    match &mut plan.knobs.delay {
-        Delay::Bimodal { slow_nanos, .. } => limit(slow_nanos, 100),
-        Delay::Exponential { min_nanos, mean_nanos } => {
-            limit(min_nanos, 5);
-            limit(mean_nanos, 20);
-        }
-        Delay::Pareto { min_nanos } => limit(min_nanos, 5),
-        _ => {}
-    }
 }
 
 /// More than half of the nodes have applied everything. The others may be cut off.

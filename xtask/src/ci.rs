@@ -265,7 +265,7 @@ fn names(list: &str, version: &str) -> bool {
 }
 
 /// The benchmarks, each with the directory of the crate that it measures.
-const BENCHES: [(&str, &str); 21] = [
+const BENCHES: [(&str, &str); 22] = [
     ("check", "check"),
     ("clocks", "clocks"),
     ("codec", "codec"),
@@ -274,6 +274,7 @@ const BENCHES: [(&str, &str); 21] = [
     ("core", "core"),
     ("crdt", "crdt"),
     ("host", "host"),
+    ("large_state", "redb"),
     ("membership", "membership"),
     ("million_keys", "coordination"),
     ("node", "quorate"),

@@ -19,7 +19,7 @@ pub(crate) use list::findings;
 use workshop::{Verdict, Workshop};
 
 /// The values of the argument `family`.
-pub const NAMES: [&str; 20] = [
+pub const NAMES: [&str; 21] = [
     "node",
     "kv",
     "raft",
@@ -32,6 +32,7 @@ pub const NAMES: [&str; 20] = [
     "partitioning",
     "pool",
     "postgres",
+    "redb",
     "resilience",
     "transactions",
     "transport",

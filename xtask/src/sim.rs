@@ -68,7 +68,8 @@ pub fn run(root: &Path, family: Option<&str>, hunt: Hunt) -> Result<(), String> 
 
 /// Returns the names of the families.
 pub fn names() -> impl Iterator<Item = &'static str> {
-    FAMILIES.iter().map(|family| family.name)
+    // The simulations of a family may be in several crates.
+    FAMILIES.chunk_by(|one, next| one.name == next.name).map(|parts| parts[0].name)
 }
 
 /// Returns milliseconds since 1970, so that runs at different times have different seeds.
@@ -216,6 +217,7 @@ const FAMILIES: &[Family] = &[
     Family { name: "sim", package: "quorate-sim", dir: "sim", filter: "a_correct", seeds: 200 },
     Family { name: "testing", package: "quorate-testing", dir: "testing", filter: "", seeds: 50 },
     Family { name: "node", package: "quorate", dir: "quorate", filter: "", seeds: 10 },
+    Family { name: "node", package: "quorate-redb", dir: "redb", filter: "", seeds: 10 },
     Family {
         name: "kv",
         package: "quorate-raft-store",

@@ -60,6 +60,18 @@ impl Drop for PartialFile {
     }
 }
 
+/// Deletes the files that a killed process has left in `directory`. A failure only wastes room.
+pub(super) fn remove_unfinished(directory: &Path) {
+    for file in fs::read_dir(directory).into_iter().flatten().flatten() {
+        let name = file.file_name();
+        let number =
+            name.to_str().and_then(|name| name.strip_prefix('.')?.strip_suffix(".partial"));
+        if number.is_some_and(|number| u64::from_str_radix(number, 16).is_ok()) {
+            _ = fs::remove_file(file.path());
+        }
+    }
+}
+
 fn directory_of(path: &Path) -> &Path {
     match path.parent() {
         Some(parent) if !parent.as_os_str().is_empty() => parent,

@@ -1,18 +1,32 @@
 //! Writes and checks the pieces of a backup. The documentation of `Backup` has the format.
 
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, UNIX_EPOCH};
 
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use quorate_consensus::{Index, LogId, Term};
 
 use super::{BackupError, BackupInfo};
+use crate::disk::Stream;
+use crate::error::ReadError;
 
 /// A whole backup. Its piece 0 is the head, and each further one a block.
 #[derive(Clone)]
 pub(crate) struct Pieces {
     head: Bytes,
     head_checksum: u32,
-    snapshot: Bytes,
+    content: Content,
+}
+
+/// The snapshot in a backup.
+#[derive(Clone)]
+pub(crate) enum Content {
+    Whole(Bytes),
+    /// A state on disk, whose blocks must be read in their order.
+    Streamed {
+        stream: Arc<Mutex<Stream>>,
+        bytes: u64,
+    },
 }
 
 /// Checks the blocks of a backup, in their order.
@@ -26,7 +40,7 @@ pub(super) struct Checker {
 }
 
 impl Pieces {
-    pub(crate) fn new(info: &BackupInfo, snapshot: Bytes) -> Self {
+    pub(crate) fn new(info: &BackupInfo, content: Content) -> Self {
         let micros = info.time.duration_since(UNIX_EPOCH).unwrap_or_default().as_micros();
         let mut head = BytesMut::with_capacity(HEAD_BYTES);
         head.extend_from_slice(MAGIC);
@@ -38,31 +52,64 @@ impl Pieces {
         head.put_u64_le(info.bytes);
         let head_checksum = crc32fast::hash(&head);
         head.put_u32_le(head_checksum);
-        Self { head: head.freeze(), head_checksum, snapshot }
+        Self { head: head.freeze(), head_checksum, content }
     }
 
-    /// Returns the size of the backup of a snapshot.
-    pub(crate) const fn file_bytes(snapshot_bytes: usize) -> u64 {
-        let blocks = snapshot_bytes.div_ceil(BLOCK_BYTES_MAX) + 1;
-        (HEAD_BYTES + snapshot_bytes + blocks * 2 * FIELD_BYTES) as u64
+    /// Like [`piece`](Self::piece), without blocking the runtime.
+    pub(crate) async fn fetch(self, number: u64) -> Result<Option<Bytes>, BackupError> {
+        match self.content {
+            Content::Whole(_) => self.piece(number),
+            Content::Streamed { .. } => super::blocking(move || self.piece(number)).await,
+        }
     }
 
     /// Returns the piece with this `number`, or `None` after the last one.
-    pub(crate) fn piece(&self, number: u64) -> Option<Bytes> {
-        let Some(block) = number.checked_sub(1) else { return Some(self.head.clone()) };
-        let length = self.snapshot.len();
-        let position = usize::try_from(block).ok()?;
-        if position > length.div_ceil(BLOCK_BYTES_MAX) {
-            return None;
+    pub(crate) fn piece(&self, number: u64) -> Result<Option<Bytes>, BackupError> {
+        let Some(block) = number.checked_sub(1) else { return Ok(Some(self.head.clone())) };
+        let length = self.content.bytes();
+        if block > length.div_ceil(BLOCK_BYTES_MAX as u64) {
+            return Ok(None);
         }
-        let start = length.min(position * BLOCK_BYTES_MAX);
-        let data = &self.snapshot[start..length.min(start + BLOCK_BYTES_MAX)];
+        let start = length.min(block * BLOCK_BYTES_MAX as u64);
+        let data = self.content.block_at(start).ok_or(ReadError::Stopped)?;
         let mut out = BytesMut::with_capacity(data.len() + 2 * FIELD_BYTES);
-        out.put_u32_le(u32::try_from(data.len()).ok()?);
-        out.extend_from_slice(data);
+        out.put_u32_le(u32::try_from(data.len()).expect("a block has at most 1 MiB"));
+        out.extend_from_slice(&data);
         let checksum = block_checksum(self.head_checksum, block, &out);
         out.put_u32_le(checksum);
-        Some(out.freeze())
+        Ok(Some(out.freeze()))
+    }
+}
+
+impl Content {
+    pub(crate) fn streamed(stream: Stream, bytes: u64) -> Self {
+        Self::Streamed { stream: Arc::new(Mutex::new(stream)), bytes }
+    }
+
+    /// Returns the size of the backup with this content.
+    pub(crate) const fn file_bytes(&self) -> u64 {
+        let blocks = self.bytes().div_ceil(BLOCK_BYTES_MAX as u64) + 1;
+        HEAD_BYTES as u64 + self.bytes() + blocks * 2 * FIELD_BYTES as u64
+    }
+
+    const fn bytes(&self) -> u64 {
+        match self {
+            Self::Whole(snapshot) => snapshot.len() as u64,
+            Self::Streamed { bytes, .. } => *bytes,
+        }
+    }
+
+    /// Returns `None` if the store has failed, or if the stream is not at `start`.
+    fn block_at(&self, start: u64) -> Option<Bytes> {
+        match self {
+            Self::Whole(snapshot) => {
+                let rest = snapshot.slice(usize::try_from(start).ok()?..);
+                Some(rest.slice(..rest.len().min(BLOCK_BYTES_MAX)))
+            }
+            Self::Streamed { stream, .. } => {
+                stream.lock().ok()?.read_at(start, BLOCK_BYTES_MAX).ok()?
+            }
+        }
     }
 }
 

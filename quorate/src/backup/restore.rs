@@ -1,6 +1,6 @@
 //! Verifies a backup, and makes a cluster of one from it.
 
-use std::io::Read;
+use std::io::{self, Read};
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
@@ -9,11 +9,15 @@ use quorate_consensus::raft::{HardState, Record, SnapshotMeta};
 use quorate_consensus::{Entry as RaftEntry, LogId, Membership, Payload, Term};
 use quorate_core::{NodeId, Wire as _};
 use quorate_raft_store::RaftStore;
+use quorate_wal::Directory;
 
-use super::format::{Checker, FIELD_BYTES, HEAD_BYTES};
-use super::{BackupError, BackupInfo};
+use super::file::{PartialFile, remove_unfinished};
+use super::format::HEAD_BYTES;
+use super::{BackupError, BackupInfo, Blocks};
 use crate::config::Config;
+use crate::disk::after_marker;
 use crate::entry::Entry;
+use crate::error::StartError;
 use crate::header::{Header, Label};
 use crate::start::{random, time_since_1970};
 use crate::{directory, offline};
@@ -34,7 +38,9 @@ use crate::{directory, offline};
 /// assert!(matches!(verify_backup(no_backup), Err(BackupError::NoBackup)));
 /// ```
 pub fn verify_backup(source: impl Read) -> Result<BackupInfo, BackupError> {
-    read_backup(source, |_| {})
+    let mut blocks = Blocks::open(source)?;
+    while blocks.next_block()?.is_some() {}
+    Ok(blocks.info)
 }
 
 /// Makes the empty directory of this node a cluster of one, with the state in a backup. Then start
@@ -45,7 +51,9 @@ pub fn verify_backup(source: impl Read) -> Result<BackupInfo, BackupError> {
 /// [`OtherCluster`](crate::ClientError::OtherCluster). The state learns of the restore by
 /// [`after_restore`](crate::StateMachine::after_restore).
 ///
-/// The whole backup is verified in memory before anything is written, so `source` may be a pipe.
+/// The whole backup is verified before the log is written, so `source` may be a pipe. A state in
+/// memory is read into memory. The backup of a state on disk is copied into the directory, and the
+/// next start moves it into the store, so the disk needs room for both.
 ///
 /// # Errors
 ///
@@ -70,31 +78,59 @@ pub fn verify_backup(source: impl Read) -> Result<BackupInfo, BackupError> {
 /// ```
 pub fn restore(config: &Config, source: impl Read) -> Result<BackupInfo, BackupError> {
     check_empty(config)?;
-    let (info, records) = restored_records(config, source, time_since_1970, random())?;
+    let mut copy = None;
+    let keep_piece = |piece: &[u8]| {
+        copy = Some(keep(config, copy.take(), piece)?);
+        Ok(())
+    };
+    let (info, records) = restored_records(config, source, time_since_1970, random(), keep_piece)?;
 
     // A pipe may have taken long, and a node may have run meanwhile.
     check_empty(config)?;
     let storage = offline::open(config, RaftStore::inline_marked)?;
-    let write = || {
-        directory::begin_restore(config)?;
-        directory::write_owner(config)?;
-        directory::remove_notes(config)?;
-        offline::append(&storage, records)?;
-        directory::end_restore(config)
-    };
-    write().map_err(|source| BackupError::Unfinished { path: config.data.clone(), source })?;
+    let unfinished = |source| BackupError::Unfinished { path: config.data.clone(), source };
+    directory::begin_restore(config).map_err(unfinished)?;
+    directory::write_owner(config).map_err(unfinished)?;
+    directory::remove_notes(config).map_err(unfinished)?;
+    if let Some(copy) = copy {
+        let path = directory::restored_path(config);
+        copy.finish().map_err(|error| {
+            unfinished(StartError::Folder { path, source: io::Error::other(error) })
+        })?;
+        directory::write_has_store(config).map_err(unfinished)?;
+    }
+    offline::append(&storage, records).map_err(unfinished)?;
+    directory::end_restore(config).map_err(unfinished)?;
     Ok(info)
 }
 
 /// Reads a backup, and returns the log of its restore. `clock` returns the time since 1970.
+///
+/// For a state on disk, the log has only a marker, and `keep` gets all pieces of the backup.
 pub(crate) fn restored_records(
     config: &Config,
     source: impl Read,
     clock: impl FnOnce() -> Duration,
     random: u64,
+    mut keep: impl FnMut(&[u8]) -> Result<(), BackupError>,
 ) -> Result<(BackupInfo, Vec<Record>), BackupError> {
-    let mut snapshot = BytesMut::new();
-    let info = read_backup(source, |data| snapshot.extend_from_slice(data))?;
+    let mut blocks = Blocks::open(source)?;
+    let head = blocks.piece.clone();
+    let first = blocks.next_block()?.unwrap_or_default();
+    let mut snapshot = BytesMut::from(&first[..]);
+    if let Some(stream) = after_marker(first) {
+        snapshot.truncate(snapshot.len() - stream.len());
+        keep(&head)?;
+        keep(&blocks.piece)?;
+        while blocks.next_block()?.is_some() {
+            keep(&blocks.piece)?;
+        }
+    } else {
+        while let Some(data) = blocks.next_block()? {
+            snapshot.extend_from_slice(&data);
+        }
+    }
+    let info = blocks.info;
     let now = clock();
     if let Ok(behind) = info.time.duration_since(UNIX_EPOCH + now) {
         return Err(BackupError::Clock { behind });
@@ -107,42 +143,28 @@ pub(crate) fn restored_records(
 
 fn check_empty(config: &Config) -> Result<(), BackupError> {
     directory::check_owner(config)?;
-    if directory::has_log(config)? {
+    if directory::has_log(config)? || directory::has_store(config)? {
         return Err(BackupError::NotEmpty { path: config.data.clone() });
     }
     Ok(())
 }
 
-/// Checks a backup, and passes each part of its snapshot to `take`.
-fn read_backup(
-    mut source: impl Read,
-    mut take: impl FnMut(&[u8]),
-) -> Result<BackupInfo, BackupError> {
-    let mut piece = Vec::new();
-    // Extends the piece to `bytes`, unless the source ends.
-    let mut fill = |piece: &mut Vec<u8>, bytes: usize| {
-        let missing = (bytes - piece.len()) as u64;
-        source.by_ref().take(missing).read_to_end(piece).map_err(BackupError::Io)
-    };
-    fill(&mut piece, HEAD_BYTES)?;
-    let (info, mut checker) = Checker::after_head(&piece)?;
-    while !checker.is_complete() {
-        piece.clear();
-        fill(&mut piece, FIELD_BYTES)?;
-        let length = piece.first_chunk().ok_or_else(|| checker.ended_after(piece.len()))?;
-        let block_bytes = checker.block_bytes(*length)?;
-        fill(&mut piece, block_bytes)?;
-        if piece.len() < block_bytes {
-            return Err(checker.ended_after(piece.len()));
+/// Appends `piece` to the copy of a backup in the directory, which it creates first.
+fn keep(
+    config: &Config,
+    copy: Option<PartialFile>,
+    piece: &[u8],
+) -> Result<PartialFile, BackupError> {
+    let copy = match copy {
+        Some(copy) => copy,
+        None => {
+            Directory::new(&config.data)
+                .map_err(|source| BackupError::File { path: config.data.clone(), source })?;
+            remove_unfinished(&config.data);
+            PartialFile::create(directory::restored_path(config))?
         }
-        take(checker.check_block(&piece)?);
-    }
-    checker.check_end()?;
-    piece.clear();
-    if fill(&mut piece, 1)? > 0 {
-        return Err(checker.corrupt());
-    }
-    Ok(info)
+    };
+    copy.append(piece)
 }
 
 /// Returns the log of a node that is alone after the entry `last`, or `None` if the snapshot is
@@ -176,7 +198,12 @@ fn records_of(
 }
 
 /// Returns the pieces of the snapshot of `node` alone: its `header`, and the `rest`.
-fn snapshot_records(node: NodeId, last: LogId, header: Bytes, mut rest: Bytes) -> Vec<Record> {
+pub(crate) fn snapshot_records(
+    node: NodeId,
+    last: LogId,
+    header: Bytes,
+    mut rest: Bytes,
+) -> Vec<Record> {
     let meta = SnapshotMeta { last, membership: Arc::new(Membership::of([node])), writer: node };
     let mut records = Vec::new();
     let mut offset = 0;

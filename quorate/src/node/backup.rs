@@ -11,14 +11,15 @@ use crate::backup::{Backup, BackupError, BackupInfo, Pieces};
 use crate::codec::{Form, Prefixes};
 use crate::error::ReadError;
 use crate::header::Label;
-use crate::machine::StateMachine;
+use crate::machine::Machine;
 use crate::replicated::Encoding;
 use crate::start::time_since_1970;
 use crate::work::Work;
 
-impl<S: StateMachine> Node<S> {
+impl<S: Machine> Node<S> {
     /// Makes a backup that contains every write that was acknowledged before this call. Any node
-    /// can make one, and writes continue meanwhile. It needs as much memory as a snapshot.
+    /// can make one, and writes continue meanwhile. A state in memory needs as much memory as for a
+    /// snapshot. A state on disk is read once before this call returns, and then piece by piece.
     ///
     /// # Errors
     ///
@@ -37,8 +38,11 @@ impl<S: StateMachine> Node<S> {
     /// ```
     pub async fn backup(&self) -> Result<Backup, BackupError> {
         let pieces = self.encode_backup(Duration::MAX).await?;
-        let pieces = (0..).map_while(move |number| pieces.piece(number)).map(Ok);
-        Backup::from_pieces(stream::iter(pieces).boxed()).await
+        let pieces = stream::try_unfold(0, move |number| {
+            let piece = pieces.clone().fetch(number);
+            async move { Ok(piece.await?.map(|piece| (piece, number + 1))) }
+        });
+        Backup::from_pieces(pieces.boxed()).await
     }
 
     /// Encodes the state in the first form that reads back.
@@ -52,15 +56,15 @@ impl<S: StateMachine> Node<S> {
             let label = Label::of(identity.clone());
             let encoding = Encoding { label, form, prefixes: Prefixes::Allowed };
             let last = self.view(ReadPolicy::Lease, patience, move |view| {
-                let replicated = Box::new(view.replicated.clone());
-                view.work.push(Work::Backup { replicated, encoding, caller });
-                view.last
+                let encode = view.keeper.backup(view.current, encoding);
+                view.work.push(Work::Backup { encode, caller });
+                view.current.applied
             });
             let last = last.await?;
             let time = UNIX_EPOCH + time_since_1970();
             match encoded.await.map_err(|_| ReadError::Stopped)? {
                 Ok(snapshot) => {
-                    let bytes = Pieces::file_bytes(snapshot.len());
+                    let bytes = snapshot.file_bytes();
                     let info = BackupInfo { cluster: identity.id, last, time, bytes };
                     return Ok(Pieces::new(&info, snapshot));
                 }

@@ -7,10 +7,10 @@ use tokio::time::timeout;
 
 use super::Node;
 use crate::health::Health;
-use crate::machine::StateMachine;
+use crate::machine::Machine;
 use crate::status::{PeerProblem, Reason, Status};
 
-impl<S: StateMachine> Node<S> {
+impl<S: Machine> Node<S> {
     /// Checks whether this node is live and ready, for the probes of a supervisor or a load
     /// balancer. Takes about a second if the node is not ready, and 5 s if it hangs. Needs the
     /// timer of a tokio runtime.

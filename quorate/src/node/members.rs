@@ -7,12 +7,12 @@ use quorate_transport::tcp::AddressError;
 use super::Node;
 use crate::entry::Member;
 use crate::error::WriteError;
-use crate::machine::StateMachine;
+use crate::machine::Machine;
 use crate::meter::Kind;
 use crate::relay::{Content, Relay};
 use crate::state::Caller;
 
-impl<S: StateMachine> Node<S> {
+impl<S: Machine> Node<S> {
     /// Adds `node` to the cluster, and waits until it votes. For a member, changes its address. A
     /// read replica becomes a voter.
     ///

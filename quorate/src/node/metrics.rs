@@ -11,10 +11,10 @@ use prometheus_client::registry::{Registry, Unit};
 
 use super::Node;
 use crate::error::ReadError;
-use crate::machine::StateMachine;
+use crate::machine::Machine;
 use crate::status::Status;
 
-impl<S: StateMachine> Node<S> {
+impl<S: Machine> Node<S> {
     /// Returns the metrics of this node as `OpenMetrics` text, for a program with an HTTP server of
     /// its own. Other programs set [`Config::http_address`](crate::Config::http_address).
     ///

@@ -10,13 +10,13 @@ use quorate_core::Instant;
 use super::Node;
 use crate::error::ReadError;
 use crate::follow::Commands;
-use crate::machine::StateMachine;
+use crate::machine::Machine;
 use crate::meter::Kind;
 use crate::relay::Relay;
 use crate::reply::Reply;
 use crate::state::{Task, View};
 
-impl<S: StateMachine> Node<S> {
+impl<S: Machine<State = V>, V: 'static> Node<S, V> {
     /// Reads the state of this node, which contains every write that was acknowledged before this
     /// call, at any node.
     ///
@@ -54,7 +54,7 @@ impl<S: StateMachine> Node<S> {
     /// ```
     pub async fn read<R: Send + 'static>(
         &self,
-        read: impl FnOnce(&S) -> R + Send + 'static,
+        read: impl FnOnce(&V) -> R + Send + 'static,
     ) -> Result<R, ReadError> {
         self.read_with(ReadPolicy::Lease, read).await
     }
@@ -97,7 +97,7 @@ impl<S: StateMachine> Node<S> {
     pub async fn read_stale<R: Send + 'static>(
         &self,
         max_age: Duration,
-        read: impl FnOnce(&S) -> R + Send + 'static,
+        read: impl FnOnce(&V) -> R + Send + 'static,
     ) -> Result<R, ReadError> {
         self.read_with(ReadPolicy::Stale { max_age, max_lag: u64::MAX }, read).await
     }
@@ -136,18 +136,22 @@ impl<S: StateMachine> Node<S> {
     /// ```
     pub async fn wait_for<R: Send + 'static>(
         &self,
-        mut read: impl FnMut(&S) -> Option<R> + Send + 'static,
+        mut read: impl FnMut(&V) -> Option<R> + Send + 'static,
     ) -> Result<R, ReadError> {
         let (sender, result) = oneshot::channel();
         let mut sender = Some(sender);
         // Returns whether the watch is over.
-        let watch = Box::new(move |state: Option<&S>| {
+        let watch = Box::new(move |state: Option<&V>| {
             if sender.as_ref().is_none_or(oneshot::Sender::is_canceled) {
                 return true;
             }
             let Some(state) = state else { return false };
             // A panic ends the watch, and continues in the caller.
             let seen = catch_unwind(AssertUnwindSafe(|| read(state))).transpose();
+            if S::check_store(state).is_err() {
+                // Dropping the sender tells the caller that the node has stopped.
+                return true;
+            }
             let Some(seen) = seen else { return false };
             if let Some(sender) = sender.take() {
                 _ = sender.send(seen);
@@ -198,18 +202,18 @@ impl<S: StateMachine> Node<S> {
     /// ```
     pub async fn follow<R: Send + 'static>(
         &self,
-        read: impl FnOnce(&S) -> R + Send + 'static,
+        read: impl FnOnce(&V) -> R + Send + 'static,
     ) -> Result<(R, Commands<S>), ReadError> {
-        let begin = |view: View<'_, S>| (read(&view.replicated.state), view.followers.add());
+        let begin = |view: View<'_, S>| (read(view.state()), view.followers.add());
         self.observe(Kind::Read, self.view(ReadPolicy::Lease, Duration::MAX, begin)).await
     }
 
     async fn read_with<R: Send + 'static>(
         &self,
         policy: ReadPolicy,
-        read: impl FnOnce(&S) -> R + Send + 'static,
+        read: impl FnOnce(&V) -> R + Send + 'static,
     ) -> Result<R, ReadError> {
-        let seen = self.view(policy, Duration::MAX, |view| read(&view.replicated.state));
+        let seen = self.view(policy, Duration::MAX, |view| read(view.state()));
         self.observe(Kind::Read, seen).await
     }
 
@@ -224,7 +228,7 @@ impl<S: StateMachine> Node<S> {
         let (reply, result) =
             Reply::new(&self.shared.open, limit).ok_or(ReadError::Full { limit })?;
         let call = Box::new(move |view: Result<View<'_, S>, ReadError>| {
-            reply.send(view.map(|view| catch_unwind(AssertUnwindSafe(|| read(view)))));
+            reply.send(view.and_then(|view| view.run(read)));
         });
         self.give(move |relay, now| Task::Read(relay.read_within(now, policy, patience), call))?;
         let outcome = result.await.map_err(|_| ReadError::Stopped)?;

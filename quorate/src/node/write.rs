@@ -9,12 +9,12 @@ use super::{Node, RequestKey};
 use crate::codec;
 use crate::error::WriteError;
 use crate::identity::Identity;
-use crate::machine::StateMachine;
+use crate::machine::Machine;
 use crate::meter::Kind;
 use crate::relay::{Content, Relay};
 use crate::state::Caller;
 
-impl<S: StateMachine> Node<S> {
+impl<S: Machine> Node<S> {
     /// Applies `command` on every node, and returns the answer of the state. Every node accepts
     /// writes. The command is applied once, even if the leader changes meanwhile.
     ///
@@ -47,7 +47,7 @@ impl<S: StateMachine> Node<S> {
     /// }
     /// ```
     pub async fn write(&self, command: S::Command) -> Result<S::Answer, WriteError> {
-        let needs_version_2 = S::needs_version_2(&command);
+        let needs_version_2 = S::is_version_2(&command);
         let command = self.encode(&command);
         let written = async {
             let content = Content::Command(command?);
@@ -102,7 +102,7 @@ impl<S: StateMachine> Node<S> {
         key: RequestKey,
         command: S::Command,
     ) -> Result<S::Answer, WriteError> {
-        let needs_version_2 = S::needs_version_2(&command);
+        let needs_version_2 = S::is_version_2(&command);
         let command = self.encode(&command);
         let RequestKey { client, number } = key;
         let written = async {

@@ -78,7 +78,7 @@ impl Relay {
             waits_for: self.waits_for(),
             peer_problems: self.peer_problems(),
             other_programs: self.other_programs().collect(),
-            warnings: self.bootstrap_warning().into_iter().collect(),
+            warnings: self.bootstrap_warning().into_iter().chain(self.copy_warning()).collect(),
             is_disk_full: self.is_disk_full,
             failed_snapshots: self.saving.failures,
             snapshot_error: self.saving.error.clone(),

@@ -13,6 +13,7 @@
 //! 133  trial reply     request | u8 0 accepted; u8 1 refused | reason; u8 2 | echo as `Bytes`
 //! 134  transfer        u64 term | u8 0 for any voter, or u8 1 and u64 node
 //! 135  raft            varint number of the directory of the sender, above 0 | as for kind 1
+//! 136  copy            as in `copies/message.rs`
 //!
 //! member    as in an entry; 1 = votes, 0 = does not vote
 //! details   credentials | u64 last term | u64 program | u8 can vote | u64 applied | check
@@ -32,6 +33,7 @@ use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use quorate_consensus::{Index, LogId, Term, raft};
 use quorate_core::{DecodeError, NodeId, Wire, varint};
 
+use super::copies::CopyMessage;
 use crate::directory_numbers::DirectoryNumbers;
 use crate::entry::{Entry, Member};
 use crate::identity::Credentials;
@@ -68,6 +70,8 @@ pub(super) enum Body {
         request: Request,
         result: TrialResult,
     },
+    /// A part of the transfer of a state on disk.
+    Copy(CopyMessage),
     /// Asks the leader of `term` to hand leadership over.
     Transfer {
         term: Term,
@@ -164,6 +168,10 @@ impl Wire for Message {
                 encode_request(*request, out);
                 result.encode(out);
             }
+            Body::Copy(message) => {
+                out.put_u8(COPY);
+                message.encode(out);
+            }
             Body::Transfer { term, to } => {
                 out.put_u8(TRANSFER);
                 out.put_u64_le(term.0);
@@ -201,6 +209,7 @@ impl Wire for Message {
                 request: decode_request(input)?,
                 result: TrialResult::decode(input)?,
             },
+            COPY => Body::Copy(CopyMessage::decode(input)?),
             TRANSFER => Body::Transfer {
                 term: Term(input.try_get_u64_le()?),
                 to: decode_option("target", input)?.map(NodeId),
@@ -368,6 +377,7 @@ impl fmt::Display for Message {
         match &self.body {
             Body::Raft { message, .. } => write!(f, "{message}"),
             Body::Requests(entries) => write!(f, "Requests count={}", entries.len()),
+            Body::Copy(message) => write!(f, "{message}"),
             Body::Probe { number } => write!(f, "Probe {number:x}"),
             Body::ProbeReply(reply) => {
                 let ProbeReply { number, term, last_index, members, .. } = &**reply;
@@ -398,3 +408,4 @@ const TRIAL: u8 = 132;
 const TRIAL_REPLY: u8 = 133;
 const TRANSFER: u8 = 134;
 const NUMBERED_RAFT: u8 = 135;
+const COPY: u8 = 136;

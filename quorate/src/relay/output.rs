@@ -7,6 +7,7 @@ use quorate_consensus::raft;
 use quorate_consensus::{Entry, Index, LogId};
 use quorate_core::NodeId;
 
+use super::StoreOrder;
 use crate::directory_numbers::DirectoryNumbers;
 use crate::error::{ReadError, WriteError};
 use crate::identity::Identity;
@@ -63,6 +64,8 @@ pub enum Delivery {
         /// The last entry of that state. It is delivered next.
         at: Index,
     },
+    /// The store of a state on disk should act, and its reports be passed to the core.
+    Store(StoreOrder),
     /// The last applied entry should be passed to `handle_progress`.
     ProgressDue,
     /// A command should be read but not applied, and the result passed to `answer_trial`.
@@ -151,6 +154,7 @@ impl fmt::Display for Delivery {
             Self::Skipped(entry) => write!(f, "Skipped {}", entry.id()),
             Self::SnapshotDue { at, .. } => write!(f, "SnapshotDue at {at}"),
             Self::CheckDue { at } => write!(f, "CheckDue at {at}"),
+            Self::Store(order) => write!(f, "Store {order}"),
             Self::ProgressDue => f.write_str("ProgressDue"),
             Self::Echo { reader, request, .. } => write!(f, "Echo {request} from {reader}"),
             Self::Trial { writer, request, .. } => write!(f, "Trial {request} from {writer}"),

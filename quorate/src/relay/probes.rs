@@ -344,7 +344,7 @@ impl Relay {
             can_vote: self.can_vote(),
             applied: self.applied,
             check: self.checks.own,
-            skips: self.skips.notes.clone(),
+            skips: self.valid_notes(),
             directories: self.directories.stored.clone(),
         });
         ProbeReply { number, term: status.term, last_index: status.last_index, members, details }

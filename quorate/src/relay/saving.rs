@@ -30,6 +30,8 @@ pub(super) struct Saving {
     log_bytes: usize,
     /// The value of `log_bytes` at which the next one is due.
     due_bytes: usize,
+    /// The longest part of a state on disk that a follower has copied since the last snapshot.
+    pub(super) copied_bytes: usize,
     /// Set if the entries up to this one must leave the log as soon as possible.
     forced_compaction: Option<Index>,
     stage: Stage,
@@ -72,6 +74,7 @@ impl Saving {
             random: SplitMix64::new(seed),
             log_bytes: 0,
             due_bytes: 0,
+            copied_bytes: 0,
             forced_compaction: None,
             stage: Stage::Idle,
             form: Form::default(),
@@ -121,6 +124,7 @@ impl Saving {
         let extra = self.random.below(1 + min as u64 / 4);
         self.due_bytes = min.saturating_add(usize::try_from(extra).unwrap_or(0));
         self.log_bytes = 0;
+        self.copied_bytes = 0;
     }
 }
 
@@ -181,8 +185,10 @@ impl Relay {
             self.saving.forced_compaction = None;
             return;
         }
+        // While a state on disk is copied, the log may also grow by twice the size of the copy.
+        let excess_bytes = log_bytes.saturating_sub(self.saving.copied_bytes.saturating_mul(2));
         let may_wait =
-            forced_compaction.is_none() && log_bytes < due_bytes.saturating_mul(POSTPONED_LOGS);
+            forced_compaction.is_none() && excess_bytes < due_bytes.saturating_mul(POSTPONED_LOGS);
         if self.delivered <= snapshot_index || (may_wait && self.should_postpone_snapshot()) {
             return;
         }

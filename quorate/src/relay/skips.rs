@@ -73,7 +73,8 @@ impl Relay {
             details.is_some_and(|it| it.applied >= id.index && !it.skips.contains(&id))
         };
         // Skipping an entry that a member has applied would make the states differ.
-        let applier = self.other_members().find(has_applied);
+        let own = self.has_store_applied(id.index).then_some(self.config.node);
+        let applier = own.or_else(|| self.other_members().find(has_applied));
         if let Some(node) = applier {
             self.notify(Event::NotSkipped { entry: id, node });
             if let Some(held) = &mut self.skips.held {
@@ -98,6 +99,16 @@ impl Relay {
         let voters = self.raft.membership().voters.iter().copied();
         let problem = |node| PeerProblem { node, reason: Reason::DoesNotSkip { index: id.index } };
         voters.filter(|node| !self.has_note(*node, id)).map(problem).collect()
+    }
+
+    /// Returns the notes that peers may count. An entry that the store has applied stays applied.
+    pub(super) fn valid_notes(&self) -> Vec<LogId> {
+        self.skips
+            .notes
+            .iter()
+            .copied()
+            .filter(|note| !self.has_store_applied(note.index))
+            .collect()
     }
 
     fn has_note(&self, node: NodeId, id: LogId) -> bool {

@@ -9,6 +9,7 @@ use quorate_core::{Instant, SplitMix64, StorageError};
 use super::bootstrap::Bootstrap;
 use super::checks::Checks;
 use super::contacts::Contacts;
+use super::copies::{Copies, StoreFacts};
 use super::directories::Directories;
 use super::members::Members;
 use super::open::OpenRequests;
@@ -35,6 +36,8 @@ pub(crate) struct Setup {
     pub(crate) seed: u64,
     pub(crate) limits: Limits,
     pub(crate) notes: Notes,
+    /// `None` for a state in memory.
+    pub(crate) store: Option<StoreFacts>,
 }
 
 /// The facts that are stored beside the records of a node.
@@ -92,6 +95,49 @@ impl Restored {
     pub(crate) const fn is_empty(&self) -> bool {
         !self.stored.has_hard_state
     }
+
+    /// Returns whether the log has an entry or a snapshot, which that of `found_alone` has not.
+    pub(crate) fn has_entries(&self) -> bool {
+        self.raft.status().last_index > Index::ZERO
+    }
+
+    /// Checks that a store belongs to these records.
+    pub(crate) fn check_store(
+        &self,
+        config: &Config,
+        store: &StoreFacts,
+    ) -> Result<(), StartError> {
+        // The store has the former identity until its first commit after a restore or a recovery.
+        let is_recovered = |own: &Identity, found| own.replaces(found) && self.reaches(store.last);
+        let reason = match (&self.identity, &store.identity) {
+            (None, Some(_)) => NO_LOG,
+            (Some(own), Some(found)) if own.id != found.id && !is_recovered(own, found) => {
+                "its store is from another cluster; bring its own back, or empty the directory"
+            }
+            _ if store.last.index < self.raft.status().snapshot_index => {
+                "its store is missing or older than its log; bring it back, or empty the directory"
+            }
+            _ => return Ok(()),
+        };
+        Err(StartError::OtherState { path: config.data.clone(), reason })
+    }
+
+    /// Returns whether the log or its snapshot has the committed `entry`.
+    pub(crate) fn reaches(&self, entry: LogId) -> bool {
+        entry.index <= self.raft.status().snapshot_index
+            || self.raft.term_at(entry.index) == Some(entry.term)
+    }
+
+    /// A sole voter gets no lost entry back. Its store would take new entries for the lost ones.
+    fn check_log(&self, config: &Config, store: &StoreFacts) -> Result<(), StartError> {
+        let membership = self.raft.membership();
+        let is_alone = !membership.is_joint() && membership.voters.iter().eq([&config.node]);
+        if is_alone && !self.raft.status().is_log_lost && !self.reaches(store.last) {
+            let reason = "its log has lost entries that its store has; call `recover_alone`";
+            return Err(StartError::OtherState { path: config.data.clone(), reason });
+        }
+        Ok(())
+    }
 }
 
 impl Relay {
@@ -101,9 +147,13 @@ impl Relay {
         records: impl Iterator<Item = Result<Record, StorageError>>,
         clock: impl Fn() -> Instant,
     ) -> Result<Self, StartError> {
-        let Setup { config, program, generation, seed, limits, notes } = setup;
+        let Setup { config, program, generation, seed, limits, notes, store } = setup;
         let mut random = SplitMix64::new(seed);
         let restored = restore(&config, records, random.next_u64(), clock())?;
+        if let Some(store) = &store {
+            restored.check_store(&config, store)?;
+            restored.check_log(&config, store)?;
+        }
         let now = clock();
         let is_empty = restored.is_empty();
         let Restored { raft, identity, stored, members } = restored;
@@ -131,6 +181,7 @@ impl Relay {
             open: OpenRequests::default(),
             reads: Reads::default(),
             saving: Saving::new(random.next_u64(), limits),
+            copies: store.map(Copies::new),
             checks: Checks::new(now),
             skips: Skips::new(notes.skips),
             transfers: Vec::new(),
@@ -150,16 +201,21 @@ impl Relay {
             foreign_messages: 0,
             random,
         };
-        if notes.is_replaced && !is_empty {
-            relay.notify(Event::Replaced);
-        }
-        if notes.is_in_doubt {
-            relay.begin_doubt();
-        }
-        relay.announce_identity();
-        relay.begin_barrier_read();
-        relay.tick();
+        relay.begin(notes.is_replaced && !is_empty, notes.is_in_doubt);
         Ok(relay)
+    }
+
+    fn begin(&mut self, is_replaced: bool, is_in_doubt: bool) {
+        if is_replaced {
+            self.notify(Event::Replaced);
+        }
+        if is_in_doubt {
+            self.begin_doubt();
+        }
+        self.announce_identity();
+        self.begin_store();
+        self.begin_barrier_read();
+        self.tick();
     }
 }
 
@@ -237,3 +293,5 @@ pub(super) fn raft_config(config: &Config) -> raft::Config {
     raft.read_timeout = config.request_timeout;
     raft
 }
+
+pub(crate) const NO_LOG: &str = "its log is missing; bring that back, or empty the directory";

@@ -26,6 +26,8 @@ pub(super) struct Stored {
     pub(super) has_version_2: bool,
     /// The write of the first hard state; 0 if an earlier generation has written it.
     first_hard_state: WriteId,
+    /// The write of the first term above 0, after which the node never counts as empty again.
+    first_term: Option<WriteId>,
     /// Whether the peers may learn the identity.
     is_announced: bool,
     /// The id of the cluster in the snapshot that is being written, or 0.
@@ -50,6 +52,9 @@ struct NewestSnapshot {
 impl Stored {
     /// Learns the identity in the latest record, and passes its addresses to `members`.
     pub(super) fn learn(&mut self, record: &Record, members: &mut Members) {
+        if matches!(record, Record::HardState(state) if state.term.0 > 0) {
+            self.first_term.get_or_insert(self.last_write);
+        }
         match record {
             Record::HardState(_) if !self.has_hard_state => {
                 self.has_hard_state = true;
@@ -89,6 +94,10 @@ impl Stored {
             }
             Record::HardState(_) | Record::Compact { .. } => {}
         }
+    }
+
+    pub(super) fn has_durable_term(&self) -> bool {
+        self.first_term.is_some_and(|write| write <= self.durable)
     }
 
     fn learn_header(&mut self, identity: Identity, last: Index, writer: NodeId) {

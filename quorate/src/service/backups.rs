@@ -1,4 +1,4 @@
-//! The backups that remote clients are fetching. Each holds an encoded state in memory.
+//! The backups that remote clients are fetching. Each holds an encoded state, or a view of a store.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
@@ -11,7 +11,7 @@ use tokio::time::{Instant, sleep};
 use crate::backup::{BackupError, Pieces};
 use crate::calls::Answer;
 use crate::client::ClientError;
-use crate::machine::StateMachine;
+use crate::machine::Machine;
 use crate::node::Node;
 use crate::start::random;
 
@@ -30,18 +30,25 @@ struct KeptBackup {
 
 impl Backups {
     /// Returns a piece of a backup. Asking for one after the last frees the backup.
-    pub(super) fn piece(&self, backup: u64, piece: u64) -> Result<Answer, ClientError> {
+    pub(super) async fn piece(&self, backup: u64, piece: u64) -> Result<Answer, ClientError> {
+        let fetched = self.pieces_of(backup)?.fetch(piece).await;
+        if let Some(value) =
+            fetched.map_err(|error| ClientError::Refused { reason: error.to_string() })?
+        {
+            return Ok(Answer::Value { index: Index::ZERO, value });
+        }
+        lock(&self.kept).remove(&backup);
+        Ok(Answer::Done)
+    }
+
+    fn pieces_of(&self, backup: u64) -> Result<Pieces, ClientError> {
         let mut kept = lock(&self.kept);
         let Some(found) = kept.get_mut(&backup) else {
             let reason = "the node has restarted, or has dropped the idle backup";
             return Err(ClientError::Refused { reason: reason.to_owned() });
         };
         found.used_at = Instant::now();
-        if let Some(value) = found.pieces.piece(piece) {
-            return Ok(Answer::Value { index: Index::ZERO, value });
-        }
-        kept.remove(&backup);
-        Ok(Answer::Done)
+        Ok(found.pieces.clone())
     }
 
     /// Returns whether there is room for another backup. Makes room if one is probably abandoned.
@@ -63,7 +70,7 @@ impl Default for Backups {
     }
 }
 
-impl<S: StateMachine> Node<S> {
+impl<S: Machine> Node<S> {
     pub(super) async fn begin_remote_backup(
         &self,
         patience: Duration,
@@ -112,18 +119,19 @@ const KEPT_FOR: Duration = Duration::from_secs(600);
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::backup::verify_backup;
+    use crate::backup::{Content, verify_backup};
 
     #[test]
     fn a_new_backup_displaces_only_the_one_that_was_idle_longest() {
         let file = include_bytes!("../../tests/vectors/backup_1");
-        let pieces = Pieces::new(&verify_backup(&file[..]).expect("it is whole"), "".into());
+        let pieces =
+            Pieces::new(&verify_backup(&file[..]).expect("it is whole"), Content::Whole("".into()));
         let backups = Backups::default();
         for (backup, idle_seconds) in [(1, 31), (2, 32)] {
             let used_at = Instant::now() - Duration::from_secs(idle_seconds);
             lock(&backups.kept).insert(backup, KeptBackup { pieces: pieces.clone(), used_at });
         }
         assert!(backups.make_room());
-        assert!(backups.piece(1, 0).is_ok() && backups.piece(2, 0).is_err());
+        assert!(backups.pieces_of(1).is_ok() && backups.pieces_of(2).is_err());
     }
 }

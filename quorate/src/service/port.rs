@@ -13,7 +13,7 @@ use crate::calls::{BODY_BYTES_MAX, Reply};
 use crate::client::ClientError;
 use crate::config::Config;
 use crate::error::StartError;
-use crate::machine::StateMachine;
+use crate::machine::Machine;
 use crate::node::Node;
 use crate::security::Access;
 use crate::status::Status;
@@ -28,7 +28,7 @@ pub(crate) struct ClientPort {
 
 impl ClientPort {
     /// Listens at the address in `config`, if it has one. Calls are refused until `node` is set.
-    pub(crate) async fn open<S: StateMachine>(
+    pub(crate) async fn open<S: Machine>(
         config: &Config,
         mut rpc: rpc::Config,
         node: Arc<OnceLock<Node<S>>>,

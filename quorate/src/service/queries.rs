@@ -16,19 +16,19 @@ use crate::backlog::Backlog;
 use crate::calls::{Answer, Mode};
 use crate::client::ClientError;
 use crate::codec::{self, DecodeError};
-use crate::machine::StateMachine;
+use crate::machine::Machine;
 use crate::node::Node;
 use crate::query::Query;
 use crate::state::View;
 
 /// The served queries, by their names.
-pub(super) struct Queries<S> {
+pub(super) struct Queries<S: Machine> {
     served: RwLock<BTreeMap<&'static str, Served<S>>>,
     /// The room for queries that wait until they are ready.
     waits: Semaphore,
 }
 
-struct Served<S> {
+struct Served<S: Machine> {
     type_id: TypeId,
     decode: Decode<S>,
 }
@@ -36,31 +36,31 @@ struct Served<S> {
 type Decode<S> = fn(&[u8]) -> Result<Box<dyn Decoded<S>>, DecodeError>;
 
 /// A query of any type.
-pub(super) trait Decoded<S>: Send {
-    fn is_ready(&self, state: &S) -> bool;
+pub(super) trait Decoded<S: Machine>: Send {
+    fn is_ready(&self, state: &S::State) -> bool;
 
     /// Runs the query on the state after the entry `index`.
-    fn run(self: Box<Self>, index: Index, state: &S) -> Result<Answer, ClientError>;
+    fn run(self: Box<Self>, index: Index, state: &S::State) -> Result<Answer, ClientError>;
 }
 
-impl<S: StateMachine, Q: Query<S>> Decoded<S> for Q {
-    fn is_ready(&self, state: &S) -> bool {
+impl<S: Machine, Q: Query<S>> Decoded<S> for Q {
+    fn is_ready(&self, state: &S::State) -> bool {
         Query::is_ready(self, state)
     }
 
-    fn run(self: Box<Self>, index: Index, state: &S) -> Result<Answer, ClientError> {
+    fn run(self: Box<Self>, index: Index, state: &S::State) -> Result<Answer, ClientError> {
         value_of(index, &Query::run(*self, state))
     }
 }
 
 /// The result of passing a query to the state.
-enum Attempt<S> {
+enum Attempt<S: Machine> {
     Answered(Answer),
     /// The query has not run, because its client has too many unread answers.
     Postponed(Box<dyn Decoded<S>>),
 }
 
-impl<S> Queries<S> {
+impl<S: Machine> Queries<S> {
     pub(super) fn new(max_waits: usize) -> Self {
         let waits = Semaphore::new(max_waits.min(Semaphore::MAX_PERMITS));
         Self { served: RwLock::default(), waits }
@@ -83,7 +83,7 @@ impl<S> Queries<S> {
     }
 }
 
-impl<S: StateMachine> Node<S> {
+impl<S: Machine> Node<S> {
     /// Lets remote clients send the query `Q` to this node. [`Client`](crate::Client) has an
     /// example.
     ///
@@ -122,10 +122,10 @@ impl<S: StateMachine> Node<S> {
         // This call is polled only while its client reads, so at most one further answer waits.
         let _turn = backlog.turn.lock().await;
         let run = move |view: View<'_, S>| {
-            let state = &view.replicated.state;
+            let state = view.state();
             guarded(|| match mode {
                 Mode::WhenReady { .. } if !query.is_ready(state) => Ok(Answer::Done),
-                _ => query.run(view.last.index, state),
+                _ => query.run(view.current.applied.index, state),
             })
         };
         // The state was new enough for the first attempt, and never goes back.
@@ -148,7 +148,7 @@ impl<S: StateMachine> Node<S> {
             }
         };
         let ran = self.view(policy, patience, move |view| {
-            guarded(|| attempt(query, view.last.index, &view.replicated.state, &backlog))
+            guarded(|| attempt(query, view.current.applied.index, view.state(), &backlog))
         });
         ran.await?
     }
@@ -164,7 +164,7 @@ impl<S: StateMachine> Node<S> {
         let _permit = self.service().queries.waits.try_acquire().map_err(|_| ClientError::Busy)?;
         let deadline = Instant::now() + within.min(WAIT_MAX);
         let mut waiting = Some(query);
-        let mut run_if_ready = move |state: &S| {
+        let mut run_if_ready = move |state: &S::State| {
             let run = || match waiting.take_if(|query| query.is_ready(state)) {
                 Some(query) => attempt(query, Index::ZERO, state, &backlog).map(Some),
                 None => Ok(None),
@@ -173,7 +173,7 @@ impl<S: StateMachine> Node<S> {
         };
         // A node that is cut off fails here, so that its client asks another one. The first check
         // is a part of this read, because on a slow link the time may be over afterwards.
-        let check = move |view: View<'_, S>| (run_if_ready(&view.replicated.state), run_if_ready);
+        let check = move |view: View<'_, S>| (run_if_ready(view.state()), run_if_ready);
         let (result, run_if_ready) = self.view(ReadPolicy::Lease, patience, check).await?;
         if let Some(result) = result {
             return result;
@@ -187,10 +187,10 @@ impl<S: StateMachine> Node<S> {
 }
 
 /// Runs `query` on the state after the entry `index`, unless `backlog` is full.
-fn attempt<S>(
+fn attempt<S: Machine>(
     query: Box<dyn Decoded<S>>,
     index: Index,
-    state: &S,
+    state: &S::State,
     backlog: &Arc<Backlog>,
 ) -> Result<Attempt<S>, ClientError> {
     if backlog.is_full() {

@@ -14,13 +14,13 @@ use crate::calls::Answer;
 use crate::client::ClientError;
 use crate::codec;
 use crate::dispatcher::Progress;
-use crate::machine::StateMachine;
+use crate::machine::Machine;
 use crate::meter::{Kind, Outcome, Stopwatch, Timed};
 use crate::node::Node;
 use crate::relay::Relay;
 use crate::state::Caller;
 
-impl<S: StateMachine> Node<S> {
+impl<S: Machine> Node<S> {
     pub(super) async fn write_remote(
         &self,
         batch: Batch,
@@ -57,7 +57,7 @@ impl Progress {
 
 /// Checks that `node` reads each command of `batch` in full. An unreadable entry would stop the
 /// cluster.
-pub(crate) fn admit<S: StateMachine>(
+pub(crate) fn admit<S: Machine>(
     batch: &Batch,
     node: NodeId,
     max_command_bytes: usize,
@@ -71,8 +71,7 @@ pub(crate) fn admit<S: StateMachine>(
     }
     for write in &batch.writes {
         let command = &write.command;
-        let read =
-            || codec::with_stack_for(command, || codec::try_command(command, S::migrate_command));
+        let read = || codec::with_stack_for(command, || codec::try_command(command, S::migrated));
         let reason = match catch_unwind(AssertUnwindSafe(read)) {
             Ok(Ok(())) => continue,
             Ok(Err(error)) => error.finding_without_variant(),

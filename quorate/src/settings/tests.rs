@@ -43,6 +43,7 @@ fn each_field_has_a_setting_and_a_variable() {
     expected.lease_reads = true;
     expected.max_command_bytes = 65_536;
     expected.program = Some(16);
+    expected.copy_bytes_per_second = 5 << 20;
     expected.check_interval = Duration::from_secs(7200);
     let rows = [
         ("founders", "[]", ""),
@@ -57,6 +58,7 @@ fn each_field_has_a_setting_and_a_variable() {
         ("lease_reads", "true", "1"),
         ("max_command_bytes", "\"64 KiB\"", "65536"),
         ("program", "0x10", "16"),
+        ("copy_bytes_per_second", "\"5 MiB\"", "5MiB"),
         ("check_interval", "\"2h\"", "2 hours"),
     ];
     let file = rows.map(|(key, value, _)| format!("{key} = {value}\n")).concat();

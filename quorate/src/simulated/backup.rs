@@ -13,12 +13,12 @@ use crate::codec::{Form, Prefixes};
 use crate::config::Config;
 use crate::error::ReadError;
 use crate::header::Label;
-use crate::machine::StateMachine;
+use crate::machine::Machine;
 use crate::replicated::Encoding;
 use crate::reply::Reply;
 use crate::state::{Task, View};
 
-impl<S: StateMachine> Application<S> {
+impl<S: Machine> Application<S> {
     /// Makes the file of a backup, as `Node::backup` does.
     ///
     /// # Panics
@@ -36,11 +36,17 @@ impl<S: StateMachine> Application<S> {
             let cluster = identity.id;
             let label = Label::of(identity);
             let encoding = Encoding { label, form: Form::default(), prefixes: Prefixes::Allowed };
-            let snapshot = view.replicated.clone().encode(encoding).expect("the state reads back");
-            let bytes = Pieces::file_bytes(snapshot.len());
-            let info = BackupInfo { cluster, last: view.last, time: UNIX_EPOCH + TAKEN_AT, bytes };
+            let snapshot =
+                view.keeper.backup(view.current, encoding)().expect("the state reads back");
+            let bytes = snapshot.file_bytes();
+            let info = BackupInfo {
+                cluster,
+                last: view.current.applied,
+                time: UNIX_EPOCH + TAKEN_AT,
+                bytes,
+            };
             let pieces = Pieces::new(&info, snapshot);
-            Ok((0..).map_while(|number| pieces.piece(number)).flatten().collect())
+            Ok((0..).map_while(|number| pieces.piece(number).ok()?).flatten().collect())
         };
         let read = relay.read(now, ReadPolicy::Lease);
         let call =
@@ -56,7 +62,7 @@ impl<S: StateMachine> Application<S> {
 ///
 /// [`BackupError`] if the backup is not whole.
 pub fn restore(config: &Config, backup: &[u8], random: u64) -> Result<Vec<Record>, BackupError> {
-    Ok(restored_records(config, backup, || 2 * TAKEN_AT, random)?.1)
+    Ok(restored_records(config, backup, || 2 * TAKEN_AT, random, |_| Ok(()))?.1)
 }
 
 /// The time of each simulated backup, since 1970.

@@ -14,7 +14,7 @@ use crate::batch::BatchAnswers;
 use crate::calls::{Answer, Operation};
 use crate::client::{ClientError, Ended, Session, Step, decode_answer, encode_request};
 use crate::error::{ReadError, WriteError};
-use crate::machine::StateMachine;
+use crate::machine::Machine;
 use crate::reply::Reply;
 use crate::service::admit;
 use crate::state::{Caller, Task, View};
@@ -55,12 +55,7 @@ impl RemoteClient {
     /// # Panics
     ///
     /// If the command cannot be encoded.
-    pub fn write<S: StateMachine>(
-        &mut self,
-        caller: u64,
-        command: &S::Command,
-        last_chance: Instant,
-    ) {
+    pub fn write<S: Machine>(&mut self, caller: u64, command: &S::Command, last_chance: Instant) {
         let command = encode_request(command).expect("the command can be encoded");
         self.session.push(command, caller, last_chance);
     }
@@ -91,7 +86,7 @@ impl RemoteClient {
     }
 
     /// Returns the callers whose writes have ended, with their results.
-    pub fn take_ended<S: StateMachine>(&mut self) -> Vec<(u64, Result<S::Answer, ClientError>)> {
+    pub fn take_ended<S: Machine>(&mut self) -> Vec<(u64, Result<S::Answer, ClientError>)> {
         let decode = |Ended { caller, result }: Ended<u64>| {
             (caller, result.and_then(|answer| decode_answer(&answer)))
         };
@@ -128,7 +123,7 @@ impl fmt::Debug for RunningCall {
     }
 }
 
-impl<S: StateMachine> Application<S> {
+impl<S: Machine> Application<S> {
     /// Begins to answer `call` at `node`, as `Node::answer` does.
     ///
     /// # Panics
@@ -145,7 +140,7 @@ impl<S: StateMachine> Application<S> {
             let (reply, result) = Reply::new(&self.open, usize::MAX).expect("there is no limit");
             let read = relay.read_within(now, ReadPolicy::Lease, PATIENCE);
             let call = Box::new(|view: Result<View<'_, S>, ReadError>| {
-                reply.send(view.map(|view| view.last.index));
+                reply.send(view.map(|view| view.current.applied.index));
             });
             self.dispatcher.give(relay, now, Task::Read(read, call));
             return RunningCall(Running::Stamp(result));

@@ -6,7 +6,7 @@ use crate::config::Config;
 use crate::error::StartError;
 #[cfg(feature = "http")]
 use crate::http::HttpPort;
-use crate::machine::StateMachine;
+use crate::machine::Machine;
 use crate::node::Node;
 use crate::security::Security;
 use crate::service::ClientPort;
@@ -22,7 +22,7 @@ pub(super) struct Ports {
 
 impl Ports {
     /// Listens at the addresses in `config`. Requests are refused until `node` is set.
-    pub(super) async fn open<S: StateMachine>(
+    pub(super) async fn open<S: Machine>(
         config: &Config,
         security: &Security,
         node: &Arc<OnceLock<Node<S>>>,

@@ -115,6 +115,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ),
     ("quorate-testing", &["quorate", "quorate-raft-store", "quorate-sim", "quorate-wal"]),
     ("quorate-postgres", &["quorate-core", "quorate-transactions"]),
+    ("quorate-redb", &["quorate", "quorate-core", "quorate-wal"]),
     ("quorate-cli", &["quorate"]),
     ("quorate-coordination", &["quorate-core", "quorate", "quorate-clocks", "quorate-transport"]),
     ("quorate-codec", &[]),

@@ -1,0 +1,164 @@
+//! Opens a store, and fills it from a backup.
+
+use std::io::{self, Read};
+use std::ops::ControlFlow;
+use std::path::Path;
+use std::sync::Arc;
+
+use bytes::{Buf as _, Bytes};
+use quorate_consensus::LogId;
+use quorate_core::DecodeError;
+
+use super::incoming::Incoming;
+use super::keeper::DiskKeeper;
+use super::layout::{MARKER_TAG, ROOT_KEY, Root, Space};
+use super::owned::{Base, Failure, OwnedStore};
+use super::writer::Commit;
+use super::{Data, DiskMachine, OnDisk};
+use crate::backup::Blocks;
+use crate::header::{Header, Label};
+use crate::keeper::{Current, Job, Kept};
+use crate::relay::StoreFacts;
+use crate::replicated::Replicated;
+use crate::store::Order;
+
+/// A store whose root has been read.
+pub(crate) struct Opened {
+    base: Base,
+    tuning: Tuning,
+    space: Space,
+    last_space: Space,
+    /// `None` if no state was ever committed.
+    root: Option<Root>,
+}
+
+/// Settings that differ only in simulations.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Tuning {
+    /// The cost of the changes at which a commit begins.
+    pub(crate) buffer_bytes: usize,
+    pub(crate) has_threads: bool,
+}
+
+impl Default for Tuning {
+    fn default() -> Self {
+        Self { buffer_bytes: 8 << 20, has_threads: true }
+    }
+}
+
+impl Opened {
+    pub(crate) fn new(
+        store: &Arc<OwnedStore>,
+        directory: &Path,
+        tuning: Tuning,
+    ) -> Result<Self, Failure> {
+        Self::read(store.open(directory)?, tuning)
+    }
+
+    /// Writes the state in `backup` into the store, unless an earlier start has done so.
+    pub(crate) fn import<M: DiskMachine>(self, backup: impl Read) -> Result<Self, Failure> {
+        let store = Arc::clone(&self.base.store);
+        let invalid = |reason| store.fail(io::Error::new(io::ErrorKind::InvalidData, reason));
+        let corrupt = || invalid("the file RESTORED cannot be read: repeat the restore");
+        let mut blocks = Blocks::open(backup).map_err(|_| corrupt())?;
+        if let Some(Root { last, header, .. }) = &self.root {
+            if *last != blocks.info.last || header.label.identity.id != blocks.info.cluster {
+                return Err(invalid("the store is from before the restore: delete its file"));
+            }
+            return Ok(self);
+        }
+        let Self { base, tuning, space, .. } = self;
+        delete_all(base, tuning)?;
+        let space = space.next();
+        let mut incoming = Incoming::new(space);
+        let mut next = || blocks.next_block().map_err(|_| corrupt());
+        let mut block = next()?.and_then(after_marker);
+        while let Some(data) = block {
+            incoming.push(&data).map_err(|_| corrupt())?;
+            if incoming.bytes >= tuning.buffer_bytes {
+                store.commit(&incoming.take_changes())?;
+            }
+            block = next()?;
+        }
+        let (mut root, mut changes) = incoming.finish().ok_or_else(corrupt)?;
+        // The restored cluster has none of the old members.
+        root.header.members.clear();
+        let label = Label::of(root.header.label.identity.clone());
+        let last = root.last;
+        let replicated = root.around::<OnDisk<M>>(Data::default());
+        changes.push(space.switch(&Root::encode(&replicated, last, label)));
+        Self::read(store.commit(&changes)?, tuning)
+    }
+
+    pub(crate) fn facts(&self) -> StoreFacts {
+        StoreFacts {
+            last: self.root.as_ref().map(|root| root.last).unwrap_or_default(),
+            skipped: self.root.as_ref().map(|root| root.skipped).unwrap_or_default(),
+            identity: self.root.as_ref().map(|root| root.header.label.identity.clone()),
+        }
+    }
+
+    pub(crate) fn into_state<M: DiskMachine>(self) -> Job<Kept<OnDisk<M>>> {
+        let data = Data::on(self.base.clone(), self.space);
+        let current = match self.root {
+            Some(root) => Current { applied: root.last, replicated: root.around(data) },
+            None => Current { applied: LogId::default(), replicated: Replicated::new(data) },
+        };
+        let keeper =
+            DiskKeeper::new(self.base, current.applied.index, self.last_space, self.tuning);
+        Box::new(move || Kept { current, keeper: Box::new(keeper) })
+    }
+
+    fn read(base: Base, tuning: Tuning) -> Result<Self, Failure> {
+        let mut space = Space::default();
+        let mut root = None;
+        if let Some(mut value) = base.get(ROOT_KEY)? {
+            let unreadable = |error: DecodeError| {
+                let is_newer = matches!(error, DecodeError::UnknownKind { .. });
+                let kind =
+                    if is_newer { io::ErrorKind::Unsupported } else { io::ErrorKind::InvalidData };
+                base.store.fail(io::Error::new(kind, error))
+            };
+            space = Space(value.try_get_u64_le().map_err(|error| unreadable(error.into()))?);
+            root = Some(Root::decode(value).map_err(unreadable)?);
+        }
+        let mut last_space = space;
+        base.scan(&space.next().until(Space::END), Order::Descending, &mut |key, _| {
+            last_space = Space::of(key).unwrap_or(space);
+            ControlFlow::Break(())
+        })?;
+        Ok(Self { base, tuning, space, last_space, root })
+    }
+}
+
+/// Frees the room of an interrupted import. Drops `base`, because a view keeps pages from reuse.
+fn delete_all(mut base: Base, tuning: Tuning) -> Result<(), Failure> {
+    loop {
+        let garbage = vec![Space(0).until(Space::END)];
+        let committed =
+            Commit { base, changes: Vec::new(), garbage, garbage_bytes: tuning.buffer_bytes }
+                .run()?;
+        if !committed.has_garbage {
+            return Ok(());
+        }
+        base = committed.base;
+    }
+}
+
+/// Returns the bytes after the marker with which `snapshot` begins, if it does.
+pub(crate) fn after_marker(mut snapshot: Bytes) -> Option<Bytes> {
+    Header::decode(&mut snapshot).ok()??;
+    snapshot.starts_with(MARKER_TAG).then(|| snapshot.slice(MARKER_TAG.len()..))
+}
+
+/// Reads arbitrary bytes as a copy, whole and in pieces, and panics if the results differ.
+pub(crate) fn read_back(bytes: &[u8]) {
+    let read = |piece_bytes| {
+        let mut incoming = Incoming::new(Space::default());
+        for piece in bytes.chunks(piece_bytes) {
+            incoming.push(piece).ok()?;
+        }
+        incoming.finish().map(|(root, changes)| (root.last, changes))
+    };
+    assert_eq!(read(3), read(usize::MAX));
+}

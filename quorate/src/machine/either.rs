@@ -1,0 +1,107 @@
+//! The trait that states in memory and states on disk share.
+
+use std::time::SystemTime;
+
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use super::StateMachine;
+use crate::disk::{Data, DiskMachine, OnDisk};
+use crate::error::StopError;
+
+/// Any [`StateMachine`], or [`OnDisk`] of any [`DiskMachine`]. No other type can implement it.
+///
+/// # Examples
+///
+/// ```
+/// use quorate::{Machine, Node};
+///
+/// fn has_leader<S: Machine>(node: &Node<S>) -> bool {
+///     node.summary().leader.is_some()
+/// }
+/// ```
+#[expect(private_bounds, reason = "the trait is sealed")]
+pub trait Machine: Sealed + Send + Sized + 'static {
+    /// A change of the state.
+    type Command: Serialize + DeserializeOwned + Send + 'static;
+    /// The result of a command.
+    type Answer: Clone + Serialize + DeserializeOwned + Send + 'static;
+    /// The value that readers see: the `StateMachine` itself, or [`Data`].
+    type State: Send + 'static;
+
+    // These names differ from those of `StateMachine`, so that no call becomes ambiguous.
+    #[doc(hidden)]
+    fn apply_to(state: &mut Self::State, command: Self::Command) -> Self::Answer;
+
+    #[doc(hidden)]
+    fn note_restore(state: &mut Self::State, time: SystemTime);
+
+    #[doc(hidden)]
+    fn is_version_2(command: &Self::Command) -> bool;
+
+    #[doc(hidden)]
+    fn migrated(bytes: &[u8]) -> Option<Self::Command>;
+
+    /// Fails if no result that was computed from `state` may be used.
+    #[doc(hidden)]
+    fn check_store(state: &Self::State) -> Result<(), StopError>;
+}
+
+trait Sealed {}
+
+impl<S: StateMachine> Sealed for S {}
+
+impl<S: StateMachine> Machine for S {
+    type Command = <S as StateMachine>::Command;
+    type Answer = <S as StateMachine>::Answer;
+    type State = S;
+
+    fn apply_to(state: &mut S, command: Self::Command) -> Self::Answer {
+        state.apply(command)
+    }
+
+    fn note_restore(state: &mut S, time: SystemTime) {
+        state.after_restore(time);
+    }
+
+    fn is_version_2(command: &Self::Command) -> bool {
+        S::needs_version_2(command)
+    }
+
+    fn migrated(bytes: &[u8]) -> Option<Self::Command> {
+        S::migrate_command(bytes)
+    }
+
+    fn check_store(_: &S) -> Result<(), StopError> {
+        Ok(())
+    }
+}
+
+impl<M: DiskMachine> Sealed for OnDisk<M> {}
+
+impl<M: DiskMachine> Machine for OnDisk<M> {
+    type Command = M::Command;
+    type Answer = M::Answer;
+    type State = Data;
+
+    fn apply_to(data: &mut Data, command: M::Command) -> M::Answer {
+        data.lend(|data| M::apply(data, command))
+    }
+
+    fn note_restore(data: &mut Data, time: SystemTime) {
+        data.lend(|data| M::after_restore(data, time));
+    }
+
+    /// No node of 0.1.0 has a state on disk.
+    fn is_version_2(_: &M::Command) -> bool {
+        false
+    }
+
+    fn migrated(bytes: &[u8]) -> Option<M::Command> {
+        M::migrate_command(bytes)
+    }
+
+    fn check_store(data: &Data) -> Result<(), StopError> {
+        Ok(data.check()?)
+    }
+}

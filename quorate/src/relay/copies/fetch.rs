@@ -1,0 +1,125 @@
+//! The requests of a node that copies a state.
+//!
+//! One piece is in transit at a time. Its size follows the link, so that it delays the heartbeats
+//! on that link by about one interval.
+
+use std::time::Duration;
+
+use quorate_consensus::{Index, LogId};
+use quorate_core::{Instant, NodeId};
+
+use super::{Piece, PieceRequest};
+use crate::config::Config;
+
+/// A copy that this node receives.
+#[derive(Clone, Debug)]
+pub(super) struct Fetch {
+    pub(super) source: NodeId,
+    /// A random number for this copy.
+    pub(super) copy: u64,
+    /// The marker for which the copy is needed.
+    pub(super) marker: LogId,
+    pub(super) has_last_piece: bool,
+    /// The last entry of the copied state, once a piece has arrived.
+    pub(super) last: Option<Index>,
+    offset: u64,
+    stage: Stage,
+    piece_bytes: usize,
+    max_piece_bytes: usize,
+    shortest_trip: Duration,
+    last_trip: Duration,
+    /// The time before which the rate limit allows no request.
+    next_request: Instant,
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Stage {
+    Ready,
+    Asked {
+        since: Instant,
+        repeat_at: Instant,
+    },
+    /// The state has the last piece that has arrived.
+    Writing,
+}
+
+impl Fetch {
+    pub(super) fn new(source: NodeId, copy: u64, marker: LogId, max_piece_bytes: usize) -> Self {
+        Self {
+            source,
+            copy,
+            marker,
+            has_last_piece: false,
+            last: None,
+            offset: 0,
+            stage: Stage::Ready,
+            piece_bytes: PIECE_BYTES_MIN,
+            max_piece_bytes,
+            shortest_trip: Duration::MAX,
+            last_trip: Duration::ZERO,
+            next_request: Instant::default(),
+        }
+    }
+
+    /// Returns the next request, or the repeat of an unanswered one, if it is due.
+    pub(super) fn poll_request(&mut self, now: Instant, config: &Config) -> Option<PieceRequest> {
+        let mut max_bytes = self.piece_bytes.min(rate_of(config));
+        let since = match self.stage {
+            Stage::Ready if now >= self.next_request => now,
+            Stage::Asked { since, repeat_at } if now >= repeat_at => {
+                // The piece may only be slow, so its repeat must not fill the link.
+                max_bytes = PIECE_BYTES_MIN;
+                since
+            }
+            Stage::Ready | Stage::Asked { .. } | Stage::Writing => return None,
+        };
+        let usual = 2 * self.last_trip.max(config.heartbeat_interval);
+        let patience = usual.max(now.saturating_duration_since(since));
+        self.stage =
+            Stage::Asked { since, repeat_at: now + patience.min(config.election_timeout.end) };
+        Some(PieceRequest { copy: self.copy, offset: self.offset, max_bytes })
+    }
+
+    /// Takes the piece that this copy awaits. Returns `false` if it is of another state: after a
+    /// restart of the source, a late first request makes a new view.
+    pub(super) fn accept(&mut self, now: Instant, piece: &Piece, config: &Config) -> bool {
+        let Stage::Asked { since, .. } = self.stage else { return false };
+        if *self.last.get_or_insert(piece.last) != piece.last {
+            return false;
+        }
+        self.stage = Stage::Writing;
+        self.has_last_piece = piece.is_last;
+        self.offset += piece.data.len() as u64;
+        self.last_trip = now.saturating_duration_since(since);
+        self.shortest_trip = self.shortest_trip.min(self.last_trip);
+        let is_quick = self.last_trip < self.shortest_trip + config.heartbeat_interval;
+        let bytes = if is_quick { 2 * self.piece_bytes } else { self.piece_bytes / 2 };
+        self.piece_bytes = bytes.min(self.max_piece_bytes).max(PIECE_BYTES_MIN);
+        // A paused copy continues at the next tick, so it may make up for one interval.
+        if self.next_request + config.heartbeat_interval < since {
+            self.next_request = since;
+        }
+        let micros = piece.data.len() as u64 * 1_000_000 / rate_of(config) as u64;
+        self.next_request = self.next_request + Duration::from_micros(micros);
+        true
+    }
+
+    pub(super) const fn note_written(&mut self) {
+        self.stage = Stage::Ready;
+    }
+
+    pub(super) const fn awaits(&self, copy: u64, offset: u64) -> bool {
+        matches!(self.stage, Stage::Asked { .. }) && self.copy == copy && self.offset == offset
+    }
+
+    pub(super) fn is_stalled(&self, now: Instant, patience: Duration) -> bool {
+        matches!(self.stage, Stage::Asked { since, .. } if now >= since + patience)
+    }
+}
+
+fn rate_of(config: &Config) -> usize {
+    config.copy_bytes_per_second.max(PIECE_BYTES_MIN)
+}
+
+/// The first piece of a copy, and the smallest one.
+const PIECE_BYTES_MIN: usize = 1 << 10;

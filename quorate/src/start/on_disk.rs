@@ -1,0 +1,105 @@
+//! Starts a node whose state is in a store.
+
+use std::sync::Arc;
+
+use quorate_core::{Instant, Storage as _};
+use quorate_transport::TokioTimer;
+
+use super::{Closing, Opened, open_log, read_log};
+use crate::config::Config;
+use crate::disk::{self, DiskMachine, OnDisk, OwnedStore, Tuning};
+use crate::error::StartError;
+use crate::node::Node;
+use crate::relay::{NO_LOG, restore};
+use crate::store::Store;
+use crate::{directory, offline};
+
+impl<M: DiskMachine> Node<OnDisk<M>> {
+    /// Like [`start`](Node::start), for a state in `store`. All members of a cluster have their
+    /// state on disk, or none has.
+    ///
+    /// The store is in [`Config::data`] beside the log, and is emptied together with it. The time
+    /// of a start does not depend on the size of the state, except after a
+    /// [`restore`](crate::restore).
+    ///
+    /// # Errors
+    ///
+    /// [`StartError::Store`] if the store cannot be opened, [`StartError::OtherState`] if it does
+    /// not belong to the log, and the errors of `start`.
+    ///
+    /// # Examples
+    ///
+    /// The README of `quorate-redb` has a whole program.
+    ///
+    /// ```
+    /// use quorate::store::Store;
+    /// use quorate::{Config, DiskMachine, Node, OnDisk};
+    ///
+    /// async fn is_empty<M: DiskMachine>(
+    ///     config: Config,
+    ///     store: impl Store,
+    /// ) -> Result<bool, Box<dyn std::error::Error>> {
+    ///     let node = Node::<OnDisk<M>>::start_on(config, store).await?;
+    ///     Ok(node.read(|data| data.iter().next().is_none()).await?)
+    /// }
+    /// ```
+    pub async fn start_on(config: Config, store: impl Store) -> Result<Self, StartError> {
+        let store = Closing(OwnedStore::new(store));
+        Self::launch(config, |config, timer| open(config, timer, store)).await
+    }
+}
+
+fn open<M: DiskMachine>(
+    config: &Config,
+    timer: TokioTimer,
+    store: Closing,
+) -> Result<Opened<OnDisk<M>>, StartError> {
+    // Checked first, because a new log would replace the notes of the missing one.
+    if directory::has_store(config)? && !directory::has_log(config)? {
+        return Err(StartError::OtherState { path: config.data.clone(), reason: NO_LOG });
+    }
+    let mut recovered = None;
+    if directory::is_recovering(config)? {
+        recovered = Some(recover::<M>(config, &store.0)?);
+    }
+    let log = open_log(config)?;
+    if !directory::has_store(config)? {
+        // Checked first, so that a mistake leaves no store in the directory.
+        if restore(config, log.storage.replay(), 0, Instant::default())?.has_entries() {
+            return Err(StartError::OtherState { path: config.data.clone(), reason: IN_MEMORY });
+        }
+        directory::write_has_store(config)?;
+    }
+    let state = recovered.map_or_else(|| open_store::<M>(config, &store.0), Ok)?;
+    let opened = read_log(config, timer, log, Some(state.facts()), state.into_state())?;
+    Ok(Opened { store: Some(store), ..opened })
+}
+
+/// Ends a call of `recover_alone`. After a crash, the next start recovers once more.
+fn recover<M: DiskMachine>(
+    config: &Config,
+    store: &Arc<OwnedStore>,
+) -> Result<disk::Opened, StartError> {
+    let storage = offline::open_for_recovery(config)?;
+    let state = open_store::<M>(config, store)?;
+    let facts = state.facts();
+    restore(config, storage.replay(), 0, Instant::default())?.check_store(config, &facts)?;
+    offline::append(&storage, offline::recovery_records(config, &storage, facts.last)?)?;
+    directory::forget_former_cluster(config)?;
+    Ok(state)
+}
+
+fn open_store<M: DiskMachine>(
+    config: &Config,
+    store: &Arc<OwnedStore>,
+) -> Result<disk::Opened, StartError> {
+    let mut state = disk::Opened::new(store, &config.data, Tuning::default())?;
+    if let Some(backup) = directory::open_restored(config)? {
+        state = state.import::<M>(backup)?;
+        directory::remove_restored(config)?;
+    }
+    Ok(state)
+}
+
+const IN_MEMORY: &str =
+    "it has no file STORE, so it is in memory: start the node with `Node::start`";

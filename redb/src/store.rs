@@ -1,0 +1,145 @@
+//! Opens the database, and commits to it.
+
+use std::path::Path;
+use std::{fmt, io};
+
+use quorate::store::{Change, Store, View};
+use quorate_core::{Disk, File};
+use quorate_wal::Directory;
+use redb::{Database, ReadableDatabase as _, TableDefinition};
+
+use crate::backend::{Backend, to_io};
+use crate::view::{Snapshot, checksum};
+
+/// A [`Store`] in the file `state.db`, for [`Node::start_on`](quorate::Node::start_on).
+///
+/// # Format
+///
+/// ```text
+/// file    4 slots of 4,096 bytes | a database of redb with the table `quorate`
+/// slot    "quorstr1" | u64 sequence | the first 512 bytes of the database | u32 CRC-32
+/// value   bytes | u32 CRC-32 of the length of the key as u64, the key and these bytes
+/// ```
+///
+/// Integers are little-endian. Each sync writes the next slot, and the newest whole one counts.
+///
+/// # Examples
+///
+/// ```
+/// let store = quorate_redb::Redb::new().with_cache_bytes(256 << 20);
+/// ```
+#[must_use]
+pub struct Redb {
+    /// Opens the database for a directory, with a cache of so many bytes.
+    open: Box<Open>,
+    cache_bytes: usize,
+    database: Option<Database>,
+}
+
+type Open = dyn Fn(&Path, usize) -> io::Result<Database> + Send;
+
+impl Redb {
+    /// Returns a store in the directory of its node.
+    pub fn new() -> Self {
+        Self::with_open(Box::new(|path, cache_bytes| open(&Directory::new(path)?, cache_bytes)))
+    }
+
+    /// Returns a store on `disk` instead, such as a simulated one. No other node may use that disk.
+    pub fn on(disk: impl Disk<File: 'static> + 'static) -> Self {
+        Self::with_open(Box::new(move |_, cache_bytes| open(&disk, cache_bytes)))
+    }
+
+    /// Sets the memory for pages. The cache of the operating system serves in addition. An
+    /// allocator may keep as much for each thread that has read the whole state. Default: 32 MiB.
+    pub fn with_cache_bytes(self, cache_bytes: usize) -> Self {
+        Self { cache_bytes, ..self }
+    }
+
+    fn with_open(open: Box<Open>) -> Self {
+        Self { open, cache_bytes: 32 << 20, database: None }
+    }
+
+    fn database(&self) -> io::Result<&Database> {
+        self.database.as_ref().ok_or_else(|| io::Error::other("call `open` first"))
+    }
+}
+
+impl Store for Redb {
+    fn open(&mut self, directory: &Path) -> io::Result<()> {
+        self.database = None;
+        self.database = Some((self.open)(directory, self.cache_bytes)?);
+        Ok(())
+    }
+
+    fn view(&self) -> io::Result<Box<dyn View>> {
+        let transaction = self.database()?.begin_read().map_err(to_io)?;
+        Ok(Box::new(Snapshot(transaction.open_table(TABLE).map_err(to_io)?)))
+    }
+
+    fn commit(&mut self, changes: &[Change]) -> io::Result<()> {
+        commit(self.database()?, changes).map_err(to_io)
+    }
+}
+
+impl Default for Redb {
+    fn default() -> Self {
+        Self::new()
+    }
+}
+
+impl fmt::Debug for Redb {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Redb").field("cache_bytes", &self.cache_bytes).finish_non_exhaustive()
+    }
+}
+
+fn open(disk: &impl Disk<File: 'static>, cache_bytes: usize) -> io::Result<Database> {
+    let file = match disk.open(FILE) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => {
+            create(disk)?;
+            disk.open(FILE)?
+        }
+        opened => opened?,
+    };
+    // An earlier process may have been killed after its rename, too.
+    disk.sync_dir()?;
+    database_in(Backend::open(file)?, cache_bytes)
+}
+
+/// A crash must leave no half-made database, so the file gets its name last.
+fn create(disk: &impl Disk<File: 'static>) -> io::Result<()> {
+    match disk.remove(NEW_FILE) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
+        _ => {}
+    }
+    let database = database_in(Backend::create(disk.create_new(NEW_FILE)?), 0)?;
+    commit(&database, &[]).map_err(to_io)?;
+    database.close().map_err(to_io)?;
+    disk.rename(NEW_FILE, FILE)
+}
+
+fn database_in(backend: Backend<impl File + 'static>, cache_bytes: usize) -> io::Result<Database> {
+    Database::builder().set_cache_size(cache_bytes).create_with_backend(backend).map_err(to_io)
+}
+
+fn commit(database: &Database, changes: &[Change]) -> Result<(), redb::Error> {
+    let mut transaction = database.begin_write()?;
+    // Without this, the start after a crash reads the whole file.
+    transaction.set_quick_repair(true);
+    let mut table = transaction.open_table(TABLE)?;
+    for Change { key, value } in changes {
+        match value {
+            Some(value) => {
+                table.insert(&key[..], &[value, &checksum(key, value)[..]].concat()[..])?
+            }
+            None => table.remove(&key[..])?,
+        };
+    }
+    drop(table);
+    Ok(transaction.commit()?)
+}
+
+const TABLE: TableDefinition<'_, &[u8], &[u8]> = TableDefinition::new("quorate");
+
+const FILE: &str = "state.db";
+const NEW_FILE: &str = "state.new";
