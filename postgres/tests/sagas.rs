@@ -182,7 +182,9 @@ async fn a_backlog_is_not_scanned_even_if_the_tables_were_empty_when_analyzed() 
     // The first saga makes the server store its plans.
     for ids in [0..1, 1..1000] {
         lab.submit(&sagas, ids.clone()).await;
-        _ = soon(sagas.outcome(SagaId(ids.end - 1))).await.unwrap();
+        for id in ids.rev().take(30) {
+            _ = soon(sagas.outcome(SagaId(id))).await.unwrap();
+        }
     }
     soon(sagas.stop()).await;
     let finished = "select n_tup_del from pg_stat_user_tables where relname = 'saga_queue'";

@@ -1,7 +1,7 @@
 //! Three processes with a large state: the peak memory and the longest write while it is loaded,
 //! overwritten, restarted, copied to an empty node, and saved. Needs Linux.
 //!
-//! `STATE_MB=4000 cargo bench -p quorate-redb`. The disk needs six times that room.
+//! `STATE_MB=4000 cargo bench -p quorate-redb`. The disk needs five times that room.
 #![expect(
     clippy::unwrap_used,
     clippy::print_stdout,

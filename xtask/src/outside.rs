@@ -10,7 +10,7 @@ use quorate_test_server::Server;
 use crate::metadata::Metadata;
 use crate::shell;
 
-/// Builds the programs of the README and of `postgres` in empty folders and runs each twice,
+/// Builds the programs of three READMEs in empty folders and runs each twice,
 /// installs and runs `kv` and `quorate`, and builds the package of each published crate. Only the
 /// packages contain changes that are not committed.
 ///
@@ -24,7 +24,8 @@ pub fn run(root: &Path) -> Result<(), String> {
     let folder = std::env::temp_dir().join(format!("quorate-outside-{}", std::process::id()));
     let outside = Outside { url: format!("file://{}", root.display()), target, folder };
     let result = outside.run_readme(root).and_then(|()| outside.install());
-    let result = result.and_then(|()| outside.run_postgres(root));
+    let result = result.and_then(|()| outside.within("disk").run_readme(&root.join("redb")));
+    let result = result.and_then(|()| outside.within("trips").run_postgres(root));
     // An error here only leaves files in the folder for temporary files.
     _ = fs::remove_dir_all(&outside.folder);
     result?;
@@ -71,6 +72,10 @@ struct Outside {
 }
 
 impl Outside {
+    fn within(&self, name: &str) -> Self {
+        Self { folder: self.folder.join(name), ..self.clone() }
+    }
+
     /// Makes a package from the commands and the first program in the README of `directory`.
     fn create(&self, directory: &Path) -> Result<(), String> {
         let readme = fs::read_to_string(directory.join("README.md"));
@@ -78,7 +83,9 @@ impl Outside {
         let front = Front::read(&readme)?;
         let fail = |error| format!("{}: {error}", self.folder.display());
         fs::create_dir_all(&self.folder).map_err(fail)?;
-        expect("cargo init", self.cargo(&["init", "--quiet", "--vcs", "none", "--name", "poll"]))?;
+        // Packages with one name would share their files in the target directory.
+        let name = self.folder.file_name().unwrap_or_default().to_string_lossy();
+        expect("cargo init", self.cargo(&["init", "--quiet", "--vcs", "none", "--name", &name]))?;
         for line in front.commands {
             let line = line.replace("URL", &self.url);
             let words: Vec<&str> = line.split(' ').skip(1).collect();
@@ -89,10 +96,9 @@ impl Outside {
 
     fn run_postgres(&self, root: &Path) -> Result<(), String> {
         let Some(server) = Server::start() else { return Ok(()) };
-        let outside = Self { folder: self.folder.join("trips"), ..self.clone() };
-        outside.create(&root.join("postgres"))?;
+        self.create(&root.join("postgres"))?;
         for run in 1..=2 {
-            let mut command = outside.cargo(&["run", "--quiet"]);
+            let mut command = self.cargo(&["run", "--quiet"]);
             let (is_good, output) =
                 shell::shown(command.env("DATABASE_URL", server.url("postgres")))
                     .map_err(|error| format!("cargo cannot be started: {error}"))?;
