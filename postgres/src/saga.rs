@@ -42,7 +42,7 @@ use crate::worker::Worker;
 use crate::{Answer, BoxError, Database, Error};
 
 /// Runs sagas in this replica, and starts and inspects the sagas of all replicas. It is a handle,
-/// and cheap to clone. Dropping the last one stops it. The [crate](crate) begins with an example.
+/// and cheap to clone. Dropping the last one stops it. The [crate] begins with an example.
 ///
 /// # Invariants
 ///
