@@ -89,7 +89,11 @@ impl System for Cluster {
 
     fn deliver(&self, node: &mut Node<Self>, delivery: Delivery, done: &mut Done<u64>) {
         let now = node.now();
-        node.storage.state.get_mut().deliver(&mut node.core, now, delivery);
+        let state = node.storage.state.get_mut();
+        let (before, _) = state.state();
+        state.deliver(&mut node.core, now, delivery);
+        // The table of requests would hide most entries that are applied again.
+        assert!(state.state().0 >= before, "{} has gone back from entry {before}", node.id);
         answer(node, done);
     }
 
