@@ -58,7 +58,13 @@ impl System for Cluster {
         let mut log = quorate_wal::Config::default();
         log.seed = Some(boot.seed());
         log.segment_bytes = 64 << 10;
-        let (log, _) = RaftStore::inline_marked(boot.disk(), log).map_err(Refused::new)?;
+        let open = || RaftStore::inline_marked(boot.disk(), log.clone());
+        // A log with a torn tail needs room for its note of doubt, which the operator then frees.
+        let opened = open().or_else(|_| {
+            boot.disk().clear_capacity();
+            open()
+        });
+        let (log, _) = opened.map_err(Refused::new)?;
         let store = Redb::on(boot.disk()).with_cache_bytes(pick([0, 64 << 10, 1 << 20]));
         let options =
             Options { limits, notes: Notes { is_in_doubt: log.is_in_doubt(), ..Notes::default() } };
