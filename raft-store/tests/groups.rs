@@ -319,6 +319,29 @@ fn a_replica_in_doubt_gives_up_a_voter_that_stays_silent() {
 }
 
 #[test]
+fn a_replica_that_asks_again_follows_the_leader_of_a_later_term() {
+    let mut cluster = in_doubt();
+    // The replica on n2 hears its first leader, but gets no entry from it.
+    cluster.is_lost = |_, to, text| to == 2 && text.contains("Append") && !text.contains("[]");
+    cluster.start(1);
+    cluster.run(10_000);
+    assert!(cluster.status(2).is_in_doubt && cluster.status(2).leader.is_some());
+
+    // The leader changes while n2 hears only the nodes, and the answers to its questions.
+    cluster.is_lost = |_, to, text| to == 2 && text != "NodeBeat" && !text.contains("Tell");
+    let former = ReplicaId::of(cluster.status(2).leader.expect("it was checked")).node;
+    let now = cluster.now;
+    cluster.raft(former).transfer_leadership(now, None).expect("it leads");
+    cluster.run(310_000);
+    assert_eq!(cluster.status(4 - former).role, Role::Leader);
+    assert_eq!(cluster.status(2).term, cluster.status(1).term);
+
+    cluster.is_lost = |_, _, _| false;
+    cluster.run(10_000);
+    assert_eq!(cluster.sleepers(), [1, 2, 3]);
+}
+
+#[test]
 fn frames_have_the_documented_format() {
     let words = |words: &[u64]| Vec::from_iter(words.iter().flat_map(|it| it.to_le_bytes()));
     let inner = raft::Message { term: Term(3), body: raft::Body::TimeoutNow };

@@ -47,6 +47,10 @@ impl Raft {
         if self.doubt != Some(Doubt::Asking) {
             return;
         }
+        if self.hard_state.term < term {
+            // After a repeated doubt, this node may know the leader of its former term.
+            self.follow(None);
+        }
         let term = term.max(self.hard_state.term);
         // A vote for itself excludes every other vote in this term.
         self.set_hard_state(HardState { term, vote: Some(self.config.id), ..self.hard_state });
