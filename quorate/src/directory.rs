@@ -29,7 +29,8 @@ pub(crate) fn check_owner(config: &Config) -> Result<(), StartError> {
 pub fn check_sharded(config: &Config) -> Result<(), StartError> {
     check_node(config)?;
     if exists(config, NODE)? && !exists(config, SHARDS)? {
-        let reason = "it belongs to a `Node`; shards begin with empty directories, without `found`";
+        let reason = "it has no file SHARDS: bring that back if it was deleted; otherwise it \
+                      belongs to a `Node`, and shards begin empty, without `found`";
         return Err(StartError::OtherState { path: config.data.clone(), reason });
     }
     if !has_log(config)? {

@@ -315,7 +315,8 @@ pub enum StopError {
     /// entry. The note is removed. Start the program of that member here. If the node stops again,
     /// empty its directory.
     #[error(
-        "entry {index} is not skipped, because {node} has applied it: run the program of {node}"
+        "entry {index} is not skipped, because {node} has applied it: start again, with the \
+         program of {node}"
     )]
     NotSkipped {
         /// The entry.
@@ -374,7 +375,7 @@ fn store_remedy(error: &io::Error) -> &'static str {
             "free some space, and start the node again"
         }
         io::ErrorKind::InvalidData => {
-            "it is corrupt; empty the directory, and let other nodes fill it"
+            "it is corrupt; empty the directory if other nodes have the data, or restore a backup"
         }
         io::ErrorKind::Unsupported => "a newer version has written it; upgrade this program",
         _ => "check the disk and the rights, and start the node again",

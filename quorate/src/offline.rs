@@ -85,7 +85,8 @@ pub fn found_alone(config: &Config) -> Result<(), StartError> {
 /// of the recovery by [`after_restore`](crate::StateMachine::after_restore).
 ///
 /// A missing end of the log and a corrupt last record are accepted, even if they were acknowledged.
-/// For a state on disk, this call leaves a note, and the next start makes the change.
+/// For a state on disk, this call leaves a note, and the next start checks the store and makes the
+/// change. Keep the other directories until that start has succeeded.
 ///
 /// # Errors
 ///

@@ -66,8 +66,8 @@ use transfer::Transfer;
 
 pub(crate) use contacts::Contact;
 pub(crate) use content::Content;
+pub(crate) use copies::{COPY_WARNING, StoreFacts, StoreReport};
 pub use copies::{CopyMessage, Fetch, Piece, PieceRequest, StoreOrder};
-pub(crate) use copies::{StoreFacts, StoreReport};
 pub(crate) use members::ChangeRequest;
 pub use message::Message;
 pub(crate) use message::TrialResult;

@@ -2,16 +2,17 @@
 
 use std::fs;
 use std::ops::ControlFlow;
+use std::time::Duration;
 
 use quorate::store::{Change, Order, Store as _};
 use quorate::{
-    BackupError, Client, ClientConfig, Data, NodeId, OnDisk, Query, RequestKey, StopError,
+    BackupError, Client, ClientConfig, Data, Node, NodeId, OnDisk, Query, RequestKey, StopError,
 };
 use quorate_redb::Redb;
 use serde::{Deserialize, Serialize};
 
 use crate::site::Command::Add;
-use crate::site::{List, Site, flush, length, soon};
+use crate::site::{List, ListNode, Site, flush, length, soon};
 
 /// The lengths of all values.
 #[derive(Deserialize, Serialize)]
@@ -102,4 +103,22 @@ async fn a_node_whose_store_differs_stops_and_is_refilled() {
     let third = site.start(3).await;
     soon(third.wait_for(|data| (length(data) == 3).then_some(()))).await.unwrap();
     assert_eq!(third.read(|data| Sizes.run(data)).await.unwrap(), [3 << 20, 0, 1000]);
+}
+
+#[tokio::test]
+async fn a_node_that_copies_the_state_gives_that_as_the_reason_why_it_is_not_ready() {
+    let site = Site::new();
+    let first = site.restored().await;
+    let mut config = site.config(2);
+    config.copy_bytes_per_second = 1024;
+    let second: ListNode = Node::start_on(config, Redb::new()).await.unwrap();
+    let explained = async {
+        while !second.health().await.reason.unwrap().contains("copying the state from n1") {
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
+    };
+    tokio::select! {
+        added = first.add(NodeId(2), site.address(2)) => panic!("the copy has ended: {added:?}"),
+        () = soon(explained) => {}
+    }
 }

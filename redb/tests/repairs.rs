@@ -218,7 +218,9 @@ async fn a_newer_store_neither_cancels_a_restore_nor_swallows_the_entries_of_a_s
     node.stop().await;
     let bring_store = |to: &Site| fs::copy(site.path("1/state.db"), to.path("1/state.db")).unwrap();
     bring_store(&early);
-    assert!(refusal(&early).await.ends_with("call `recover_alone`"));
+    assert!(
+        refusal(&early).await.ends_with("call `recover_alone` and lose the writes that both lack")
+    );
 
     let new = Site::new();
     quorate::restore(&new.config(1), fs::File::open(site.path("backup")).unwrap()).unwrap();

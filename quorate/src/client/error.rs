@@ -34,8 +34,9 @@ pub enum ClientError {
     /// The disk is full, and no other node can lead. Free some space.
     #[error("the disk is full")]
     DiskFull,
-    /// The command, the query or the answer to a query is too long.
-    #[error("the value has {bytes} bytes, {max} are allowed")]
+    /// The command, the query or the answer to a query is too long. In a sharded cluster, a key or
+    /// its state may be too long as well.
+    #[error("a command, query, key, state or answer has {bytes} bytes, {max} are allowed")]
     TooLarge {
         /// Its encoded size.
         bytes: usize,

@@ -69,6 +69,13 @@ impl Buffered {
         self.data.committing = Arc::default();
     }
 
+    /// Waits a little while a commit runs, if the changes cost more than half of `max_cost`.
+    pub fn pace(&self, max_cost: usize) {
+        if let Some(running) = &self.running {
+            running.pace(self.cost(), max_cost);
+        }
+    }
+
     /// Returns whether [`end_commit`](Self::end_commit) would wait.
     #[must_use]
     pub fn is_committing(&self) -> bool {

@@ -193,9 +193,12 @@ impl DiskKeeper {
 
 impl<M: DiskMachine> Keeper<OnDisk<M>> for DiskKeeper {
     fn note_applied(&mut self, current: &mut OnStore<M>) -> Result<(), StopError> {
-        // Backpressure: this waits if the buffer has filled faster than the last one was committed.
-        if current.replicated.state.buffer_cost >= self.tuning.buffer_bytes {
+        // Backpressure: this waits if the buffer fills faster than the last one is committed.
+        let cost = current.replicated.state.buffer_cost;
+        if cost >= self.tuning.buffer_bytes {
             self.begin_commit(current, Vec::new())?;
+        } else if let Some(running) = &self.running {
+            running.pace(cost, self.tuning.buffer_bytes);
         }
         Ok(())
     }

@@ -5,6 +5,7 @@ use std::ops::Range;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::time::Duration;
 
 use bytes::Bytes;
 
@@ -28,6 +29,8 @@ pub(crate) struct OwnedStore {
 pub(super) struct Base {
     view: Arc<dyn View>,
     pub(super) store: Arc<OwnedStore>,
+    /// The duration of the commit that led to this view, if it ran in the background.
+    pub(super) commit_time: Duration,
 }
 
 /// The first error of a store.
@@ -73,7 +76,7 @@ impl OwnedStore {
             change(store)?;
             store.view()
         })?;
-        Ok(Base { view: view.into(), store: Arc::clone(self) })
+        Ok(Base { view: view.into(), store: Arc::clone(self), commit_time: Duration::ZERO })
     }
 
     /// A database may panic for a corrupt page. That must not count as a panic of `apply`, for

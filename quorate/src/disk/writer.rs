@@ -4,6 +4,7 @@ use std::ops::{ControlFlow, Range};
 use std::panic::resume_unwind;
 use std::sync::Arc;
 use std::thread::{self, JoinHandle};
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 
@@ -22,7 +23,12 @@ pub(super) struct Commit {
 
 /// A commit that has begun.
 pub(super) enum Running {
-    Thread(JoinHandle<Result<Committed, Failure>>),
+    Thread {
+        thread: JoinHandle<Result<Committed, Failure>>,
+        began_at: Instant,
+        /// The duration of the previous commit.
+        expected: Duration,
+    },
     /// In a simulation, a commit runs as late as possible, so that a crash can lose it.
     Deferred(Commit),
 }
@@ -34,13 +40,22 @@ pub(super) struct Committed {
 }
 
 impl Commit {
+    #[expect(clippy::disallowed_methods, reason = "a simulation has no threads")]
     pub(super) fn begin(self, has_threads: bool) -> Result<Running, Failure> {
         if !has_threads {
             return Ok(Running::Deferred(self));
         }
         let store = Arc::clone(&self.base.store);
-        let thread = thread::Builder::new().name("quorate-store".to_owned()).spawn(|| self.run());
-        thread.map(Running::Thread).map_err(|error| store.fail(error))
+        let expected = self.base.commit_time;
+        let began_at = Instant::now();
+        let run = move || {
+            let mut committed = self.run()?;
+            committed.base.commit_time = began_at.elapsed();
+            Ok(committed)
+        };
+        let builder = thread::Builder::new().name("quorate-store".to_owned());
+        let thread = builder.spawn(run).map_err(|error| store.fail(error))?;
+        Ok(Running::Thread { thread, began_at, expected })
     }
 
     pub(super) fn run(self) -> Result<Committed, Failure> {
@@ -65,18 +80,55 @@ impl Commit {
 impl Running {
     pub(super) fn is_finished(&self) -> bool {
         match self {
-            Self::Thread(thread) => thread.is_finished(),
+            Self::Thread { thread, .. } => thread.is_finished(),
             Self::Deferred(_) => true,
+        }
+    }
+
+    /// Delays the changes for the next commit, whose buffer has `cost` of `max_cost`. Otherwise
+    /// they would fill the buffer at once, and one write would wait for this whole commit.
+    #[expect(clippy::disallowed_methods, reason = "a simulation has no threads")]
+    pub(super) fn pace(&self, cost: usize, max_cost: usize) {
+        let Self::Thread { thread, began_at, expected } = self else { return };
+        let Some(delay) = delay_for(cost, max_cost, *expected) else { return };
+        while !thread.is_finished() && began_at.elapsed() < delay {
+            thread::sleep(PAUSE);
         }
     }
 
     pub(super) fn wait(self) -> Result<Committed, Failure> {
         match self {
-            Self::Thread(thread) => thread.join().unwrap_or_else(|panic| resume_unwind(panic)),
+            Self::Thread { thread, .. } => {
+                thread.join().unwrap_or_else(|panic| resume_unwind(panic))
+            }
             Self::Deferred(commit) => commit.run(),
         }
     }
 }
 
+/// Returns how long after the beginning of a commit the next buffer may have `cost`. Its first half
+/// is free, and its second half is spread over the `expected` time.
+fn delay_for(cost: usize, max_cost: usize, expected: Duration) -> Option<Duration> {
+    let half = (max_cost / 2).max(1);
+    let excess = cost.checked_sub(half)?.min(half);
+    Some(expected.mul_f64(excess as f64 / half as f64))
+}
+
 /// The bytes that each deleted key counts in addition, for its time.
 const DELETION_COST: usize = 256;
+/// A delayed change notices the end of a commit within this time.
+const PAUSE: Duration = Duration::from_millis(1);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_second_half_of_a_buffer_is_spread_over_a_commit() {
+        let millis = Duration::from_millis;
+        for (cost, delay) in [(0, None), (49, None), (75, Some(400)), (100, Some(800))] {
+            assert_eq!(delay_for(cost, 100, millis(800)), delay.map(millis), "{cost}");
+        }
+        assert_eq!(delay_for(usize::MAX, 100, millis(800)), Some(millis(800)));
+    }
+}

@@ -8,6 +8,7 @@ use tokio::time::timeout;
 use super::Node;
 use crate::health::Health;
 use crate::machine::Machine;
+use crate::relay::COPY_WARNING;
 use crate::status::{PeerProblem, Reason, Status};
 
 impl<S: Machine> Node<S> {
@@ -56,7 +57,9 @@ fn impairment(status: &Status) -> Option<String> {
         return Some("the disk is full".to_owned());
     }
     let is_foreign = |problem: &&PeerProblem| matches!(problem.reason, Reason::OtherCluster { .. });
-    status.peer_problems.iter().find(is_foreign).map(ToString::to_string)
+    let foreign = status.peer_problems.iter().find(is_foreign).map(ToString::to_string);
+    let is_copying = |warning: &&String| warning.starts_with(COPY_WARNING);
+    foreign.or_else(|| status.warnings.iter().find(is_copying).cloned())
 }
 
 /// The driver runs no code of the user, so only a blocked runtime delays it for so long.

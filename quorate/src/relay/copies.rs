@@ -223,7 +223,7 @@ impl Relay {
 
     pub(super) fn copy_warning(&self) -> Option<String> {
         let source = self.copies.as_ref()?.fetch.as_ref()?.source;
-        Some(format!("this node is copying the state from {source}: wait until it has caught up"))
+        Some(format!("{COPY_WARNING} from {source}: wait until it has caught up"))
     }
 
     fn begin_fetch(&mut self, source: NodeId, marker: LogId) {
@@ -273,6 +273,9 @@ impl Relay {
         4 * self.limits.piece_bytes
     }
 }
+
+/// The beginning of the warning of a node that receives a copy.
+pub(crate) const COPY_WARNING: &str = "this node is copying the state";
 
 /// A restart applies the entries of about this time again.
 const COMMIT_INTERVAL: Duration = Duration::from_secs(1);

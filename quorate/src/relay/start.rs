@@ -112,10 +112,12 @@ impl Restored {
         let reason = match (&self.identity, &store.identity) {
             (None, Some(_)) => NO_LOG,
             (Some(own), Some(found)) if own.id != found.id && !is_recovered(own, found) => {
-                "its store is from another cluster; bring its own back, or empty the directory"
+                "its store is from another cluster; bring its own back, or empty the directory if \
+                 other nodes have the data"
             }
             _ if store.last.index < self.raft.status().snapshot_index => {
-                "its store is missing or older than its log; bring it back, or empty the directory"
+                "its store is missing or older than its log; bring it back, or empty the directory \
+                 if other nodes have the data"
             }
             _ => return Ok(()),
         };
@@ -133,7 +135,8 @@ impl Restored {
         let membership = self.raft.membership();
         let is_alone = !membership.is_joint() && membership.voters.iter().eq([&config.node]);
         if is_alone && !self.raft.status().is_log_lost && !self.reaches(store.last) {
-            let reason = "its log has lost entries that its store has; call `recover_alone`";
+            let reason = "its log has lost entries that its store has; bring the whole log back, \
+                          or call `recover_alone` and lose the writes that both lack";
             return Err(StartError::OtherState { path: config.data.clone(), reason });
         }
         Ok(())
@@ -294,4 +297,5 @@ pub(super) fn raft_config(config: &Config) -> raft::Config {
     raft
 }
 
-pub(crate) const NO_LOG: &str = "its log is missing; bring that back, or empty the directory";
+pub(crate) const NO_LOG: &str =
+    "its log is missing; bring that back, or empty the directory if other nodes have the data";

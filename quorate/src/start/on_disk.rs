@@ -101,5 +101,5 @@ fn open_store<M: DiskMachine>(
     Ok(state)
 }
 
-const IN_MEMORY: &str =
-    "it has no file STORE, so it is in memory: start the node with `Node::start`";
+const IN_MEMORY: &str = "it has no file STORE: bring that back if it was deleted; otherwise the \
+                         state is in memory, so start the node with `Node::start`";

@@ -26,6 +26,7 @@ pub struct Fetch {
     stage: Stage,
     piece_bytes: usize,
     max_piece_bytes: usize,
+    /// Since the last piece of the smallest size.
     shortest_trip: Duration,
     last_trip: Duration,
     /// The time before which the rate limit allows no request.
@@ -92,7 +93,12 @@ impl Fetch {
         self.has_last_piece = piece.is_last;
         self.offset += piece.data.len() as u64;
         self.last_trip = now.saturating_duration_since(since);
-        self.shortest_trip = self.shortest_trip.min(self.last_trip);
+        // The smallest piece measures the latency anew. Otherwise no piece would ever be quick
+        // again on a link whose latency has risen.
+        let is_smallest = self.piece_bytes == PIECE_BYTES_MIN;
+        if is_smallest || self.last_trip < self.shortest_trip {
+            self.shortest_trip = self.last_trip;
+        }
         let is_quick = self.last_trip < self.shortest_trip + config.heartbeat_interval;
         let bytes = if is_quick { 2 * self.piece_bytes } else { self.piece_bytes / 2 };
         self.piece_bytes = bytes.min(self.max_piece_bytes).max(PIECE_BYTES_MIN);
@@ -126,3 +132,43 @@ fn rate_of(config: &Config) -> usize {
 
 /// The first piece of a copy, and the smallest one.
 const PIECE_BYTES_MIN: usize = 1 << 10;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns the length of the last of 30 pieces over each link, one link after the other. A link
+    /// is a round trip in milliseconds, and the bytes that it carries in one.
+    fn last_pieces(links: [(u64, usize); 2]) -> [usize; 2] {
+        let config = Config::new(NodeId(1), "", [(NodeId(1), "n1:1")]);
+        let mut fetch = Fetch::new(NodeId(2), 7, LogId::default(), 1 << 20);
+        let mut now = Instant::default();
+        links.map(|(trip_millis, bytes_per_milli)| {
+            let mut bytes = 0;
+            for _ in 0..30 {
+                now = now.max(fetch.next_request);
+                let request = fetch.poll_request(now, &config).expect("no piece is in transit");
+                bytes = request.max_bytes;
+                now = now + Duration::from_millis(trip_millis + (bytes / bytes_per_milli) as u64);
+                let data = vec![0; bytes].into();
+                let piece =
+                    Piece { copy: 7, offset: request.offset, last: Index(1), is_last: false, data };
+                assert!(fetch.accept(now, &piece, &config));
+                fetch.note_written();
+            }
+            bytes
+        })
+    }
+
+    #[test]
+    fn pieces_grow_again_after_the_latency_has_risen() {
+        assert_eq!(last_pieces([(1, 100_000), (250, 100_000)]), [1 << 20; 2]);
+    }
+
+    #[test]
+    fn pieces_shrink_with_the_bandwidth() {
+        let [fast, slow] = last_pieces([(1, 100_000), (1, 100)]);
+        assert_eq!(fast, 1 << 20);
+        assert!((8 << 10..=16 << 10).contains(&slow), "{slow}");
+    }
+}
