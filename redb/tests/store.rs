@@ -1,7 +1,7 @@
 //! The contract of `Store`, on a disk that fails.
 
 use std::io::{self, ErrorKind};
-use std::ops::ControlFlow;
+use std::ops::{ControlFlow, Range};
 use std::path::Path;
 
 use quorate::store::{Change, Order, Store as _, View};
@@ -100,4 +100,44 @@ fn a_flipped_bit_and_a_foreign_file_are_corruption() {
         disk.install("state.db", content);
         assert_eq!(open(&disk).unwrap_err().kind(), ErrorKind::InvalidData, "{}", content.len());
     }
+}
+
+#[test]
+fn a_flipped_bit_in_a_key_hides_no_pair() {
+    let key = |number: usize| format!("key {number:03}").into_bytes();
+    let change = |number| Change { key: key(number).into(), value: Some(vec![7; 300].into()) };
+    let whole = Disk::new();
+    open(&whole).unwrap().commit(&Vec::from_iter((0..60).map(change))).unwrap();
+    let content = whole.content("state.db").unwrap();
+    // Some of these places are in an inner page.
+    let places = (0..content.len()).filter(|at| content[*at..].starts_with(b"key 0"));
+    let mut errors = 0;
+    for (place, (byte, bit)) in places.zip([(5, 0), (5, 1), (5, 2), (6, 0), (0, 5)].iter().cycle())
+    {
+        let disk = Disk::new();
+        disk.install("state.db", &content[..]);
+        assert!(disk.flip("state.db", place as u64 + byte, *bit));
+        let store = open(&disk).unwrap();
+        let view = store.view().unwrap();
+        for number in 0..60 {
+            let found = view.get(&key(number)).map(|value| usize::from(value.is_some()));
+            let [up, down] = [Order::Ascending, Order::Descending]
+                .map(|order| count(&*view, &key(number)[..]..&key(number + 1)[..], order));
+            for result in [found, up, down] {
+                errors += usize::from(result.is_err());
+                let result = result.map_err(|error| error.kind());
+                assert!(matches!(result, Ok(1) | Err(ErrorKind::InvalidData)), "{place}: {number}");
+            }
+        }
+    }
+    assert!(errors >= 3 * 60);
+}
+
+fn count(view: &dyn View, keys: Range<&[u8]>, order: Order) -> io::Result<usize> {
+    let mut count = 0;
+    view.scan(keys, order, &mut |_, _| {
+        count += 1;
+        ControlFlow::Continue(())
+    })?;
+    Ok(count)
 }
