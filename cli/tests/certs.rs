@@ -4,7 +4,7 @@ use std::fs;
 
 use crate::site::Site;
 
-fn tls(name: &str) -> String {
+pub(crate) fn tls(name: &str) -> String {
     format!(
         "[tls]\ndomain = \"poll.example\"\nauthorities = \"c/ca.pem\"\n\
          certificate = \"c/{name}.pem\"\nkey = \"c/{name}.key\"\n"

@@ -8,4 +8,5 @@ mod members;
 #[expect(unreachable_pub, reason = "the file belongs to a library")]
 #[path = "../../examples/kv/ports.rs"]
 mod ports;
+mod shards;
 mod site;

@@ -1,4 +1,6 @@
 //! Measures three nodes in one process: 64 writers of 256 bytes, idle ranges, and a failover.
+//!
+//! `RANGES=1000` runs only the cases with so many ranges.
 
 #![expect(clippy::print_stdout, clippy::disallowed_methods, reason = "it reports real times")]
 
@@ -32,16 +34,26 @@ impl DiskMachine for Value {
 async fn main() -> Outcome<()> {
     // `cargo test` passes no such argument.
     if !std::env::args().any(|argument| argument == "--bench") {
-        return measure(4, 100, Duration::from_millis(100)).await;
+        return measure(4, 100, Duration::from_millis(100)).await.map(drop);
     }
-    // The largest cluster is first, because the allocator keeps freed memory.
-    for (ranges, keys) in [(10_000, 10_000), (64, 10_000), (640, 10_000), (64, 100_000)] {
-        measure(ranges, keys, Duration::from_secs(6)).await?;
+    let chosen = std::env::var("RANGES").ok().map(|text| text.parse()).transpose()?;
+    let mut cases = Vec::from(CASES.map(|case| (case, Vec::new())));
+    cases.retain(|((ranges, _), _)| chosen.is_none_or(|chosen: u32| chosen == *ranges));
+    // The cases take turns, because the speed of a shared machine drifts.
+    for _ in 0..ROUNDS {
+        for ((ranges, keys), rates) in &mut cases {
+            rates.push(measure(*ranges, *keys, Duration::from_secs(6)).await?);
+        }
+    }
+    for ((ranges, keys), mut rates) in cases {
+        rates.sort_by(f64::total_cmp);
+        println!("median of {ranges} ranges, {keys} keys: {:.0} writes/s", rates[ROUNDS / 2]);
     }
     Ok(())
 }
 
-async fn measure(ranges: u32, keys: u64, time: Duration) -> Outcome<()> {
+/// Returns the writes in a second.
+async fn measure(ranges: u32, keys: u64, time: Duration) -> Outcome<f64> {
     let directory = tempfile::tempdir()?;
     let ports = ports::Ports::reserve(3)?;
     let mut nodes = Vec::new();
@@ -70,7 +82,7 @@ async fn measure(ranges: u32, keys: u64, time: Duration) -> Outcome<()> {
     for node in nodes {
         node.stop().await;
     }
-    Ok(())
+    Ok(rate)
 }
 
 async fn write(node: Node, seed: u64, keys: u64, end: Instant) -> Outcome<u32> {
@@ -95,3 +107,8 @@ async fn wait_until(nodes: &[Node], count: fn(ShardCounts) -> u64, total: u32) -
     }
     Err("the ranges do not come to rest".into())
 }
+
+/// The numbers of ranges and of keys. The largest cluster is first, because the allocator keeps
+/// freed memory.
+const CASES: [(u32, u64); 4] = [(10_000, 10_000), (1000, 10_000), (100, 10_000), (100, 100_000)];
+const ROUNDS: usize = 3;

@@ -8,6 +8,9 @@
 //! bytes, text     varint length | bytes    choice   u8 kind | the fields of that kind
 //! ```
 
+#[cfg(test)]
+mod tests;
+
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use quorate::parts::{CopyMessage, Table, Ticket};
 use quorate_consensus::groups::{self, ReplicaId};

@@ -156,8 +156,10 @@ impl Application<Relay> for Dispatcher {
             Duty::Work(works) => _ = self.works.send(works),
             Duty::Answer { id, result } => {
                 self.open.fetch_sub(1, Ordering::Relaxed);
-                // The caller may have dropped its future.
-                _ = self.callers.remove(&id).map(|caller| caller.send(result));
+                if let Some(caller) = self.callers.remove(&id) {
+                    // The caller may have dropped its future.
+                    _ = caller.send(result);
+                }
             }
             Duty::Identify { cluster, name } => self.surroundings.set_identity(cluster, name),
             Duty::Dial { node, address } => self.surroundings.set_address(node, &address),

@@ -47,6 +47,8 @@ pub struct Core<S: Machine> {
     works: VecDeque<Vec<Work>>,
     reports: Vec<Report>,
     step_at: Option<Instant>,
+    /// Whether the state stands still, as during a long commit.
+    pub is_state_paused: bool,
     pub has_doubt_ended: bool,
     pub failure: Option<StopError>,
 }
@@ -85,6 +87,7 @@ impl<S: Machine> Core<S> {
             works: VecDeque::new(),
             reports: Vec::new(),
             step_at: Some(now),
+            is_state_paused: false,
             has_doubt_ended: false,
             failure: None,
         })
@@ -154,6 +157,10 @@ impl<S: Machine> Core<S> {
         None
     }
 
+    pub const fn groups_mut(&mut self) -> &mut Groups {
+        &mut self.relay.groups
+    }
+
     #[must_use]
     pub const fn groups(&self) -> &Groups {
         &self.relay.groups
@@ -177,6 +184,12 @@ impl<S: Machine> Core<S> {
     #[must_use]
     pub fn cluster(&self) -> Option<u64> {
         self.state.identity.as_ref().map(|identity| identity.cluster)
+    }
+
+    /// Returns the number of spaces that this node has ever made. Each copy begins a new one.
+    #[must_use]
+    pub fn spaces(&self) -> u32 {
+        self.state.last_space()
     }
 
     pub fn ranges(&self) -> impl Iterator<Item = RangeInfo> {
@@ -243,7 +256,9 @@ impl<S: Machine> Protocol for Core<S> {
     fn handle_timeout(&mut self, now: Instant) {
         if self.failure.is_none() && self.step_at.is_some_and(|at| at <= now) {
             self.step_at = None;
-            self.failure = self.step(now).err();
+            if !self.is_state_paused {
+                self.failure = self.step(now).err();
+            }
             self.schedule(now);
         }
         self.relay.handle_timeout(now);

@@ -66,7 +66,8 @@ pub(crate) struct State<S: Machine> {
     /// The replicas that may be too large.
     unsurveyed: BTreeSet<u32>,
     survey: Option<Survey>,
-    /// The entry that an error names.
+    /// The range and the entry that an error names.
+    range: u32,
     index: Index,
     reports: Vec<Report>,
 }
@@ -91,6 +92,7 @@ impl<S: Machine> State<S> {
             may_have_garbage: true,
             unsurveyed: BTreeSet::new(),
             survey: None,
+            range: 0,
             index: Index::ZERO,
             reports: Vec::new(),
         };
@@ -140,11 +142,18 @@ impl<S: Machine> State<S> {
         let result = catch_unwind(AssertUnwindSafe(|| work(self)));
         // No answer may depend on a failure of the store.
         self.store.check()?;
-        result.map_err(|panic| StopError::Panicked {
-            index: self.index,
-            message: message_of(&*panic),
-        })??;
-        Ok(std::mem::take(&mut self.reports))
+        let range = self.range;
+        match result {
+            Ok(Ok(())) => Ok(std::mem::take(&mut self.reports)),
+            Ok(Err(StopError::Unreadable { index, reason })) => {
+                Err(StopError::Unreadable { index, reason: format!("in range {range}: {reason}") })
+            }
+            Ok(Err(error)) => Err(error),
+            Err(panic) => Err(StopError::Panicked {
+                index: self.index,
+                message: format!("in range {range}: {}", message_of(&*panic)),
+            }),
+        }
     }
 
     fn load(&mut self) -> Result<(), StopError> {
@@ -181,11 +190,13 @@ impl<S: Machine> State<S> {
         Ok(())
     }
 
-    /// Waits for the disk if the buffer is full.
+    /// Waits for the disk if the buffer fills faster than the last one is committed.
     fn make_room(&mut self) {
         if self.store.cost() > self.setup.limits.buffer_bytes {
             self.end_commit();
             self.begin_commit();
+        } else {
+            self.store.pace(self.setup.limits.buffer_bytes);
         }
     }
 

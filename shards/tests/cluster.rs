@@ -11,7 +11,7 @@ use tempfile::TempDir;
 
 use crate::ports::Ports;
 
-/// A text, to which commands append. An empty command clears it.
+/// A text, to which commands append. An empty command clears it, and "poison" panics.
 #[derive(Clone, Default, Deserialize, Serialize)]
 pub(super) struct Text(String);
 
@@ -31,6 +31,7 @@ impl StateMachine for Text {
     type Answer = usize;
 
     fn apply(&mut self, more: String) -> usize {
+        assert!(more != "poison", "no poison");
         if more.is_empty() {
             self.0.clear();
         }

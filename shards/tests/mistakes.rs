@@ -95,6 +95,18 @@ fn requests_for_a_range_without_a_leader_give_way() {
         let results = node.write_many(vec![(down, "x".to_owned()); 100]).await.unwrap();
         assert_eq!(results, vec![Err(ClientError::NoLeader); 100]);
         assert_eq!(node.write(served, "x".to_owned()).await, Ok(1));
-        assert!(node.status().await.unwrap().warnings[0].contains("0 others lack a majority"));
+        assert!(node.status().await.unwrap().warnings[0].contains("hears no majority of range"));
+    });
+}
+
+#[test]
+fn a_panic_in_apply_names_its_range() {
+    run(async {
+        let cluster = Cluster::new(1, Layout::hashed(2)).await;
+        let node = &cluster.nodes[&1];
+        // The hash of this key is in the upper range.
+        assert_eq!(node.write("a", "poison".to_owned()).await, Err(ClientError::Unknown));
+        let error = node.stopped().await.unwrap_err().to_string();
+        assert!(error.ends_with("has panicked: in range 3: no poison"), "{error}");
     });
 }

@@ -6,6 +6,9 @@ mod counter;
 mod hurry;
 mod laws;
 mod memory;
+mod moves;
+mod routes;
+mod scene;
 mod splits;
 
 use std::collections::BTreeSet;
@@ -22,53 +25,55 @@ use self::laws::{Replicas, is_at_rest};
 
 #[test]
 fn shards_keep_their_laws() {
-    suite(
-        "shards_keep_their_laws",
-        Cluster { layout: Layout::ordered(), founders: 3, has_redb: false },
-    )
-    .must_see(["crash", "partition", "split", "skipped split", "deletion", "lost folder", "sleep"])
-    .seeds(0..24)
-    .run();
+    suite("shards_keep_their_laws", Cluster::of(Layout::ordered()))
+        .must_see([
+            "crash",
+            "partition",
+            "split",
+            "skipped split",
+            "deletion",
+            "lost folder",
+            "sleep",
+        ])
+        .seeds(0..24)
+        .run();
 }
 
 /// Many requests meet each split, while links stall and repeat, and nodes lose their power.
 #[test]
 fn requests_that_meet_a_split_are_applied_once() {
-    suite(
-        "requests_that_meet_a_split_are_applied_once",
-        Cluster { layout: Layout::ordered(), founders: 3, has_redb: false },
-    )
-    .nodes(3..=5)
-    .clients(12)
-    .time(Duration::from_secs(5))
-    .faults(Faults::none())
-    .adjust(|plan| {
-        let millis = Duration::from_millis;
-        let mut random = SplitMix64::new(plan.seed);
-        plan.knobs.repeat = Ratio::percent(20);
-        plan.knobs.reorder = Ratio::percent(50);
-        plan.knobs.loss = Ratio::percent(2);
-        plan.knobs.sync_latency = Delay::Exponential { min_nanos: 0, mean_nanos: 10_000_000 };
-        for at in (800..5000).step_by(300) {
-            let [from, to] = [(); 2].map(|()| NodeId(1 + random.below(3)));
-            let kind = if from == to {
-                FaultKind::Crash { node: to }
-            } else {
-                FaultKind::Clog { from, to }
-            };
-            plan.faults.push(Fault { at: millis(at), lasts: millis(random.below(500)), kind });
-        }
-        plan.max_down = 1;
-    })
-    .seeds(0..24)
-    .run();
+    suite("requests_that_meet_a_split_are_applied_once", Cluster::of(Layout::ordered()))
+        .nodes(3..=5)
+        .clients(12)
+        .time(Duration::from_secs(5))
+        .faults(Faults::none())
+        .adjust(|plan| {
+            let millis = Duration::from_millis;
+            let mut random = SplitMix64::new(plan.seed);
+            plan.knobs.repeat = Ratio::percent(20);
+            plan.knobs.reorder = Ratio::percent(50);
+            plan.knobs.loss = Ratio::percent(2);
+            plan.knobs.sync_latency = Delay::Exponential { min_nanos: 0, mean_nanos: 10_000_000 };
+            for at in (800..5000).step_by(300) {
+                let [from, to] = [(); 2].map(|()| NodeId(1 + random.below(3)));
+                let kind = if from == to {
+                    FaultKind::Crash { node: to }
+                } else {
+                    FaultKind::Clog { from, to }
+                };
+                plan.faults.push(Fault { at: millis(at), lasts: millis(random.below(500)), kind });
+            }
+            plan.max_down = 1;
+        })
+        .seeds(0..24)
+        .run();
 }
 
 #[test]
 fn shards_on_redb_keep_their_laws() {
     suite(
         "shards_on_redb_keep_their_laws",
-        Cluster { layout: Layout::ordered(), founders: 3, has_redb: true },
+        Cluster { has_redb: true, ..Cluster::of(Layout::ordered()) },
     )
     .seeds(0..2)
     .run();
@@ -83,7 +88,7 @@ fn fifty_nodes_replace_a_lost_folder_and_spread_over_zones() {
         lasts: Duration::from_millis(200),
         kind: FaultKind::Wipe { node: NodeId(2) },
     });
-    let cluster = Cluster { layout: Layout::hashed(50), founders: 50, has_redb: false };
+    let cluster = Cluster { founders: 50, ..Cluster::of(Layout::hashed(50)) };
     let world = suite("fifty_nodes", cluster)
         .play(plan)
         .map_err(|it| it.to_string().lines().take(3).collect::<String>())
@@ -108,10 +113,22 @@ fn suite(name: &'static str, cluster: Cluster) -> Suite<Cluster> {
             // A range of three replicas survives one lost folder.
             plan.max_down = 1;
             // A founder that refuses to start would keep the others from founding.
-
             plan.faults.retain(|it| it.at.as_secs() >= 5 || it.kind.family() != Family::Rot);
+            lose_one_disk(plan);
         })
         .law(Replicas::default())
         .converges(Duration::from_secs(90), is_at_rest)
         .judge(Linearizable::by_key(Counter))
+}
+
+/// A node with a rotten disk may never start again. The simulator allows that after the wipe of
+/// another node, although a range may then have lost two of its three replicas.
+fn lose_one_disk(plan: &mut Plan) {
+    let wipes = plan.faults.iter().filter(|fault| fault.kind.family() == Family::Wipe);
+    let wipes = Vec::from_iter(wipes.cloned());
+    plan.faults.retain(|fault| {
+        let is_second_loss =
+            |wipe: &Fault| wipe.at <= fault.at && wipe.kind.nodes() != fault.kind.nodes();
+        fault.kind.family() != Family::Rot || !wipes.iter().any(is_second_loss)
+    });
 }

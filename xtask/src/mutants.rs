@@ -47,7 +47,7 @@ pub const NAMES: [&str; 22] = [
 /// Which mistakes to try.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Choice<'a> {
-    /// Only mistakes in this crate. `None` for all crates.
+    /// Only mistakes in the crates of this family. `None` for all crates.
     pub family: Option<&'a str>,
     /// Only mistakes whose name contains this.
     pub name: Option<&'a str>,
@@ -104,15 +104,17 @@ pub fn run(root: &Path, choice: Choice<'_>) -> Result<(), String> {
 }
 
 fn is_chosen(mutant: &Mutant, choice: Choice<'_>, changes: &Changes) -> bool {
-    let dir = choice.family.map(|name| match name {
-        "node" => "quorate",
-        "raft" => "consensus",
-        "kv" => "examples/kv",
-        "etcd" => "systems/etcd",
-        _ => name,
+    let dirs = choice.family.map(|name| match name {
+        "node" => vec!["quorate"],
+        "raft" => vec!["consensus"],
+        "kv" => vec!["examples/kv"],
+        "etcd" => vec!["systems/etcd"],
+        // The tests of many groups need their store.
+        "shards" => vec!["shards", "raft-store"],
+        _ => vec![name],
     });
     let mut files = mutant.edits().map(|edit| mutant.path_of(&edit.file));
-    dir.is_none_or(|dir| dir == mutant.dir)
+    dirs.is_none_or(|dirs| dirs.contains(&mutant.dir.as_str()))
         && choice.name.is_none_or(|name| mutant.name.contains(name))
         && (changes.has(&mutant.list) || files.any(|file| changes.has(&file)))
 }

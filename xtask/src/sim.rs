@@ -227,6 +227,13 @@ const FAMILIES: &[Family] = &[
         seeds: 10,
     },
     Family {
+        name: "groups",
+        package: "quorate-raft-store",
+        dir: "raft-store",
+        filter: "groups::",
+        seeds: 8,
+    },
+    Family {
         name: "paxos",
         package: "quorate-consensus",
         dir: "consensus",
@@ -256,7 +263,10 @@ mod tests {
         let tree = Tree::read(root).expect("the sources are readable");
         for family in FAMILIES {
             let text = tree.text(&format!("{}.rs", family.test()));
-            let start = format!("fn {}", family.filter);
+            let start = match family.filter.strip_suffix("::") {
+                Some(module) => format!("mod {module};"),
+                None => format!("fn {}", family.filter),
+            };
             // Only the empty filter also matches the tests of submodules.
             let folder = family.test();
             let below = tree.below(&folder).filter(|_| family.filter.is_empty());

@@ -17,8 +17,20 @@ use crate::state::Work;
 pub(super) struct Copies {
     /// By the receiving replica, with the time of the last progress.
     fetches: BTreeMap<u32, (Fetch, Instant)>,
-    /// The time of the last request of each copy that this node sends.
-    exports: BTreeMap<u64, Instant>,
+    /// The copies that this node sends, by their numbers.
+    exports: BTreeMap<u64, Export>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Export {
+    replica: u32,
+    asked_at: Instant,
+}
+
+impl Copies {
+    pub(super) fn is_exported(&self, number: u32) -> bool {
+        self.exports.values().any(|export| export.replica == number)
+    }
 }
 
 impl Relay {
@@ -29,6 +41,14 @@ impl Relay {
         let is_stale = self.raft(number).is_some_and(|raft| message.term < raft.status().term);
         if is_stale || !self.needs_copy(number, meta.last) {
             return true;
+        }
+        // A former leader can finish its copy, as long as it answers.
+        let patience = 2 * self.setup.config.election_timeout.end;
+        if let Some((fetch, _)) = self.copies.fetches.get(&number)
+            && fetch.source != from.member()
+            && fetch.is_stalled(self.now, patience)
+        {
+            self.end_fetch(number);
         }
         let fetches = &mut self.copies.fetches;
         if fetches.len() < FETCHES_MAX && !fetches.contains_key(&number) {
@@ -49,7 +69,7 @@ impl Relay {
         match message {
             CopyMessage::Request(request) => {
                 if exports.len() < EXPORTS_MAX || exports.contains_key(&request.copy) {
-                    exports.insert(request.copy, self.now);
+                    exports.insert(request.copy, Export { replica: number, asked_at: self.now });
                     self.give(Work::Export { number, to: from, request });
                 }
             }
@@ -96,8 +116,8 @@ impl Relay {
         for number in Vec::from_iter(self.copies.fetches.keys().copied()) {
             self.continue_fetch(number);
         }
-        for (copy, asked_at) in self.copies.exports.clone() {
-            if self.has_stalled(asked_at) {
+        for (copy, export) in self.copies.exports.clone() {
+            if self.has_stalled(export.asked_at) {
                 self.end_export(copy);
             }
         }
@@ -132,7 +152,7 @@ impl Relay {
     }
 
     fn has_stalled(&self, since: Instant) -> bool {
-        since + self.election_timeout().saturating_mul(10) <= self.now
+        since + self.election_timeout().saturating_mul(STALL_TIMEOUTS) <= self.now
     }
 
     fn needs_copy(&self, number: u32, marker: LogId) -> bool {
@@ -146,3 +166,6 @@ impl Relay {
 const FETCHES_MAX: usize = 4;
 /// Each one keeps a view of the store.
 const EXPORTS_MAX: usize = 32;
+/// A copy ends after so many election timeouts without progress: a minute by default. The pieces
+/// in transit were sized for the link as it was, and may take that long if it has become slow.
+const STALL_TIMEOUTS: u32 = 60;

@@ -171,8 +171,10 @@ impl Relay {
             Some((number, current.find(|it| takers.contains(&ReplicaId::of(it.node).node))?.node))
         });
         for (number, to) in Vec::from_iter(transfers.take(1 + self.leading.len() / 16)) {
-            // After a refusal, the next review tries again.
-            _ = self.raft_mut(number).map(|raft| raft.transfer_leadership(now, Some(to)));
+            if let Some(raft) = self.raft_mut(number) {
+                // After a refusal, the next review tries again.
+                _ = raft.transfer_leadership(now, Some(to));
+            }
         }
     }
 }

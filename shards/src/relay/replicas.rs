@@ -5,7 +5,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use quorate_consensus::groups::ReplicaId;
 use quorate_consensus::raft::{
-    Delivery, Event, PeerState, Raft, ReadPolicy, Recovered, RestoreError, Role, SnapshotMeta,
+    Config, Delivery, Event, PeerState, Raft, ReadPolicy, Recovered, RestoreError, Role,
+    SnapshotMeta,
 };
 use quorate_consensus::{Index, LogId, Membership};
 use quorate_core::Instant;
@@ -38,9 +39,16 @@ pub(super) struct Replica {
 }
 
 impl Relay {
+    pub(super) fn raft_config(&self, number: u32) -> Config {
+        let mut config = self.setup.raft(number);
+        // The leader of a range answers all of its writes, so no follower waits for their commit.
+        config.announce_commits = number == self.directory_number();
+        config
+    }
+
     /// Returns the core of a replica without a marker in the log.
     pub(super) fn first_raft(&mut self, root: &Root) -> Result<Raft, RestoreError> {
-        let config = self.setup.raft(root.number);
+        let config = self.raft_config(root.number);
         let seed = self.random.next_u64();
         let applied = root.applied.index;
         let Some((last, voters)) = &root.birth else {
@@ -83,9 +91,21 @@ impl Relay {
         if root.number != self.directory_number() {
             self.learn_route(&root.descriptor, None);
         }
+        // The child of a split has no quorum until the followers have applied it.
+        if root.split.is_some() && self.leading.contains(&root.number) {
+            self.start_round(root.number);
+        }
         if let Some(replica) = self.replicas.get_mut(&root.number) {
             self.busy.insert(root.number);
             replica.root = root;
+        }
+    }
+
+    /// Starts a round, which wakes the group and tells its followers the commit index.
+    pub(super) fn start_round(&mut self, number: u32) {
+        let now = self.now;
+        if let Some(raft) = self.raft_mut(number) {
+            _ = raft.read(now, ReadPolicy::Index);
         }
     }
 
@@ -191,9 +211,8 @@ impl Relay {
         };
         match propose(raft, self.now) {
             Ok(index) => replica.proposed = LogId { index, term: raft.status().term },
-            // A sleeping leader has not heard its learners lately. A read wakes it for the next
-            // attempt.
-            Err(_) => _ = raft.read(self.now, ReadPolicy::Index),
+            // A sleeping leader has not heard its learners lately. The next attempt needs that.
+            Err(_) => self.start_round(number),
         }
     }
 
@@ -223,18 +242,21 @@ impl Relay {
 
     /// Returns whether a marker is still due.
     fn mark(&mut self, number: u32) -> bool {
+        if !self.needs_marker(number) {
+            return false;
+        }
         let id = self.id_of(number);
+        let is_exported = self.copies.is_exported(number);
         let Some((replica, raft)) =
             self.replicas.get_mut(&number).zip(self.groups.get_mut(self.now, id))
         else {
             return false;
         };
-        if replica.markable <= raft.status().snapshot_index {
-            return false;
-        }
-        // A newer marker would make the copy of a follower too old, again and again.
-        let is_copied =
-            raft.peers().any(|it| it.is_heard && matches!(it.state, PeerState::Snapshot(_)));
+        // A newer marker would make the copy of a follower too old, again and again. A piece on a
+        // slow link makes that follower seem silent.
+        let is_copied = raft
+            .peers()
+            .any(|it| (it.is_heard || is_exported) && matches!(it.state, PeerState::Snapshot(_)));
         if is_copied && replica.unmarked_bytes < UNMARKED_BYTES_MAX {
             return true;
         }
@@ -246,6 +268,16 @@ impl Relay {
         }
         replica.unmarked_bytes = 0;
         raft.write_snapshot(self.now, Bytes::new(), true).is_err()
+    }
+
+    /// A marker costs more than a small write, so a few of these wait for further ones.
+    fn needs_marker(&self, number: u32) -> bool {
+        self.replicas.get(&number).zip(self.raft(number)).is_some_and(|(replica, raft)| {
+            let marker = raft.status().snapshot_index;
+            let has_changed = marker < replica.root.applied.index;
+            let has_grown = replica.unmarked_bytes >= self.setup.limits.marker_bytes;
+            marker < replica.markable && (has_changed || has_grown)
+        })
     }
 }
 

@@ -43,6 +43,8 @@ pub struct Limits {
     pub piece_bytes: usize,
     /// The entries that a log keeps before its marker, until the shared log is full.
     pub trailing_entries: u64,
+    /// The size of the writes for which a replica writes a marker.
+    pub marker_bytes: usize,
     /// The time for which a range remembers an idle sender. All nodes need the same.
     pub memory_millis: u64,
 }
@@ -54,6 +56,7 @@ impl Default for Limits {
             work_bytes: 32 << 20,
             piece_bytes: 1 << 20,
             trailing_entries: 100_000,
+            marker_bytes: 4 << 10,
             memory_millis: 300_000,
         }
     }
@@ -127,7 +130,7 @@ impl Setup {
 
     fn mismatch(&self) -> StartError {
         let reason = "the log and the store do not belong together: put the missing files back, \
-                      or empty the directory";
+                      or empty the directory if other nodes have the data";
         StartError::OtherState { path: self.config.data.clone(), reason }
     }
 }
@@ -163,8 +166,12 @@ impl Relay {
             relay.groups.remove(id);
         }
         for root in state.roots.values() {
-            let config = relay.setup.raft(root.number);
-            let restored = log.restore(config, root.applied.index, relay.random.next_u64(), now)?;
+            let config = relay.raft_config(root.number);
+            let restored = log.restore(config, root.applied.index, relay.random.next_u64(), now);
+            let restored = restored.map_err(|error| match error {
+                RestoreError::AppliedBeyondLog { .. } => relay.setup.mismatch(),
+                other => other.into(),
+            })?;
             let marker =
                 restored.as_ref().map(|raft| raft.status().snapshot_index).unwrap_or_default();
             if marker > root.applied.index {
@@ -189,7 +196,8 @@ impl Relay {
         let mut random = SplitMix64::new(seed);
         let mut config = groups::Config::new(setup.node);
         config.beat_interval = setup.config.heartbeat_interval;
-        config.sleep_after = 3 * setup.config.heartbeat_interval;
+        // A range with rare writes then sleeps in place of its next heartbeat.
+        config.sleep_after = setup.config.heartbeat_interval * 2 / 3;
         config.silent_after = setup.config.election_timeout.start;
         config.lost_after = setup.config.replace_after;
         Self {

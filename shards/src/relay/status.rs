@@ -46,7 +46,8 @@ impl Relay {
         let mut stuck = self.directory.ranges.values().filter(|range| !self.has_quorum(range));
         if let Some(first) = stuck.next() {
             status.warnings.push(format!(
-                "range {} and {} others lack a majority: start their nodes with their former data",
+                "this node hears no majority of range {} and {} others: check the network, or \
+                 start their nodes; a range that has lost most of its disks cannot be recovered",
                 first.descriptor.id,
                 stuck.count()
             ));

@@ -28,6 +28,7 @@ impl<S: Machine> State<S> {
             "replica {number} lacks entries before {index}"
         );
         root.applied = entry.id();
+        self.range = root.descriptor.id;
         self.index = index;
         self.changed.insert(number);
         match entry.payload {

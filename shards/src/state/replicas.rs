@@ -143,10 +143,14 @@ impl<S: Machine> State<S> {
 
     /// Empty replicas have the space 0, which is never issued.
     pub(super) fn new_space(&mut self) -> u32 {
-        let last = self.store.data.get(keys::LAST_SPACE).and_then(|it| u32::from_bytes(it).ok());
-        let space = last.unwrap_or(0) + 1;
+        let space = self.last_space() + 1;
         self.store.data.put(keys::LAST_SPACE, space.to_bytes());
         space
+    }
+
+    pub(crate) fn last_space(&self) -> u32 {
+        let stored = self.store.data.get(keys::LAST_SPACE);
+        stored.and_then(|stored| u32::from_bytes(stored).ok()).unwrap_or(0)
     }
 
     fn delete(&mut self, number: u32) {

@@ -94,8 +94,10 @@ impl<S: Machine> State<S> {
             _ => {}
         }
         root.bytes += survey.bytes;
-        // Otherwise each start would measure the range again.
-        self.changed.extend((survey.bytes <= max_bytes).then_some(number));
+        if survey.bytes <= max_bytes {
+            // Otherwise each start would measure the range again.
+            self.changed.insert(number);
+        }
     }
 
     fn begin_survey(&mut self) -> Option<Survey> {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::BytesMut;
-use quorate::{Config, OnDisk};
+use quorate::{ClientError, Config, OnDisk};
 use quorate_consensus::groups::{Of, Record};
 use quorate_consensus::raft::{Answer, Query};
 use quorate_core::{Certainty as _, SplitMix64, Storage, StorageError, Wire as _, WriteId};
@@ -22,14 +22,28 @@ pub(super) struct Cluster {
     /// The other nodes are added while the clients work.
     pub(super) founders: usize,
     pub(super) has_redb: bool,
+    /// Changes the options that the seed has chosen.
+    pub(super) tune: fn(&mut Options),
+}
+
+/// The requests of one node, by their ids.
+#[derive(Default)]
+pub(super) struct Requests {
+    of_clients: BTreeMap<u64, OpId>,
+    /// The results of those that a test has made by hand.
+    pub(super) results: BTreeMap<u64, Result<usize, ClientError>>,
 }
 
 pub(super) struct Log {
-    store: GroupStore<Disk>,
+    pub(super) store: GroupStore<Disk>,
     nodes: u32,
 }
 
 impl Cluster {
+    pub(super) fn of(layout: Layout) -> Self {
+        Self { layout, founders: 3, has_redb: false, tune: |_| {} }
+    }
+
     fn options(&self, boot: &Boot<'_, Core<OnDisk<Counter>>>) -> Options {
         let mut random = SplitMix64::new(boot.tuning_number());
         let mut pick = |choices: [usize; 3]| choices[usize::try_from(random.below(3)).unwrap()];
@@ -49,21 +63,24 @@ impl Cluster {
             piece_bytes: pick([150, 500, 1 << 20]),
             trailing_entries: pick([0, 3, 1000]) as u64,
             memory_millis: pick([200, 3000, 300_000]) as u64,
+            marker_bytes: pick([0, 0, 2000]),
         };
-        Options {
+        let mut options = Options {
             config,
             layout: self.layout,
             limits,
             seed: boot.seed(),
             max_lag: millis(pick([2, 20, 100])),
-        }
+        };
+        (self.tune)(&mut options);
+        options
     }
 }
 
 impl System for Cluster {
     type Core = Core<OnDisk<Counter>>;
     type Storage = Log;
-    type Application = BTreeMap<u64, OpId>;
+    type Application = Requests;
     type Operation = Operation;
     type Return = usize;
 
@@ -110,7 +127,7 @@ impl System for Cluster {
         } else {
             node.core.read(now, operation.key, &Counter, id.number().is_multiple_of(2))
         };
-        node.application.insert(request.unwrap(), id);
+        node.application.of_clients.insert(request.unwrap(), id);
         Invoked::Started
     }
 
@@ -122,9 +139,13 @@ impl System for Cluster {
             _ = ready(node.storage.store.save_mark());
         }
         let Some((request, result)) = ended else { return };
-        let id = node.application.remove(&request).unwrap();
+        let result = result.map(|answer| quorate_codec::decode(&answer).unwrap());
+        let Some(id) = node.application.of_clients.remove(&request) else {
+            let former = node.application.results.insert(request, result);
+            return assert!(former.is_none(), "the request has ended twice");
+        };
         match result {
-            Ok(answer) => done.ok(id, quorate_codec::decode(&answer).unwrap()),
+            Ok(count) => done.ok(id, count),
             Err(error) if error.is_definite() => done.fail(id),
             Err(_) => done.info(id),
         }

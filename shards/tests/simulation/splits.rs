@@ -1,4 +1,4 @@
-//! Splits at moments that random faults rarely find. The parent has the number 2, and the child 3.
+//! Splits the first range at `m`. The directory has its leader on n1, and the parent on n2.
 
 use std::time::Duration;
 
@@ -7,74 +7,148 @@ use quorate_consensus::raft::{self, HardState};
 use quorate_core::{Storage as _, WriteId};
 use quorate_raft_store::GroupStore;
 use quorate_shards::Layout;
-use quorate_sim::{NodeId, Plan, World, ready};
+use quorate_sim::ready;
 
 use super::cluster::Cluster;
+use super::scene::{DIRECTORY, RANGE, Scene, id};
 
 #[test]
 fn a_child_keeps_its_data_if_a_crash_leaves_only_its_first_record() {
-    let child = ReplicaId { node: 3, number: 3 };
-    let mut world = world_of(0);
-    run_until(&mut world, |world| {
-        world.node(child.home()).is_some_and(|it| it.core.groups().get(child).is_some())
-    });
-    world.crash(child.home()).unwrap();
-    let (log, _) = GroupStore::inline(world.disk(child.home()), Default::default()).unwrap();
+    let child = ReplicaId { node: 3, number: CHILD };
+    let mut scene = with_parent();
+    scene.tell(2, 1, WISH);
+    scene.run_until(|scene| scene.raft(3, CHILD).is_some());
+    scene.crash(3);
+    let (log, _) = GroupStore::inline(scene.world.disk(id(3)), Default::default()).unwrap();
     assert!(!log.replicas().contains(&child));
     log.append(WriteId(1), Record::Raft(child, raft::Record::HardState(HardState::default())))
         .unwrap();
     ready(log.sync()).unwrap();
     drop(log);
-    world.restart(child.home()).unwrap();
-    let raft = world.node(child.home()).unwrap().core.groups().get(child).unwrap();
+    scene.restart(3);
+    let raft = scene.raft(3, CHILD).unwrap();
     assert!(raft.status().snapshot_index.0 > 1);
     assert_eq!(raft.membership().voters.len(), 3);
 }
 
 #[test]
 fn a_node_that_hears_of_a_split_from_the_directory_waits_for_its_origin() {
-    let leader = |world: &World<Cluster>, number| {
-        let raft = world.node(NodeId(2))?.core.groups().get(ReplicaId { node: 2, number })?;
-        raft.status().leader.map(|leader| ReplicaId::of(leader).home())
+    let mut scene = with_parent();
+    scene.world.cut(id(2), id(3));
+    scene.tell(2, 1, WISH);
+    scene.run_until(|scene| scene.ranges(3).len() > 1);
+    let replicas = Vec::from_iter(scene.core(3).replicas());
+    assert_eq!((replicas.len(), &replicas[1].keys.end), (2, &None), "{replicas:?}");
+}
+
+#[test]
+fn a_split_of_another_epoch_has_no_effect() {
+    let mut scene = with_parent();
+    let propose = |node: &mut quorate_sim::Node<Cluster>| {
+        let now = node.now();
+        let raft = node.core.groups_mut().get_mut(now, ReplicaId { node: 2, number: RANGE });
+        // The entry `Split` at `m`, for the epoch 9.
+        raft.unwrap().propose(now, vec![2, 9, 1, b'm', 3].into()).unwrap();
     };
-    let mut checked = 0;
-    for seed in 0..12 {
-        let mut world = world_of(seed);
-        // Both groups elect new leaders, which must be on different nodes.
-        run_until(&mut world, |world| leader(world, 1).is_some());
-        world.crash(NodeId(1)).unwrap();
-        world.restart(NodeId(1)).unwrap();
-        let ranges =
-            |world: &World<Cluster>, node| Vec::from_iter(world.node(node).unwrap().core.ranges());
-        run_until(&mut world, |world| ranges(world, NodeId(2))[0].is_changing);
-        let Some((of_directory, of_parent)) = leader(&world, 1).zip(leader(&world, 2)) else {
-            continue;
-        };
-        if of_directory == of_parent {
-            continue;
-        }
-        let lagging = NodeId(6 - of_directory.0 - of_parent.0);
-        world.cut(of_parent, lagging);
-        run_until(&mut world, |world| ranges(world, lagging).len() > 1);
-        let replicas = Vec::from_iter(world.node(lagging).unwrap().core.replicas());
-        if replicas[1].keys.end.is_none() {
-            assert_eq!(replicas.len(), 2, "{replicas:?}");
-            checked += 1;
-        }
-    }
-    assert!(checked > 0);
+    scene.world.with(id(2), propose).unwrap();
+    scene.run_to_rest();
+    assert_eq!(scene.core(2).replicas().count(), 2);
 }
 
-fn world_of(seed: u64) -> World<Cluster> {
-    let cluster = Cluster { layout: Layout::ordered(), founders: 3, has_redb: false };
-    super::suite("splits", cluster)
-        .world(Plan::calm(3).with_clients(4).with_seed(seed))
-        .without_story()
+#[test]
+fn a_child_campaigns_until_its_peers_exist() {
+    let mut scene = with_parent();
+    scene.tell(2, 1, WISH);
+    scene.run_until(|scene| scene.ranges(1)[0].is_changing);
+    for node in [1, 3] {
+        scene.with(node, |core| core.is_state_paused = true);
+    }
+    scene.run_until(|scene| scene.raft(2, CHILD).is_some());
+    scene.run_for(50);
+    for node in [1, 3] {
+        scene.with(node, |core| core.is_state_paused = false);
+    }
+    // The shortest election timeout is 300 ms.
+    scene.run_for(150);
+    assert!(scene.leads(2, CHILD));
 }
 
-fn run_until(world: &mut World<Cluster>, is_reached: impl Fn(&World<Cluster>) -> bool) {
-    let end = world.now() + Duration::from_secs(20);
-    while !is_reached(world) {
-        assert!(world.step().unwrap() && world.now() < end, "the moment has not come");
-    }
+#[test]
+fn a_write_that_the_parent_refuses_is_applied_by_the_child() {
+    let mut scene = with_parent();
+    let last_index = |scene: &Scene| scene.raft(2, RANGE).unwrap().status().last_index;
+    let before = last_index(&scene);
+    scene.tell(2, 1, WISH);
+    scene.run_until(|scene| last_index(scene) > before);
+    let request = scene.begin_write(2, b"z");
+    assert_eq!(last_index(&scene), before.next().next(), "the write follows the split");
+    assert_eq!(scene.result(2, request), Ok(2));
 }
+
+#[test]
+fn the_end_of_a_split_leaves_the_table_of_the_child_alone() {
+    let mut scene = with_parent();
+    scene.tell(2, 1, WISH);
+    scene.run_until(|scene| scene.leads(2, CHILD));
+    // The write of the sender 7 to the key `z`, with the stamp 0 and the command `()`.
+    let write = [&[5, 6, 1, b'z', 1], &7_u128.to_le_bytes()[..], &[0, 0, 0, 1, 0xc0]].concat();
+    scene.tell(3, 2, &write);
+    scene.run_to_rest();
+    scene.tell(3, 2, &write);
+    assert_eq!(scene.write(2, b"z"), Ok(3));
+}
+
+#[test]
+fn a_replica_that_skips_a_split_stands_in_for_one_that_fails() {
+    let mut scene = with_parent();
+    scene.crash(3);
+    // The parent drops the entries that n3 lacks.
+    for count in 2..6 {
+        assert_eq!(scene.write(1, b"z"), Ok(count));
+        scene.run_for(1000);
+    }
+    scene.tell(2, 1, WISH);
+    scene.run_until(|scene| scene.raft(2, CHILD).is_some());
+    scene.crash(1);
+    // The child on n2 needs the vote of an empty replica. That replica exists only after a copy of
+    // the parent, whose split cannot end before.
+    scene.restart(3);
+    scene.run_until(|scene| scene.ranges(3).len() == 2 && !scene.ranges(3)[0].is_changing);
+    assert_eq!(scene.write(3, b"z"), Ok(6));
+    assert!(scene.world.seen().contains(&"skipped split"));
+}
+
+#[test]
+fn a_range_with_a_lost_replica_does_not_split() {
+    let mut scene = with_parent();
+    let before = scene.core(1).status().applied;
+    scene.crash(3);
+    // The note that gives n3 the new folder 9, in place of that with the number 1.
+    scene.tell(2, 1, &[9, 4, 3, 1, 9, 0]);
+    scene.run_until(|scene| scene.core(1).status().applied > before);
+    scene.tell(2, 1, WISH);
+    scene.run_for(1000);
+    assert_eq!(scene.ranges(1).len(), 1);
+}
+
+/// Returns a cluster whose only range has the key `z`, and splits only on request.
+fn with_parent() -> Scene {
+    let mut cluster = Cluster::of(Layout::ordered());
+    cluster.tune = |options| {
+        options.config.max_range_bytes = 1 << 20;
+        options.config.replace_after = Duration::from_secs(60);
+        options.limits.trailing_entries = 0;
+        options.limits.marker_bytes = 0;
+        options.limits.memory_millis = 300_000;
+        options.max_lag = Duration::from_millis(2);
+    };
+    let mut scene = Scene::new(cluster, 3);
+    scene.elect(DIRECTORY, 1);
+    scene.elect(RANGE, 2);
+    assert_eq!(scene.write(1, b"z"), Ok(1));
+    scene
+}
+
+const CHILD: u32 = 3;
+/// The encoded note that asks the directory for the split, at the epoch 1.
+const WISH: &[u8] = &[9, 7, 1, 1, b'm'];
