@@ -57,6 +57,9 @@ fn arguments(family: Option<&str>, quick: bool, json: bool) -> Vec<&str> {
     if family == Some("postgres") {
         arguments.extend(["--no-default-features", "--features", "postgres"]);
     }
+    if family.is_some_and(|it| it == "shards" || it.starts_with("shards-")) {
+        arguments.extend(["--no-default-features", "--features", "shards"]);
+    }
     arguments.push("--");
     arguments.extend(family);
     arguments.extend(quick.then_some("--quick"));
@@ -91,6 +94,10 @@ mod tests {
         assert_eq!(given(Some("etcd"), false, false), "--no-default-features -- etcd");
         let postgres = given(Some("postgres"), false, false);
         assert_eq!(postgres, "--no-default-features --features postgres -- postgres");
+        for family in ["shards", "shards-redb"] {
+            let expected = format!("--no-default-features --features shards -- {family}");
+            assert_eq!(given(Some(family), false, false), expected);
+        }
         assert_eq!(given(Some("wal"), true, false), "-- wal --quick");
         assert_eq!(given(None, true, true), "-- --quick --json");
     }

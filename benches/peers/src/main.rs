@@ -4,12 +4,19 @@
 //! `cargo run --release --manifest-path benches/peers/Cargo.toml -- [family] [--quick] [--json]`
 //!
 //! A family is `clocks`, `consensus`, `coordination`, `crdt`, `etcd`, `membership`, `node`,
-//! `partitioning`, `postgres`, `resilience`, `sim`, `transactions`, `transport` or `wal`.
-//! `wal-appends`, `wal-reads`, `wal-waits` and `wal-losses` are parts of `wal`, and `node-secured`
-//! is one of `node`. In rows with a ratio below 1, the other library is better; these rows are
-//! kept. A run of a family without `--quick` writes its section of `recorded.txt`, from which
-//! `cargo xtask peers` makes `RESULTS.md`.
+//! `partitioning`, `postgres`, `resilience`, `shards`, `sim`, `transactions`, `transport` or `wal`.
+//! Some families have parts that can be run alone:
+//!
+//! - `node-secured`
+//! - `shards-appends`, `shards-raft`, `shards-openraft`, `shards-memory` and `shards-redb`
+//! - `wal-appends`, `wal-reads`, `wal-waits` and `wal-losses`
+//!
+//! In rows with a ratio below 1, the other library is better; these rows are kept. A run of a
+//! family without `--quick` writes its section of `recorded.txt`, from which `cargo xtask peers`
+//! makes `RESULTS.md`.
 
+#[cfg(any(feature = "libraries", feature = "shards"))]
+mod adapters;
 #[cfg(feature = "libraries")]
 mod clocks;
 #[cfg(feature = "libraries")]
@@ -34,6 +41,8 @@ mod raft;
 mod report;
 #[cfg(feature = "libraries")]
 mod resilience;
+#[cfg(feature = "shards")]
+mod shards;
 #[cfg(feature = "libraries")]
 mod sim;
 #[cfg(feature = "libraries")]
@@ -58,6 +67,8 @@ fn main() -> io::Result<()> {
             [name, arguments @ ..] if name == "coordination" => {
                 coordination::member::run(arguments)
             }
+            #[cfg(feature = "shards")]
+            [name, arguments @ ..] if name == "shards" => shards::child::run(arguments),
             #[cfg(feature = "libraries")]
             arguments => wal::child::run(arguments),
             #[cfg(not(feature = "libraries"))]
@@ -72,7 +83,11 @@ fn main() -> io::Result<()> {
     for &(name, run) in FAMILIES {
         if family.is_none_or(|it| it == name) {
             let part = run(is_quick)?;
-            let is_partial = name == "etcd" && etcd::is_partial();
+            let is_partial = match name {
+                "etcd" => etcd::is_partial(),
+                "shards" => env::var_os("ETCD_BIN").is_none(),
+                _ => false,
+            };
             if !is_quick && !is_partial {
                 report::write(name, &part)?;
             }
@@ -114,6 +129,8 @@ const FAMILIES: &[(&str, Run)] = &[
     ("postgres", postgres::run),
     #[cfg(feature = "libraries")]
     ("resilience", resilience::run),
+    #[cfg(feature = "shards")]
+    ("shards", shards::run),
     #[cfg(feature = "libraries")]
     ("sim", sim::run),
     #[cfg(feature = "libraries")]
@@ -127,6 +144,16 @@ const FAMILIES: &[(&str, Run)] = &[
 /// Parts of families, which can be run alone. They do not write to `recorded.txt`.
 const PARTS: &[(&str, Run)] = &[
     ("node-secured", node::run_secured),
+    #[cfg(feature = "shards")]
+    ("shards-appends", shards::appends::run),
+    #[cfg(feature = "shards")]
+    ("shards-raft", shards::commits::run_raft),
+    #[cfg(feature = "shards")]
+    ("shards-openraft", shards::commits::run_openraft),
+    #[cfg(feature = "shards")]
+    ("shards-memory", shards::in_memory::run),
+    #[cfg(feature = "shards")]
+    ("shards-redb", shards::on_redb::run),
     #[cfg(feature = "libraries")]
     ("wal-appends", wal::appends),
     #[cfg(feature = "libraries")]

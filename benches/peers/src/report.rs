@@ -229,6 +229,7 @@ fn section(family: &str, results: &Results) -> io::Result<String> {
         "partitioning" => PARTITIONING_NOTES,
         "postgres" => concat!("\n", include_str!("postgres/method.md")),
         "resilience" => RESILIENCE_NOTES,
+        "shards" => concat!("\n", include_str!("shards/method.md")),
         "sim" => SIM_NOTES,
         "transactions" => TRANSACTIONS_NOTES,
         "transport" => TRANSPORT_NOTES,

@@ -126,6 +126,11 @@ const DIFFERENCES: &[Difference] = &[
     differs("hiqlite", "", "hiqlite runs SQL for each write, and `kv` changes a map in memory"),
     differs("etcd", "lock", "etcd has remote callers and four commits, ours local ones and two"),
     differs("etcd", "leader killed", "the election timeout of `kv` is shorter"),
+    differs(
+        "raft-engine",
+        "reopen 1,000 groups",
+        "ours reads and checks every entry, and raft-engine only the indexes of its batches",
+    ),
     differs("dson", "", "dson has no counters, and commits a transaction on a register"),
     differs("crdt-kit", "one change", "crdt-kit scans the whole set for each delta"),
     differs("whole states of crdts", "", "ours sends deltas, and the other side whole states"),

@@ -115,6 +115,8 @@ const CHOICES: &[Choice] = &[
     choice("Raft: commit 16 B, 64 at a time", "commit 16 B, depth 64", "omnipaxos"),
     choice("Raft: async commit, 64 clients", "async commit 128 B, 64 clients", "openraft"),
     choice("Raft: durable commit, one at a time", "durable commit 128 B, depth 1", "raft"),
+    choice("Multi-Raft: commit in 64 groups", "commit, 64 groups", "raft"),
+    choice("Multi-Raft: commit in 1,000 groups", "commit, 1,000 groups", "raft"),
     choice("Log: durable append, 1 writer", "durable 128 B, 1 writer", "raft-engine"),
     choice("Log: durable append, 64 writers", "durable 128 B, 64 writers", "raft-engine"),
     choice("Log: p99.9 latency", "durable 16384 B, segments of 4 MiB, p99.9", "raft-engine"),

@@ -10,7 +10,7 @@ use quorate_core::Wire as _;
 
 use super::Cluster;
 use super::disk::Disk;
-use super::raft::KEPT_MAX;
+use crate::adapters::raft::KEPT_MAX;
 
 pub struct Nodes {
     nodes: Vec<Raft>,

@@ -5,7 +5,7 @@ use std::time::Instant;
 
 use quorate_consensus::{Index, Majority, NodeId, Quorum as _, Tally};
 
-use super::raft::make;
+use crate::adapters::raft::make;
 use crate::report::{Row, in_turns};
 
 /// Returns one row for each size and decision. `raft` decides with its table of the progress of all

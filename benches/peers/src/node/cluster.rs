@@ -24,6 +24,9 @@ pub enum Program {
     Hiqlite(PathBuf),
     /// Its clients only write.
     Secured(Secured),
+    /// This program, with `Shards` on redb. Its clients only write.
+    #[cfg(feature = "shards")]
+    Shards,
 }
 
 /// Operations on 100,000 keys, with values of 256 bytes.
@@ -124,6 +127,8 @@ impl<'a> Cluster<'a> {
         let leader = match self.program {
             Program::Etcd(_) | Program::MiniEtcd(_) => etcd::leader(&self.clients)?,
             Program::Hiqlite(_) | Program::Secured(_) => None,
+            #[cfg(feature = "shards")]
+            Program::Shards => None,
             Program::Kv(path) => {
                 let endpoints = self.clients.join(",");
                 let status =
@@ -195,6 +200,12 @@ impl<'a> Cluster<'a> {
                 command = Command::new(&program.path);
                 command.arg("node").arg(program.node_settings(index, peers, client, data)?);
             }
+            #[cfg(feature = "shards")]
+            Program::Shards => {
+                command = Command::new(env::current_exe()?);
+                command.args(["child", "shards", "node", &node, &peers.join(","), client]);
+                command.arg(data);
+            }
         }
         Ok(command)
     }
@@ -230,6 +241,12 @@ impl<'a> Cluster<'a> {
                 let mut command = Command::new(&program.path);
                 command.args(["load", &clients, &operations]);
                 command.arg(program.client_settings(&self.clients, self.folder.path())?);
+                command
+            }
+            #[cfg(feature = "shards")]
+            Program::Shards => {
+                let mut command = Command::new(env::current_exe()?);
+                command.args(["child", "shards", "load", &clients, &operations, &endpoints]);
                 command
             }
         })

@@ -8,9 +8,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 use raft::eraftpb::Entry;
-use raft_engine::{Config, Engine, LogBatch, MessageExt, ReadableSize};
+use raft_engine::{Config, Engine, LogBatch, ReadableSize};
 
 use super::log::{Log, Options, Peer};
+use crate::adapters::raft::Entries;
 
 pub const PEER: Peer = Peer {
     name: "raft-engine",
@@ -19,16 +20,6 @@ pub const PEER: Peer = Peer {
     note: "`write(batch, true)`, with one group for each writer",
     memory: "index of all records in memory",
 };
-
-struct Entries;
-
-impl MessageExt for Entries {
-    type Entry = Entry;
-
-    fn index(entry: &Entry) -> u64 {
-        entry.index
-    }
-}
 
 struct RaftEngine {
     engine: Engine,
