@@ -5,6 +5,7 @@ mod conformance;
 mod exhaustive;
 mod hosted;
 mod kit;
+mod late_beats;
 mod paxos;
 mod properties;
 mod restarts;

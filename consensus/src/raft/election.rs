@@ -322,8 +322,8 @@ impl Raft {
             // The state of the replication from the last leader does not apply to the next one.
             self.received = Index::ZERO;
             self.refill_to = None;
-            self.freshness.forget_leader();
             let term = self.hard_state.term;
+            self.freshness.enter_term(term);
             self.outputs.event(Event::LeaderChanged { leader, term });
         }
     }

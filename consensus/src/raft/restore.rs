@@ -266,7 +266,7 @@ impl Raft {
             snapshots,
             needed,
             reads: Reads::default(),
-            freshness: Freshness::default(),
+            freshness: Freshness::new(hard_state.term),
             transfer: None,
             last_transfer: TransferId::default(),
             fetches: BTreeMap::new(),

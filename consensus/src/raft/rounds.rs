@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use quorate_core::Instant;
 
-use crate::Index;
+use crate::{Index, Term};
 
 /// The rounds of one leader in one term.
 ///
@@ -81,6 +81,10 @@ impl Rounds {
 /// The data for the greatest possible age of the application's state.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct Freshness {
+    /// The term of the rounds.
+    term: Term,
+    /// The first round that this node cannot have answered before its start, once that is known.
+    first_round: Option<u64>,
     /// The rounds of the leader, and when this node first answered each.
     replies: VecDeque<(u64, Instant)>,
     /// Bounds that are valid once their round is confirmed.
@@ -90,6 +94,11 @@ pub(super) struct Freshness {
 }
 
 impl Freshness {
+    /// Makes the state of a node that starts in `term`.
+    pub(super) fn new(term: Term) -> Self {
+        Self { term, ..Self::default() }
+    }
+
     /// Handles a beat that is answered `now`.
     pub(super) fn handle_beat(
         &mut self,
@@ -113,7 +122,9 @@ impl Freshness {
     /// Records that a beat or an append of `round` is answered `now`. The leader may receive the
     /// reply to either one first.
     pub(super) fn answer(&mut self, now: Instant, round: u64) {
-        if self.replies.back().is_none_or(|(newest, _)| *newest < round) {
+        let first_round = *self.first_round.get_or_insert_with(|| round.saturating_add(1));
+        let is_new = self.replies.back().is_none_or(|(newest, _)| *newest < round);
+        if is_new && round >= first_round {
             push(&mut self.replies, (round, now));
         }
     }
@@ -133,10 +144,15 @@ impl Freshness {
         self.bounds.push_back(bound);
     }
 
-    /// Drops the rounds of the last leader, because the next one has its own.
-    pub(super) fn forget_leader(&mut self) {
-        self.replies.clear();
-        self.unconfirmed.clear();
+    /// Drops the rounds of an earlier term, because each leader has its own. Those of the same term
+    /// stay: a second reply to one of them would otherwise date the leader's echo of the first.
+    pub(super) fn enter_term(&mut self, term: Term) {
+        if self.term != term {
+            self.term = term;
+            self.first_round = Some(0);
+            self.replies.clear();
+            self.unconfirmed.clear();
+        }
     }
 
     /// Returns the age of a state that has all entries up to `delivered`: the time since which

@@ -42,6 +42,17 @@ fn a_node_that_hears_of_a_split_from_the_directory_waits_for_its_origin() {
 }
 
 #[test]
+fn a_node_whose_directory_lags_creates_the_child() {
+    let mut scene = with_parent();
+    scene.world.cut(id(1), id(3));
+    scene.tell(2, 1, WISH);
+    scene.run_until(|scene| scene.leads(2, CHILD));
+    scene.run_for(100);
+    assert!(!scene.ranges(3)[0].is_changing);
+    assert!(scene.core(3).replicas().any(|replica| replica.range == CHILD));
+}
+
+#[test]
 fn a_split_of_another_epoch_has_no_effect() {
     let mut scene = with_parent();
     let propose = |node: &mut quorate_sim::Node<Cluster>| {
