@@ -4,9 +4,9 @@ use std::fs;
 use std::time::Duration;
 
 use quorate::{ClientError, NodeId, Reason, StopError};
-use quorate_shards::Layout;
+use quorate_shards::{Client, Layout};
 
-use crate::cluster::{Cluster, Length, pause, run};
+use crate::cluster::{Cluster, Length, Text, pause, run};
 
 #[test]
 fn an_empty_founder_at_a_new_address_founds_no_second_cluster() {
@@ -25,6 +25,23 @@ fn an_empty_founder_at_a_new_address_founds_no_second_cluster() {
         let status = cluster.nodes[&1].status().await.unwrap();
         assert_eq!(status.identity, None);
         assert!(matches!(status.peer_problems[0].reason, Reason::NotAdded { .. }), "{status}");
+    });
+}
+
+#[test]
+fn a_client_passes_over_a_node_that_has_not_joined() {
+    run(async {
+        let mut cluster = Cluster::new(1, Layout::hashed(1)).await;
+        let mut config = cluster.config(2);
+        config.request_timeout = Duration::from_secs(3600);
+        cluster.start_with(config).await.unwrap();
+        // Each client begins at a random address.
+        let client = || Client::<Text>::new(cluster.client_config()).unwrap();
+        for _ in 0..8 {
+            assert_eq!(client().read("key", Length).await, Ok(0));
+            let refused = client().admin().remove(NodeId(9)).await;
+            assert_eq!(refused, Err(ClientError::NoMember { node: NodeId(9) }));
+        }
     });
 }
 

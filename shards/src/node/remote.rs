@@ -43,6 +43,12 @@ impl Remote {
         self.0.check(&key, command)
     }
 
+    /// An empty node refuses at once, so that the client tries another one.
+    async fn check_joined(&self) -> Result<(), ClientError> {
+        let is_empty = self.0.inspect(|relay| relay.directory.ranges.is_empty()).await?;
+        if is_empty { Err(ClientError::NoLeader) } else { Ok(()) }
+    }
+
     /// Returns the outcomes of `writes`, and those of the new ones among them.
     fn begin(&self, writes: &[(Ticket, Bytes)]) -> Result<[Vec<Shared<Receiver>>; 2], ClientError> {
         let slow = self.0.slow_writes.lock();
@@ -125,6 +131,7 @@ impl Backend for Remote {
     ) -> Result<Bytes, ClientError> {
         let decoded = Form::from_bytes(query).ok().filter(|_| name == QUERY_NAME);
         let (key, read): (Bytes, Read) = decoded.ok_or_else(other_client)?;
+        self.check_joined().await?;
         if read.extent != Extent::Ranges {
             return self.0.read(&key, read, patience).await;
         }
@@ -138,6 +145,7 @@ impl Backend for Remote {
     }
 
     async fn change(&self, node: NodeId, address: Option<String>) -> Result<(), ClientError> {
+        self.check_joined().await?;
         match address {
             Some(address) => self.0.add(node, address).await,
             None => self.0.remove(node).await,
