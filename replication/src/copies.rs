@@ -1,24 +1,24 @@
-//! The number of copies for which a write waits.
+//! The number of copies for which a request waits.
 
 use std::fmt;
 
-/// The durable copies that a write needs before it is acknowledged. The [front page](crate) shows
-/// which failures each choice survives.
+/// The durable copies that a request needs before it is answered, including that of the replica
+/// that was asked. A log counts only replicas in sync. The [front page](crate) shows which failures
+/// each choice survives.
 #[doc(alias("acks", "write concern", "consistency level"))]
 #[derive(Clone, Copy, Debug, Default, Eq, Hash, PartialEq)]
 #[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
 #[non_exhaustive]
 pub enum Copies {
-    /// Only that of the primary: asynchronous replication.
+    /// Only the own copy: asynchronous replication.
     One,
-    /// More than half of all replicas, each of them in sync, including the primary.
+    /// More than half of all replicas.
     #[default]
     Quorum,
-    /// The whole in-sync set, which must have at least
+    /// Every replica of a store. For a log, the whole in-sync set, which must have at least
     /// [`min_in_sync`](crate::primary::Config::min_in_sync) members: synchronous replication.
     All,
-    /// This number of replicas in sync, including the primary. 2 is semi-synchronous replication,
-    /// and 0 is refused.
+    /// This number of replicas. 2 is semi-synchronous replication, and 0 is refused.
     Number(usize),
 }
 

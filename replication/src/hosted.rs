@@ -1,4 +1,5 @@
-//! A replicated log that runs from one call, on a directory and TCP. Start with [`Replica`].
+//! Replicas that run from one call, on a directory and TCP: [`Replica`] for a log, and [`Store`]
+//! for keys and values.
 
 mod authority;
 mod callers;
@@ -7,6 +8,7 @@ mod error;
 mod replica;
 mod start;
 mod status;
+mod store;
 mod stores;
 
 pub use error::{AppendError, ReadError};
@@ -16,6 +18,7 @@ pub use quorate_host::{TlsConfig, TlsStage};
 pub use replica::{Appended, Replica};
 pub use start::Options;
 pub use status::Status;
+pub use store::{Store, StoreStatus};
 
 /// The parts without threads, for the simulation and the fuzz targets. They may change at any time.
 #[doc(hidden)]

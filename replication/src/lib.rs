@@ -3,6 +3,7 @@
 mod copies;
 #[cfg(feature = "hosted")]
 pub mod hosted;
+pub mod leaderless;
 pub mod primary;
 
 pub use copies::Copies;

@@ -1,0 +1,246 @@
+//! The handle of a hosted store.
+
+mod callers;
+
+use std::fmt;
+use std::sync::Arc;
+
+use quorate_core::Bytes;
+use quorate_host::{Config, Running, StartError, StopError};
+use tokio::sync::watch;
+
+use self::callers::{Call, Callers, Operation};
+use crate::Copies;
+use crate::leaderless::{self, Condition, ConfigError, Context, Failed, Found, Refused};
+
+/// One replica of a key-value store without a leader, with threads of its own. Cheap to clone. The
+/// [front page](crate) has an example.
+///
+/// All [peers](Config::peers) are replicas. Their addresses may change between starts, and their
+/// ids may not. Requests above the limits of the core wait for their turn. If the future of a write
+/// is dropped, the write may still take effect.
+#[derive(Clone)]
+pub struct Store {
+    running: Running<leaderless::Store, Callers>,
+    settings: Arc<leaderless::Config>,
+    condition: watch::Receiver<Condition>,
+}
+
+/// The state of a hosted store. Its `Display` is one line for a log.
+#[derive(Clone, Debug, Eq, PartialEq)]
+#[non_exhaustive]
+pub struct StoreStatus {
+    /// The condition and the size of the replica.
+    pub store: leaderless::Status,
+    /// Its counters.
+    pub stats: leaderless::Stats,
+    /// Its connections and warnings.
+    pub host: quorate_host::Status,
+}
+
+impl Store {
+    /// Starts a replica, and reads its whole log. Does not wait for its peers.
+    ///
+    /// # Errors
+    ///
+    /// See [`StartError`]. A directory of other peers has another owner.
+    pub async fn start(config: Config) -> Result<Self, StartError> {
+        Self::start_with(config, |_| {}).await
+    }
+
+    /// Like [`start`](Self::start), and lets `tune` change the times and the limits.
+    ///
+    /// # Errors
+    ///
+    /// See [`StartError`].
+    pub async fn start_with(
+        config: Config,
+        tune: impl FnOnce(&mut leaderless::Config),
+    ) -> Result<Self, StartError> {
+        let settings = Arc::new(settings(&config, tune)?);
+        let mut own = leaderless::Config::clone(&settings);
+        let (sender, condition) = watch::channel(Condition::Refilling);
+        let protocol = config.name_with_peers("store");
+        let running = Running::start(config, &protocol, move |boot| {
+            own.has_lost_records |= boot.config.accept_lost_records;
+            if own.has_lost_records {
+                let warning = "each start refills the replica: unset `accept_lost_records`";
+                boot.environment.set_warning("refill", Some(warning.to_owned()));
+            }
+            let callers = Callers::new(own.request_timeout, boot.environment, sender);
+            let core = leaderless::Store::new(own, boot.records, boot.seed, boot.now)?;
+            callers.publish(core.status().condition);
+            Ok((core, callers))
+        });
+        Ok(Self { running: running.await?, settings, condition })
+    }
+
+    /// Waits until a replica with a new directory has copied from all its peers, however long that
+    /// takes. Other replicas are ready at once.
+    ///
+    /// # Errors
+    ///
+    /// If the replica has stopped, or knows that it is [outdated](Condition::Outdated).
+    pub async fn ready(&self) -> Result<(), Failed> {
+        let mut condition = self.condition.clone();
+        condition.has_changed().map_err(|_| Failed::Stopped)?;
+        match condition.wait_for(|it| *it != Condition::Refilling).await.as_deref() {
+            Ok(Condition::Outdated) => Err(Refused::Outdated.into()),
+            Ok(_) => Ok(()),
+            Err(_) => Err(Failed::Stopped),
+        }
+    }
+
+    /// Returns the merged values of `key` at this many replicas, and repairs those that differ.
+    ///
+    /// # Errors
+    ///
+    /// See [`Failed`].
+    pub async fn get(&self, key: impl AsRef<[u8]>, copies: Copies) -> Result<Found, Failed> {
+        self.call(key.as_ref(), Operation::Get, copies).await
+    }
+
+    /// Replaces all values of `key` that this many replicas hold. Concurrent writes may be
+    /// replaced, or stay as siblings. To lose none of them, use [`replace`](Self::replace).
+    ///
+    /// # Errors
+    ///
+    /// See [`Failed`].
+    pub async fn put(
+        &self,
+        key: impl AsRef<[u8]>,
+        value: impl AsRef<[u8]>,
+        copies: Copies,
+    ) -> Result<Found, Failed> {
+        self.settings.check_sizes(key.as_ref(), value.as_ref())?;
+        let value = Bytes::copy_from_slice(value.as_ref());
+        self.call(key.as_ref(), Operation::Put(value), copies).await
+    }
+
+    /// Like [`put`](Self::put), but leaves no value.
+    ///
+    /// # Errors
+    ///
+    /// See [`Failed`].
+    pub async fn delete(&self, key: impl AsRef<[u8]>, copies: Copies) -> Result<Found, Failed> {
+        self.call(key.as_ref(), Operation::Delete, copies).await
+    }
+
+    /// Replaces exactly the values that were `seen` by `value`, or deletes them. All others stay as
+    /// siblings. Returns the copy of this replica after the write.
+    ///
+    /// # Errors
+    ///
+    /// See [`Failed`].
+    pub async fn replace(
+        &self,
+        key: impl AsRef<[u8]>,
+        value: Option<Bytes>,
+        seen: Context,
+        copies: Copies,
+    ) -> Result<Found, Failed> {
+        self.call(key.as_ref(), Operation::Replace { value, seen }, copies).await
+    }
+
+    /// Returns up to `limit` keys of this replica with their values, in the order of their hashes.
+    /// For the next page, pass the last key as `after`.
+    ///
+    /// A scan asks no peer, and includes writes that are not durable yet. Other requests wait while
+    /// a page is made.
+    ///
+    /// # Errors
+    ///
+    /// If the replica has stopped, or is not [complete](Condition::Complete).
+    pub async fn scan(
+        &self,
+        after: Option<&[u8]>,
+        limit: usize,
+    ) -> Result<Vec<(Bytes, Vec<Bytes>)>, Failed> {
+        let after = after.map(<[u8]>::to_vec);
+        let page = self.running.with(move |core, _, _| match core.status().condition {
+            Condition::Refilling => Err(Refused::Refilling.into()),
+            Condition::Outdated => Err(Refused::Outdated.into()),
+            Condition::Complete => {
+                let page = core.iter(after.as_deref()).take(limit);
+                Ok(page.map(|(key, found)| (key, found.values)).collect())
+            }
+        });
+        page.await.unwrap_or(Err(Failed::Stopped))
+    }
+
+    /// Returns the state of the replica. Does not wait behind requests.
+    ///
+    /// # Errors
+    ///
+    /// If the replica has stopped.
+    pub async fn status(&self) -> Result<StoreStatus, Failed> {
+        let (sender, answer) = tokio::sync::oneshot::channel();
+        let host = self.running.status();
+        let posted = self.running.post(move |core, _, _| {
+            // The caller may have dropped its future.
+            _ = sender.send(StoreStatus { store: core.status(), stats: core.stats(), host });
+        });
+        posted.map_err(|_| Failed::Stopped)?;
+        answer.await.map_err(|_| Failed::Stopped)
+    }
+
+    /// Stops the replica for all clones, and waits until its port and its directory are free.
+    pub async fn stop(&self) {
+        self.running.stop().await;
+    }
+
+    /// Waits until the replica has ended.
+    ///
+    /// # Errors
+    ///
+    /// [`StopError`] if it has failed.
+    pub async fn stopped(&self) -> Result<(), StopError> {
+        self.running.stopped().await
+    }
+
+    async fn call(
+        &self,
+        key: &[u8],
+        operation: Operation,
+        copies: Copies,
+    ) -> Result<Found, Failed> {
+        self.settings.check_sizes(key, &[])?;
+        let key = Bytes::copy_from_slice(key);
+        let outcome = self.running.request(move |core, callers, called_at, caller| {
+            callers.call(core, Call { key, operation, copies, called_at, caller });
+        });
+        outcome.await.unwrap_or(Err(Failed::Stopped))
+    }
+}
+
+impl fmt::Debug for Store {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Store").field("running", &self.running).finish_non_exhaustive()
+    }
+}
+
+impl fmt::Display for StoreStatus {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}; {}", self.store, self.host)
+    }
+}
+
+/// Checks the settings before the directory gets an owner.
+fn settings(
+    config: &Config,
+    tune: impl FnOnce(&mut leaderless::Config),
+) -> Result<leaderless::Config, StartError> {
+    // The host explains a missing own address.
+    let replicas = config.peers.keys().copied().chain([config.node]);
+    let defaults = leaderless::Config::new(config.node, replicas);
+    let mut settings = defaults.clone();
+    tune(&mut settings);
+    if settings.id != defaults.id || settings.replicas != defaults.replicas {
+        let reason = "keep `id` and `replicas`, which follow from `node` and `peers`".to_owned();
+        return Err(StartError::Invalid { key: "replicas", reason });
+    }
+    if let Err(ConfigError::Invalid { key, rule }) = settings.check() {
+        return Err(StartError::Invalid { key, reason: rule.to_owned() });
+    }
+    Ok(settings)
+}

@@ -1,0 +1,117 @@
+//! Passes replies to their callers, and lets calls wait while the core is busy.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
+
+use quorate_core::{Bytes, Instant, Reply, RequestId};
+use quorate_host::{Application, Caller, Environment};
+use tokio::sync::watch;
+
+use crate::Copies;
+use crate::leaderless::{Condition, Context, Failed, Found, Refused, Store};
+
+/// The host limits the number of all callers.
+pub(super) struct Callers {
+    open: BTreeMap<RequestId, Caller<Outcome>>,
+    queue: VecDeque<Call>,
+    request_timeout: Duration,
+    environment: Environment,
+    condition: watch::Sender<Condition>,
+}
+
+pub(super) struct Call {
+    pub(super) key: Bytes,
+    pub(super) operation: Operation,
+    pub(super) copies: Copies,
+    pub(super) called_at: Instant,
+    pub(super) caller: Caller<Outcome>,
+}
+
+#[derive(Clone)]
+pub(super) enum Operation {
+    Get,
+    Put(Bytes),
+    Delete,
+    Replace { value: Option<Bytes>, seen: Context },
+}
+
+type Outcome = Result<Found, Failed>;
+
+impl Callers {
+    pub(super) const fn new(
+        request_timeout: Duration,
+        environment: Environment,
+        condition: watch::Sender<Condition>,
+    ) -> Self {
+        Self {
+            open: BTreeMap::new(),
+            queue: VecDeque::new(),
+            request_timeout,
+            environment,
+            condition,
+        }
+    }
+
+    pub(super) fn call(&mut self, core: &mut Store, call: Call) {
+        let now = call.called_at;
+        self.queue.push_back(call);
+        self.begin_queued(core, now);
+    }
+
+    pub(super) fn publish(&self, condition: Condition) {
+        if condition == Condition::Outdated {
+            self.environment.set_warning("outdated", Some(Refused::Outdated.to_string()));
+        }
+        self.condition.send_replace(condition);
+    }
+
+    fn begin_queued(&mut self, core: &mut Store, now: Instant) {
+        while let Some(call) = self.queue.pop_front() {
+            let key = call.key.clone();
+            let begun = match call.operation.clone() {
+                Operation::Get => core.get(now, key, call.copies),
+                Operation::Put(value) => core.put(now, key, value, call.copies),
+                Operation::Delete => core.delete(now, key, call.copies),
+                Operation::Replace { value, seen } => {
+                    core.replace(now, key, value, seen, call.copies)
+                }
+            };
+            match begun {
+                Ok(request) => {
+                    self.open.insert(request, call.caller);
+                }
+                // The next reply makes room.
+                Err(Refused::Busy) if !self.open.is_empty() => return self.queue.push_front(call),
+                Err(refused) => call.caller.answer(Ok(Err(refused.into()))),
+            }
+        }
+    }
+
+    /// While requests time out, each call in the queue would wait for the timeouts of all before it.
+    fn shed_queued(&mut self, now: Instant) {
+        let late = self.queue.partition_point(|call| call.called_at + self.request_timeout <= now);
+        for call in self.queue.drain(..late) {
+            call.caller.answer(Ok(Err(Refused::Busy.into())));
+        }
+    }
+}
+
+impl Application<Store> for Callers {
+    fn deliver(&mut self, reply: Reply<Outcome>) {
+        if let Some(caller) = self.open.remove(&reply.request) {
+            caller.answer(Ok(reply.outcome));
+        }
+    }
+
+    fn deliver_to(&mut self, core: &mut Store, now: Instant, reply: Reply<Outcome>) {
+        if let Err(Failed::TooFew { .. } | Failed::Refused(Refused::Refilling)) = reply.outcome {
+            self.shed_queued(now);
+        }
+        self.deliver(reply);
+        self.begin_queued(core, now);
+    }
+
+    fn event(&mut self, condition: Condition) {
+        self.publish(condition);
+    }
+}

@@ -1,0 +1,138 @@
+//! The binary format of bodies, which `Message` documents.
+
+use bytes::{Buf as _, BufMut as _};
+use quorate_core::{Bytes, BytesMut, DecodeError, Wire, varint};
+
+use super::{Body, DIGESTS_MAX, TOMBSTONES_MAX};
+use crate::leaderless::item::{Item, take_flag};
+use crate::leaderless::message::{put_list, take_list};
+use crate::leaderless::range::{CHILDREN, Range};
+
+impl Wire for Body {
+    fn encode(&self, out: &mut BytesMut) {
+        match self {
+            Self::Known { epoch } => put_numbered(1, *epoch, out),
+            Self::Epoch { epoch, is_complete } => {
+                put_numbered(2, *epoch, out);
+                out.put_u8(u8::from(*is_complete));
+            }
+            Self::Get { number, key, digest } => {
+                put_numbered(3, *number, out);
+                key.encode(out);
+                digest.encode(out);
+            }
+            Self::Got { number, digest, item } => {
+                put_numbered(4, *number, out);
+                digest.encode(out);
+                put_list(item.as_slice(), out);
+            }
+            Self::Put { number, item } => {
+                put_numbered(5, *number, out);
+                item.encode(out);
+            }
+            Self::Stored { number } => put_numbered(6, *number, out),
+            Self::Compare { range, sum } => {
+                put_ranged(7, *range, out);
+                sum.encode(out);
+            }
+            Self::Sums { range, sums } => {
+                put_ranged(8, *range, out);
+                put_sums(sums, out);
+            }
+            Self::Want { range, digests } => {
+                put_ranged(9, *range, out);
+                put_list(digests, out);
+            }
+            Self::Item(item) => {
+                out.put_u8(10);
+                item.encode(out);
+            }
+            Self::Done { range, lacking } => {
+                put_ranged(11, *range, out);
+                put_list(lacking, out);
+            }
+            Self::Check { number, tombstones } => {
+                put_numbered(12, *number, out);
+                put_list(tombstones, out);
+            }
+            Self::Checked { number, lacking } => {
+                put_numbered(13, *number, out);
+                put_list(lacking, out);
+            }
+            Self::Flush { number } => put_numbered(14, *number, out),
+            Self::Flushed { number } => put_numbered(15, *number, out),
+            Self::Forget { tombstones } => {
+                out.put_u8(16);
+                put_list(tombstones, out);
+            }
+        }
+    }
+
+    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
+        let number = |input: &mut Bytes| varint::take("number", input);
+        let digests = |input: &mut Bytes| take_list(DIGESTS_MAX, input);
+        let tombstones = |input: &mut Bytes| take_list(TOMBSTONES_MAX, input);
+        Ok(match input.try_get_u8()? {
+            1 => Self::Known { epoch: number(input)? },
+            2 => Self::Epoch { epoch: number(input)?, is_complete: take_flag(input)? },
+            3 => Self::Get {
+                number: number(input)?,
+                key: Bytes::decode(input)?,
+                digest: u64::decode(input)?,
+            },
+            4 => Self::Got {
+                number: number(input)?,
+                digest: u64::decode(input)?,
+                item: take_list(1, input)?.pop(),
+            },
+            5 => Self::Put { number: number(input)?, item: Item::decode(input)? },
+            6 => Self::Stored { number: number(input)? },
+            7 => Self::Compare { range: take_parent(input)?, sum: u64::decode(input)? },
+            8 => Self::Sums { range: take_parent(input)?, sums: take_sums(input)? },
+            9 => Self::Want { range: Range::decode(input)?, digests: digests(input)? },
+            10 => Self::Item(Item::decode(input)?),
+            11 => Self::Done { range: Range::decode(input)?, lacking: digests(input)? },
+            12 => Self::Check { number: number(input)?, tombstones: tombstones(input)? },
+            13 => Self::Checked { number: number(input)?, lacking: tombstones(input)? },
+            14 => Self::Flush { number: number(input)? },
+            15 => Self::Flushed { number: number(input)? },
+            16 => Self::Forget { tombstones: tombstones(input)? },
+            found => return Err(DecodeError::UnknownKind { field: "body", found }),
+        })
+    }
+}
+
+fn put_numbered(kind: u8, number: u64, out: &mut BytesMut) {
+    out.put_u8(kind);
+    varint::put(number, out);
+}
+
+fn put_ranged(kind: u8, range: Range, out: &mut BytesMut) {
+    out.put_u8(kind);
+    range.encode(out);
+}
+
+fn put_sums(sums: &[u64; CHILDREN], out: &mut BytesMut) {
+    let present = sums.iter().rev().fold(0, |bits, sum| bits << 1 | u64::from(*sum != 0));
+    present.encode(out);
+    for sum in sums.iter().filter(|sum| **sum != 0) {
+        sum.encode(out);
+    }
+}
+
+fn take_sums(input: &mut Bytes) -> Result<Box<[u64; CHILDREN]>, DecodeError> {
+    let present = u64::decode(input)?;
+    let mut sums = Box::new([0; CHILDREN]);
+    for index in (0..CHILDREN).filter(|index| present >> index & 1 == 1) {
+        sums[index] = u64::decode(input)?;
+        if sums[index] == 0 {
+            return Err(DecodeError::OutOfRange { field: "sum", found: 0 });
+        }
+    }
+    Ok(sums)
+}
+
+fn take_parent(input: &mut Bytes) -> Result<Range, DecodeError> {
+    let range = Range::decode(input)?;
+    if range.has_children() { Ok(range) } else { Err(DecodeError::Mismatch { field: "range" }) }
+}

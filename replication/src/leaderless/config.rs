@@ -1,0 +1,112 @@
+//! The replicas, times and limits of a store.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use quorate_core::NodeId;
+
+use super::{ConfigError, Refused};
+
+/// The settings of one replica. Make them with [`Config::new`], and change single fields.
+///
+/// Limits refuse the writes of callers, and never data from other replicas. They may therefore
+/// differ between replicas, and between starts.
+#[derive(Clone, Debug, Eq, PartialEq)]
+#[non_exhaustive]
+pub struct Config {
+    /// The id of this replica.
+    pub id: NodeId,
+    /// All replicas, including this one: at most 64. The set never changes.
+    pub replicas: BTreeSet<NodeId>,
+    /// The time after which a request fails. It must cover two round trips, two syncs, and the
+    /// transfer of the siblings of one key. Default: 2 s.
+    pub request_timeout: Duration,
+    /// The time between comparisons, each with the next peer. A short one repairs sooner what no
+    /// hint covers, and costs about 200 bytes each time. Default: 10 s.
+    pub exchange_interval: Duration,
+    /// The least time for which a deleted key keeps its tombstone, counted anew when the replica
+    /// with the lowest id starts. Zero is safe. A longer time costs memory, and keeps a replica
+    /// that [has lost records](Self::has_lost_records) from bringing values back. Default: 1 h.
+    pub tombstone_age: Duration,
+    /// The longest key, up to the default of 64 KiB.
+    pub max_key_bytes: usize,
+    /// The longest value. Each write stores and sends all siblings of its key, so the product with
+    /// `max_siblings` may be at most 64 MiB. Default: 1 MiB.
+    pub max_value_bytes: usize,
+    /// The [size](super::Status::bytes) above which only writes that shrink a key are taken.
+    /// Default: 1 GiB.
+    pub max_store_bytes: u64,
+    /// The most concurrent values and deletions of a key. Default: 32.
+    pub max_siblings: usize,
+    /// The most requests in progress. More requests share a sync. Default: 10,000.
+    pub max_requests: usize,
+    /// The bytes of requests in progress at which further ones are refused, and of unsynced records
+    /// at which peers must wait. A large value needs memory, and time to sync. Default: 16 MiB.
+    pub max_pending_bytes: usize,
+    /// The most hints for one peer, of about 20 bytes each. Further keys wait for an exchange.
+    /// Default: 100,000.
+    pub max_hints: usize,
+    /// The size by which the log may exceed twice its live records. With a small one, a small store
+    /// often writes its records again. Default: 1 MiB.
+    pub log_slack_bytes: u64,
+    /// Set it for one start if synced records may be missing, as in a corrupt or restored log. The
+    /// replica keeps its data, and [refills](super::Condition::Refilling). A value returns if its
+    /// deletion is among the lost records, and its tombstone is gone elsewhere. An empty log has no
+    /// such risk. Default: `false`.
+    pub has_lost_records: bool,
+}
+
+impl Config {
+    /// Returns the default settings for `id`, which is one of `replicas`.
+    pub fn new(id: NodeId, replicas: impl IntoIterator<Item = NodeId>) -> Self {
+        Self {
+            id,
+            replicas: replicas.into_iter().collect(),
+            request_timeout: Duration::from_secs(2),
+            exchange_interval: Duration::from_secs(10),
+            tombstone_age: Duration::from_secs(3600),
+            max_key_bytes: KEY_BYTES_MAX,
+            max_value_bytes: 1 << 20,
+            max_store_bytes: 1 << 30,
+            max_siblings: 32,
+            max_requests: 10_000,
+            max_pending_bytes: 16 << 20,
+            max_hints: 100_000,
+            log_slack_bytes: 1 << 20,
+            has_lost_records: false,
+        }
+    }
+
+    pub(crate) fn check(&self) -> Result<(), ConfigError> {
+        let require = |holds: bool, key, rule| {
+            if holds { Ok(()) } else { Err(ConfigError::Invalid { key, rule }) }
+        };
+        let times = Duration::from_millis(1)..=Duration::from_secs(86_400);
+        let item_bytes = self.max_value_bytes.saturating_mul(self.max_siblings);
+        require(self.replicas.contains(&self.id), "replicas", "add the own id")?;
+        require(self.replicas.len() <= REPLICAS_MAX, "replicas", "use at most 64")?;
+        require(times.contains(&self.request_timeout), "request_timeout", "use 1 ms to 1 day")?;
+        require(times.contains(&self.exchange_interval), "exchange_interval", "use 1 ms to 1 day")?;
+        require(self.max_key_bytes <= KEY_BYTES_MAX, "max_key_bytes", "use at most 64 KiB")?;
+        require((1..=1024).contains(&self.max_siblings), "max_siblings", "use 1 to 1,024")?;
+        require(item_bytes <= 64 << 20, "max_value_bytes", "use at most 64 MiB / `max_siblings`")?;
+        require(self.max_requests > 0, "max_requests", "use at least 1")?;
+        require(self.max_pending_bytes >= 1 << 10, "max_pending_bytes", "use at least 1 KiB")
+    }
+
+    pub(crate) const fn check_sizes(&self, key: &[u8], value: &[u8]) -> Result<(), Refused> {
+        let Self { max_key_bytes, max_value_bytes, .. } = *self;
+        if key.len() > max_key_bytes {
+            return Err(Refused::KeyTooLarge { bytes: key.len(), max_key_bytes });
+        }
+        if value.len() > max_value_bytes {
+            return Err(Refused::ValueTooLarge { bytes: value.len(), max_value_bytes });
+        }
+        Ok(())
+    }
+}
+
+/// A set of peers is one bit for each.
+const REPLICAS_MAX: usize = 64;
+
+const KEY_BYTES_MAX: usize = 64 << 10;

@@ -1,0 +1,145 @@
+//! The errors of starts and requests.
+
+use std::collections::BTreeSet;
+
+use quorate_core::{Certainty, NodeId};
+use thiserror::Error;
+
+use super::status::list;
+
+/// Why a store was not made. Its log is unchanged.
+#[derive(Clone, Debug, Eq, Error, PartialEq)]
+#[non_exhaustive]
+pub enum ConfigError {
+    /// A setting has a value that cannot work.
+    #[error("the setting `{key}` is invalid: {rule}")]
+    Invalid {
+        /// The name of the setting.
+        key: &'static str,
+        /// The values that work.
+        rule: &'static str,
+    },
+    /// The log was written with another id, or with other replicas.
+    #[error("the log belongs to {id} of {}: use these ids, or another log", list(replicas))]
+    OtherOwner {
+        /// The replica that has written the log.
+        id: NodeId,
+        /// Its set of replicas.
+        replicas: BTreeSet<NodeId>,
+    },
+    /// The parts of a large item do not form one.
+    #[error("the log has a corrupt item: start with an empty log, which the peers refill")]
+    Corrupt,
+}
+
+/// Why a request was refused. It has written nothing.
+#[derive(Clone, Copy, Debug, Eq, Error, PartialEq)]
+#[non_exhaustive]
+pub enum Refused {
+    /// The request asks for no copy, or for more copies than there are replicas.
+    #[error("{needed} copies are impossible: ask for 1 to {replicas}")]
+    Impossible {
+        /// The requested number.
+        needed: usize,
+        /// The number of replicas.
+        replicas: usize,
+    },
+    /// The key is too long.
+    #[error("the key has {bytes} bytes: use at most {max_key_bytes}")]
+    KeyTooLarge {
+        /// Its length.
+        bytes: usize,
+        /// The limit.
+        max_key_bytes: usize,
+    },
+    /// The value is too long.
+    #[error("the value has {bytes} bytes: use at most {max_value_bytes}")]
+    ValueTooLarge {
+        /// Its length.
+        bytes: usize,
+        /// The limit.
+        max_value_bytes: usize,
+    },
+    /// The store would grow beyond its limit. A deleted key counts until its tombstone is removed.
+    #[error(
+        "the store would have {bytes} bytes: delete keys, or raise `max_store_bytes` from \
+         {max_store_bytes}"
+    )]
+    StoreFull {
+        /// The size with this write.
+        bytes: u64,
+        /// The limit.
+        max_store_bytes: u64,
+    },
+    /// The write would add a sibling to a key that has too many.
+    #[error(
+        "the key would have {siblings} siblings, and may have {max_siblings}: read it, and replace \
+         them with their merge"
+    )]
+    TooManySiblings {
+        /// Their number with this write.
+        siblings: usize,
+        /// The limit.
+        max_siblings: usize,
+    },
+    /// The context is corrupt, or comes from another key.
+    #[error("the context does not belong to this key: read the key, and pass its `seen`")]
+    ForeignContext,
+    /// Backpressure: too many requests or bytes are in progress.
+    #[error("the replica has too much unfinished work: try again later")]
+    Busy,
+    /// The disk is full. Writes work again once there is room.
+    #[error("the disk is full: free some space, or ask another replica")]
+    DiskFull,
+    /// The replica was [refilling](super::Condition::Refilling) for the whole timeout.
+    #[error(
+        "the replica has a new disk, and has not copied from all others yet: start them, or ask \
+         another replica"
+    )]
+    Refilling,
+    /// The replica is [outdated](super::Condition::Outdated).
+    #[error("the data of the replica are an old copy: start it with an empty directory")]
+    Outdated,
+}
+
+/// Why a request has failed. [`Certainty::is_definite`] tells whether nothing was written.
+#[derive(Clone, Copy, Debug, Eq, Error, PartialEq)]
+#[non_exhaustive]
+pub enum Failed {
+    /// A timeout. A write is not undone, and may still reach all replicas.
+    #[error(
+        "timeout: {answered} of {needed} replicas have answered; a write may still take effect"
+    )]
+    TooFew {
+        /// The replicas that have answered, including this one.
+        answered: usize,
+        /// The requested number.
+        needed: usize,
+    },
+    /// Nothing was written.
+    #[error(transparent)]
+    Refused(#[from] Refused),
+    /// A hosted store has stopped, before or during the request.
+    #[error("the replica has stopped: start it again; a write may still take effect")]
+    Stopped,
+}
+
+impl Certainty for Refused {
+    fn is_definite(&self) -> bool {
+        true
+    }
+
+    fn is_permanent(&self) -> bool {
+        !matches!(self, Self::Busy | Self::DiskFull | Self::Refilling | Self::Outdated)
+    }
+}
+
+impl Certainty for Failed {
+    fn is_definite(&self) -> bool {
+        matches!(self, Self::Refused(_))
+    }
+
+    fn is_permanent(&self) -> bool {
+        matches!(self, Self::Refused(refused) if refused.is_permanent())
+    }
+}

@@ -1,0 +1,85 @@
+//! The values of a key, as a caller sees them.
+
+use std::fmt;
+
+use quorate_clocks::VersionVector;
+use quorate_core::{Bytes, BytesMut, DecodeError, SplitMix64, Wire};
+
+use super::item::{Item, Text};
+
+/// The values of a key, after a read or a write.
+#[derive(Clone, Debug, Default, Eq, PartialEq)]
+#[non_exhaustive]
+pub struct Found {
+    /// Empty if the key is absent or deleted. Concurrent writes leave several values: siblings.
+    /// Their order is the same on every replica, and says nothing about time.
+    pub values: Vec<Bytes>,
+    /// The context for a write that replaces **all** of these values.
+    pub seen: Context,
+}
+
+/// The versions of one key that a caller has seen. The default has seen none.
+///
+/// A context works at every replica, and never expires. [`Wire`] gives it a form for clients. A
+/// checksum refuses contexts that are corrupt or belong to another key. It is no signature: a forged
+/// context can replace writes that are yet to come.
+///
+/// ```text
+/// the version vector, then the checksum (8, little-endian)
+/// ```
+#[doc(alias("causal context", "vector clock"))]
+#[derive(Clone, Debug, Default, Eq, PartialEq)]
+pub struct Context {
+    versions: VersionVector<u64>,
+    checksum: u64,
+}
+
+impl Found {
+    pub(super) fn of(item: Option<&Item>) -> Self {
+        let Some(item) = item else { return Self::default() };
+        let siblings = item.siblings();
+        let versions = siblings.context();
+        Self {
+            values: siblings.values().filter_map(|value| value.0.clone()).collect(),
+            seen: Context { checksum: checksum(item.position, &versions), versions },
+        }
+    }
+
+    /// Returns one of the values, the same on every replica. It need not be the newest one.
+    #[must_use]
+    pub fn value(&self) -> Option<&Bytes> {
+        self.values.first()
+    }
+}
+
+impl Context {
+    /// Returns the versions, if they belong to the key at `position`.
+    pub(super) fn into_versions(self, position: u64) -> Option<VersionVector<u64>> {
+        let is_valid =
+            self == Self::default() || self.checksum == checksum(position, &self.versions);
+        is_valid.then_some(self.versions)
+    }
+}
+
+impl Wire for Context {
+    fn encode(&self, out: &mut BytesMut) {
+        self.versions.encode(out);
+        self.checksum.encode(out);
+    }
+
+    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
+        Ok(Self { versions: VersionVector::decode(input)?, checksum: u64::decode(input)? })
+    }
+}
+
+impl fmt::Display for Found {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let values: Vec<_> = self.values.iter().map(|value| Text(value).to_string()).collect();
+        write!(f, "[{}]", values.join(" "))
+    }
+}
+
+fn checksum(position: u64, versions: &VersionVector<u64>) -> u64 {
+    let numbers = versions.iter().flat_map(|(writer, counter)| [*writer, counter]);
+    numbers.fold(position, |sum, number| SplitMix64::new(sum ^ number).next_u64())
+}

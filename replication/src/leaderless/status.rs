@@ -1,0 +1,93 @@
+//! The state and the counters of a replica, for its operator.
+
+use std::collections::BTreeSet;
+use std::fmt;
+
+use quorate_core::NodeId;
+
+/// The state of a replica. Its `Display` is one line for a log.
+#[derive(Clone, Debug, Eq, PartialEq)]
+#[non_exhaustive]
+pub struct Status {
+    /// Whether the replica serves requests.
+    pub condition: Condition,
+    /// The peers from which a refill has yet to copy.
+    pub awaited: BTreeSet<NodeId>,
+    /// The keys that have a value.
+    pub keys: usize,
+    /// The deleted keys. They stay while any replica or link is down.
+    pub tombstones: usize,
+    /// The writes that peers have yet to confirm, counted for each peer.
+    pub hints: usize,
+    /// The requests in progress.
+    pub requests: usize,
+    /// An estimate of the memory: the keys, values and versions, and 250 bytes for each key.
+    pub bytes: u64,
+}
+
+/// Whether a replica serves requests. Each change is an event of the [`Store`](super::Store).
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+#[non_exhaustive]
+pub enum Condition {
+    /// The disk is new, and the replica has not copied from all other replicas yet. It counts for
+    /// no quorum, and its requests wait.
+    Refilling,
+    /// The replica holds every write that it has confirmed.
+    Complete,
+    /// A peer has known a later state of this disk, so the disk is an old copy. It could undo
+    /// deletions and reuse versions. The replica takes no part until it starts with an empty log,
+    /// or with [`has_lost_records`](super::Config::has_lost_records).
+    Outdated,
+}
+
+/// The counters of a replica, since its start.
+#[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
+#[non_exhaustive]
+pub struct Stats {
+    /// The answers to reads that differed from the own copy.
+    pub read_repairs: u64,
+    /// The items that were sent for hints.
+    pub hints_sent: u64,
+    /// The hints above [`max_hints`](super::Config::max_hints).
+    pub hints_dropped: u64,
+    /// The exchanges that this replica has begun and finished.
+    pub exchanges: u64,
+    /// The items that these exchanges have received.
+    pub exchanged_keys: u64,
+    /// The deleted keys that were dropped.
+    pub tombstones_removed: u64,
+    /// The segments that were lost, and sent again.
+    pub resent_segments: u64,
+    /// The merges in which one version had two values, of which one is lost. Some replica has lost
+    /// synced records without noticing.
+    pub reused_versions: u64,
+    /// The messages that were invalid, or came from a node with other replicas.
+    pub ignored_messages: u64,
+}
+
+impl fmt::Display for Status {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { condition, awaited, keys, tombstones, hints, requests, bytes } = self;
+        match condition {
+            Condition::Refilling => write!(f, "refilling, waits for {}", list(awaited))?,
+            Condition::Complete => f.write_str("complete")?,
+            Condition::Outdated => f.write_str("outdated, needs an empty directory")?,
+        }
+        write!(f, "; keys={keys} tombstones={tombstones} hints={hints} requests={requests}")?;
+        write!(f, " bytes={bytes}")
+    }
+}
+
+impl fmt::Display for Condition {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(match self {
+            Self::Refilling => "refilling",
+            Self::Complete => "complete",
+            Self::Outdated => "outdated",
+        })
+    }
+}
+
+pub(super) fn list(nodes: &BTreeSet<NodeId>) -> String {
+    nodes.iter().map(NodeId::to_string).collect::<Vec<_>>().join(",")
+}

@@ -1,0 +1,193 @@
+//! Anti-entropy: descends the Merkle trees of two replicas to the keys that differ.
+
+use std::collections::BTreeSet;
+
+use quorate_core::WriteId;
+
+use super::Store;
+use super::local::Local;
+use super::peer::{Peer, Stage};
+use crate::leaderless::body::{Body, DIGESTS_MAX};
+use crate::leaderless::item::Item;
+use crate::leaderless::link::Invalid;
+use crate::leaderless::range::{CHILDREN, Range};
+
+/// An exchange that this replica has begun. At its end, the own copy covers all items that the peer
+/// held at its beginning.
+#[derive(Clone, Debug, Eq, PartialEq)]
+pub(super) struct Walk {
+    /// A stack, so that the walk goes deep first, and stays small.
+    differences: Vec<Difference>,
+    asked: BTreeSet<Range>,
+}
+
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+struct Difference {
+    range: Range,
+    their_sum: u64,
+}
+
+/// The rest of the answer to a `Want`.
+#[derive(Clone, Debug, Eq, PartialEq)]
+pub(super) struct Supply {
+    range: Range,
+    /// The first position that was not visited, or `None` after the last one.
+    next: Option<u64>,
+    /// The digests of the peer that no visited item has.
+    lacking: Vec<u64>,
+    /// The last write for which an item waits. `Done` must not overtake it.
+    write: WriteId,
+}
+
+impl Peer {
+    pub(super) fn begin_walk(&mut self, local: &Local) {
+        let range = Range::WHOLE;
+        self.session.walk = Some(Walk { differences: Vec::new(), asked: [range].into() });
+        self.send(Body::Compare { range, sum: local.table.sum(range) });
+    }
+
+    pub(super) fn handle_compare(&mut self, local: &Local, range: Range, sum: u64) {
+        let sums = local.table.child_sums(range);
+        if sums.into_iter().fold(0, u64::wrapping_add) == sum {
+            self.send(Body::Done { range, lacking: Vec::new() });
+        } else {
+            self.send(Body::Sums { range, sums: Box::new(sums) });
+        }
+    }
+
+    pub(super) fn handle_want(&mut self, range: Range, digests: Vec<u64>) {
+        let next = Some(*range.positions().start());
+        self.session.supplies.push_back(Supply {
+            range,
+            next,
+            lacking: digests,
+            write: WriteId(0),
+        });
+    }
+
+    /// Visits the next wanted position. Returns `false` if nothing is wanted.
+    pub(super) fn supply(&mut self, local: &Local) -> bool {
+        let Some(mut supply) = self.session.supplies.pop_front() else { return false };
+        let item = supply.next.and_then(|next| local.table.range(next..).next());
+        let position = item.map(|item| item.position);
+        let Some(position) = position.filter(|it| supply.range.positions().contains(it)) else {
+            let done = Body::Done { range: supply.range, lacking: supply.lacking };
+            self.send_after(local, supply.write, done);
+            return true;
+        };
+        for slot in local.table.at(position) {
+            if supply.lacking.contains(&slot.item.digest) {
+                supply.lacking.retain(|digest| *digest != slot.item.digest);
+                continue;
+            }
+            supply.write = supply.write.max(slot.write);
+            if let Some(item) = self.unless_recent(&slot.item) {
+                self.send_after(local, slot.write, Body::Item(item));
+            }
+        }
+        self.hints.remove(&position);
+        supply.next = position.checked_add(1);
+        self.session.supplies.push_front(supply);
+        true
+    }
+
+    /// Returns the walk, for which `range` is answered.
+    fn note_answered(&mut self, range: Range) -> Result<&mut Walk, Invalid> {
+        let walk = self.session.walk.as_mut().ok_or(Invalid)?;
+        let was_asked = walk.asked.remove(&range);
+        if was_asked { Ok(walk) } else { Err(Invalid) }
+    }
+}
+
+impl Store {
+    /// Begins an exchange with the next peer that has none. A refilling peer runs its own.
+    pub(super) fn begin_exchange(&mut self) {
+        for _ in 0..self.peers.len() {
+            self.last_compared = (self.last_compared + 1) % self.peers.len();
+            let peer = &mut self.peers[self.last_compared];
+            if peer.session.stage == Stage::Complete && peer.session.walk.is_none() {
+                return peer.begin_walk(&self.local);
+            }
+        }
+    }
+
+    pub(super) fn handle_sums(
+        &mut self,
+        index: usize,
+        range: Range,
+        sums: &[u64; CHILDREN],
+    ) -> Result<(), Invalid> {
+        let walk = self.peers[index].note_answered(range)?;
+        let own = self.local.table.child_sums(range);
+        let mut children: Vec<_> = (0..CHILDREN).filter(|it| own[*it] != sums[*it]).collect();
+        // In a random order, concurrent exchanges with several peers rarely fetch the same keys.
+        children.sort_by_cached_key(|_| self.random.next_u64());
+        for child in children {
+            walk.differences.push(Difference { range: range.child(child), their_sum: sums[child] });
+        }
+        self.continue_walk(index);
+        Ok(())
+    }
+
+    pub(super) fn handle_item(&mut self, index: usize, item: Item) {
+        let theirs = item.id();
+        self.local.stats.exchanged_keys += 1;
+        let merged = self.merge(item);
+        if merged.item.id() != theirs {
+            self.peers[index].hint(&mut self.local, theirs.position);
+        }
+    }
+
+    pub(super) fn handle_done(
+        &mut self,
+        index: usize,
+        range: Range,
+        lacking: &[u64],
+    ) -> Result<(), Invalid> {
+        self.peers[index].note_answered(range)?;
+        if !lacking.is_empty() {
+            let items = self.local.table.range(range.positions());
+            let lacked = items.filter(|item| lacking.contains(&item.digest));
+            let positions: Vec<_> = lacked.map(|item| item.position).collect();
+            for position in positions {
+                self.peers[index].hint(&mut self.local, position);
+            }
+        }
+        self.continue_walk(index);
+        Ok(())
+    }
+
+    fn continue_walk(&mut self, index: usize) {
+        let peer = &mut self.peers[index];
+        let Some(walk) = &mut peer.session.walk else { return };
+        let table = &self.local.table;
+        while walk.asked.len() < ASKED_MAX
+            && let Some(Difference { range, their_sum }) = walk.differences.pop()
+        {
+            // A hint or another exchange may have brought the items meanwhile.
+            let sum = table.sum(range);
+            if sum == their_sum {
+                continue;
+            }
+            let mut items = table.range(range.positions()).map(|item| item.digest);
+            let digests = items.by_ref().take(DIGESTS_MAX).collect();
+            // A refill takes small ranges, so that fast peers supply more of them than slow ones.
+            let is_large = items.next().is_some() || (range.depth < 2 && !self.local.is_complete());
+            walk.asked.insert(range);
+            peer.link.sender.push(if is_large && range.has_children() {
+                Body::Compare { range, sum }
+            } else {
+                Body::Want { range, digests }
+            });
+        }
+        if walk.asked.is_empty() {
+            peer.session.walk = None;
+            peer.is_copied = true;
+            self.local.stats.exchanges += 1;
+            self.end_refill_if_copied();
+        }
+    }
+}
+
+/// The ranges in one round trip. Their sums and digests, up to 16 KiB, do not wait for room.
+const ASKED_MAX: usize = 32;

@@ -1,0 +1,385 @@
+//! Quorums for the requests of callers, and read repair.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use quorate_core::{Bytes, Instant, Reply, RequestId, WriteId};
+use smallvec::SmallVec;
+
+use super::Store;
+use super::peer::{PeerSet, Question, Stage};
+use super::versions::Write;
+use crate::Copies;
+use crate::leaderless::body::Body;
+use crate::leaderless::item::{self, ABSENT, Item};
+use crate::leaderless::link::Invalid;
+use crate::leaderless::table::{Slot, digest};
+use crate::leaderless::{Condition, Config, Failed, Found, Refused};
+
+#[derive(Clone, Debug, Default, Eq, PartialEq)]
+pub(super) struct Requests {
+    /// Deadlines rise with the ids. A request is taken out while it is handled.
+    open: BTreeMap<RequestId, Box<Request>>,
+    last: u64,
+    bytes: usize,
+    /// The requests that lack only the own sync.
+    syncing: BTreeSet<(WriteId, RequestId)>,
+}
+
+#[derive(Clone, Debug, Eq, PartialEq)]
+struct Request {
+    id: RequestId,
+    key: Bytes,
+    position: u64,
+    /// `None` for a read.
+    write: Option<Write>,
+    /// The copies, including the own one.
+    needed: usize,
+    deadline: Instant,
+    phase: Phase,
+    /// The own copy when the phase began. The caller gets that of the last phase.
+    slot: Option<Slot>,
+    /// The peers on which `slot` is durable.
+    holders: PeerSet,
+}
+
+#[derive(Clone, Debug, Eq, PartialEq)]
+enum Phase {
+    /// Waits for the end of a refill.
+    Waiting,
+    /// Merges the copies of peers, and notes their digests.
+    Reading { answers: SmallVec<[Answer; 2]> },
+    /// Sends the own copy to all peers.
+    Spreading { sent: PeerSet },
+    /// Needs no further peer.
+    Agreed,
+}
+
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+struct Answer {
+    peer: usize,
+    digest: u64,
+}
+
+impl Requests {
+    pub(super) fn len(&self) -> usize {
+        self.open.len()
+    }
+
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        self.open.values().next().map(|request| request.deadline)
+    }
+
+    pub(super) fn ids(&self) -> BTreeSet<RequestId> {
+        self.open.keys().copied().collect()
+    }
+
+    fn insert(&mut self, request: Box<Request>) {
+        self.bytes += request.bytes();
+        self.open.insert(request.id, request);
+    }
+
+    fn take(&mut self, id: RequestId) -> Option<Box<Request>> {
+        let request = self.open.remove(&id)?;
+        self.bytes -= request.bytes();
+        Some(request)
+    }
+}
+
+impl Request {
+    fn bytes(&self) -> usize {
+        let Some(write) = &self.write else { return self.key.len() };
+        match (&self.phase, &self.slot) {
+            (Phase::Spreading { .. }, Some(slot)) => slot.item.bytes().len(),
+            _ => self.key.len() + write.value.0.as_ref().map_or(0, Bytes::len),
+        }
+    }
+
+    fn own_write(&self) -> WriteId {
+        self.slot.as_ref().map(|slot| slot.write).unwrap_or_default()
+    }
+
+    const fn has_enough_holders(&self) -> bool {
+        self.holders.len() + 1 >= self.needed
+    }
+}
+
+impl Store {
+    pub(super) fn request(
+        &mut self,
+        key: Bytes,
+        write: Option<Write>,
+        copies: Copies,
+    ) -> Result<RequestId, Refused> {
+        let needed = self.count(copies)?;
+        self.admit(&key, write.as_ref())?;
+        let id = RequestId(self.requests.last + 1);
+        let mut request = Box::new(Request {
+            id,
+            position: item::position(&key),
+            key,
+            write,
+            needed,
+            deadline: self.local.now + self.local.config.request_timeout,
+            phase: Phase::Waiting,
+            slot: None,
+            holders: PeerSet::default(),
+        });
+        if self.local.is_complete() {
+            self.begin(&mut request)?;
+        }
+        self.requests.last = id.0;
+        self.settle(request);
+        Ok(id)
+    }
+
+    /// Begins the requests that have waited for the refill.
+    pub(super) fn begin_waiting(&mut self) {
+        for id in self.requests.ids() {
+            self.update(id, Self::begin);
+        }
+    }
+
+    /// Sends the next `Get` or `Put` of a request. Returns `false` if none can be sent.
+    pub(super) fn ask_for_request(&mut self, index: usize) -> bool {
+        let peer = &mut self.peers[index];
+        if !peer.may_ask() {
+            return false;
+        }
+        let Some(id) = peer.session.requests.pop_first() else { return false };
+        let request = self.requests.open.get_mut(&id).expect("a finished request leaves the queue");
+        let position = request.position;
+        match &mut request.phase {
+            Phase::Waiting | Phase::Agreed => {}
+            Phase::Reading { .. } => {
+                let key = request.key.clone();
+                let digest = digest(request.slot.as_ref());
+                let number = peer.ask(Question::Read { request: id, key: key.clone(), digest });
+                peer.send(Body::Get { number, key, digest });
+            }
+            Phase::Spreading { sent } => {
+                sent.insert(index);
+                // The present item covers that of the request. An older one might undo a deletion.
+                if let Some(slot) = self.local.table.get(position, &request.key) {
+                    peer.put(&self.local, Some(id), slot);
+                    if !peer.hints.is_empty() && self.local.table.at(position).len() == 1 {
+                        peer.hints.remove(&position);
+                    }
+                } else {
+                    // The key was dropped, so every replica has held its deletion.
+                    self.confirm(index, id);
+                }
+            }
+        }
+        true
+    }
+
+    pub(super) fn handle_got(
+        &mut self,
+        index: usize,
+        number: u64,
+        theirs: u64,
+        item: Option<Item>,
+    ) -> Result<(), Invalid> {
+        let question = self.peers[index].session.questions.remove(&number).ok_or(Invalid)?;
+        if let Some(item) = item {
+            self.merge(item);
+        }
+        match question {
+            Question::Write { request: None, .. } => {}
+            Question::Write { request: Some(id), .. } => self.confirm(index, id),
+            Question::Read { request, key, digest: asked } => {
+                if theirs != asked {
+                    self.repair(index, &key, theirs);
+                }
+                let answer = Answer { peer: index, digest: theirs };
+                self.update(request, |store, request| store.note_answer(request, answer));
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn handle_stored(&mut self, index: usize, number: u64) -> Result<(), Invalid> {
+        let question = self.peers[index].session.questions.remove(&number);
+        let Some(Question::Write { request, .. }) = question else { return Err(Invalid) };
+        if let Some(id) = request {
+            self.confirm(index, id);
+        }
+        Ok(())
+    }
+
+    pub(super) fn finish_synced(&mut self) {
+        while let Some((write, id)) = self.requests.syncing.first().copied()
+            && self.local.outputs.is_durable(write)
+        {
+            let request = self.requests.take(id).expect("a finished request waits for no sync");
+            self.settle(request);
+        }
+    }
+
+    /// Ends the requests whose deadline is not after `time`.
+    pub(super) fn expire_requests(&mut self, time: Instant) {
+        while let Some(first) = self.requests.open.values().next().filter(|it| it.deadline <= time)
+            && let Some(request) = self.requests.take(first.id)
+        {
+            let is_durable = self.local.outputs.is_durable(request.own_write());
+            let too_few = |answered| Failed::TooFew { answered, needed: request.needed };
+            let failed = match &request.phase {
+                Phase::Waiting => Refused::Refilling.into(),
+                Phase::Reading { answers } => too_few(answers.len() + 1),
+                _ if is_durable => too_few(request.holders.len() + 1),
+                _ => too_few(request.holders.len().min(request.needed - 1)),
+            };
+            self.finish(&request, Err(failed));
+        }
+    }
+
+    fn count(&self, copies: Copies) -> Result<usize, Refused> {
+        let replicas = self.local.config.replicas.len();
+        match copies {
+            Copies::One => Ok(1),
+            Copies::Quorum => Ok(replicas / 2 + 1),
+            Copies::All => Ok(replicas),
+            Copies::Number(needed) if (1..=replicas).contains(&needed) => Ok(needed),
+            Copies::Number(needed) => Err(Refused::Impossible { needed, replicas }),
+        }
+    }
+
+    fn admit(&self, key: &Bytes, write: Option<&Write>) -> Result<(), Refused> {
+        let Config { max_requests, max_pending_bytes, .. } = self.local.config;
+        let value = write.and_then(|write| write.value.0.as_deref());
+        self.local.config.check_sizes(key, value.unwrap_or_default())?;
+        if self.local.identity.condition == Condition::Outdated {
+            return Err(Refused::Outdated);
+        }
+        if write.is_some() && self.local.is_disk_full {
+            return Err(Refused::DiskFull);
+        }
+        // Requests, peers and compaction each add at most one share. The rest comes from expired
+        // requests.
+        let is_disk_stalled = self.local.log.unsynced_bytes() / 4 >= max_pending_bytes as u64;
+        if self.requests.len() >= max_requests
+            || self.requests.bytes >= max_pending_bytes
+            || (write.is_some() && is_disk_stalled)
+        {
+            return Err(Refused::Busy);
+        }
+        Ok(())
+    }
+
+    fn begin(&mut self, request: &mut Request) -> Result<(), Refused> {
+        let has_context = request.write.as_ref().is_some_and(|write| write.seen.is_some());
+        if has_context || request.needed == 1 {
+            return self.end_reading(request, &[]);
+        }
+        request.slot = self.local.table.get(request.position, &request.key).cloned();
+        request.phase = Phase::Reading { answers: SmallVec::new() };
+        self.ask_peers(request);
+        Ok(())
+    }
+
+    fn note_answer(&mut self, request: &mut Request, answer: Answer) -> Result<(), Refused> {
+        if answer.digest == digest(request.slot.as_ref()) {
+            request.holders.insert(answer.peer);
+        }
+        let is_agreed = request.write.is_none() && request.has_enough_holders();
+        let Phase::Reading { answers } = &mut request.phase else { return Ok(()) };
+        // A peer answers again in a new session.
+        answers.retain(|former| former.peer != answer.peer);
+        answers.push(answer);
+        if is_agreed {
+            request.phase = Phase::Agreed;
+        } else if answers.len() + 1 >= request.needed {
+            let answers = std::mem::take(answers);
+            self.end_reading(request, &answers)?;
+        }
+        Ok(())
+    }
+
+    /// Writes the new version, or chooses the result of a read. Spreads either to enough replicas.
+    fn end_reading(&mut self, request: &mut Request, answers: &[Answer]) -> Result<(), Refused> {
+        let mut written = None;
+        if let Some(write) = &request.write {
+            written = self.local.prepare(request.position, &request.key, write)?;
+        }
+        let has_written = written.is_some();
+        request.slot = match written {
+            Some(item) => Some(self.store(item)),
+            None => self.local.table.get(request.position, &request.key).cloned(),
+        };
+        request.holders = PeerSet::default();
+        for answer in answers.iter().filter(|it| it.digest == digest(request.slot.as_ref())) {
+            request.holders.insert(answer.peer);
+        }
+        if request.has_enough_holders() && !has_written {
+            request.phase = Phase::Agreed;
+        } else {
+            request.phase = Phase::Spreading { sent: PeerSet::default() };
+            self.ask_peers(request);
+        }
+        Ok(())
+    }
+
+    fn ask_peers(&mut self, request: &Request) {
+        for (index, peer) in self.peers.iter_mut().enumerate() {
+            if peer.session.stage == Stage::Complete && !request.holders.contains(index) {
+                peer.session.requests.insert(request.id);
+            }
+        }
+    }
+
+    /// Repairs a peer in the background, also if its answer was too late for the read.
+    fn repair(&mut self, index: usize, key: &[u8], theirs: u64) {
+        self.local.stats.read_repairs += 1;
+        let position = item::position(key);
+        let own = digest(self.local.table.get(position, key));
+        if own != theirs && own != ABSENT {
+            self.peers[index].hint(&mut self.local, position);
+        }
+    }
+
+    fn confirm(&mut self, index: usize, id: RequestId) {
+        if let Some(mut request) = self.requests.take(id) {
+            request.holders.insert(index);
+            self.settle(request);
+        }
+    }
+
+    fn update(
+        &mut self,
+        id: RequestId,
+        step: impl FnOnce(&mut Self, &mut Request) -> Result<(), Refused>,
+    ) {
+        let Some(mut request) = self.requests.take(id) else { return };
+        match step(self, &mut request) {
+            Ok(()) => self.settle(request),
+            Err(refused) => self.finish(&request, Err(refused.into())),
+        }
+    }
+
+    /// Answers the caller if the request has its copies, and otherwise keeps it open.
+    fn settle(&mut self, request: Box<Request>) {
+        let has_result = matches!(request.phase, Phase::Spreading { .. } | Phase::Agreed);
+        if has_result && request.has_enough_holders() {
+            if self.local.outputs.is_durable(request.own_write()) {
+                let found = Found::of(request.slot.as_ref().map(|slot| &slot.item));
+                return self.finish(&request, Ok(found));
+            }
+            self.requests.syncing.insert((request.own_write(), request.id));
+        }
+        self.requests.insert(request);
+    }
+
+    fn finish(&mut self, request: &Request, outcome: Result<Found, Failed>) {
+        self.requests.syncing.remove(&(request.own_write(), request.id));
+        for (index, peer) in self.peers.iter_mut().enumerate() {
+            peer.session.requests.remove(&request.id);
+            if let Phase::Spreading { sent } = request.phase
+                && !sent.contains(index)
+                && !request.holders.contains(index)
+            {
+                peer.hint(&mut self.local, request.position);
+            }
+        }
+        self.local.outputs.deliver(Reply { request: request.id, outcome });
+    }
+}

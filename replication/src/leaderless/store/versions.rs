@@ -1,0 +1,121 @@
+//! Makes new versions of a key, and merges those of other replicas.
+
+use quorate_clocks::VersionVector;
+use quorate_core::Bytes;
+
+use super::Store;
+use super::local::Local;
+use crate::leaderless::Refused;
+use crate::leaderless::item::{Item, Siblings, Value};
+use crate::leaderless::table::{Slot, size};
+
+#[derive(Clone, Debug, Eq, PartialEq)]
+pub(super) struct Write {
+    pub(super) value: Value,
+    /// `None` replaces everything that the own copy holds.
+    pub(super) seen: Option<VersionVector<u64>>,
+}
+
+impl Local {
+    /// Returns the item after `write`, or `None` for a deletion that has nothing to delete.
+    pub(super) fn prepare(
+        &self,
+        position: u64,
+        key: &Bytes,
+        write: &Write,
+    ) -> Result<Option<Item>, Refused> {
+        if self.is_disk_full {
+            return Err(Refused::DiskFull);
+        }
+        let former = self.table.get(position, key).map(|slot| &slot.item);
+        let mut siblings = former.map(Item::siblings).unwrap_or_default();
+        let known = siblings.context();
+        let seen = write.seen.as_ref().unwrap_or(&known);
+        let is_deletion = write.value.0.is_none();
+        if is_deletion && seen.is_empty() {
+            return Ok(None);
+        }
+
+        let former_count = siblings.values().count();
+        self.add_version(&mut siblings, seen, &write.value)?;
+        let count = siblings.values().count();
+        let max_siblings = self.config.max_siblings;
+        if count > max_siblings.max(former_count) {
+            return Err(Refused::TooManySiblings { siblings: count, max_siblings });
+        }
+
+        let item = Item::new(key, &siblings);
+        let bytes = self.table.bytes + size(&item) - former.map_or(0, size);
+        let max_store_bytes = self.config.max_store_bytes;
+        // The version of a deletion may take more room than the deleted value.
+        if bytes > max_store_bytes.max(self.table.bytes) && !is_deletion {
+            return Err(Refused::StoreFull { bytes, max_store_bytes });
+        }
+        Ok(Some(item))
+    }
+
+    fn add_version(
+        &self,
+        siblings: &mut Siblings,
+        seen: &VersionVector<u64>,
+        value: &Value,
+    ) -> Result<(), Refused> {
+        let writer = self.identity.writer;
+        let floor = self.identity.floor;
+        // Only a forged context can use up a counter.
+        let update = |siblings: &mut Siblings, seen| {
+            siblings.update(seen, value.clone(), writer).map_err(|_| Refused::ForeignContext)
+        };
+        let counter = siblings.context().get(&writer);
+        if seen.get(&writer) > counter.max(floor) {
+            return Err(Refused::ForeignContext);
+        }
+        if counter >= floor {
+            return update(siblings, seen).map(drop);
+        }
+        // The key may have been dropped with a greater counter. An old context may have brought
+        // a low one back, so its presence proves nothing.
+        let mut raised_seen = seen.clone();
+        raised_seen.merge(&VersionVector::from_iter([(writer, floor)]));
+        let mut raised = siblings.clone();
+        update(&mut raised, &raised_seen)?;
+        update(siblings, seen)?;
+        // An own sibling must stay. It also proves that the key was not dropped after it.
+        if raised.values().count() == siblings.values().count() {
+            *siblings = raised;
+        }
+        Ok(())
+    }
+}
+
+impl Store {
+    /// Merges the item of a peer into the own copy, and returns the result.
+    pub(super) fn merge(&mut self, theirs: Item) -> Slot {
+        let Some(slot) = self.local.table.get(theirs.position, theirs.key()) else {
+            return self.store(theirs);
+        };
+        if slot.item == theirs {
+            return slot.clone();
+        }
+        let mut merged = slot.item.siblings();
+        let mut reversed = theirs.siblings();
+        merged.sync(&reversed);
+        if merged == reversed {
+            return self.store(theirs);
+        }
+        reversed.sync(&merged);
+        let key = theirs.shared_key();
+        let mut item = Item::new(&key, &merged);
+        if merged != reversed {
+            // One version has two values. Unless all replicas choose alike, they differ forever.
+            self.local.stats.reused_versions += 1;
+            item = std::cmp::max_by_key(item, Item::new(&key, &reversed), |item| item.digest);
+        }
+        if item == slot.item { slot.clone() } else { self.store(item) }
+    }
+
+    pub(super) fn store(&mut self, item: Item) -> Slot {
+        self.raise_epoch_if_due();
+        self.local.write_item(item)
+    }
+}

@@ -1,0 +1,148 @@
+//! The items of a replica in the order of their positions, and the sums of the Merkle tree.
+
+use std::collections::BTreeMap;
+use std::ops::RangeBounds;
+
+use quorate_core::{Instant, WriteId};
+use smallvec::SmallVec;
+
+use super::item::{ABSENT, Item, ItemId};
+use super::range::{CHILDREN, Range};
+
+#[derive(Clone, Debug, Eq, PartialEq)]
+pub(super) struct Table {
+    /// Keys whose hashes collide share a position, in the order of their bytes.
+    slots: BTreeMap<u64, SmallVec<[Slot; 1]>>,
+    /// The sums at the depths 1 and 2. Deeper ones are computed from the items.
+    top_sums: [u64; CHILDREN],
+    lower_sums: Vec<[u64; CHILDREN]>,
+    /// The time at which each tombstone was stored or replayed.
+    pub(super) tombstones: BTreeMap<ItemId, Instant>,
+    pub(super) items: usize,
+    pub(super) bytes: u64,
+}
+
+#[derive(Clone, Debug, Eq, PartialEq)]
+pub(super) struct Slot {
+    pub(super) item: Item,
+    /// The write that makes the item durable.
+    pub(super) write: WriteId,
+    /// The place of its newest record in the log.
+    pub(super) offset: u64,
+}
+
+impl Table {
+    pub(super) fn new() -> Self {
+        Self {
+            slots: BTreeMap::new(),
+            top_sums: [0; CHILDREN],
+            lower_sums: vec![[0; CHILDREN]; CHILDREN],
+            tombstones: BTreeMap::new(),
+            items: 0,
+            bytes: 0,
+        }
+    }
+
+    /// Returns the former slot of the key.
+    pub(super) fn insert(&mut self, now: Instant, slot: Slot) -> Option<Slot> {
+        let item = slot.item.clone();
+        let slots = self.slots.entry(item.position).or_default();
+        let mut former = None;
+        match slots.binary_search_by(|it| it.item.key().cmp(item.key())) {
+            Ok(index) => former = Some(std::mem::replace(&mut slots[index], slot)),
+            Err(index) => slots.insert(index, slot),
+        }
+        if let Some(former) = &former {
+            self.subtract(&former.item);
+        }
+        self.add_to_sums(item.position, item.digest);
+        self.items += 1;
+        self.bytes += size(&item);
+        if item.is_tombstone {
+            self.tombstones.insert(item.id(), now);
+        }
+        former
+    }
+
+    pub(super) fn remove(&mut self, id: ItemId) -> Option<Slot> {
+        let slots = self.slots.get_mut(&id.position)?;
+        let slot = slots.remove(slots.iter().position(|it| it.item.digest == id.digest)?);
+        if slots.is_empty() {
+            self.slots.remove(&id.position);
+        }
+        self.subtract(&slot.item);
+        Some(slot)
+    }
+
+    pub(super) fn logged_at(&mut self, position: u64, offset: u64) -> Option<&mut Slot> {
+        self.slots.get_mut(&position)?.iter_mut().find(|slot| slot.offset == offset)
+    }
+
+    pub(super) fn at(&self, position: u64) -> &[Slot] {
+        self.slots.get(&position).map_or(&[], SmallVec::as_slice)
+    }
+
+    pub(super) fn get(&self, position: u64, key: &[u8]) -> Option<&Slot> {
+        let slots = self.at(position);
+        slots.binary_search_by(|slot| slot.item.key().cmp(key)).ok().map(|index| &slots[index])
+    }
+
+    pub(super) fn find(&self, id: ItemId) -> Option<&Slot> {
+        self.at(id.position).iter().find(|slot| slot.item.digest == id.digest)
+    }
+
+    pub(super) fn range(&self, positions: impl RangeBounds<u64>) -> impl Iterator<Item = &Item> {
+        self.slots.range(positions).flat_map(|(_, slots)| slots).map(|slot| &slot.item)
+    }
+
+    pub(super) fn sum(&self, range: Range) -> u64 {
+        if range.depth < 2 {
+            return self.child_sums(range).into_iter().fold(0, u64::wrapping_add);
+        }
+        self.range(range.positions()).map(|item| item.digest).fold(0, u64::wrapping_add)
+    }
+
+    pub(super) fn child_sums(&self, range: Range) -> [u64; CHILDREN] {
+        match range.depth {
+            0 => self.top_sums,
+            1 => self.lower_sums[Range::WHOLE.index_of(*range.positions().start())],
+            _ => {
+                let mut sums = [0_u64; CHILDREN];
+                for item in self.range(range.positions()) {
+                    let sum = &mut sums[range.index_of(item.position)];
+                    *sum = sum.wrapping_add(item.digest);
+                }
+                sums
+            }
+        }
+    }
+
+    fn subtract(&mut self, item: &Item) {
+        self.add_to_sums(item.position, item.digest.wrapping_neg());
+        self.items -= 1;
+        self.bytes -= size(item);
+        if item.is_tombstone {
+            self.tombstones.remove(&item.id());
+        }
+    }
+
+    fn add_to_sums(&mut self, position: u64, amount: u64) {
+        let top = Range::WHOLE.index_of(position);
+        let lower = Range::WHOLE.child(top).index_of(position);
+        for sum in [&mut self.top_sums[top], &mut self.lower_sums[top][lower]] {
+            *sum = sum.wrapping_add(amount);
+        }
+    }
+}
+
+pub(super) fn digest(slot: Option<&Slot>) -> u64 {
+    slot.map_or(ABSENT, |slot| slot.item.digest)
+}
+
+/// Returns the memory that `item` takes in a store.
+pub(super) const fn size(item: &Item) -> u64 {
+    item.bytes().len() as u64 + SLOT_BYTES
+}
+
+/// An estimate for the nodes of the maps and the headers of the allocations.
+const SLOT_BYTES: u64 = 250;
