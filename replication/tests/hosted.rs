@@ -1,7 +1,7 @@
 //! Hosted replicas, on sockets and files.
 
 #[path = "../../host/tests/site.rs"]
-mod site;
+pub(crate) mod site;
 
 use std::fs;
 use std::sync::{Arc, Mutex};

@@ -7,6 +7,7 @@ mod cluster;
 mod conformance;
 mod failover;
 mod hosted;
+mod leaderless;
 mod log_store;
 mod lost_data;
 mod properties;

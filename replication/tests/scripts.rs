@@ -1,5 +1,5 @@
 //! Runs the scripts in `tests/scripts`. Each command runs until no message or sync is left, and
-//! one in parentheses prints nothing.
+//! one in parentheses prints nothing. The scripts in `primary` have these commands:
 //!
 //! ```text
 //! nodes 3                      a new log, whose primary is n1
@@ -17,6 +17,7 @@ use quorate_replication::{Copies, NodeId};
 use quorate_sim::check_stories;
 
 use crate::cluster::Cluster;
+use crate::leaderless;
 
 impl Runner for Cluster {
     type Command = Command;
@@ -28,12 +29,7 @@ impl Runner for Cluster {
         match command.name.as_str() {
             "nodes" => *self = Self::new(first),
             "append" => {
-                let copies = match args.take_key("copies").ok_or("name the copies")? {
-                    "one" => Copies::One,
-                    "quorum" => Copies::Quorum,
-                    "all" => Copies::All,
-                    count => Copies::Number(count.parse()?),
-                };
+                let copies = copies(args.take_key("copies").ok_or("name the copies")?)?;
                 self.try_append(first, second, copies)?;
             }
             "compact" => {
@@ -63,12 +59,27 @@ impl Runner for Cluster {
     }
 }
 
+pub(crate) fn copies(text: &str) -> Result<Copies, Box<dyn Error>> {
+    Ok(match text {
+        "one" => Copies::One,
+        "quorum" => Copies::Quorum,
+        "all" => Copies::All,
+        count => Copies::Number(count.parse()?),
+    })
+}
+
 /// Reads `3`, `n3` or `3s`.
-fn number(text: &str) -> Result<u64, Box<dyn Error>> {
+pub(crate) fn number(text: &str) -> Result<u64, Box<dyn Error>> {
     Ok(text.trim_matches(['n', 's']).parse()?)
 }
 
 #[test]
 fn every_script_has_the_expected_output() {
-    check_stories(|_, text| goldenscript::generate(&mut Cluster::stopped(0), text));
+    check_stories(|path, text| {
+        if path.starts_with("leaderless") {
+            goldenscript::generate(&mut leaderless::cluster::Cluster::stopped(0), text)
+        } else {
+            goldenscript::generate(&mut Cluster::stopped(0), text)
+        }
+    });
 }

@@ -53,7 +53,7 @@ impl View {
             }
             _ if self.log.primary.is_none() => Some(
                 "no primary is known: a failover needs the authority and a complete replica in \
-                 sync; if either is lost for good, see \"Operating\" in the README",
+                 sync; if either is lost for good, see \"Operating a log\" in the README",
             ),
             _ if roles.in_sync.len() < min_in_sync => {
                 Some("fewer than `min_in_sync` replicas are in sync, so `Copies::All` is refused")

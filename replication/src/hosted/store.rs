@@ -112,7 +112,7 @@ impl Store {
         value: impl AsRef<[u8]>,
         copies: Copies,
     ) -> Result<Found, Failed> {
-        self.settings.check_sizes(key.as_ref(), value.as_ref())?;
+        self.settings.check_sizes(key.as_ref(), Some(value.as_ref()))?;
         let value = Bytes::copy_from_slice(value.as_ref());
         self.call(key.as_ref(), Operation::Put(value), copies).await
     }
@@ -204,7 +204,7 @@ impl Store {
         operation: Operation,
         copies: Copies,
     ) -> Result<Found, Failed> {
-        self.settings.check_sizes(key, &[])?;
+        self.settings.check_sizes(key, None)?;
         let key = Bytes::copy_from_slice(key);
         let outcome = self.running.request(move |core, callers, called_at, caller| {
             callers.call(core, Call { key, operation, copies, called_at, caller });

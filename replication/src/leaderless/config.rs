@@ -94,8 +94,11 @@ impl Config {
         require(self.max_pending_bytes >= 1 << 10, "max_pending_bytes", "use at least 1 KiB")
     }
 
-    pub(crate) const fn check_sizes(&self, key: &[u8], value: &[u8]) -> Result<(), Refused> {
-        let Self { max_key_bytes, max_value_bytes, .. } = *self;
+    pub(crate) fn check_sizes(&self, key: &[u8], value: Option<&[u8]>) -> Result<(), Refused> {
+        // A key that was written under a greater limit can still be read and deleted.
+        let max_key_bytes = if value.is_some() { self.max_key_bytes } else { KEY_BYTES_MAX };
+        let max_value_bytes = self.max_value_bytes;
+        let value = value.unwrap_or_default();
         if key.len() > max_key_bytes {
             return Err(Refused::KeyTooLarge { bytes: key.len(), max_key_bytes });
         }

@@ -247,7 +247,7 @@ impl Store {
     fn admit(&self, key: &Bytes, write: Option<&Write>) -> Result<(), Refused> {
         let Config { max_requests, max_pending_bytes, .. } = self.local.config;
         let value = write.and_then(|write| write.value.0.as_deref());
-        self.local.config.check_sizes(key, value.unwrap_or_default())?;
+        self.local.config.check_sizes(key, value)?;
         if self.local.identity.condition == Condition::Outdated {
             return Err(Refused::Outdated);
         }

@@ -1,0 +1,11 @@
+//! The tests of the store, apart from its simulations.
+
+pub(crate) mod cluster;
+mod conformance;
+mod deletions;
+mod disks;
+mod hosted;
+mod limits;
+mod repairs;
+mod requests;
+mod scripts;

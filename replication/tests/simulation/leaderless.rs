@@ -1,0 +1,66 @@
+//! Stores with their real files, in simulated worlds.
+
+mod laws;
+mod scaled;
+mod slow_links;
+mod system;
+
+use std::time::Duration;
+
+use quorate_replication::{Copies, NodeId};
+use quorate_sim::{Family, FaultKind, Faults, Plan, Suite};
+
+use self::laws::SharedLedger;
+use self::system::{KEYS, Operation, Scenario, Stores, Verb};
+
+#[test]
+fn quorum_reads_cover_quorum_writes() {
+    suite("quorum_reads_cover_quorum_writes", Scenario::Seconds)
+        .must_see(["siblings", "Forget", "Item", "Part", "crash", "partition"])
+        .run();
+}
+
+#[test]
+fn no_deleted_value_returns_with_emptied_disks_and_messages_that_are_days_late() {
+    let name = "no_deleted_value_returns_with_emptied_disks_and_messages_that_are_days_late";
+    suite(name, Scenario::Days)
+        .faults(Faults::all().with(Family::Wipe))
+        .adjust(wipe_only_one_node)
+        .must_see(["Forget", "refilled", "days late"])
+        .run();
+}
+
+fn suite(name: &'static str, scenario: Scenario) -> Suite<Stores> {
+    Suite::new(name, Stores { scenario })
+        .nodes(3..=5)
+        .clients(3)
+        .seeds(0..SEEDS)
+        .workload(|draw| {
+            let mut pick = |end| usize::try_from(draw.below(end)).unwrap();
+            // High keys are rare, so that their tombstones are removed.
+            let key = pick(KEYS as u64).min(pick(KEYS as u64)).min(pick(KEYS as u64));
+            let verbs =
+                [Verb::Get, Verb::Get, Verb::Replace, Verb::Remove, Verb::Put, Verb::Delete];
+            // Without `put` and `delete`, the ledger knows exactly which values may go.
+            let verb = verbs[pick(if key.is_multiple_of(2) { 4 } else { 6 })];
+            let copies = COPIES[pick(6)];
+            Operation { verb, key, copies, tag: draw.id().unique() }
+        })
+        .law(SharedLedger::default())
+        // Replicas become equal, and tombstones go, only when all are healed.
+        .impaired(|_, _| true)
+        .converges(Duration::from_secs(60), laws::converged)
+}
+
+/// A quorum of three replicas survives the loss of one disk. n1 is also the remover of tombstones.
+fn wipe_only_one_node(plan: &mut Plan) {
+    for fault in &mut plan.faults {
+        if let FaultKind::Wipe { node } = &mut fault.kind {
+            *node = NodeId(1 + plan.seed % 2);
+        }
+    }
+}
+
+const COPIES: [Copies; 6] =
+    [Copies::One, Copies::Number(2), Copies::Quorum, Copies::Quorum, Copies::Quorum, Copies::All];
+const SEEDS: u64 = 12;

@@ -1,0 +1,282 @@
+//! The promises of a store, judged by the values alone: the ledger reads no version.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
+
+use quorate_core::{Bytes, Certainty as _, Instant, NodeId, SplitMix64};
+use quorate_replication::Copies;
+use quorate_replication::leaderless::{Condition, Found, Message};
+use quorate_sim::{Law, Node, Nodes, World};
+
+use super::scaled::Printed;
+use super::system::{KEYS, Operation, Stores, Verb, name};
+
+/// The nodes of one run share the ledger, so that clients can pass contexts between them.
+#[derive(Default)]
+pub(super) struct SharedLedger(Arc<Mutex<Ledger>>);
+
+#[derive(Clone, Default)]
+pub(super) struct Ledger {
+    keys: [Key; KEYS],
+    /// Counts the beginnings of requests.
+    step: u64,
+    runs: BTreeMap<NodeId, Run>,
+    /// Copies of some messages, by their receivers.
+    messages: BTreeMap<NodeId, Vec<Kept>>,
+    sent: u64,
+    /// The time that has passed for n3, over all its runs.
+    elapsed: Duration,
+    seen: BTreeSet<&'static str>,
+}
+
+#[derive(Clone, Default)]
+struct Key {
+    /// The values that a quorum has confirmed, and that are not known to be replaced.
+    confirmed: BTreeSet<u64>,
+    /// The values that no write may have replaced.
+    untouched: BTreeSet<u64>,
+    /// The step after which no quorum read may find each of these values.
+    gone: BTreeMap<u64, u64>,
+    /// The open `put`s and `delete`s with their nodes. They may replace any value.
+    overwrites: BTreeMap<u64, NodeId>,
+    replies: Vec<Found>,
+}
+
+/// The own copy of one node since its start.
+#[derive(Clone, Default)]
+struct Run {
+    values: BTreeSet<u64>,
+    dropped: BTreeSet<u64>,
+    /// The size of the store at the last comparison of `values`.
+    bytes: u64,
+    now: Instant,
+}
+
+#[derive(Clone)]
+struct Kept {
+    from: NodeId,
+    message: Message,
+    elapsed: Duration,
+}
+
+/// A request, and the knowledge of the ledger at its beginning.
+pub(super) struct Begun {
+    operation: Operation,
+    step: u64,
+    confirmed: BTreeSet<u64>,
+    replaced: BTreeSet<u64>,
+}
+
+impl Ledger {
+    pub(super) fn begin(&mut self, node: NodeId, operation: Operation, former: &Found) -> Begun {
+        self.step += 1;
+        let key = &mut self.keys[operation.key];
+        let is_alone = key.overwrites.is_empty();
+        let replaced = match operation.verb {
+            Verb::Get => BTreeSet::new(),
+            Verb::Replace | Verb::Remove => tags(former),
+            Verb::Put | Verb::Delete => {
+                key.untouched.clear();
+                key.overwrites.insert(operation.tag, node);
+                key.confirmed.clone()
+            }
+        };
+        key.untouched.retain(|tag| !replaced.contains(tag));
+        if is_alone && matches!(operation.verb, Verb::Put | Verb::Replace) {
+            key.untouched.insert(operation.tag);
+        }
+        Begun { operation, step: self.step, confirmed: key.confirmed.clone(), replaced }
+    }
+
+    /// Returns the last reply for `key`, and sometimes an old one.
+    pub(super) fn former_reply(&self, key: usize, random: &mut SplitMix64) -> Found {
+        let replies = &self.keys[key].replies;
+        let reply = if random.below(5) == 0 { any(replies, random) } else { replies.last() };
+        reply.cloned().unwrap_or_default()
+    }
+
+    pub(super) fn old_message(
+        &mut self,
+        to: NodeId,
+        random: &mut SplitMix64,
+    ) -> Option<(NodeId, Message)> {
+        let kept = any(self.messages.get(&to)?, random)?;
+        if self.elapsed - kept.elapsed > Duration::from_secs(2 * 86_400) {
+            self.seen.insert("days late");
+        }
+        Some((kept.from, kept.message.clone()))
+    }
+
+    fn note_success(&mut self, begun: &Begun, found: &Found) -> Result<(), String> {
+        let Operation { verb, key, copies, tag } = begun.operation;
+        let key = &mut self.keys[key];
+        let values = tags(found);
+        key.replies.push(found.clone());
+        if values.len() > 1 {
+            self.seen.insert("siblings");
+        }
+        if matches!(verb, Verb::Put | Verb::Replace) && !values.contains(&tag) {
+            return Err(format!("the reply lacks its own value {tag}"));
+        }
+        if !matches!(copies, Copies::Quorum | Copies::All) {
+            return Ok(());
+        }
+        let mut gone = begun.replaced.clone();
+        if verb == Verb::Get {
+            key.check_read(begun.step, &begun.confirmed, &values)?;
+            gone = &begun.confirmed - &values;
+        }
+        for tag in gone {
+            key.gone.entry(tag).or_insert(self.step);
+        }
+        key.confirmed.extend(values);
+        key.confirmed.retain(|tag| !key.gone.contains_key(tag));
+        Ok(())
+    }
+}
+
+impl Key {
+    fn check_read(
+        &self,
+        step: u64,
+        confirmed: &BTreeSet<u64>,
+        values: &BTreeSet<u64>,
+    ) -> Result<(), String> {
+        if let Some(lost) = confirmed.difference(values).find(|it| self.untouched.contains(it)) {
+            return Err(format!("{values:?} lacks {lost}, which no write has replaced"));
+        }
+        match values.iter().find(|tag| self.gone.get(tag).is_some_and(|gone| *gone < step)) {
+            Some(tag) => Err(format!("{tag} was replaced, deleted or refused, and is found")),
+            None => Ok(()),
+        }
+    }
+}
+
+impl SharedLedger {
+    fn lock(&self) -> MutexGuard<'_, Ledger> {
+        // A suite reports a panic in a node, and then asks the law what it has seen.
+        self.0.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
+    }
+}
+
+/// Each run gets a ledger of its own.
+impl Clone for SharedLedger {
+    fn clone(&self) -> Self {
+        Self(Arc::new(Mutex::new(self.lock().clone())))
+    }
+}
+
+impl Law<Stores> for SharedLedger {
+    fn name(&self) -> &'static str {
+        "values stay until they are replaced, and never return"
+    }
+
+    fn booted(&mut self, node: &Node<Stores>) {
+        node.application.ledger.get_or_init(|| Arc::clone(&self.0));
+        let mut ledger = self.lock();
+        ledger.runs.insert(node.id, Run::default());
+        for key in &mut ledger.keys {
+            key.overwrites.retain(|_, at| *at != node.id);
+        }
+    }
+
+    fn sent(&mut self, node: &Node<Stores>, to: NodeId, message: &Message) -> Result<(), String> {
+        let mut ledger = self.lock();
+        ledger.sent += 1;
+        if ledger.sent.is_multiple_of(7) {
+            let text = message.to_string();
+            ledger.seen.extend(["Forget", "Item", "Part"].iter().filter(|it| text.contains(**it)));
+            let kept = Kept { from: node.id, message: message.clone(), elapsed: ledger.elapsed };
+            ledger.messages.entry(to).or_default().push(kept);
+        }
+        Ok(())
+    }
+
+    fn delivered(&mut self, node: &Node<Stores>, Printed(reply): &Printed) -> Result<(), String> {
+        let mut ledger = self.lock();
+        let (_, begun) = &node.application.open[&reply.request];
+        let key = &mut ledger.keys[begun.operation.key];
+        key.overwrites.remove(&begun.operation.tag);
+        match &reply.outcome {
+            Ok(found) => return ledger.note_success(begun, found),
+            Err(failed) if failed.is_definite() => _ = key.gone.insert(begun.operation.tag, 0),
+            Err(_) => {}
+        }
+        Ok(())
+    }
+
+    fn told(&mut self, node: &Node<Stores>, condition: &Condition) -> Result<(), String> {
+        if *condition == Condition::Outdated {
+            return Err("a good disk counts as outdated".to_owned());
+        }
+        if node.incarnation() > 1 && node.core.store.status().keys > 2 {
+            self.lock().seen.insert("refilled");
+        }
+        Ok(())
+    }
+
+    fn check(&mut self, _: &Nodes<Stores>, node: &Node<Stores>) -> Result<(), String> {
+        let store = &node.core.store;
+        let stats = store.stats();
+        if stats.ignored_messages + stats.reused_versions > 0 {
+            return Err(format!("correct peers cause {stats:?}"));
+        }
+        let ledger = &mut *self.lock();
+        let run = ledger.runs.entry(node.id).or_default();
+        let now = node.core.time(node.now());
+        if node.id == NodeId(3) {
+            ledger.elapsed += now.saturating_duration_since(run.now);
+        }
+        run.now = now;
+        let bytes = store.status().bytes;
+        if bytes == run.bytes {
+            return Ok(());
+        }
+        run.bytes = bytes;
+        let values: BTreeSet<_> = store.iter(None).flat_map(|(_, found)| tags(&found)).collect();
+        run.dropped.extend(run.values.difference(&values));
+        run.values = values;
+        match run.values.intersection(&run.dropped).next() {
+            Some(tag) => Err(format!("{tag} has returned to {}", node.id)),
+            None => Ok(()),
+        }
+    }
+
+    fn seen(&self) -> Vec<&'static str> {
+        self.lock().seen.iter().copied().collect()
+    }
+}
+
+/// All replicas are equal and idle, without tombstones, and their values pass as a quorum read.
+pub(super) fn converged(world: &World<Stores>) -> Result<(), String> {
+    let ledger = world.law::<SharedLedger>().unwrap().lock();
+    let store = |id| world.node(id).map(|it| &it.core.store).ok_or_else(|| format!("{id} is down"));
+    for id in world.nodes().ids() {
+        let status = store(*id)?.status();
+        let work = status.tombstones + status.hints + status.requests;
+        if status.condition != Condition::Complete || work > 0 {
+            return Err(format!("{id} is not idle: {status}"));
+        }
+        for (index, key) in ledger.keys.iter().enumerate() {
+            let found = store(*id)?.peek(&name(index));
+            if found != store(NodeId(1))?.peek(&name(index)) {
+                return Err(format!("k{index} differs between n1 and {id}"));
+            }
+            key.check_read(u64::MAX, &key.confirmed, &tags(&found))?;
+        }
+    }
+    Ok(())
+}
+
+fn tags(found: &Found) -> BTreeSet<u64> {
+    let tag = |value: &Bytes| {
+        let digits = value.iter().take_while(|byte| byte.is_ascii_digit());
+        digits.fold(0, |tag, digit| tag * 10 + u64::from(digit - b'0'))
+    };
+    found.values.iter().map(tag).collect()
+}
+
+fn any<'a, T>(list: &'a [T], random: &mut SplitMix64) -> Option<&'a T> {
+    list.get(usize::try_from(random.below(list.len() as u64 + 1)).unwrap())
+}

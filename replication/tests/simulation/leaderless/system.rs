@@ -1,0 +1,176 @@
+//! Starts stores in a world, and plays their clients.
+
+use std::cell::OnceCell;
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use quorate_core::{
+    Bytes, BytesMut, Instant, Protocol as _, RequestId, SplitMix64, Storage as _, Wire as _,
+};
+use quorate_replication::Copies;
+use quorate_replication::leaderless::{self, Config, Found, Message, Record, Store};
+use quorate_sim::{Boot, Disk, Done, Invoked, Node, OpId, Refused, System};
+use quorate_wal::{Preallocate, RecordStore};
+
+use super::laws::{Begun, Ledger};
+use super::scaled::{Printed, Scaled};
+
+pub(super) struct Stores {
+    pub(super) scenario: Scenario,
+}
+
+#[derive(Clone, Copy, Eq, PartialEq)]
+pub(super) enum Scenario {
+    /// Short times, and tombstones that go at once.
+    Seconds,
+    /// For the stores, each second of the world lasts six hours. Tombstones stay for one.
+    Days,
+    Defaults,
+}
+
+#[derive(Clone, Copy)]
+pub(super) struct Operation {
+    pub(super) verb: Verb,
+    pub(super) key: usize,
+    pub(super) copies: Copies,
+    /// The value, which no other operation has.
+    pub(super) tag: u64,
+}
+
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(super) enum Verb {
+    Get,
+    Put,
+    Delete,
+    /// `replace` with the context of some former reply, from any node.
+    Replace,
+    /// The same, without a value.
+    Remove,
+}
+
+#[derive(Default)]
+pub(super) struct Clients {
+    pub(super) ledger: OnceCell<Arc<Mutex<Ledger>>>,
+    pub(super) open: BTreeMap<RequestId, (OpId, Begun)>,
+    /// Whether each request without a client has succeeded.
+    pub(super) outcomes: Vec<bool>,
+}
+
+impl Stores {
+    fn speed(&self) -> u64 {
+        if self.scenario == Scenario::Days { 6 * 3600 } else { 1 }
+    }
+
+    fn config(&self, boot: &Boot<'_, Scaled>) -> Config {
+        let mut config = Config::new(boot.id(), boot.ids().iter().copied());
+        match self.scenario {
+            Scenario::Defaults => return config,
+            Scenario::Seconds => config.tombstone_age = Duration::ZERO,
+            Scenario::Days => {}
+        }
+        let beat = Duration::from_millis((100 + boot.tuning_number() % 200) * self.speed());
+        config.exchange_interval = beat;
+        config.request_timeout = beat * 3;
+        config.log_slack_bytes = 2 << 10;
+        if let Some(mut random) = boot.tuning() {
+            let mut either = |small, large| if random.below(2) == 0 { small } else { large };
+            config.max_hints = either(0, 3);
+            config.max_requests = either(1, 100);
+            config.max_siblings = either(2, 32);
+            config.max_pending_bytes = either(1 << 10, 1 << 20);
+            config.log_slack_bytes = 0;
+        }
+        config
+    }
+}
+
+impl System for Stores {
+    type Core = Scaled;
+    type Storage = RecordStore<Record, Disk>;
+    type Application = Clients;
+    type Operation = Operation;
+    type Return = Found;
+
+    fn boot(&self, boot: &Boot<'_, Scaled>) -> Result<(Scaled, Self::Storage), Refused> {
+        let mut files = quorate_wal::Config::default();
+        files.segment_bytes = 8 << 10;
+        files.preallocate = Preallocate::None;
+        files.seed = Some(boot.seed());
+        let (storage, _) = RecordStore::open_inline(boot.disk(), files).map_err(Refused::new)?;
+        let records: Vec<_> = storage.replay().collect::<Result<_, _>>().map_err(Refused::new)?;
+        let store = Store::new(self.config(boot), records, boot.seed(), Instant::default());
+        let store = store.map_err(Refused::new)?;
+        Ok((Scaled { store, speed: self.speed(), started_at: boot.now() }, storage))
+    }
+
+    fn invoke(
+        &self,
+        node: &mut Node<Self>,
+        id: OpId,
+        operation: &Operation,
+        _: &mut Done<Found>,
+    ) -> Invoked {
+        let Operation { verb, key, copies, tag } = *operation;
+        let now = node.core.time(node.now());
+        let mut ledger = node.application.ledger.get().unwrap().lock().unwrap();
+        let mut random = SplitMix64::new(tag);
+        let store = &mut node.core.store;
+        if let Some((from, message)) = ledger.old_message(node.id, &mut random) {
+            store.handle_message(now, from, message);
+        }
+
+        let former = ledger.former_reply(key, &mut random);
+        let seen = former.seen.clone();
+        let width = if random.below(400) == 0 { 33_000 } else { 1 };
+        let value = Bytes::from(format!("{tag:<width$}"));
+        let begun = match verb {
+            Verb::Get => store.get(now, name(key), copies),
+            Verb::Put => store.put(now, name(key), value, copies),
+            Verb::Delete => store.delete(now, name(key), copies),
+            Verb::Replace => store.replace(now, name(key), Some(value), seen, copies),
+            Verb::Remove => store.replace(now, name(key), None, seen, copies),
+        };
+        assert_ne!(begun, Err(leaderless::Refused::ForeignContext));
+        let Ok(request) = begun else { return Invoked::redirect(None) };
+        node.application.open.insert(request, (id, ledger.begin(node.id, *operation, &former)));
+        Invoked::Started
+    }
+
+    fn deliver(&self, node: &mut Node<Self>, Printed(reply): Printed, done: &mut Done<Found>) {
+        if self.scenario == Scenario::Defaults {
+            return node.application.outcomes.push(reply.outcome.is_ok());
+        }
+        let (id, _) = node.application.open.remove(&reply.request).expect("there is one reply");
+        match reply.outcome {
+            Ok(found) => done.ok(id, found),
+            Err(_) => done.info(id),
+        }
+    }
+
+    /// Also checks that every message of a run reads back.
+    fn bytes(&self, message: &Message) -> u64 {
+        let mut out = BytesMut::new();
+        message.encode(&mut out);
+        let bytes = out.len() as u64;
+        assert_eq!(Message::decode(&mut out.freeze()).as_ref(), Ok(message));
+        bytes
+    }
+
+    fn damage(&self, message: &Message, random: &mut SplitMix64) -> Option<Message> {
+        quorate_sim::damage(message, crc32fast::hash, random)
+    }
+}
+
+impl fmt::Display for Operation {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:?} k{} {} copies={}", self.verb, self.key, self.tag, self.copies)
+    }
+}
+
+pub(super) fn name(key: usize) -> Bytes {
+    format!("k{key}").into()
+}
+
+pub(super) const KEYS: usize = 12;
