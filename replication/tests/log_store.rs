@@ -90,6 +90,24 @@ fn a_compaction_or_a_reset_frees_a_full_disk_for_the_entries_before_it() {
 }
 
 #[test]
+fn the_last_segment_is_freed_only_after_a_roll() {
+    let used_bytes = |is_rolled| {
+        let disk = Disk::new();
+        let mut writer = Writer::open(&disk);
+        writer.write(entries(1..13, 1, 1000)).unwrap();
+        if is_rolled {
+            writer.store.roll().unwrap();
+        }
+        writer.write(Record::Compact { first: Index(13) }).unwrap();
+        drop(writer);
+        assert_eq!(Writer::open(&disk).store.range(), Index(13)..Index(13));
+        disk.used_bytes()
+    };
+    assert!(used_bytes(false) > 12_000);
+    assert!(used_bytes(true) < 12_000);
+}
+
+#[test]
 fn records_share_a_sync_and_long_ones_are_divided() {
     let disk = Disk::new();
     let mut writer = Writer::open(&disk);

@@ -114,16 +114,25 @@ impl Outside {
     }
 
     fn run_readme(&self, root: &Path) -> Result<(), String> {
-        self.run_twice(root, |votes| format!("votes for tea: {votes}, seen by node 3: {votes}\n"))
+        self.create(root)?;
+        self.run_twice(|votes| format!("votes for tea: {votes}, seen by node 3: {votes}\n"))
     }
 
     fn run_replication(&self, root: &Path) -> Result<(), String> {
-        let expected = |run| format!("entry {} at node 3: b\"payment 4\"\n", 3 * run);
-        self.run_twice(&root.join("replication"), expected)
+        let directory = root.join("replication");
+        self.create(&directory)?;
+        self.run_twice(|run| format!("entry {} at node 3: b\"payment 4\"\n", 3 * run))?;
+
+        // The last program of the README is that of the store.
+        let readme =
+            fs::read_to_string(directory.join("README.md")).map_err(|it| it.to_string())?;
+        let block = readme.rsplit_once("```rust,no_run\n").and_then(|it| it.1.split_once("```"));
+        let (program, _) = block.ok_or("the README has no program for the store")?;
+        fs::write(self.folder.join("src/main.rs"), program).map_err(|it| it.to_string())?;
+        self.run_twice(|_| "[eggs,milk]\n".to_owned())
     }
 
-    fn run_twice(&self, directory: &Path, expected: fn(u32) -> String) -> Result<(), String> {
-        self.create(directory)?;
+    fn run_twice(&self, expected: fn(u32) -> String) -> Result<(), String> {
         for run in 1..=2 {
             let (is_good, output) = shell::shown(&mut self.cargo(&["run", "--quiet"]))
                 .map_err(|error| format!("cargo cannot be started: {error}"))?;

@@ -62,8 +62,8 @@ pub enum Refused {
     },
     /// The store would grow beyond its limit. A deleted key counts until its tombstone is removed.
     #[error(
-        "the store would have {bytes} bytes: delete keys, or raise `max_store_bytes` from \
-         {max_store_bytes}"
+        "the store would have {bytes} bytes: raise `max_store_bytes` from {max_store_bytes}, or \
+         delete keys; tombstones count too, and go only while all replicas run"
     )]
     StoreFull {
         /// The size with this write.

@@ -21,8 +21,8 @@ pub struct Found {
 /// The versions of one key that a caller has seen. The default has seen none.
 ///
 /// A context works at every replica, and never expires. [`Wire`] gives it a form for clients. A
-/// checksum refuses contexts that are corrupt or belong to another key. It is no signature: a forged
-/// context can replace writes that are yet to come.
+/// checksum refuses contexts that are corrupt or belong to another key. It is no signature: a
+/// forged context can replace or block later writes of its key.
 ///
 /// ```text
 /// the version vector, then the checksum (8, little-endian)

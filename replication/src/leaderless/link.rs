@@ -77,18 +77,21 @@ impl Link {
             }
             // The message may be old, so the present session stays.
             Kind::Open { .. } => return reply(self.offer, Kind::Opened),
+            // The peer has restarted.
             Kind::Unknown if self.session == Some(numbers) => {
                 self.close(now);
                 return Ok(None);
             }
             Kind::Unknown => return Ok(None),
             _ if self.session == Some(numbers) => {}
+            // The peer has seen the present offer, so its session is newer than the own one.
             _ if to == self.offer => {
                 self.close(now);
                 self.session = Some(numbers);
                 self.offer = self.random.next_u64();
                 self.retry_at = None;
             }
+            // The answer to an old `Open`.
             Kind::Opened => return Ok(None),
             _ => return reply(to, Kind::Unknown),
         }
@@ -113,7 +116,7 @@ impl Link {
             self.ack_at = Some(now);
         } else if bodies.is_some() && self.ack_at.is_none() {
             // An answer usually carries the acknowledgement before that.
-            self.ack_at = Some(now + self.request_timeout / 100);
+            self.ack_at = Some(now + self.request_timeout / ACK_DIVISOR);
         }
         Ok(bodies)
     }
@@ -182,8 +185,10 @@ impl Link {
     }
 
     fn schedule_retry(&mut self, now: Instant) {
-        let timeout = self.request_timeout;
-        self.retry_at = Some(now + exponential_backoff(timeout / 20, timeout / 2, self.retries));
+        let first = self.request_timeout / FIRST_RETRY_DIVISOR;
+        // A link that has healed is found within the time of one request.
+        let longest = self.request_timeout / 2;
+        self.retry_at = Some(now + exponential_backoff(first, longest, self.retries));
         self.retries = self.retries.saturating_add(1);
     }
 
@@ -193,3 +198,9 @@ impl Link {
         Message { from: numbers.own, to: numbers.theirs, read: self.receiver.next, kind }
     }
 }
+
+/// 20 ms with the default timeout: longer than most syncs, and far below the first retry.
+const ACK_DIVISOR: u32 = 100;
+
+/// 100 ms with the default timeout. An early probe costs only its own bytes.
+const FIRST_RETRY_DIVISOR: u32 = 20;

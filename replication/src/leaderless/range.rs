@@ -26,7 +26,7 @@ impl Range {
 
     /// Returns the index of the child that has `position`.
     pub(super) const fn index_of(self, position: u64) -> usize {
-        (position << (self.depth * BITS) >> 58) as usize
+        (position << (self.depth * BITS) >> (64 - BITS)) as usize
     }
 
     pub(super) fn positions(self) -> RangeInclusive<u64> {

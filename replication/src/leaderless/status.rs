@@ -44,7 +44,7 @@ pub enum Condition {
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 #[non_exhaustive]
 pub struct Stats {
-    /// The answers to reads that differed from the own copy.
+    /// The answers that differed from the own copy, in the reads of `get`, `put` and `delete`.
     pub read_repairs: u64,
     /// The items that were sent for hints.
     pub hints_sent: u64,

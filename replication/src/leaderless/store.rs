@@ -117,7 +117,12 @@ impl Store {
             peers: peers.collect(),
             requests: Requests::default(),
             sweep: Sweep::default(),
-            epoch: OwnEpoch { at_start: epoch, write: local.log.last_write(), is_due: true },
+            epoch: OwnEpoch {
+                at_start: epoch,
+                write: local.log.last_write(),
+                is_due: true,
+                has_changes: false,
+            },
             random,
             exchange_at: now + config.exchange_interval,
             last_compared: 0,
@@ -306,7 +311,7 @@ impl Protocol for Store {
         if self.poll_timeout().is_none_or(|deadline| deadline > now) {
             return;
         }
-        self.expire_requests(now);
+        self.expire_requests();
         if self.exchange_at <= now {
             self.exchange_at = now + self.local.config.exchange_interval;
             self.epoch.is_due = true;

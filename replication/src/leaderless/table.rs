@@ -99,6 +99,10 @@ impl Table {
         if range.depth < 2 {
             return self.child_sums(range).into_iter().fold(0, u64::wrapping_add);
         }
+        if range.depth == 2 {
+            let (top, lower) = indexes(*range.positions().start());
+            return self.lower_sums[top][lower];
+        }
         self.range(range.positions()).map(|item| item.digest).fold(0, u64::wrapping_add)
     }
 
@@ -127,12 +131,17 @@ impl Table {
     }
 
     fn add_to_sums(&mut self, position: u64, amount: u64) {
-        let top = Range::WHOLE.index_of(position);
-        let lower = Range::WHOLE.child(top).index_of(position);
+        let (top, lower) = indexes(position);
         for sum in [&mut self.top_sums[top], &mut self.lower_sums[top][lower]] {
             *sum = sum.wrapping_add(amount);
         }
     }
+}
+
+/// Returns the ranges of `position` at the depths 1 and 2.
+const fn indexes(position: u64) -> (usize, usize) {
+    let top = Range::WHOLE.index_of(position);
+    (top, Range::WHOLE.child(top).index_of(position))
 }
 
 pub(super) fn digest(slot: Option<&Slot>) -> u64 {

@@ -83,6 +83,25 @@ fn an_old_copy_of_a_disk_takes_no_part_until_it_is_emptied() {
 }
 
 #[test]
+fn a_copy_from_just_before_a_deletion_is_noticed_although_it_writes_in_isolation() {
+    for id in [1, 2] {
+        let mut cluster = Cluster::new(2);
+        cluster.put(1, "k", "red", All).unwrap();
+        let backup = cluster.node(id).clone();
+        cluster.delete(1, "k", All).unwrap();
+        cluster.run(10);
+        *cluster.node(id) = backup;
+        cluster.isolate(id);
+        for _ in 0..5 {
+            cluster.start(id);
+            cluster.put(id, "other", "v", One).unwrap();
+        }
+        cluster.cut.clear();
+        assert_eq!(cluster.get(id, "k", All), Err(Refused::Outdated.into()));
+    }
+}
+
+#[test]
 fn a_replica_that_admits_lost_records_refills_and_keeps_its_data() {
     let mut cluster = Cluster::new(2);
     cluster.put(2, "k", "a", All).unwrap();
@@ -168,11 +187,11 @@ fn the_log_stays_small_and_keeps_every_live_record() {
 
 #[test]
 fn a_record_stays_until_its_replacement_is_durable() {
-    let mut cluster = Cluster::new(1);
+    let mut cluster = Cluster::new(2);
     cluster.fill(1, 5, "old");
     cluster.run(10);
     cluster.node(1).is_stalled = true;
     cluster.fill(1, 3, "new");
     cluster.start(1);
-    assert_eq!(cluster.copies("0"), ["old"]);
+    assert_eq!(cluster.copies("0"), ["old"; 2]);
 }

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use quorate_core::Wire as _;
+use quorate_clocks::VersionVector;
+use quorate_core::{SplitMix64, Wire as _};
 use quorate_replication::Copies::{All, Number, One};
 use quorate_replication::leaderless::{Config, ConfigError, Context, Failed, Refused, Store};
 use quorate_replication::{Instant, NodeId};
@@ -13,7 +14,8 @@ use super::cluster::{Cluster, bytes, encode};
 fn a_refused_write_has_its_numbers_and_changes_nothing() {
     let mut cluster = Cluster::with(3, |config| config.max_store_bytes = 1000);
     let long = "x".repeat((1 << 20) + 1);
-    let full = "the store would have 1265 bytes: delete keys, or raise `max_store_bytes` from 1000";
+    let full = "the store would have 1265 bytes: raise `max_store_bytes` from 1000, or delete \
+                keys; tombstones count too, and go only while all replicas run";
     for (key, value, copies, expected) in [
         ("k", "v", Number(4), "4 copies are impossible: ask for 1 to 3"),
         ("k", "v", Number(0), "0 copies are impossible: ask for 1 to 3"),
@@ -68,6 +70,28 @@ fn a_corrupt_context_or_that_of_another_key_is_refused() {
     for seen in [corrupt, cluster.put(1, "other", "v", All).unwrap().seen] {
         assert_eq!(cluster.replace(2, "w", &seen, All), Err(Refused::ForeignContext.into()));
     }
+}
+
+#[test]
+fn a_forged_context_harms_only_its_own_key() {
+    let forge = |versions: VersionVector<u64>| {
+        let numbers = versions.iter().flat_map(|(writer, counter)| [*writer, counter]);
+        let sum =
+            numbers.fold(Store::position(b"k"), |sum, it| SplitMix64::new(sum ^ it).next_u64());
+        Context::decode(&mut [encode(&versions), encode(&sum)].concat().into()).unwrap()
+    };
+    let mut cluster = Cluster::new(2);
+    let seen = cluster.put(1, "k", "v", All).unwrap().seen;
+    let huge = forge((0..2000).map(|writer| (writer, 1)).collect());
+    assert_eq!(cluster.replace(2, "w", &huge, All), Err(Refused::ForeignContext.into()));
+
+    let versions = VersionVector::<u64>::decode(&mut encode(&seen)).unwrap();
+    let exhausted = forge(versions.iter().map(|(writer, _)| (*writer, u64::MAX)).collect());
+    cluster.replace(2, "w", &exhausted, All).unwrap();
+    cluster.delete(2, "k", All).unwrap();
+    cluster.run(10);
+    assert_eq!(cluster.tombstones(), [0, 0]);
+    cluster.put(1, "other", "v", All).unwrap();
 }
 
 #[test]

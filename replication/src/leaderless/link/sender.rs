@@ -120,8 +120,12 @@ impl Sender {
         self.window.request_bytes().saturating_sub(self.backlog_bytes())
     }
 
-    pub(in crate::leaderless) const fn room_for_repairs(&self) -> usize {
-        self.window.bytes.saturating_sub(self.backlog_bytes())
+    pub(in crate::leaderless) const fn window_bytes(&self) -> usize {
+        self.window.bytes
+    }
+
+    pub(in crate::leaderless) const fn backlog_bytes(&self) -> usize {
+        self.queued_bytes + self.rest.len() + self.unread_bytes
     }
 
     fn pack(&mut self) -> Option<Segment> {
@@ -152,9 +156,5 @@ impl Sender {
 
     fn end(&self) -> u64 {
         self.first + self.unread.len() as u64
-    }
-
-    const fn backlog_bytes(&self) -> usize {
-        self.queued_bytes + self.rest.len() + self.unread_bytes
     }
 }

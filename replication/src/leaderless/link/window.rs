@@ -50,7 +50,7 @@ impl Window {
         }
     }
 
-    /// Returns the limit for requests, which therefore never wait for room that repairs have taken.
+    /// Returns the limit for requests. Repairs reach it only with a single large item.
     pub(super) const fn request_bytes(&self) -> usize {
         4 * self.bytes
     }

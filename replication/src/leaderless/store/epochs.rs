@@ -17,6 +17,8 @@ pub(super) struct OwnEpoch {
     pub(super) write: WriteId,
     /// Whether the next change of an item raises it.
     pub(super) is_due: bool,
+    /// Whether such a change has happened.
+    pub(super) has_changes: bool,
 }
 
 impl Store {
@@ -34,10 +36,11 @@ impl Store {
         } else if is_of_former_run && epoch > self.epoch.at_start {
             self.set_condition(Condition::Outdated);
             self.local.write_identity();
-            self.expire_requests(self.local.now + self.local.config.request_timeout);
+            self.abandon_requests();
             return Ok(());
         }
         self.peers[index].session.stage = Stage::Verified;
+        self.raise_epoch_if_due();
         self.announce_epoch(index);
         Ok(())
     }
@@ -65,15 +68,16 @@ impl Store {
         if !is_refilling || !self.peers.iter().all(|peer| peer.is_copied) {
             return;
         }
-        self.local.identity.writer = self.draw_writer();
-        self.local.identity.floor = 0;
+        self.rename_writer();
         self.set_condition(Condition::Complete);
         self.raise_epoch();
         self.begin_waiting();
     }
 
     pub(super) fn raise_epoch_if_due(&mut self) {
-        if self.epoch.is_due && self.local.is_complete() {
+        // Without a peer, an old copy could catch up with the epoch that it has lost.
+        let is_verified = || self.peers.iter().any(|peer| peer.has_named_epoch);
+        if self.epoch.has_changes && self.local.is_complete() && is_verified() {
             self.epoch.is_due = false;
             self.raise_epoch();
         }
@@ -83,7 +87,13 @@ impl Store {
         self.local.identity.epochs[&id]
     }
 
-    fn raise_epoch(&mut self) {
+    pub(super) fn rename_writer(&mut self) {
+        self.local.identity.writer = self.draw_writer();
+        self.local.identity.floor = 0;
+    }
+
+    pub(super) fn raise_epoch(&mut self) {
+        self.epoch.has_changes = false;
         let id = self.local.config.id;
         let epoch = self.epoch_of(id).saturating_add(1);
         self.local.identity.epochs.insert(id, epoch);

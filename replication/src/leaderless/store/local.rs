@@ -79,22 +79,15 @@ impl Local {
         slot
     }
 
-    /// Drops a tombstone, unless its key has changed.
     pub(super) fn forget(&mut self, id: ItemId) {
-        let Some(slot) = self.table.find(id).filter(|slot| slot.item.is_tombstone) else { return };
-        let counter = slot.item.siblings().context().get(&self.identity.writer);
-        if counter > self.identity.floor {
-            self.identity.floor = counter;
-            self.write_identity();
-        }
         self.remove(id);
         let write = self.outputs.persist(Record(Change::Forgotten(id)));
         self.log.checkpoint(write);
         self.stats.tombstones_removed += 1;
     }
 
-    /// Writes some of the oldest live records again: once for each sync, and faster than the log
-    /// grows.
+    /// Writes some of the oldest live records again: for each sync, twice the bytes that it has
+    /// added, but at most half of `max_pending_bytes`.
     pub(super) fn compact(&mut self) {
         if !self.outputs.is_durable(self.compacted_write) {
             return;

@@ -26,7 +26,7 @@ pub(super) struct Peer {
     pub(super) is_copied: bool,
 }
 
-/// Work waits here by name, and gets its item only when the link has room. A slow link therefore
+/// The queues hold ids and keys. An item is looked up only when the link has room, so a slow link
 /// carries neither replaced items nor expired requests.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub(super) struct Session {
@@ -37,12 +37,16 @@ pub(super) struct Session {
     pub(super) supplies: VecDeque<Supply>,
     pub(super) walk: Option<Walk>,
     /// The `Get`s and `Put`s that the peer has not answered, by their numbers.
-    pub(super) questions: BTreeMap<u64, Question>,
+    questions: BTreeMap<u64, Question>,
+    /// The number of those that are hints.
+    open_hints: usize,
     last_question: u64,
     /// Bodies that wait for a write, in the order of writes and then of their making.
     held: BTreeMap<(WriteId, u64), Body>,
     held_bytes: usize,
     last_held: u64,
+    /// The bytes that requests may send on a busy link before the next repair.
+    request_credit: usize,
     /// The digests of the last large items that were sent.
     recent: VecDeque<u64>,
 }
@@ -53,7 +57,7 @@ pub(super) enum Stage {
     New,
     /// The peer's `Known` has shown that this replica is not outdated.
     Verified,
-    /// The peer is not outdated either, so items may pass.
+    /// The peer is refilling: items may pass, but it counts for no quorum.
     Refilling,
     /// The peer counts for quorums.
     Complete,
@@ -137,9 +141,31 @@ impl Peer {
         }
     }
 
-    /// Returns `false` if there is no hint that can be sent.
-    pub(super) fn send_hint(&mut self, local: &mut Local) -> bool {
-        if self.session.questions.len() >= QUESTIONS_MAX / 2 {
+    /// Sends the next wanted item, or the next hint. Returns `false` if neither can be sent.
+    pub(super) fn repair(&mut self, local: &mut Local) -> bool {
+        if self.session.stage < Stage::Refilling {
+            return false;
+        }
+        // Hints wait, because a wanted range would carry their items a second time.
+        let has_supplied = self.supply(local);
+        if has_supplied { true } else { self.send_hint(local) }
+    }
+
+    /// Gives repairs their share of a link that requests keep full.
+    pub(super) fn share_link(&mut self, local: &mut Local, request_bytes: usize) {
+        let mut credit = self.session.request_credit;
+        while credit < request_bytes && !self.has_room_for_repairs() {
+            let before = self.backlog_bytes();
+            if !self.repair(local) {
+                break;
+            }
+            credit += REQUEST_SHARES * (self.backlog_bytes() - before);
+        }
+        self.session.request_credit = credit.saturating_sub(request_bytes);
+    }
+
+    fn send_hint(&mut self, local: &mut Local) -> bool {
+        if self.session.open_hints >= QUESTIONS_MAX / 2 {
             return false;
         }
         let mut circle = self.hints.range(self.next_hint..).chain(&self.hints);
@@ -148,6 +174,7 @@ impl Peer {
         self.next_hint = position.wrapping_add(1);
         for slot in local.table.at(position) {
             self.put(local, None, slot);
+            self.session.open_hints += 1;
             local.stats.hints_sent += 1;
         }
         true
@@ -168,6 +195,14 @@ impl Peer {
         self.session.last_question += 1;
         self.session.questions.insert(self.session.last_question, question);
         self.session.last_question
+    }
+
+    pub(super) fn take_question(&mut self, number: u64) -> Option<Question> {
+        let question = self.session.questions.remove(&number)?;
+        if let Question::Write { request: None, .. } = question {
+            self.session.open_hints -= 1;
+        }
+        Some(question)
     }
 
     /// Returns `false` if no `Get` waits.
@@ -202,7 +237,11 @@ impl Peer {
     }
 
     pub(super) const fn has_room_for_repairs(&self) -> bool {
-        self.link.sender.room_for_repairs() > self.session.held_bytes
+        self.backlog_bytes() < self.link.sender.window_bytes()
+    }
+
+    pub(super) const fn backlog_bytes(&self) -> usize {
+        self.link.sender.backlog_bytes() + self.session.held_bytes
     }
 
     pub(super) fn may_ask(&self) -> bool {
@@ -237,6 +276,9 @@ impl PeerSet {
 
 /// The most questions for one peer in a round trip. Hints may take half of them.
 const QUESTIONS_MAX: usize = 4096;
+
+/// The bytes of requests for each byte of repairs, while both wait for a link.
+const REQUEST_SHARES: usize = 3;
 
 /// The size from which a second copy of an item is worth avoiding.
 const LARGE_BYTES: usize = 1 << 10;

@@ -180,7 +180,7 @@ impl Store {
         theirs: u64,
         item: Option<Item>,
     ) -> Result<(), Invalid> {
-        let question = self.peers[index].session.questions.remove(&number).ok_or(Invalid)?;
+        let question = self.peers[index].take_question(number).ok_or(Invalid)?;
         if let Some(item) = item {
             self.merge(item);
         }
@@ -199,7 +199,7 @@ impl Store {
     }
 
     pub(super) fn handle_stored(&mut self, index: usize, number: u64) -> Result<(), Invalid> {
-        let question = self.peers[index].session.questions.remove(&number);
+        let question = self.peers[index].take_question(number);
         let Some(Question::Write { request, .. }) = question else { return Err(Invalid) };
         if let Some(id) = request {
             self.confirm(index, id);
@@ -216,21 +216,36 @@ impl Store {
         }
     }
 
-    /// Ends the requests whose deadline is not after `time`.
-    pub(super) fn expire_requests(&mut self, time: Instant) {
-        while let Some(first) = self.requests.open.values().next().filter(|it| it.deadline <= time)
-            && let Some(request) = self.requests.take(first.id)
+    pub(super) fn expire_requests(&mut self) {
+        while let Some(first) = self.requests.open.values().next()
+            && first.deadline <= self.local.now
         {
-            let is_durable = self.local.outputs.is_durable(request.own_write());
-            let too_few = |answered| Failed::TooFew { answered, needed: request.needed };
-            let failed = match &request.phase {
-                Phase::Waiting => Refused::Refilling.into(),
-                Phase::Reading { answers } => too_few(answers.len() + 1),
-                _ if is_durable => too_few(request.holders.len() + 1),
-                _ => too_few(request.holders.len().min(request.needed - 1)),
+            let request = self.requests.take(first.id).expect("the request is open");
+            self.finish(&request, Err(self.timeout(&request)));
+        }
+    }
+
+    /// Ends all requests of a replica that has become outdated.
+    pub(super) fn abandon_requests(&mut self) {
+        for id in self.requests.ids() {
+            let request = self.requests.take(id).expect("the request is open");
+            let failed = match request.phase {
+                Phase::Spreading { .. } => self.timeout(&request),
+                _ => Refused::Outdated.into(),
             };
             self.finish(&request, Err(failed));
         }
+    }
+
+    fn timeout(&self, request: &Request) -> Failed {
+        let answered = match &request.phase {
+            Phase::Waiting => return Refused::Refilling.into(),
+            Phase::Reading { answers } => answers.len() + 1,
+            _ if self.local.outputs.is_durable(request.own_write()) => request.holders.len() + 1,
+            // No number of peers makes up for the own copy.
+            _ => request.holders.len().min(request.needed - 1),
+        };
+        Failed::TooFew { answered, needed: request.needed }
     }
 
     fn count(&self, copies: Copies) -> Result<usize, Refused> {
@@ -254,9 +269,8 @@ impl Store {
         if write.is_some() && self.local.is_disk_full {
             return Err(Refused::DiskFull);
         }
-        // Requests, peers and compaction each add at most one share. The rest comes from expired
-        // requests.
-        let is_disk_stalled = self.local.log.unsynced_bytes() / 4 >= max_pending_bytes as u64;
+        let is_disk_stalled =
+            self.local.log.unsynced_bytes() / STALLED_FACTOR >= max_pending_bytes as u64;
         if self.requests.len() >= max_requests
             || self.requests.bytes >= max_pending_bytes
             || (write.is_some() && is_disk_stalled)
@@ -383,3 +397,7 @@ impl Store {
         self.local.outputs.deliver(Reply { request: request.id, outcome });
     }
 }
+
+/// Open requests, peers and compaction may each leave `max_pending_bytes` unsynced. More bytes
+/// belong to requests that have expired, so the disk does not keep up.
+const STALLED_FACTOR: u64 = 4;

@@ -35,17 +35,18 @@ impl Store {
     pub(super) fn transmit(&mut self, index: usize) {
         while self.peers[index].has_room_for_requests(&self.local) {
             self.send_epoch(index);
+            let before = self.peers[index].backlog_bytes();
             let has_answered = self.peers[index].answer_get(&self.local);
             let has_asked = self.ask_for_request(index);
             if !has_answered && !has_asked {
                 break;
             }
+            let peer = &mut self.peers[index];
+            peer.share_link(&mut self.local, peer.backlog_bytes() - before);
         }
         let peer = &mut self.peers[index];
-        while peer.session.stage >= Stage::Refilling && peer.has_room_for_repairs() {
-            let has_supplied = peer.supply(&self.local);
-            let has_hinted = peer.send_hint(&mut self.local);
-            if !has_supplied && !has_hinted {
+        while peer.has_room_for_repairs() {
+            if !peer.repair(&mut self.local) {
                 break;
             }
         }
@@ -72,8 +73,8 @@ impl Store {
     fn read_bodies(&mut self, index: usize) -> Result<(), Invalid> {
         while self.local.log.unsynced_bytes() < self.local.config.max_pending_bytes as u64
             && !self.is_outdated()
-            && let Some(bodies) = self.peers[index].link.read(self.local.now)?
         {
+            let Some(bodies) = self.peers[index].link.read(self.local.now)? else { break };
             if self.peers[index].is_flooding() {
                 return Err(Invalid);
             }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::ops::Bound;
 
 use super::Store;
-use super::peer::{PeerSet, Stage};
+use super::peer::{Peer, PeerSet, Stage};
 use crate::leaderless::body::{Body, TOMBSTONES_MAX};
 use crate::leaderless::item::ItemId;
 use crate::leaderless::link::Invalid;
@@ -49,10 +49,12 @@ impl Store {
         let candidates = self.local.table.tombstones.range((start, Bound::Unbounded));
         let old =
             candidates.filter(|(_, at)| self.local.now.saturating_duration_since(**at) >= age);
-        let limit = if self.peers.is_empty() { usize::MAX } else { TOMBSTONES_MAX };
+        let limit = self.peers.iter().map(batch_size).min().unwrap_or(usize::MAX);
         let tombstones: Vec<_> = old.map(|(id, _)| *id).take(limit).collect();
         let Some(last) = tombstones.last().copied() else { return };
 
+        // A copy of this disk from before the deletions must count as outdated.
+        self.raise_epoch();
         self.enter(Step::Checking(Batch {
             tombstones: tombstones.iter().copied().collect(),
             last,
@@ -70,6 +72,7 @@ impl Store {
         mut tombstones: Vec<ItemId>,
     ) -> Result<(), Invalid> {
         self.require_remover(index)?;
+        self.raise_epoch();
         tombstones.retain(|id| self.local.table.find(*id).is_none());
         self.enter(Step::Answering(Body::Checked { number, lacking: tombstones }));
         Ok(())
@@ -97,7 +100,7 @@ impl Store {
     pub(super) fn handle_forget(&mut self, index: usize, ids: Vec<ItemId>) -> Result<(), Invalid> {
         self.require_remover(index)?;
         for id in ids {
-            self.local.forget(id);
+            self.drop_tombstone(id);
         }
         Ok(())
     }
@@ -139,7 +142,7 @@ impl Store {
             peer.send(Body::Forget { tombstones: batch.tombstones.iter().copied().collect() });
         }
         for id in batch.tombstones {
-            self.local.forget(id);
+            self.drop_tombstone(id);
         }
         self.begin_sweep(Bound::Excluded(batch.last));
     }
@@ -164,6 +167,11 @@ impl Sweep {
     const fn is_flushing(&self) -> bool {
         matches!(self.step, Step::Confirming(_) | Step::Answering(_))
     }
+}
+
+/// A `Forget` and the next `Check` do not wait for room, so together they fill one window.
+fn batch_size(peer: &Peer) -> usize {
+    (peer.link.sender.window_bytes() / 2 / size_of::<ItemId>()).min(TOMBSTONES_MAX)
 }
 
 /// The index of the replica with the lowest id, among the peers of each other replica.

@@ -6,7 +6,7 @@ use quorate_core::Bytes;
 use super::Store;
 use super::local::Local;
 use crate::leaderless::Refused;
-use crate::leaderless::item::{Item, Siblings, Value};
+use crate::leaderless::item::{Item, ItemId, Siblings, Value};
 use crate::leaderless::table::{Slot, size};
 
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -36,6 +36,10 @@ impl Local {
             return Ok(None);
         }
 
+        let new_writers = seen.iter().filter(|(writer, _)| known.get(writer) == 0).count();
+        if new_writers > WRITERS_MAX.saturating_sub(known.len()) {
+            return Err(Refused::ForeignContext);
+        }
         let former_count = siblings.values().count();
         self.add_version(&mut siblings, seen, &write.value)?;
         let count = siblings.values().count();
@@ -73,15 +77,17 @@ impl Local {
         if counter >= floor {
             return update(siblings, seen).map(drop);
         }
-        // The key may have been dropped with a greater counter. An old context may have brought
-        // a low one back, so its presence proves nothing.
+        // Suppose that the key was dropped at the counter 5, and an old context has brought 2 back.
+        // A context with 4 would replace the version 3, so the new one must be above the floor.
         let mut raised_seen = seen.clone();
         raised_seen.merge(&VersionVector::from_iter([(writer, floor)]));
         let mut raised = siblings.clone();
         update(&mut raised, &raised_seen)?;
         update(siblings, seen)?;
-        // An own sibling must stay. It also proves that the key was not dropped after it.
-        if raised.values().count() == siblings.values().count() {
+        // The floor would replace an own sibling. That sibling is above all dropped versions of
+        // this key, so the next counter is safe too.
+        let keeps_own_sibling = siblings.values().count() > raised.values().count();
+        if !keeps_own_sibling {
             *siblings = raised;
         }
         Ok(())
@@ -98,11 +104,12 @@ impl Store {
             return slot.clone();
         }
         let mut merged = slot.item.siblings();
-        let mut reversed = theirs.siblings();
-        merged.sync(&reversed);
-        if merged == reversed {
+        let their_siblings = theirs.siblings();
+        merged.sync(&their_siblings);
+        if merged == their_siblings {
             return self.store(theirs);
         }
+        let mut reversed = their_siblings;
         reversed.sync(&merged);
         let key = theirs.shared_key();
         let mut item = Item::new(&key, &merged);
@@ -115,7 +122,30 @@ impl Store {
     }
 
     pub(super) fn store(&mut self, item: Item) -> Slot {
+        self.epoch.has_changes |= self.epoch.is_due;
         self.raise_epoch_if_due();
         self.local.write_item(item)
     }
+
+    /// Drops a tombstone, unless its key has changed.
+    pub(super) fn drop_tombstone(&mut self, id: ItemId) {
+        let Some(slot) = self.local.table.find(id).filter(|it| it.item.is_tombstone) else {
+            return;
+        };
+        let counter = slot.item.siblings().context().get(&self.local.identity.writer);
+        if counter > FLOOR_MAX {
+            self.rename_writer();
+            self.local.write_identity();
+        } else if counter > self.local.identity.floor {
+            self.local.identity.floor = counter;
+            self.local.write_identity();
+        }
+        self.local.forget(id);
+    }
 }
+
+/// A key has one writer for each disk that has ever written it. Contexts may add no more.
+const WRITERS_MAX: usize = 1024;
+
+/// Only a forged context has a greater counter. As the floor, it would use up those of all keys.
+const FLOOR_MAX: u64 = 1 << 63;

@@ -31,6 +31,22 @@ fn requests_succeed_while_repairs_fill_a_slow_link() {
     assert!(world.node(NodeId(1)).unwrap().core.store.status().hints > 0);
 }
 
+#[test]
+fn repairs_continue_while_requests_fill_a_slow_link() {
+    let mut world = slow_world(600, 950);
+    let long_key = Bytes::from(vec![1; 4000]);
+    for _ in 0..400 {
+        let begun = world.with(NodeId(1), |node| {
+            let now = node.core.time(node.now());
+            node.core.store.get(now, long_key.clone(), Copies::All)
+        });
+        begun.unwrap().unwrap();
+        world.run_for(Duration::from_millis(100)).unwrap();
+    }
+    let keys = world.node(NodeId(2)).unwrap().core.store.status().keys;
+    assert!((200..400).contains(&keys), "{keys}");
+}
+
 /// Returns a world in which n1 has just taken `count` values.
 fn slow_world(count: usize, bytes: usize) -> World<Stores> {
     let mut world = World::new(Stores { scenario: Scenario::Defaults }, Plan::calm(2));
