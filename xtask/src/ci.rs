@@ -295,7 +295,8 @@ const BENCHES: [(&str, &str); 24] = [
 ];
 
 /// The systems, each with the directories of the topmost crates that it uses.
-const SYSTEMS: [(&str, &[&str]); 2] = [
+const SYSTEMS: [(&str, &[&str]); 3] = [
+    ("cassandra", &["check", "membership", "partitioning", "quorate", "replication"]),
     ("etcd", &["check", "coordination"]),
     ("kafka", &["check", "partitioning", "quorate", "replication", "transactions"]),
 ];

@@ -19,7 +19,7 @@ pub(crate) use list::findings;
 use workshop::{Verdict, Workshop};
 
 /// The values of the argument `family`.
-pub const NAMES: [&str; 24] = [
+pub const NAMES: [&str; 25] = [
     "node",
     "kv",
     "raft",
@@ -42,6 +42,7 @@ pub const NAMES: [&str; 24] = [
     "check",
     "sim",
     "testing",
+    "cassandra",
     "etcd",
     "kafka",
 ];
@@ -110,6 +111,7 @@ fn is_chosen(mutant: &Mutant, choice: Choice<'_>, changes: &Changes) -> bool {
         "node" => vec!["quorate"],
         "raft" => vec!["consensus"],
         "kv" => vec!["examples/kv"],
+        "cassandra" => vec!["systems/cassandra"],
         "etcd" => vec!["systems/etcd"],
         "kafka" => vec!["systems/kafka"],
         // The tests of many groups need their store.

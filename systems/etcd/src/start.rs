@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use futures::future::{join_all, try_join_all};
 use quorate::StopError;
-use quorate_systems::{Failure, Interrupt, Layout, Site, System, report, say, with_causes};
+use quorate_systems::{Failure, Interrupt, Layout, Site, Spread, System, report, say, with_causes};
 use tokio::task::JoinSet;
 use tokio_rustls::TlsAcceptor;
 
@@ -32,7 +32,8 @@ pub fn run(arguments: &Arguments) -> ExitCode {
 async fn serve(arguments: &Arguments, mut interrupt: Interrupt) -> Result<(), Failure> {
     let tls = wire::tls::acceptor(arguments)?;
     let authenticates_clients = arguments.trusted_ca_file.is_some();
-    let system = System { name: "mini-etcd", port: 2379, authenticates_clients };
+    let system =
+        System { name: "mini-etcd", port: 2379, authenticates_clients, spread: Spread::Ports };
     let mut layout = Layout::open(&arguments.common, system)?;
     if arguments.recover {
         return restore::recover(&layout.sites[0].config);

@@ -17,6 +17,7 @@ use parking_lot::{Mutex, RwLock};
 use quorate::quorate_consensus::Term;
 use quorate::{Node, NodeId, WriteError};
 use quorate_replication::primary::Roles;
+use quorate_systems::Buffers;
 use quorate_transport::Multiplexer;
 use quorate_transport::tcp::Tcp;
 use tokio::sync::{Notify, Semaphore, watch};
@@ -33,7 +34,6 @@ use crate::catalog::{
 use crate::coordinator::{Coordinator, check_group_name};
 use crate::errors::{Error, Refusal, Result};
 use crate::partition::Partition;
-use crate::wire::Buffers;
 
 pub(crate) struct Broker {
     pub(crate) id: NodeId,

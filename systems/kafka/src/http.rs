@@ -1,18 +1,9 @@
 //! The port of `--http`: the probes and metrics of the node, with those of the partitions.
 
-use std::convert::Infallible;
 use std::sync::{Arc, OnceLock};
-use std::time::Duration;
 
-use hyper::body::Incoming;
-use hyper::header::{CONTENT_TYPE, HeaderValue};
-use hyper::server::conn::http1;
-use hyper::service::service_fn;
-use hyper::{Method, Request, Response, StatusCode};
-use hyper_util::rt::TokioIo;
 use quorate::Node;
-use tokio::net::TcpStream;
-use tokio::time::timeout;
+use quorate_systems::Probes;
 
 use crate::broker::Broker;
 use crate::catalog::Catalog;
@@ -25,34 +16,9 @@ pub(crate) struct Probed {
     pub(crate) broker: Arc<OnceLock<Arc<Broker>>>,
 }
 
-/// Answers one request.
-pub(crate) async fn serve(probed: Probed, stream: TcpStream) {
-    let probed = &probed;
-    let service = service_fn(|it| async move { Ok::<_, Infallible>(probed.respond(it).await) });
-    let connection = http1::Builder::new()
-        .keep_alive(false)
-        .half_close(true)
-        .max_buf_size(REQUEST_BYTES_MAX)
-        .serve_connection(TokioIo::new(stream), service);
-    // An error concerns only this caller.
-    _ = timeout(CONNECTION_MAX, connection).await;
-}
-
-impl Probed {
-    async fn respond(&self, request: Request<Incoming>) -> Response<String> {
-        if !matches!(*request.method(), Method::GET | Method::HEAD) {
-            return line(StatusCode::METHOD_NOT_ALLOWED, "use GET");
-        }
-        let outcome = match request.uri().path() {
-            "/livez" => match self.node.status().await {
-                Ok(_) => Ok(line(StatusCode::OK, "ok")),
-                Err(error) => Err(error.to_string()),
-            },
-            "/readyz" => self.readiness().await.map(|text| line(StatusCode::OK, &text)),
-            "/metrics" => self.metrics().await.map(|text| response(OPEN_METRICS, text)),
-            _ => Ok(line(StatusCode::NOT_FOUND, "the paths are /metrics, /livez and /readyz")),
-        };
-        outcome.unwrap_or_else(|problem| line(StatusCode::SERVICE_UNAVAILABLE, &problem))
+impl Probes for Probed {
+    async fn liveness(&self) -> Result<(), String> {
+        self.node.status().await.map(drop).map_err(|error| error.to_string())
     }
 
     async fn readiness(&self) -> Result<String, String> {
@@ -115,19 +81,3 @@ fn offsets(leaders: &[Arc<Partition>], name: &str, help: &str, read: fn(&View) -
 fn heading(name: &str, help: &str) -> String {
     format!("# HELP kafka_{name} {help}.\n# TYPE kafka_{name} gauge\n")
 }
-
-fn line(status: StatusCode, text: &str) -> Response<String> {
-    let mut response = response("text/plain; charset=utf-8", format!("{text}\n"));
-    *response.status_mut() = status;
-    response
-}
-
-fn response(content_type: &'static str, body: String) -> Response<String> {
-    let mut response = Response::new(body);
-    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
-    response
-}
-
-const OPEN_METRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
-const REQUEST_BYTES_MAX: usize = 16 << 10;
-const CONNECTION_MAX: Duration = Duration::from_secs(10);

@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 
 use futures::future::join_all;
-use quorate_systems::{Failure, Interrupt, Layout, System, say};
+use quorate_systems::{Failure, Interrupt, Layout, Spread, System, say};
 use tokio::sync::watch;
 
 use crate::broker::Starting;
@@ -31,7 +31,12 @@ async fn serve(arguments: &Arguments, mut interrupt: Interrupt) -> Result<(), Fa
     if common.peers.iter().any(|(id, _)| i32::try_from(id.0).is_err()) {
         return Err("the id of a broker is at most 7fffffff".into());
     }
-    let system = System { name: "mini-kafka", port: 9092, authenticates_clients: false };
+    let system = System {
+        name: "mini-kafka",
+        port: 9092,
+        authenticates_clients: false,
+        spread: Spread::Ports,
+    };
     let mut layout = Layout::open(common, system)?;
     let mut brokers = Vec::new();
     for site in layout.sites.drain(..) {

@@ -1,11 +1,9 @@
 //! The port for clients: frames, their order, and the memory that they hold.
 
-mod buffers;
 mod connection;
 mod request;
 mod response;
 
-pub(crate) use buffers::Buffers;
 pub(crate) use connection::{Close, serve};
 pub(crate) use request::{APIS, Request};
 pub(crate) use response::Response;

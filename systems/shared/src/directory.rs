@@ -50,7 +50,12 @@ pub(crate) fn lasting_peers(directory: &Path, count: usize) -> Result<Vec<String
     Ok(peers)
 }
 
-fn read_or_create(
+/// Returns the text of the file `name`. A missing file is first created durably with `content`.
+///
+/// # Errors
+///
+/// If the file can be neither read nor created.
+pub fn read_or_create(
     directory: &Path,
     name: &str,
     content: impl FnOnce() -> io::Result<String>,

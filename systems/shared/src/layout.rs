@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fs::File;
-use std::net::{SocketAddr, ToSocketAddrs as _};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr, ToSocketAddrs as _};
 use std::path::Path;
 
 use quorate::{Config, NodeId};
@@ -20,6 +20,18 @@ pub struct System {
     pub port: u16,
     /// Whether clients must prove who they are.
     pub authenticates_clients: bool,
+    /// The way in which the addresses for clients differ among the nodes of one process.
+    pub spread: Spread,
+}
+
+/// The part of `--listen` that grows from node to node.
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub enum Spread {
+    /// The port.
+    Ports,
+    /// The IP address, for clients that assume one port at all nodes.
+    Hosts,
 }
 
 /// The nodes of this process. Dropping it removes temporary data.
@@ -89,9 +101,13 @@ impl Layout {
             check_exposure(listen, arguments)?;
         }
         let count = if arguments.id.is_some() { 1 } else { arguments.nodes };
-        let mut listeners = Vec::new();
+        let mut listeners: Vec<TcpListener> = Vec::new();
         for offset in 0..count {
-            listeners.push(listener::bind(shifted(listen, offset)?)?);
+            let address = match (system.spread, listeners.last()) {
+                (Spread::Hosts, Some(last)) => next_host(last.local_addr()?)?,
+                _ => shifted(listen, offset)?,
+            };
+            listeners.push(listener::bind(address)?);
         }
 
         let mut layout = Self::default();
@@ -175,4 +191,14 @@ fn shifted(first: SocketAddr, offset: u16) -> Result<SocketAddr, Failure> {
     let port = first.port().checked_add(offset);
     let port = port.ok_or_else(|| format!("too few ports follow {first}: pass a lower one"))?;
     Ok(SocketAddr::new(first.ip(), port))
+}
+
+fn next_host(address: SocketAddr) -> Result<SocketAddr, Failure> {
+    if let IpAddr::V4(host) = address.ip() {
+        let next = Ipv4Addr::from_bits(host.to_bits().wrapping_add(1));
+        if next.is_loopback() {
+            return Ok((next, address.port()).into());
+        }
+    }
+    Err("each node needs its own IP address: listen at 127.0.0.1, or pass --nodes 1".into())
 }

@@ -2,6 +2,7 @@
 //! and clusters of child processes with their faults.
 
 mod arguments;
+mod buffers;
 mod cluster;
 mod directory;
 mod guarded_disk;
@@ -9,12 +10,16 @@ mod layout;
 mod listener;
 #[path = "../../../examples/kv/ports.rs"]
 mod ports;
+mod probes;
 mod program;
 
 pub use arguments::Arguments;
+pub use buffers::{Buffers, Charge};
 pub use cluster::Cluster;
+pub use directory::read_or_create;
 pub use guarded_disk::{DiskFault, Guarded};
-pub use layout::{Layout, Site, System};
+pub use layout::{Layout, Site, Spread, System};
 pub use listener::accept;
 pub use ports::Ports;
+pub use probes::{Probes, serve_probes};
 pub use program::{Failure, Interrupt, report, run, say, with_causes};

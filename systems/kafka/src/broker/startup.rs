@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use parking_lot::{Mutex, RwLock};
 use quorate::{Node, NodeId};
-use quorate_systems::{Failure, Site, accept, report, with_causes};
+use quorate_systems::{Buffers, Failure, Site, accept, report, serve_probes, with_causes};
 use quorate_transport::tcp::{self, Tcp};
 use quorate_transport::{Multiplexer, Tokio};
 use tokio::net::TcpListener;
@@ -26,8 +26,8 @@ use crate::arguments::Options;
 use crate::catalog::{Addresses, Catalog, Endpoint, Topology, TopologyChange};
 use crate::clock::wall_millis;
 use crate::coordinator::Coordinator;
-use crate::http::{self, Probed};
-use crate::wire::{self, Buffers};
+use crate::http::Probed;
+use crate::wire;
 
 /// A broker whose node runs, and whose ports are open.
 pub(crate) struct Starting {
@@ -65,7 +65,7 @@ impl Starting {
         let mut tasks = JoinSet::new();
         if let Some(port) = http_port {
             let probed = Probed { node: node.clone(), broker: Arc::clone(&serving) };
-            tasks.spawn(accept(port, move |stream| http::serve(probed.clone(), stream)));
+            tasks.spawn(serve_probes(port, probed));
         }
         Ok(Self {
             id,

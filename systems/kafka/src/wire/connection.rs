@@ -17,10 +17,11 @@ use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
-use bytes::{BufMut as _, Bytes};
+use bytes::Bytes;
 use futures::FutureExt as _;
 use futures::future::{BoxFuture, ready};
 use kafka_protocol::messages::ApiKey;
+use quorate_systems::Charge;
 use tokio::io::{AsyncReadExt as _, BufReader};
 use tokio::net::TcpStream;
 use tokio::net::tcp::{ReadHalf, WriteHalf};
@@ -28,7 +29,6 @@ use tokio::sync::mpsc::{self, Receiver, Sender};
 use tokio::sync::{Notify, oneshot};
 use tokio::time::sleep;
 
-use super::buffers::Charge;
 use super::request::Parsed;
 use super::{Request, Response};
 use crate::api;
@@ -134,7 +134,6 @@ impl Connection {
         }
     }
 
-    /// Reads a frame in growing steps, so that a mere length reserves little memory.
     async fn read_frame(
         &self,
         input: &mut BufReader<ReadHalf<'_>>,
@@ -143,23 +142,7 @@ impl Connection {
         if length > FRAME_BYTES_MAX {
             return Err(Close);
         }
-        let mut frame = Vec::new();
-        let mut end = length.min(FIRST_READ_BYTES);
-        loop {
-            let charge = self.charge(end);
-            let missing = end - frame.len();
-            frame.reserve_exact(missing);
-            let mut room = (&mut frame).limit(missing);
-            while room.has_remaining_mut() {
-                if input.read_buf(&mut room).await? == 0 {
-                    return Err(Close);
-                }
-            }
-            if end == length {
-                return Ok((frame.into(), charge));
-            }
-            end = length.min(SECOND_READ_BYTES.max(end * 4));
-        }
+        Ok(self.broker.buffers.read(input, length, &self.eviction).await?)
     }
 
     async fn respond(
@@ -217,9 +200,6 @@ const FRAME_BYTES_MAX: usize = 32 << 20;
 
 /// Each idle connection holds this much.
 const FIRST_READ_BYTES: usize = 4 << 10;
-
-/// Enough for a frame with the longest batch, which is then never moved.
-const SECOND_READ_BYTES: usize = 2 << 20;
 
 /// About the memory for one decoded element of a request, and for its part of the response.
 const ELEMENT_BYTES: usize = 256;

@@ -1,0 +1,88 @@
+//! `--faults`: files in the directory of a node that break its links, for tests and the demo.
+//!
+//! | file | content | effect |
+//! |---|---|---|
+//! | `SIDE` | ids, such as `4,5` | the node exchanges nothing with nodes outside this list |
+//! | `SLOW` | bytes per second | its stores receive no more than that |
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use parking_lot::RwLock;
+use quorate_core::{Closed, NodeId, Transport};
+use quorate_systems::Failure;
+use quorate_transport::tcp::Tcp;
+use tokio::time::sleep;
+
+use crate::node::Node;
+use crate::packed::pack;
+use crate::uuid::Uuid;
+
+/// The connections of all stores of a node.
+pub(crate) struct Links {
+    pub(crate) tcp: Tcp,
+    faults: RwLock<Faults>,
+}
+
+#[derive(Default, PartialEq)]
+struct Faults {
+    side: BTreeSet<NodeId>,
+    bytes_per_second: Option<u32>,
+}
+
+impl Links {
+    pub(crate) fn new(tcp: Tcp) -> Self {
+        Self { tcp, faults: RwLock::default() }
+    }
+
+    pub(crate) fn is_cut(&self, peer: NodeId) -> bool {
+        let side = &self.faults.read().side;
+        !side.is_empty() && !side.contains(&peer)
+    }
+}
+
+impl Transport for Links {
+    async fn send(&self, to: NodeId, frame: Bytes) {
+        if !self.is_cut(to) {
+            self.tcp.send(to, frame).await;
+        }
+    }
+
+    async fn recv(&self) -> Result<(NodeId, Bytes), Closed> {
+        loop {
+            let (from, frame) = self.tcp.recv().await?;
+            let rate = self.faults.read().bytes_per_second;
+            if let Some(rate) = rate {
+                // The multiplexer drops this future only at its own end.
+                sleep(Duration::from_secs(frame.len() as u64) / rate.max(1)).await;
+            }
+            if !self.is_cut(from) {
+                return Ok((from, frame));
+            }
+        }
+    }
+}
+
+pub(crate) async fn follow_files(node: Arc<Node>, directory: PathBuf) -> Result<(), Failure> {
+    let read = |name| fs::read_to_string(directory.join(name)).unwrap_or_default();
+    let id = |text: &str| u64::from_str_radix(text.trim(), 16).ok().map(NodeId);
+    loop {
+        let side = read("SIDE").split(',').filter_map(id).collect();
+        let faults = Faults { side, bytes_per_second: read("SLOW").trim().parse().ok() };
+        if faults != *node.links().faults.read() {
+            // Gossip owns its socket. A key for each side makes it drop the other datagrams.
+            let key = u128::from_be_bytes(Uuid::digest(&pack(&faults.side)).0);
+            let keys = if faults.side.is_empty() { "plain".into() } else { format!("{key:064x}") };
+            node.gossip.set_keyring(keys.parse()?)?;
+            *node.links().faults.write() = faults;
+            node.report("faults have changed");
+        }
+        sleep(POLL_INTERVAL).await;
+    }
+}
+
+const POLL_INTERVAL: Duration = Duration::from_millis(20);

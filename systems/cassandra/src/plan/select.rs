@@ -1,0 +1,161 @@
+//! The plan of a `SELECT`, and the values of its rows.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use quorate_partitioning::CassandraMurmur3;
+
+use super::keys::Keys;
+use super::operand::{Markers, Operand};
+use crate::cql::{self, Function, Ordering, Selector};
+use crate::error::{Result, check_limit, invalid, unsupported};
+use crate::partition::{Cell, Row};
+use crate::protocol::Field;
+use crate::schema::{Column, Layout, Place, Table};
+use crate::value::{Type, Value, bigint, int, sortable};
+
+pub(crate) struct Select {
+    pub(crate) table: Arc<Table>,
+    pub(crate) keys: Keys,
+    pub(crate) fields: Arc<[Field]>,
+    pub(crate) is_ordered: bool,
+    pub(crate) is_reversed: bool,
+    /// One for each field.
+    outputs: Vec<Output>,
+    limit: Operand,
+}
+
+enum Output {
+    Column(Place),
+    /// Has the index of a regular column, as `Ttl` does.
+    Writetime(usize),
+    Ttl(usize),
+    Token,
+    Count,
+    Call(Function),
+}
+
+impl Select {
+    pub(super) fn new(
+        table: Arc<Table>,
+        select: cql::Select,
+        markers: &mut Markers,
+    ) -> Result<Self> {
+        markers.table = Some(Arc::clone(&table));
+        let layout = &table.layout;
+        let field = |name, kind| Field { table: Some(Arc::clone(&table)), name, kind };
+        let mut outputs = Vec::new();
+        let mut fields = Vec::new();
+        if select.selection.is_empty() {
+            for (place, column) in layout.columns() {
+                outputs.push(Output::Column(place));
+                fields.push(field(column.name.clone(), column.kind.clone()));
+            }
+        }
+        check_limit("columns", select.selection.len(), Layout::COLUMNS_MAX)?;
+        for selected in select.selection {
+            let (output, column) = resolve(selected.selector, layout)?;
+            outputs.push(output);
+            fields.push(field(selected.alias.unwrap_or(column.name), column.kind));
+        }
+        if outputs.len() > 1 && outputs.iter().any(|it| matches!(it, Output::Count)) {
+            return Err(unsupported("count(*) together with other columns"));
+        }
+        let keys = Keys::new(layout, select.relations, markers)?;
+        Ok(Self {
+            is_ordered: !select.order.is_empty(),
+            is_reversed: is_reversed(&select.order, layout, &keys)?,
+            limit: markers.option(select.limit, "[limit]", Type::Int)?,
+            fields: fields.into(),
+            outputs,
+            keys,
+            table,
+        })
+    }
+
+    pub(crate) fn is_count(&self) -> bool {
+        matches!(self.outputs[..], [Output::Count])
+    }
+
+    pub(crate) fn limit(&self, values: &[Value]) -> Result<usize> {
+        let Some(limit) = self.limit.number("limit", values)? else { return Ok(usize::MAX) };
+        let positive = usize::try_from(limit).ok().filter(|limit| *limit > 0);
+        positive.ok_or_else(|| invalid(format!("the limit must be above 0, and is {limit}")))
+    }
+
+    /// Returns the value of each field, or `None` if the keys are not those of this table.
+    pub(crate) fn project(
+        &self,
+        routing_key: &Bytes,
+        row: &Row,
+        now: u64,
+    ) -> Option<Vec<Option<Bytes>>> {
+        let partition_key = self.table.layout.split_routing_key(routing_key.clone())?;
+        let clustering_key = sortable::split(&row.key, &self.table.layout.clustering_key)?;
+        let cell = |index| {
+            let found = row.cells.binary_search_by_key(&Cell::column_at(index), |it| it.column);
+            row.cells.get(found.ok()?)
+        };
+        let values = self.outputs.iter().map(|output| match *output {
+            Output::Column(Place::Partition(index)) => Some(partition_key[index].clone()),
+            Output::Column(Place::Clustering(index)) => Some(clustering_key[index].clone()),
+            Output::Column(Place::Regular(index)) => cell(index)?.value.clone(),
+            Output::Writetime(index) => Some(bigint(cell(index)?.timestamp)),
+            Output::Ttl(index) => cell(index)?.ends_at?.checked_sub(now)?.try_into().ok().map(int),
+            Output::Token => Some(bigint(CassandraMurmur3::token(routing_key))),
+            Output::Call(function) => Some(function.call()),
+            Output::Count => None,
+        });
+        Some(values.collect())
+    }
+}
+
+fn resolve(selector: Selector, layout: &Layout) -> Result<(Output, Column)> {
+    let regular = |name: &str| match layout.find(name)? {
+        (Place::Regular(index), _) => Ok(index),
+        _ => Err(invalid(format!("the key column {name} has no writetime and no TTL"))),
+    };
+    Ok(match selector {
+        Selector::Column(name) => {
+            let (place, column) = layout.find(&name)?;
+            (Output::Column(place), column.clone())
+        }
+        Selector::Writetime(name) => {
+            let column = Column::new(&format!("writetime({name})"), Type::Bigint);
+            (Output::Writetime(regular(&name)?), column)
+        }
+        Selector::Ttl(name) => {
+            (Output::Ttl(regular(&name)?), Column::new(&format!("ttl({name})"), Type::Int))
+        }
+        Selector::Token(names) => {
+            if !names.iter().eq(layout.partition_key.iter().map(|column| &column.name)) {
+                return Err(invalid("token() takes the columns of the partition key"));
+            }
+            let name = format!("system.token({:.255})", names.join(", "));
+            (Output::Token, Column::new(&name, Type::Bigint))
+        }
+        Selector::Count => (Output::Count, Column::new("count", Type::Bigint)),
+        Selector::Call(function) => (Output::Call(function), function.result()),
+    })
+}
+
+fn is_reversed(order: &[Ordering], layout: &Layout, keys: &Keys) -> Result<bool> {
+    let wrong = || invalid("ORDER BY must follow the clustering order, or its reverse");
+    let mut direction = None;
+    let mut next = 0;
+    for ordering in order {
+        keys.require_partitions()?;
+        let (Place::Clustering(index), column) = layout.find(&ordering.column)? else {
+            return Err(wrong());
+        };
+        // Columns with a single value may be left out.
+        let is_next = index >= next && (next..index).all(|skipped| keys.is_fixed(skipped));
+        let is_reversed = ordering.is_descending != column.is_descending;
+        if !is_next || direction == Some(!is_reversed) {
+            return Err(wrong());
+        }
+        direction = Some(is_reversed);
+        next = index + 1;
+    }
+    Ok(direction.unwrap_or(false))
+}

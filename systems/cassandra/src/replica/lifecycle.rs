@@ -1,0 +1,119 @@
+//! Restores a replica from its log, and runs it.
+
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use quorate_core::{NodeId, Storage as _, Timer as _, Transport};
+use quorate_replication::leaderless::{Condition, Config, Store};
+use quorate_systems::{Failure, with_causes};
+use quorate_transport::{Host, Tokio, drive};
+use tokio::task::spawn_blocking;
+use tokio::time::sleep;
+
+use super::log::{Log, REMEDY};
+use super::{Replica, Replies};
+use crate::arguments::Options;
+use crate::partition::PARTITION_BYTES_MAX;
+use crate::uuid::random;
+
+/// A replica that does not run yet.
+pub(crate) struct Opened {
+    pub(crate) replica: Arc<Replica>,
+    host: Host<Store, Replies>,
+}
+
+pub(crate) fn store_config(id: NodeId, replicas: Vec<NodeId>, options: &Options) -> Config {
+    let mut config = Config::new(id, replicas);
+    config.request_timeout = options.request_timeout;
+    config.tombstone_age = options.sweep_interval;
+    config.max_store_bytes = u64::from(options.max_store_mib) << 20;
+    // Room for the merge of full siblings.
+    config.max_value_bytes = 4 * PARTITION_BYTES_MAX;
+    // Each write replaces all siblings at its replica, so it never meets this limit.
+    config.max_siblings = 16;
+    config.has_lost_records = options.accept_lost_records;
+    config
+}
+
+impl Opened {
+    /// Reads the whole log in the directory `name` of `data`, and blocks.
+    pub(crate) fn new(
+        data: &Path,
+        name: String,
+        config: Config,
+        options: &Options,
+    ) -> Result<Self, Failure> {
+        let locate = |failure| located(&data.join(&name), &failure);
+        let log = Log::open(data, &name, options).map_err(locate)?;
+        let store = restore(&log, config).map_err(locate)?;
+        let status = Mutex::new(store.status());
+        let (host, handle) = Host::new(store, Replies::default(), COMMANDS_MAX);
+        let timeout = options.request_timeout;
+        let replica = Replica { name, log, handle, timeout, status, queues: Mutex::default() };
+        Ok(Self { replica: Arc::new(replica), host })
+    }
+
+    /// Ends if the disk fails, or turns out to be an old copy.
+    pub(crate) async fn run(self, channel: impl Transport) -> Result<(), Failure> {
+        let Self { replica, host } = self;
+        let marking = async {
+            loop {
+                sleep(UPKEEP_INTERVAL).await;
+                replica.save_mark().await;
+            }
+        };
+        let outcome = tokio::select! {
+            ended = drive(host, channel, &replica.log, Tokio) => ended.map_err(Failure::from),
+            failure = replica.follow_status() => Err(failure),
+            never = marking => never,
+        };
+        outcome.map_err(|failure| located(&replica.log.path, &failure))
+    }
+}
+
+impl Replica {
+    /// Waits for the last writes, after the driver has ended.
+    pub(crate) async fn close(self: &Arc<Self>) {
+        // Records that fail here were never acknowledged.
+        _ = (&self.log).sync().await;
+        self.save_mark().await;
+    }
+
+    async fn save_mark(self: &Arc<Self>) {
+        let replica = Arc::clone(self);
+        _ = spawn_blocking(move || replica.log.mark()).await;
+    }
+
+    async fn follow_status(&self) -> Failure {
+        loop {
+            if let Ok(status) = self.inspect(Store::status).await {
+                if status.condition == Condition::Outdated {
+                    return format!("the directory is an old copy: {REMEDY}").into();
+                }
+                *self.status.lock() = status;
+            }
+            sleep(if self.is_complete() { UPKEEP_INTERVAL } else { REFILL_POLL_INTERVAL }).await;
+        }
+    }
+}
+
+/// Streams the records, because a log can be much larger than its store.
+fn restore(log: &Log, config: Config) -> Result<Store, Failure> {
+    let mut failure = None;
+    let records = log.replay().map_while(|record| record.map_err(|it| failure = Some(it)).ok());
+    let store = Store::new(config, records, random(), Tokio.now());
+    match failure {
+        Some(error) => Err(error.into()),
+        None => Ok(store?),
+    }
+}
+
+fn located(path: &Path, failure: &Failure) -> Failure {
+    format!("{}: {}", path.display(), with_causes(&**failure)).into()
+}
+
+const COMMANDS_MAX: usize = 16_384;
+const UPKEEP_INTERVAL: Duration = Duration::from_secs(1);
+const REFILL_POLL_INTERVAL: Duration = Duration::from_millis(50);

@@ -1,0 +1,191 @@
+//! A table: its columns and options, and the keys of its partitions.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
+use quorate_core::take_bytes;
+use serde::{Deserialize, Serialize};
+
+use crate::cql::{Property, TableDefinition};
+use crate::error::{Error, Result, check_limit, invalid, unsupported};
+use crate::uuid::Uuid;
+use crate::value::Type;
+
+#[derive(PartialEq)]
+pub(crate) struct Table {
+    pub(crate) id: Uuid,
+    pub(crate) keyspace: String,
+    pub(crate) name: String,
+    /// The replication factor. It may be above the number of nodes.
+    pub(crate) factor: usize,
+    pub(crate) layout: Arc<Layout>,
+}
+
+#[derive(Deserialize, Eq, Ord, PartialEq, PartialOrd, Serialize)]
+pub(crate) struct Layout {
+    pub(crate) partition_key: Vec<Column>,
+    pub(crate) clustering_key: Vec<Column>,
+    /// Sorted by name.
+    pub(crate) regular: Vec<Column>,
+    pub(crate) options: Options,
+}
+
+#[derive(Clone, Deserialize, Eq, Ord, PartialEq, PartialOrd, Serialize)]
+pub(crate) struct Column {
+    pub(crate) name: String,
+    pub(crate) kind: Type,
+    pub(crate) is_descending: bool,
+}
+
+#[derive(Default, Deserialize, Eq, Ord, PartialEq, PartialOrd, Serialize)]
+pub(crate) struct Options {
+    pub(crate) comment: String,
+    /// In seconds; 0 for none.
+    pub(crate) default_time_to_live: i32,
+    pub(crate) gc_grace_seconds: i32,
+}
+
+/// The list of a [`Layout`] that has a column, and the index in it.
+#[derive(Clone, Copy, Eq, Ord, PartialEq, PartialOrd)]
+pub(crate) enum Place {
+    Partition(usize),
+    Clustering(usize),
+    Regular(usize),
+}
+
+impl Table {
+    /// Returns the key of a partition in its store: the id of the table, then the routing key.
+    pub(crate) fn store_key(&self, routing_key: &[u8]) -> Bytes {
+        [&self.id.0, routing_key].concat().into()
+    }
+
+    /// Returns the id of the table and the routing key.
+    pub(crate) fn split_store_key(key: &Bytes) -> Option<(Uuid, Bytes)> {
+        let (id, routing_key) = key.split_first_chunk()?;
+        Some((Uuid(*id), key.slice_ref(routing_key)))
+    }
+}
+
+impl Layout {
+    pub(crate) fn new(definition: TableDefinition) -> Result<Self> {
+        check_limit("columns", definition.columns.len(), Self::COLUMNS_MAX)?;
+        if definition.partition_key.is_empty() {
+            return Err(invalid("the table has no PRIMARY KEY"));
+        }
+        let mut columns = BTreeMap::new();
+        for column in definition.columns {
+            if let Some(twin) = columns.insert(column.name.clone(), column) {
+                return Err(invalid(format!("the column {} is defined twice", twin.name)));
+            }
+        }
+        let mut take = |names: &[String]| -> Result<Vec<Column>> {
+            let wrong = |name| invalid(format!("the key column {name} is undefined or repeated"));
+            names.iter().map(|name| columns.remove(name).ok_or_else(|| wrong(name))).collect()
+        };
+        let partition_key = take(&definition.partition_key)?;
+        let mut clustering_key = take(&definition.clustering_key)?;
+        for (index, ordering) in definition.order.iter().enumerate() {
+            let column = clustering_key.get_mut(index).filter(|it| it.name == ordering.column);
+            let problem = "CLUSTERING ORDER must name the clustering columns in their order";
+            column.ok_or_else(|| invalid(problem))?.is_descending = ordering.is_descending;
+        }
+        let regular = columns.into_values().collect();
+        let options = Options::new(definition.properties)?;
+        Ok(Self { partition_key, clustering_key, regular, options })
+    }
+
+    /// Returns the columns in the order of `SELECT *`.
+    pub(crate) fn columns(&self) -> impl Iterator<Item = (Place, &Column)> {
+        let partition = (0..).map(Place::Partition).zip(&self.partition_key);
+        let clustering = (0..).map(Place::Clustering).zip(&self.clustering_key);
+        partition.chain(clustering).chain((0..).map(Place::Regular).zip(&self.regular))
+    }
+
+    pub(crate) fn find(&self, name: &str) -> Result<(Place, &Column)> {
+        let found = self.columns().find(|(_, column)| column.name == name);
+        found.ok_or_else(|| invalid(format!("Undefined column name {name}")))
+    }
+
+    /// Returns the bytes that drivers hash, after one more column of the partition key.
+    pub(crate) fn extend_routing_key(&self, prefix: &[u8], value: &Bytes) -> Bytes {
+        if self.partition_key.len() == 1 {
+            return value.clone();
+        }
+        let mut key = BytesMut::from(prefix);
+        // The planner refuses a longer key.
+        key.put_u16(value.len().try_into().unwrap_or(u16::MAX));
+        key.put_slice(value);
+        key.put_u8(0);
+        key.freeze()
+    }
+
+    pub(crate) fn split_routing_key(&self, mut key: Bytes) -> Option<Vec<Bytes>> {
+        if self.partition_key.len() == 1 {
+            return Some(vec![key]);
+        }
+        let mut values = Vec::new();
+        for _ in &self.partition_key {
+            let length = key.try_get_u16().ok()?;
+            values.push(take_bytes(&mut key, length.into()).ok()?);
+            key.try_get_u8().ok()?;
+        }
+        Some(values)
+    }
+
+    pub(crate) const COLUMNS_MAX: usize = 1024;
+}
+
+impl Column {
+    pub(crate) fn new(name: &str, kind: Type) -> Self {
+        Self { name: name.to_owned(), kind, is_descending: false }
+    }
+}
+
+impl Options {
+    fn new(properties: BTreeMap<String, Property>) -> Result<Self> {
+        let mut options = Self { gc_grace_seconds: GRACE_SECONDS, ..Self::default() };
+        for (name, property) in properties {
+            let seconds = |text: String| {
+                let number = text.parse().ok().filter(|it| (0..=TTL_SECONDS_MAX).contains(it));
+                let problem = format!("{name} must be from 0 to {TTL_SECONDS_MAX}");
+                number.ok_or(Error::Configuration(problem))
+            };
+            match (name.as_str(), property) {
+                ("comment", Property::Single(text)) => options.comment = text,
+                ("default_time_to_live", Property::Single(text)) => {
+                    options.default_time_to_live = seconds(text)?;
+                }
+                ("gc_grace_seconds", Property::Single(text)) => {
+                    options.gc_grace_seconds = seconds(text)?;
+                }
+                ("cdc", Property::Single(text)) if text == "false" => {}
+                (name, _) if TUNING.contains(&name) => {}
+                _ => return Err(unsupported(format!("the table option {name}"))),
+            }
+        }
+        Ok(options)
+    }
+}
+
+/// 20 years, as in Cassandra.
+pub(crate) const TTL_SECONDS_MAX: i32 = 630_720_000;
+
+/// Only a write that arrives this late needs the tombstone. A replica that is down does not.
+const GRACE_SECONDS: i32 = 3600;
+
+/// These options tune Cassandra's files and caches. They are ignored, since no result needs them.
+const TUNING: &[&str] = &[
+    "additional_write_policy",
+    "bloom_filter_fp_chance",
+    "caching",
+    "compaction",
+    "compression",
+    "crc_check_chance",
+    "extensions",
+    "max_index_interval",
+    "memtable_flush_period_in_ms",
+    "min_index_interval",
+    "read_repair",
+    "speculative_retry",
+];
