@@ -131,7 +131,7 @@ impl Node {
             "answers wrongly" => self.reply(message, Body::new("echoes")),
             "mishears" => self.reply(message, good.with("echo", "what?")),
             "lin-kv" | "seq-kv" | "lww-kv" => {
-                let id = self.waiting.len() as u64 + 1_000_000 + self.ids;
+                let id = 1_000_000 + self.ids;
                 self.ids += 1;
                 self.waiting.insert(id, message.clone());
                 let body = Body::new("write").with("key", "k").with("value", 1);
