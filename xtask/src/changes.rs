@@ -13,34 +13,27 @@ use crate::tree::Tree;
 pub(crate) struct Changes {
     /// `None` if this is unknown. Then every file may have changed.
     files: Option<Vec<String>>,
-    since: String,
 }
 
 impl Changes {
     /// Every file has changed.
-    pub(crate) const ALL: Self = Self { files: None, since: String::new() };
+    pub(crate) const ALL: Self = Self { files: None };
 
     /// Asks git for the changed files.
     pub(crate) fn read(root: &Path) -> Self {
         let since = fs::read_to_string(root.join(PASSED)).unwrap_or_default().trim().to_owned();
-        Self { files: since_passed(root, &since), since }
+        Self { files: since_passed(root, &since) }
     }
 
     #[cfg(test)]
     pub(crate) fn of(files: &[&str]) -> Self {
         let files = Some(files.iter().map(|file| (*file).to_owned()).collect());
-        Self { files, since: "HEAD".into() }
+        Self { files }
     }
 
     /// Returns whether this file has changed.
     pub(crate) fn has(&self, file: &str) -> bool {
         self.files.as_ref().is_none_or(|files| files.iter().any(|it| it == file))
-    }
-
-    /// Returns the diff of the files that match `pattern`, if it is known.
-    pub(crate) fn lines(&self, root: &Path, pattern: &str) -> Option<String> {
-        self.files.as_ref()?;
-        git(root, &["diff", "--unified=0", &self.since, "--", pattern])
     }
 
     /// Returns the folders of the packages that contain a changed file, and of those that depend on

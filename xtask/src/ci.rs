@@ -6,7 +6,6 @@ use std::process::{Command, Stdio};
 use std::time::Instant;
 
 use crate::changes::{self, Changes};
-use crate::compat;
 use crate::metadata::Metadata;
 use crate::shell;
 use crate::tree::Tree;
@@ -91,19 +90,13 @@ fn steps(root: &Path, metadata: &Metadata, changes: &Changes, all: bool) -> Vec<
         steps.push(Step::new("xtask test --remaining"));
     }
     steps.extend(demo(root, &concerned));
-    steps.extend(benches(root, changes, &concerned));
     steps.extend(systems(root, changes, &concerned));
     steps.extend(elsewhere(root, changes, all));
     steps.extend(models(root, changes));
     if all {
         steps.extend(long(root));
     } else {
-        println!("more seeds, zoo, fuzz, mutants, outside, peers: only with --all");
-    }
-    if compat::is_concerned(root, changes) {
-        steps.push(Step::new("xtask compat"));
-    } else {
-        println!("compat: not run, because no code of a published crate has changed");
+        println!("compat, benchmarks, more seeds, fuzz, mutants, outside, peers: only with --all");
     }
     let has = |tool| shell::answers(shell::cargo(root).args([tool, "--version"]));
     if has("hack") {
@@ -129,26 +122,27 @@ fn always() -> Vec<Step> {
     ]
 }
 
-/// Runs the demos whose code has changed.
-fn demo(root: &Path, concerned: &BTreeSet<&Path>) -> impl Iterator<Item = Step> + use<> {
+/// Runs the demo of the README, if its code has changed.
+fn demo(root: &Path, concerned: &BTreeSet<&Path>) -> Option<Step> {
     let is_concerned = concerned.contains(&*root.join("examples/kv"));
     if !is_concerned {
         println!("kv: its demo is not run, because neither it nor a dependency has changed");
     }
-    let kv = is_concerned.then(|| Step::new("run --release --example kv -- --json --writes 2000"));
-    let is_sharded = concerned.contains(&*root.join("examples/sharded_kv"));
-    kv.into_iter().chain(is_sharded.then(|| Step::new("run --release --example sharded_kv")))
+    is_concerned.then(|| Step::new("run --release --example kv -- --json --writes 2000"))
 }
 
 /// Returns the steps that only `--all` runs: all tests with all features and more seeds, the
 /// deliberate bugs that the simulator must find, a minute of each fuzz target of the log, some
-/// mutants, and the use of the crates from outside.
+/// mutants, the benchmarks, the releases, and the use of the crates from outside.
 fn long(root: &Path) -> Vec<Step> {
     let mut steps = vec![
         Step::new("xtask test --all"),
         Step::new("test --workspace --all-features --doc"),
         Step::new("test -p quorate-sim --test zoo"),
         Step::new("test -p quorate-postgres --test main all_faults").with("SAGAS", "10000"),
+        Step::new("run --release --example sharded_kv"),
+        benches(),
+        Step::new("xtask compat"),
         Step::new("xtask fuzz wal --seconds 60 --seed 20"),
         Step::new("xtask mutants --changed --minutes 5"),
     ];
@@ -160,21 +154,11 @@ fn long(root: &Path) -> Vec<Step> {
     steps
 }
 
-/// Runs the benchmarks of changed crates once, or all of them if they have changed themselves.
-fn benches(root: &Path, changes: &Changes, concerned: &BTreeSet<&Path>) -> Option<Step> {
-    let are_all_changed = changes.concern("benches", "");
-    let mut chosen = String::new();
-    for (name, dir) in BENCHES {
-        if are_all_changed || concerned.contains(&*root.join(dir)) {
-            chosen += &format!(" --bench {name}");
-        }
-    }
-    if chosen.is_empty() {
-        println!("benches: not run, because no measured code has changed");
-        return None;
-    }
+/// Runs each benchmark once.
+fn benches() -> Step {
+    let chosen = BENCHES.map(|(name, _)| format!(" --bench {name}")).concat();
     // With the features of the whole workspace, the libraries of the tests need no second build.
-    Some(Step::new(format!("test --workspace{chosen}")))
+    Step::new(format!("test --workspace{chosen}"))
 }
 
 /// Checks that all systems compile, and tests those whose code or crates have changed.

@@ -12,7 +12,6 @@ use std::path::Path;
 
 use self::build::Builder;
 use self::program::Program;
-use crate::changes::Changes;
 use crate::metadata::Metadata;
 
 /// Compiles the examples and benchmarks of each release against the current crates, opens
@@ -46,18 +45,6 @@ pub fn run(root: &Path) -> Result<(), String> {
         upgrade::check(&clusters, &program(&second), &program(&today))?;
     }
     remove_directory(&clusters)
-}
-
-/// Returns whether a line of code has changed in a published crate. A line does not show whether it
-/// is public: a method of a trait has no `pub`.
-pub(crate) fn is_concerned(root: &Path, changes: &Changes) -> bool {
-    changes.lines(root, "*/src/*").is_none_or(|lines| {
-        let mut lines = lines.lines().filter(|line| line.starts_with(['-', '+']));
-        lines.any(|line| {
-            let code = line[1..].trim_start();
-            !line.starts_with("---") && !line.starts_with("+++") && !code.starts_with("//")
-        })
-    })
 }
 
 /// Removes a directory with its contents, if it exists.
