@@ -29,8 +29,8 @@ use super::item::take_flag;
 /// ```
 ///
 /// Numbers are varints, or little-endian where a size is given. Lists, keys and items begin with
-/// their length. A range is a depth (1) and a prefix, and a tombstone is a position (8) and a digest
-/// (8). The bitmap marks the sums that are not 0. [`Record`](super::Record) describes items.
+/// their length. A range is a depth (1) and a prefix, and a tombstone is a position (8) and a
+/// digest (8). The bitmap marks the sums that are not 0. [`Record`](super::Record) describes items.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Message {
     /// The numbers that the two ends have drawn for the session.

@@ -87,7 +87,7 @@ impl Callers {
         }
     }
 
-    /// While requests time out, each call in the queue would wait for the timeouts of all before it.
+    /// While requests time out, each queued call would wait for the timeouts of all before it.
     fn shed_queued(&mut self, now: Instant) {
         let late = self.queue.partition_point(|call| call.called_at + self.request_timeout <= now);
         for call in self.queue.drain(..late) {

@@ -38,7 +38,8 @@ pub(super) struct Session {
     pub(super) walk: Option<Walk>,
     /// The `Get`s and `Put`s that the peer has not answered, by their numbers.
     questions: BTreeMap<u64, Question>,
-    /// The number of those that are hints.
+    /// The numbers of those that are writes, and of the hints among the writes.
+    open_writes: usize,
     open_hints: usize,
     last_question: u64,
     /// Bodies that wait for a write, in the order of writes and then of their making.
@@ -182,6 +183,7 @@ impl Peer {
 
     pub(super) fn put(&mut self, local: &Local, request: Option<RequestId>, slot: &Slot) {
         let item = &slot.item;
+        self.session.open_writes += 1;
         let number = self.ask(Question::Write { request, position: item.position });
         let body = match self.unless_recent(item) {
             Some(item) => Body::Put { number, item },
@@ -199,8 +201,11 @@ impl Peer {
 
     pub(super) fn take_question(&mut self, number: u64) -> Option<Question> {
         let question = self.session.questions.remove(&number)?;
-        if let Question::Write { request: None, .. } = question {
-            self.session.open_hints -= 1;
+        if let Question::Write { request, .. } = question {
+            self.session.open_writes -= 1;
+            if request.is_none() {
+                self.session.open_hints -= 1;
+            }
         }
         Some(question)
     }
@@ -255,8 +260,7 @@ impl Peer {
     }
 
     pub(super) fn unconfirmed_writes(&self) -> usize {
-        let questions = self.session.questions.values();
-        self.hints.len() + questions.filter(|it| matches!(it, Question::Write { .. })).count()
+        self.hints.len() + self.session.open_writes
     }
 }
 

@@ -74,6 +74,11 @@ impl Stores {
         config.exchange_interval = beat;
         config.request_timeout = beat * 3;
         config.log_slack_bytes = 2 << 10;
+        if boot.tuning_number().is_multiple_of(2) && self.scenario == Scenario::Seconds {
+            // Replicas stay stale, so that only the quorums keep the laws.
+            config.exchange_interval = beat * 20;
+            config.max_hints = 0;
+        }
         if let Some(mut random) = boot.tuning() {
             let mut either = |small, large| if random.below(2) == 0 { small } else { large };
             config.max_hints = either(0, 3);
