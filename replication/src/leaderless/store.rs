@@ -39,8 +39,8 @@ use crate::Copies;
 /// Each request that is not refused at once ends with one [`Reply`]. Run the core with
 /// `quorate_transport::drive`, `Callers` and a `quorate_wal::RecordStore`, or take `hosted::Store`.
 ///
-/// Source: `DeCandia` et al., "Dynamo" (2007), section 4; Attiya, Bar-Noy and Dolev, "Sharing Memory
-/// Robustly in Message-Passing Systems" (1995).
+/// Source: `DeCandia` et al., "Dynamo" (2007), section 4; Attiya, Bar-Noy and Dolev, "Sharing
+/// Memory Robustly in Message-Passing Systems" (1995).
 ///
 /// # Invariants
 ///
