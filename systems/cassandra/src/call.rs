@@ -10,8 +10,7 @@ use serde::{Deserialize, Serialize};
 use crate::error::Error;
 use crate::partition::{Row, Slice};
 use crate::ring::StoreId;
-use crate::schema::{Change, Schema};
-use crate::uuid::Uuid;
+use crate::schema::{Change, Schema, TableId};
 
 /// The metadata of a node in gossip.
 #[derive(Clone, Deserialize, PartialEq, Serialize)]
@@ -23,6 +22,7 @@ pub(crate) struct Card {
     pub(crate) run: u64,
     /// The stores in which this node counts for no consistency level yet.
     pub(crate) refilling: BTreeSet<StoreId>,
+    pub(crate) has_full_disk: bool,
 }
 
 #[derive(Deserialize, Serialize)]
@@ -56,7 +56,7 @@ pub(crate) enum Operation {
     },
     /// Lists the keys of one replica, in the order of the store.
     List {
-        table: Uuid,
+        table: TableId,
         after: Option<Bytes>,
     },
 }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use crate::cql::Name;
 use crate::error::{Result, invalid};
 use crate::packed::pack;
-use crate::schema::{Notice, Replication, Schema, Table, unknown_keyspace, unknown_table};
+use crate::schema::{Notice, Replication, Schema, Table, TableId, unknown_keyspace, unknown_table};
 use crate::uuid::Uuid;
 
 pub(crate) use system::is_system;
@@ -17,7 +17,7 @@ pub(crate) struct Catalog {
     pub(crate) schema: Schema,
     pub(crate) version: Uuid,
     pub(crate) keyspaces: BTreeMap<String, Keyspace>,
-    pub(crate) tables: BTreeMap<Uuid, Arc<Table>>,
+    pub(crate) tables: BTreeMap<TableId, Arc<Table>>,
 }
 
 pub(crate) struct Keyspace {

@@ -10,5 +10,5 @@ mod terms;
 pub(crate) use parser::{parse, quote};
 pub(crate) use statement::{
     Action, Choices, Condition, Definition, Describe, Function, Literal, Name, Operator, Ordering,
-    Property, Relation, Select, Selector, Statement, TableDefinition, Term, Write,
+    Property, Relation, Select, Selector, Statement, TableDefinition, Term, TokenBound, Write,
 };

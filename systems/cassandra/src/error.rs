@@ -38,7 +38,7 @@ pub(crate) enum Error {
     #[error("{0}")]
     Configuration(String),
     /// `table` is empty for a keyspace.
-    #[error("the keyspace or table exists already")]
+    #[error("{keyspace}{}{table} already exists", if table.is_empty() { "" } else { "." })]
     Exists { keyspace: String, table: String },
     #[error("the statement is not prepared at this node")]
     Unprepared(Bytes),

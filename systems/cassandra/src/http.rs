@@ -67,7 +67,7 @@ impl Probes for Probed {
             out.stores.push(Measured { name: replica.name.clone(), status, stats });
         }
         let counters = *node.counters.lock();
-        let is_full = node.replicas.values().any(|replica| replica.log.is_full());
+        let is_full = node.has_full_disk(node.id);
         out.single("nodes_up", "Nodes that are up, with this one", node.live_peers().len() + 1);
         out.single("disk_full", "Whether a log has no room", u8::from(is_full));
         out.single("buffered_bytes", "Requests and responses in memory", node.buffers.bytes());

@@ -2,6 +2,7 @@
 
 mod keys;
 mod operand;
+mod position;
 mod select;
 mod write;
 
@@ -16,6 +17,7 @@ use crate::protocol::{Field, Invocation};
 use crate::schema::{Change, Layout, Replication, Table, Target};
 use crate::value::{Type, Value};
 
+pub(crate) use position::{Position, foreign_state};
 pub(crate) use select::Select;
 pub(crate) use write::{Mutation, Mutations, Write};
 

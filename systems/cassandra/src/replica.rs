@@ -20,7 +20,7 @@ use self::writes::Queues;
 use crate::call::{Answer, Listing, Miss, Operation, Outcome};
 use crate::error::{Error, invalid};
 use crate::partition::Partition;
-use crate::uuid::Uuid;
+use crate::schema::TableId;
 
 pub(crate) use lifecycle::{Opened, store_config};
 
@@ -93,12 +93,13 @@ impl Replica {
         self.status.lock().condition == Condition::Complete
     }
 
-    async fn list(&self, table: Uuid, after: Option<Bytes>) -> Outcome<Listing> {
+    async fn list(&self, table: TableId, after: Option<Bytes>) -> Outcome<Listing> {
         let listing = self.inspect(move |store| {
             require_complete(store)?;
+            let prefix = table.store_key(&[]);
             let mut listing = Listing::default();
             for ((key, _), examined) in store.iter(after.as_deref()).zip(1..) {
-                if key.starts_with(&table.0) {
+                if key.starts_with(&prefix) {
                     listing.keys.push(key.clone());
                 }
                 if listing.keys.len() == LISTED_MAX || examined == EXAMINED_MAX {

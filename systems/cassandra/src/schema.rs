@@ -1,11 +1,12 @@
 //! Keyspaces and tables, as a CRDT: both sides of a network partition may change the schema.
 //!
 //! Each name has a generation, which every `CREATE` and `DROP` raises. The greater generation wins
-//! a merge. The id of a table is a hash of its generation and its layout. So a table that is
+//! a merge. The id of a table has its generation and a hash of its layout. So a table that is
 //! created again has no old rows, and equal tables from two sides become one with all their rows.
 
 mod replication;
 mod table;
+mod table_id;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,10 +15,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::error::{Error, Result, invalid};
 use crate::packed::pack;
-use crate::uuid::Uuid;
 
 pub(crate) use replication::{DATA_CENTER, Replication};
 pub(crate) use table::{Column, Layout, Options, Place, TTL_SECONDS_MAX, Table};
+pub(crate) use table_id::{Origin, TableId};
 
 #[derive(Clone, Default, Deserialize, PartialEq, Serialize)]
 pub(crate) struct Schema {
@@ -33,7 +34,7 @@ struct Keyspace {
 /// The greater one wins a merge, so the order of the fields matters.
 #[derive(Clone, Deserialize, Eq, Ord, PartialEq, PartialOrd, Serialize)]
 struct Versioned<T> {
-    generation: u64,
+    generation: u32,
     /// The nodes that were up at the change. Of two definitions, that of the larger side stays.
     witnesses: usize,
     /// `None` after a `DROP`.
@@ -113,6 +114,15 @@ impl Schema {
         }
     }
 
+    /// Returns whether this schema has the table, or a change that has replaced it.
+    pub(crate) fn has_seen(&self, id: TableId) -> bool {
+        self.keyspaces.iter().any(|(name, Keyspace { replication, tables })| {
+            id.keyspace.is_known_to(name, replication.generation)
+                && (id.keyspace.generation < replication.generation
+                    || tables.iter().any(|(name, it)| id.table.is_known_to(name, it.generation)))
+        })
+    }
+
     pub(crate) fn keyspaces(&self) -> impl Iterator<Item = (&String, Replication)> {
         self.keyspaces.iter().filter_map(|(name, it)| Some((name, it.replication.definition?)))
     }
@@ -124,10 +134,13 @@ impl Schema {
             let factor = replication.factor();
             for (name, table) in &keyspace.tables {
                 let Some(layout) = &table.definition else { continue };
-                let generations = [keyspace.replication.generation, table.generation];
                 let columns = [&layout.partition_key, &layout.clustering_key, &layout.regular];
                 tables.push(Table {
-                    id: Uuid::digest(&pack(&(keyspace_name, name, generations, factor, columns))),
+                    id: TableId::new(
+                        Origin::new(keyspace_name, keyspace.replication.generation),
+                        Origin::new(name, table.generation),
+                        &pack(&(keyspace_name, name, factor, columns)),
+                    ),
                     keyspace: keyspace_name.clone(),
                     name: name.clone(),
                     factor,

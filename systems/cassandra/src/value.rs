@@ -4,6 +4,7 @@ pub(crate) mod sortable;
 mod timestamp;
 
 use std::fmt;
+use std::net::IpAddr;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -133,10 +134,10 @@ pub(crate) fn text(text: impl ToString) -> Bytes {
     text.to_string().into()
 }
 
-pub(crate) fn inet(address: std::net::IpAddr) -> Bytes {
+pub(crate) fn inet(address: IpAddr) -> Bytes {
     match address {
-        std::net::IpAddr::V4(address) => Bytes::copy_from_slice(&address.octets()),
-        std::net::IpAddr::V6(address) => Bytes::copy_from_slice(&address.octets()),
+        IpAddr::V4(address) => Bytes::copy_from_slice(&address.octets()),
+        IpAddr::V6(address) => Bytes::copy_from_slice(&address.octets()),
     }
 }
 

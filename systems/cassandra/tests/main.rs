@@ -1,2 +1,15 @@
 //! Tests of the program `mini-cassandra`, as child processes on loopback.
 #![cfg(test)]
+
+mod cells;
+mod disks;
+mod kit;
+mod limits;
+mod model;
+mod operations;
+mod paging;
+mod quorums;
+mod schema;
+mod statements;
+mod sweep;
+mod wire;

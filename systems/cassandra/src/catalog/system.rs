@@ -2,8 +2,7 @@
 
 use std::sync::Arc;
 
-use crate::schema::{Column, Layout, Options, Table};
-use crate::uuid::Uuid;
+use crate::schema::{Column, Layout, Options, Origin, Table, TableId};
 use crate::value::Type;
 
 pub(crate) fn is_system(keyspace: &str) -> bool {
@@ -44,7 +43,7 @@ fn table(keyspace: &str, name: &str, primary_key: &str, regular: &str) -> Table 
     regular.sort();
     let layout = Layout { partition_key, clustering_key, regular, options: Options::default() };
     Table {
-        id: Uuid::digest(name.as_bytes()),
+        id: TableId::new(Origin::new(keyspace, 0), Origin::new(name, 0), name.as_bytes()),
         keyspace: keyspace.to_owned(),
         name: name.to_owned(),
         factor: 1,

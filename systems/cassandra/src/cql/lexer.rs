@@ -27,7 +27,7 @@ pub(super) fn tokenize(text: &str) -> Result<Vec<Lexeme>> {
     let mut depth = 0_usize;
     while !lexer.rest.is_empty() {
         let start = text.len() - lexer.rest.len();
-        let token = lexer.next().map_err(|problem| syntax_error(text, start, problem))?;
+        let token = lexer.next().map_err(|problem| syntax_error(text, start, &problem))?;
         let Some(token) = token else { continue };
         match token {
             Token::Symbol("(" | "[" | "{") => depth += 1,
@@ -62,7 +62,7 @@ struct Lexer<'a> {
 
 impl<'a> Lexer<'a> {
     /// Returns `None` for white space or a comment.
-    fn next(&mut self) -> Result<Option<Token>, &'static str> {
+    fn next(&mut self) -> Result<Option<Token>, String> {
         match self.rest.as_bytes() {
             [first, ..] if first.is_ascii_whitespace() => self.rest = self.rest.trim_ascii_start(),
             [b'-', b'-', ..] | [b'/', b'/', ..] => {
@@ -76,7 +76,7 @@ impl<'a> Lexer<'a> {
         Ok(None)
     }
 
-    fn token(&mut self) -> Result<Token, &'static str> {
+    fn token(&mut self) -> Result<Token, String> {
         // A UUID may begin like a name or a number.
         if let Some(uuid) = self.rest.get(..UUID_BYTES).and_then(Uuid::parse) {
             self.take(UUID_BYTES);
@@ -93,7 +93,7 @@ impl<'a> Lexer<'a> {
             [b'0'..=b'9', ..] | [b'-', b'0'..=b'9', ..] => Literal::Number(self.number()),
             [b'"', ..] => {
                 let name = self.quoted("\"").filter(|name| !name.is_empty());
-                return name.map(Token::Quoted).ok_or("the name is empty, or has no end");
+                return Ok(Token::Quoted(name.ok_or("the name is empty, or has no end")?));
             }
             [first, ..] if first.is_ascii_alphabetic() => {
                 let word = self.take_while(|it| it.is_ascii_alphanumeric() || it == '_');
@@ -101,7 +101,8 @@ impl<'a> Lexer<'a> {
             }
             _ => {
                 let symbol = SYMBOLS.split(' ').find(|symbol| self.rest.starts_with(symbol));
-                let symbol = symbol.ok_or("unexpected character")?;
+                let code = self.rest.chars().next().map_or(0, u32::from);
+                let symbol = symbol.ok_or_else(|| format!("unexpected character U+{code:04X}"))?;
                 self.take(symbol.len());
                 return Ok(Token::Symbol(symbol));
             }

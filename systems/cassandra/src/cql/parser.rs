@@ -143,7 +143,9 @@ impl Parser<'_> {
         } else if self.accept("drop") {
             self.drop()
         } else if self.accept("describe") || self.accept("desc") {
-            self.describe().map(Statement::Describe)
+            let what = self.describe()?;
+            self.refuse(&["with internals"], "WITH INTERNALS")?;
+            Ok(Statement::Describe(what))
         } else {
             self.write("a statement").map(Statement::Write)
         }

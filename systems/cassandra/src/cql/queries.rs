@@ -17,7 +17,14 @@ impl Parser<'_> {
             if self.accept("*") { Vec::new() } else { self.separated(",", Self::selected)? };
         self.require("from")?;
         let table = self.name()?;
-        let relations = if self.is_at(0, "where") { self.relations()? } else { Vec::new() };
+        let mut relations = Vec::new();
+        let mut token_bounds = Vec::new();
+        if self.is_at(0, "where token (") {
+            self.advance();
+            token_bounds = self.separated("and", Self::token_bound)?;
+        } else if self.is_at(0, "where") {
+            relations = self.relations()?;
+        }
         self.refuse(&["group by"], "GROUP BY")?;
         let order =
             if self.accept("order by") { self.separated(",", Self::ordering)? } else { Vec::new() };
@@ -25,7 +32,7 @@ impl Parser<'_> {
         let limit = if self.accept("limit") { Some(self.term()?) } else { None };
         // The planner refuses each query that would need this permission.
         self.accept("allow filtering");
-        Ok(Select { table, selection, relations, order, limit })
+        Ok(Select { table, selection, relations, token_bounds, order, limit })
     }
 
     pub(super) fn ordering(&mut self) -> Result<Ordering> {

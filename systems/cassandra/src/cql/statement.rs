@@ -69,6 +69,7 @@ pub(crate) struct Select {
     /// Empty for `*`.
     pub(crate) selection: Vec<Selected>,
     pub(crate) relations: Vec<Relation>,
+    pub(crate) token_bounds: Vec<TokenBound>,
     pub(crate) order: Vec<Ordering>,
     pub(crate) limit: Option<Term>,
 }
@@ -123,6 +124,13 @@ pub(crate) struct Using {
 pub(crate) struct Relation {
     pub(crate) column: String,
     pub(crate) condition: Condition,
+}
+
+/// For example `token(a, b) > 0`.
+pub(crate) struct TokenBound {
+    pub(crate) columns: Vec<String>,
+    pub(crate) operator: Operator,
+    pub(crate) term: Term,
 }
 
 pub(crate) enum Condition {

@@ -2,12 +2,12 @@
 
 use super::lexer::Token;
 use super::parser::Parser;
-use super::{Choices, Condition, Function, Literal, Operator, Relation, Term};
+use super::{Choices, Condition, Function, Literal, Operator, Relation, Term, TokenBound};
 use crate::error::{Result, unsupported};
 
 impl Parser<'_> {
     pub(super) fn relation(&mut self) -> Result<Relation> {
-        self.refuse(&["token ("], "token ranges")?;
+        self.refuse(&["token ("], MIXED_TOKENS)?;
         self.refuse(&["("], "relations in parentheses or of several columns")?;
         let column = self.column()?;
         self.refuse(&["contains"], "collections")?;
@@ -22,6 +22,13 @@ impl Parser<'_> {
         Ok(Relation { column, condition })
     }
 
+    pub(super) fn token_bound(&mut self) -> Result<TokenBound> {
+        self.require("token").map_err(|_| unsupported(MIXED_TOKENS))?;
+        let columns = self.list(Self::identifier)?;
+        self.refuse(&["="], "token() with =")?;
+        Ok(TokenBound { columns, operator: self.operator()?, term: self.term()? })
+    }
+
     pub(super) fn column(&mut self) -> Result<String> {
         let column = self.identifier()?;
         self.refuse(&["["], "collections")?;
@@ -33,6 +40,7 @@ impl Parser<'_> {
     pub(super) fn term(&mut self) -> Result<Term> {
         self.refuse(&["[", "{"], "collections")?;
         self.refuse(&["("], "tuples and casts")?;
+        self.refuse(&["token ("], "token() of values")?;
         let term = if self.accept("null") {
             Term::Null
         } else if self.is_at(0, "?") || self.is_at(0, ":") {
@@ -106,6 +114,8 @@ impl Parser<'_> {
         Ok(Term::Marker { index: self.markers - 1, name })
     }
 }
+
+const MIXED_TOKENS: &str = "token ranges in writes, or together with other relations";
 
 const FUNCTIONS: [(&str, Function); 5] = [
     ("now ( )", Function::Now),

@@ -27,6 +27,13 @@ impl Node {
         id == self.id || (self.peers.read().contains_key(&id) && self.links().tcp.is_connected(id))
     }
 
+    pub(crate) fn has_full_disk(&self, id: NodeId) -> bool {
+        if id == self.id {
+            return self.replicas.values().any(|replica| replica.log.is_full());
+        }
+        self.peers.read().get(&id).is_some_and(|peer| peer.card.has_full_disk)
+    }
+
     pub(crate) fn address_of(&self, id: NodeId) -> Option<SocketAddr> {
         self.addresses.read().get(&id).copied()
     }
@@ -103,10 +110,11 @@ impl Node {
     /// Returns the present card of this node.
     pub(super) fn publish_card(&self) -> Card {
         let mut card = self.card.lock();
-        let refilling = card.refilling.len();
+        let former = card.clone();
+        card.has_full_disk = self.has_full_disk(self.id);
         card.refilling.retain(|store| !self.replicas[store].is_complete());
-        if card.refilling.len() < refilling {
-            self.gossip.set_metadata(pack(&*card)).expect("a longer card was accepted");
+        if *card != former {
+            self.gossip.set_metadata(pack(&*card)).expect("the card has not grown");
         }
         card.clone()
     }

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use quorate_core::NodeId;
+use quorate_replication::Copies;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::{Node, TICK};
@@ -38,6 +39,9 @@ impl Node {
             while !self.has_met_peers(started_at) || !self.is_known_to_peers().await {
                 sleep(TICK).await;
             }
+            while !self.are_stores_accepted().await {
+                sleep(TICK).await;
+            }
         };
         // A refill may take long. Meanwhile other replicas serve the requests of this node.
         _ = timeout(SETTLING_MAX, settling).await;
@@ -62,7 +66,7 @@ impl Node {
     }
 
     fn problem(&self) -> Option<String> {
-        if self.replicas.values().any(|replica| replica.log.is_full()) {
+        if self.has_full_disk(self.id) {
             return Some("the disk is full".to_owned());
         }
         if self.replicas.values().all(|replica| replica.is_complete()) {
@@ -92,6 +96,14 @@ impl Node {
         self.ring.nodes().all(is_settled)
     }
 
+    /// A store notices that it is an old copy at its first contact with the peers.
+    async fn are_stores_accepted(&self) -> bool {
+        let probes = self.replicas.iter().map(|(store, replica)| {
+            replica.get(PROBE_KEY.into(), Copies::Number(self.available_replicas(*store).len()))
+        });
+        join_all(probes).await.iter().all(Result::is_ok)
+    }
+
     async fn is_known_to_peers(&self) -> bool {
         let card = self.publish_card();
         let ask = |id| self.call_peer(id, Call::Knows(card.clone()), self.options.request_timeout);
@@ -99,6 +111,7 @@ impl Node {
     }
 }
 
+const PROBE_KEY: &str = "probe";
 const JOINING: &str = "meeting the other nodes";
 
 /// A peer that runs has connected by then.

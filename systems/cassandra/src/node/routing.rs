@@ -37,10 +37,10 @@ impl Node {
             return Err(Error::Unavailable(Shortfall { level, needed: copies, found }));
         }
         // A node always begins with the same replica, so that a client at ONE sees its own writes.
-        let has_full_disk = self.replicas.get(&store).is_some_and(|it| it.log.is_full());
-        let first =
-            replicas.partition_point(|id| *id < self.id || (*id == self.id && has_full_disk));
+        let first = replicas.partition_point(|id| *id < self.id);
         replicas.rotate_left(first);
+        // `false < true`, so full disks come last.
+        replicas.sort_by_cached_key(|id| self.has_full_disk(*id));
         Ok(Route { copies, store, level, replicas })
     }
 

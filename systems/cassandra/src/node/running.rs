@@ -51,7 +51,8 @@ impl Running {
         let address = client_address(&site)?;
         let mut refilling: BTreeSet<StoreId> = stores.keys().copied().collect();
         refilling.retain(|store| !stores[store].replica.is_complete());
-        let card = Card { address, forward_port: forwarding.address().port(), run, refilling };
+        let forward_port = forwarding.address().port();
+        let card = Card { address, forward_port, run, refilling, has_full_disk: false };
         let node = Arc::new(Node {
             id,
             address,

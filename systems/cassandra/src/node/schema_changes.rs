@@ -58,6 +58,9 @@ impl Node {
     }
 
     pub(super) async fn lead_change(&self, change: Change) -> Outcome {
+        if self.has_full_disk(self.id) {
+            return Err(Miss::DiskFull);
+        }
         let _turn = self.schema_turn.lock().await;
         let reached = self.pull_schemas(self.live_peers()).await;
         self.read_schema(Copies::One).await?;
@@ -68,7 +71,7 @@ impl Node {
                 check_limit("bytes in the schema", pack(&schema).len(), SCHEMA_BYTES_MAX)?;
             }
             let mut replicas = self.available_replicas(StoreId::SCHEMA);
-            replicas.retain(|id| reached.contains(id));
+            replicas.retain(|id| reached.contains(id) && !self.has_full_disk(*id));
             match self.write_schema(schema.clone(), Copies::Number(replicas.len() + 1)).await {
                 // Hints bring the change to the others, once it is durable here.
                 Ok(()) | Err(Miss::TimedOut { .. }) => {}

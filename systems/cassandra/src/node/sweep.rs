@@ -7,6 +7,7 @@
 //! 2. The second read brings all earlier writes to this replica, as siblings.
 //! 3. A value without the tombstone replaces these siblings.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -21,7 +22,7 @@ use crate::clock::wall_seconds;
 use crate::partition::Partition;
 use crate::replica::Replica;
 use crate::ring::StoreId;
-use crate::schema::Table;
+use crate::schema::TableId;
 
 struct Stored {
     key: Bytes,
@@ -51,13 +52,17 @@ impl Node {
             let Some(last) = chunk.last() else { break };
             after = Some(last.key.clone());
 
-            let mut orphans = Vec::new();
+            let catalog = self.catalog()?;
+            let mut orphans: BTreeMap<TableId, Vec<Bytes>> = BTreeMap::new();
             let mut purges = Vec::new();
             for Stored { key, siblings } in chunk {
-                let Some(cutoff) = self.cutoff_for(&key)? else {
-                    orphans.push(key);
+                let Some((id, _)) = TableId::split_store_key(&key) else { continue };
+                let Some(table) = catalog.tables.get(&id) else {
+                    orphans.entry(id).or_default().push(key);
                     continue;
                 };
+                let grace = table.layout.options.gc_grace_seconds.unsigned_abs();
+                let cutoff = wall_seconds().saturating_sub(grace.into());
                 if !Partition::from_siblings(&siblings)?.into_garbage(cutoff).is_empty() {
                     purges.push(purge(replica, key, cutoff));
                 }
@@ -71,28 +76,22 @@ impl Node {
         Ok(())
     }
 
-    /// An unknown table may be a new one. But it was in the schema of some node before it had rows,
-    /// so it is a dropped one if it stays unknown after a read of all schemas.
-    async fn remove_orphans(&self, replica: &Replica, keys: Vec<Bytes>) -> Outcome<()> {
+    /// Rows are removed only on evidence that their table is gone. An unknown table may be a new
+    /// one, or the operator may have lost the schema.
+    async fn remove_orphans(
+        &self,
+        replica: &Replica,
+        mut keys: BTreeMap<TableId, Vec<Bytes>>,
+    ) -> Outcome<()> {
         if keys.is_empty() || !self.is_fully_available(StoreId::SCHEMA) {
             return Ok(());
         }
+        // Another node may hold a concurrent definition that wins against the known one.
         self.read_schema(Copies::All).await?;
-        let mut removals = Vec::new();
-        for key in keys {
-            if self.cutoff_for(&key)?.is_none() {
-                removals.push(replica.update(key, Copies::All, |_| Ok(None)));
-            }
-        }
-        join_all(removals).await.into_iter().collect()
-    }
-
-    /// Returns the last second whose tombstones may go, or `None` if the table is unknown.
-    fn cutoff_for(&self, key: &Bytes) -> Outcome<Option<u64>> {
         let catalog = self.catalog()?;
-        let table = Table::split_store_key(key).and_then(|(id, _)| catalog.tables.get(&id));
-        let grace = table.map(|table| table.layout.options.gc_grace_seconds.unsigned_abs());
-        Ok(grace.map(|seconds| wall_seconds().saturating_sub(seconds.into())))
+        keys.retain(|id, _| !catalog.tables.contains_key(id) && catalog.schema.has_seen(*id));
+        let remove = |key| replica.update(key, Copies::All, |_| Ok(None));
+        join_all(keys.into_values().flatten().map(remove)).await.into_iter().collect()
     }
 
     fn is_fully_available(&self, store: StoreId) -> bool {

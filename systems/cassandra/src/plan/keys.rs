@@ -24,9 +24,9 @@ pub(crate) struct Keys {
     bounds: Vec<Bound>,
 }
 
-struct Bound {
-    operator: Operator,
-    operand: Operand,
+pub(super) struct Bound {
+    pub(super) operator: Operator,
+    pub(super) operand: Operand,
 }
 
 impl Keys {

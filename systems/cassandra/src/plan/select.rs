@@ -1,13 +1,14 @@
 //! The plan of a `SELECT`, and the values of its rows.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_partitioning::CassandraMurmur3;
 
-use super::keys::Keys;
+use super::keys::{Bound, Keys};
 use super::operand::{Markers, Operand};
-use crate::cql::{self, Function, Ordering, Selector};
+use crate::cql::{self, Function, Ordering, Selector, TokenBound};
 use crate::error::{Result, check_limit, invalid, unsupported};
 use crate::partition::{Cell, Row};
 use crate::protocol::Field;
@@ -22,6 +23,7 @@ pub(crate) struct Select {
     pub(crate) is_reversed: bool,
     /// One for each field.
     outputs: Vec<Output>,
+    token_bounds: Vec<Bound>,
     limit: Operand,
 }
 
@@ -61,6 +63,17 @@ impl Select {
         if outputs.len() > 1 && outputs.iter().any(|it| matches!(it, Output::Count)) {
             return Err(unsupported("count(*) together with other columns"));
         }
+        // Clients that page by the last token rely on the order of tokens, which scans lack.
+        if select.limit.is_some() && !select.token_bounds.is_empty() {
+            return Err(unsupported("token ranges with LIMIT; use pages"));
+        }
+        let mut token_bounds = Vec::new();
+        for TokenBound { columns, operator, term } in select.token_bounds {
+            check_token_columns(&columns, layout)?;
+            let operand =
+                markers.operand(term, &Column::new("partition key token", Type::Bigint))?;
+            token_bounds.push(Bound { operator, operand });
+        }
         let keys = Keys::new(layout, select.relations, markers)?;
         Ok(Self {
             is_ordered: !select.order.is_empty(),
@@ -68,6 +81,7 @@ impl Select {
             limit: markers.option(select.limit, "[limit]", Type::Int)?,
             fields: fields.into(),
             outputs,
+            token_bounds,
             keys,
             table,
         })
@@ -81,6 +95,24 @@ impl Select {
         let Some(limit) = self.limit.number("limit", values)? else { return Ok(usize::MAX) };
         let positive = usize::try_from(limit).ok().filter(|limit| *limit > 0);
         positive.ok_or_else(|| invalid(format!("the limit must be above 0, and is {limit}")))
+    }
+
+    /// The range has a wider type than tokens, so that it can end after the greatest one.
+    pub(crate) fn tokens(&self, values: &[Value]) -> Result<Range<i128>> {
+        let mut range = i128::MIN..i128::MAX;
+        for Bound { operator, operand } in &self.token_bounds {
+            let token = operand.number("token", values)?;
+            let token = i128::from(token.ok_or_else(|| invalid("the token is not set"))?);
+            match (operator.is_greater, operator.is_inclusive) {
+                // No key has the least token. It stands for both ends of the ring.
+                _ if token == i128::from(i64::MIN) => {}
+                (true, true) => range.start = range.start.max(token),
+                (true, false) => range.start = range.start.max(token + 1),
+                (false, true) => range.end = range.end.min(token + 1),
+                (false, false) => range.end = range.end.min(token),
+            }
+        }
+        Ok(range)
     }
 
     /// Returns the value of each field, or `None` if the keys are not those of this table.
@@ -128,15 +160,20 @@ fn resolve(selector: Selector, layout: &Layout) -> Result<(Output, Column)> {
             (Output::Ttl(regular(&name)?), Column::new(&format!("ttl({name})"), Type::Int))
         }
         Selector::Token(names) => {
-            if !names.iter().eq(layout.partition_key.iter().map(|column| &column.name)) {
-                return Err(invalid("token() takes the columns of the partition key"));
-            }
+            check_token_columns(&names, layout)?;
             let name = format!("system.token({:.255})", names.join(", "));
             (Output::Token, Column::new(&name, Type::Bigint))
         }
         Selector::Count => (Output::Count, Column::new("count", Type::Bigint)),
         Selector::Call(function) => (Output::Call(function), function.result()),
     })
+}
+
+fn check_token_columns(names: &[String], layout: &Layout) -> Result<()> {
+    if !names.iter().eq(layout.partition_key.iter().map(|column| &column.name)) {
+        return Err(invalid("token() takes the columns of the partition key"));
+    }
+    Ok(())
 }
 
 fn is_reversed(order: &[Ordering], layout: &Layout, keys: &Keys) -> Result<bool> {

@@ -122,11 +122,14 @@ impl Mutations {
         let ranges = write.keys.ranges(values)?;
         let range_bytes = ranges.iter().map(|it| row_bytes + it.start.len() + it.end.len());
         let partition_bytes = range_bytes.fold(ENTRY_BYTES, usize::saturating_add);
+        let routing_keys = write.keys.partitions(values)?;
+        for key in &routing_keys {
+            self.bytes = self.bytes.saturating_add(partition_bytes).saturating_add(key.len());
+        }
+        check_limit("bytes in the writes of a request", self.bytes, BYTES_MAX)?;
 
-        for routing_key in write.keys.partitions(values)? {
-            self.bytes = partition_bytes.saturating_add(self.bytes + routing_key.len());
-            check_limit("bytes in the writes of a request", self.bytes, BYTES_MAX)?;
-            let entry = self.partitions.entry(write.table.store_key(&routing_key));
+        for routing_key in routing_keys {
+            let entry = self.partitions.entry(write.table.id.store_key(&routing_key));
             let table = Arc::clone(&write.table);
             let mutation = entry.or_insert_with(|| Mutation {
                 table,

@@ -2,6 +2,8 @@
 
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 
+use super::notation::Put as _;
+
 #[derive(Clone, Copy)]
 pub(crate) struct Header {
     pub(crate) version: u8,
@@ -34,7 +36,8 @@ impl Header {
         out.put_u8(0);
         out.put_i16(stream);
         out.put_u8(opcode);
-        super::notation::Put::put_value(&mut out, Some(body));
+        out.put_count(body.len());
+        out.put_slice(body);
         out.freeze()
     }
 }

@@ -12,7 +12,7 @@ use quorate_transport::{Host, Tokio, drive};
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
-use super::log::{Log, REMEDY};
+use super::log::{Log, REMEDY, corrupt};
 use super::{Replica, Replies};
 use crate::arguments::Options;
 use crate::partition::PARTITION_BYTES_MAX;
@@ -62,12 +62,16 @@ impl Opened {
             loop {
                 sleep(UPKEEP_INTERVAL).await;
                 replica.save_mark().await;
+                // Writes to the open files would still succeed, and be lost.
+                if matches!(replica.log.path.try_exists(), Ok(false)) {
+                    return Failure::from("the directory has been removed");
+                }
             }
         };
         let outcome = tokio::select! {
             ended = drive(host, channel, &replica.log, Tokio) => ended.map_err(Failure::from),
             failure = replica.follow_status() => Err(failure),
-            never = marking => never,
+            failure = marking => Err(failure),
         };
         outcome.map_err(|failure| located(&replica.log.path, &failure))
     }
@@ -105,7 +109,7 @@ fn restore(log: &Log, config: Config) -> Result<Store, Failure> {
     let records = log.replay().map_while(|record| record.map_err(|it| failure = Some(it)).ok());
     let store = Store::new(config, records, random(), Tokio.now());
     match failure {
-        Some(error) => Err(error.into()),
+        Some(error) => Err(corrupt(&error)),
         None => Ok(store?),
     }
 }

@@ -1,14 +1,15 @@
 //! The write-ahead log of a store.
 
 use std::convert::Infallible;
+use std::error::Error;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use futures::FutureExt as _;
-use quorate_core::{Storage, StorageError, WriteId};
+use quorate_core::{Disk as _, Storage, StorageError, WriteId};
 use quorate_replication::leaderless::Record;
 use quorate_replication::quorate_wal::{Config, Directory, IoThread, OpenError, RecordStore};
-use quorate_systems::{Failure, Guarded};
+use quorate_systems::{Failure, Guarded, with_causes};
 
 use crate::arguments::Options;
 
@@ -30,14 +31,16 @@ impl Log {
         // No record is read after the replay.
         config.tail_cache_bytes = 0;
         let records = if options.accept_lost_records {
-            RecordStore::open_ignoring_mark(disk, config)?.0
+            RecordStore::open_ignoring_mark(disk, config).map_err(explain)?.0
+        } else if has_only_mark(&disk.list()?) {
+            return Err(format!("the files of the log are missing: {REMEDY}").into());
         } else {
             match RecordStore::open_marked(disk, config) {
                 Ok((records, _)) if !records.is_in_doubt() => records,
                 Ok(_) | Err(OpenError::SyncedRecordsLost { .. }) => {
                     return Err(format!("the log may have lost its end: {REMEDY}").into());
                 }
-                Err(error) => return Err(error.into()),
+                Err(error) => return Err(explain(error)),
             }
         };
         let _writer = records.wal().spawn_io_thread()?;
@@ -81,8 +84,27 @@ impl Storage<Record> for &Log {
     }
 }
 
-pub(super) const REMEDY: &str =
-    "remove it, so that other replicas refill it; for a last copy, pass --accept-lost-records";
+/// Opening such a directory would begin a new log.
+fn has_only_mark(files: &[String]) -> bool {
+    files.iter().any(|name| name == "MARK") && !files.iter().any(|name| name.ends_with(".wal"))
+}
+
+fn explain(error: OpenError) -> Failure {
+    match error {
+        OpenError::Corrupt(_)
+        | OpenError::MissingSegment { .. }
+        | OpenError::ForeignSegment { .. } => corrupt(&error),
+        other => other.into(),
+    }
+}
+
+pub(super) fn corrupt(error: &dyn Error) -> Failure {
+    let remedy = "move the directory away, so that other replicas refill it, or restore a copy";
+    format!("{}: {remedy}", with_causes(error)).into()
+}
+
+pub(super) const REMEDY: &str = "move it away, so that other replicas refill it; \
+    to keep the writes that only this copy has, pass --accept-lost-records";
 
 /// Space is freed in whole segments, and a node has many logs.
 const SEGMENT_BYTES: u32 = 8 << 20;

@@ -7,14 +7,14 @@ use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use quorate_core::take_bytes;
 use serde::{Deserialize, Serialize};
 
+use super::TableId;
 use crate::cql::{Property, TableDefinition};
 use crate::error::{Error, Result, check_limit, invalid, unsupported};
-use crate::uuid::Uuid;
 use crate::value::Type;
 
 #[derive(PartialEq)]
 pub(crate) struct Table {
-    pub(crate) id: Uuid,
+    pub(crate) id: TableId,
     pub(crate) keyspace: String,
     pub(crate) name: String,
     /// The replication factor. It may be above the number of nodes.
@@ -52,19 +52,6 @@ pub(crate) enum Place {
     Partition(usize),
     Clustering(usize),
     Regular(usize),
-}
-
-impl Table {
-    /// Returns the key of a partition in its store: the id of the table, then the routing key.
-    pub(crate) fn store_key(&self, routing_key: &[u8]) -> Bytes {
-        [&self.id.0, routing_key].concat().into()
-    }
-
-    /// Returns the id of the table and the routing key.
-    pub(crate) fn split_store_key(key: &Bytes) -> Option<(Uuid, Bytes)> {
-        let (id, routing_key) = key.split_first_chunk()?;
-        Some((Uuid(*id), key.slice_ref(routing_key)))
-    }
 }
 
 impl Layout {
@@ -177,15 +164,20 @@ const GRACE_SECONDS: i32 = 3600;
 /// These options tune Cassandra's files and caches. They are ignored, since no result needs them.
 const TUNING: &[&str] = &[
     "additional_write_policy",
+    "allow_auto_snapshot",
     "bloom_filter_fp_chance",
     "caching",
     "compaction",
     "compression",
     "crc_check_chance",
+    "dclocal_read_repair_chance",
     "extensions",
+    "incremental_backups",
     "max_index_interval",
+    "memtable",
     "memtable_flush_period_in_ms",
     "min_index_interval",
     "read_repair",
+    "read_repair_chance",
     "speculative_retry",
 ];

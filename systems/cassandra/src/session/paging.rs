@@ -4,26 +4,14 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use serde::{Deserialize, Serialize};
 
 use crate::call::Answer;
-use crate::error::{Result, invalid};
-use crate::packed::{pack, unpack};
+use crate::error::Result;
+use crate::packed::pack;
 use crate::partition::Row;
-use crate::plan::Select;
+use crate::plan::{Position, Select};
 use crate::protocol::Rows;
-use crate::uuid::Uuid;
 use crate::value::bigint;
-
-/// A paging state: the last row that the client has. Every node can continue from it.
-#[derive(Deserialize, Serialize)]
-pub(crate) struct Position {
-    table: Uuid,
-    pub(super) routing_key: Bytes,
-    pub(super) row_key: Bytes,
-    /// The rest of the `LIMIT`.
-    pub(super) remaining: usize,
-}
 
 pub(super) struct Page<'a> {
     select: &'a Select,
@@ -34,14 +22,6 @@ pub(super) struct Page<'a> {
     last: Option<Position>,
     /// For `count(*)`, whose one row no limit and no page divides.
     counted: usize,
-}
-
-impl Position {
-    pub(crate) fn decode(state: &[u8], select: &Select) -> Result<Self> {
-        let position = unpack::<Self>(state);
-        let position = position.filter(|it| it.table == select.table.id && it.remaining > 0);
-        position.ok_or_else(foreign_state)
-    }
 }
 
 impl<'a> Page<'a> {
@@ -96,10 +76,6 @@ impl<'a> Page<'a> {
     fn is_full(&self) -> bool {
         self.size.is_some_and(|size| self.rows.count() >= size || self.rows.bytes() >= PAGE_BYTES)
     }
-}
-
-pub(super) fn foreign_state() -> crate::error::Error {
-    invalid("the paging state does not belong to this query")
 }
 
 /// A page ends with the row that reaches this size.

@@ -5,8 +5,9 @@ use std::ops::{ControlFlow, Range};
 
 use bytes::Bytes;
 use futures::future::join_all;
+use quorate_partitioning::CassandraMurmur3;
 
-use super::paging::{Page, Position, foreign_state};
+use super::paging::Page;
 use super::scan::Scan;
 use crate::call::{Answer, Operation};
 use crate::clock::wall_seconds;
@@ -14,7 +15,7 @@ use crate::error::{Result, unsupported};
 use crate::level::Level;
 use crate::node::Node;
 use crate::partition::{Partition, Row, Slice};
-use crate::plan::Select;
+use crate::plan::{Position, Select, foreign_state};
 use crate::protocol::{Parameters, Rows};
 use crate::value::Value;
 use crate::value::sortable::end_of;
@@ -25,6 +26,7 @@ pub(super) struct Reading<'a> {
     level: Level,
     /// The routing keys that remain to be read. `None` for a whole table.
     partitions: Option<Vec<Bytes>>,
+    tokens: Range<i128>,
     ranges: Vec<Range<Bytes>>,
     resumed: Option<Position>,
     now: u64,
@@ -57,7 +59,17 @@ impl<'a> Reading<'a> {
         let now = wall_seconds();
         let page = Page::new(select, options.page_size, limit, now);
         let ranges = select.keys.ranges(values)?;
-        Ok(Self { node, select, level: options.level, partitions, ranges, resumed, now, page })
+        Ok(Self {
+            node,
+            select,
+            level: options.level,
+            partitions,
+            tokens: select.tokens(values)?,
+            ranges,
+            resumed,
+            now,
+            page,
+        })
     }
 
     pub(super) async fn of_stores(mut self) -> Result<Rows> {
@@ -71,7 +83,8 @@ impl<'a> Reading<'a> {
         }
         let first = self.resumed.as_ref().map(|position| position.routing_key.clone());
         let mut scan = Scan::new(self.node, &self.select.table, self.level, first);
-        while let Some(keys) = scan.next_keys().await? {
+        while let Some(mut keys) = scan.next_keys().await? {
+            keys.retain(|key| self.has_token_of(key));
             if self.read_each(&keys).await?.is_break() {
                 break;
             }
@@ -84,7 +97,9 @@ impl<'a> Reading<'a> {
         let first = self.resumed.as_ref().map(|it| it.routing_key.clone()).unwrap_or_default();
         let all = || table.range(first..).map(|(key, _)| key.clone()).collect();
         for key in self.partitions.take().unwrap_or_else(all) {
-            let Some(partition) = table.get(&key) else { continue };
+            let Some(partition) = table.get(&key).filter(|_| self.has_token_of(&key)) else {
+                continue;
+            };
             if self.page.add(&key, partition.read(&self.slice(&key)))?.is_break() {
                 break;
             }
@@ -108,12 +123,16 @@ impl<'a> Reading<'a> {
         let table = &self.select.table;
         let store = self.node.ring.store_of(routing_key, table.factor);
         let route = self.node.route(store, table.factor, self.level)?;
-        let key = table.store_key(routing_key);
+        let key = table.id.store_key(routing_key);
         let read = Operation::Read { key, slice: self.slice(routing_key), copies: route.copies };
         match self.node.gather(&route, read, 1).await?.pop() {
             Some(Answer::Rows(rows)) => Ok(rows),
             _ => Err(Answer::unexpected()),
         }
+    }
+
+    fn has_token_of(&self, routing_key: &[u8]) -> bool {
+        self.tokens.contains(&CassandraMurmur3::token(routing_key).into())
     }
 
     fn slice(&self, routing_key: &Bytes) -> Slice {

@@ -13,7 +13,7 @@ use crate::error::Result;
 use crate::level::Level;
 use crate::node::Node;
 use crate::ring::StoreId;
-use crate::schema::Table;
+use crate::schema::{Table, TableId};
 
 pub(super) struct Scan<'a> {
     node: &'a Node,
@@ -45,7 +45,7 @@ impl<'a> Scan<'a> {
         if let Some(key) = &first {
             stores = stores.split_off(&node.ring.store_of(key, table.factor));
         }
-        let after = first.as_ref().map(|key| table.store_key(key));
+        let after = first.as_ref().map(|key| table.id.store_key(key));
         Self { node, table, level, first, stores, after }
     }
 
@@ -71,7 +71,7 @@ impl<'a> Scan<'a> {
         } else {
             self.stores.remove(&store);
         }
-        let keys = keys.iter().filter_map(|it| Table::split_store_key(&it.key));
+        let keys = keys.iter().filter_map(|it| TableId::split_store_key(&it.key));
         Ok(Some(keys.map(|(_, routing_key)| routing_key).collect()))
     }
 }

@@ -136,7 +136,7 @@ fn table(table: &Table) -> Record {
         ("default_time_to_live", int(options.default_time_to_live)),
         ("flags", collection([[text("compound")]])),
         ("gc_grace_seconds", int(options.gc_grace_seconds)),
-        ("id", table.id.to_bytes()),
+        ("id", Uuid::digest(&pack(&table.id)).to_bytes()),
     ])
 }
 

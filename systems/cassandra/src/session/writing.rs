@@ -20,7 +20,7 @@ pub(super) async fn run(node: &Node, mutations: Vec<Mutation>, level: Level) -> 
     for Mutation { table, routing_key, cells } in mutations {
         let store = node.ring.store_of(&routing_key, table.factor);
         let route = node.route(store, table.factor, level)?;
-        let key = table.store_key(&routing_key);
+        let key = table.id.store_key(&routing_key);
         let operation = Operation::Write { key, cells, copies: route.copies };
         writes.push(Routed { route, operation });
     }

@@ -1,0 +1,147 @@
+//! Emptied, full, failing, corrupt and outdated disks.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use mini_cassandra::client::Query;
+use quorate_systems::DiskFault;
+
+use crate::kit::{ALL, COUNT, Cassandra, ONE, QUORUM, assert_like, insert};
+
+#[tokio::test]
+async fn an_emptied_node_forwards_and_never_answers_from_its_own_copy() {
+    let mut cassandra = Cassandra::start(3, &[]).await;
+    cassandra.run_only(&[1, 3]).await;
+    cassandra.rows(1, QUORUM, &insert(1, 1, "a")).await;
+    cassandra.wipe(3);
+    cassandra.cluster.kill(1);
+    cassandra.restart(3);
+    assert_like(cassandra.error(3, ONE, "DESCRIBE KEYSPACES").await, "0x1002 .. n1 is not");
+
+    // n2 has missed the row, so n2 and n3 must not form a quorum.
+    cassandra.restart(2);
+    cassandra.wait_for_rows(3, ONE, COUNT, &["0"]).await;
+    cassandra.wait_for_rows(2, ONE, COUNT, &["0"]).await;
+    for id in [2, 3] {
+        assert_like(cassandra.error(id, QUORUM, COUNT).await, "0x1000");
+    }
+    assert_like(cassandra.get(3, "/readyz").await, "503 .. n1 is not connected");
+    cassandra.rows(3, ONE, &insert(2, 1, "b")).await;
+    assert_eq!(cassandra.rows(3, ONE, "SELECT v FROM ks.t").await, ["b"]);
+    cassandra.rows(3, ONE, "CREATE TABLE ks.new (k int PRIMARY KEY)").await;
+
+    cassandra.restart(1);
+    cassandra.wait_until_whole().await;
+    cassandra.wait_for_rows(3, ONE, COUNT, &["2"]).await;
+    cassandra.run_only(&[3]).await;
+    assert_eq!(cassandra.rows(3, ONE, COUNT).await, ["2"]);
+}
+
+#[tokio::test]
+async fn a_node_with_a_full_disk_forwards_and_catches_up() {
+    let cassandra = Cassandra::with_timeout(3, "3000", &[]).await;
+    let switch = cassandra.cluster.directory(1).join(DiskFault::Full.file_name());
+    fs::write(&switch, "").unwrap();
+    for row in 0..3 {
+        cassandra.rows(1, QUORUM, &insert(1, row, "")).await;
+    }
+    assert_eq!(cassandra.rows(1, QUORUM, COUNT).await, ["3"]);
+    assert_like(cassandra.get(1, "/readyz").await, "503 .. the disk is full");
+    // n1 is the oldest node, which would run this change.
+    cassandra.rows(2, ONE, "CREATE TABLE ks.new (k int PRIMARY KEY)").await;
+    cassandra.wait_for_rows(1, QUORUM, "SELECT * FROM ks.new", &[]).await;
+
+    fs::remove_file(switch).unwrap();
+    cassandra.wait_until_whole().await;
+    cassandra.wait_for_rows(1, ONE, COUNT, &["3"]).await;
+}
+
+#[tokio::test]
+async fn an_only_node_with_a_full_disk_refuses_writes_and_serves_reads() {
+    let cassandra = Cassandra::with_timeout(1, "2000", &[]).await;
+    cassandra.rows(1, ONE, &insert(1, 1, "a")).await;
+    let switch = cassandra.cluster.directory(1).join(DiskFault::Full.file_name());
+    fs::write(&switch, "").unwrap();
+    assert_like(cassandra.error(1, ONE, &insert(2, 1, "unknown")).await, "0x1100");
+    assert_like(cassandra.error(1, ONE, &insert(1, 1, "refused")).await, "0x1001 .. full");
+    assert_eq!(cassandra.rows(1, ONE, "SELECT v FROM ks.t WHERE k = 1").await, ["a"]);
+    fs::remove_file(switch).unwrap();
+    cassandra.wait_for_rows(1, ONE, &insert(1, 1, "b"), &[]).await;
+}
+
+#[tokio::test]
+async fn a_failing_disk_ends_its_node_without_an_acknowledgement() {
+    let cassandra = Cassandra::start(1, &[]).await;
+    fs::write(cassandra.cluster.directory(1).join(DiskFault::Failing.file_name()), "").unwrap();
+    assert!(cassandra.run(1, &Query::new(ONE, insert(1, 1, "a"))).await.is_err());
+    cassandra.wait_for_report(1, "injected failure").await;
+}
+
+#[tokio::test]
+async fn a_log_that_has_lost_its_end_needs_the_operator() {
+    let mut cassandra = Cassandra::start(1, &[]).await;
+    cassandra.rows(1, ONE, &insert(1, 1, "kept")).await;
+    let mut older = copy(&cassandra.cluster.directory(1).join("rows-1"));
+    older.retain(|(path, _)| path.extension().is_some_and(|it| it == "wal"));
+    cassandra.rows(1, ONE, &insert(1, 2, "lost")).await;
+    assert!(cassandra.cluster.stop(1));
+    restore(older);
+    assert_like(cassandra.cluster.start(1, &[]).unwrap_err(), "rows-1 .. lost its end");
+    cassandra.cluster.start(1, &["--accept-lost-records"]).unwrap();
+    cassandra.wait_for_rows(1, ONE, "SELECT v FROM ks.t", &["kept"]).await;
+}
+
+#[tokio::test]
+async fn an_old_copy_of_a_store_is_refused_and_can_be_refilled() {
+    let mut cassandra = Cassandra::start(2, &[]).await;
+    let store = cassandra.cluster.directory(2).join("rows-1-2");
+    assert!(cassandra.cluster.stop(2));
+    let older = copy(&store);
+    cassandra.restart(2);
+    cassandra.wait_until_whole().await;
+    cassandra.rows(2, ALL, &insert(1, 1, "a")).await;
+
+    cassandra.cluster.kill(2);
+    restore(older);
+    cassandra.restart(2);
+    assert!(cassandra.run(2, &Query::new(ONE, "USE ks")).await.is_err());
+    cassandra.wait_for_report(2, "rows-1-2: the directory is an old copy").await;
+    fs::remove_dir_all(store).unwrap();
+    cassandra.restart(2);
+    cassandra.wait_for_rows(2, ALL, COUNT, &["1"]).await;
+}
+
+#[tokio::test]
+async fn a_corrupt_or_missing_log_is_not_taken_for_an_empty_one() {
+    let mut cassandra = Cassandra::start(1, &[]).await;
+    cassandra.rows(1, ONE, &insert(1, 1, &"x".repeat(10_000))).await;
+    cassandra.rows(1, ONE, &insert(2, 1, "")).await;
+    assert!(cassandra.cluster.stop(1));
+    let mut files = copy(&cassandra.cluster.directory(1).join("rows-1")).into_iter();
+    let (path, mut bytes) = files.find(|(_, bytes)| bytes.len() > 10_000).unwrap();
+    bytes[5000] ^= 1;
+    fs::write(&path, bytes).unwrap();
+    assert_like(cassandra.cluster.start(1, &[]).unwrap_err(), "rows-1 .. move the directory away");
+    fs::remove_file(path).unwrap();
+    assert_like(cassandra.cluster.start(1, &[]).unwrap_err(), "rows-1 .. files of the log");
+}
+
+#[tokio::test]
+async fn a_node_ends_if_its_directory_disappears() {
+    let cassandra = Cassandra::start(1, &[]).await;
+    let directory = cassandra.cluster.directory(1);
+    fs::rename(&directory, directory.with_extension("moved")).unwrap();
+    cassandra.wait_for_report(1, "the directory has been removed").await;
+}
+
+fn copy(directory: &Path) -> Vec<(PathBuf, Vec<u8>)> {
+    let paths = fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path());
+    // A running node renames temporary files.
+    paths.filter_map(|path| Some((path.clone(), fs::read(path).ok()?))).collect()
+}
+
+fn restore(files: Vec<(PathBuf, Vec<u8>)>) {
+    for (path, bytes) in files {
+        fs::write(path, bytes).unwrap();
+    }
+}
