@@ -1,5 +1,6 @@
 //! Runs outside clients against the servers of `systems/`, and against the originals as a control.
 
+mod cassandra;
 mod etcd;
 mod files;
 mod http;
@@ -8,6 +9,7 @@ mod kafka;
 mod patroni;
 mod process;
 mod report;
+mod scripts;
 mod wait;
 
 use std::env;
@@ -102,5 +104,8 @@ impl Context<'_> {
     }
 }
 
-const SYSTEMS: &[System] =
-    &[System { name: "etcd", run: etcd::run }, System { name: "kafka", run: kafka::run }];
+const SYSTEMS: &[System] = &[
+    System { name: "cassandra", run: cassandra::run },
+    System { name: "etcd", run: etcd::run },
+    System { name: "kafka", run: kafka::run },
+];

@@ -111,7 +111,7 @@ impl<'a> Cluster<'a> {
 
     /// Starts a file of `drivers/` with the words of `line`.
     pub(super) fn script(&self, name: &str, line: &str) -> Result<Process, String> {
-        let mut command = self.programs.script(name, self.directory);
+        let mut command = self.programs.scripts.command(name, self.directory);
         Process::start(name, command.arg(self.bootstrap()).args(line.split_whitespace()))
     }
 

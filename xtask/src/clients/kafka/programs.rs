@@ -1,10 +1,10 @@
 //! Installs the clients at pinned versions.
 
 use std::env::consts::ARCH;
-use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::path::PathBuf;
 
-use crate::clients::install::{self, Installer};
+use crate::clients::install::Installer;
+use crate::clients::scripts::Scripts;
 use crate::clients::{Context, files, process};
 
 /// The paths of the broker and of the clients.
@@ -12,35 +12,18 @@ pub(super) struct Programs<'a> {
     pub(super) installer: &'a Installer,
     pub(super) mini_kafka: PathBuf,
     pub(super) kcat: PathBuf,
-    drivers: PathBuf,
-    python: String,
-    python_packages: PathBuf,
-    node_modules: PathBuf,
+    pub(super) scripts: Scripts,
 }
 
 impl<'a> Programs<'a> {
     pub(super) fn install(context: &'a Context<'_>) -> Result<Self, String> {
         let installer = &context.installer;
-        let kcat = Kcat::install(installer)?.program;
-        let python = install::python(&installer.directory)?;
         Ok(Self {
             installer,
-            kcat,
-            drivers: context.root.join("xtask/src/clients/kafka/drivers"),
-            python_packages: installer.pip("kafka-python", &python, PYTHON_PACKAGES)?,
-            python,
-            node_modules: installer.npm("kafkajs", &["kafkajs@2.2.4"])?,
+            kcat: Kcat::install(installer)?.program,
+            scripts: Scripts::install(context, "kafka", PYTHON_PACKAGES, &["kafkajs@2.2.4"])?,
             mini_kafka: context.server("mini-kafka", "MINI_KAFKA_BIN")?,
         })
-    }
-
-    /// Returns the command for a file of `drivers/`.
-    pub(super) fn script(&self, name: &str, directory: &Path) -> Command {
-        let interpreter = if name.ends_with(".js") { "node" } else { &self.python };
-        let mut command = process::isolated(interpreter, directory);
-        command.env("PYTHONPATH", &self.python_packages).env("PYTHONDONTWRITEBYTECODE", "1");
-        command.env("NODE_PATH", &self.node_modules).arg(self.drivers.join(name));
-        command
     }
 }
 
