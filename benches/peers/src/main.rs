@@ -9,6 +9,7 @@
 //!
 //! - `kafka-produce` and `kafka-kcat`
 //! - `node-secured`
+//! - `replication-appends`, `replication-quorum`, `replication-tree` and `replication-growth`
 //! - `shards-appends`, `shards-raft`, `shards-openraft`, `shards-memory` and `shards-redb`
 //! - `wal-appends`, `wal-reads`, `wal-waits` and `wal-losses`
 //!
@@ -27,6 +28,7 @@ mod coordination;
 mod crdt;
 mod etcd;
 mod kafka;
+mod members;
 #[cfg(feature = "libraries")]
 mod membership;
 mod node;
@@ -40,7 +42,6 @@ mod postgres;
 #[path = "../../../consensus/tests/simulation/raft.rs"]
 mod raft;
 mod replication;
-#[cfg_attr(not(feature = "libraries"), expect(dead_code, reason = "other families use it"))]
 mod report;
 #[cfg(feature = "libraries")]
 mod resilience;
@@ -70,6 +71,7 @@ fn main() -> io::Result<()> {
             [name, arguments @ ..] if name == "coordination" => {
                 coordination::member::run(arguments)
             }
+            [name, arguments @ ..] if name == "replication" => replication::child(arguments),
             #[cfg(feature = "shards")]
             [name, arguments @ ..] if name == "shards" => shards::child::run(arguments),
             #[cfg(feature = "libraries")]
@@ -151,6 +153,10 @@ const PARTS: &[(&str, Run)] = &[
     ("kafka-produce", kafka::produce::run),
     ("kafka-kcat", kafka::kcat::run),
     ("node-secured", node::run_secured),
+    ("replication-appends", replication::appends),
+    ("replication-quorum", replication::quorum::run),
+    ("replication-tree", replication::tree::run),
+    ("replication-growth", replication::growth::run),
     #[cfg(feature = "shards")]
     ("shards-appends", shards::appends::run),
     #[cfg(feature = "shards")]

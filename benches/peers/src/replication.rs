@@ -1,8 +1,13 @@
-//! Compares appends to a primary and two backups with commits of our own Raft, in memory.
+//! Compares a primary with our own Raft, and the leaderless store with `Node` and a Merkle tree.
 
 mod group;
+pub mod growth;
+mod member;
 mod primary;
+pub mod quorum;
 mod raft;
+mod stores;
+pub mod tree;
 
 use std::io;
 
@@ -10,6 +15,23 @@ use crate::report::{Family, Peer, Results, Row};
 
 /// Runs all rows.
 pub fn run(is_quick: bool) -> io::Result<Results> {
+    let mut results = Results::default();
+    for part in [appends, quorum::run, tree::run, growth::run] {
+        results.add(part(is_quick)?);
+    }
+    Ok(results)
+}
+
+/// Runs a child process of this family.
+pub fn child(arguments: &[String]) -> io::Result<()> {
+    match arguments {
+        [role] if role == "memory" => growth::print_memory(),
+        _ => member::run(arguments).map_err(io::Error::other),
+    }
+}
+
+/// Compares appends to a primary and two backups with commits of Raft, in memory.
+pub fn appends(is_quick: bool) -> io::Result<Results> {
     let rounds = if is_quick { 3 } else { 9 };
     let rows = LOADS.iter().map(|load| row(*load, rounds)).collect();
     Ok(Results { rows, ..Results::default() })

@@ -149,6 +149,11 @@ const DIFFERENCES: &[Difference] = &[
     differs("tower", "at once", "the compiler removes nearly all code of tower's `Retry`"),
     differs("tower", "less busy", "tower also checks readiness, and calls the service"),
     differs("pingora-load-balancing", "", "pingora returns a copy of the endpoint"),
+    differs(
+        "merkle-search-tree",
+        "",
+        "ours is a whole write with its value, version and record; the peer keeps keys and hashes",
+    ),
     differs("mock of librdkafka", "", "the mock keeps its messages in memory"),
     differs("tonic", "", "tonic speaks gRPC over HTTP/2"),
     differs("raft-log", "durable", "raft-log waits 1 ms for more appends; see the row `no wait`"),

@@ -3,69 +3,35 @@
 //! A member reads lines with a number of callers and their number of turns. When these callers are
 //! done, it prints its role. It ends with its input.
 
-use std::env;
-use std::io::{self, BufRead as _, BufReader, Write as _};
-use std::process::{Child, Command, Stdio};
+use std::io;
 use std::time::Duration;
 
 use futures::future::try_join_all;
 use quorate_consensus::raft::Role;
 use quorate_coordination::{Config, ConsistentCore, Failed, NodeId};
-use tempfile::TempDir;
 use tokio::time::timeout;
 
 use super::{LOCK, Load, TIMEOUT};
-use crate::node::cluster::{FOLDER, free_addresses};
+use crate::members::Processes;
 
 /// Three running members. They are killed when this value is dropped.
-pub struct Members {
-    processes: Vec<Child>,
-    leader: usize,
-    folder: TempDir,
-}
+pub struct Members(Processes);
 
 impl Members {
     /// Starts the members, and waits until they have a leader.
     pub fn start() -> io::Result<Self> {
-        let folder = tempfile::tempdir_in(FOLDER)?;
-        let mut members = Self { processes: Vec::new(), leader: 0, folder };
-        let addresses = free_addresses(3)?.join(",");
-        for id in ["1", "2", "3"] {
-            let mut command = Command::new(env::current_exe()?);
-            command.args(["child", "coordination", id, &addresses]);
-            command.arg(members.folder.path().join(id));
-            members.processes.push(command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?);
-        }
+        let mut members = Self(Processes::start(&["coordination"])?);
         members.take_turns(Load { callers: 3, turns: 1 })?;
         Ok(members)
     }
 
     /// Runs the callers until each has had all its turns.
     pub(super) fn take_turns(&mut self, load: Load) -> io::Result<()> {
-        for (index, process) in self.processes.iter_mut().enumerate() {
-            let callers = load.places(self.leader).filter(|place| *place == index).count();
-            let input = process.stdin.as_mut().ok_or(io::ErrorKind::BrokenPipe)?;
-            writeln!(input, "{callers} {}", load.turns)?;
-        }
-        for (index, process) in self.processes.iter_mut().enumerate() {
-            // A member prints one line for each request, so the reader buffers nothing else.
-            let output = process.stdout.as_mut().ok_or(io::ErrorKind::BrokenPipe)?;
-            match BufReader::new(output).lines().next().transpose()?.as_deref() {
-                Some("leader") => self.leader = index,
-                Some(_) => {}
-                None => return Err(io::Error::other("a member has failed")),
-            }
-        }
-        Ok(())
-    }
-}
-
-impl Drop for Members {
-    fn drop(&mut self) {
-        for process in &mut self.processes {
-            _ = process.kill();
-            _ = process.wait();
-        }
+        let leader = self.0.leader();
+        self.0.command(|index| {
+            let callers = load.places(leader).filter(|place| *place == index).count();
+            format!("{callers} {}", load.turns)
+        })
     }
 }
 
