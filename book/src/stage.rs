@@ -22,6 +22,10 @@ pub struct Stage<P: Protocol> {
     pub delivery_text: fn(&P::Delivery) -> Option<String>,
     /// The same for events.
     pub event_text: fn(&P::Event) -> Option<String>,
+    /// Returns the size of a message. Default: 0.
+    pub message_bytes: fn(&P::Message) -> usize,
+    /// The sum of these sizes since [`begin`](Self::begin).
+    pub sent_bytes: usize,
     /// The milliseconds from a sender to a receiver, where they are not 1.
     pub delays: BTreeMap<(u64, u64), u64>,
     /// All deliveries since [`begin`](Self::begin).
@@ -62,6 +66,8 @@ impl<P: Protocol> Stage<P> {
             message_text: |_| None,
             delivery_text: |_| None,
             event_text: |_| None,
+            message_bytes: |_| 0,
+            sent_bytes: 0,
             delays: BTreeMap::new(),
             delivered: Vec::new(),
             records: BTreeMap::new(),
@@ -79,6 +85,7 @@ impl<P: Protocol> Stage<P> {
         self.sequence = Sequence::new(lanes);
         self.began_at_millis = self.millis;
         self.cost = Cost::default();
+        self.sent_bytes = 0;
         self.delivered.clear();
     }
 
@@ -184,6 +191,7 @@ impl<P: Protocol> Stage<P> {
             match output {
                 Output::Send { to, message } => {
                     self.cost.messages += 1;
+                    self.sent_bytes += (self.message_bytes)(&message);
                     let delay = self.delays.get(&(node.0, to.0)).unwrap_or(&1);
                     let arrives_at_millis = self.millis + delay;
                     self.in_flight.push(InFlight { arrives_at_millis, from: node, to, message });

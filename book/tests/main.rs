@@ -7,6 +7,7 @@ mod consensus;
 mod coordination;
 mod crdt;
 mod guides;
+mod leaderless;
 mod membership;
 mod partitioning;
 mod replication;
