@@ -41,13 +41,14 @@ async fn serve(arguments: &Arguments, mut interrupt: Interrupt) -> Result<(), Fa
         }
         let first = nodes[0].node.address;
         say(format_args!("try: cqlsh {} {}", first.ip(), first.port()));
-        let (failure, ..) = select_all(nodes.iter_mut().map(|it| Box::pin(it.failure()))).await;
-        Err(failure)
+        // A signal waits for the start, which could otherwise recreate a temporary directory.
+        let failures = select_all(nodes.iter_mut().map(|it| Box::pin(it.failure())));
+        tokio::select! {
+            (failure, ..) = failures => Err(failure),
+            () = interrupt.wait() => Ok(()),
+        }
     };
-    let outcome = tokio::select! {
-        outcome = serving => outcome,
-        () = interrupt.wait() => Ok(()),
-    };
+    let outcome = serving.await;
     join_all(nodes.into_iter().map(Running::stop)).await;
     outcome
 }
