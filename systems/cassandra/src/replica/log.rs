@@ -8,7 +8,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use futures::FutureExt as _;
 use quorate_core::{Disk as _, Storage, StorageError, WriteId};
 use quorate_replication::leaderless::Record;
-use quorate_replication::quorate_wal::{Config, Directory, IoThread, OpenError, RecordStore};
+use quorate_replication::quorate_wal::{
+    Config, Directory, IoThread, OpenError, Preallocate, RecordStore,
+};
 use quorate_systems::{Failure, Guarded, with_causes};
 
 use crate::arguments::Options;
@@ -28,6 +30,7 @@ impl Log {
         let disk = Guarded::new(Directory::new(&path)?, data, options.faults);
         let mut config = Config::default();
         config.segment_bytes = SEGMENT_BYTES;
+        config.preallocate = Preallocate::ZeroAhead { step: PREALLOCATED_BYTES };
         // No record is read after the replay.
         config.tail_cache_bytes = 0;
         let records = if options.accept_lost_records {
@@ -108,3 +111,6 @@ pub(super) const REMEDY: &str = "move it away, so that other replicas refill it;
 
 /// Space is freed in whole segments, and a node has many logs.
 const SEGMENT_BYTES: u32 = 8 << 20;
+
+/// The logs of unused replication factors stay at this size.
+const PREALLOCATED_BYTES: u32 = 64 << 10;
