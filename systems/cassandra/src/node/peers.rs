@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_core::NodeId;
+use quorate_membership::Member;
 use quorate_replication::Copies;
 use quorate_transport::{Tokio, rpc};
 use tokio::time::sleep;
@@ -60,11 +61,16 @@ impl Node {
     }
 
     pub(super) async fn follow_gossip(&self) {
+        let mut known_members = Vec::new();
         let mut were_up = BTreeSet::new();
         let mut have_failed = BTreeSet::new();
         loop {
             self.publish_card();
-            self.read_cards();
+            let members = self.gossip.members();
+            if members != known_members {
+                self.read_cards(&members);
+                known_members = members;
+            }
             let are_up: BTreeSet<NodeId> = self.live_peers().into_iter().collect();
             for &id in are_up.symmetric_difference(&were_up) {
                 let is_up = are_up.contains(&id);
@@ -101,7 +107,8 @@ impl Node {
             }
             let stored = self.schema_replica().inspect(move |store| store.peek(&address_key(id)));
             let address = stored.await.ok().and_then(|found| unpack(found.value()?));
-            if let Some(address) = address {
+            // Gossip may have brought a newer address meanwhile.
+            if let Some(address) = address.filter(|_| self.address_of(id).is_none()) {
                 self.learn_address(id, address);
             }
         }
@@ -119,9 +126,9 @@ impl Node {
         card.clone()
     }
 
-    fn read_cards(&self) {
+    fn read_cards(&self, members: &[Member]) {
         let mut peers = BTreeMap::new();
-        for member in self.gossip.members().into_iter().filter(|member| member.node != self.id) {
+        for member in members.iter().filter(|member| member.node != self.id) {
             let Some(card) = unpack::<Card>(&member.metadata) else { continue };
             self.learn_address(member.node, card.address);
             let client = match self.peers.read().get(&member.node) {

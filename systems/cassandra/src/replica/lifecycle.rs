@@ -10,7 +10,7 @@ use quorate_replication::leaderless::{Condition, Config, Store};
 use quorate_systems::{Failure, with_causes};
 use quorate_transport::{Host, Tokio, drive};
 use tokio::task::spawn_blocking;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use super::log::{Log, REMEDY, corrupt};
 use super::{Replica, Replies};
@@ -91,6 +91,7 @@ impl Replica {
     }
 
     async fn follow_status(&self) -> Failure {
+        let started_at = Instant::now();
         loop {
             if let Ok(status) = self.inspect(Store::status).await {
                 if status.condition == Condition::Outdated {
@@ -98,7 +99,8 @@ impl Replica {
                 }
                 *self.status.lock() = status;
             }
-            sleep(if self.is_complete() { UPKEEP_INTERVAL } else { REFILL_POLL_INTERVAL }).await;
+            // Most refills end at once. Frequent looks at many stores would delay a long one.
+            sleep((started_at.elapsed() / 2).clamp(FIRST_POLL_INTERVAL, UPKEEP_INTERVAL)).await;
         }
     }
 }
@@ -120,4 +122,4 @@ fn located(path: &Path, failure: &Failure) -> Failure {
 
 const COMMANDS_MAX: usize = 16_384;
 const UPKEEP_INTERVAL: Duration = Duration::from_secs(1);
-const REFILL_POLL_INTERVAL: Duration = Duration::from_millis(50);
+const FIRST_POLL_INTERVAL: Duration = Duration::from_millis(50);
