@@ -208,7 +208,9 @@ where
         // Wait for the next event.
         let mut command = pin!(commands.pop().fuse());
         let mut received = pin!(transport.recv().fuse());
-        let deadline = [host.core.poll_timeout(), unsynced.retry_at].into_iter().flatten().min();
+        let compact_at = obsolete.deadline().filter(|_| compaction.is_terminated());
+        let deadlines = [host.core.poll_timeout(), unsynced.retry_at, compact_at];
+        let deadline = deadlines.into_iter().flatten().min();
         let mut expired = pin!(OptionFuture::from(deadline.map(|at| timer.sleep_until(at).fuse())));
         select_biased! {
             synced = sync => {

@@ -33,7 +33,7 @@ impl Obsolete {
 
     /// Returns the first write that the storage must keep, if a compaction is due.
     pub(super) fn take_due(&mut self, now: Instant, first_needed: WriteId) -> Option<WriteId> {
-        if !self.has_synced {
+        if !self.has_synced && self.deadline().is_none_or(|at| at > now) {
             return None;
         }
         self.has_synced = false;
@@ -58,6 +58,11 @@ impl Obsolete {
         Some(self.before)
     }
 
+    /// Returns the time at which a node compacts, even if it has become idle.
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        (self.before > self.compacted_before).then(|| self.compacted_at + COMPACT_INTERVAL)
+    }
+
     /// A storage that compacts by copying fails on a full disk. If it is broken, the next sync
     /// reports that.
     pub(super) fn check_compacted(
@@ -77,6 +82,16 @@ const COMPACT_INTERVAL: Duration = Duration::from_secs(10);
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_idle_node_drops_its_obsolete_records_once() {
+        let mut obsolete = Obsolete { appended: WriteId(9), ..Obsolete::default() };
+        obsolete.handle_synced(Some(WriteId(9)));
+        assert_eq!(obsolete.take_due(Instant::default(), WriteId(9)), None);
+        let deadline = obsolete.deadline().expect("some records are obsolete");
+        assert_eq!(obsolete.take_due(deadline, WriteId(9)), Some(WriteId(9)));
+        assert_eq!(obsolete.deadline(), None);
+    }
 
     #[test]
     fn records_stay_until_their_replacement_is_durable() {
