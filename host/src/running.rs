@@ -13,7 +13,7 @@ use quorate_transport::{Application, CommandError};
 use tokio::runtime;
 use tokio::sync::{Semaphore, oneshot, watch};
 
-use crate::thread::{Launch, Started};
+use crate::thread::{Launch, Replay, Started};
 use crate::{
     Boot, BoxError, Caller, Config, Environment, RequestError, StartError, Status, StopError,
     directory,
@@ -68,6 +68,40 @@ where
         P: Protocol<Record: Wire, Query = Infallible, Answer = Infallible>,
     {
         let open = directory::open_log;
+        let build = with_all_records(build);
+        Self::launch(Launch { config, protocol: protocol.to_owned(), open, build }).await
+    }
+
+    /// Like [`start`](Self::start), for a log that may be much larger than its core. `build` reads
+    /// the records one by one, and [`Boot::records`] is empty.
+    ///
+    /// # Errors
+    ///
+    /// See [`StartError`]. An unreadable record ends the iterator, and fails the start.
+    pub async fn start_streaming<B>(
+        config: Config,
+        protocol: &str,
+        build: B,
+    ) -> Result<Self, StartError>
+    where
+        P: Protocol<Record: Wire, Query = Infallible, Answer = Infallible>,
+        B: FnOnce(Boot<P::Record>, &mut dyn Iterator<Item = P::Record>) -> Result<(P, A), BoxError>
+            + Send
+            + 'static,
+    {
+        let open = directory::open_log;
+        let build = |boot, replay: &mut Replay<'_, P::Record>| {
+            let mut failure = None;
+            let mut records = replay.map_while(|record| match record {
+                Ok(record) => Some(record),
+                Err(error) => {
+                    failure = Some(error);
+                    None
+                }
+            });
+            let built = build(boot, &mut records).map_err(StartError::Core);
+            failure.map_or(built, Err)
+        };
         Self::launch(Launch { config, protocol: protocol.to_owned(), open, build }).await
     }
 
@@ -91,6 +125,7 @@ where
             }
             Ok((storage, ()))
         };
+        let build = with_all_records(build);
         Self::launch(Launch { config, protocol: protocol.to_owned(), open, build }).await
     }
 
@@ -98,7 +133,9 @@ where
     where
         S: Storage<P::Record, Query = P::Query, Answer = P::Answer>,
         O: FnOnce(&Config, &Environment) -> Result<(S, G), StartError> + Send + 'static,
-        B: FnOnce(Boot<P::Record>) -> Result<(P, A), BoxError> + Send + 'static,
+        B: FnOnce(Boot<P::Record>, &mut Replay<'_, P::Record>) -> Result<(P, A), StartError>
+            + Send
+            + 'static,
     {
         let max_requests = launch.config.max_requests;
         let (announcer, started) = oneshot::channel();
@@ -237,6 +274,15 @@ impl<P, A> Clone for Running<P, A> {
 impl<P, A> fmt::Debug for Running<P, A> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Running").field("status", &self.status()).finish_non_exhaustive()
+    }
+}
+
+fn with_all_records<R, T>(
+    build: impl FnOnce(Boot<R>) -> Result<T, BoxError>,
+) -> impl FnOnce(Boot<R>, &mut Replay<'_, R>) -> Result<T, StartError> {
+    |mut boot, replay| {
+        boot.records = replay.collect::<Result<_, _>>()?;
+        build(boot).map_err(StartError::Core)
     }
 }
 

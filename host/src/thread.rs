@@ -19,7 +19,7 @@ use tokio::runtime;
 
 use crate::gate::PeerGate;
 use crate::storage::Borrowed;
-use crate::{Boot, BoxError, Config, Environment, StartError, StopError, directory};
+use crate::{Boot, Config, Environment, StartError, StopError, directory};
 
 /// The arguments of a start.
 pub(crate) struct Launch<O, B> {
@@ -36,6 +36,9 @@ pub(crate) struct Started<P, A> {
     pub(crate) environment: Environment,
     pub(crate) runtime: runtime::Handle,
 }
+
+/// The records of former runs, oldest first.
+pub(crate) type Replay<'a, R> = dyn Iterator<Item = Result<R, StartError>> + 'a;
 
 /// An application whose reports also reach the status.
 pub(crate) struct Observed<A> {
@@ -55,7 +58,7 @@ impl<O, B> Launch<O, B> {
         A: Application<P>,
         S: Storage<P::Record, Query = P::Query, Answer = P::Answer>,
         O: FnOnce(&Config, &Environment) -> Result<(S, G), StartError>,
-        B: FnOnce(Boot<P::Record>) -> Result<(P, A), BoxError>,
+        B: FnOnce(Boot<P::Record>, &mut Replay<'_, P::Record>) -> Result<(P, A), StartError>,
     {
         let Self { config, protocol, open, build } = self;
         let _context = runtime.enter();
@@ -64,8 +67,6 @@ impl<O, B> Launch<O, B> {
         let _lock = directory::claim(&config, &protocol)?;
         directory::check_segments(&config, &environment)?;
         let (storage, _guard) = open(&config, &environment)?;
-        let records = storage.replay().collect::<Result<_, _>>();
-        let records = records.map_err(directory::failed(&config))?;
 
         let path = config.data.clone();
         let max_commands = config.max_requests + POSTED_COMMANDS_MAX;
@@ -73,9 +74,18 @@ impl<O, B> Launch<O, B> {
         let seed = RandomState::new().hash_one(config.node);
         let now = Tokio.now();
         let has_lost_records = environment.has_warning(directory::LOST_RECORDS);
-        let boot =
-            Boot { config, records, has_lost_records, seed, now, environment: environment.clone() };
-        let (core, application) = build(boot).map_err(StartError::Core)?;
+        let boot = Boot {
+            config,
+            records: Vec::new(),
+            has_lost_records,
+            seed,
+            now,
+            environment: environment.clone(),
+        };
+        let unreadable =
+            |error: StorageError| StartError::Open { path: path.clone(), source: error.into() };
+        let (core, application) =
+            build(boot, &mut storage.replay().map(|it| it.map_err(unreadable)))?;
         let observed = Observed { application, environment: environment.clone() };
         let (host, commands) = Host::new(core, observed, max_commands);
 
