@@ -61,14 +61,14 @@ impl Store {
         let mut own = leaderless::Config::clone(&settings);
         let (sender, condition) = watch::channel(Condition::Refilling);
         let protocol = config.name_with_peers("store");
-        let running = Running::start(config, &protocol, move |boot| {
+        let running = Running::start_streaming(config, &protocol, move |boot, records| {
             own.has_lost_records |= boot.config.accept_lost_records;
             if own.has_lost_records {
                 let warning = "each start refills the replica: unset `accept_lost_records`";
                 boot.environment.set_warning("refill", Some(warning.to_owned()));
             }
             let callers = Callers::new(own.request_timeout, boot.environment, sender);
-            let core = leaderless::Store::new(own, boot.records, boot.seed, boot.now)?;
+            let core = leaderless::Store::new(own, records, boot.seed, boot.now)?;
             callers.publish(core.status().condition);
             Ok((core, callers))
         });

@@ -88,7 +88,7 @@ pub enum Refused {
     /// Backpressure: too many requests or bytes are in progress.
     #[error("the replica has too much unfinished work: try again later")]
     Busy,
-    /// The disk is full. Writes work again once there is room.
+    /// The disk is full. Writes, and reads of keys that have changed since, need room.
     #[error("the disk is full: free some space, or ask another replica")]
     DiskFull,
     /// The replica was [refilling](super::Condition::Refilling) for the whole timeout.

@@ -5,6 +5,7 @@ use std::fmt;
 use quorate_clocks::VersionVector;
 use quorate_core::{Bytes, BytesMut, DecodeError, SplitMix64, Wire};
 
+use super::Refused;
 use super::item::{Item, Text};
 
 /// The values of a key, after a read or a write.
@@ -20,9 +21,9 @@ pub struct Found {
 
 /// The versions of one key that a caller has seen. The default has seen none.
 ///
-/// A context works at every replica, and never expires. [`Wire`] gives it a form for clients. A
-/// checksum refuses contexts that are corrupt or belong to another key. It is no signature: a
-/// forged context can replace or block later writes of its key.
+/// A context works at every replica, and never expires. A checksum refuses contexts that are
+/// corrupt or belong to another key. It is no signature: a forged context can replace or block
+/// later writes of its key.
 ///
 /// ```text
 /// the version vector, then the checksum (8, little-endian)
@@ -53,6 +54,27 @@ impl Found {
 }
 
 impl Context {
+    /// Reads the result of [`to_bytes`](Self::to_bytes).
+    ///
+    /// # Errors
+    ///
+    /// [`Refused::ForeignContext`] if `bytes` are not exactly one context.
+    pub fn from_bytes(bytes: &[u8]) -> Result<Self, Refused> {
+        let mut rest = Bytes::copy_from_slice(bytes);
+        match Self::decode(&mut rest) {
+            Ok(context) if rest.is_empty() => Ok(context),
+            _ => Err(Refused::ForeignContext),
+        }
+    }
+
+    /// Returns the context as bytes, which a client passes back with its next write.
+    #[must_use]
+    pub fn to_bytes(&self) -> Bytes {
+        let mut out = BytesMut::new();
+        self.encode(&mut out);
+        out.freeze()
+    }
+
     /// Returns the versions, if they belong to the key at `position`.
     pub(super) fn into_versions(self, position: u64) -> Option<VersionVector<u64>> {
         let is_valid =

@@ -152,6 +152,10 @@ impl Link {
         self.session.map(|numbers| numbers.own)
     }
 
+    pub(super) const fn is_stalled(&self) -> bool {
+        self.retries > STALLED_PROBES
+    }
+
     pub(super) fn deadline(&self) -> Option<Instant> {
         self.retry_at.into_iter().chain(self.ack_at).min()
     }
@@ -204,3 +208,6 @@ const ACK_DIVISOR: u32 = 100;
 
 /// 100 ms with the default timeout. An early probe costs only its own bytes.
 const FIRST_RETRY_DIVISOR: u32 = 20;
+
+/// These take three quarters of the timeout.
+const STALLED_PROBES: u32 = 4;

@@ -13,6 +13,9 @@ pub struct Status {
     pub condition: Condition,
     /// The peers from which a refill has yet to copy.
     pub awaited: BTreeSet<NodeId>,
+    /// The peers that count for no quorum: they are refilling or outdated, or have left a message
+    /// unread for about the time of a request.
+    pub absent: BTreeSet<NodeId>,
     /// The keys that have a value.
     pub keys: usize,
     /// The deleted keys. They stay while any replica or link is down.
@@ -67,11 +70,14 @@ pub struct Stats {
 
 impl fmt::Display for Status {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { condition, awaited, keys, tombstones, hints, requests, bytes } = self;
+        let Self { condition, awaited, absent, keys, tombstones, hints, requests, bytes } = self;
         match condition {
             Condition::Refilling => write!(f, "refilling, waits for {}", list(awaited))?,
             Condition::Complete => f.write_str("complete")?,
             Condition::Outdated => f.write_str("outdated, needs an empty directory")?,
+        }
+        if *condition == Condition::Complete && !absent.is_empty() {
+            write!(f, ", gets no answers from {}", list(absent))?;
         }
         write!(f, "; keys={keys} tombstones={tombstones} hints={hints} requests={requests}")?;
         write!(f, " bytes={bytes}")

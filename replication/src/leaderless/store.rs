@@ -234,6 +234,7 @@ impl Store {
         Status {
             condition,
             awaited: self.peers.iter().filter(is_awaited).map(|peer| peer.id).collect(),
+            absent: self.peers.iter().filter(|it| it.is_absent()).map(|it| it.id).collect(),
             keys: table.items - table.tombstones.len(),
             tombstones: table.tombstones.len(),
             hints: self.peers.iter().map(Peer::unconfirmed_writes).sum(),

@@ -4,7 +4,7 @@ use std::fmt::Display;
 
 use quorate_core::{Bytes, Instant, NodeId, Wire};
 use quorate_replication::Copies;
-use quorate_replication::leaderless::{Config, Context, Message, Record, Store};
+use quorate_replication::leaderless::{Condition, Config, Context, Message, Record, Store};
 
 use super::cluster::encode;
 
@@ -19,7 +19,8 @@ fn a_stored_log_and_a_stored_context_keep_their_meaning() {
     let now = Instant::default();
     let mut store =
         Store::new(Config::new(NodeId(1), [1, 2].map(NodeId)), records, 0, now).unwrap();
-    assert!(store.status().to_string().starts_with("complete; keys=2 tombstones=0"));
+    let status = store.status();
+    assert_eq!((status.condition, status.keys, status.tombstones), (Condition::Complete, 2, 0));
     assert_eq!(store.peek(b"p").values, ["in parts"]);
     assert_eq!(store.peek(b"k").values, ["red"]);
     let seen = Context::decode(&mut from_hex("01070000000000000002340a9a47f91e7367")).unwrap();

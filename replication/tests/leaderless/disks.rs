@@ -111,6 +111,7 @@ fn a_replica_that_admits_lost_records_refills_and_keeps_its_data() {
     *cluster.node(2) = backup;
     cluster.start(2);
     assert_eq!(cluster.store(2).status().condition, Condition::Outdated);
+    assert!(cluster.store(1).status().to_string().starts_with("complete, gets no answers from n2"));
     cluster.config.has_lost_records = true;
     cluster.start(2);
     assert_eq!(text(&cluster.get(2, "other", One).unwrap()), "b");
@@ -159,6 +160,8 @@ fn a_full_disk_refuses_writes_and_bounds_the_records_of_peers() {
         cluster.put(1, &key.to_string(), &"x".repeat(1000), Quorum).unwrap();
     }
     assert!(cluster.node(3).unsynced.len() < 100);
+    assert_eq!(cluster.get(3, "0", One), Err(Refused::DiskFull.into()));
+    assert_eq!(cluster.store(1).status().absent, [NodeId(3)].into());
     cluster.node(3).is_stalled = false;
     cluster.store(3).handle_storage_full(now, false);
     cluster.put(3, "k", "v", All).unwrap();

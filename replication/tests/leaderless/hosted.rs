@@ -81,6 +81,18 @@ async fn a_restored_directory_serves_only_if_its_losses_are_accepted() {
     assert_eq!(start(config).await.get("k", One).await.unwrap().values, ["new"]);
 }
 
+#[tokio::test]
+async fn a_record_of_a_newer_format_fails_the_start() {
+    let site = Site::new();
+    let config = site.config(1, &[1]);
+    start(config.clone()).await.put("k", "v", One).await.unwrap();
+    let (wal, _) = quorate_wal::Wal::open(&config.data, quorate_wal::Config::default()).unwrap();
+    drop(wal.append("\x02").unwrap());
+    wal.close().unwrap();
+    let error = Store::start(config).await.unwrap_err();
+    assert!(format!("{error:?}").contains(r#"field: "format", found: 2"#), "{error:?}");
+}
+
 async fn start_three(site: &Site) -> Vec<Store> {
     let stores = join_all([1, 2, 3].map(|id| start(site.config(id, &[1, 2, 3])))).await;
     for store in &stores {

@@ -64,9 +64,12 @@ fn the_limit_of_siblings_refuses_callers_and_never_a_merge() {
 #[test]
 fn a_corrupt_context_or_that_of_another_key_is_refused() {
     let mut cluster = Cluster::new(2);
-    let mut corrupt = encode(&cluster.put(1, "k", "v", All).unwrap().seen).to_vec();
+    let mut corrupt = cluster.put(1, "k", "v", All).unwrap().seen.to_bytes().to_vec();
+    for wrong in [&corrupt[..9], &corrupt.repeat(2)] {
+        assert_eq!(Context::from_bytes(wrong), Err(Refused::ForeignContext));
+    }
     corrupt[9] += 1;
-    let corrupt = Context::decode(&mut corrupt.into()).unwrap();
+    let corrupt = Context::from_bytes(&corrupt).unwrap();
     for seen in [corrupt, cluster.put(1, "other", "v", All).unwrap().seen] {
         assert_eq!(cluster.replace(2, "w", &seen, All), Err(Refused::ForeignContext.into()));
     }

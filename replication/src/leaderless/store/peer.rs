@@ -249,6 +249,10 @@ impl Peer {
         self.link.sender.backlog_bytes() + self.session.held_bytes
     }
 
+    pub(super) fn is_absent(&self) -> bool {
+        self.session.stage != Stage::Complete || self.link.is_stalled()
+    }
+
     pub(super) fn may_ask(&self) -> bool {
         self.session.questions.len() < QUESTIONS_MAX
     }

@@ -242,6 +242,9 @@ impl Store {
             Phase::Waiting => return Refused::Refilling.into(),
             Phase::Reading { answers } => answers.len() + 1,
             _ if self.local.outputs.is_durable(request.own_write()) => request.holders.len() + 1,
+            _ if self.local.is_disk_full && request.write.is_none() => {
+                return Refused::DiskFull.into();
+            }
             // No number of peers makes up for the own copy.
             _ => request.holders.len().min(request.needed - 1),
         };
