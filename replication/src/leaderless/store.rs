@@ -132,6 +132,7 @@ impl Store {
             local,
         };
         store.end_refill_if_copied();
+        store.local.compact();
         Ok(store)
     }
 

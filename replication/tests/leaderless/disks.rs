@@ -189,6 +189,17 @@ fn the_log_stays_small_and_keeps_every_live_record() {
 }
 
 #[test]
+fn a_long_log_shrinks_after_a_start_without_any_write() {
+    let mut cluster = Cluster::new(1);
+    for _ in 0..10 {
+        cluster.fill(1, 5, "v");
+    }
+    cluster.config.log_slack_bytes = 0;
+    cluster.start(1);
+    assert_eq!(cluster.node(1).log.len(), 6);
+}
+
+#[test]
 fn a_record_stays_until_its_replacement_is_durable() {
     let mut cluster = Cluster::new(2);
     cluster.fill(1, 5, "old");
