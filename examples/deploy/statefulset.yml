@@ -83,7 +83,7 @@ spec:
       containers:
         - name: poll
           # Your image with the program.
-          image: poll:0.1.0
+          image: poll:0.1.1
           command: [poll, node, /etc/poll/node.toml]
           env:
             - name: QUORATE_NODE
