@@ -14,7 +14,9 @@ use criterion::{BenchmarkId, Criterion, criterion_group, criterion_main};
 use quorate_core::{Instant, NodeId, Output, Protocol as _, SplitMix64};
 use quorate_transactions::lock::{Answer, Mode, Table};
 use quorate_transactions::mvcc::{self, Store};
-use quorate_transactions::percolator::{Lock, Owner, Read, Response, Row, Timestamp, Write};
+use quorate_transactions::percolator::{
+    ClientId, Lock, Owner, Read, Response, Row, Timestamp, Write,
+};
 use quorate_transactions::saga::{self, Definition, Executor, Outcome, SagaId, StepError};
 use quorate_transactions::two_phase::{self, Delivery, Message};
 use quorate_transactions::{TransactionId, TwoPhaseCommit, Vote};
@@ -90,7 +92,7 @@ fn read_and_write(store: &Store, random: &mut SplitMix64, keys: usize) {
 
 /// Reads an old snapshot of a row with many versions, and locks and unlocks the row.
 fn percolator(c: &mut Criterion) {
-    let owner = |number: u64| Owner { start: Timestamp::from_u64(2 * number), client: 1 };
+    let owner = |number: u64| Owner { start: Timestamp::from_u64(2 * number), client: ClientId(1) };
     let prewrite = |owner| {
         let lock = Lock { owner, primary: None, expires: Timestamp::MAX };
         Write::Prewrite { lock, value: Some(PAYLOAD.clone()) }

@@ -130,8 +130,8 @@ fn open(file: &Path, doing: &'static str) -> Outcome<Box<dyn Read>> {
     Ok(Box::new(bar(doing, bytes).wrap_read(opened)))
 }
 
-fn report(verb: &str, BackupInfo { cluster, last, time, bytes, .. }: BackupInfo) -> Report {
-    let cluster = format!("{cluster:#x}");
+fn report(verb: &str, BackupInfo { identity, last, time, bytes, .. }: BackupInfo) -> Report {
+    let cluster = identity.to_string();
     let mut date = String::new();
     // This fails for a time after the year 9999, which leaves the text empty.
     _ = std::fmt::write(&mut date, format_args!("{}", humantime::format_rfc3339_seconds(time)));

@@ -45,7 +45,7 @@ pub(crate) async fn run(config: &ClientConfig) -> Outcome {
     }
     let json = json!({
         // A text, because many readers of JSON round large numbers.
-        "cluster": overview.newest().and_then(|it| it.identity).map(|id| format!("{id:#x}")),
+        "cluster": overview.newest().and_then(|it| it.identity).map(|id| id.to_string()),
         "leader": overview.leader().map(|leader| leader.raft.id),
         "problems": problems,
         "nodes": overview.0.iter().map(json_of).collect::<Vec<_>>(),
@@ -134,7 +134,7 @@ impl Overview {
             Some(leader) => format!("{leader} leads"),
             None => "there is no leader".to_owned(),
         };
-        let heading = format!("cluster {identity:#x}, term {}: {leader}", newest.raft.term);
+        let heading = format!("cluster {identity}, term {}: {leader}", newest.raft.term);
         if newest.raft.leader.is_some() && self.leader().is_none() {
             // Without the answer of the leader, voters that were not asked would count as failed.
             return format!("{heading}, according to {}", newest.raft.id);
@@ -190,7 +190,7 @@ impl Overview {
         let mut lines = Vec::new();
         if self.has_several_clusters() {
             for status in self.statuses() {
-                let identity = status.identity.map(|id| format!("belongs to the cluster {id:#x}"));
+                let identity = status.identity.map(|id| format!("belongs to the cluster {id}"));
                 lines.extend(identity.map(|text| format!("{}: {text}", status.raft.id)));
             }
         }
@@ -222,7 +222,7 @@ impl Overview {
     }
 
     fn has_several_clusters(&self) -> bool {
-        self.statuses().filter_map(|status| status.identity).collect::<BTreeSet<u64>>().len() > 1
+        self.statuses().filter_map(|status| status.identity).collect::<BTreeSet<_>>().len() > 1
     }
 
     /// Returns whether `problem` only shows that its node waits for room on its disk.

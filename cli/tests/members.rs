@@ -144,12 +144,9 @@ async fn no_command_picks_one_of_two_clusters_by_chance() {
 
     // With the identity, a client uses only that cluster.
     let identity = nodes[0].status().await.unwrap().identity.unwrap();
-    site.append("client.toml", &format!("identity = \"{identity:#x}\"\n"));
+    site.append("client.toml", &format!("identity = \"{identity}\"\n"));
     for _ in 0..4 {
-        assert_eq!(
-            site.run("backup saved --json").await.json()["cluster"],
-            format!("{identity:#x}")
-        );
+        assert_eq!(site.run("backup saved --json").await.json()["cluster"], identity.to_string());
     }
     futures::join!(nodes[0].stop(), nodes[1].stop());
 }

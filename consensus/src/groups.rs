@@ -25,7 +25,7 @@ use crate::raft::{self, Raft};
 
 pub use config::Config;
 pub use message::Message;
-pub use output::{Of, Record};
+pub use output::{OfReplica, Record};
 pub use replica_id::ReplicaId;
 
 /// The replicas that one node has of many Raft groups, as one [`Protocol`].
@@ -234,6 +234,7 @@ impl Groups {
     }
 
     /// Exchanges beats with `node`, even if it shares no group with this one.
+    #[doc(hidden)]
     pub fn watch(&mut self, node: u32) {
         if node != self.config.node {
             self.links.nodes.entry(node).or_default();
@@ -241,6 +242,7 @@ impl Groups {
     }
 
     /// Stops the beats to a node that has left, until a message concerns it again.
+    #[doc(hidden)]
     pub fn forget(&mut self, node: u32) {
         if self.links.nodes.contains_key(&node) {
             self.wake_for(node);
@@ -261,6 +263,7 @@ impl Groups {
     }
 
     /// Returns the time of the last beat of `node`, or that of this start if there was none.
+    #[doc(hidden)]
     #[must_use]
     pub fn heard_at(&self, node: u32) -> Instant {
         self.links.nodes.get(&node).map_or(self.started_at, |it| it.beat_at.max(self.started_at))
@@ -341,7 +344,7 @@ impl Groups {
                     self.links.send(id, ReplicaId::of(to), Body::Raft(message));
                 }
                 Output::Persist { write: own, record } => {
-                    let record = Record::Raft(id, record);
+                    let record = Record::Raft { replica: id, record };
                     let bytes = record.cost_bytes();
                     let shared = self.outputs.persist(record);
                     self.unpersisted_bytes += bytes;
@@ -354,11 +357,16 @@ impl Groups {
                     });
                 }
                 Output::Fetch { fetch, query } => {
-                    self.fetches.insert(self.outputs.fetch(Of(id, query)), (number, fetch));
+                    self.fetches.insert(
+                        self.outputs.fetch(OfReplica { replica: id, output: query }),
+                        (number, fetch),
+                    );
                 }
-                Output::Event(event) => self.outputs.event(Of(id, event)),
+                Output::Event(event) => {
+                    self.outputs.event(OfReplica { replica: id, output: event });
+                }
                 Output::Deliver(delivery) => {
-                    self.outputs.deliver(Of(id, delivery));
+                    self.outputs.deliver(OfReplica { replica: id, output: delivery });
                     replica.active_at = self.now;
                     replica.queue(number, &mut self.turns);
                     return;
@@ -394,10 +402,10 @@ impl Replica {
 impl Protocol for Groups {
     type Message = Message;
     type Record = Record;
-    type Query = Of<raft::Query>;
+    type Query = OfReplica<raft::Query>;
     type Answer = raft::Answer;
-    type Delivery = Of<raft::Delivery>;
-    type Event = Of<raft::Event>;
+    type Delivery = OfReplica<raft::Delivery>;
+    type Event = OfReplica<raft::Event>;
 
     fn handle_message(&mut self, now: Instant, from: NodeId, message: Message) {
         self.observe(now);

@@ -177,7 +177,7 @@ impl<T: Serialize + DeserializeOwned + Send> Register<T> {
             Ok(request) => {
                 waiting.callers.insert(request, caller);
             }
-            Err(Refused::Full { .. }) => caller.answer(Err(RequestError::Busy)),
+            Err(Refused::Full { .. }) => caller.answer(Err(RequestError::Full)),
             Err(refused) => caller.answer(Err(RequestError::refused(refused))),
         });
         match outcome.await? {

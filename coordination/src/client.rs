@@ -85,7 +85,7 @@ impl Client {
     /// Returns the client below this one: for the status, changes of the members, backups and
     /// [`Command`]s.
     #[must_use]
-    pub const fn cluster(&self) -> &quorate::Client<Store> {
+    pub const fn admin(&self) -> &quorate::Client<Store> {
         &self.remote
     }
 

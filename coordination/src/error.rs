@@ -98,7 +98,7 @@ impl Failed {
                 error,
                 ClientError::Unreachable { .. }
                     | ClientError::NoLeader
-                    | ClientError::Busy
+                    | ClientError::Full
                     | ClientError::DiskFull
                     | ClientError::Unknown
             ),

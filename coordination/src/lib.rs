@@ -47,12 +47,12 @@ pub use keys::Keys;
 pub use lease::{Lease, Lock};
 pub use leases::{Due, Leases};
 pub use limits::Limits;
-pub use quorate::{self, ClientConfig, Config, NodeId, StartError};
+pub use quorate::{self, Certainty, ClientConfig, ClientError, Config, NodeId, StartError};
 pub use quorate_clocks::{Generation, Revision};
 pub use store::Store;
 pub use txn::{Compare, Txn};
 pub use watch::{Change, Changes, Watch};
-pub use watches::{Notice, Watches};
+pub use watches::{Notice, WatchId, Watches};
 pub use work_queue::{
     DeadLetter, JobId, QueueError, QueueLimits, QueueStats, QueueStore, Receipt, Received,
     WorkQueue,

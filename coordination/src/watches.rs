@@ -27,7 +27,7 @@ use crate::{Changes, Keys, Refused, Store};
 /// # Examples
 ///
 /// ```
-/// use quorate_coordination::{Keys, Notice, Revision};
+/// use quorate_coordination::{Keys, Notice, Revision, WatchId};
 ///
 /// # use quorate_coordination::{Config, ConsistentCore, NodeId};
 /// # #[tokio::main]
@@ -36,12 +36,12 @@ use crate::{Changes, Keys, Refused, Store};
 /// # let config = Config::new(NodeId(1), directory.path(), [(NodeId(1), "127.0.0.1:0")]);
 /// let core = ConsistentCore::start(config).await?;
 /// let mut watches = core.watches();
-/// watches.insert(7, Keys::prefix("pods/"), Revision(1));
+/// watches.insert(WatchId(7), Keys::prefix("pods/"), Revision(1));
 /// core.put("pods/web", "running").await?;
 /// let newest = core.put("nodes/a", "ready").await?;
 ///
 /// watches.request_progress();
-/// assert!(matches!(watches.next().await?, Notice::Changed { id: 7, .. }));
+/// assert!(matches!(watches.next().await?, Notice::Changed { id: WatchId(7), .. }));
 /// assert_eq!(watches.next().await?, Notice::Progress(newest));
 /// # core.stop().await;
 /// # Ok(())
@@ -59,6 +59,10 @@ pub struct Watches {
 
 type Reading = BoxFuture<'static, Result<(), ReadError>>;
 
+/// Names a watch within its [`Watches`]. The caller chooses it.
+#[derive(Clone, Copy, Debug, Default, Eq, Hash, Ord, PartialEq, PartialOrd)]
+pub struct WatchId(pub u64);
+
 /// A result of [`Watches::next`].
 #[derive(Clone, Debug, Eq, PartialEq)]
 #[expect(clippy::exhaustive_enums, reason = "a reader must handle each kind")]
@@ -66,14 +70,14 @@ pub enum Notice {
     /// A watch has at least one change.
     Changed {
         /// The watch.
-        id: u64,
+        id: WatchId,
         /// Its next changes.
         changes: Changes,
     },
     /// A watch has left the set.
     Ended {
         /// The watch.
-        id: u64,
+        id: WatchId,
         /// [`Refused::Compacted`] if it has fallen behind the history, or [`Refused::EmptyKey`].
         reason: Refused,
     },
@@ -83,11 +87,11 @@ pub enum Notice {
 
 #[derive(Default)]
 struct State {
-    positions: BTreeMap<u64, Position>,
+    positions: BTreeMap<WatchId, Position>,
     /// The watches that may have changes. All others have a registration.
-    due: BTreeSet<u64>,
+    due: BTreeSet<WatchId>,
     /// The next read begins at this id, so that a long backlog does not starve other watches.
-    next_turn: u64,
+    next_turn: WatchId,
     notices: VecDeque<Notice>,
     wants_progress: bool,
 }
@@ -104,7 +108,7 @@ struct Wakeups {
     /// Weak, because the index holds this value until the state drops its registrations.
     state: Weak<Mutex<State>>,
     /// Each watch, with the first revision that may concern it.
-    list: Mutex<Vec<(u64, Revision)>>,
+    list: Mutex<Vec<(WatchId, Revision)>>,
     added: Notify,
 }
 
@@ -118,7 +122,7 @@ impl Watches {
 
     /// Watches `keys` from the revision `first` on, which may be in the future. The watch replaces
     /// one with the same `id`.
-    pub fn insert(&mut self, id: u64, keys: impl Into<Keys>, first: Revision) {
+    pub fn insert(&mut self, id: WatchId, keys: impl Into<Keys>, first: Revision) {
         self.remove(id);
         let position = Position { keys: keys.into(), next: first, registration: None };
         let mut state = self.state.lock();
@@ -128,7 +132,7 @@ impl Watches {
     }
 
     /// Ends the watch `id`, if it exists. No further notice names it.
-    pub fn remove(&mut self, id: u64) {
+    pub fn remove(&mut self, id: WatchId) {
         let mut state = self.state.lock();
         state.positions.remove(&id);
         state.due.remove(&id);
@@ -217,7 +221,7 @@ impl State {
         while budget_bytes > 0
             && let Some(&id) = self.due.range(self.next_turn..).next().or_else(|| self.due.first())
         {
-            self.next_turn = id.wrapping_add(1);
+            self.next_turn = WatchId(id.0.wrapping_add(1));
             let position = self.positions.get_mut(&id).expect("a due watch has a position");
             // A position in the future reads nothing, and stays where it is.
             let first = position.next.min(Revision(store.revision().0 + 1));
@@ -258,7 +262,7 @@ impl State {
 
 impl Wakeups {
     /// The first wakeup reads at once, which saves the reader a round trip to the state.
-    fn add(self: Arc<Self>, id: u64, revision: Revision) -> Option<FollowUp> {
+    fn add(self: Arc<Self>, id: WatchId, revision: Revision) -> Option<FollowUp> {
         let mut list = self.list.lock();
         list.push((id, revision));
         if list.len() > 1 {
@@ -277,6 +281,12 @@ impl Wakeups {
 impl fmt::Debug for Watches {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Watches").finish_non_exhaustive()
+    }
+}
+
+impl fmt::Display for WatchId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
     }
 }
 

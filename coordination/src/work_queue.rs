@@ -77,7 +77,7 @@ impl<T: Serialize + DeserializeOwned + Send> WorkQueue<T> {
     ///
     /// [`ConfigError`] if there is no address, if one is malformed, or if the certificates cannot
     /// be used.
-    pub fn connect(config: ClientConfig) -> Result<Self, ConfigError> {
+    pub fn remote(config: ClientConfig) -> Result<Self, ConfigError> {
         let route = Route::Remote(quorate::Client::new(config)?);
         Ok(Self::at(Link::new(route, Arc::new(TokioTimer::new())), DEFAULT_NAME))
     }

@@ -14,7 +14,9 @@ use std::time::Duration;
 
 use futures::FutureExt as _;
 use futures::future::select;
-use quorate_coordination::{Change, ConsistentCore, Keys, Lease, Lock, Notice, Revision, Txn};
+use quorate_coordination::{
+    Change, ConsistentCore, Keys, Lease, Lock, Notice, Revision, Txn, WatchId,
+};
 use quorate_core::{SplitMix64, Timer as _};
 use quorate_sim::check::watch::{self, Event, Received};
 use quorate_sim::{Knobs, Ratio, VirtualTime, check_seeds};
@@ -173,7 +175,7 @@ impl Job {
             seen.is_prefix = true;
             seen.wants_previous = true;
             self.ledger.borrow_mut().of_sets.push(seen);
-            watches.insert(id, Keys::prefix(prefix), Revision(2));
+            watches.insert(WatchId(id), Keys::prefix(prefix), Revision(2));
         }
         loop {
             if self.random.below(3) == 0 {
@@ -187,7 +189,7 @@ impl Job {
             match notice {
                 Notice::Changed { id, changes } => {
                     let events = changes.changes.iter().map(event).map(Received::Event);
-                    seen[usize::try_from(id).unwrap()].received.extend(events);
+                    seen[usize::try_from(id.0).unwrap()].received.extend(events);
                 }
                 Notice::Progress(revision) => {
                     for watch in seen {

@@ -1,7 +1,7 @@
 //! Sets of watches, and their progress.
 
 use quorate::ReadError;
-use quorate_coordination::{Command, Keys, Notice, Revision, Txn, Watches};
+use quorate_coordination::{Command, Keys, Notice, Revision, Txn, WatchId, Watches};
 
 use crate::cluster::{Cluster, SECOND};
 
@@ -28,8 +28,8 @@ fn backlogs_take_turns_in_whole_revisions_and_progress_comes_last() {
         cluster.call(0, async |core| core.txn(txn).await.unwrap());
     }
     let mut watches = cluster.call(0, async |core| core.watches());
-    watches.insert(1, Keys::all(), Revision(1));
-    watches.insert(2, "b", Revision(3));
+    watches.insert(WatchId(1), Keys::all(), Revision(1));
+    watches.insert(WatchId(2), "b", Revision(3));
     watches.request_progress();
     assert_eq!(
         take(&mut cluster, &mut watches, 9),
@@ -42,20 +42,20 @@ fn unread_notices_follow_the_changes_of_the_set() {
     let mut cluster = Cluster::new();
     cluster.call(0, async |core| core.put("k", "").await.unwrap());
     let mut watches = cluster.call(0, async |core| core.watches());
-    watches.insert(1, "k", Revision(2));
-    watches.insert(2, "k", Revision(2));
+    watches.insert(WatchId(1), "k", Revision(2));
+    watches.insert(WatchId(2), "k", Revision(2));
     watches.request_progress();
     assert_eq!(take(&mut cluster, &mut watches, 1), ["1: [2]"]);
-    watches.remove(2);
-    watches.insert(3, "k", Revision(2));
+    watches.remove(WatchId(2));
+    watches.insert(WatchId(3), "k", Revision(2));
     assert_eq!(take(&mut cluster, &mut watches, 9), ["3: [2]", "progress 2"]);
 
     // The wakeup of the former watch 3 must not move the new one.
     for _ in 0..2 {
         cluster.call(0, async |core| core.put("k", "").await.unwrap());
     }
-    watches.remove(1);
-    watches.insert(3, "k", Revision(2));
+    watches.remove(WatchId(1));
+    watches.insert(WatchId(3), "k", Revision(2));
     assert_eq!(take(&mut cluster, &mut watches, 9), ["3: [2, 3, 4]"]);
 }
 
@@ -63,9 +63,9 @@ fn unread_notices_follow_the_changes_of_the_set() {
 fn a_compaction_ends_only_the_watches_that_lack_changes() {
     let mut cluster = Cluster::new();
     let mut watches = cluster.call(0, async |core| core.watches());
-    watches.insert(1, "busy", Revision(2));
-    watches.insert(2, "quiet", Revision(2));
-    watches.insert(3, "quiet", Revision(9));
+    watches.insert(WatchId(1), "busy", Revision(2));
+    watches.insert(WatchId(2), "quiet", Revision(2));
+    watches.insert(WatchId(3), "quiet", Revision(9));
     assert!(take(&mut cluster, &mut watches, 9).is_empty());
     cluster.call(0, async |core| {
         core.put("busy", "").await.unwrap();

@@ -59,4 +59,4 @@ pub use rw_set::RwSet;
 pub use stamped::Behind;
 
 pub use quorate_clocks::{self, Timestamp};
-pub use quorate_core::{self, Bytes, BytesMut, DecodeError};
+pub use quorate_core::{self, Bytes, BytesMut, Certainty, DecodeError};

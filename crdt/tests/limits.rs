@@ -64,7 +64,7 @@ fn an_element_that_fits_no_record_is_refused() {
         set.add("tea".into());
         set.add(vec![7; 17_000_000].into());
     });
-    assert_eq!(written, Err(WriteError::TooLarge { bytes: 17_000_022, limit }));
+    assert_eq!(written, Err(WriteError::TooLarge { bytes: 17_000_022, max: limit }));
     assert_eq!(replicator.value().digest(), Digest::default());
 
     // The longest element fits into a record of `quorate-wal`.

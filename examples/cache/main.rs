@@ -7,9 +7,9 @@ use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 use std::{env, future, io};
 
-use quorate_pool::membership::{Cluster, Config, NodeId};
-use quorate_pool::transport::Tokio;
-use quorate_pool::transport::rpc::{Request, Server};
+use quorate_pool::quorate_membership::{Cluster, Config, NodeId};
+use quorate_pool::quorate_transport::Tokio;
+use quorate_pool::quorate_transport::rpc::{Request, Server};
 use quorate_pool::{Call, Pool};
 
 #[tokio::main]

@@ -37,7 +37,7 @@ async fn main() -> Result {
 /// Runs a worker, which is no member. It waits to be killed at the point `stop`.
 async fn work(address: &str, guarantee: &str, bank: &Path, stop: &str) -> Result {
     follow_parent(drop);
-    let queue = WorkQueue::<Payment>::connect(ClientConfig::new([address]))?;
+    let queue = WorkQueue::<Payment>::remote(ClientConfig::new([address]))?;
     let queue = queue.named(guarantee).with_visibility_timeout(Duration::from_secs(5));
     loop {
         let received = queue.receive().await?;

@@ -215,7 +215,7 @@ impl Server {
                 + found.bad_frames,
             bad_requests: self.bad_requests.load(Ordering::Relaxed) + found.refused_calls,
             frames_dropped: found.dropped_frames,
-            identity: found.identity.map(|identity| format!("{identity:#x}")),
+            identity: found.identity.map(|identity| identity.to_string()),
             problems,
         };
         let json = serde_json::to_string(&status);

@@ -114,7 +114,7 @@ impl Pair {
             }
             6 => replica.compact(now, Index(first.into())),
             7 if first % 2 == 0 => replica.take_over(now),
-            7 => _ = replica.hand_over(now, other),
+            7 => _ = replica.transfer(now, other),
             8 => replica.handle_storage_full(now, first % 2 == 0),
             _ => {
                 node.store.close();

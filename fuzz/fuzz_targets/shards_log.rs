@@ -24,7 +24,7 @@ fuzz_target!(|input: &[u8]| {
     }
     wal.close().expect("memory has room");
 
-    let Ok((store, _)) = GroupStore::inline(disk, config) else { return };
+    let Ok((store, _)) = GroupStore::open_inline(disk, config) else { return };
     for replica in store.replicas() {
         _ = store.restore(Config::new(replica.member()), Index::ZERO, 1, Instant::default());
     }

@@ -10,8 +10,8 @@ use bytes::{Buf as _, Bytes, BytesMut};
 use libfuzzer_sys::fuzz_target;
 use quorate_core::{Instant, NodeId, Output, Protocol as _, Wire};
 use quorate_transactions::percolator::{
-    Caller, Client, Collector, Config, Isolation, Message, Read, Row, Shard, ShardConfig, Span,
-    Write,
+    Caller, Client, ClientId, Collector, Config, Isolation, KeyRange, Message, Read, Row, Shard,
+    ShardConfig, Write,
 };
 
 fuzz_target!(|input: &[u8]| {
@@ -23,8 +23,8 @@ fuzz_target!(|input: &[u8]| {
     config.checkpoint_after_bytes = 100;
     let Ok(mut shard) = Shard::new(config, records, now) else { return };
     let mut row = Row::default();
-    let mut client = Client::begin(Config::default(), 1, now, Isolation::Serializable);
-    let mut collector = Collector::begin(Config::default(), 2, now, Duration::ZERO);
+    let mut client = Client::begin(Config::default(), ClientId(1), now, Isolation::Serializable);
+    let mut collector = Collector::begin(Config::default(), ClientId(2), now, Duration::ZERO);
 
     while let Ok([step, detail]) = input.try_get_u16().map(u16::to_be_bytes) {
         let key = Bytes::from(vec![detail % 4]);
@@ -35,9 +35,16 @@ fuzz_target!(|input: &[u8]| {
             2 => _ = Write::decode(&mut input).map(|write| row.apply(write)),
             3 => _ = client.put(key.clone(), key),
             4 => _ = client.get(now, [key]),
-            5 => _ = client.scan(now, Span { first: key, end: None }, usize::from(detail >> 6)),
+            5 => _ = client.scan(now, KeyRange { first: key, end: None }, usize::from(detail >> 6)),
             6 => _ = client.commit(now),
-            7 => client = Client::begin(Config::default(), detail.into(), now, Isolation::Snapshot),
+            7 => {
+                client = Client::begin(
+                    Config::default(),
+                    ClientId(detail.into()),
+                    now,
+                    Isolation::Snapshot,
+                )
+            }
             8 => {
                 now = now + Duration::from_millis(50) * detail.into();
                 caller.handle_timeout(now);

@@ -84,12 +84,13 @@ impl Environment {
     }
 
     /// Names the former peers. If one of them connects, it learns that it is rejected.
+    #[doc(hidden)]
     pub fn set_removed(&self, nodes: BTreeSet<NodeId>) {
         self.gate.peers.lock().removed = nodes;
     }
 
     /// Returns a peer that has rejected this node at their last contact, because this node
-    /// was [removed](Self::set_removed) or has [another directory](Boot::pin_directories).
+    /// was removed or has [another directory](Boot::pin_directories).
     #[must_use]
     pub fn rejected_by(&self) -> Option<NodeId> {
         let Peers { rejecting, reasons, .. } = &mut *self.gate.peers.lock();

@@ -90,7 +90,7 @@ pub enum StartError {
 pub enum RequestError {
     /// A limit of the node is reached.
     #[error("the node has too much unfinished work: try again later")]
-    Busy,
+    Full,
     /// The disk is full. The node continues by itself once there is room.
     #[error("the disk is full: free some space, and try again")]
     DiskFull,

@@ -78,6 +78,7 @@ where
     /// # Errors
     ///
     /// See [`StartError`]. An unreadable record ends the iterator, and fails the start.
+    #[doc(hidden)]
     pub async fn start_streaming<B>(
         config: Config,
         protocol: &str,
@@ -227,7 +228,7 @@ impl<P, A> Running<P, A> {
         let commands = &self.shared.node.commands;
         match commands.with(|core, observed, now| command(core, &mut observed.application, now)) {
             Ok(_) => Ok(()),
-            Err(CommandError::Full { .. }) => Err(RequestError::Busy),
+            Err(CommandError::Full { .. }) => Err(RequestError::Full),
             Err(_) => Err(RequestError::Stopped),
         }
     }

@@ -51,4 +51,4 @@ pub use route_cache::{Advice, Inserted, Lookup, Route, RouteCache, RouteConfig, 
 pub use split::{Split, SplitConfig, SplitDecider};
 
 pub use bytes::Bytes;
-pub use quorate_core::{self, DecodeError, NodeId};
+pub use quorate_core::{self, Certainty, DecodeError, NodeId};

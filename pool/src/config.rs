@@ -17,8 +17,8 @@ use quorate_transport::rpc;
 ///
 /// ```
 /// use quorate_pool::Config;
-/// use quorate_pool::partitioning::{Node, Ring};
-/// use quorate_pool::resilience::balance::RoundRobin;
+/// use quorate_pool::quorate_partitioning::{Node, Ring};
+/// use quorate_pool::quorate_resilience::balance::RoundRobin;
 ///
 /// let config = Config::default()
 ///     .with_address(|member| (member.metadata == "cache").then(|| "0.0.0.0:7100".into()))

@@ -13,7 +13,7 @@ pub use pool::{Pool, Stats};
 
 pub use bytes::Bytes;
 pub use quorate_core::{self, Certainty, NodeId};
-pub use quorate_membership as membership;
-pub use quorate_partitioning as partitioning;
-pub use quorate_resilience as resilience;
-pub use quorate_transport as transport;
+pub use quorate_membership;
+pub use quorate_partitioning;
+pub use quorate_resilience;
+pub use quorate_transport;

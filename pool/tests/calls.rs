@@ -4,11 +4,11 @@ use std::num::NonZeroUsize;
 use std::time::Duration;
 
 use futures::future::join;
-use quorate_pool::membership::Change;
-use quorate_pool::partitioning::{Node, Placement as _, Rendezvous, Xxh3};
-use quorate_pool::resilience::balance::RoundRobin;
-use quorate_pool::transport::TraceContext;
-use quorate_pool::transport::rpc::Context;
+use quorate_pool::quorate_membership::Change;
+use quorate_pool::quorate_partitioning::{Node, Placement as _, Rendezvous, Xxh3};
+use quorate_pool::quorate_resilience::balance::RoundRobin;
+use quorate_pool::quorate_transport::TraceContext;
+use quorate_pool::quorate_transport::rpc::Context;
 use quorate_pool::{Call, CallError, Certainty as _, Config, NodeId};
 
 use crate::site::{CALLER, SECOND, Site};

@@ -8,8 +8,8 @@ use std::time::Duration;
 use futures::channel::mpsc;
 use parking_lot::Mutex;
 use quorate_core::Timer as _;
-use quorate_pool::membership::{self, Cause, Change, Member, Swim};
-use quorate_pool::transport::rpc::{self, Request, Server};
+use quorate_pool::quorate_membership::{self as membership, Cause, Change, Member, Swim};
+use quorate_pool::quorate_transport::rpc::{self, Request, Server};
 use quorate_pool::{Call, CallError, Config, NodeId, Pool};
 use quorate_sim::{Knobs, Network, VirtualRuntime, VirtualTime};
 

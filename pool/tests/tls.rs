@@ -1,6 +1,6 @@
 //! A pool with mutual TLS.
 
-use quorate_pool::transport::Tls;
+use quorate_pool::quorate_transport::Tls;
 use quorate_pool::{Call, Certainty as _, Config};
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
 

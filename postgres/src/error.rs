@@ -52,14 +52,14 @@ pub enum Error {
     #[error("{0}")]
     Invalid(&'static str),
     /// A key or a payload exceeds its limit. Nothing is stored.
-    #[error("the {what} has {bytes} bytes, but the limit is {max_bytes}: pass a shorter one")]
+    #[error("the {what} has {bytes} bytes, but the limit is {max}: pass a shorter one")]
     TooLarge {
         /// The kind of the value, such as `payload`.
         what: &'static str,
         /// Its length.
         bytes: usize,
         /// 1,024, or [`max_payload_bytes`](crate::Config::max_payload_bytes).
-        max_bytes: usize,
+        max: usize,
     },
     /// The key or the id of the saga was first used for another request. Nothing has run.
     #[error("the key or id belongs to another request: take a new one")]
@@ -128,10 +128,10 @@ pub(crate) fn sqlstate(error: &sqlx::Error) -> String {
 pub(crate) const fn check_length(
     what: &'static str,
     value: &[u8],
-    max_bytes: usize,
+    max: usize,
 ) -> Result<(), Error> {
-    if value.len() > max_bytes {
-        return Err(Error::TooLarge { what, bytes: value.len(), max_bytes });
+    if value.len() > max {
+        return Err(Error::TooLarge { what, bytes: value.len(), max });
     }
     Ok(())
 }

@@ -28,5 +28,5 @@ pub use config::Config;
 pub use database::Database;
 pub use error::{BoxError, Error};
 pub use migration::migrations;
-pub use quorate_transactions::Operation;
+pub use quorate_transactions::{Certainty, Operation};
 pub use sqlx;

@@ -19,6 +19,8 @@ use tokio::task::spawn_blocking;
 use file::PartialFile;
 use format::Checker;
 
+use crate::ClusterId;
+
 pub(crate) use blocks::Blocks;
 pub use error::BackupError;
 pub(crate) use format::{Content, Pieces};
@@ -73,7 +75,7 @@ pub struct Backup {
 #[non_exhaustive]
 pub struct BackupInfo {
     /// The identity of the cluster.
-    pub cluster: u64,
+    pub identity: ClusterId,
     /// The last entry that the backup contains.
     pub last: LogId,
     /// When it was made, by the clock of its node.

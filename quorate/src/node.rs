@@ -20,6 +20,7 @@ use quorate_consensus::Term;
 use quorate_core::{Certainty, Instant, NodeId};
 use quorate_transport::{Handle, Host};
 
+use crate::ClusterId;
 use crate::closing::Presence;
 use crate::config::Config;
 use crate::dispatcher::{Dispatcher, Environment, Progress};
@@ -267,7 +268,7 @@ impl<S: Machine> Node<S> {
     pub fn summary(&self) -> Summary {
         let progress = self.progress();
         Summary {
-            identity: progress.identity.get().map(|identity| identity.id),
+            identity: progress.identity.get().map(|identity| ClusterId(identity.id)),
             leader: progress.leader(),
             term: Term(progress.term.load(Ordering::Relaxed)),
             open_requests: self.shared.open.load(Ordering::Relaxed),

@@ -9,6 +9,7 @@ use quorate_consensus::{Index, Membership, Term, raft};
 use quorate_core::NodeId;
 use serde::{Deserialize, Serialize};
 
+use crate::ClusterId;
 use crate::error::names;
 
 /// The status of a node at one moment. [`Node::status`](crate::Node::status) has an example.
@@ -18,7 +19,7 @@ pub struct Status {
     /// The state of Raft. It is empty until the nodes in `waits_for` have answered.
     pub raft: raft::Status,
     /// The identity of the cluster. `None` while this node is empty.
-    pub identity: Option<u64>,
+    pub identity: Option<ClusterId>,
     /// The members of the cluster, as far as this node knows.
     pub membership: Membership,
     /// How far this node has replicated its log to each other member. Empty unless it leads.
@@ -138,7 +139,7 @@ pub fn blank_status(raft: raft::Status) -> Status {
 #[non_exhaustive]
 pub struct Summary {
     /// The identity of the cluster. `None` while this node is empty.
-    pub identity: Option<u64>,
+    pub identity: Option<ClusterId>,
     /// The leader, if this node knows one.
     pub leader: Option<NodeId>,
     /// The term of the last change of the leader, or 0 if there was none since the start.
@@ -175,7 +176,7 @@ pub enum Reason {
     /// The peer belongs to another cluster.
     OtherCluster {
         /// The identity of that cluster.
-        identity: u64,
+        identity: ClusterId,
     },
     /// The peer has another [`Config::cluster`](crate::Config::cluster).
     OtherName {
@@ -194,7 +195,7 @@ pub enum Reason {
     /// The peer is a member of a cluster that has not called this empty node.
     NotAdded {
         /// The identity of that cluster.
-        identity: u64,
+        identity: ClusterId,
     },
     /// An empty node has called, which this node has not reached at a known address.
     EmptyCaller,
@@ -254,7 +255,7 @@ impl fmt::Display for Reason {
             }
             Self::OtherCluster { identity } => write!(
                 f,
-                "belongs to another cluster, {identity:#x}: correct the address, or empty the \
+                "belongs to another cluster, {identity}: correct the address, or empty the \
                  directory that is from the wrong cluster"
             ),
             Self::OtherName { name: Some(name) } => {
@@ -271,7 +272,7 @@ impl fmt::Display for Reason {
             Self::Empty => f.write_str("has no entries yet"),
             Self::NotAdded { identity } => write!(
                 f,
-                "is a member of the cluster {identity:#x}, which has not called this node: add \
+                "is a member of the cluster {identity}, which has not called this node: add \
                  this node with its address"
             ),
             Self::EmptyCaller => f.write_str(

@@ -58,7 +58,7 @@ async fn a_backup_under_load_restores_every_acknowledged_write() {
     assert!(restored.len() >= acknowledged && all.starts_with(&restored));
 
     let status = until_voter(&second).await;
-    assert_ne!(status.identity, Some(info.cluster));
+    assert_ne!(status.identity, Some(info.identity));
     assert!(status.membership.nodes().eq([NodeId(2), NodeId(3)]));
     let stale = client.transfer(Some(NodeId(3))).await;
     assert!(matches!(stale, Err(ClientError::OtherCluster { .. })), "{stale:?}");
@@ -175,7 +175,7 @@ async fn two_restores_of_one_backup_have_other_times_and_identities() {
     assert!(matches!(onto_directory, Err(BackupError::File { .. })));
     node.stop().await;
 
-    let mut seen = vec![(info.time, Some(info.cluster))];
+    let mut seen = vec![(info.time, Some(info.identity))];
     for id in [1, 2] {
         let config = site.config_among(id, &[id]);
         restore(&config, File::open(site.path("backup")).expect("it is there"))

@@ -11,7 +11,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use quorate_consensus::groups::{Of, Record, ReplicaId};
+use quorate_consensus::groups::{OfReplica, Record, ReplicaId};
 use quorate_consensus::raft::{self, Answer, Query, Raft, RestoreError};
 use quorate_consensus::{Index, Instant};
 use quorate_core::{Disk, Storage, StorageError, WriteId};
@@ -111,7 +111,7 @@ impl<D: Disk + 'static> GroupStore<D> {
     /// # Errors
     ///
     /// The same errors as `open`.
-    pub fn inline(disk: D, config: Config) -> Result<(Self, Recovered), OpenError> {
+    pub fn open_inline(disk: D, config: Config) -> Result<(Self, Recovered), OpenError> {
         let (records, recovered) = RecordStore::open_marked(disk, config.clone())?;
         Ok((Self::read(records, &config, None)?, recovered))
     }
@@ -213,7 +213,7 @@ impl<D: Disk + 'static> Clone for GroupStore<D> {
 }
 
 impl<D: Disk + 'static> Storage<Record> for GroupStore<D> {
-    type Query = Of<Query>;
+    type Query = OfReplica<Query>;
     type Answer = Answer;
 
     /// Returns the live records, one replica after the other. A start needs only
@@ -224,7 +224,7 @@ impl<D: Disk + 'static> Storage<Record> for GroupStore<D> {
             let Some(live) = catalog.replicas.get(&replica) else { return Vec::new() };
             match self.shared.read_live(live, BTreeMap::new()) {
                 Ok(records) => {
-                    records.into_iter().map(|it| Ok(Record::Raft(replica, it))).collect()
+                    records.into_iter().map(|it| Ok(Record::Raft { replica, record: it })).collect()
                 }
                 Err(error) => vec![Err(error)],
             }
@@ -247,7 +247,7 @@ impl<D: Disk + 'static> Storage<Record> for GroupStore<D> {
         Ok(write)
     }
 
-    async fn fetch(&self, query: Of<Query>) -> Result<Answer, StorageError> {
+    async fn fetch(&self, query: OfReplica<Query>) -> Result<Answer, StorageError> {
         match &self.worker {
             Some(worker) => worker.call(move |shared| shared.answer(query)).await,
             None => self.shared.answer(query),

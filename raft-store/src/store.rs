@@ -164,6 +164,7 @@ impl<D: Disk + 'static> RaftStore<D> {
     /// # Errors
     ///
     /// See [`OpenError`].
+    #[doc(hidden)]
     pub fn inline_ignoring_mark(
         disk: D,
         config: quorate_wal::Config,

@@ -22,7 +22,7 @@ fn config() -> Config {
 }
 
 pub(crate) fn open<D: Disk + Clone>(disk: &D) -> GroupStore<D> {
-    GroupStore::inline(disk.clone(), config()).expect("the log opens").0
+    GroupStore::open_inline(disk.clone(), config()).expect("the log opens").0
 }
 
 pub(crate) fn corrupt_last_record(disk: &Memory) {
@@ -59,7 +59,7 @@ fn idle_records() -> Vec<raft::Record> {
 /// Returns the live records of the idle replica.
 fn live<D: Disk>(store: &GroupStore<D>) -> Vec<raft::Record> {
     let records = store.replay().filter_map(|record| match record.expect("it is readable") {
-        Record::Raft(IDLE, record) => Some(record),
+        Record::Raft { replica: IDLE, record } => Some(record),
         _ => None,
     });
     records.collect()
@@ -76,7 +76,7 @@ impl<D: Disk> Writer<D> {
     fn new(store: GroupStore<D>) -> Self {
         let mut writer = Self { store, last: WriteId(0) };
         for record in idle_records() {
-            writer.append(Record::Raft(IDLE, record));
+            writer.append(Record::Raft { replica: IDLE, record });
         }
         writer.sync();
         writer
@@ -90,7 +90,7 @@ impl<D: Disk> Writer<D> {
     /// Writes until a copy is appended. It is not synced.
     fn fill(&mut self) {
         for _ in 0..1_000 {
-            self.append(Record::Raft(BUSY, voted(1)));
+            self.append(Record::Raft { replica: BUSY, record: voted(1) });
             let end = self.store.wal().next_index();
             self.sync();
             if end < self.store.wal().next_index() {
@@ -179,7 +179,7 @@ fn a_copy_includes_the_appends_that_are_not_durable() {
     let mut writer = Writer::new(open());
     let mut expected = idle_records();
     for index in 7..1_000 {
-        writer.append(Record::Raft(IDLE, entry(index)));
+        writer.append(Record::Raft { replica: IDLE, record: entry(index) });
         expected.push(entry(index));
         if index % 20 == 0 {
             writer.sync();
@@ -204,7 +204,7 @@ fn a_corrupted_end_of_the_only_copy_is_refused() {
     writer.sync();
     drop(writer);
     corrupt_last_record(&disk);
-    let replicas = GroupStore::inline(disk, config()).map(|(store, _)| store.replicas());
+    let replicas = GroupStore::open_inline(disk, config()).map(|(store, _)| store.replicas());
     assert!(replicas.is_err(), "{replicas:?}");
 }
 
@@ -213,8 +213,8 @@ fn a_snapshot_keeps_only_the_entries_that_continue_it() {
     for (term, rest) in [(1, vec![entry(6)]), (2, vec![])] {
         let disk = Memory::new();
         let mut writer = Writer::new(open(&disk));
-        writer.append(Record::Raft(IDLE, voted(2)));
-        writer.append(Record::Raft(IDLE, snapshot(5, term)));
+        writer.append(Record::Raft { replica: IDLE, record: voted(2) });
+        writer.append(Record::Raft { replica: IDLE, record: snapshot(5, term) });
         writer.sync();
         drop(writer);
         assert_eq!(live(&open(&disk)), [vec![voted(2), snapshot(5, term)], rest].concat());
@@ -229,7 +229,7 @@ fn a_replica_that_begins_after_a_snapshot_is_restored_there() {
     let made = Raft::after_snapshot(config.clone(), (meta(9, 4), "s".into()), Index(9), 1, now);
     let mut raft = made.expect("it is valid");
     while let Some(Output::Persist { write, record }) = raft.poll_output() {
-        store.append(write, Record::Raft(IDLE, record)).expect("the log is open");
+        store.append(write, Record::Raft { replica: IDLE, record }).expect("the log is open");
     }
     let restored = store.restore(config, Index(9), 2, now).expect("it is intact");
     assert_eq!(restored.map(|it| it.status()), Some(raft.status()));
@@ -276,6 +276,6 @@ fn neither_store_starts_from_the_log_of_the_other() {
     store.append(WriteId(1), voted(1)).expect("the log is open");
     block_on(store.sync()).expect("the disk works");
     drop(store);
-    let error = GroupStore::inline(disk, config()).expect_err("it is of another kind");
+    let error = GroupStore::open_inline(disk, config()).expect_err("it is of another kind");
     assert!(format!("{error:?}").contains("version"), "{error:?}");
 }

@@ -12,12 +12,12 @@ mod store;
 mod stores;
 
 pub use error::{AppendError, ReadError};
-pub use quorate_host::{Config, NodeId, RequestError, StartError, StopError};
+pub use quorate_host::{Config, NodeId, RequestError, StartError, Status, StopError};
 #[cfg(feature = "tls")]
 pub use quorate_host::{TlsConfig, TlsStage};
 pub use replica::{Appended, Replica};
-pub use start::Options;
-pub use status::Status;
+pub use start::ReplicaConfig;
+pub use status::ReplicaStatus;
 pub use store::{Store, StoreStatus};
 
 /// The parts without threads, for the simulation and the fuzz targets. They may change at any time.

@@ -20,7 +20,7 @@ mod status;
 pub use config::Config;
 pub use delivery::{Delivery, Event};
 pub use entries::{Entries, Entry};
-pub use error::{AppendError, HandOverError, RestoreError, Unfinished};
+pub use error::{AppendError, RestoreError, TransferError, Unfinished};
 #[cfg(feature = "wal")]
 pub use log_store::{LogStore, OpenError};
 pub use message::Message;

@@ -177,7 +177,7 @@ fn a_refused_append_changes_nothing() {
     cluster.append(1, "one", Copies::One);
     for (id, text, copies, expected) in [
         (2, "", Copies::One, AppendError::NotPrimary { primary: Some(NodeId(1)) }),
-        (1, "four", Copies::One, AppendError::TooLarge { bytes: 4, max_entry_bytes: 3 }),
+        (1, "four", Copies::One, AppendError::TooLarge { bytes: 4, max: 3 }),
         (1, "", Copies::Number(0), AppendError::Impossible { needed: 0, replicas: 2 }),
         (1, "", Copies::All, AppendError::Impossible { needed: 3, replicas: 2 }),
         (1, "", Copies::One, AppendError::Full),

@@ -22,7 +22,7 @@ pub(crate) fn story_with_every_message() -> Cluster {
     cluster.command(2, |replica, now| replica.compact(now, Index(2)));
     cluster.wipe(1);
     cluster.start(1);
-    cluster.command(2, |replica, now| replica.hand_over(now, NodeId(1))).unwrap();
+    cluster.command(2, |replica, now| replica.transfer(now, NodeId(1))).unwrap();
     cluster
 }
 

@@ -1,6 +1,6 @@
 //! Changes of the primary, and the repair of logs after them.
 
-use quorate_replication::primary::{AppendError, Delivery, HandOverError, Index, Unfinished};
+use quorate_replication::primary::{AppendError, Delivery, Index, TransferError, Unfinished};
 use quorate_replication::{Copies, Generation, NodeId, Protocol as _};
 
 use crate::cluster::{Authority, Cluster};
@@ -127,16 +127,16 @@ fn the_sync_of_a_cut_entry_confirms_no_other_entry() {
 }
 
 #[test]
-fn a_hand_over_loses_no_append_and_leaves_none_unfinished() {
+fn a_transfer_loses_no_append_and_leaves_none_unfinished() {
     let mut cluster = Cluster::new(3);
     cluster.cut.insert((1, 2));
     cluster.stalled.insert(3);
     cluster.append(1, "a", Copies::One);
     let index = cluster.append(1, "b", Copies::All);
-    let hand_over = |cluster: &mut Cluster, to| cluster.command(1, |it, now| it.hand_over(now, to));
+    let transfer = |cluster: &mut Cluster, to| cluster.command(1, |it, now| it.transfer(now, to));
     let to = NodeId(4);
-    assert_eq!(hand_over(&mut cluster, to), Err(HandOverError::NotInSync { to }));
-    assert_eq!(hand_over(&mut cluster, NodeId(2)), Ok(()));
+    assert_eq!(transfer(&mut cluster, to), Err(TransferError::NotInSync { to }));
+    assert_eq!(transfer(&mut cluster, NodeId(2)), Ok(()));
     let refused = AppendError::NotPrimary { primary: Some(NodeId(2)) };
     assert_eq!(cluster.try_append(1, "c", Copies::One), Err(refused));
     cluster.cut.clear();
@@ -149,10 +149,10 @@ fn a_hand_over_loses_no_append_and_leaves_none_unfinished() {
 }
 
 #[test]
-fn a_hand_over_without_the_authority_lapses() {
+fn a_transfer_without_the_authority_lapses() {
     let mut cluster = Cluster::new(2);
     cluster.authority = Authority::Unreachable;
-    cluster.command(1, |replica, now| replica.hand_over(now, NodeId(2))).unwrap();
+    cluster.command(1, |replica, now| replica.transfer(now, NodeId(2))).unwrap();
     cluster.run(5);
     cluster.append(1, "a", Copies::All);
     cluster.authority = Authority::Working;
@@ -182,10 +182,10 @@ fn a_sole_primary_with_a_full_disk_refuses_appends() {
 }
 
 #[test]
-fn a_late_hand_over_loses_no_later_append() {
+fn a_late_transfer_loses_no_later_append() {
     let mut cluster = Cluster::new(3);
     cluster.authority = Authority::Unreachable;
-    cluster.command(1, |replica, now| replica.hand_over(now, NodeId(2))).unwrap();
+    cluster.command(1, |replica, now| replica.transfer(now, NodeId(2))).unwrap();
     cluster.run(5);
     cluster.dropped_text = Some("-> n2 Push");
     cluster.append(1, "a", Copies::Quorum);

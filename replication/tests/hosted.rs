@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use quorate::{Node, StateMachine};
-use quorate_replication::hosted::{Options, ReadError, Replica, RequestError, StartError};
+use quorate_replication::hosted::{ReadError, Replica, ReplicaConfig, RequestError, StartError};
 use quorate_replication::primary::{Index, Role, Roles};
 use quorate_replication::{Bytes, Certainty as _, Copies, NodeId};
 use serde::{Deserialize, Serialize};
@@ -73,7 +73,7 @@ async fn an_operator_moves_the_primary_and_makes_a_witness() {
     assert!(is_refused(replicas[1].set_replicas([2, 3].map(NodeId)).await));
     assert!(is_refused(replicas[1].set_replicas([1, 9].map(NodeId)).await));
 
-    replicas[0].hand_over(NodeId(2)).await.unwrap();
+    replicas[0].transfer(NodeId(2)).await.unwrap();
     let error = replicas[0].append("b".into(), Copies::One).await.unwrap_err();
     assert_eq!(error.primary(), Some(NodeId(2)));
     replicas[1].set_replicas([2, 3].map(NodeId)).await.unwrap();
@@ -81,7 +81,7 @@ async fn an_operator_moves_the_primary_and_makes_a_witness() {
     assert!(matches!(ends(replicas[0].read(Index(2))).await, Err(ReadError::NotAReplica)));
 
     assert!(is_refused(replicas[1].set_replicas([1, 2].map(NodeId)).await), "n1 lacks the log");
-    replicas[1].hand_over(NodeId(3)).await.unwrap();
+    replicas[1].transfer(NodeId(3)).await.unwrap();
     until(async || replicas[0].primary().await == Ok(NodeId(3))).await;
 }
 
@@ -195,7 +195,7 @@ async fn a_failing_authority_is_named_and_asked_again() {
     assert!(!replica.status().to_string().contains("no route"));
 }
 
-fn quick(options: &mut Options) {
+fn quick(options: &mut ReplicaConfig) {
     options.replica.heartbeat_interval = Duration::from_millis(100);
     options.replica.primary_timeout = Duration::from_secs(2);
     options.replica.max_lag = Duration::from_secs(4);

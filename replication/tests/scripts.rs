@@ -4,7 +4,7 @@
 //! ```text
 //! nodes 3                      a new log, whose primary is n1
 //! append n1 a copies=all       also `one`, `quorum`, or a number
-//! compact n1 3, hand_over n1 n2, take_over n2
+//! compact n1 3, transfer n1 n2, take_over n2
 //! crash n1, restart n1, wipe n1, isolate n1, cut_from_authority n1, heal
 //! run 5s, status
 //! ```
@@ -36,9 +36,9 @@ impl Runner for Cluster {
                 let index = Index(number(second)?);
                 self.command(first, |replica, now| replica.compact(now, index));
             }
-            "hand_over" => {
+            "transfer" => {
                 let to = NodeId(number(second)?);
-                self.command(first, |replica, now| replica.hand_over(now, to))?;
+                self.command(first, |replica, now| replica.transfer(now, to))?;
             }
             "take_over" => self.command(first, |replica, now| replica.take_over(now)),
             "crash" => self.crash(first),

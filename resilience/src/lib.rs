@@ -50,4 +50,4 @@ pub use rate::{Gcra, Keyed, Quota, SlidingWindow};
 pub use rejected::{Error, Reason, Rejected};
 pub use shed::{Codel, Shedder};
 
-pub use quorate_core::{self, Instant};
+pub use quorate_core::{self, Certainty, Instant};

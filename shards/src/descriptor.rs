@@ -1,5 +1,7 @@
 //! The keys and the members of a range.
 
+use std::fmt;
+
 use bytes::Bytes;
 use quorate_consensus::groups::ReplicaId;
 use quorate_consensus::{Membership, NodeId};
@@ -11,8 +13,8 @@ use crate::form::record;
 #[derive(Clone, Debug, Eq, PartialEq)]
 #[non_exhaustive]
 pub struct RangeInfo {
-    /// The number of the range. The lower half of a split keeps it.
-    pub id: u32,
+    /// The id of the range.
+    pub id: RangeId,
     /// Its keys. In a hashed layout, the bounds are hashes of 8 bytes.
     pub keys: KeyRange,
     /// The nodes whose replicas vote.
@@ -20,6 +22,10 @@ pub struct RangeInfo {
     /// Whether the range splits, or moves a replica.
     pub is_changing: bool,
 }
+
+/// Names a range. The lower half of a split keeps its id.
+#[derive(Clone, Copy, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+pub struct RangeId(pub u32);
 
 /// The first key of a range never changes, and identifies the range in messages.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
@@ -36,6 +42,7 @@ pub(crate) struct Descriptor {
 
 record!(Descriptor { id, keys, epoch, voters, others });
 record!(NodeId { 0 });
+record!(RangeId { 0 });
 record!(RangeInfo { id, keys, nodes, is_changing });
 
 impl Descriptor {
@@ -77,5 +84,11 @@ impl Descriptor {
 
     pub(crate) const fn is_empty(&self) -> bool {
         self.epoch == 0
+    }
+}
+
+impl fmt::Display for RangeId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
     }
 }

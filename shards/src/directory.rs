@@ -10,7 +10,7 @@ use bytes::Bytes;
 use imbl::{OrdMap, OrdSet};
 use quorate_consensus::groups::ReplicaId;
 
-use crate::descriptor::{Descriptor, RangeInfo};
+use crate::descriptor::{Descriptor, RangeId, RangeInfo};
 use crate::form::{choice, record};
 use crate::identity::{FOUNDING_NUMBER, Genesis};
 use crate::layout::Layout;
@@ -199,7 +199,12 @@ impl Listing {
         let Descriptor { id, keys, voters, .. } = &self.descriptor;
         let mut nodes = Vec::from_iter(voters.iter().map(|voter| voter.home()));
         nodes.sort_unstable();
-        RangeInfo { id: *id, keys: keys.clone(), nodes, is_changing: self.operation.is_some() }
+        RangeInfo {
+            id: RangeId(*id),
+            keys: keys.clone(),
+            nodes,
+            is_changing: self.operation.is_some(),
+        }
     }
 }
 

@@ -97,15 +97,15 @@ impl Node {
         self.begin(1, move |relay, dispatcher, now| {
             dispatcher.callers.insert(relay.ask(now, key, Request::Read { read }, within), caller);
         })?;
-        decode_result(receiver.await.unwrap_or(Err(ClientError::Busy))?)
+        decode_result(receiver.await.unwrap_or(Err(ClientError::Full))?)
     }
 
     pub(crate) async fn inspect<T: Send + 'static>(
         &self,
         look: impl FnOnce(&mut Relay) -> T + Send + 'static,
     ) -> Result<T, ClientError> {
-        let call = self.handle.with(|relay, _, _| look(relay)).map_err(|_| ClientError::Busy)?;
-        call.await.map_err(|_| ClientError::Busy)
+        let call = self.handle.with(|relay, _, _| look(relay)).map_err(|_| ClientError::Full)?;
+        call.await.map_err(|_| ClientError::Full)
     }
 
     pub(crate) fn stop(&self) {
@@ -133,8 +133,8 @@ impl Node {
         let add = |open: usize| (open < self.setup.config.max_requests).then_some(open + count);
         self.open
             .fetch_update(Ordering::Relaxed, Ordering::Relaxed, add)
-            .map_err(|_| ClientError::Busy)?;
-        self.handle.with(open).map(drop).map_err(|_| ClientError::Busy)
+            .map_err(|_| ClientError::Full)?;
+        self.handle.with(open).map(drop).map_err(|_| ClientError::Full)
     }
 
     fn check_scan(&self, end: &[u8], max_keys: u64) -> Result<(), ClientError> {

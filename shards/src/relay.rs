@@ -29,7 +29,7 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_consensus::groups::{self, Groups, Of, ReplicaId};
+use quorate_consensus::groups::{self, Groups, OfReplica, ReplicaId};
 use quorate_consensus::raft::{self, Raft};
 use quorate_core::{FetchId, Instant, NodeId, Output, OutputOf, Protocol, SplitMix64, WriteId};
 
@@ -234,7 +234,7 @@ impl Relay {
 impl Protocol for Relay {
     type Message = Message;
     type Record = groups::Record;
-    type Query = Of<raft::Query>;
+    type Query = OfReplica<raft::Query>;
     type Answer = raft::Answer;
     type Delivery = Delivery;
     type Event = Infallible;
@@ -313,10 +313,12 @@ impl Protocol for Relay {
                 Some(Output::Fetch { fetch, query }) => {
                     return Some(Output::Fetch { fetch, query });
                 }
-                Some(Output::Deliver(Of(id, delivery))) => {
+                Some(Output::Deliver(OfReplica { replica: id, output: delivery })) => {
                     self.handle_delivery(id.number, delivery);
                 }
-                Some(Output::Event(Of(id, event))) => self.handle_event(id.number, event),
+                Some(Output::Event(OfReplica { replica: id, output: event })) => {
+                    self.handle_event(id.number, event);
+                }
                 None if self.asking.is_review_due => self.review_requests(),
                 None if self.works.is_empty() => return self.next_notes(),
                 None => self.duties.push_back(Duty::Work(std::mem::take(&mut self.works))),

@@ -33,7 +33,7 @@ use crate::{KeyRange, Layout, Page, RangeInfo};
 ///
 /// Requests end with a [`ClientError`], because another node may serve them. After
 /// [`Unknown`](ClientError::Unknown), a write may or may not have been applied. A node that has
-/// stopped answers [`Busy`](ClientError::Busy).
+/// stopped answers [`Full`](ClientError::Full).
 pub struct Shards<S: Machine> {
     running: Running<Remote>,
     queries: Arc<Queries<S>>,

@@ -12,7 +12,7 @@ use bytes::Bytes;
 use quorate::parts::{Buffered, Table, decode_result, encode_request};
 use quorate::store::Store;
 use quorate::{ClientError, Config, Machine, Query, StartError, Status, StopError};
-use quorate_consensus::groups::{self, Groups, Of};
+use quorate_consensus::groups::{self, Groups, OfReplica};
 use quorate_consensus::raft;
 use quorate_core::{Disk, FetchId, Instant, NodeId, OutputOf, Protocol, SplitMix64, WriteId};
 use quorate_raft_store::GroupStore;
@@ -230,7 +230,7 @@ impl<S: Machine> Core<S> {
 impl<S: Machine> Protocol for Core<S> {
     type Message = Message;
     type Record = groups::Record;
-    type Query = Of<raft::Query>;
+    type Query = OfReplica<raft::Query>;
     type Answer = raft::Answer;
     type Delivery = Delivery;
     type Event = Infallible;

@@ -2,15 +2,15 @@
 
 mod access;
 mod collection;
+mod config;
 mod driver;
 mod handle;
-mod options;
 mod rows;
 mod time;
 mod transaction;
 
+pub use config::{Clock, TransactionsConfig};
 pub use handle::Transactions;
-pub use options::{Clock, Options};
 pub use quorate_clocks::SystemSource;
 pub use quorate_transactions::percolator::Error;
 pub use quorate_transactions::{Conflict, Isolation, Timestamp};

@@ -13,11 +13,11 @@ use quorate::store::{Order, Store as _};
 use quorate_core::Wire as _;
 use quorate_redb::Redb;
 use quorate_shards::transactions::{
-    Clock, Conflict, Error, Isolation, Options, Rows, SystemSource, Timestamp, Transaction,
-    Transactions,
+    Clock, Conflict, Error, Isolation, Rows, SystemSource, Timestamp, Transaction, Transactions,
+    TransactionsConfig,
 };
 use quorate_shards::{Client, KeyRange, Layout, Shards};
-use quorate_transactions::percolator::{Lock, Owner, Write};
+use quorate_transactions::percolator::{ClientId, Lock, Owner, Write};
 
 use crate::cluster::{Cluster, Text, pause, run};
 
@@ -115,7 +115,7 @@ fn a_commit_is_after_all_snapshots_that_began_before_it() {
         fill(&db, 0..1).await;
         let mut reader = db.begin(Isolation::Snapshot).await.unwrap();
         writer.put("k", "v").unwrap();
-        assert!(writer.commit().await.unwrap() > reader.start());
+        assert!(writer.commit().await.unwrap() > reader.snapshot());
         assert_eq!(reader.get("k").await, Ok(None));
     });
 }
@@ -128,7 +128,7 @@ fn a_snapshot_at_another_node_has_the_last_commit() {
         let reader = Transactions::new(cluster.nodes[&2].clone(), options(HOUR));
         for _ in 0..20 {
             let committed = fill(&writer, 0..1).await;
-            assert!(reader.begin(Isolation::Snapshot).await.unwrap().start() >= committed);
+            assert!(reader.begin(Isolation::Snapshot).await.unwrap().snapshot() >= committed);
         }
     });
 }
@@ -138,7 +138,7 @@ fn the_collector_completes_the_commit_of_a_dead_client_in_a_hashed_layout() {
     run(async {
         let cluster = cluster(1, Layout::hashed(4)).await;
         let db = open(&cluster, HOUR);
-        let owner = Owner { start: fill(&db, 0..1).await, client: 1 };
+        let owner = Owner { start: fill(&db, 0..1).await, client: ClientId(1) };
         let at = fill(&db, 0..1).await;
         let prewrite = |primary: Option<&'static str>| {
             let lock = Lock { owner, primary: primary.map(Bytes::from), expires: at };
@@ -397,8 +397,8 @@ fn open(cluster: &Cluster<Rows>, retention: Duration) -> Transactions {
     Transactions::new(cluster.nodes[&1].clone(), options(retention))
 }
 
-fn options(retention: Duration) -> Options {
-    let mut options = Options::default();
+fn options(retention: Duration) -> TransactionsConfig {
+    let mut options = TransactionsConfig::default();
     options.retention = retention;
     options.timeout = Duration::from_secs(60);
     options

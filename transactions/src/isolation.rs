@@ -48,10 +48,10 @@ pub enum Conflict {
     Expired,
     /// The transaction has read and written more than its limit allows. A new attempt fails in the
     /// same way: split the work, or raise the limit.
-    #[error("the transaction is larger than {max_bytes} bytes: split it, or raise the limit")]
+    #[error("the transaction is larger than {max} bytes: split it, or raise the limit")]
     TooLarge {
         /// The limit.
-        max_bytes: usize,
+        max: usize,
     },
     /// A read-only transaction has tried to write. A new attempt fails in the same way.
     #[error("the transaction is read-only: begin one that may write")]

@@ -15,7 +15,7 @@ mod transaction;
 
 pub use self::config::Config;
 pub use self::prepared::Prepared;
-pub use self::range::KeyRange;
+pub use self::range::KeyBounds;
 pub use self::state::Stats;
 pub use self::store::Store;
 pub use self::transaction::Transaction;

@@ -219,12 +219,22 @@ pub enum Event {
     /// [`resolve`](TwoPhaseCommit::resolve) at the participant. The participant reports this once
     /// in each generation, and the coordinator at each repeat of the vote. A coordinator that was
     /// replaced on a shared log may report it, too, before its next write fails.
-    Orphaned(TransactionId, NodeId),
+    Orphaned {
+        /// The transaction.
+        id: TransactionId,
+        /// The node that has voted.
+        participant: NodeId,
+    },
     /// The transaction is committed, but this participant has lost the log with its vote and its
     /// redo. The coordinator keeps the transaction: start the participant on that log, or repair
     /// its data and call [`forget`](TwoPhaseCommit::forget) there. The participant reports this
     /// once in each generation, and the coordinator at each repeat of the commit.
-    LostVote(TransactionId, NodeId),
+    LostVote {
+        /// The transaction.
+        id: TransactionId,
+        /// The node that has voted.
+        participant: NodeId,
+    },
 }
 
 /// What a node knows about a transaction.
@@ -475,8 +485,12 @@ impl fmt::Display for Event {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Mixed(id, node) => write!(f, "Mixed transaction={id} participant={node}"),
-            Self::Orphaned(id, node) => write!(f, "Orphaned transaction={id} participant={node}"),
-            Self::LostVote(id, node) => write!(f, "LostVote transaction={id} participant={node}"),
+            Self::Orphaned { id, participant } => {
+                write!(f, "Orphaned transaction={id} participant={participant}")
+            }
+            Self::LostVote { id, participant } => {
+                write!(f, "LostVote transaction={id} participant={participant}")
+            }
         }
     }
 }

@@ -164,7 +164,7 @@ async fn an_operator_ends_the_transaction_of_a_lost_coordinator() {
     config.accept_lost_records = true;
     let _coordinator = Participant::<Account>::start(config).await.unwrap();
     until(async || !payer.status().warnings.is_empty()).await;
-    let [Event::Orphaned(id, _)] = payer.incidents().await.unwrap()[..] else {
+    let [Event::Orphaned { id, .. }] = payer.incidents().await.unwrap()[..] else {
         panic!("no orphan")
     };
     assert_eq!(payer.in_doubt().await, Ok([(id, -80)].into()));

@@ -7,7 +7,7 @@ use std::ops::Bound;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use quorate_transactions::Bytes;
-use quorate_transactions::mvcc::{Config, Conflict, KeyRange, Stats, Store, Transaction};
+use quorate_transactions::mvcc::{Config, Conflict, KeyBounds, Stats, Store, Transaction};
 
 fn store_with(change: impl FnOnce(&mut Config)) -> Store {
     let mut config = Config::default();
@@ -15,7 +15,7 @@ fn store_with(change: impl FnOnce(&mut Config)) -> Store {
     Store::with_config(config)
 }
 
-fn keys(transaction: &mut Transaction, range: impl KeyRange) -> String {
+fn keys(transaction: &mut Transaction, range: impl KeyBounds) -> String {
     let pairs = transaction.scan(range).unwrap();
     pairs.iter().map(|(key, _)| key.escape_ascii().to_string()).collect()
 }
@@ -135,10 +135,10 @@ fn a_transaction_above_its_size_is_refused_at_once() {
                 access(t, [1, number])
             })
         });
-        assert_eq!(result, Err(Conflict::TooLarge { max_bytes: 1000 }));
+        assert_eq!(result, Err(Conflict::TooLarge { max: 1000 }));
         assert!(calls <= 16, "{calls}");
     }
-    assert_eq!(store.begin().put("k", [0; 1001]), Err(Conflict::TooLarge { max_bytes: 1000 }));
+    assert_eq!(store.begin().put("k", [0; 1001]), Err(Conflict::TooLarge { max: 1000 }));
     assert_eq!(store.begin().scan(..), Ok(Vec::new()));
 }
 

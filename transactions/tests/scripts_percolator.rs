@@ -21,7 +21,7 @@ use goldenscript::{Argument, Command, Context, Runner};
 use quorate_core::Instant;
 use quorate_transactions::Bytes;
 use quorate_transactions::percolator::{
-    Call, Caller as _, Client, Conflict, Error, Isolation, Request, Span, Write,
+    Call, Caller as _, Client, Conflict, Error, Isolation, KeyRange, Request, Write,
 };
 
 use crate::cluster::{Outcome, duration};
@@ -130,9 +130,9 @@ impl Story {
                 Some(value) => format!("{key} = {}", value.escape_ascii()),
                 None => format!("{key} absent"),
             }),
-            ["scan"] => session.scan(network, Span::default()),
+            ["scan"] => session.scan(network, KeyRange::default()),
             ["scan", first, end] => {
-                session.scan(network, Span { first: bytes(first), end: Some(bytes(end)) })
+                session.scan(network, KeyRange { first: bytes(first), end: Some(bytes(end)) })
             }
             ["put"] => session.write(pairs.iter().map(|(key, value)| (*key, Some(*value)))),
             ["delete", key] => session.write([(key, None)]),
@@ -168,8 +168,8 @@ impl Story {
 }
 
 impl Session {
-    fn scan(&mut self, network: &mut Network, span: Span) -> Result<String, Error> {
-        Ok(show(&network.scan(&mut self.client, span, 100)?))
+    fn scan(&mut self, network: &mut Network, range: KeyRange) -> Result<String, Error> {
+        Ok(show(&network.scan(&mut self.client, range, 100)?))
     }
 
     fn write<'a>(

@@ -47,9 +47,11 @@ pub use driver::{Application, DriveError, drive};
 pub use frame::{Decoder, Frame, FrameError, Hello, HelloError};
 pub use host::{Call, CommandError, Handle, Host};
 pub use memory::{Memory, Network};
-pub use multiplexer::{Channel, Multiplexer, MultiplexerConfig, MultiplexerStats};
+pub use multiplexer::{Channel, ChannelId, Multiplexer, MultiplexerConfig, MultiplexerStats};
 pub use pipeline::{Order, Pipeline};
-pub use quorate_core::{self, Closed, Instant, NodeId, Protocol, Runtime, Timer, Transport};
+pub use quorate_core::{
+    self, Certainty, Closed, Instant, NodeId, Protocol, Runtime, Timer, Transport,
+};
 #[cfg(feature = "smol")]
 pub use runtime::smol::{Smol, SmolTimer};
 #[cfg(feature = "tokio")]

@@ -13,7 +13,7 @@ use quorate_core::{NodeId, Transport};
 use self::inboxes::Inboxes;
 use crate::driver::yield_now;
 
-pub use self::channel::Channel;
+pub use self::channel::{Channel, ChannelId};
 
 /// Shares one [`Transport`] among many cores, such as the partitions of a broker. Cheap to clone.
 ///
@@ -36,7 +36,7 @@ pub use self::channel::Channel;
 /// # Examples
 ///
 /// ```
-/// use quorate_transport::{Closed, Multiplexer, Network, NodeId, Transport};
+/// use quorate_transport::{ChannelId, Closed, Multiplexer, Network, NodeId, Transport};
 ///
 /// #[tokio::main]
 /// async fn main() -> Result<(), Closed> {
@@ -46,11 +46,11 @@ pub use self::channel::Channel;
 ///         tokio::spawn(routing);
 ///         multiplexer
 ///     });
-///     let orders = second.open(7);
-///     let payments = second.open(8);
+///     let orders = second.open(ChannelId(7));
+///     let payments = second.open(ChannelId(8));
 ///
-///     first.open(7).send(NodeId(2), "order".into()).await;
-///     first.open(8).send(NodeId(2), "payment".into()).await;
+///     first.open(ChannelId(7)).send(NodeId(2), "order".into()).await;
+///     first.open(ChannelId(8)).send(NodeId(2), "payment".into()).await;
 ///
 ///     // The unread order does not hold up the payment.
 ///     assert_eq!(payments.recv().await?, (NodeId(1), "payment".into()));
@@ -133,12 +133,12 @@ impl<T> Multiplexer<T> {
     /// Frames that are still in the network may reach the new channel. So do not reuse an id for
     /// an unrelated core.
     #[must_use]
-    pub fn open(&self, id: u64) -> Channel<T> {
+    pub fn open(&self, id: ChannelId) -> Channel<T> {
         Channel::new(self.clone(), self.change(|inboxes| inboxes.open(id)))
     }
 
     /// Closes the channel `id`, if it is open, and drops its waiting frames.
-    pub fn close(&self, id: u64) {
+    pub fn close(&self, id: ChannelId) {
         self.change(|inboxes| inboxes.close(id));
     }
 
@@ -155,7 +155,7 @@ impl<T> Multiplexer<T> {
     }
 
     fn route(&self, from: NodeId, mut frame: Bytes) {
-        let Ok(id) = frame.try_get_u64_le() else {
+        let Ok(id) = frame.try_get_u64_le().map(ChannelId) else {
             self.inboxes.lock().stats.malformed += 1;
             return;
         };

@@ -204,12 +204,7 @@ impl Tls {
     /// Checks the certificate of this process as a peer with the same authorities would now: for a
     /// client, and with `is_server` also for a server. Call it before [`renew`](Self::renew), to
     /// find certificates that would lock this process out. Configurations of rustls always pass.
-    ///
-    /// # Errors
-    ///
-    /// [`TlsError::Certificate`] if it is from another authority, is not valid yet, or does not
-    /// allow one of these uses.
-    pub fn check_own(&self, is_server: bool) -> Result<(), TlsError> {
+    pub(crate) fn check_own(&self, is_server: bool) -> Result<(), TlsError> {
         let sides = self.sides();
         let Some(verify) = &sides.verify else { return Ok(()) };
         let chain = self.own_chain();

@@ -8,7 +8,8 @@ use futures::task::SpawnExt as _;
 use proptest::prelude::*;
 use quorate_sim::kit;
 use quorate_transport::{
-    Bytes, Channel, Closed, Memory, Multiplexer, MultiplexerConfig, Network, NodeId, Transport,
+    Bytes, Channel, ChannelId, Closed, Memory, Multiplexer, MultiplexerConfig, Network, NodeId,
+    Transport,
 };
 
 #[test]
@@ -18,7 +19,7 @@ fn a_channel_passes_the_test_kit() {
         [LOCAL, PEER].map(|id| {
             let (multiplexer, routing) = Multiplexer::new(network.join(id));
             smol::spawn(routing).detach();
-            (id, multiplexer.open(7))
+            (id, multiplexer.open(ChannelId(7)))
         })
     };
     kit::transport::check(make).expect_passed();
@@ -27,14 +28,14 @@ fn a_channel_passes_the_test_kit() {
 #[test]
 fn a_frame_begins_with_the_id_of_its_channel() {
     let pair = Pair::new(4, 4);
-    block_on(pair.multiplexer.open(0x0102).send(PEER, "hi".into()));
+    block_on(pair.multiplexer.open(ChannelId(0x0102)).send(PEER, "hi".into()));
     assert_eq!(block_on(pair.peer.recv()), Ok((LOCAL, "\x02\x01\0\0\0\0\0\0hi".into())));
 }
 
 #[test]
 fn short_frames_and_those_for_unknown_channels_are_counted() {
     let mut pair = Pair::new(4, 4);
-    let channel = pair.multiplexer.open(0);
+    let channel = pair.multiplexer.open(ChannelId(0));
     for length in 0..8 {
         pair.send_raw(vec![0; length].into());
     }
@@ -48,7 +49,7 @@ fn short_frames_and_those_for_unknown_channels_are_counted() {
 #[test]
 fn a_stalled_channel_keeps_its_newest_frames_and_delays_no_other() {
     let mut pair = Pair::new(2, 100);
-    let [stalled, working] = [1, 2].map(|id| pair.multiplexer.open(id));
+    let [stalled, working] = [1, 2].map(|id| pair.multiplexer.open(ChannelId(id)));
     for frame in ["a", "b", "c", "d", "e"] {
         pair.send(1, frame.as_bytes());
         pair.send(2, frame.as_bytes());
@@ -62,7 +63,7 @@ fn a_stalled_channel_keeps_its_newest_frames_and_delays_no_other() {
 #[test]
 fn the_longest_backlog_makes_room_at_the_total_limit() {
     let mut pair = Pair::new(4, 4);
-    let [long, short, new] = [1, 2, 3].map(|id| pair.multiplexer.open(id));
+    let [long, short, new] = [1, 2, 3].map(|id| pair.multiplexer.open(ChannelId(id)));
     for (id, frame) in [(2, b"a"), (1, b"b"), (1, b"c"), (1, b"d"), (3, b"e")] {
         pair.send(id, frame);
     }
@@ -74,7 +75,7 @@ fn the_longest_backlog_makes_room_at_the_total_limit() {
 #[test]
 fn a_backlog_does_not_keep_receive_buffers_alive() {
     let mut pair = Pair::new(100, 100);
-    let _stalled = pair.multiplexer.open(0);
+    let _stalled = pair.multiplexer.open(ChannelId(0));
     let buffers: Vec<Bytes> = (0..50).map(|_| vec![0; 4096].into()).collect();
     for buffer in &buffers {
         pair.send_raw(buffer.slice(..9));
@@ -85,9 +86,9 @@ fn a_backlog_does_not_keep_receive_buffers_alive() {
 #[test]
 fn a_replaced_channel_cannot_disturb_its_successor() {
     let mut pair = Pair::new(4, 4);
-    let former = pair.multiplexer.open(1);
+    let former = pair.multiplexer.open(ChannelId(1));
     pair.send(1, b"a");
-    let successor = pair.multiplexer.open(1);
+    let successor = pair.multiplexer.open(ChannelId(1));
     pair.send(1, b"b");
     assert_eq!(former.recv().now_or_never(), Some(Err(Closed)));
     block_on(former.send(PEER, "late".into()));
@@ -99,13 +100,13 @@ fn a_replaced_channel_cannot_disturb_its_successor() {
 #[test]
 fn each_way_of_closing_wakes_the_receiver() {
     let ways: [fn(&Pair); 3] = [
-        |pair| pair.multiplexer.close(1),
-        |pair| drop(pair.multiplexer.open(1)),
+        |pair| pair.multiplexer.close(ChannelId(1)),
+        |pair| drop(pair.multiplexer.open(ChannelId(1))),
         |pair| drop(pair.network.join(LOCAL)),
     ];
     for close in ways {
         let mut pair = Pair::new(4, 4);
-        let channel = pair.multiplexer.open(1);
+        let channel = pair.multiplexer.open(ChannelId(1));
         let receiver = pair.tasks.spawner().spawn_with_handle(async move { channel.recv().await });
         pair.tasks.run_until_stalled();
         close(&pair);
@@ -117,9 +118,9 @@ fn each_way_of_closing_wakes_the_receiver() {
 #[test]
 fn dropping_the_routing_closes_present_and_later_channels() {
     let (multiplexer, routing) = Multiplexer::new(Network::new().join(LOCAL));
-    let present = multiplexer.open(1);
+    let present = multiplexer.open(ChannelId(1));
     drop(routing);
-    for channel in [present, multiplexer.open(2)] {
+    for channel in [present, multiplexer.open(ChannelId(2))] {
         assert_eq!(channel.recv().now_or_never(), Some(Err(Closed)));
     }
 }
@@ -142,7 +143,7 @@ proptest! {
         frames in prop::collection::vec((0..8_u64, 0..400_usize), 1..200),
     ) {
         let mut pair = Pair::new(8, 12);
-        let channels: Vec<_> = (0..8).map(|id| pair.multiplexer.open(id)).collect();
+        let channels: Vec<_> = (0..8).map(|id| pair.multiplexer.open(ChannelId(id))).collect();
         for (id, length) in frames {
             pair.send(id, &vec![0; length]);
             prop_assert!(pair.multiplexer.stats().queued_bytes <= 12 * SMALL_FRAME_BYTES);

@@ -64,6 +64,7 @@ impl<D: Disk> Wal<D> {
     /// # Errors
     ///
     /// See [`OpenError`].
+    #[doc(hidden)]
     pub fn open_doubting(disk: D, config: Config) -> Result<(Self, Recovered, bool), OpenError> {
         let (wal, recovered, mark) = Self::open_with(disk, config, Marking::Enforced)?;
         Ok((wal, recovered, mark.is_some_and(|mark| mark.is_in_doubt())))
@@ -75,6 +76,7 @@ impl<D: Disk> Wal<D> {
     /// # Errors
     ///
     /// If the log is closed, or the disk fails. The doubt may then remain.
+    #[doc(hidden)]
     pub fn end_doubt(&self) -> io::Result<()> {
         self.check_open().map_err(io::Error::other)?;
         let disk = &self.shared().disk;

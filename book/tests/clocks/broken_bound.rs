@@ -5,7 +5,7 @@ use std::time::Duration;
 use quorate_book::{Picture, Sequence, assert_stated};
 use quorate_clocks::{TimeSource as _, Wait};
 use quorate_transactions::percolator::{
-    Answer, Call, Caller as _, Client, Config, Isolation, Reply, Shard, TimestampWait,
+    Answer, Call, Caller as _, Client, ClientId, Config, Isolation, Reply, Shard, TimestampWait,
 };
 
 use super::wall_clock;
@@ -24,7 +24,7 @@ fn scene(fast_millis: u64) -> Picture {
     sequence.fault(format!("n1 is {fast_millis} ms fast; n2 is right"));
 
     sequence.arrow("client", "n1", "put x = 1");
-    let mut writer = Client::begin(Config::default(), 1, NOW, Isolation::Serializable);
+    let mut writer = Client::begin(Config::default(), ClientId(1), NOW, Isolation::Serializable);
     run.answer(&mut writer, fast_millis);
     writer.put("x".into(), "1".into()).unwrap();
     writer.commit(NOW).unwrap();
@@ -32,9 +32,9 @@ fn scene(fast_millis: u64) -> Picture {
     sequence.arrow("n1", "client", format!("committed at {}", commit.millis()));
 
     sequence.arrow("client", "n2", "get x");
-    let mut reader = Client::begin(Config::default(), 2, NOW, Isolation::Serializable);
+    let mut reader = Client::begin(Config::default(), ClientId(2), NOW, Isolation::Serializable);
     run.answer(&mut reader, 0);
-    sequence.note("n2", format!("snapshot at {}", reader.start().millis()));
+    sequence.note("n2", format!("snapshot at {}", reader.snapshot().millis()));
     reader.get(NOW, ["x".into()]).unwrap();
     let is_seen = run.answer(&mut reader, 0) == Answer::Values(vec![Some("1".into())]);
     sequence.arrow("n2", "client", if is_seen { "1" } else { "absent" });

@@ -62,7 +62,7 @@ fn scene(is_sharded: bool) -> Picture {
 fn start(node: u64, layout: Layout) -> Core<OnDisk<Profile>> {
     let mut log = quorate_wal::Config::default();
     log.initial_state = node.to_le_bytes().to_vec().into();
-    let (log, _) = GroupStore::inline(Disk::new(), log).unwrap();
+    let (log, _) = GroupStore::open_inline(Disk::new(), log).unwrap();
     let config = Config::new(NodeId(node), "", (1..=6).map(|peer| (NodeId(peer), peer)));
     let options = Options {
         config,

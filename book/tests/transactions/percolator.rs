@@ -3,8 +3,8 @@
 use quorate_book::{Picture, Sequence, assert_stated, contrast};
 use quorate_core::{Bytes, Instant, NodeId, Output, Protocol as _};
 use quorate_transactions::percolator::{
-    Answer, Call, Caller as _, Client, Config, Isolation, Message, Read, Reply, Request, Response,
-    Shard, ShardConfig, Write,
+    Answer, Call, Caller as _, Client, ClientId, Config, Isolation, Message, Read, Reply, Request,
+    Response, Shard, ShardConfig, Write,
 };
 
 #[test]
@@ -29,7 +29,7 @@ fn scene(is_one_transaction: bool) -> Picture {
     }
     sequence.fault("the client dies");
 
-    let mut reader = Client::begin(Config::default(), 3, NOW, Isolation::Serializable);
+    let mut reader = Client::begin(Config::default(), ClientId(3), NOW, Isolation::Serializable);
     run(&mut shard, &mut reader, |_, _| {});
     let balances = ["ada", "bob"].map(|key| {
         reader.get(NOW, [key.into()]).unwrap();
@@ -72,7 +72,8 @@ fn draw(sequence: &mut Sequence, caller: &str, request: &Request, reply: &Reply)
 }
 
 fn committing(shard: &mut Shard, number: u64, writes: &[(&'static str, &'static str)]) -> Client {
-    let mut client = Client::begin(Config::default(), number, NOW, Isolation::Serializable);
+    let mut client =
+        Client::begin(Config::default(), ClientId(number), NOW, Isolation::Serializable);
     run(shard, &mut client, |_, _| {});
     for &(key, value) in writes {
         client.put(key.into(), value.into()).unwrap();

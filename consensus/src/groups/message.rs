@@ -71,6 +71,7 @@ impl Message {
     /// Drops each message of Raft for which `keep` returns `false`. It gets the numbers of the
     /// sender and of the receiver. An application whose snapshots only stand for data elsewhere
     /// drops them until it has that data.
+    #[doc(hidden)]
     pub fn retain(&mut self, mut keep: impl FnMut(u32, u32, &raft::Message) -> bool) {
         self.letters.retain(|letter| match &letter.body {
             Body::Raft(message) => keep(letter.from, letter.to, message),
@@ -79,6 +80,7 @@ impl Message {
     }
 
     /// Returns whether the frame has no message of a replica.
+    #[doc(hidden)]
     #[must_use]
     pub const fn is_empty(&self) -> bool {
         self.letters.is_empty()

@@ -19,6 +19,7 @@ impl Raft {
     /// # Errors
     ///
     /// [`RestoreError`] if `config` is invalid, or if a sole voter has applied later entries.
+    #[doc(hidden)]
     pub fn after_snapshot(
         config: Config,
         snapshot: (SnapshotMeta, Bytes),

@@ -22,7 +22,7 @@ impl Store {
     /// # Errors
     ///
     /// The errors of [`changes`](Self::changes).
-    pub fn changes_until(
+    pub(crate) fn changes_until(
         &self,
         keys: &Keys,
         first: Revision,

@@ -25,7 +25,7 @@ async fn a_remote_worker_waits_and_reads_dead_letters_in_pages() {
         let directory = tempfile::tempdir().unwrap();
         let member = WorkQueue::<String>::start(config(directory.path())).await.unwrap();
         let address = member.node().unwrap().status().await.unwrap().client_address;
-        let worker = WorkQueue::<String>::connect(ClientConfig::new(address)).unwrap();
+        let worker = WorkQueue::<String>::remote(ClientConfig::new(address)).unwrap();
         assert_eq!(worker.receive_within(NOW).await, Ok(None));
         let waiting = worker.with_visibility_timeout(600 * SECOND);
         let rejects = tokio::spawn(async move {
@@ -63,7 +63,7 @@ async fn the_address_or_directory_of_another_state_is_an_error_and_stays_intact(
         let core = ConsistentCore::start(config(directory.path())).await.unwrap();
         core.put("key", "value").await.unwrap();
         let address = core.node().status().await.unwrap().client_address;
-        let worker = WorkQueue::<u64>::connect(ClientConfig::new(address)).unwrap();
+        let worker = WorkQueue::<u64>::remote(ClientConfig::new(address)).unwrap();
         assert!(worker.send(7).await.unwrap_err().is_permanent());
         assert!(worker.receive().await.unwrap_err().is_permanent());
         core.stop().await;

@@ -206,7 +206,7 @@ impl fmt::Debug for Named {
 
 fn refusal(error: WriteError) -> RequestError {
     match error {
-        WriteError::Full { .. } => RequestError::Busy,
+        WriteError::Full { .. } => RequestError::Full,
         other => RequestError::refused(other),
     }
 }

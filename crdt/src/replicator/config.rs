@@ -59,12 +59,12 @@ pub enum WriteError {
     IdentityLost,
     /// An element, or a key with its value, does not fit into a record. Split it, or raise the
     /// limit at all nodes together with that of their storage.
-    #[error("an entry has {bytes} bytes, more than `max_entry_bytes` of {limit}")]
+    #[error("an entry has {bytes} bytes, more than `max_entry_bytes` of {max}")]
     TooLarge {
         /// The encoded size of the entry.
         bytes: usize,
         /// [`Config::max_entry_bytes`].
-        limit: usize,
+        max: usize,
     },
     /// An element, key or value is not the same after `encode` and `decode`, so peers and the log
     /// would have another one. Correct its implementation of `Wire`.

@@ -128,7 +128,7 @@ where
             return Ok(());
         }
         match delta.entries.iter().map(Delta::<T>::bytes_of_entry).find(|bytes| *bytes > limit) {
-            Some(bytes) => Err(WriteError::TooLarge { bytes, limit }),
+            Some(bytes) => Err(WriteError::TooLarge { bytes, max: limit }),
             None => Ok(()),
         }
     }

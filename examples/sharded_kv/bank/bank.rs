@@ -2,7 +2,7 @@
 
 use quorate::{Config, StartError};
 use quorate_redb::Redb;
-use quorate_shards::transactions::{Error, Options, Transaction, Transactions};
+use quorate_shards::transactions::{Error, Transaction, Transactions, TransactionsConfig};
 use quorate_shards::{Layout, Shards};
 
 pub(crate) const OPENING_BALANCE: i64 = 100;
@@ -10,7 +10,7 @@ pub(crate) const OPENING_BALANCE: i64 = 100;
 /// Starts one node of the bank.
 pub(crate) async fn start(config: Config) -> Result<Transactions, StartError> {
     let shards = Shards::start(config, Layout::hashed(8), Redb::new()).await?;
-    Ok(Transactions::new(shards, Options::default()))
+    Ok(Transactions::new(shards, TransactionsConfig::default()))
 }
 
 /// Moves `amount` unless the money is missing, and returns whether it has.

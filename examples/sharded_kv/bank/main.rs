@@ -18,7 +18,7 @@ use std::time::Duration;
 use quorate::{ClientConfig, Config};
 use quorate_core::SplitMix64;
 use quorate_shards::Client;
-use quorate_shards::transactions::{Error, Options, Transactions};
+use quorate_shards::transactions::{Error, Transactions, TransactionsConfig};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
@@ -58,7 +58,7 @@ async fn run_tellers(config: Config) -> Outcome<()> {
 async fn demo() -> Outcome<()> {
     let mut processes = Processes::new()?;
     let client = Client::new(ClientConfig::new(&processes.client_ports.addresses()[..3]))?;
-    let bank = Transactions::remote(client, Options::default());
+    let bank = Transactions::remote(client, TransactionsConfig::default());
     for node in 1..=3 {
         processes.start(node)?;
     }

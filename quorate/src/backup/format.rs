@@ -7,6 +7,7 @@ use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use quorate_consensus::{Index, LogId, Term};
 
 use super::{BackupError, BackupInfo};
+use crate::ClusterId;
 use crate::codec::Spool;
 use crate::disk::Stream;
 use crate::error::ReadError;
@@ -48,7 +49,7 @@ impl Pieces {
         let mut head = BytesMut::with_capacity(HEAD_BYTES);
         head.extend_from_slice(MAGIC);
         head.put_u8(VERSION);
-        head.put_u64_le(info.cluster);
+        head.put_u64_le(info.identity.0);
         head.put_u64_le(info.last.index.0);
         head.put_u64_le(info.last.term.0);
         head.put_u64_le(u64::try_from(micros).unwrap_or(u64::MAX));
@@ -149,7 +150,8 @@ impl Checker {
         let last = LogId { index: Index(fields.get_u64_le()), term: Term(fields.get_u64_le()) };
         let time = UNIX_EPOCH.checked_add(Duration::from_micros(fields.get_u64_le()));
         let time = time.ok_or(BackupError::Corrupt { offset: 0 })?;
-        let info = BackupInfo { cluster, last, time, bytes: fields.get_u64_le() };
+        let info =
+            BackupInfo { identity: ClusterId(cluster), last, time, bytes: fields.get_u64_le() };
         let checker = Self {
             head_checksum,
             next_block: 0,

@@ -18,13 +18,14 @@ use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use quorate_core::{DecodeError, NodeId, Wire as _, varint};
 
 use super::{decode_duration, encode_duration};
+use crate::ClusterId;
 use crate::client::{ClientError, Right};
 
 pub(crate) fn encode(error: &ClientError, out: &mut BytesMut) {
     match error {
         ClientError::Unknown | ClientError::UnreadableAnswer { .. } => out.put_u8(0),
         ClientError::NoLeader => out.put_u8(1),
-        ClientError::Busy => out.put_u8(2),
+        ClientError::Full => out.put_u8(2),
         ClientError::DiskFull => out.put_u8(3),
         ClientError::TooLarge { bytes, max } => {
             out.put_u8(4);
@@ -41,8 +42,8 @@ pub(crate) fn encode(error: &ClientError, out: &mut BytesMut) {
         }
         ClientError::OtherCluster { expected, found } => {
             out.put_u8(7);
-            out.put_u64_le(*expected);
-            out.put_u64_le(*found);
+            out.put_u64_le(expected.0);
+            out.put_u64_le(found.0);
         }
         ClientError::UnknownQuery { name } => {
             out.put_u8(8);
@@ -79,7 +80,7 @@ pub(crate) fn decode(input: &mut Bytes) -> Result<ClientError, DecodeError> {
     Ok(match input.try_get_u8()? {
         0 => ClientError::Unknown,
         1 => ClientError::NoLeader,
-        2 => ClientError::Busy,
+        2 => ClientError::Full,
         3 => ClientError::DiskFull,
         4 => ClientError::TooLarge {
             bytes: size(input.try_get_u64_le()?),
@@ -88,8 +89,8 @@ pub(crate) fn decode(input: &mut Bytes) -> Result<ClientError, DecodeError> {
         5 => ClientError::TooOld { age: decode_duration(input)? },
         6 => ClientError::Forbidden { needed: decode_right(input)? },
         7 => ClientError::OtherCluster {
-            expected: input.try_get_u64_le()?,
-            found: input.try_get_u64_le()?,
+            expected: ClusterId(input.try_get_u64_le()?),
+            found: ClusterId(input.try_get_u64_le()?),
         },
         8 => ClientError::UnknownQuery { name: String::decode(input)? },
         9 => ClientError::NotUpgraded {

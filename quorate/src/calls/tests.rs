@@ -5,6 +5,7 @@ use std::fs;
 use quorate_consensus::Index;
 
 use super::*;
+use crate::ClusterId;
 use crate::batch::Write;
 use crate::client::ClientError;
 
@@ -44,12 +45,12 @@ fn replies() -> Vec<Reply> {
         Ok(Answer::Backup { backup: 3 }),
         Err(ClientError::Unknown),
         Err(ClientError::NoLeader),
-        Err(ClientError::Busy),
+        Err(ClientError::Full),
         Err(ClientError::DiskFull),
         Err(ClientError::TooLarge { bytes: 2, max: 1 }),
         Err(ClientError::TooOld { age: Duration::from_secs(1) }),
         Err(ClientError::Forbidden { needed: Right::Admin }),
-        Err(ClientError::OtherCluster { expected: 6, found: 7 }),
+        Err(ClientError::OtherCluster { expected: ClusterId(6), found: ClusterId(7) }),
         Err(ClientError::UnknownQuery { name: "q".to_owned() }),
         Err(ClientError::NotUpgraded { node: NodeId(3), reason: "r".to_owned() }),
         Err(ClientError::NoMajority { absent: vec![NodeId(3)] }),

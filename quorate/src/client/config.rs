@@ -14,13 +14,13 @@ pub struct ClientConfig {
     /// How long a request is tried. One attempt gets a quarter of it at first, so that a node that
     /// hangs leaves time for the others. Default: 10 s.
     pub timeout: Duration,
-    /// The number of open writes. Further ones end as [`Busy`](crate::ClientError::Busy). Default:
+    /// The number of open writes. Further ones end as [`Full`](crate::ClientError::Full). Default:
     /// 4096.
     pub max_writes: usize,
     /// The [identity](crate::Status::identity) of the cluster. The client then uses no node of
     /// another one, such as a node that was founded again by mistake. A restore changes the
     /// identity. Default: none, so the first cluster that answers counts.
-    pub identity: Option<u64>,
+    pub identity: Option<crate::ClusterId>,
     /// The certificates for mutual TLS. Default: none.
     #[cfg(feature = "tls")]
     pub tls: Option<crate::TlsConfig>,

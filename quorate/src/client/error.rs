@@ -7,6 +7,7 @@ use quorate_consensus::raft::ChangeError;
 use quorate_core::{Certainty, NodeId};
 use thiserror::Error;
 
+use crate::ClusterId;
 use crate::error::{ReadError, WriteError};
 
 /// Why a request of a [`Client`](crate::Client) has no answer.
@@ -30,7 +31,7 @@ pub enum ClientError {
     /// The client or the nodes have too many open requests, or a node is stopping. A node also
     /// keeps only two backups for clients. Try again later.
     #[error("the node is starting or stopping, or has too many requests or backups: try later")]
-    Busy,
+    Full,
     /// The disk is full, and no other node can lead. Free some space.
     #[error("the disk is full")]
     DiskFull,
@@ -80,14 +81,14 @@ pub enum ClientError {
     /// restored or recovered, or an address is wrong. Acknowledged writes may be gone. Make a new
     /// client to accept this.
     #[error(
-        "the client knows the cluster {expected:#x}, but the node belongs to {found:#x}: correct \
+        "the client knows the cluster {expected}, but the node belongs to {found}: correct \
          the addresses or, after a restore, restart the client"
     )]
     OtherCluster {
         /// The configured identity, or the one that the client first saw.
-        expected: u64,
+        expected: ClusterId,
         /// The identity of the node.
-        found: u64,
+        found: ClusterId,
     },
     /// See [`WriteError::NoMajority`].
     #[error("{}", WriteError::NoMajority { absent: absent.clone() })]
@@ -139,7 +140,7 @@ impl ClientError {
     pub(crate) const fn is_transient(&self) -> bool {
         matches!(
             self,
-            Self::Unreachable { .. } | Self::NoLeader | Self::Busy | Self::DiskFull | Self::Unknown
+            Self::Unreachable { .. } | Self::NoLeader | Self::Full | Self::DiskFull | Self::Unknown
         )
     }
 
@@ -159,7 +160,7 @@ impl From<WriteError> for ClientError {
     fn from(error: WriteError) -> Self {
         match error {
             WriteError::TooLarge { bytes, max } => Self::TooLarge { bytes, max },
-            WriteError::Full { .. } | WriteError::Stopped => Self::Busy,
+            WriteError::Full { .. } | WriteError::Stopped => Self::Full,
             WriteError::NoLeader => Self::NoLeader,
             WriteError::DiskFull => Self::DiskFull,
             WriteError::NotUpgraded { node, reason } => Self::NotUpgraded { node, reason },
@@ -178,7 +179,7 @@ impl From<ReadError> for ClientError {
     fn from(error: ReadError) -> Self {
         match error {
             ReadError::TooOld { age } => Self::TooOld { age },
-            ReadError::Full { .. } | ReadError::Stopped => Self::Busy,
+            ReadError::Full { .. } | ReadError::Stopped => Self::Full,
             ReadError::NoLeader => Self::NoLeader,
         }
     }

@@ -12,6 +12,7 @@ use quorate_transport::{Tokio, TraceContext};
 
 use super::targets::Targets;
 use super::{ClientConfig, ClientError};
+use crate::ClusterId;
 use crate::addresses::explain_other_port;
 use crate::calls::{Answer, BODY_BYTES_MAX, Call, Operation, REPLY_STATUS, Reply};
 use crate::security::Security;
@@ -83,7 +84,7 @@ impl Links {
         Self {
             links: config.addresses.iter().map(link).collect(),
             timeout: config.timeout.min(TIMEOUT_MAX),
-            cluster: AtomicU64::new(config.identity.unwrap_or(0)),
+            cluster: AtomicU64::new(config.identity.map_or(0, |identity| identity.0)),
             targets: Mutex::new(Targets::new(config.addresses.len(), random())),
             security,
         }
@@ -143,7 +144,7 @@ impl Links {
             };
             tried[target] = true;
             // This node may serve the request after an election, whatever the other ones say.
-            may_succeed_soon |= matches!(error, ClientError::NoLeader | ClientError::Busy);
+            may_succeed_soon |= matches!(error, ClientError::NoLeader | ClientError::Full);
             let error = match known.take() {
                 Some(earlier) => earlier.or_later(error),
                 None => error,
@@ -253,7 +254,7 @@ impl Links {
                 return Err(ClientError::TooLarge { bytes, max });
             }
             Err(RequestError::NotSent(Cause::Full) | RequestError::Rejected { .. }) => {
-                return Err(ClientError::Busy);
+                return Err(ClientError::Full);
             }
             Err(RequestError::NotSent(cause)) => return Err(self.unreachable(target, cause)),
             Err(_) => return Err(ClientError::Unknown),
@@ -274,7 +275,10 @@ impl Links {
             && found != expected
             && found != 0
         {
-            return Err(ClientError::OtherCluster { expected, found });
+            return Err(ClientError::OtherCluster {
+                expected: ClusterId(expected),
+                found: ClusterId(found),
+            });
         }
         let mut targets = self.targets();
         targets.note_node(target, reply.node);

@@ -194,7 +194,7 @@ impl<C> Session<C> {
             // The write is in a call.
             return self.end(number, Err(ClientError::Unknown));
         }
-        self.refuse(number, self.last_error.clone().unwrap_or(ClientError::Busy))
+        self.refuse(number, self.last_error.clone().unwrap_or(ClientError::Full))
     }
 
     /// Returns the queue to the writes of a call that was dropped without a result.

@@ -78,7 +78,7 @@ impl Writer {
         let mut waiting = {
             let mut state = self.state();
             if state.session.open_writes() >= self.max_writes {
-                return Err(ClientError::Busy);
+                return Err(ClientError::Full);
             }
             if state.trace.is_none() {
                 state.trace = trace.cloned();

@@ -62,7 +62,7 @@ impl Opened {
         let corrupt = || invalid("the file RESTORED cannot be read: repeat the restore");
         let mut blocks = Blocks::open(backup).map_err(|_| corrupt())?;
         if let Some(Root { last, header, .. }) = &self.root {
-            if *last != blocks.info.last || header.label.identity.id != blocks.info.cluster {
+            if *last != blocks.info.last || header.label.identity.id != blocks.info.identity.0 {
                 return Err(invalid("the store is from before the restore: delete its file"));
             }
             return Ok(self);

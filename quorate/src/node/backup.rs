@@ -7,6 +7,7 @@ use futures::stream::{self, StreamExt as _};
 use quorate_consensus::raft::ReadPolicy;
 
 use super::Node;
+use crate::ClusterId;
 use crate::backup::{Backup, BackupError, BackupInfo, Pieces};
 use crate::codec::{Form, Prefixes};
 use crate::error::ReadError;
@@ -65,7 +66,7 @@ impl<S: Machine> Node<S> {
             match encoded.await.map_err(|_| ReadError::Stopped)? {
                 Ok(snapshot) => {
                     let bytes = snapshot.file_bytes();
-                    let info = BackupInfo { cluster: identity.id, last, time, bytes };
+                    let info = BackupInfo { identity: ClusterId(identity.id), last, time, bytes };
                     return Ok(Pieces::new(&info, snapshot));
                 }
                 Err(reason) => {

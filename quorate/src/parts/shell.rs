@@ -22,7 +22,7 @@ use crate::relay::Contact;
 use crate::running::Runner;
 use crate::service::Door;
 use crate::start::{SHARDED_PROTOCOL, Sockets};
-use crate::{Config, Reason, StartError, Status, StopError, closing};
+use crate::{ClusterId, Config, Reason, StartError, Status, StopError, closing};
 
 /// A node whose sockets are open, and that does not run yet.
 pub struct Shell<B> {
@@ -165,8 +165,8 @@ impl Surroundings {
         let (node, reason) = match contact {
             Contact::Refused { node, is_dialed: true, reason } => (node, reason),
             Contact::Cluster { node, is_dialed: true, identity } => match self.identity() {
-                Some(_) => (node, Reason::OtherCluster { identity: identity.id }),
-                None => (node, Reason::NotAdded { identity: identity.id }),
+                Some(_) => (node, Reason::OtherCluster { identity: ClusterId(identity.id) }),
+                None => (node, Reason::NotAdded { identity: ClusterId(identity.id) }),
             },
             // A caller from another cluster may have the id of a peer.
             Contact::Refused { .. } | Contact::Cluster { .. } => return,

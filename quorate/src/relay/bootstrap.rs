@@ -13,6 +13,7 @@ use quorate_core::NodeId;
 use super::Relay;
 use super::probes::Peer;
 use super::start::raft_config;
+use crate::ClusterId;
 use crate::identity::{Credentials, Identity};
 use crate::status::{PeerProblem, Reason};
 
@@ -223,7 +224,10 @@ impl Relay {
         // such a cluster call it within an election timeout.
         let mut seen = Vec::new();
         for (&node, &identity) in &bootstrap.clusters_seen {
-            seen.push(PeerProblem { node, reason: Reason::OtherCluster { identity } });
+            seen.push(PeerProblem {
+                node,
+                reason: Reason::OtherCluster { identity: ClusterId(identity) },
+            });
         }
         let has_listened = waited >= self.config.election_timeout.start;
         if seen.is_empty() && has_listened { StartMode::Found(None) } else { StartMode::Wait(seen) }
@@ -302,7 +306,7 @@ fn single_identity(peers: &BTreeMap<NodeId, &Peer>) -> Result<Option<Identity>, 
     }
     let problems = found.iter().map(|(node, identity)| PeerProblem {
         node: *node,
-        reason: Reason::OtherCluster { identity: identity.id },
+        reason: Reason::OtherCluster { identity: ClusterId(identity.id) },
     });
     Err(problems.collect())
 }

@@ -6,6 +6,7 @@ use std::time::Duration;
 use quorate_core::{Instant, NodeId};
 
 use super::{Event, Relay};
+use crate::ClusterId;
 use crate::identity::{Credentials, Identity};
 use crate::status::{PeerProblem, Reason, Status};
 
@@ -68,7 +69,7 @@ impl Relay {
     #[must_use]
     pub fn status(&self) -> Status {
         Status {
-            identity: self.identity.as_ref().map(|identity| identity.id),
+            identity: self.identity.as_ref().map(|identity| ClusterId(identity.id)),
             membership: self.raft.membership().clone(),
             followers: self.raft.peers().collect(),
             addresses: self.members.addresses.clone(),
@@ -198,7 +199,7 @@ impl Relay {
                 // A member that has lost its data is refused until this node has dialed it.
                 Reason::EmptyCaller => self.is_responsive(*node),
                 // An empty node is called by the cluster that it is about to join.
-                Reason::OtherCluster { identity } => self.is_own_cluster(identity),
+                Reason::OtherCluster { identity } => self.is_own_cluster(identity.0),
                 _ => false,
             };
             if failure.is_recent(self.now) && !is_resolved && !problems.contains(&problem) {
@@ -254,13 +255,13 @@ impl Relay {
             Some(bootstrap) => {
                 bootstrap.note_cluster(node, identity.id);
                 if is_dialed {
-                    Reason::NotAdded { identity: identity.id }
+                    Reason::NotAdded { identity: ClusterId(identity.id) }
                 } else {
-                    Reason::OtherCluster { identity: identity.id }
+                    Reason::OtherCluster { identity: ClusterId(identity.id) }
                 }
             }
             // This node belongs to a cluster already.
-            None => Reason::OtherCluster { identity: identity.id },
+            None => Reason::OtherCluster { identity: ClusterId(identity.id) },
         }
     }
 }

@@ -76,9 +76,9 @@ impl<S: Machine> Node<S> {
         patience: Duration,
     ) -> Result<Answer, ClientError> {
         let backups = &self.service().backups;
-        let _permit = backups.encoding.try_acquire().map_err(|_| ClientError::Busy)?;
+        let _permit = backups.encoding.try_acquire().map_err(|_| ClientError::Full)?;
         if !backups.make_room() {
-            return Err(ClientError::Busy);
+            return Err(ClientError::Full);
         }
         let pieces = self.encode_backup(patience).await.map_err(|error| match error {
             BackupError::Read(error) => error.into(),

@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use quorate_core::{NodeId, Wire as _};
 use quorate_transport::rpc;
 
+use crate::ClusterId;
 use crate::batch::Batch;
 use crate::calls::{Call, Operation};
 use crate::client::ClientError;
@@ -49,7 +50,11 @@ impl Door {
             // The client knows no cluster yet.
             (0, _) => {}
             (expected, Some(own)) if own != expected => {
-                return Err(refuse(ClientError::OtherCluster { expected, found: own }));
+                let error = ClientError::OtherCluster {
+                    expected: ClusterId(expected),
+                    found: ClusterId(own),
+                };
+                return Err(refuse(error));
             }
             // This node is empty, and may be about to join another cluster.
             (_, None) if !is_about_node => return Err(ClientError::NoLeader),

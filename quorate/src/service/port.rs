@@ -50,7 +50,7 @@ impl ClientPort {
                 match node {
                     Some(node) => node.answer(request).await,
                     None => {
-                        let result = Err(ClientError::Busy);
+                        let result = Err(ClientError::Full);
                         response(&Reply { node: id, cluster: 0, leader: None, result })
                     }
                 }

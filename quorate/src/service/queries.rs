@@ -161,7 +161,7 @@ impl<S: Machine> Node<S> {
         patience: Duration,
         backlog: Arc<Backlog>,
     ) -> Result<Attempt<S>, ClientError> {
-        let _permit = self.service().queries.waits.try_acquire().map_err(|_| ClientError::Busy)?;
+        let _permit = self.service().queries.waits.try_acquire().map_err(|_| ClientError::Full)?;
         let deadline = Instant::now() + within.min(WAIT_MAX);
         let mut waiting = Some(query);
         let mut run_if_ready = move |state: &S::State| {

@@ -8,6 +8,8 @@ use bytesize::ByteSize;
 use quorate_core::NodeId;
 use toml::de::DeValue;
 
+use crate::ClusterId;
+
 /// A value of the file, or of the environment.
 pub(super) enum Value {
     Text(String),
@@ -81,10 +83,11 @@ impl Value {
     }
 
     /// An identity is a text, because the numbers of TOML have only 63 bits.
-    pub(super) fn identity(self) -> Converted<u64> {
+    pub(super) fn identity(self) -> Converted<ClusterId> {
         let parse = |text: String| u64::from_str_radix(text.trim().strip_prefix("0x")?, 16).ok();
         let identity = self.text().ok().and_then(parse).filter(|identity| *identity != 0);
         identity
+            .map(ClusterId)
             .ok_or("expected the identity of a cluster in quotes, such as \"0x6f3a1c9be2d04471\"")
     }
 

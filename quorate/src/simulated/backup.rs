@@ -8,6 +8,7 @@ use quorate_consensus::raft::{ReadPolicy, Record};
 use quorate_core::Instant;
 
 use super::{Application, Relay};
+use crate::ClusterId;
 use crate::backup::{BackupError, BackupInfo, Pieces, restored_records};
 use crate::codec::{Form, Prefixes, Spool};
 use crate::config::Config;
@@ -40,7 +41,7 @@ impl<S: Machine> Application<S> {
                 .expect("the state reads back");
             let bytes = snapshot.file_bytes();
             let info = BackupInfo {
-                cluster,
+                identity: ClusterId(cluster),
                 last: view.current.applied,
                 time: UNIX_EPOCH + TAKEN_AT,
                 bytes,

@@ -8,7 +8,7 @@ use futures::channel::oneshot::Receiver;
 use quorate::quorate_consensus::raft::{self, Answer, Query, Raft, ReadPolicy, Record};
 use quorate::quorate_core::{Certainty as _, SplitMix64, Storage, Wire as _};
 use quorate::simulated::{Application, Delivery, Event, Limits, Message, Relay};
-use quorate::{Index, NodeId, ReadError, StopError, WriteError};
+use quorate::{ClusterId, Index, NodeId, ReadError, StopError, WriteError};
 use quorate_sim::{Badge, Boot, Done, Invoked, Law, Node, Nodes, OpId, Refused, System};
 
 use super::directory::Directory;
@@ -41,7 +41,7 @@ pub(super) enum Program {
 #[derive(Clone, Debug, Default)]
 pub(super) struct SameStates {
     /// The count and the digest of each cluster after each entry.
-    states: BTreeMap<(Option<u64>, Index), (u64, u64)>,
+    states: BTreeMap<(Option<ClusterId>, Index), (u64, u64)>,
     seen: BTreeSet<&'static str>,
     /// The nodes that have found their cluster, and need no leader to fill them.
     pub(super) voters: BTreeSet<NodeId>,
@@ -102,7 +102,7 @@ impl<M: Machines> Law<Cluster<M>> for SameStates {
 pub(super) struct Clients {
     pub(super) node: Application<List>,
     /// The identity of the cluster, once the node knows it.
-    identity: Option<u64>,
+    identity: Option<ClusterId>,
     /// Why the node has ended. Its core goes on, so only its peers keep it from doing harm.
     pub(super) stop: Option<StopError>,
     writes: Vec<(OpId, Receiver<Result<u64, WriteError>>)>,

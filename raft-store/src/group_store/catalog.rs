@@ -35,7 +35,7 @@ impl Catalog {
         let bytes = stored.record.cost_bytes() as u64;
         self.count(bytes, position);
         let (replica, record) = match &stored.record {
-            Record::Raft(replica, record) => (*replica, record),
+            Record::Raft { replica, record } => (*replica, record),
             Record::Removed(replica) => {
                 self.replicas.remove(replica);
                 return;
@@ -78,7 +78,8 @@ impl Catalog {
     }
 
     pub(super) fn kind_of(&self, record: &Record) -> Kind {
-        let Record::Raft(replica, raft::Record::SnapshotChunk { meta, last: true, .. }) = record
+        let Record::Raft { replica, record: raft::Record::SnapshotChunk { meta, last: true, .. } } =
+            record
         else {
             return Kind::Plain;
         };

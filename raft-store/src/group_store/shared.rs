@@ -5,7 +5,7 @@ use std::ops::Range;
 
 use futures::FutureExt as _;
 use parking_lot::Mutex;
-use quorate_consensus::groups::{Of, Record, ReplicaId};
+use quorate_consensus::groups::{OfReplica, Record, ReplicaId};
 use quorate_consensus::raft::{self, Answer, Query};
 use quorate_consensus::{Index, LogId};
 use quorate_core::{Disk, Storage as _, StorageError, WriteId};
@@ -46,12 +46,12 @@ impl<D: Disk + 'static> Shared<D> {
         Ok(())
     }
 
-    pub(super) fn answer(&self, query: Of<Query>) -> Result<Answer, StorageError> {
+    pub(super) fn answer(&self, query: OfReplica<Query>) -> Result<Answer, StorageError> {
         match query {
-            Of(replica, Query::Entries { range, max_bytes }) => {
+            OfReplica { replica, output: Query::Entries { range, max_bytes } } => {
                 self.read_entries(replica, range, max_bytes)
             }
-            Of(replica, Query::Snapshot { last, offset, max_bytes }) => {
+            OfReplica { replica, output: Query::Snapshot { last, offset, max_bytes } } => {
                 self.read_piece(replica, last, offset, max_bytes)
             }
         }
@@ -111,17 +111,17 @@ impl<D: Disk + 'static> Shared<D> {
         // The copy includes these appends, and the lock keeps further ones out of it.
         let mut catalog = self.catalog.lock();
         let Some(live) = catalog.replicas.get(&replica) else { return Ok(()) };
-        let end = Record::Raft(replica, raft::Record::HardState(live.hard_state));
+        let end = Record::Raft { replica, record: raft::Record::HardState(live.hard_state) };
         for (at, record) in self.read_live(live, known)?.into_iter().enumerate() {
             let kind = if at == 0 { Kind::CopyBegin } else { Kind::CopyPart };
-            self.append(&mut catalog, Stored { record: Record::Raft(replica, record), kind })?;
+            self.append(&mut catalog, Stored { record: Record::Raft { replica, record }, kind })?;
         }
         self.append(&mut catalog, Stored { record: end, kind: Kind::CopyEnd })
     }
 
     fn read(&self, position: Position) -> Result<raft::Record, StorageError> {
         match self.records.read(position)?.record {
-            Record::Raft(_, record) => Ok(record),
+            Record::Raft { record, .. } => Ok(record),
             Record::Removed(_) => Err(StorageError::failed("a record has changed on the disk")),
         }
     }

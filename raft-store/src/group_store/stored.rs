@@ -27,7 +27,7 @@ impl Wire for Stored {
         out.reserve(self.record.cost_bytes());
         out.put_u8(VERSION);
         match &self.record {
-            Record::Raft(replica, record) => {
+            Record::Raft { replica, record } => {
                 out.put_u8(self.kind as u8);
                 out.put_u64_le(replica.member().0);
                 record.encode(out);
@@ -55,7 +55,7 @@ impl Wire for Stored {
             5 => Kind::CopyEnd,
             found => return Err(DecodeError::UnknownKind { field: "kind", found }),
         };
-        Ok(Self { record: Record::Raft(replica, raft::Record::decode(input)?), kind })
+        Ok(Self { record: Record::Raft { replica, record: raft::Record::decode(input)? }, kind })
     }
 }
 

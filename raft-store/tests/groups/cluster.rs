@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures::executor::block_on;
-use quorate_consensus::groups::{self, Groups, Message, Of, ReplicaId};
+use quorate_consensus::groups::{self, Groups, Message, OfReplica, ReplicaId};
 use quorate_consensus::raft::{Config, Delivery, Raft, ReadPolicy, Status};
 use quorate_consensus::{Index, Instant, Membership, NodeId, Protocol as _};
 use quorate_core::{Output, SplitMix64, Storage as _};
@@ -187,7 +187,10 @@ impl Cluster {
                     let answer = block_on(store.fetch(query)).expect("the disk works");
                     groups.handle_fetched(self.now, fetch, answer);
                 }
-                Output::Deliver(Of(_, Delivery::Read { outcome: Ok(_), .. })) => self.reads += 1,
+                Output::Deliver(OfReplica {
+                    output: Delivery::Read { outcome: Ok(_), .. },
+                    ..
+                }) => self.reads += 1,
                 Output::Deliver(_) | Output::Event(_) => {}
             }
         }

@@ -5,7 +5,7 @@ use std::fmt;
 use std::time::Duration;
 
 use bytes::{Buf as _, Bytes, BytesMut};
-use quorate_consensus::groups::{self, Groups, Message, Of, ReplicaId};
+use quorate_consensus::groups::{self, Groups, Message, OfReplica, ReplicaId};
 use quorate_consensus::raft::{Config, Delivery, Event, Raft, ReadId, ReadPolicy, Role};
 use quorate_consensus::{Index, LogId, Membership, NodeId, Outcome, Payload, Proposals};
 use quorate_core::{SplitMix64, Storage as _, Wire as _};
@@ -207,7 +207,7 @@ impl System for Cluster {
         log.seed = Some(boot.seed());
         log.segment_bytes = 1 << 10;
         log.preallocate = Preallocate::ZeroAhead { step: 4096 };
-        let (store, _) = GroupStore::inline(boot.disk(), log).map_err(Refused::new)?;
+        let (store, _) = GroupStore::open_inline(boot.disk(), log).map_err(Refused::new)?;
 
         let mut shared = groups::Config::new(replica(boot.id(), 0).node);
         let mut config = Config::new(boot.id());
@@ -266,7 +266,12 @@ impl System for Cluster {
         Invoked::Started
     }
 
-    fn deliver(&self, node: &mut Node<Self>, Of(id, delivery): Of<Delivery>, done: &mut Done<u64>) {
+    fn deliver(
+        &self,
+        node: &mut Node<Self>,
+        OfReplica { replica: id, output: delivery }: OfReplica<Delivery>,
+        done: &mut Done<u64>,
+    ) {
         let now = node.now();
         let counter = node.application.entry(id).or_default();
         counter.deliver(delivery, done);
@@ -276,7 +281,12 @@ impl System for Cluster {
         }
     }
 
-    fn event(&self, node: &mut Node<Self>, Of(id, event): Of<Event>, _: &mut Done<u64>) {
+    fn event(
+        &self,
+        node: &mut Node<Self>,
+        OfReplica { replica: id, output: event }: OfReplica<Event>,
+        _: &mut Done<u64>,
+    ) {
         let Event::SnapshotDue { .. } = event else { return };
         let now = node.now();
         let counter = node.application.entry(id).or_default();
@@ -311,12 +321,21 @@ impl Law<Cluster> for Agreement {
         "agreement"
     }
 
-    fn delivered(&mut self, _: &Node<Cluster>, delivery: &Of<Delivery>) -> Result<(), String> {
-        self.seen.extend(matches!(delivery.1, Delivery::Snapshot { .. }).then_some("snapshot"));
+    fn delivered(
+        &mut self,
+        _: &Node<Cluster>,
+        delivery: &OfReplica<Delivery>,
+    ) -> Result<(), String> {
+        self.seen
+            .extend(matches!(delivery.output, Delivery::Snapshot { .. }).then_some("snapshot"));
         Ok(())
     }
 
-    fn told(&mut self, node: &Node<Cluster>, Of(id, event): &Of<Event>) -> Result<(), String> {
+    fn told(
+        &mut self,
+        node: &Node<Cluster>,
+        OfReplica { replica: id, output: event }: &OfReplica<Event>,
+    ) -> Result<(), String> {
         let Event::RoleChanged { role: Role::Leader, term } = event else { return Ok(()) };
         let other = self.leaders.insert((id.number % GROUPS, term.0), node.id);
         other.map_or(Ok(()), |other| Err(format!("{id} and {other} lead term {term}")))

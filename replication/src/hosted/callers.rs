@@ -93,7 +93,7 @@ impl Callers {
             };
             let is_temporary = match (error, core.replica.status().role) {
                 (_, Role::Removed | Role::Foreign) => false,
-                // During a hand-over, the successor would still send the caller back.
+                // During a transfer, the successor would still send the caller back.
                 (primary::AppendError::NotPrimary { primary }, role) => {
                     primary.is_none() || role == Role::Primary
                 }

@@ -14,7 +14,7 @@ use super::callers::{Callers, Queued};
 use super::combined::Combined;
 use super::start::{Authority, start};
 use super::status::View;
-use super::{AppendError, Options, ReadError, Status};
+use super::{AppendError, ReadError, ReplicaConfig, ReplicaStatus};
 use crate::Copies;
 use crate::primary::{self, Answer, Entries, Index, LogStore, Query, Role, Roles};
 
@@ -63,7 +63,7 @@ impl Replica {
     /// See [`StartError`].
     pub async fn start_with(
         config: Config,
-        tune: impl FnOnce(&mut Options),
+        tune: impl FnOnce(&mut ReplicaConfig),
     ) -> Result<Self, StartError> {
         start(config, tune, Authority::Register).await
     }
@@ -81,7 +81,7 @@ impl Replica {
     /// See [`StartError`].
     pub async fn start_with_authority<F, E>(
         config: Config,
-        tune: impl FnOnce(&mut Options),
+        tune: impl FnOnce(&mut ReplicaConfig),
         authority: impl FnMut(Roles) -> F + Send + 'static,
     ) -> Result<Self, StartError>
     where
@@ -181,14 +181,14 @@ impl Replica {
     }
 
     /// Makes the backup `to` the primary without a loss, for example before this replica is
-    /// stopped. See [`primary::Replica::hand_over`].
+    /// stopped. See [`primary::Replica::transfer`].
     ///
     /// # Errors
     ///
     /// [`RequestError::Refused`] unless this replica is the primary and `to` is in sync, and
     /// `Unknown` if `to` does not lead within `append_timeout`.
-    pub async fn hand_over(&self, to: NodeId) -> Result<(), RequestError> {
-        let begun = self.command(move |core, _, now| core.replica.hand_over(now, to));
+    pub async fn transfer(&self, to: NodeId) -> Result<(), RequestError> {
+        let begun = self.command(move |core, _, now| core.replica.transfer(now, to));
         begun.await?.map_err(RequestError::refused)?;
         self.wait_for(move |view| view.log.primary.filter(|primary| *primary == to)).await?;
         Ok(())
@@ -214,7 +214,7 @@ impl Replica {
             let is_named = core.replica.roles().is_some_and(|roles| roles.primary == id);
             let reason = match (status.role, status.primary) {
                 (Role::Removed, _) => "this node is no replica of the log".to_owned(),
-                (Role::Backup, Some(primary)) => format!("{primary} leads: call `hand_over` there"),
+                (Role::Backup, Some(primary)) => format!("{primary} leads: call `transfer` there"),
                 (Role::Foreign, _) if status.generation.0 > 0 && !is_named => {
                     "the roles belong to another log: correct or empty the directory".to_owned()
                 }
@@ -254,7 +254,7 @@ impl Replica {
         loop {
             let Roles { primary, version, .. } = roles;
             if !replicas.contains(&primary) {
-                let reason = format!("{primary} is the primary: call `hand_over` there first");
+                let reason = format!("{primary} is the primary: call `transfer` there first");
                 return Err(RequestError::refused(reason));
             }
             let proposed = roles.with_replicas(replicas.clone());
@@ -278,15 +278,15 @@ impl Replica {
 
     /// Returns the state of the log, the roles, the network and the disk.
     #[must_use]
-    pub fn status(&self) -> Status {
+    pub fn status(&self) -> ReplicaStatus {
         let View { log, roles } = self.view.borrow().clone();
-        Status { log, roles, host: self.running.status() }
+        ReplicaStatus { log, roles, host: self.running.status() }
     }
 
     /// Stops the replica for all clones, and waits until its port and its directory are free.
     /// Dropping the last handle does the same, but blocks.
     ///
-    /// For the others, this is a crash. At the primary, call [`hand_over`](Self::hand_over) first.
+    /// For the others, this is a crash. At the primary, call [`transfer`](Self::transfer) first.
     pub async fn stop(&self) {
         self.running.stop().await;
     }

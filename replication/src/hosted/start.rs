@@ -14,7 +14,7 @@ use crate::primary::{self, Index, LogStore, Roles};
 /// The settings that [`Replica::start_with`] lets its caller change.
 #[derive(Clone, Debug, Eq, PartialEq)]
 #[non_exhaustive]
-pub struct Options {
+pub struct ReplicaConfig {
     /// The times and limits of the protocol.
     pub replica: primary::Config,
     /// The settings of the files, such as `segment_bytes`. Default: [`LogStore::config`].
@@ -30,13 +30,13 @@ pub(super) enum Authority {
 
 pub(super) async fn start(
     config: Config,
-    tune: impl FnOnce(&mut Options),
+    tune: impl FnOnce(&mut ReplicaConfig),
     authority: Authority,
 ) -> Result<Replica, StartError> {
-    let mut options =
-        Options { replica: primary::Config::new(config.node), log: LogStore::config() };
-    tune(&mut options);
-    let settings = primary::Config { id: config.node, ..options.replica };
+    let mut tuned =
+        ReplicaConfig { replica: primary::Config::new(config.node), log: LogStore::config() };
+    tune(&mut tuned);
+    let settings = primary::Config { id: config.node, ..tuned.replica };
     settings
         .check()
         .map_err(|it| StartError::Invalid { key: "replica", reason: it.to_string() })?;
@@ -52,7 +52,7 @@ pub(super) async fn start(
         config,
         &protocol,
         move |path| {
-            let stores = Stores::open(path, options.log, accepts_loss)?;
+            let stores = Stores::open(path, tuned.log, accepts_loss)?;
             // The caller may have dropped its future.
             _ = log_sender.send(stores.log.clone());
             Ok(stores)

@@ -9,7 +9,7 @@ use crate::primary::{self, Role, Roles};
 /// The state of a hosted replica. Its `Display` is one line for a log.
 #[derive(Clone, Debug, Eq, PartialEq)]
 #[non_exhaustive]
-pub struct Status {
+pub struct ReplicaStatus {
     /// The role of the replica, and the ends of its log.
     pub log: primary::Status,
     /// The newest roles that it knows, or `None` before the authority has answered.
@@ -63,7 +63,7 @@ impl View {
     }
 }
 
-impl fmt::Display for Status {
+impl fmt::Display for ReplicaStatus {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}; ", self.log)?;
         if let Some(roles) = &self.roles {

@@ -100,10 +100,10 @@ impl Config {
         let max_value_bytes = self.max_value_bytes;
         let value = value.unwrap_or_default();
         if key.len() > max_key_bytes {
-            return Err(Refused::KeyTooLarge { bytes: key.len(), max_key_bytes });
+            return Err(Refused::KeyTooLarge { bytes: key.len(), max: max_key_bytes });
         }
         if value.len() > max_value_bytes {
-            return Err(Refused::ValueTooLarge { bytes: value.len(), max_value_bytes });
+            return Err(Refused::ValueTooLarge { bytes: value.len(), max: max_value_bytes });
         }
         Ok(())
     }

@@ -45,20 +45,20 @@ pub enum Refused {
         replicas: usize,
     },
     /// The key is too long.
-    #[error("the key has {bytes} bytes: use at most {max_key_bytes}")]
+    #[error("the key has {bytes} bytes: use at most {max}")]
     KeyTooLarge {
         /// Its length.
         bytes: usize,
         /// The limit.
-        max_key_bytes: usize,
+        max: usize,
     },
     /// The value is too long.
-    #[error("the value has {bytes} bytes: use at most {max_value_bytes}")]
+    #[error("the value has {bytes} bytes: use at most {max}")]
     ValueTooLarge {
         /// Its length.
         bytes: usize,
         /// The limit.
-        max_value_bytes: usize,
+        max: usize,
     },
     /// The store would grow beyond its limit. A deleted key counts until its tombstone is removed.
     #[error(
@@ -87,7 +87,7 @@ pub enum Refused {
     ForeignContext,
     /// Backpressure: too many requests or bytes are in progress.
     #[error("the replica has too much unfinished work: try again later")]
-    Busy,
+    Full,
     /// The disk is full. Writes, and reads of keys that have changed since, need room.
     #[error("the disk is full: free some space, or ask another replica")]
     DiskFull,
@@ -130,7 +130,7 @@ impl Certainty for Refused {
     }
 
     fn is_permanent(&self) -> bool {
-        !matches!(self, Self::Busy | Self::DiskFull | Self::Refilling | Self::Outdated)
+        !matches!(self, Self::Full | Self::DiskFull | Self::Refilling | Self::Outdated)
     }
 }
 

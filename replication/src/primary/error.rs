@@ -23,8 +23,8 @@ pub enum AppendError {
     )]
     Impossible { needed: usize, replicas: usize },
     /// The data is longer than [`Config::max_entry_bytes`](super::Config::max_entry_bytes).
-    #[error("the entry has {bytes} bytes, and `max_entry_bytes` is {max_entry_bytes}")]
-    TooLarge { bytes: usize, max_entry_bytes: usize },
+    #[error("the entry has {bytes} bytes, and `max_entry_bytes` is {max}")]
+    TooLarge { bytes: usize, max: usize },
     /// Backpressure: too many appends or bytes are waiting.
     #[error("too many appends are waiting: try again when one has ended")]
     Full,
@@ -50,12 +50,12 @@ pub enum Unfinished {
     TimedOut,
 }
 
-/// Why a hand-over has not begun.
+/// Why a transfer has not begun.
 #[derive(Clone, Copy, Debug, Eq, Error, PartialEq)]
 #[non_exhaustive]
 #[expect(missing_docs, reason = "the variants describe their fields")]
-pub enum HandOverError {
-    /// Only the primary hands over. `primary` is the replica to ask, if one is known.
+pub enum TransferError {
+    /// Only the primary can transfer its role. `primary` is the replica to ask, if one is known.
     #[error("this replica is not the primary: {}", redirect(*primary))]
     NotPrimary { primary: Option<NodeId> },
     /// The replica `to` is not in sync, is silent, or has a full disk.

@@ -21,8 +21,8 @@ use self::local::{Local, Reason};
 use super::message::{Body, Last};
 use super::outline::Outline;
 use super::{
-    Answer, AppendError, Config, Delivery, Event, HandOverError, Index, Message, Query, Record,
-    RestoreError, Role, Roles, Stats, Status,
+    Answer, AppendError, Config, Delivery, Event, Index, Message, Query, Record, RestoreError,
+    Role, Roles, Stats, Status, TransferError,
 };
 use crate::Copies;
 
@@ -179,13 +179,13 @@ impl Replica {
     ///
     /// # Errors
     ///
-    /// [`HandOverError`] unless this replica is the primary, and `to` is in sync.
+    /// [`TransferError`] unless this replica is the primary, and `to` is in sync.
     #[doc(alias = "switchover")]
-    pub fn hand_over(&mut self, now: Instant, to: NodeId) -> Result<(), HandOverError> {
+    pub fn transfer(&mut self, now: Instant, to: NodeId) -> Result<(), TransferError> {
         self.observe(now);
         match &mut self.state {
-            State::Leading(leading) => leading.hand_over(&self.local, to),
-            _ => Err(HandOverError::NotPrimary { primary: self.primary() }),
+            State::Leading(leading) => leading.transfer(&self.local, to),
+            _ => Err(TransferError::NotPrimary { primary: self.primary() }),
         }
     }
 
@@ -276,9 +276,9 @@ impl Replica {
     fn adopt(&mut self, roles: Roles) {
         let local = &mut self.local;
         let former = std::mem::replace(&mut local.roles, roles);
-        // The predecessor may have given up a slow hand-over, and appended more. So its successor
+        // The predecessor may have given up a slow transfer, and appended more. So its successor
         // first asks the others, as a restarted primary does.
-        let proposal = local.proposal.take().filter(|it| it.reason != Reason::HandOver);
+        let proposal = local.proposal.take().filter(|it| it.reason != Reason::Transfer);
         local.outputs.event(Event::Assigned(local.roles.clone()));
 
         let has_same_primary = local.roles.has_primary_of(&former);

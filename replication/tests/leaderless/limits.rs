@@ -133,7 +133,7 @@ fn too_many_requests_or_bytes_are_refused_until_earlier_ones_end() {
         for _ in 0..accepted {
             cluster.store(1).put(now, bytes("k"), bytes(&value), All).unwrap();
         }
-        assert_eq!(cluster.put(1, "k", "v", All), Err(Refused::Busy.into()));
+        assert_eq!(cluster.put(1, "k", "v", All), Err(Refused::Full.into()));
         cluster.settle();
         cluster.put(1, "k", "v", All).unwrap();
     }
@@ -145,7 +145,7 @@ fn a_stalled_disk_stops_taking_writes() {
     cluster.node(1).is_stalled = true;
     let value = "x".repeat(1000);
     let failed: Vec<_> = (0..5).map(|_| cluster.put(1, "k", &value, One).unwrap_err()).collect();
-    assert_eq!(failed[3..], [Failed::TooFew { answered: 0, needed: 1 }, Refused::Busy.into()]);
+    assert_eq!(failed[3..], [Failed::TooFew { answered: 0, needed: 1 }, Refused::Full.into()]);
 }
 
 #[test]

@@ -139,7 +139,7 @@ impl Backend for Remote {
         let page = Vec::from_iter(directory.ranges_from(&key).take(PAGE_RANGES).map(Listing::info));
         // The directory of this node is older than that which has answered for the last page.
         if page.first().is_none_or(|range| range.keys.start != key) {
-            return Err(ClientError::Busy);
+            return Err(ClientError::Full);
         }
         Ok(page.to_bytes())
     }

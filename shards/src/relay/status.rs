@@ -1,7 +1,7 @@
 //! The state of a node, for its operator.
 
 use quorate::parts::{blank_status, peer_problem};
-use quorate::{NodeId, Reason, ShardCounts, Status};
+use quorate::{ClusterId, NodeId, Reason, ShardCounts, Status};
 use quorate_consensus::groups::ReplicaId;
 
 use super::{Relay, narrow};
@@ -24,7 +24,7 @@ impl Relay {
             follower.node = home(follower.node);
             status.followers.push(follower);
         }
-        status.identity = self.identity.as_ref().map(|identity| identity.cluster);
+        status.identity = self.identity.as_ref().map(|identity| ClusterId(identity.cluster));
         status.applied = self
             .replicas
             .get(&self.directory_number())

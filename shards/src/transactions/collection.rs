@@ -5,13 +5,13 @@ use std::time::Duration;
 use quorate_clocks::Timestamp;
 use quorate_consensus::raft::Role;
 use quorate_core::Timer as _;
-use quorate_transactions::percolator::{Collector, Error};
+use quorate_transactions::percolator::{ClientId, Collector, Error};
 use quorate_transport::Tokio;
 use tokio::task::JoinHandle;
 
 use super::access::Access;
 use super::driver::{Driver, to_error};
-use super::{Options, Rows};
+use super::{Rows, TransactionsConfig};
 use crate::Shards;
 
 /// Ends its task when it is dropped, so that the task does not keep the node running.
@@ -19,15 +19,15 @@ use crate::Shards;
 pub(super) struct Collection(JoinHandle<()>);
 
 impl Collection {
-    pub(super) fn spawn(shards: Shards<Rows>, driver: Driver, options: Options) -> Self {
+    pub(super) fn spawn(shards: Shards<Rows>, driver: Driver, config: TransactionsConfig) -> Self {
         Self(tokio::spawn(async move {
             loop {
-                tokio::time::sleep((options.retention / 2).max(INTERVAL_MIN)).await;
+                tokio::time::sleep((config.retention / 2).max(INTERVAL_MIN)).await;
                 let Ok(status) = shards.status().await else { return };
                 // Concurrent passes are safe, but one is enough. The next pass repeats a failed
                 // one.
                 if status.raft.role == Role::Leader {
-                    _ = collect(&driver, &options).await;
+                    _ = collect(&driver, &config).await;
                 }
             }
         }))
@@ -40,15 +40,18 @@ impl Drop for Collection {
     }
 }
 
-pub(super) async fn collect(driver: &Driver, options: &Options) -> Result<Timestamp, Error> {
+pub(super) async fn collect(
+    driver: &Driver,
+    config: &TransactionsConfig,
+) -> Result<Timestamp, Error> {
     let shards = driver.access.shards().map_err(|error| to_error(&error))?;
     let driver = Driver { access: Access::Placed(shards.clone()), ..driver.clone() };
     let number = quorate::parts::random();
     let mut collector = Collector::begin(
-        options.client_config(&driver.access),
-        number,
+        config.client_config(&driver.access),
+        ClientId(number),
         Tokio.now(),
-        options.retention,
+        config.retention,
     );
     let horizon = driver.run(&mut collector, Collector::poll_answer).await?;
     driver.time.publish_horizon(horizon).await.map_err(|error| to_error(&error))?;

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use quorate_core::{Timer as _, exponential_backoff};
 use quorate_transactions::percolator;
+use quorate_transactions::percolator::ClientId;
 use quorate_transport::Tokio;
 
 use super::access::Access;
@@ -12,7 +13,7 @@ use super::collection::{Collection, collect};
 use super::driver::{Driver, to_error};
 use super::rows::{ReadOracle, ReadRow};
 use super::time::Time;
-use super::{Error, Isolation, Options, Rows, Timestamp, Transaction};
+use super::{Error, Isolation, Rows, Timestamp, Transaction, TransactionsConfig};
 use crate::command::SpanCommand;
 use crate::layout::{KEY_BYTES_MAX, check_size};
 use crate::{Client, KeyRange, Shards};
@@ -29,7 +30,7 @@ pub struct Transactions(Arc<Shared>);
 #[derive(Debug)]
 struct Shared {
     driver: Driver,
-    options: Options,
+    config: TransactionsConfig,
     _collection: Option<Collection>,
 }
 
@@ -42,24 +43,24 @@ impl Transactions {
     ///
     /// Outside of a tokio runtime.
     #[must_use]
-    pub fn new(shards: Shards<Rows>, options: Options) -> Self {
+    pub fn new(shards: Shards<Rows>, config: TransactionsConfig) -> Self {
         shards.serve::<ReadRow>();
         shards.serve::<ReadOracle>();
-        let driver = driver(Access::Node(shards.clone()), &options);
-        let collection = Collection::spawn(shards, driver.clone(), options.clone());
-        Self(Arc::new(Shared { driver, options, _collection: Some(collection) }))
+        let driver = driver(Access::Node(shards.clone()), &config);
+        let collection = Collection::spawn(shards, driver.clone(), config.clone());
+        Self(Arc::new(Shared { driver, config, _collection: Some(collection) }))
     }
 
     /// Runs transactions from a process that is no node. [`collect`](Self::collect) and
     /// [`destroy`](Self::destroy) are refused there.
     #[must_use]
-    pub fn remote(client: Client<Rows>, options: Options) -> Self {
-        let driver = driver(Access::Remote(client), &options);
-        Self(Arc::new(Shared { driver, options, _collection: None }))
+    pub fn remote(client: Client<Rows>, config: TransactionsConfig) -> Self {
+        let driver = driver(Access::Remote(client), &config);
+        Self(Arc::new(Shared { driver, config, _collection: None }))
     }
 
     /// Runs `work` in a serializable transaction, and commits it. After a conflict, `work` runs
-    /// again, for up to [`Options::timeout`]; so it should have no other effects.
+    /// again, for up to [`TransactionsConfig::timeout`]; so it should have no other effects.
     pub async fn transact<T>(
         &self,
         work: impl AsyncFnOnce(&mut Transaction) -> Result<T, Error> + Clone,
@@ -73,7 +74,7 @@ impl Transactions {
         &self,
         work: impl AsyncFnOnce(&mut Transaction) -> Result<T, E> + Clone,
     ) -> Result<T, E> {
-        let deadline = Tokio.now() + self.0.options.timeout;
+        let deadline = Tokio.now() + self.0.config.timeout;
         let mut retries = 0;
         loop {
             let mut transaction = self.begin(Isolation::Serializable).await?;
@@ -96,8 +97,8 @@ impl Transactions {
 
     /// Begins a transaction that sees all commits which ended before this call.
     pub async fn begin(&self, isolation: Isolation) -> Result<Transaction, Error> {
-        let config = self.0.options.client_config(&self.0.driver.access);
-        let client = percolator::Client::begin(config, random(), Tokio.now(), isolation);
+        let config = self.0.config.client_config(&self.0.driver.access);
+        let client = percolator::Client::begin(config, ClientId(random()), Tokio.now(), isolation);
         Transaction::open(self.0.driver.clone(), client).await
     }
 
@@ -105,15 +106,15 @@ impl Transactions {
     /// commit. Its reads fail with [`Conflict::TooOld`](super::Conflict::TooOld) once that is
     /// collected.
     pub async fn begin_at(&self, at: Timestamp) -> Result<Transaction, Error> {
-        let config = self.0.options.client_config(&self.0.driver.access);
-        let client = percolator::Client::begin_at(config, random(), Tokio.now(), at);
+        let config = self.0.config.client_config(&self.0.driver.access);
+        let client = percolator::Client::begin_at(config, ClientId(random()), Tokio.now(), at);
         Transaction::open(self.0.driver.clone(), client).await
     }
 
-    /// Drops the versions that are older than [`Options::retention`], without waiting for the next
-    /// pass in the background. Returns the new horizon. It reads all keys twice.
+    /// Drops the versions that are older than [`TransactionsConfig::retention`], without waiting
+    /// for the next pass in the background. Returns the new horizon. It reads all keys twice.
     pub async fn collect(&self) -> Result<Timestamp, Error> {
-        collect(&self.0.driver, &self.0.options).await
+        collect(&self.0.driver, &self.0.config).await
     }
 
     /// Returns the horizon of the last complete collection. All ranges refuse the transactions that
@@ -125,8 +126,8 @@ impl Transactions {
     /// Removes all versions of `keys`, outside of any transaction. Needs an ordered layout, and a
     /// first key that is not empty. After an error, some keys may be left: call it again.
     ///
-    /// This frees a large span, such as a dropped table, without a write for each key. First commit
-    /// a transaction after which no other one uses the span, and wait until the
+    /// This frees many keys, such as a dropped table, without a write for each key. First commit
+    /// a transaction after which no other one uses the keys, and wait until the
     /// [`horizon`](Self::horizon) has passed that commit. Otherwise snapshots lose rows, and
     /// commits lose their outcomes.
     pub async fn destroy(&self, keys: KeyRange) -> Result<(), Error> {
@@ -149,8 +150,8 @@ impl Transactions {
     }
 }
 
-fn driver(access: Access, options: &Options) -> Driver {
-    Driver { time: Arc::new(Time::new(access.clone(), options.clock.clone())), access }
+fn driver(access: Access, config: &TransactionsConfig) -> Driver {
+    Driver { time: Arc::new(Time::new(access.clone(), config.clock.clone())), access }
 }
 
 /// The pause is random, so that two transactions do not collide again.

@@ -5,7 +5,7 @@ use std::fmt;
 use bytes::Bytes;
 use futures::channel::oneshot;
 use quorate_core::Timer as _;
-use quorate_transactions::percolator::{Answer, Client, Span};
+use quorate_transactions::percolator::{self, Answer, Client};
 use quorate_transport::Tokio;
 
 use super::driver::Driver;
@@ -55,7 +55,7 @@ impl Transaction {
     /// The page ends after `max_keys`, which counts as 1 to 10,000, after about 1 MiB, or with its
     /// range. Continue at [`Page::next`]. All pages belong to the same snapshot.
     pub async fn scan(&mut self, keys: KeyRange, max_keys: usize) -> Result<Page<Bytes>, Error> {
-        self.client.scan(Tokio.now(), span(keys), max_keys)?;
+        self.client.scan(Tokio.now(), converted(keys), max_keys)?;
         match self.answer().await? {
             Answer::Page { rows, next } => Ok(Page { items: rows, next }),
             other => unreachable!("a scan has the answer {other}"),
@@ -79,8 +79,8 @@ impl Transaction {
     }
 
     /// Like [`validate`](Self::validate), for all of `keys`, including new ones.
-    pub fn validate_span(&mut self, keys: KeyRange) -> Result<(), Error> {
-        self.client.validate_span(span(keys))
+    pub fn validate_range(&mut self, keys: KeyRange) -> Result<(), Error> {
+        self.client.validate_range(converted(keys))
     }
 
     /// Makes all writes visible at once, and returns the timestamp at which they are. The commit
@@ -101,8 +101,8 @@ impl Transaction {
 
     /// Returns the timestamp of the snapshot. Its milliseconds count from 1970.
     #[must_use]
-    pub const fn start(&self) -> Timestamp {
-        self.client.start()
+    pub const fn snapshot(&self) -> Timestamp {
+        self.client.snapshot()
     }
 
     /// Returns whether this transaction has set `key`, and has not deleted it since.
@@ -111,8 +111,8 @@ impl Transaction {
         self.client.has_put(key.as_ref())
     }
 
-    /// Returns the size that [`max_transaction_bytes`](super::Options::max_transaction_bytes)
-    /// limits.
+    /// Returns the size that
+    /// [`max_transaction_bytes`](super::TransactionsConfig::max_transaction_bytes) limits.
     #[must_use]
     pub const fn bytes(&self) -> usize {
         self.client.bytes()
@@ -134,7 +134,7 @@ impl Transaction {
 
 impl fmt::Debug for Transaction {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Transaction").field("start", &self.start()).finish_non_exhaustive()
+        f.debug_struct("Transaction").field("snapshot", &self.snapshot()).finish_non_exhaustive()
     }
 }
 
@@ -149,6 +149,6 @@ fn owned(bytes: impl AsRef<[u8]>) -> Bytes {
     Bytes::copy_from_slice(bytes.as_ref())
 }
 
-fn span(keys: KeyRange) -> Span {
-    Span { first: keys.start, end: keys.end }
+fn converted(keys: KeyRange) -> percolator::KeyRange {
+    percolator::KeyRange { first: keys.start, end: keys.end }
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 use quorate::{ClientError, Config, OnDisk};
-use quorate_consensus::groups::{Of, Record};
+use quorate_consensus::groups::{OfReplica, Record};
 use quorate_consensus::raft::{Answer, Query};
 use quorate_core::{Certainty as _, SplitMix64, Storage, StorageError, Wire as _, WriteId};
 use quorate_raft_store::GroupStore;
@@ -92,7 +92,7 @@ impl System for Cluster {
         config.seed = Some(boot.seed());
         config.segment_bytes = 64 << 10;
         config.initial_state = boot.seed().to_le_bytes().to_vec().into();
-        let open = || GroupStore::inline(boot.disk(), config.clone());
+        let open = || GroupStore::open_inline(boot.disk(), config.clone());
         // A log with a torn tail needs room for its note of doubt, which the operator then frees.
         let opened = open().or_else(|_| {
             boot.disk().clear_capacity();
@@ -166,7 +166,7 @@ impl System for Cluster {
 }
 
 impl Storage<Record> for Log {
-    type Query = Of<Query>;
+    type Query = OfReplica<Query>;
     type Answer = Answer;
 
     fn replay(&self) -> impl Iterator<Item = Result<Record, StorageError>> {
@@ -184,7 +184,7 @@ impl Storage<Record> for Log {
         self.store.sync().await
     }
 
-    async fn fetch(&self, query: Of<Query>) -> Result<Answer, StorageError> {
+    async fn fetch(&self, query: OfReplica<Query>) -> Result<Answer, StorageError> {
         self.store.fetch(query).await
     }
 

@@ -138,9 +138,9 @@ fn records_of_a_replica_that_the_store_lacks_are_dropped() {
     let mut scene = Scene::new(Cluster::of(Layout::hashed(1)), 3);
     let deleted = ReplicaId { node: 3, number: 77 };
     scene.crash(3);
-    let (log, _) = GroupStore::inline(scene.world.disk(id(3)), Default::default()).unwrap();
+    let (log, _) = GroupStore::open_inline(scene.world.disk(id(3)), Default::default()).unwrap();
     let record = raft::Record::HardState(HardState::default());
-    log.append(WriteId(1), Record::Raft(deleted, record)).unwrap();
+    log.append(WriteId(1), Record::Raft { replica: deleted, record }).unwrap();
     ready(log.sync()).unwrap();
     drop(log);
     scene.restart(3);

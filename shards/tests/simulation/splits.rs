@@ -19,10 +19,13 @@ fn a_child_keeps_its_data_if_a_crash_leaves_only_its_first_record() {
     scene.tell(2, 1, WISH);
     scene.run_until(|scene| scene.raft(3, CHILD).is_some());
     scene.crash(3);
-    let (log, _) = GroupStore::inline(scene.world.disk(id(3)), Default::default()).unwrap();
+    let (log, _) = GroupStore::open_inline(scene.world.disk(id(3)), Default::default()).unwrap();
     assert!(!log.replicas().contains(&child));
-    log.append(WriteId(1), Record::Raft(child, raft::Record::HardState(HardState::default())))
-        .unwrap();
+    log.append(
+        WriteId(1),
+        Record::Raft { replica: child, record: raft::Record::HardState(HardState::default()) },
+    )
+    .unwrap();
     ready(log.sync()).unwrap();
     drop(log);
     scene.restart(3);

@@ -150,7 +150,7 @@ fn require_complete(store: &Store) -> Outcome<()> {
 impl From<Refused> for Miss {
     fn from(refused: Refused) -> Self {
         match refused {
-            Refused::Busy => Self::Busy,
+            Refused::Full => Self::Busy,
             Refused::DiskFull => Self::DiskFull,
             Refused::Refilling | Refused::Outdated => Self::Absent,
             Refused::StoreFull { bytes, max_store_bytes } => {

@@ -11,6 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_core::NodeId;
 use quorate_partitioning::{CassandraMurmur3, Node};
+use quorate_transport::ChannelId;
 use serde::{Deserialize, Serialize};
 
 pub(crate) struct Ring {
@@ -88,8 +89,8 @@ impl StoreId {
     /// Every node is a replica of this store.
     pub(crate) const SCHEMA: Self = Self(u16::MAX);
 
-    pub(crate) fn channel(self) -> u64 {
-        self.0.into()
+    pub(crate) fn channel(self) -> ChannelId {
+        ChannelId(self.0.into())
     }
 }
 

@@ -204,7 +204,7 @@ impl Member {
     pub(crate) fn header(&self, revision: Revision) -> Option<ResponseHeader> {
         let summary = self.node().summary();
         Some(ResponseHeader {
-            cluster_id: summary.identity.unwrap_or_default(),
+            cluster_id: summary.identity.map_or(0, |identity| identity.0),
             member_id: self.id.0,
             revision: signed(revision.0),
             raft_term: summary.term.0,

@@ -85,7 +85,7 @@ impl Partition {
         let mut others = self.log.replicas.clone();
         others.retain(|id| *id != roles.primary);
         let asking = self.call(move |replica, _, now| {
-            others.into_iter().any(|successor| replica.hand_over(now, successor).is_ok())
+            others.into_iter().any(|successor| replica.transfer(now, successor).is_ok())
         });
         asking.await.unwrap_or(false)
     }

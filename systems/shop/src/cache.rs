@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use quorate_pool::membership::Cluster;
+use quorate_pool::quorate_membership::Cluster;
 use quorate_replication::primary::Index;
 use quorate_resilience::Flight;
 use quorate_systems::Failure;

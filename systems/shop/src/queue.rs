@@ -35,7 +35,7 @@ pub(crate) async fn run(settings: &Settings) -> Result<(), Failure> {
 }
 
 pub(crate) fn connect(settings: &Settings) -> Result<WorkQueue<Job>, Failure> {
-    Ok(WorkQueue::connect(settings.client_config(Tier::Queue))?)
+    Ok(WorkQueue::remote(settings.client_config(Tier::Queue))?)
 }
 
 /// Sends an order to the workers, unless it was sent in the last five minutes.

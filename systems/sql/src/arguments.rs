@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clap::{Parser, ValueEnum, value_parser};
-use quorate_shards::transactions::{Clock, Options, SystemSource};
+use quorate_shards::transactions::{Clock, SystemSource, TransactionsConfig};
 
 /// A sharded database for the clients of PostgreSQL. Without arguments: three nodes with temporary
 /// data.
@@ -49,9 +49,9 @@ enum ClockKind {
 }
 
 impl Arguments {
-    pub(crate) fn transaction_options(&self) -> Options {
+    pub(crate) fn transaction_options(&self) -> TransactionsConfig {
         let max_error = Duration::from_millis(self.max_clock_error_ms);
-        let mut options = Options::default();
+        let mut options = TransactionsConfig::default();
         options.clock = match self.clock {
             ClockKind::Hybrid => Clock::Hybrid,
             ClockKind::Bound => Clock::Bound(Arc::new(SystemSource::new(max_error))),

@@ -12,7 +12,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use quorate::NodeId;
 use quorate_shards::Shards;
-use quorate_shards::transactions::{Options, Rows, Transactions};
+use quorate_shards::transactions::{Rows, Transactions, TransactionsConfig};
 use quorate_systems::Buffers;
 use tokio::sync::watch;
 
@@ -37,7 +37,12 @@ pub(crate) struct Node {
 }
 
 impl Node {
-    pub(crate) fn new(id: NodeId, shards: Shards<Rows>, options: Options, memory: usize) -> Self {
+    pub(crate) fn new(
+        id: NodeId,
+        shards: Shards<Rows>,
+        options: TransactionsConfig,
+        memory: usize,
+    ) -> Self {
         Self {
             id,
             retention: options.retention,

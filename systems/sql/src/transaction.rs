@@ -41,7 +41,7 @@ impl Transaction {
     }
 
     pub(crate) async fn begin_at(node: &Arc<Node>, past: Past) -> Result<Self> {
-        let present = node.transactions.begin(Isolation::Snapshot).await?.start();
+        let present = node.transactions.begin(Isolation::Snapshot).await?.snapshot();
         let at = past.resolve(present, clock::now())?;
         Ok(Self { is_in_past: true, ..Self::new(node, node.transactions.begin_at(at).await?) })
     }
@@ -145,7 +145,7 @@ impl Transaction {
 
     /// Makes the commit fail, at every level, if another transaction writes a row of `table`.
     pub(crate) fn pin_rows(&mut self, table: &Table) -> Result<()> {
-        Ok(self.keys.validate_span(key::span(&key::rows(table.id)))?)
+        Ok(self.keys.validate_range(key::span(&key::rows(table.id)))?)
     }
 
     /// Reads `rows` in one round trip, so that [`get`](Self::get) needs none for them.
@@ -206,7 +206,7 @@ impl Transaction {
     /// node, its numbers repeat, but its transactions begin later.
     pub(crate) fn hidden_key(&self, table: &Table) -> Bytes {
         let mut key = key::rows(table.id);
-        key.extend(self.keys.start().to_be_bytes());
+        key.extend(self.keys.snapshot().to_be_bytes());
         for number in [self.node.id.0, self.node.next_number()] {
             // The count of leading zeros stands for them, and keeps the order.
             let zeros = number.leading_zeros() / 8;

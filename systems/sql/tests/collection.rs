@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use quorate::{Config, NodeId};
 use quorate_redb::Redb;
-use quorate_shards::transactions::{Isolation, Options, Rows, Transactions};
+use quorate_shards::transactions::{Isolation, Rows, Transactions, TransactionsConfig};
 use quorate_shards::{KeyRange, Layout, Shards};
 use quorate_systems::{Cluster, Ports};
 use tokio::time::sleep;
@@ -70,7 +70,7 @@ async fn the_rows_of_dropped_and_truncated_tables_are_removed() {
 async fn count_keys(config: &Config) -> usize {
     let shards = Shards::<Rows>::start(config.clone(), Layout::ordered(), Redb::new());
     let shards = shards.await.unwrap();
-    let transactions = Transactions::new(shards.clone(), Options::default());
+    let transactions = Transactions::new(shards.clone(), TransactionsConfig::default());
     let mut transaction = transactions.begin(Isolation::Snapshot).await.unwrap();
     let page = transaction.scan(KeyRange::new(vec![2], vec![4]), 1000).await.unwrap();
     assert_eq!(page.next, None);

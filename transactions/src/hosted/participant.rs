@@ -103,7 +103,7 @@ impl<R: Resource> Participant<R> {
                 Ok(id) => {
                     waiting.callers.insert(id, caller);
                 }
-                Err(CommitError::Full) => caller.answer(Err(RequestError::Busy)),
+                Err(CommitError::Full) => caller.answer(Err(RequestError::Full)),
                 Err(error) => caller.answer(Err(RequestError::refused(error))),
             }
         });
@@ -263,7 +263,11 @@ impl<R: Resource> Application<Ledger<R>> for Waiting {
                     .set_warning("snapshot", error.as_ref().map(|_| notice.to_string()));
             }
             Notice::Incident(event) => {
-                let (Event::Mixed(id, _) | Event::Orphaned(id, _) | Event::LostVote(id, _)) = event;
+                let id = match event {
+                    Event::Mixed(id, _) => id,
+                    Event::Orphaned { id, .. } | Event::LostVote { id, .. } => id,
+                };
+                    event;
                 if self.incidents.len() < INCIDENTS_MAX || self.incidents.contains_key(&id) {
                     self.incidents.insert(id, event);
                 }

@@ -9,7 +9,7 @@ use super::key::Key;
 /// `..="b"` or a pair of [`Bound`]s, over any type of keys.
 ///
 /// With [`RangeBounds`](ops::RangeBounds) instead, `scan(..)` would need a type annotation.
-pub trait KeyRange {
+pub trait KeyBounds {
     /// Returns the lower bound.
     fn lower(&self) -> Bound<&[u8]>;
 
@@ -17,7 +17,7 @@ pub trait KeyRange {
     fn upper(&self) -> Bound<&[u8]>;
 }
 
-impl KeyRange for ops::RangeFull {
+impl KeyBounds for ops::RangeFull {
     fn lower(&self) -> Bound<&[u8]> {
         Bound::Unbounded
     }
@@ -27,9 +27,9 @@ impl KeyRange for ops::RangeFull {
     }
 }
 
-macro_rules! key_range {
+macro_rules! key_bounds {
     ($range:ty) => {
-        impl<K: AsRef<[u8]>> KeyRange for $range {
+        impl<K: AsRef<[u8]>> KeyBounds for $range {
             fn lower(&self) -> Bound<&[u8]> {
                 self.start_bound().map(K::as_ref)
             }
@@ -41,12 +41,12 @@ macro_rules! key_range {
     };
 }
 
-key_range!(ops::Range<K>);
-key_range!(ops::RangeFrom<K>);
-key_range!(ops::RangeInclusive<K>);
-key_range!(ops::RangeTo<K>);
-key_range!(ops::RangeToInclusive<K>);
-key_range!((Bound<K>, Bound<K>));
+key_bounds!(ops::Range<K>);
+key_bounds!(ops::RangeFrom<K>);
+key_bounds!(ops::RangeInclusive<K>);
+key_bounds!(ops::RangeTo<K>);
+key_bounds!(ops::RangeToInclusive<K>);
+key_bounds!((Bound<K>, Bound<K>));
 
 /// The keys from `first` up to `end`. `first` is less than `end`.
 #[derive(Clone)]
@@ -58,7 +58,7 @@ pub(super) struct Range {
 
 impl Range {
     /// Returns `None` if no key can be in `range`.
-    pub(super) fn new(range: &impl KeyRange) -> Option<Self> {
+    pub(super) fn new(range: &impl KeyBounds) -> Option<Self> {
         let first = match range.lower() {
             Bound::Included(key) => Key::new(key),
             Bound::Excluded(key) => Key::after(key),

@@ -11,7 +11,7 @@ use super::key::Key;
 use super::range::Range;
 use super::state::{Access, Ticket};
 use super::store::BATCH;
-use super::{KeyRange, Prepared, Store};
+use super::{KeyBounds, Prepared, Store};
 use crate::{Conflict, Timestamp};
 
 /// An open transaction of a [`Store`]. Dropping it rolls it back.
@@ -71,7 +71,7 @@ impl Transaction {
     ///
     /// [`Conflict::TooOld`] or [`Conflict::TooLarge`] at a limit of the store.
     #[doc(alias = "range")]
-    pub fn scan(&mut self, range: impl KeyRange) -> Result<Vec<(Bytes, Bytes)>, Conflict> {
+    pub fn scan(&mut self, range: impl KeyBounds) -> Result<Vec<(Bytes, Bytes)>, Conflict> {
         self.scan_first(range, usize::MAX)
     }
 
@@ -83,7 +83,7 @@ impl Transaction {
     /// [`Conflict::TooOld`] or [`Conflict::TooLarge`] at a limit of the store.
     pub fn scan_first(
         &mut self,
-        range: impl KeyRange,
+        range: impl KeyBounds,
         count: usize,
     ) -> Result<Vec<(Bytes, Bytes)>, Conflict> {
         let range = Range::new(&range).filter(|_| count > 0);
@@ -278,7 +278,7 @@ impl Transaction {
     fn check_size(&self, bytes: usize) -> Result<(), Conflict> {
         let max_bytes = self.store.config().max_transaction_bytes;
         if bytes > max_bytes {
-            return Err(Conflict::TooLarge { max_bytes });
+            return Err(Conflict::TooLarge { max: max_bytes });
         }
         Ok(())
     }

@@ -4,7 +4,7 @@ use bytes::{BufMut as _, Bytes, BytesMut};
 use quorate_clocks::Timestamp;
 use quorate_core::DecodeError;
 
-use super::{Lock, Owner, Response};
+use super::{ClientId, Lock, Owner, Response};
 use crate::wire::{Field, take_version};
 
 /// The storage of one row: a small ordered map of bytes. Implement it to keep rows in a store of
@@ -149,7 +149,7 @@ impl<'a, C: Cells> View<'a, C> {
             // Oldest first: a deletion that went before an older value would uncover that value.
             names.extend(self.cells.range(&[VERSIONS], &end).take(max).map(|(name, _)| name));
         }
-        let end = mark_name(Owner { start: horizon, client: 0 });
+        let end = mark_name(Owner { start: horizon, client: ClientId(0) });
         names.extend(self.cells.range(&[MARKS], &end).take(max - names.len()).map(|it| it.0));
         Ok(names)
     }
@@ -245,7 +245,7 @@ fn after_version(commit: Timestamp) -> Vec<u8> {
 }
 
 fn mark_name(owner: Owner) -> Vec<u8> {
-    [&[MARKS][..], &owner.start.to_be_bytes(), &owner.client.to_be_bytes()].concat()
+    [&[MARKS][..], &owner.start.to_be_bytes(), &owner.client.0.to_be_bytes()].concat()
 }
 
 const HEAD: &[u8] = &[];

@@ -15,7 +15,7 @@ use self::footprint::Footprint;
 use self::reading::{Get, Scan};
 use super::exchange::{Exchange, OnLock, Outcome};
 use super::round::Job;
-use super::{Caller, Config, Error, Owner, Reply, Request, RequestId, Span};
+use super::{Caller, ClientId, Config, Error, KeyRange, Owner, Reply, Request, RequestId};
 use crate::Isolation;
 use crate::wire::Quoted;
 
@@ -57,7 +57,7 @@ pub enum Answer {
     Page {
         /// The keys in ascending order, with their values. Empty only if `next` is `None`.
         rows: Vec<(Bytes, Bytes)>,
-        /// The key at which to continue, or `None` at the end of the span.
+        /// The key at which to continue, or `None` at the end of the range.
         next: Option<Bytes>,
     },
     /// The transaction has committed at this time. Without writes, that is its start.
@@ -76,12 +76,9 @@ enum Phase {
 
 impl Client {
     /// Begins a transaction that sees all commits which ended before this call.
-    ///
-    /// `number` must differ from those of all other clients and collectors, also after a restart.
-    /// Draw it at random.
     #[must_use]
-    pub fn begin(config: Config, number: u64, now: Instant, isolation: Isolation) -> Self {
-        let mut client = Self::new(config, Owner { start: Timestamp::MIN, client: number });
+    pub fn begin(config: Config, id: ClientId, now: Instant, isolation: Isolation) -> Self {
+        let mut client = Self::new(config, Owner { start: Timestamp::MIN, client: id });
         client.isolation = isolation;
         client.exchange.begin(now, vec![Job::timestamp(true)], OnLock::Wait);
         client
@@ -90,8 +87,8 @@ impl Client {
     /// Begins a transaction that only reads the snapshot at `at`. Its answer is [`Error::Future`]
     /// if that snapshot can still change.
     #[must_use]
-    pub fn begin_at(config: Config, number: u64, now: Instant, at: Timestamp) -> Self {
-        let mut client = Self::new(config, Owner { start: at, client: number });
+    pub fn begin_at(config: Config, id: ClientId, now: Instant, at: Timestamp) -> Self {
+        let mut client = Self::new(config, Owner { start: at, client: id });
         client.is_read_only = true;
         client.exchange.begin(now, vec![Job::timestamp(false)], OnLock::Wait);
         client
@@ -127,14 +124,14 @@ impl Client {
         self.footprint.read_key(key)
     }
 
-    /// Like [`validate`](Self::validate), for all keys of `span`, including new ones.
+    /// Like [`validate`](Self::validate), for all keys of `range`, including new ones.
     ///
     /// # Errors
     ///
     /// As for `validate`.
-    pub fn validate_span(&mut self, span: Span) -> Result<(), Error> {
-        self.check_span(&span)?;
-        self.footprint.read_span(span)
+    pub fn validate_range(&mut self, range: KeyRange) -> Result<(), Error> {
+        self.check_range(&range)?;
+        self.footprint.read_range(range)
     }
 
     /// Returns the result of the last call, once. After the result of a commit, the client may
@@ -145,7 +142,7 @@ impl Client {
 
     /// Returns the timestamp of the snapshot, once the transaction has begun.
     #[must_use]
-    pub const fn start(&self) -> Timestamp {
+    pub const fn snapshot(&self) -> Timestamp {
         self.owner.start
     }
 
@@ -195,9 +192,9 @@ impl Client {
         check_size("key", key.len(), self.config.max_key_bytes)
     }
 
-    fn check_span(&self, span: &Span) -> Result<(), Error> {
-        self.check_key(&span.first)?;
-        self.check_key(span.end.as_deref().unwrap_or_default())
+    fn check_range(&self, range: &KeyRange) -> Result<(), Error> {
+        self.check_key(&range.first)?;
+        self.check_key(range.end.as_deref().unwrap_or_default())
     }
 
     fn abandon_read(&mut self) {

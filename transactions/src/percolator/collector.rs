@@ -8,7 +8,9 @@ use quorate_core::Instant;
 
 use super::exchange::{Exchange, OnLock, Outcome, responses};
 use super::round::Job;
-use super::{Call, Caller, Config, Error, Read, Reply, Request, RequestId, Response, Write};
+use super::{
+    Call, Caller, ClientId, Config, Error, Read, Reply, Request, RequestId, Response, Write,
+};
 
 /// One pass over all keys, which drops the versions that are older than a retention. It performs
 /// no I/O: a driver carries its requests, as [`Caller`] says.
@@ -45,10 +47,10 @@ enum Step {
 }
 
 impl Collector {
-    /// Begins a pass. `number` is as for [`Client::begin`](super::Client::begin).
+    /// Begins a pass.
     #[must_use]
-    pub fn begin(config: Config, number: u64, now: Instant, retention: Duration) -> Self {
-        let mut exchange = Exchange::new(config, number);
+    pub fn begin(config: Config, id: ClientId, now: Instant, retention: Duration) -> Self {
+        let mut exchange = Exchange::new(config, id);
         exchange.begin(now, vec![Job::timestamp(false)], OnLock::Break);
         Self {
             retention,

@@ -16,7 +16,8 @@ use quorate_core::{Instant, exponential_backoff};
 
 use super::round::{Job, Round};
 use super::{
-    Call, Config, Error, Lock, Owner, Page, Read, Reply, Request, RequestId, Response, Write,
+    Call, ClientId, Config, Error, Lock, Owner, Page, Read, Reply, Request, RequestId, Response,
+    Write,
 };
 
 /// The connection of one caller to all shards. It runs one batch at a time.
@@ -74,7 +75,7 @@ struct Blocker {
 }
 
 impl Exchange {
-    pub(super) fn new(config: Config, client: u64) -> Self {
+    pub(super) fn new(config: Config, client: ClientId) -> Self {
         Self {
             config,
             round: Round::new(config, client),

@@ -5,6 +5,7 @@ use std::fmt;
 use bytes::Bytes;
 use quorate_clocks::Timestamp;
 
+use super::ClientId;
 use crate::wire::Quoted;
 
 /// Tells readers that a transaction may commit a key, and where its outcome will be.
@@ -23,8 +24,8 @@ pub struct Lock {
 pub struct Owner {
     /// The timestamp of its snapshot. Concurrent transactions may have the same one.
     pub start: Timestamp,
-    /// The number of its [`Client`](super::Client).
-    pub client: u64,
+    /// Its [`Client`](super::Client).
+    pub client: ClientId,
 }
 
 impl fmt::Display for Lock {
@@ -39,6 +40,6 @@ impl fmt::Display for Lock {
 
 impl fmt::Display for Owner {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "t{}@{}", self.client, self.start)
+        write!(f, "{}@{}", self.client, self.start)
     }
 }

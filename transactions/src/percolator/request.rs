@@ -6,7 +6,7 @@ use bytes::Bytes;
 use quorate_clocks::Timestamp;
 use quorate_core::Instant;
 
-use super::{Read, Response, Span, Write};
+use super::{KeyRange, Read, Response, Write};
 use crate::wire::Quoted;
 
 /// The side of a [`Client`](super::Client) or a [`Collector`](super::Collector) that faces the
@@ -43,11 +43,16 @@ pub struct Request {
 /// Identifies a request.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub struct RequestId {
-    /// The number of the caller.
-    pub client: u64,
+    /// The caller.
+    pub client: ClientId,
     /// Counts the requests of that caller.
     pub sequence: u64,
 }
+
+/// Names a [`Client`](super::Client) or a [`Collector`](super::Collector). It must differ from all
+/// others, also after a restart: draw it at random.
+#[derive(Clone, Copy, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+pub struct ClientId(pub u64);
 
 /// The work of a [`Request`].
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -114,8 +119,9 @@ impl Call {
             | (Self::Timestamp { .. }, Reply::Timestamp(_))
             | (Self::Read(_) | Self::Write(_), Reply::Row(_)) => true,
             (Self::Scan { end, .. }, Reply::Page(Page { rows, next, .. })) => {
-                let asked = Span { first: key.clone(), end: end.clone() };
-                let read = Span { first: key.clone(), end: next.clone().or_else(|| end.clone()) };
+                let asked = KeyRange { first: key.clone(), end: end.clone() };
+                let read =
+                    KeyRange { first: key.clone(), end: next.clone().or_else(|| end.clone()) };
                 next.as_ref().is_none_or(|next| key < next && asked.contains(next))
                     && rows.iter().all(|(key, _)| read.contains(key))
             }
@@ -137,17 +143,23 @@ impl fmt::Display for Request {
             Call::Read(read) => write!(f, "{key}: {read}"),
             Call::Write(write) => write!(f, "{key}: {write}"),
             Call::Scan { end, max_rows, read } => {
-                let span = Span { first: self.key.clone(), end: end.clone() };
-                write!(f, "{span} max_rows={max_rows}: {read}")
+                let range = KeyRange { first: self.key.clone(), end: end.clone() };
+                write!(f, "{range} max_rows={max_rows}: {read}")
             }
             Call::RaiseHorizon(horizon) => write!(f, "{key}: raise the horizon to {horizon}"),
         }
     }
 }
 
+impl fmt::Display for ClientId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "t{}", self.0)
+    }
+}
+
 impl fmt::Display for RequestId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "t{}.{}", self.client, self.sequence)
+        write!(f, "{}.{}", self.client, self.sequence)
     }
 }
 

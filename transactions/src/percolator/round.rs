@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_core::{Instant, exponential_backoff};
 
-use super::{Call, Config, Error, Reply, Request, RequestId, Write};
+use super::{Call, ClientId, Config, Error, Reply, Request, RequestId, Write};
 
 /// The open requests of one caller.
 #[derive(Clone, Debug, PartialEq)]
@@ -39,7 +39,7 @@ pub(super) struct Job {
 }
 
 impl Round {
-    pub(super) fn new(config: Config, client: u64) -> Self {
+    pub(super) fn new(config: Config, client: ClientId) -> Self {
         Self {
             config,
             first_id: RequestId { client, sequence: 1 },

@@ -26,7 +26,7 @@ use crate::wire::{Field, take_version};
 /// use quorate_transactions::percolator::{Lock, Owner, Read, Response, Row, Timestamp, Write};
 ///
 /// let at = Timestamp::from_u64;
-/// let owner = Owner { start: at(10), client: 1 };
+/// let owner = Owner { start: at(10), client: ClientId(1) };
 /// let lock = Lock { owner, primary: None, expires: at(99) };
 /// let mut row = Row::default();
 ///

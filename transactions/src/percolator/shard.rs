@@ -1,4 +1,4 @@
-//! A span of rows on one node.
+//! A range of rows on one node.
 
 mod oracle;
 mod record;
@@ -14,11 +14,11 @@ use thiserror::Error;
 use self::oracle::Oracle;
 use self::record::Kind;
 use self::rows::Rows;
-use super::{Call, Message, Page, Reply, Request, Span, Write};
+use super::{Call, KeyRange, Message, Page, Reply, Request, Write};
 
 pub use record::Record;
 
-/// Keeps the rows of one span of keys in memory and in a log, without replication. The shard with
+/// Keeps the rows of one range of keys in memory and in a log, without replication. The shard with
 /// the empty key is also the oracle of timestamps.
 ///
 /// For rows on disk, with replication and splits, see the module `transactions` of
@@ -50,8 +50,8 @@ pub struct Shard {
 #[derive(Clone, Debug, Eq, PartialEq)]
 #[non_exhaustive]
 pub struct ShardConfig {
-    /// The keys of the shard. They never change, and the spans of all shards must not overlap.
-    pub keys: Span,
+    /// The keys of the shard. They never change, and the ranges of all shards must not overlap.
+    pub keys: KeyRange,
     /// The size of the rows above which new values are refused. Deletions and collections still
     /// work. Default: 1 GiB.
     pub max_bytes: usize,
@@ -69,7 +69,7 @@ pub struct ShardConfig {
 #[non_exhaustive]
 pub struct WrongLog {
     /// The keys in the log.
-    pub found: Span,
+    pub found: KeyRange,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -139,9 +139,9 @@ impl Shard {
             Call::Read(read) => Reply::Row(self.rows.row(&key).read(read)),
             Call::Write(write) => self.write(key, write),
             Call::Scan { end, max_rows, read } => {
-                let wanted = Span { first: key, end };
+                let wanted = KeyRange { first: key, end };
                 let next_shard = self.config.keys.end.clone().filter(|end| wanted.contains(end));
-                let own = Span { end: next_shard.clone().or(wanted.end), first: wanted.first };
+                let own = KeyRange { end: next_shard.clone().or(wanted.end), first: wanted.first };
                 let page = self.rows.scan(&own, max_rows, read);
                 Reply::Page(Page { next: page.next.or(next_shard), ..page })
             }
@@ -255,7 +255,7 @@ impl Protocol for Shard {
 impl Default for ShardConfig {
     fn default() -> Self {
         Self {
-            keys: Span::default(),
+            keys: KeyRange::default(),
             max_bytes: 1 << 30,
             max_outputs: 16_384,
             checkpoint_after_bytes: 1 << 20,

@@ -4,7 +4,9 @@ use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use quorate_clocks::Timestamp;
 use quorate_core::{DecodeError, Wire};
 
-use super::{Call, Change, Lock, Owner, Page, Read, Reply, RequestId, Response, Span, Write};
+use super::{
+    Call, Change, ClientId, KeyRange, Lock, Owner, Page, Read, Reply, RequestId, Response, Write,
+};
 use crate::wire::{Field, take_version};
 
 impl Wire for Read {
@@ -202,6 +204,16 @@ impl Field for Lock {
     }
 }
 
+impl Field for ClientId {
+    fn put(&self, out: &mut BytesMut) {
+        self.0.put(out);
+    }
+
+    fn take(input: &mut Bytes) -> Result<Self, DecodeError> {
+        take(input).map(Self)
+    }
+}
+
 impl Field for Owner {
     fn put(&self, out: &mut BytesMut) {
         self.start.put(out);
@@ -224,7 +236,7 @@ impl Field for RequestId {
     }
 }
 
-impl Field for Span {
+impl Field for KeyRange {
     fn put(&self, out: &mut BytesMut) {
         self.first.put(out);
         self.end.put(out);

@@ -192,7 +192,7 @@ impl TwoPhaseCommit {
             // The participant cannot apply the commit. The transaction stays open for its repair.
             Body::LostVote if is_awaited => {
                 self.stats.lost_logs += 1;
-                self.outputs.event(Event::LostVote(id, from));
+                self.outputs.event(Event::LostVote { id, participant: from });
             }
             // `Acknowledge` or `Mixed`: the participant needs the commit no longer.
             _ if is_awaited => self.count_acknowledgement(from, id),

@@ -101,7 +101,7 @@ impl TwoPhaseCommit {
             self.change_range();
         }
         self.stats.lost_logs += 1;
-        self.outputs.event(Event::Orphaned(id, from));
+        self.outputs.event(Event::Orphaned { id, participant: from });
         self.send(from, Message { id, body: Body::Orphaned }, self.generation_write);
     }
 
@@ -140,7 +140,7 @@ impl TwoPhaseCommit {
         self.lost_votes.insert(id, LostVote::Reported);
         if known != Some(LostVote::Reported) {
             self.stats.lost_logs += 1;
-            self.outputs.event(Event::LostVote(id, self.config.node));
+            self.outputs.event(Event::LostVote { id, participant: self.config.node });
         }
         self.send(id.coordinator, Message { id, body: Body::LostVote }, self.generation_write);
         Handled::Accepted

@@ -203,7 +203,7 @@ impl TwoPhaseCommit {
         }
         open.is_orphaned = true;
         self.stats.lost_logs += 1;
-        self.outputs.event(Event::Orphaned(id, self.config.node));
+        self.outputs.event(Event::Orphaned { id, participant: self.config.node });
         Handled::Accepted
     }
 

@@ -5,8 +5,8 @@ use std::fmt::Debug;
 use quorate_core::Wire;
 use quorate_transactions::Bytes;
 use quorate_transactions::percolator::{
-    Call, Lock, Message, Owner, Page, Read, Record, Reply, Request, RequestId, Response, Row,
-    Timestamp, Write,
+    Call, ClientId, Lock, Message, Owner, Page, Read, Record, Reply, Request, RequestId, Response,
+    Row, Timestamp, Write,
 };
 
 use super::network::bytes;
@@ -73,13 +73,13 @@ fn replies_keep_their_format() {
 
 #[test]
 fn the_cells_of_a_row_keep_their_format() {
-    let second = Owner { start: LATER, client: 3 };
+    let second = Owner { start: LATER, client: ClientId(3) };
     let mut row = Row::default();
     row.apply(prewrite());
     row.apply(Write::Commit { owner: OWNER, at: LATER });
     row.apply(Write::Prewrite { lock: Lock { owner: second, ..lock() }, value: None });
     row.apply(Write::Commit { owner: second, at: Timestamp::from_u64(10) });
-    row.apply(Write::Abort { owner: Owner { client: 4, ..OWNER }, now: LATER });
+    row.apply(Write::Abort { owner: Owner { client: ClientId(4), ..OWNER }, now: LATER });
     row.apply(Write::Collect { horizon: OWNER.start });
 
     let head = [&[0, 1, 21, 1, 0, 1][..], &[0, 0, 0, 0, 0, 0, 0, 10], T9, &[3, 0]].concat();
@@ -124,8 +124,8 @@ fn lock() -> Lock {
     Lock { owner: OWNER, primary: Some(bytes("p")), expires: LATER }
 }
 
-const ID: RequestId = RequestId { client: 3, sequence: 4 };
-const OWNER: Owner = Owner { start: Timestamp::from_u64(5), client: 3 };
+const ID: RequestId = RequestId { client: ClientId(3), sequence: 4 };
+const OWNER: Owner = Owner { start: Timestamp::from_u64(5), client: ClientId(3) };
 const LATER: Timestamp = Timestamp::from_u64(9);
 /// The bytes of `OWNER` and of `LATER`.
 const O: &[u8] = &[0, 0, 0, 0, 0, 0, 0, 5, 3];

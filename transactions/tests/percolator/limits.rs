@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use quorate_transactions::Bytes;
 use quorate_transactions::percolator::{
-    Answer, Call, Caller as _, Client, Conflict, Error, Isolation, Message, Page, Reply, Request,
-    Response, Span, Timestamp, Write,
+    Answer, Call, Caller as _, Client, ClientId, Conflict, Error, Isolation, KeyRange, Message,
+    Page, Reply, Request, Response, Timestamp, Write,
 };
 
 use super::network::{Fate, Network, bytes};
@@ -38,7 +38,7 @@ fn a_call_above_a_limit_is_refused_and_changes_nothing() {
 #[test]
 fn a_transaction_takes_calls_only_between_its_start_and_its_commit() {
     let mut network = Network::new();
-    let mut client = Client::begin(network.config, 1, network.now, Isolation::Snapshot);
+    let mut client = Client::begin(network.config, ClientId(1), network.now, Isolation::Snapshot);
     assert_eq!(client.put(bytes("1"), bytes("")), Err(Error::NotOpen));
     network.answer(&mut client).unwrap();
     client.put(bytes("1"), bytes("")).unwrap();
@@ -53,12 +53,12 @@ fn only_the_past_can_be_read_and_it_cannot_be_written() {
     let mut network = Network::new();
     let Ok(Answer::Committed(at)) = network.write(&[("1", "old")]) else { panic!("no commit") };
     network.write(&[("1", "new")]).unwrap();
-    let mut past = Client::begin_at(network.config, 98, network.now, at);
+    let mut past = Client::begin_at(network.config, ClientId(98), network.now, at);
     network.answer(&mut past).unwrap();
     assert_eq!(network.get(&mut past, "1"), Ok(Some(bytes("old"))));
     assert_eq!(past.delete(bytes("1")), Err(Error::ReadOnly));
 
-    let mut future = Client::begin_at(network.config, 99, network.now, Timestamp::MAX);
+    let mut future = Client::begin_at(network.config, ClientId(99), network.now, Timestamp::MAX);
     assert!(matches!(network.answer(&mut future), Err(Error::Future { .. })));
 }
 
@@ -146,7 +146,7 @@ fn batches_fit_the_timeout_on_a_slow_link_and_grow_on_a_fast_one() {
 fn a_reply_that_does_not_fit_its_request_is_ignored() {
     let mut network = Network::new();
     let mut client = network.begin(Isolation::Snapshot);
-    client.scan(network.now, Span { first: bytes("4"), end: Some(bytes("6")) }, 9).unwrap();
+    client.scan(network.now, KeyRange { first: bytes("4"), end: Some(bytes("6")) }, 9).unwrap();
     let request = client.poll_request().unwrap();
     let before = client.clone();
     let page = |key: &str, next: &str| {
@@ -181,7 +181,7 @@ fn a_large_commit_has_one_batch_open_and_answers_before_its_last_one() {
 }
 
 #[test]
-fn a_scan_passes_deleted_rows_in_few_requests_and_takes_the_room_of_one_span() {
+fn a_scan_passes_deleted_rows_in_few_requests_and_takes_the_room_of_one_range() {
     let mut network = Network::new();
     let mut writer = network.begin(Isolation::Snapshot);
     for key in 40_000..42_000 {
@@ -195,7 +195,7 @@ fn a_scan_passes_deleted_rows_in_few_requests_and_takes_the_room_of_one_span() {
 
     let mut client = network.begin(Isolation::Serializable);
     network.requests = 0;
-    assert_eq!(network.scan(&mut client, Span::default(), 1).unwrap().len(), 10);
+    assert_eq!(network.scan(&mut client, KeyRange::default(), 1).unwrap().len(), 10);
     assert!(network.requests < 25, "{} requests", network.requests);
     assert_eq!(client.bytes(), 96);
 }

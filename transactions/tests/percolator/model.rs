@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use proptest::collection::vec;
 use proptest::prelude::*;
 use quorate_transactions::Bytes;
-use quorate_transactions::percolator::{Conflict, Isolation, Span};
+use quorate_transactions::percolator::{Conflict, Isolation, KeyRange};
 
 use super::network::{Network, bytes};
 
@@ -53,11 +53,11 @@ proptest! {
                     has_read_it |= key == changed;
                 }
                 Step::Scan { first, end, max_rows } => {
-                    let span = Span { first: first.into(), end: end.map(Bytes::from) };
-                    let rows = network.scan(&mut client, span.clone(), max_rows).unwrap();
-                    let expected = model.clone().into_iter().filter(|(key, _)| span.contains(key));
+                    let range = KeyRange { first: first.into(), end: end.map(Bytes::from) };
+                    let rows = network.scan(&mut client, range.clone(), max_rows).unwrap();
+                    let expected = model.clone().into_iter().filter(|(key, _)| range.contains(key));
                     prop_assert_eq!(rows, Vec::from_iter(expected));
-                    has_read_it |= span.contains(changed.as_bytes());
+                    has_read_it |= range.contains(changed.as_bytes());
                 }
             }
         }

@@ -7,8 +7,8 @@ use std::collections::VecDeque;
 use quorate_core::{Instant, NodeId, Output, Protocol as _};
 use quorate_transactions::Bytes;
 use quorate_transactions::percolator::{
-    Answer, Caller, Client, Collector, Config, Error, Isolation, Message, Record, Reply, Request,
-    Shard, ShardConfig, Span, Timestamp,
+    Answer, Caller, Client, ClientId, Collector, Config, Error, Isolation, KeyRange, Message,
+    Record, Reply, Request, Shard, ShardConfig, Timestamp,
 };
 
 pub(crate) struct Network {
@@ -58,7 +58,8 @@ impl Network {
     }
 
     pub(crate) fn begin(&mut self, isolation: Isolation) -> Client {
-        let mut client = Client::begin(self.config, self.next_number(), self.now, isolation);
+        let mut client =
+            Client::begin(self.config, ClientId(self.next_number()), self.now, isolation);
         self.answer(&mut client).unwrap();
         client
     }
@@ -84,32 +85,33 @@ impl Network {
         Ok(values.remove(0))
     }
 
-    /// Returns all rows of `span`, in pages of `max_rows`.
+    /// Returns all rows of `range`, in pages of `max_rows`.
     pub(crate) fn scan(
         &mut self,
         client: &mut Client,
-        mut span: Span,
+        mut range: KeyRange,
         max_rows: usize,
     ) -> Result<Vec<(Bytes, Bytes)>, Error> {
         let mut all = Vec::new();
         loop {
-            client.scan(self.now, span.clone(), max_rows)?;
+            client.scan(self.now, range.clone(), max_rows)?;
             let Answer::Page { rows, next } = self.answer(client)? else { panic!("not a page") };
             assert!(rows.len() <= max_rows);
             all.extend(rows);
             let Some(next) = next else { return Ok(all) };
-            span.first = next;
+            range.first = next;
         }
     }
 
     /// Returns all rows of a new snapshot, as `1=10 2=20`.
     pub(crate) fn content(&mut self) -> String {
         let mut client = self.begin(Isolation::Snapshot);
-        show(&self.scan(&mut client, Span::default(), 100).unwrap())
+        show(&self.scan(&mut client, KeyRange::default(), 100).unwrap())
     }
 
     pub(crate) fn collect(&mut self, retention: std::time::Duration) -> Timestamp {
-        let mut collector = Collector::begin(self.config, self.next_number(), self.now, retention);
+        let mut collector =
+            Collector::begin(self.config, ClientId(self.next_number()), self.now, retention);
         self.run(&mut collector, Collector::poll_answer, |_| Fate::Answered).unwrap()
     }
 
@@ -196,7 +198,8 @@ impl Network {
 pub(crate) fn shard_config(index: usize) -> ShardConfig {
     let bounds = [Some(""), Some("2"), Some("3"), None];
     let mut config = ShardConfig::default();
-    config.keys = Span { first: bytes(bounds[index].unwrap()), end: bounds[index + 1].map(bytes) };
+    config.keys =
+        KeyRange { first: bytes(bounds[index].unwrap()), end: bounds[index + 1].map(bytes) };
     config
 }
 

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use quorate_transactions::percolator::{
-    Answer, Call, Caller as _, Client, Conflict, Error, Isolation, Reply, Request, Response, Span,
-    Write,
+    Answer, Call, Caller as _, Client, ClientId, Conflict, Error, Isolation, KeyRange, Reply,
+    Request, Response, Write,
 };
 
 use super::network::{Fate, Network, bytes, show};
@@ -136,7 +136,7 @@ fn a_scan_resolves_the_lock_of_a_key_without_a_version() {
     let mut writer = network.committing(&[("1", "new"), ("2", "new")]);
     network.run_until(&mut writer, |request| is_commit(request) && request.key == "2");
     let mut reader = network.begin(Isolation::Snapshot);
-    assert_eq!(show(&network.scan(&mut reader, Span::default(), 9).unwrap()), "1=new 2=new");
+    assert_eq!(show(&network.scan(&mut reader, KeyRange::default(), 9).unwrap()), "1=new 2=new");
 }
 
 #[test]
@@ -184,7 +184,7 @@ fn a_transaction_from_before_the_horizon_cannot_miss_a_collected_deletion() {
     network.write(&[("1", "old")]).unwrap();
     let mut overwriter = network.committing(&[("1", "late")]);
     let mut scanner = network.begin(Isolation::Serializable);
-    let first_shard = Span { first: bytes(""), end: Some(bytes("2")) };
+    let first_shard = KeyRange { first: bytes(""), end: Some(bytes("2")) };
     network.scan(&mut scanner, first_shard.clone(), 9).unwrap();
     let mut deleter = network.begin(Isolation::Snapshot);
     deleter.delete(bytes("1")).unwrap();
@@ -194,7 +194,8 @@ fn a_transaction_from_before_the_horizon_cannot_miss_a_collected_deletion() {
     scanner.commit(network.now).unwrap();
     let is_scan = |request: &Request| matches!(request.call, Call::Scan { .. });
     let validation = network.run_until(&mut scanner, is_scan).pop_front().unwrap();
-    let mut reader = Client::begin_at(network.config, 99, network.now, scanner.start());
+    let mut reader =
+        Client::begin_at(network.config, ClientId(99), network.now, scanner.snapshot());
     network.answer(&mut reader).unwrap();
 
     let too_old = Error::from(Conflict::TooOld { limit: network.collect(Duration::ZERO) });
@@ -243,7 +244,7 @@ fn a_snapshot_validates_only_the_keys_that_it_names() {
 fn a_scan_that_has_found_nothing_is_validated() {
     let mut network = Network::new();
     let mut client = network.begin(Isolation::Serializable);
-    network.scan(&mut client, Span { first: bytes("4"), end: None }, 9).unwrap();
+    network.scan(&mut client, KeyRange { first: bytes("4"), end: None }, 9).unwrap();
     client.put(bytes("1"), bytes("new")).unwrap();
     network.write(&[("5", "other")]).unwrap();
     client.commit(network.now).unwrap();
@@ -251,10 +252,10 @@ fn a_scan_that_has_found_nothing_is_validated() {
 }
 
 #[test]
-fn a_validation_continues_in_the_later_shards_of_its_span() {
+fn a_validation_continues_in_the_later_shards_of_its_range() {
     let mut network = Network::new();
     let mut client = network.begin(Isolation::Serializable);
-    network.scan(&mut client, Span::default(), 9).unwrap();
+    network.scan(&mut client, KeyRange::default(), 9).unwrap();
     client.put(bytes("1"), bytes("new")).unwrap();
     network.write(&[("9", "other")]).unwrap();
     client.commit(network.now).unwrap();

@@ -5,8 +5,8 @@ use std::time::Duration;
 use quorate_clocks::{ManualSource, Wait};
 use quorate_core::{Instant, NodeId, Output, Protocol as _, TimeSource as _, Wall, WriteId};
 use quorate_transactions::percolator::{
-    Call, Error, Isolation, Lock, Message, Owner, Read, Request, RequestId, Shard, ShardConfig,
-    Timestamp, TimestampWait, Write,
+    Call, ClientId, Error, Isolation, Lock, Message, Owner, Read, Request, RequestId, Shard,
+    ShardConfig, Timestamp, TimestampWait, Write,
 };
 
 use super::network::{Network, bytes, shard_config};
@@ -17,9 +17,9 @@ fn timestamps_rise_across_restarts() {
     let mut last = Timestamp::MIN;
     for _ in 0..3 {
         network.now = network.now + Duration::from_secs(5);
-        let before = network.begin(Isolation::Snapshot).start();
+        let before = network.begin(Isolation::Snapshot).snapshot();
         network.restart();
-        let after = network.begin(Isolation::Snapshot).start();
+        let after = network.begin(Isolation::Snapshot).snapshot();
         assert!(last < before && before < after, "{last}, {before}, {after}");
         last = after;
     }
@@ -133,7 +133,11 @@ fn count_replies(shard: &mut Shard) -> usize {
 }
 
 fn request(key: &str, call: Call) -> Message {
-    Message::Request(Request { id: RequestId { client: 1, sequence: 1 }, key: bytes(key), call })
+    Message::Request(Request {
+        id: RequestId { client: ClientId(1), sequence: 1 },
+        key: bytes(key),
+        call,
+    })
 }
 
 fn prewrite(number: u64) -> Call {
@@ -142,5 +146,5 @@ fn prewrite(number: u64) -> Call {
 }
 
 const fn owner(number: u64) -> Owner {
-    Owner { start: Timestamp::from_u64(2 * number), client: number }
+    Owner { start: Timestamp::from_u64(2 * number), client: ClientId(number) }
 }

@@ -16,7 +16,7 @@ use quorate_sim::{
     Records, Refused, Suite, System, Wander, World,
 };
 use quorate_transactions::percolator::{
-    Call, Isolation, Message, Read, Reply, Request, RequestId, Response, Timestamp, Write,
+    Call, ClientId, Isolation, Message, Read, Reply, Request, RequestId, Response, Timestamp, Write,
 };
 use quorate_transactions::{Bytes, Certainty as _};
 
@@ -217,7 +217,7 @@ impl Law<Shards> for Situations {
 fn no_lock_is_left(world: &World<Shards>) -> Result<(), String> {
     for node in world.nodes().iter() {
         let mut shard = node.core.shard.clone();
-        let id = RequestId { client: 0, sequence: 0 };
+        let id = RequestId { client: ClientId(0), sequence: 0 };
         let read = Read::OldLock { horizon: Timestamp::MAX };
         let call = Call::Scan { end: None, max_rows: 100, read };
         let key: Bytes = node.core.first_key();

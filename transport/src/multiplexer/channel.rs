@@ -1,5 +1,6 @@
 //! The transport of one core in a multiplexer.
 
+use std::fmt;
 use std::future::poll_fn;
 
 use bytes::Bytes;
@@ -18,6 +19,10 @@ pub struct Channel<T> {
     key: Key,
 }
 
+/// Names a [`Channel`]. Channels with the same id on different nodes exchange frames.
+#[derive(Clone, Copy, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+pub struct ChannelId(pub u64);
+
 impl<T> Channel<T> {
     pub(super) const fn new(multiplexer: Multiplexer<T>, key: Key) -> Self {
         Self { multiplexer, key }
@@ -25,7 +30,7 @@ impl<T> Channel<T> {
 
     /// Returns the id with which the channel was opened.
     #[must_use]
-    pub const fn id(&self) -> u64 {
+    pub const fn id(&self) -> ChannelId {
         self.key.id
     }
 }
@@ -36,7 +41,7 @@ impl<T: Transport> Transport for Channel<T> {
         if !self.multiplexer.inboxes.lock().is_open(self.key) {
             return;
         }
-        let prefixed = [&self.key.id.to_le_bytes()[..], &frame].concat();
+        let prefixed = [&self.key.id.0.to_le_bytes()[..], &frame].concat();
         self.multiplexer.transport.send(to, prefixed.into()).await;
     }
 
@@ -52,5 +57,11 @@ impl<T> Drop for Channel<T> {
                 inboxes.close(self.key.id);
             }
         });
+    }
+}
+
+impl fmt::Display for ChannelId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
     }
 }

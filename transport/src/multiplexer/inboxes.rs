@@ -6,12 +6,12 @@ use std::task::{Context, Poll, Waker};
 use bytes::Bytes;
 use quorate_core::{Closed, NodeId};
 
-use super::{MultiplexerConfig, MultiplexerStats};
+use super::{ChannelId, MultiplexerConfig, MultiplexerStats};
 
 #[derive(Default)]
 pub(super) struct Inboxes {
     config: MultiplexerConfig,
-    open: BTreeMap<u64, Inbox>,
+    open: BTreeMap<ChannelId, Inbox>,
     last_incarnation: u64,
     is_closed: bool,
     pub(super) stats: MultiplexerStats,
@@ -22,7 +22,7 @@ pub(super) struct Inboxes {
 /// Tells a channel from earlier and later ones with the same id.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Key {
-    pub(super) id: u64,
+    pub(super) id: ChannelId,
     incarnation: u64,
 }
 
@@ -39,7 +39,7 @@ impl Inboxes {
         Self { config, ..Self::default() }
     }
 
-    pub(super) fn open(&mut self, id: u64) -> Key {
+    pub(super) fn open(&mut self, id: ChannelId) -> Key {
         self.close(id);
         self.last_incarnation += 1;
         let incarnation = self.last_incarnation;
@@ -50,7 +50,7 @@ impl Inboxes {
         Key { id, incarnation }
     }
 
-    pub(super) fn close(&mut self, id: u64) {
+    pub(super) fn close(&mut self, id: ChannelId) {
         let Some(inbox) = self.open.remove(&id) else { return };
         self.stats.channels -= 1;
         self.stats.queued_bytes -= inbox.bytes;
@@ -64,7 +64,7 @@ impl Inboxes {
         }
     }
 
-    pub(super) fn push(&mut self, id: u64, from: NodeId, frame: Bytes) {
+    pub(super) fn push(&mut self, id: ChannelId, from: NodeId, frame: Bytes) {
         let Some(inbox) = self.open.get_mut(&id) else {
             self.stats.unknown += 1;
             return;
@@ -114,7 +114,7 @@ impl Inboxes {
     }
 
     /// Returns the number of frames that wait in the channel `id`.
-    pub(super) fn backlog(&self, id: u64) -> usize {
+    pub(super) fn backlog(&self, id: ChannelId) -> usize {
         self.open.get(&id).map_or(0, |inbox| inbox.frames.len())
     }
 }

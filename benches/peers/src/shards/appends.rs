@@ -6,7 +6,7 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use futures::executor::block_on;
-use quorate_consensus::groups::{Of, Record, ReplicaId};
+use quorate_consensus::groups::{OfReplica, Record, ReplicaId};
 use quorate_consensus::raft::{self as our_raft, Answer, Query};
 use quorate_consensus::{Entry, Index, Payload, Term};
 use quorate_core::{Storage as _, WriteId};
@@ -151,7 +151,7 @@ impl SharedLog for Ours {
             let payload = Payload::Data(append.data.clone());
             let entry = Entry { index: Index(append.index), term: Term(1), payload };
             let replica = ReplicaId { node: 1, number: append.group };
-            let record = Record::Raft(replica, our_raft::Record::Entries(vec![entry]));
+            let record = Record::Raft { replica, record: our_raft::Record::Entries(vec![entry]) };
             self.last_write.0 += 1;
             self.store.append(self.last_write, record)?;
         }
@@ -164,7 +164,7 @@ impl SharedLog for Ours {
         let mut found = Vec::new();
         while (found.len() as u64) < count {
             let range = Index(found.len() as u64 + 1)..Index(count + 1);
-            let query = Of(replica, Query::Entries { range, max_bytes: 1 << 20 });
+            let query = OfReplica { replica, output: Query::Entries { range, max_bytes: 1 << 20 } };
             let Answer::Entries(entries) = block_on(self.store.fetch(query))? else { break };
             for entry in entries {
                 let Payload::Data(data) = entry.payload else {

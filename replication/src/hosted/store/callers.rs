@@ -81,7 +81,7 @@ impl Callers {
                     self.open.insert(request, call.caller);
                 }
                 // The next reply makes room.
-                Err(Refused::Busy) if !self.open.is_empty() => return self.queue.push_front(call),
+                Err(Refused::Full) if !self.open.is_empty() => return self.queue.push_front(call),
                 Err(refused) => call.caller.answer(Ok(Err(refused.into()))),
             }
         }
@@ -91,7 +91,7 @@ impl Callers {
     fn shed_queued(&mut self, now: Instant) {
         let late = self.queue.partition_point(|call| call.called_at + self.request_timeout <= now);
         for call in self.queue.drain(..late) {
-            call.caller.answer(Ok(Err(Refused::Busy.into())));
+            call.caller.answer(Ok(Err(Refused::Full.into())));
         }
     }
 }

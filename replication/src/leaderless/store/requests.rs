@@ -278,7 +278,7 @@ impl Store {
             || self.requests.bytes >= max_pending_bytes
             || (write.is_some() && is_disk_stalled)
         {
-            return Err(Refused::Busy);
+            return Err(Refused::Full);
         }
         Ok(())
     }

@@ -184,7 +184,7 @@ impl Following {
                 if last != local.last() || !is_in_sync || !local.log.outline.is_complete() {
                     return Err(Unused::Late);
                 }
-                local.claim(Reason::HandOver);
+                local.claim(Reason::Transfer);
             }
             _ => return Err(Unused::Invalid),
         }
@@ -277,8 +277,8 @@ impl OpenSession {
             if is_single && is_idle {
                 self.awaited_write = write;
             }
-            // A primary that appends has given up its hand-over.
-            local.withdraw(Reason::HandOver);
+            // A primary that appends has given up its transfer.
+            local.withdraw(Reason::Transfer);
         }
         local.commit_index = local.commit_index.max(push.commit_index.min(matched));
         if matched >= self.complete_at {

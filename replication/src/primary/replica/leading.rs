@@ -10,7 +10,7 @@ use super::local::{Local, Reason};
 use super::progress::Progress;
 use crate::Copies;
 use crate::primary::message::Body;
-use crate::primary::{Answer, AppendError, Entry, HandOverError, Index, Position, Record};
+use crate::primary::{Answer, AppendError, Entry, Index, Position, Record, TransferError};
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct Leading {
@@ -20,11 +20,11 @@ pub(super) struct Leading {
     staged: Vec<Entry>,
     staged_bytes: usize,
     appends: Appends,
-    hand_over: Option<HandOver>,
+    transfer: Option<Transfer>,
 }
 
 #[derive(Clone, Debug, PartialEq)]
-struct HandOver {
+struct Transfer {
     to: NodeId,
     ends_at: Instant,
     is_yield_due: bool,
@@ -76,14 +76,14 @@ impl Leading {
         Ok(index)
     }
 
-    pub(super) fn hand_over(&mut self, local: &Local, to: NodeId) -> Result<(), HandOverError> {
+    pub(super) fn transfer(&mut self, local: &Local, to: NodeId) -> Result<(), TransferError> {
         if to == local.config.id {
             return Ok(());
         }
         if !self.backup(to).is_some_and(|backup| backup.can_take_over(local)) {
-            return Err(HandOverError::NotInSync { to });
+            return Err(TransferError::NotInSync { to });
         }
-        self.hand_over = Some(HandOver::new(local, to));
+        self.transfer = Some(Transfer::new(local, to));
         Ok(())
     }
 
@@ -120,9 +120,9 @@ impl Leading {
             backup.tick(local, pause);
         }
         self.appends.expire(local);
-        match &mut self.hand_over {
-            Some(hand_over) if local.now < hand_over.ends_at => hand_over.is_yield_due = true,
-            _ => self.hand_over = None,
+        match &mut self.transfer {
+            Some(transfer) if local.now < transfer.ends_at => transfer.is_yield_due = true,
+            _ => self.transfer = None,
         }
     }
 
@@ -138,7 +138,7 @@ impl Leading {
         }
         local.deliver_committed();
         self.settle_appends(local);
-        self.advance_hand_over(local);
+        self.advance_transfer(local);
     }
 
     /// Returns the end of the log, including staged entries.
@@ -160,11 +160,11 @@ impl Leading {
         let in_sync = local.roles.in_sync.len();
         let unsynced_bytes = local.log.unsynced_bytes + self.staged_bytes;
         if bytes > config.max_entry_bytes {
-            Err(AppendError::TooLarge { bytes, max_entry_bytes: config.max_entry_bytes })
+            Err(AppendError::TooLarge { bytes, max: config.max_entry_bytes })
         } else if !(1..=replicas).contains(&needed) {
             Err(AppendError::Impossible { needed, replicas })
-        } else if let Some(hand_over) = &self.hand_over {
-            Err(AppendError::NotPrimary { primary: Some(hand_over.to) })
+        } else if let Some(transfer) = &self.transfer {
+            Err(AppendError::NotPrimary { primary: Some(transfer.to) })
         } else if local.is_disk_full {
             Err(AppendError::DiskFull)
         } else if in_sync < needed {
@@ -210,22 +210,22 @@ impl Leading {
     }
 
     /// The successor makes the proposal, because a node with a bad disk may be unable to.
-    fn advance_hand_over(&mut self, local: &mut Local) {
+    fn advance_transfer(&mut self, local: &mut Local) {
         let stalled_at = local.log.unsynced_since().map(|since| since + local.config.max_lag);
         let has_bad_disk = local.is_disk_full || stalled_at.is_some_and(|at| at <= local.now);
         let last = local.last();
         let mut successors = self.backups.iter().filter(|it| it.can_take_over(local));
-        if has_bad_disk && self.hand_over.is_none() {
+        if has_bad_disk && self.transfer.is_none() {
             let best = successors.clone().min_by_key(|it| last.index.0 - it.durable().0);
-            self.hand_over = best.map(|it| HandOver::new(local, it.node));
+            self.transfer = best.map(|it| Transfer::new(local, it.node));
         }
-        if let Some(hand_over) = &mut self.hand_over
-            && hand_over.is_yield_due
+        if let Some(transfer) = &mut self.transfer
+            && transfer.is_yield_due
             && (has_bad_disk || self.appends.count == 0)
-            && successors.any(|it| it.node == hand_over.to && it.durable() == last.index)
+            && successors.any(|it| it.node == transfer.to && it.durable() == last.index)
         {
-            hand_over.is_yield_due = false;
-            local.send(hand_over.to, Body::Yield { last });
+            transfer.is_yield_due = false;
+            local.send(transfer.to, Body::Yield { last });
         }
     }
 
@@ -234,7 +234,7 @@ impl Leading {
     }
 }
 
-impl HandOver {
+impl Transfer {
     fn new(local: &Local, to: NodeId) -> Self {
         Self { to, ends_at: local.now + local.config.primary_timeout, is_yield_due: true }
     }

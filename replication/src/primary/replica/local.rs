@@ -45,7 +45,7 @@ pub(super) struct Proposal {
 pub(super) enum Reason {
     InSyncSet,
     Failover,
-    HandOver,
+    Transfer,
     TakeOver,
 }
 

@@ -189,8 +189,8 @@ impl System for Replicas {
             replica.take_over(now);
             return Some("takes over".to_owned());
         }
-        if replica.hand_over(now, other).is_ok() {
-            return Some(format!("hands over to {other}"));
+        if replica.transfer(now, other).is_ok() {
+            return Some(format!("transfers to {other}"));
         }
         let roles = replica.roles()?;
         let replicas = &roles.replicas ^ &[node.id].into();

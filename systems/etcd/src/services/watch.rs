@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use futures::stream::{self, Stream, StreamExt as _};
 use prost::Message as _;
-use quorate_coordination::{Change, Changes, Notice, Refused, Revision, Watches};
+use quorate_coordination::{Change, Changes, Notice, Refused, Revision, WatchId, Watches};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at, timeout};
 
@@ -99,7 +99,7 @@ impl WatchStream {
             Some(Request::CancelRequest(request)) => {
                 let id = request.watch_id;
                 if let Some(_canceled) = self.watchers.remove(&id) {
-                    self.watches.remove(id.cast_unsigned());
+                    self.watches.remove(WatchId(id.cast_unsigned()));
                     let answer = self.answer(id, self.caller.member.facts().revision);
                     self.answers.push_back(WatchResponse { canceled: true, ..answer });
                 }
@@ -161,7 +161,7 @@ impl WatchStream {
             _memory,
         };
         self.watchers.insert(id, watcher);
-        self.watches.insert(id.cast_unsigned(), proto::keys(key, end), first);
+        self.watches.insert(WatchId(id.cast_unsigned()), proto::keys(key, end), first);
         Ok(id)
     }
 
@@ -175,11 +175,11 @@ impl WatchStream {
 
     fn handle_notice(&mut self, notice: Notice) {
         match notice {
-            Notice::Changed { id, changes } => self.send_events(id.cast_signed(), changes),
+            Notice::Changed { id, changes } => self.send_events(id.0.cast_signed(), changes),
             Notice::Progress(revision) => self.send_progress(revision),
             Notice::Ended { id, reason } => {
-                self.watchers.remove(&id.cast_signed());
-                let mut answer = self.answer(id.cast_signed(), Revision(0));
+                self.watchers.remove(&id.0.cast_signed());
+                let mut answer = self.answer(id.0.cast_signed(), Revision(0));
                 answer.canceled = true;
                 match reason {
                     Refused::Compacted { first } => answer.compact_revision = signed(first.0),

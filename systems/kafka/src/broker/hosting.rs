@@ -51,9 +51,9 @@ pub(super) async fn run(broker: Arc<Broker>) {
 }
 
 /// Moves the leaders to other brokers before a planned stop, so that no failover is needed.
-pub(super) async fn hand_over_all(broker: &Broker) {
+pub(super) async fn transfer_all(broker: &Broker) {
     let partitions: Vec<_> = broker.partitions.read().values().cloned().collect();
-    let hand_over = async |partition: &Arc<Partition>| {
+    let transfer = async |partition: &Arc<Partition>| {
         if partition.resign().await {
             // The successor needs answers of this replica until it leads.
             while partition.working_leader().await.is_none_or(|leader| leader == broker.id) {
@@ -61,7 +61,7 @@ pub(super) async fn hand_over_all(broker: &Broker) {
             }
         }
     };
-    _ = timeout(broker.options.failure_timeout(), join_all(partitions.iter().map(hand_over))).await;
+    _ = timeout(broker.options.failure_timeout(), join_all(partitions.iter().map(transfer))).await;
 }
 
 fn stored_logs(broker: &Broker) -> BTreeSet<LogId> {

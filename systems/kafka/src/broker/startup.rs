@@ -103,7 +103,7 @@ impl Starting {
             self.spawn_tasks(&broker);
             let ended = end.await;
             if hands_over {
-                hosting::hand_over_all(&broker).await;
+                hosting::transfer_all(&broker).await;
             }
             broker.is_stopping.send_replace(true);
             // A disk that hangs must not keep the process from ending.
@@ -119,7 +119,7 @@ impl Starting {
     async fn assemble(&mut self) -> Result<Arc<Broker>, Failure> {
         let topology = self.read_topology().await?;
         let status = self.node.status().await?;
-        let identity = status.identity.ok_or("the cluster has no identity")?;
+        let identity = status.identity.ok_or("the cluster has no identity")?.0;
         let epoch = wall_millis().cast_unsigned() << 16;
         let mut config =
             tcp::Config::new(self.id, self.replication_address, BTreeMap::new(), epoch);

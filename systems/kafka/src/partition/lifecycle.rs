@@ -9,7 +9,7 @@ use quorate::quorate_core::Storage as _;
 use quorate_replication::primary::{Config, Index, LogStore, Replica, Roles};
 use quorate_replication::quorate_wal::Directory;
 use quorate_systems::{Failure, Guarded, with_causes};
-use quorate_transport::{Host, Timer as _, Tokio, drive};
+use quorate_transport::{ChannelId, Host, Timer as _, Tokio, drive};
 use tokio::sync::{Semaphore, mpsc, watch};
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
@@ -78,7 +78,8 @@ async fn run(broker: &Arc<Broker>, log: Arc<Log>, past: &mut Past) -> Result<(),
     let Opened { partition, host, proposal, mut halt } =
         broker.offload_files(move || open(&shared, log)).await??;
     let store = partition.reader.store.clone();
-    let mut driver = tokio::spawn(drive(host, broker.network.open(id.0), store.clone(), Tokio));
+    let mut driver =
+        tokio::spawn(drive(host, broker.network.open(ChannelId(id.0)), store.clone(), Tokio));
     broker.partitions.write().insert(id, Arc::clone(&partition));
     broker.note_problem(id, past.failure.clone());
     partition.reader.inherit_failure(past.failure.clone());

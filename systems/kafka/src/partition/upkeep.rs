@@ -84,7 +84,7 @@ impl Upkeep<'_> {
         } else if self.standing_in_since.elapsed() >= pause {
             self.standing_in_since = Instant::now();
             self.returns = self.returns.saturating_add(1);
-            self.partition.call(move |replica, _, now| replica.hand_over(now, preferred)).await;
+            self.partition.call(move |replica, _, now| replica.transfer(now, preferred)).await;
         }
     }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::num::NonZeroU32;
 use std::time::Duration;
 
-use quorate_pool::membership::Cluster;
+use quorate_pool::quorate_membership::Cluster;
 use quorate_pool::{Call, Config, Pool, Stats};
 use quorate_replication::primary::Index;
 use quorate_systems::Failure;

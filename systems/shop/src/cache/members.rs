@@ -3,7 +3,7 @@
 use std::net::UdpSocket;
 use std::time::Duration;
 
-use quorate_pool::membership::{Cluster, Config};
+use quorate_pool::quorate_membership::{Cluster, Config};
 use quorate_systems::Failure;
 
 use crate::process::Settings;

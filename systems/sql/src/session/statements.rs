@@ -200,7 +200,7 @@ impl Session {
         let Err(error) = result else { return Ok(Outcome::new("ALTER CLUSTER")) };
         let code = match error {
             ClientError::Unknown => Code::UnknownOutcome,
-            ClientError::NoLeader | ClientError::Busy => Code::Unavailable,
+            ClientError::NoLeader | ClientError::Full => Code::Unavailable,
             _ => Code::WrongState,
         };
         Err(code.error(error.to_string()))

@@ -18,7 +18,7 @@ use super::{Answer, Client, Phase};
 use crate::percolator::exchange::{OnLock, Outcome, after, responses, unexpected};
 use crate::percolator::request::PAGE_ROWS_MAX;
 use crate::percolator::round::Job;
-use crate::percolator::{Call, Error, Lock, Read, Reply, Response, Span, Write};
+use crate::percolator::{Call, Error, KeyRange, Lock, Read, Reply, Response, Write};
 use crate::{Conflict, Isolation};
 
 #[derive(Clone, Debug, PartialEq)]
@@ -202,12 +202,12 @@ impl Client {
         let read = Read::Validate { owner: self.owner, commit };
         let footprint = &mut self.footprint;
         let keys = std::iter::from_fn(|| footprint.read_keys.pop_first());
-        let spans = std::iter::from_fn(|| footprint.read_spans.pop_first());
+        let ranges = std::iter::from_fn(|| footprint.read_ranges.pop_first());
         let key_jobs = keys.map(|key| Job::new(key, Call::Read(read)));
-        let span_jobs = spans.take(BATCH_SPANS_MAX).map(|(first, Span { end, .. })| {
+        let range_jobs = ranges.take(BATCH_SPANS_MAX).map(|(first, KeyRange { end, .. })| {
             Job::new(first, Call::Scan { end, max_rows: PAGE_ROWS_MAX, read })
         });
-        self.exchange.take_batch(key_jobs.chain(span_jobs))
+        self.exchange.take_batch(key_jobs.chain(range_jobs))
     }
 
     fn handle_validations(&mut self, outcome: Outcome) -> Result<(), Error> {
@@ -226,7 +226,7 @@ impl Client {
                     return Err(Conflict::TooOld { limit: page.horizon }.into());
                 }
                 if let Some(first) = page.next {
-                    self.footprint.read_spans.insert(first.clone(), Span { first, end });
+                    self.footprint.read_ranges.insert(first.clone(), KeyRange { first, end });
                 }
             }
         }
@@ -275,5 +275,5 @@ fn refusal_of(response: &Response) -> Error {
     }
 }
 
-/// The reply for each span may have a MiB.
+/// The reply for each range may have a MiB.
 const BATCH_SPANS_MAX: usize = 16;

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 
 use super::check_size;
-use crate::percolator::{Error, Span};
+use crate::percolator::{Error, KeyRange};
 
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Footprint {
@@ -14,7 +14,7 @@ pub(super) struct Footprint {
     /// Has no written key, because a prewrite checks more than a validation.
     pub(super) read_keys: BTreeSet<Bytes>,
     /// By their first keys. No two of them overlap or touch.
-    pub(super) read_spans: BTreeMap<Bytes, Span>,
+    pub(super) read_ranges: BTreeMap<Bytes, KeyRange>,
     pub(super) bytes: usize,
     max_bytes: usize,
 }
@@ -24,7 +24,7 @@ impl Footprint {
         Self {
             writes: BTreeMap::new(),
             read_keys: BTreeSet::new(),
-            read_spans: BTreeMap::new(),
+            read_ranges: BTreeMap::new(),
             bytes: 0,
             max_bytes,
         }
@@ -51,32 +51,32 @@ impl Footprint {
         Ok(())
     }
 
-    /// Joins `span` with its neighbors, so that the pages of a long scan take the room of one.
-    pub(super) fn read_span(&mut self, mut span: Span) -> Result<(), Error> {
-        if span.is_empty() {
+    /// Joins `range` with its neighbors, so that the pages of a long scan take the room of one.
+    pub(super) fn read_range(&mut self, mut range: KeyRange) -> Result<(), Error> {
+        if range.is_empty() {
             return Ok(());
         }
-        if let Some((_, before)) = self.read_spans.range(..=span.first.clone()).next_back()
-            && reaches(before, &span.first)
+        if let Some((_, before)) = self.read_ranges.range(..=range.first.clone()).next_back()
+            && reaches(before, &range.first)
         {
-            span.first = before.first.clone();
+            range.first = before.first.clone();
         }
         let mut joined = Vec::new();
         let mut freed = 0;
-        for (first, other) in self.read_spans.range(span.first.clone()..) {
-            if !reaches(&span, first) {
+        for (first, other) in self.read_ranges.range(range.first.clone()..) {
+            if !reaches(&range, first) {
                 break;
             }
-            // A span without an end is the longer one.
-            span.end = span.end.zip(other.end.clone()).map(|(own, other)| own.max(other));
+            // A range without an end is the longer one.
+            range.end = range.end.zip(other.end.clone()).map(|(own, other)| own.max(other));
             freed += ENTRY_BYTES + other.bytes();
             joined.push(first.clone());
         }
-        self.resize(freed, ENTRY_BYTES + span.bytes())?;
+        self.resize(freed, ENTRY_BYTES + range.bytes())?;
         for first in joined {
-            self.read_spans.remove(&first);
+            self.read_ranges.remove(&first);
         }
-        self.read_spans.insert(span.first.clone(), span);
+        self.read_ranges.insert(range.first.clone(), range);
         Ok(())
     }
 
@@ -88,9 +88,9 @@ impl Footprint {
     }
 }
 
-/// Returns whether `span` ends at `key`, or later.
-fn reaches(span: &Span, key: &Bytes) -> bool {
-    span.end.as_ref().is_none_or(|end| key <= end)
+/// Returns whether `range` ends at `key`, or later.
+fn reaches(range: &KeyRange, key: &Bytes) -> bool {
+    range.end.as_ref().is_none_or(|end| key <= end)
 }
 
 const fn key_cost(key: &Bytes) -> usize {

@@ -1,4 +1,4 @@
-//! Reads keys and spans in the snapshot, and lays the transaction's own writes over them.
+//! Reads keys and ranges in the snapshot, and lays the transaction's own writes over them.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use super::{Answer, Client, Phase};
 use crate::percolator::exchange::{OnLock, Outcome, responses, unexpected};
 use crate::percolator::request::PAGE_ROWS_MAX;
 use crate::percolator::round::Job;
-use crate::percolator::{Call, Error, Read, Response, Span};
+use crate::percolator::{Call, Error, KeyRange, Read, Response};
 use crate::{Conflict, Isolation};
 
 #[derive(Clone, Debug, PartialEq)]
@@ -23,7 +23,7 @@ pub(super) struct Get {
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Scan {
     /// The keys that are not read yet.
-    rest: Span,
+    rest: KeyRange,
     wanted_rows: usize,
     /// Doubles after each page without a value, so that deleted rows take few requests.
     page_rows: usize,
@@ -56,20 +56,20 @@ impl Client {
         Ok(())
     }
 
-    /// Reads the first keys of `span` that have a value, and answers with [`Answer::Page`].
+    /// Reads the first keys of `range` that have a value, and answers with [`Answer::Page`].
     /// `max_rows` is limited to the range from 1 to 10,000, and a page may have fewer.
     ///
     /// # Errors
     ///
     /// [`Error::TooLarge`] or [`Error::NotOpen`].
-    pub fn scan(&mut self, now: Instant, span: Span, max_rows: usize) -> Result<(), Error> {
-        self.check_span(&span)?;
+    pub fn scan(&mut self, now: Instant, range: KeyRange, max_rows: usize) -> Result<(), Error> {
+        self.check_range(&range)?;
         self.abandon_read();
-        if span.is_empty() {
+        if range.is_empty() {
             self.answer = Some(Ok(Answer::Page { rows: Vec::new(), next: None }));
         } else {
             let wanted_rows = max_rows.clamp(1, PAGE_ROWS_MAX);
-            self.request_page(now, Scan { rest: span, wanted_rows, page_rows: wanted_rows });
+            self.request_page(now, Scan { rest: range, wanted_rows, page_rows: wanted_rows });
         }
         Ok(())
     }
@@ -123,9 +123,9 @@ impl Client {
         }
         let responses = page.rows.iter().map(|(key, response)| (key, response));
         self.note_outdated(responses.filter(|(key, _)| searched.contains(key)));
-        // A new key in the searched span would change the result as much as a new value.
+        // A new key in the searched range would change the result as much as a new value.
         if self.isolation == Isolation::Serializable {
-            self.footprint.read_span(searched)?;
+            self.footprint.read_range(searched)?;
         }
         match next {
             Some(next) if rows.is_empty() => {
@@ -183,9 +183,9 @@ fn values_of<'a>(
     if is_complete { Ok(values) } else { Err(unexpected()) }
 }
 
-/// Returns the part of `span` that a page has covered.
-fn up_to(span: &Span, next: Option<&Bytes>) -> Span {
-    Span { first: span.first.clone(), end: next.or(span.end.as_ref()).cloned() }
+/// Returns the part of `range` that a page has covered.
+fn up_to(range: &KeyRange, next: Option<&Bytes>) -> KeyRange {
+    KeyRange { first: range.first.clone(), end: next.or(range.end.as_ref()).cloned() }
 }
 
 /// Further keys are left to the prewrite and the validation.

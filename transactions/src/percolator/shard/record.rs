@@ -7,7 +7,7 @@ use quorate_clocks::Timestamp;
 use quorate_core::{DecodeError, Wire};
 
 use crate::percolator::wire::{put_kind, take};
-use crate::percolator::{Change, Span};
+use crate::percolator::{Change, KeyRange};
 use crate::wire::{Field as _, Quoted, take_version};
 
 /// A record of a [`Shard`](super::Shard). Its fields are as in a
@@ -24,7 +24,7 @@ pub struct Record(pub(super) Kind);
 
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub(super) enum Kind {
-    Keys(Span),
+    Keys(KeyRange),
     Changes { key: Bytes, changes: Vec<Change> },
     Horizon(Timestamp),
     Ceiling(Timestamp),

@@ -8,7 +8,7 @@ use quorate_clocks::Timestamp;
 use super::record::{Kind, cell_bytes};
 use crate::percolator::request::PAGE_ROWS_MAX;
 use crate::percolator::row::{CellMap, InMemory};
-use crate::percolator::{Change, Page, Read, Response, Span};
+use crate::percolator::{Change, KeyRange, Page, Read, Response};
 
 /// All rows share one horizon, so an empty row can be removed.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -41,10 +41,10 @@ impl Rows {
         InMemory { cells: self.rows.get(key).unwrap_or(&EMPTY), horizon: self.horizon }
     }
 
-    pub(super) fn scan(&self, span: &Span, max_rows: usize, read: Read) -> Page {
+    pub(super) fn scan(&self, range: &KeyRange, max_rows: usize, read: Read) -> Page {
         let mut page = Page { horizon: self.horizon, ..Page::default() };
         let mut bytes = 0;
-        for (count, (key, cells)) in self.rows.range::<[u8], _>(span.bounds()).enumerate() {
+        for (count, (key, cells)) in self.rows.range::<[u8], _>(range.bounds()).enumerate() {
             if count == max_rows.clamp(1, PAGE_ROWS_MAX) || bytes >= PAGE_BYTES {
                 page.next = Some(key.clone());
                 break;

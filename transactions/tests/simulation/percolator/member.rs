@@ -12,8 +12,8 @@ use quorate_core::{
 use quorate_sim::{Boot, Clock, NodeId, OpId};
 use quorate_transactions::Bytes;
 use quorate_transactions::percolator::{
-    Answer, Call, Caller, Client, Collector, Config, Error, Isolation, Message, Record, Reply,
-    Request, RequestId, Shard, ShardConfig, Span, Timestamp, TimestampWait,
+    Answer, Call, Caller, Client, ClientId, Collector, Config, Error, Isolation, KeyRange, Message,
+    Record, Reply, Request, RequestId, Shard, ShardConfig, Timestamp, TimestampWait,
 };
 
 use super::program::{Execution, Lists, Program};
@@ -24,8 +24,7 @@ pub(super) struct Member {
     nodes: usize,
     config: Config,
     random: SplitMix64,
-    /// By the numbers of their clients.
-    transactions: BTreeMap<u64, Running>,
+    transactions: BTreeMap<ClientId, Running>,
     collector: Option<Collector>,
     collect_at: Instant,
     retention: Duration,
@@ -65,7 +64,7 @@ impl Member {
         let mut config = Config::default();
         let mut shard_config = ShardConfig::default();
         let mut retention = Duration::from_secs(3);
-        shard_config.keys = span_of(boot.id(), boot.ids().len());
+        shard_config.keys = range_of(boot.id(), boot.ids().len());
         config.timeout = Duration::from_millis(600);
         config.repeat_interval = Duration::from_millis(100);
         config.lock_life = Duration::from_millis([30, 300][usize::from(boot.tuning().is_none())]);
@@ -96,7 +95,7 @@ impl Member {
     }
 
     pub(super) fn begin(&mut self, now: Instant, id: OpId, program: Program, level: Isolation) {
-        let number = self.random.next_u64();
+        let number = ClientId(self.random.next_u64());
         let client = Client::begin(self.config, number, now, level);
         let execution = Execution::new(program);
         self.transactions.insert(number, Running { client, id: Some(id), execution, requests: 0 });
@@ -104,7 +103,7 @@ impl Member {
     }
 
     pub(super) fn first_key(&self) -> Bytes {
-        span_of(self.id, self.nodes).first
+        range_of(self.id, self.nodes).first
     }
 
     /// Passes on the answers and the requests of all callers.
@@ -147,7 +146,7 @@ impl Member {
             return;
         }
         let mut nodes = (1..).map(NodeId).take(self.nodes);
-        let to = nodes.find(|node| span_of(*node, self.nodes).contains(&request.key)).unwrap();
+        let to = nodes.find(|node| range_of(*node, self.nodes).contains(&request.key)).unwrap();
         self.outputs.push_back(Output::Send { to, message: Message::Request(request) });
     }
 
@@ -249,7 +248,8 @@ impl Protocol for Member {
             Some(collector) => collector.handle_timeout(now),
             None if self.collect_at <= now => {
                 let number = self.random.next_u64();
-                self.collector = Some(Collector::begin(self.config, number, now, self.retention));
+                self.collector =
+                    Some(Collector::begin(self.config, ClientId(number), now, self.retention));
             }
             None => {}
         }
@@ -288,10 +288,10 @@ impl fmt::Display for Ended {
 }
 
 /// The bounds lie between the two keys of the lists that move.
-fn span_of(node: NodeId, nodes: usize) -> Span {
+fn range_of(node: NodeId, nodes: usize) -> KeyRange {
     let number = u8::try_from(node.0).unwrap();
     let bound = |after: u8| Bytes::from(vec![2 * after - 1, 1]);
-    Span {
+    KeyRange {
         first: if number == 1 { Bytes::new() } else { bound(number - 1) },
         end: (usize::from(number) < nodes).then(|| bound(number)),
     }

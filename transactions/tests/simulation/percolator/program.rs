@@ -11,7 +11,7 @@ use quorate_sim::Draw;
 use quorate_sim::check::transactions::ListOp;
 use quorate_sim::history::Value;
 use quorate_transactions::Bytes;
-use quorate_transactions::percolator::{Answer, Client, Span};
+use quorate_transactions::percolator::{Answer, Client, KeyRange};
 
 #[derive(Clone, Debug)]
 pub(super) struct Program {
@@ -90,7 +90,7 @@ impl Execution {
             (Answer::Page { rows, next }, Some(Step::Scan { end, .. })) => {
                 self.rows.extend(rows);
                 if let Some(first) = next {
-                    let rest = Span { first, end: Some(vec![end].into()) };
+                    let rest = KeyRange { first, end: Some(vec![end].into()) };
                     return client.scan(now, rest, PAGE_ROWS).unwrap();
                 }
             }
@@ -104,8 +104,8 @@ impl Execution {
         match self.program.steps.get(self.position).copied() {
             Some(Step::Get { list } | Step::Append { list, .. }) => client.get(now, keys(list)),
             Some(Step::Scan { first, end }) => {
-                let span = Span { first: vec![first].into(), end: Some(vec![end].into()) };
-                client.scan(now, span, PAGE_ROWS)
+                let range = KeyRange { first: vec![first].into(), end: Some(vec![end].into()) };
+                client.scan(now, range, PAGE_ROWS)
             }
             None => client.commit(now),
         }

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use quorate_consensus::groups::{self, Groups, Of, ReplicaId};
+use quorate_consensus::groups::{self, Groups, OfReplica, ReplicaId};
 use quorate_consensus::raft::{Config, Delivery, Raft, Role};
 use quorate_consensus::{LogId, Membership, NodeId, Payload, Proposals};
 use quorate_core::{Instant, Timer as _};
@@ -102,7 +102,7 @@ fn found(node: u32, count: u32, now: Instant) -> Outcome<Groups> {
 }
 
 impl Application<Groups> for Replicas {
-    fn deliver(&mut self, Of(id, delivery): Of<Delivery>) {
+    fn deliver(&mut self, OfReplica { replica: id, output: delivery }: OfReplica<Delivery>) {
         let Delivery::Committed(entries) = delivery else { return };
         let replica = &mut self.0[id.number as usize];
         for entry in &entries {

@@ -12,7 +12,7 @@ use super::access::Access;
 /// The settings of [`Transactions`](super::Transactions).
 #[derive(Clone, Debug)]
 #[non_exhaustive]
-pub struct Options {
+pub struct TransactionsConfig {
     /// The source of timestamps. The first transaction of a cluster fixes its kind for ever.
     pub clock: Clock,
     /// How long old versions stay readable, and so the longest transaction. The node that leads the
@@ -43,7 +43,7 @@ pub enum Clock {
     Bound(Arc<dyn TimeSource>),
 }
 
-impl Options {
+impl TransactionsConfig {
     pub(super) fn client_config(&self, access: &Access) -> percolator::Config {
         let mut config = percolator::Config::default();
         if let Ok(shards) = access.shards() {
@@ -58,7 +58,7 @@ impl Options {
     }
 }
 
-impl Default for Options {
+impl Default for TransactionsConfig {
     fn default() -> Self {
         let config = percolator::Config::default();
         Self {

@@ -9,15 +9,15 @@ use crate::wire::Quoted;
 
 /// The keys from `first` on, and before `end`. The default has all keys.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
-pub struct Span {
+pub struct KeyRange {
     /// The first key. The empty key comes before all others.
     pub first: Bytes,
-    /// The first key after the span, or `None` if the span has no end.
+    /// The first key after the range, or `None` if the range has no end.
     pub end: Option<Bytes>,
 }
 
-impl Span {
-    /// Returns whether `key` is in the span.
+impl KeyRange {
+    /// Returns whether `key` is in the range.
     #[must_use]
     pub fn contains(&self, key: &[u8]) -> bool {
         self.first[..] <= *key && self.end.as_ref().is_none_or(|end| *key < end[..])
@@ -27,7 +27,7 @@ impl Span {
         !self.contains(&self.first)
     }
 
-    /// Returns bounds for which no `BTreeMap` panics, also if the span ends before it begins.
+    /// Returns bounds for which no `BTreeMap` panics, also if the range ends before it begins.
     pub(super) fn bounds(&self) -> (Bound<&[u8]>, Bound<&[u8]>) {
         let end = match &self.end {
             Some(end) => Bound::Excluded(&end.max(&self.first)[..]),
@@ -41,7 +41,7 @@ impl Span {
     }
 }
 
-impl fmt::Display for Span {
+impl fmt::Display for KeyRange {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}..", Quoted(&self.first))?;
         self.end.as_ref().map_or(Ok(()), |end| Quoted(end).fmt(f))
