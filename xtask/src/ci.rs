@@ -96,7 +96,9 @@ fn steps(root: &Path, metadata: &Metadata, changes: &Changes, all: bool) -> Vec<
         steps.extend(models(root));
         steps.extend(long(root));
     } else {
-        println!("only with --all: loom, compat, benchmarks, seeds, fuzz, mutants, outside, peers");
+        println!(
+            "only with --all: loom, compat, soak, benchmarks, seeds, fuzz, mutants, outside, peers"
+        );
     }
     let has = |tool| shell::answers(shell::cargo(root).args([tool, "--version"]));
     if has("hack") {
@@ -131,7 +133,8 @@ fn demo(root: &Path, concerned: &BTreeSet<&Path>) -> Option<Step> {
 
 /// Returns the steps that only `--all` runs: clippy without features, all tests with all features
 /// and more seeds, the deliberate bugs that the simulator must find, a minute of each fuzz target
-/// of the log, some mutants, the benchmarks, the releases, and the use of the crates from outside.
+/// of the log, some mutants, the benchmarks, the releases, a short soak test, and the use of the
+/// crates from outside.
 fn long(root: &Path) -> Vec<Step> {
     let mut steps = vec![
         // The default members turn on no feature of `quorate`.
@@ -143,6 +146,7 @@ fn long(root: &Path) -> Vec<Step> {
         Step::new("run --release --example sharded_kv"),
         benches(),
         Step::new("xtask compat"),
+        Step::new("xtask soak --minutes 1 --seed 20"),
         Step::new("xtask fuzz wal --seconds 60 --seed 20"),
         Step::new("xtask mutants --changed --minutes 5"),
     ];

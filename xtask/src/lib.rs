@@ -13,6 +13,7 @@ pub mod peers;
 mod programs;
 pub mod shell;
 pub mod sim;
+pub mod soak;
 pub mod test;
 pub mod tidy;
 pub mod tree;

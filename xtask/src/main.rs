@@ -5,7 +5,7 @@ use std::process::ExitCode;
 
 use clap::builder::PossibleValuesParser;
 use clap::{Parser, Subcommand, value_parser};
-use xtask::{ci, clients, compat, fuzz, mutants, outside, patterns, peers, sim, test, tidy};
+use xtask::{ci, clients, compat, fuzz, mutants, outside, patterns, peers, sim, soak, test, tidy};
 
 /// Commands for developers of this workspace.
 #[derive(Debug, Parser)]
@@ -110,6 +110,13 @@ enum Command {
         #[arg(long)]
         control: bool,
     },
+    /// Runs clusters of real processes under load and faults, and looks for leaks.
+    #[command(disable_help_flag = true)]
+    Soak {
+        /// The program of the test reads them, and explains them with `--help`.
+        #[arg(allow_hyphen_values = true)]
+        arguments: Vec<String>,
+    },
     /// Uses the committed crates without a checkout: the program of the README, `kv`, and packages.
     Outside,
     /// Checks the book, the index of patterns, all links, and the figures in READMEs.
@@ -149,6 +156,7 @@ fn main() -> ExitCode {
             let case = case.as_deref();
             clients::run(root, clients::Choice { system, case, control })
         }
+        Command::Soak { arguments } => soak::run(root, &arguments),
         Command::Outside => outside::run(root),
         Command::Patterns { update } => patterns::run(root, update),
     };
@@ -210,6 +218,9 @@ mod tests {
             "mutants",
             "mutants wal",
             "patterns",
+            "soak",
+            "soak node --minutes 1 --seed 7",
+            "soak --help",
             "clients",
             "clients etcd --case patroni --control",
         ] {

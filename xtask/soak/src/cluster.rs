@@ -1,0 +1,221 @@
+//! The processes of a cluster, and the steps of its operator.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::net::SocketAddr;
+use std::os::unix::process::ExitStatusExt as _;
+use std::process::ExitStatus;
+use std::time::Duration;
+
+use quorate::{Client, NodeId, Right, Status};
+use rustix::process::Signal;
+use tokio::time::{sleep, timeout};
+
+use crate::ports::Ports;
+use crate::process::Process;
+use crate::site::{Addresses, Site};
+use crate::{Error, Outcome};
+
+pub(crate) struct Cluster {
+    pub(crate) site: Site,
+    members: BTreeMap<NodeId, Addresses>,
+    /// An end of one of these processes fails the run.
+    processes: BTreeMap<NodeId, Process>,
+    ports: Ports,
+    last_id: u64,
+}
+
+impl Cluster {
+    /// Starts the founders.
+    pub(crate) fn found(site: Site) -> Outcome<Self> {
+        let mut cluster = Self {
+            site,
+            members: BTreeMap::new(),
+            processes: BTreeMap::new(),
+            ports: Ports::reserve(2 * PORT_PAIRS)?,
+            last_id: 0,
+        };
+        let founders = Vec::from_iter((0..MEMBERS).map(|_| cluster.enroll()));
+        for &node in &founders {
+            cluster.start_with(node, &founders)?;
+        }
+        Ok(cluster)
+    }
+
+    /// Gives a new member its id and its addresses.
+    pub(crate) fn enroll(&mut self) -> NodeId {
+        self.last_id += 1;
+        let node = NodeId(self.last_id);
+        self.members.insert(node, self.free_addresses());
+        node
+    }
+
+    pub(crate) fn start(&mut self, node: NodeId) -> Outcome<()> {
+        self.start_with(node, &[])
+    }
+
+    /// Kills all of `nodes` before it waits for one of them.
+    pub(crate) fn kill(&mut self, nodes: &[NodeId]) -> Outcome<()> {
+        for &node in nodes {
+            self.signal(node, Signal::KILL)?;
+        }
+        for &node in nodes {
+            let status = self.release(node).wait()?;
+            if status.signal() != Some(Signal::KILL.as_raw()) {
+                return Err(self.ended(node, status));
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the process of `node`, whose end is then no failure.
+    pub(crate) fn release(&mut self, node: NodeId) -> Process {
+        self.processes.remove(&node).expect("a fault takes only nodes that run")
+    }
+
+    /// Deletes a member that was removed, and whose process has ended.
+    pub(crate) fn forget(&mut self, node: NodeId) -> Outcome<()> {
+        self.members.remove(&node);
+        Ok(fs::remove_dir_all(self.site.data(node))?)
+    }
+
+    /// Repeats `attempt` until it succeeds. Fails if a process ends, or after [`PATIENCE`].
+    pub(crate) async fn retry<T>(
+        &mut self,
+        goal: &str,
+        mut attempt: impl AsyncFnMut(&Self) -> Outcome<T>,
+    ) -> Outcome<T> {
+        let mut last_error = Error::from("the first attempt has not ended");
+        let attempts = async {
+            loop {
+                self.check_processes()?;
+                match attempt(self).await {
+                    Ok(value) => return Ok(value),
+                    Err(error) => last_error = error,
+                }
+                sleep(RETRY_PAUSE).await;
+            }
+        };
+        let result = timeout(PATIENCE, attempts).await;
+        self.check_processes()?;
+        result.map_err(|_| format!("waited {PATIENCE:?} for {goal}: {last_error}"))?
+    }
+
+    /// Waits until all members are ready, hear each other, and change no range.
+    pub(crate) async fn await_health(&mut self) -> Outcome<()> {
+        let check_all = async |cluster: &Self| {
+            for node in cluster.members() {
+                cluster.check_health(node).await.map_err(|error| format!("{node}: {error}"))?;
+            }
+            Ok(())
+        };
+        self.retry("a healthy cluster", check_all).await
+    }
+
+    pub(crate) fn check_processes(&mut self) -> Outcome<()> {
+        for (&node, process) in &mut self.processes {
+            if let Some(status) = process.ending()? {
+                return Err(self.ended(node, status));
+            }
+        }
+        Ok(())
+    }
+
+    pub(crate) fn signal(&self, node: NodeId, signal: Signal) -> Outcome<()> {
+        Ok(self.processes[&node].signal(signal)?)
+    }
+
+    pub(crate) fn process_id(&self, node: NodeId) -> u32 {
+        self.processes[&node].id()
+    }
+
+    pub(crate) fn members(&self) -> Vec<NodeId> {
+        self.members.keys().copied().collect()
+    }
+
+    pub(crate) fn peer_address(&self, node: NodeId) -> SocketAddr {
+        self.members[&node].peers
+    }
+
+    pub(crate) fn client_addresses(&self, nodes: &[NodeId]) -> Vec<SocketAddr> {
+        nodes.iter().map(|node| self.members[node].clients).collect()
+    }
+
+    /// Returns the client of an operator that calls only `nodes`.
+    pub(crate) fn admin(&self, nodes: &[NodeId]) -> Outcome<Client<()>> {
+        Ok(Client::new(self.site.client_config(Right::Admin, &self.client_addresses(nodes)))?)
+    }
+
+    pub(crate) async fn status(&self, node: NodeId) -> Outcome<Status> {
+        Ok(self.admin(&[node])?.status().await?)
+    }
+
+    /// Returns addresses that no member has. New members take them in turn.
+    pub(crate) fn free_addresses(&self) -> Addresses {
+        let pairs = self.ports.addresses().chunks(2);
+        let all = pairs.map(|pair| Addresses { peers: pair[0], clients: pair[1] });
+        let first = (self.last_id % PORT_PAIRS as u64) as usize;
+        let is_free = |addresses: &Addresses| !self.members.values().any(|it| it == addresses);
+        all.cycle().skip(first).find(is_free).expect("there are more ports than members")
+    }
+
+    pub(crate) fn ended(&self, node: NodeId, status: ExitStatus) -> Error {
+        let log = fs::read_to_string(self.site.log(node)).unwrap_or_default();
+        let lines = Vec::from_iter(log.lines());
+        let tail = lines[lines.len().saturating_sub(SHOWN_LINES)..].join("\n");
+        format!("{node} has ended by itself, with {status}:\n{tail}").into()
+    }
+
+    fn start_with(&mut self, node: NodeId, founders: &[NodeId]) -> Outcome<()> {
+        let settings = self.site.configure(node, &self.members, founders)?;
+        self.processes.insert(node, self.site.start(node, &settings)?);
+        Ok(())
+    }
+
+    async fn check_health(&self, node: NodeId) -> Outcome<()> {
+        let admin = self.admin(&[node])?;
+        let health = admin.health().await?;
+        if !health.is_ready {
+            return Err(format!("not ready: {}", health.reason.unwrap_or_default()).into());
+        }
+        let status = admin.status().await?;
+        if let Some(problem) = status.peer_problems.first() {
+            return Err(problem.to_string().into());
+        }
+        if let Some(awaited) = status.waits_for.first() {
+            return Err(format!("waits for {awaited}").into());
+        }
+        if let Some(error) = status.snapshot_error {
+            return Err(format!("a snapshot has failed: {error}").into());
+        }
+        let voters = Vec::from_iter(status.membership.voters.iter().copied());
+        match status.shards {
+            Some(counts) if counts.degraded + counts.changing > 0 => {
+                Err(format!("{} ranges are degraded, {} change", counts.degraded, counts.changing)
+                    .into())
+            }
+            None if voters != self.members() => Err(format!("the voters are {voters:?}").into()),
+            _ => Ok(()),
+        }
+    }
+}
+
+/// This member is suspended at times, but not killed while resources are measured. A restart would
+/// hide its leaks of memory, files and threads.
+pub(crate) const SURVIVOR: NodeId = NodeId(1);
+
+/// This member is killed, but keeps its directory, in which the remains of crashes would add up.
+pub(crate) const VETERAN: NodeId = NodeId(2);
+
+/// One more than the replicas of a range, so that those of a failed node can move.
+const MEMBERS: usize = 4;
+
+/// The ports stay reserved for the whole run, because nodes and clients dial former members.
+const PORT_PAIRS: usize = 16;
+
+/// The longest wait for progress. It is long enough for a busy machine.
+const PATIENCE: Duration = Duration::from_secs(120);
+
+const RETRY_PAUSE: Duration = Duration::from_millis(200);
+
+const SHOWN_LINES: usize = 10;

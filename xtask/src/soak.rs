@@ -1,0 +1,29 @@
+//! Builds and runs the soak test, whose program is in `xtask/soak`.
+
+use std::path::Path;
+use std::process::Command;
+
+use crate::metadata::Metadata;
+use crate::shell;
+
+/// Runs the soak test with `arguments`. Its logs and samples stay in `target/soak`.
+///
+/// # Errors
+///
+/// If the build or the test fails.
+pub fn run(root: &Path, arguments: &[String]) -> Result<(), String> {
+    let target = Metadata::read(root)?.target_directory;
+    // The test issues its certificates with the program of `cli`.
+    let packages = ["-p", "quorate-soak", "-p", "quorate-cli"];
+    succeed(shell::cargo(root).args(["build", "--release"]).args(packages), "the build")?;
+    let mut soak = Command::new(target.join("release/soak"));
+    succeed(soak.arg("--directory").arg(target.join("soak")).args(arguments), "the test")
+}
+
+fn succeed(command: &mut Command, name: &str) -> Result<(), String> {
+    match command.status() {
+        Ok(status) if status.success() => Ok(()),
+        Ok(status) => Err(format!("soak: {name} has ended with {status}")),
+        Err(error) => Err(format!("soak: cannot start {name}: {error}")),
+    }
+}
