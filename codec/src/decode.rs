@@ -1,10 +1,12 @@
 //! Reads stored commands, states and answers, and decides when a migration runs.
 
+use bytes::Bytes;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use crate::encode::encode_command;
 use crate::error::{Cause, DecodeError};
-use crate::form::Form;
+use crate::form::{Form, Prefixes};
 use crate::loss::{self, Conversions};
 use crate::reader::{Reader, Reading, error_at};
 use crate::strict::BufferedBytes;
@@ -20,23 +22,47 @@ pub fn decode_command<T: Serialize + DeserializeOwned>(
 }
 
 /// Fails if [`decode_command`] would fail, or if it would lose or change a part of the command that
-/// is not empty. A migration may do both.
+/// is not empty. A migration may do both. Returns the [echo](Request::echo), if there is one.
 #[doc(hidden)]
 pub fn try_command<T: Serialize + DeserializeOwned>(
     bytes: &[u8],
     migrate: impl FnOnce(&[u8]) -> Option<T>,
-) -> Result<(), DecodeError> {
+) -> Result<Option<Bytes>, DecodeError> {
+    let stored = Stored::split(bytes)?;
+    let reading = stored.read::<T>(stored.reader());
+    let may_lose_field = reading.as_ref().is_ok_and(Reading::may_lose_empty_field);
     let mut is_migrated = false;
-    let value = decode_command(bytes, |data| {
+    let value = stored.or_migrate(reading, |data| {
         let migrated = migrate(data);
         is_migrated = migrated.is_some();
         migrated
     })?;
     if is_migrated {
-        return Ok(());
+        return Ok(None);
     }
+    stored.check_unchanged(&value, stored.reader())?;
+    Ok(if may_lose_field { stored.echo(&value) } else { None })
+}
+
+/// A value that a client has sent.
+#[doc(hidden)]
+#[derive(Debug)]
+pub struct Request<T> {
+    pub value: T,
+    /// The value as this program writes it, if that lacks an empty field of the client. Only the
+    /// client knows whether that field has its default, or a value such as `Some(0)`.
+    pub echo: Option<Bytes>,
+}
+
+/// Decodes the query of a client.
+#[doc(hidden)]
+pub fn decode_request<T: Serialize + DeserializeOwned>(
+    bytes: &[u8],
+) -> Result<Request<T>, DecodeError> {
     let stored = Stored::split(bytes)?;
-    stored.check_unchanged(&value, stored.reader())
+    let reading = stored.read::<T>(stored.reader())?;
+    let echo = if reading.may_lose_empty_field() { stored.echo(&reading.value) } else { None };
+    Ok(Request { value: reading.value, echo })
 }
 
 /// Decodes an answer. Returns `None` unless the result encodes to the stored data again.
@@ -155,6 +181,13 @@ impl<'a> Stored<'a> {
             Err(_) if self.form.is_none() => check(Reader { form: Form::Arrays, ..reader }),
             result => result,
         }
+    }
+
+    /// Returns the encoding of `value`, if it lacks an empty field of the stored data.
+    fn echo<T: Serialize + DeserializeOwned>(self, value: &T) -> Option<Bytes> {
+        let echo = encode_command(value, Prefixes::Allowed).ok()?;
+        let (_, again) = Form::split(&echo).ok()?;
+        loss::lacks_empty_field(again, self.data).then_some(echo)
     }
 
     /// Returns the first reading with sequences for buffered bytes that `is_right` accepts.

@@ -78,6 +78,16 @@ pub(crate) fn check<T: Serialize + DeserializeOwned>(
     Ok(())
 }
 
+/// Returns whether `again`, a new encoding of `data`, lacks one of its empty fields.
+pub(crate) fn lacks_empty_field(again: &[u8], data: &[u8]) -> bool {
+    let mut unmatched = Unmatched::of(again);
+    let mut is_lacking = false;
+    for_each_part(data, |part| {
+        is_lacking |= part.is_empty_field && !unmatched.take(part.value, part.name);
+    });
+    is_lacking
+}
+
 /// Hashes the parts that must not be lost, in any order.
 fn sum_of_parts(data: &[u8]) -> u64 {
     let mut sum = 0_u64;

@@ -4,7 +4,9 @@ use bytes::Bytes;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-pub use crate::decode::{decode_answer, decode_command, decode_state, try_command};
+pub use crate::decode::{
+    Request, decode_answer, decode_command, decode_request, decode_state, try_command,
+};
 pub use crate::encode::{encode_answer, encode_command};
 pub use crate::error::{DecodeError, EncodeError};
 pub use crate::form::{Form, Prefixes};

@@ -44,6 +44,12 @@ pub(crate) struct Streamed<T> {
     pub(crate) has_buffer: bool,
 }
 
+impl<T> Reading<T> {
+    pub(crate) const fn may_lose_empty_field(&self) -> bool {
+        self.empty_field.is_some() || self.has_buffer
+    }
+}
+
 impl Reader {
     pub(crate) fn of(form: Form) -> Self {
         Self { form, ..Self::default() }

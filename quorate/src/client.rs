@@ -2,6 +2,7 @@
 
 mod admin;
 mod config;
+mod echo;
 mod error;
 mod links;
 mod session;
@@ -29,6 +30,7 @@ use links::{Answered, Kind, Links};
 use writer::Writer;
 
 pub use config::ClientConfig;
+pub use echo::settle_echoes;
 pub use error::{ClientError, Right};
 pub(crate) use session::{Ended, Session, Step};
 
@@ -156,8 +158,8 @@ impl<S: Machine> Client<S> {
     ///
     /// [`ClientError`], at the latest after [`ClientConfig::timeout`].
     pub async fn write(&self, command: S::Command) -> Result<S::Answer, ClientError> {
-        let command = encode_request(&command)?;
-        decode_answer(&self.writer.write(command, self.trace.as_ref()).await?)
+        let send = |command| self.writer.write(command, self.trace.as_ref());
+        decode_answer(&settle_echoes::<S::Command, _, _>(encode_request(&command)?, send).await?)
     }
 
     /// Runs `query` on a state that contains every write that was acknowledged before this call.
@@ -166,9 +168,8 @@ impl<S: Machine> Client<S> {
     ///
     /// [`ClientError`], at the latest after [`ClientConfig::timeout`].
     pub async fn read<Q: Query<S>>(&self, query: Q) -> Result<Q::Answer, ClientError> {
-        let operation = operation_of(&query, Mode::Linearizable)?;
-        let Answer::Value { index, value } = self.request(&operation, Kind::Read).await?.answer
-        else {
+        let query = encode_request(&query)?;
+        let Answer::Value { index, value } = self.ask::<Q>(query, Mode::Linearizable).await? else {
             return Err(unexpected_answer());
         };
         self.writer.note_read(index);
@@ -185,8 +186,7 @@ impl<S: Machine> Client<S> {
         max_age: Duration,
         query: Q,
     ) -> Result<Q::Answer, ClientError> {
-        let operation = operation_of(&query, Mode::Stale { max_age })?;
-        match self.request(&operation, Kind::Local).await?.answer {
+        match self.ask::<Q>(encode_request(&query)?, Mode::Stale { max_age }).await? {
             Answer::Value { value, .. } => decode_answer(&value),
             _ => Err(unexpected_answer()),
         }
@@ -204,14 +204,27 @@ impl<S: Machine> Client<S> {
     pub async fn wait_for<Q: Query<S>>(&self, query: Q) -> Result<Q::Answer, ClientError> {
         // The node must reply within the limit of an attempt, also after a wait for a leader.
         let within = self.links.first_limit() / 2;
-        let operation = operation_of(&query, Mode::WhenReady { within })?;
+        let query = encode_request(&query)?;
         loop {
-            match self.request(&operation, Kind::Wait).await?.answer {
+            match self.ask::<Q>(query.clone(), Mode::WhenReady { within }).await? {
                 Answer::Value { value, .. } => return decode_answer(&value),
                 Answer::Done => {}
                 _ => return Err(unexpected_answer()),
             }
         }
+    }
+
+    async fn ask<Q: Query<S>>(&self, query: Bytes, mode: Mode) -> Result<Answer, ClientError> {
+        let kind = match mode {
+            Mode::Linearizable => Kind::Read,
+            Mode::Stale { .. } => Kind::Local,
+            Mode::WhenReady { .. } => Kind::Wait,
+        };
+        let send = |query| async move {
+            let operation = Operation::Query { mode, name: Q::NAME.to_owned(), query };
+            Ok(self.request(&operation, kind).await?.answer)
+        };
+        settle_echoes::<Q, _, _>(query, send).await
     }
 }
 
@@ -250,10 +263,6 @@ pub async fn read_bytes<S>(
         Answer::Value { value, .. } => Ok(value),
         _ => Err(unexpected_answer()),
     }
-}
-
-fn operation_of<S: Machine, Q: Query<S>>(query: &Q, mode: Mode) -> Result<Operation, ClientError> {
-    Ok(Operation::Query { mode, name: Q::NAME.to_owned(), query: encode_request(query)? })
 }
 
 /// Encodes a command or a query, and checks that it reads back.

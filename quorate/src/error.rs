@@ -40,7 +40,7 @@ pub enum WriteError {
     /// This node found no leader in time. Nothing was written: try again later.
     #[error("there is no leader")]
     NoLeader,
-    /// The disk is full, and no other node can lead. Nothing was written: free some space.
+    /// The disk of this node is full. Nothing was written: free some space, or ask another node.
     #[error("the disk is full")]
     DiskFull,
     /// The members cannot be changed in this way. Nothing was written.
@@ -147,7 +147,7 @@ pub enum StartError {
         reason: &'static str,
     },
     /// The directory has the data of another node.
-    #[error("{path} has the data of {found}, but this node is {node}")]
+    #[error("{path} has the data of {found}, but this node is {node}: correct `data` or `node`")]
     OtherNode {
         /// The directory.
         path: PathBuf,
@@ -282,7 +282,7 @@ pub enum StopError {
         message: String,
     },
     /// The cluster has removed this node.
-    #[error("the cluster has removed this node")]
+    #[error("the cluster has removed this node: to undo this, `add` it before its next start")]
     Removed,
     /// [`recover_alone`](crate::recover_alone) has replaced the cluster of this node. Every further
     /// start ends in the same way. Empty the directory, and add the node to the new cluster. If

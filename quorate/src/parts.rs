@@ -11,7 +11,7 @@ use quorate_core::NodeId;
 use crate::calls::refusal;
 use crate::{ClientError, Config, PeerProblem, Reason};
 
-pub use crate::client::{decode_answer, encode_request, read_bytes, write_bytes};
+pub use crate::client::{decode_answer, encode_request, read_bytes, settle_echoes, write_bytes};
 pub use crate::directory::{check_sharded, write_sharded};
 pub use crate::disk::{Buffered, Export, horizon_of, take_field};
 pub use crate::machine::KeyError;

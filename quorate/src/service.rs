@@ -122,7 +122,7 @@ impl<S: Machine> Node<S> {
             }
             Operation::Query { mode, name, query } => {
                 let run = async {
-                    let query = self.service().queries.resolve(name, &query)?;
+                    let query = self.service().queries.resolve(self.id(), name, &query)?;
                     self.run_query(query, mode, patience, self.service().backlogs.of(client)).await
                 };
                 self.observe(Kind::Read, run).await

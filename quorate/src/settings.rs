@@ -59,7 +59,20 @@ impl Config {
     /// }
     /// ```
     pub fn from_file(path: impl AsRef<Path>) -> Result<Self, ConfigError> {
-        Self::read(Reader::open(path.as_ref(), "QUORATE_", environment())?)
+        Self::from_file_with_prefix(path, "QUORATE_")
+    }
+
+    /// Like [`from_file`](Self::from_file), with variables such as `QUEUE_DATA` for the `prefix`
+    /// `QUEUE_`. Two nodes in one process need different ones.
+    ///
+    /// # Errors
+    ///
+    /// Those of `from_file`.
+    pub fn from_file_with_prefix(
+        path: impl AsRef<Path>,
+        prefix: &str,
+    ) -> Result<Self, ConfigError> {
+        Self::read(Reader::open(path.as_ref(), prefix, environment())?)
     }
 
     fn read(mut file: Reader) -> Result<Self, ConfigError> {

@@ -281,7 +281,7 @@ pub fn random() -> u64 {
     RandomState::new().hash_one(0_u64)
 }
 
-const ON_DISK: &str = "it is on disk, so start the node with `Node::start_on`";
+const ON_DISK: &str = "it is on disk, so correct `data`, or start the node with `Node::start_on`";
 
 /// Every hello has this number, so that connections of other protocols are refused.
 pub(crate) const PROTOCOL: u64 = u64::from_le_bytes(*b"quorate1");

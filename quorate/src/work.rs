@@ -188,8 +188,8 @@ pub fn message_of(panic: &(dyn Any + Send)) -> String {
     text.or_else(|| panic.downcast_ref::<&str>().copied()).unwrap_or("no message").to_owned()
 }
 
-const LOOKS_EMPTY: &str = "it would ignore a new field whose value looks empty and is not the \
-                           default, such as `Some(0)`";
+pub(crate) const LOOKS_EMPTY: &str =
+    "it would ignore a new field that looks empty and is not the default, such as `Some(0)`";
 
 /// The length of the longest reason for a refusal, in characters.
 const REASON_MAX: usize = 1024;

@@ -55,6 +55,22 @@ fn another_node_leads_while_the_disk_of_a_leader_is_full() {
     assert_ne!(cluster.find("leader").expect("there is a leader"), full);
 }
 
+#[test]
+fn a_write_at_a_follower_with_a_full_disk_is_refused_for_certain() {
+    let mut cluster = Cluster::new();
+    let full = cluster.find("follower").expect("there is a follower");
+    cluster.set_disk(full, "full").expect("the state is valid");
+    for _ in 0..4 {
+        cluster.write("leader", "x".repeat(900_000), None).expect("the nodes run");
+    }
+    cluster.wait(Duration::from_millis(200));
+    let node = cluster.nodes[&full].clone();
+    assert_eq!(cluster.run(node.write("tea".to_owned())), Err(WriteError::DiskFull));
+
+    cluster.set_disk(full, "good").expect("the state is valid");
+    assert_eq!(cluster.run(node.write("milk".to_owned())), Ok(5));
+}
+
 /// The words that were written, in order.
 #[derive(Clone, Default, Deserialize, Serialize)]
 pub(crate) struct List(pub(crate) Vec<String>);

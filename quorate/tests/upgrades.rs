@@ -1,10 +1,11 @@
 //! Rolling upgrades of the user's program, and commands that stop every node.
 
+use futures::future::join_all;
 use quorate::quorate_consensus::LogId;
 use quorate::simulated::{Limits, Options};
 use quorate::{
-    Index, Node, NodeId, Reason, RequestKey, StartError, StateMachine, StopError, WriteError,
-    skip_entry,
+    ClientError, Index, Node, NodeId, Query, Reason, RequestKey, StartError, StateMachine,
+    StopError, WriteError, skip_entry,
 };
 use serde::{Deserialize, Serialize};
 
@@ -89,6 +90,87 @@ async fn a_field_that_an_old_node_would_drop_is_refused() {
     assert_refuses(first.write(DiscountedOrder::Tip).await, "");
     assert_eq!(buy(0).await, Ok(100));
     assert_eq!(second.read(|sum| sum.0).await, Ok(100));
+}
+
+#[derive(Deserialize, Serialize)]
+#[serde(tag = "op")]
+enum TaxedOrder {
+    Buy {
+        price: u64,
+        #[serde(default = "usual_tax")]
+        tax: u64,
+    },
+}
+
+const fn usual_tax() -> u64 {
+    5
+}
+
+sum!(TaxedShop, TaxedOrder, |TaxedOrder::Buy { price, tax }| price + tax);
+
+#[derive(Deserialize, Serialize)]
+struct Total {}
+
+#[derive(Deserialize, Serialize)]
+struct CappedTotal {
+    #[serde(default)]
+    cap: Option<u64>,
+}
+
+impl Query<Plain> for Total {
+    const NAME: &str = "total";
+    type Answer = u64;
+
+    fn run(self, sum: &Plain) -> u64 {
+        sum.0
+    }
+}
+
+impl Query<Noted> for CappedTotal {
+    const NAME: &str = "total";
+    type Answer = u64;
+
+    fn run(self, sum: &Noted) -> u64 {
+        self.cap.map_or(sum.0, |cap| cap.min(sum.0))
+    }
+}
+
+async fn serve_alone<S: StateMachine>(site: &Site) -> Node<S> {
+    let mut config = site.config_among(1, &[1]);
+    config.client_address = Some(site.client_address(1));
+    start(config).await
+}
+
+#[tokio::test]
+async fn an_old_node_takes_a_new_field_of_a_client_only_with_its_default() {
+    let site = Site::new();
+    let node = serve_alone::<Plain>(&site).await;
+    node.serve::<Total>();
+    let client = site.client::<Noted>(&[1]);
+    let add =
+        |note: Option<&str>| client.write(AddWithNote { number: 1, note: note.map(Into::into) });
+
+    // The writes share a batch, and have their own outcomes.
+    let results = join_all([None, Some(""), None].map(add)).await;
+    assert!(results[0].is_ok() && results[2].is_ok(), "{results:?}");
+    assert!(matches!(results[1], Err(ClientError::NotUpgraded { .. })), "{results:?}");
+
+    assert_eq!(client.read(CappedTotal { cap: None }).await, Ok(2));
+    let capped = client.read(CappedTotal { cap: Some(0) }).await;
+    assert!(matches!(capped, Err(ClientError::NotUpgraded { .. })), "{capped:?}");
+    assert_eq!(until_voter(&node).await.refused_calls, 0);
+}
+
+#[tokio::test]
+async fn an_old_node_takes_no_zero_of_a_client_whose_default_is_another_number() {
+    let site = Site::new();
+    let _node = serve_alone::<Shop>(&site).await;
+    let untaxed =
+        site.client::<TaxedShop>(&[1]).write(TaxedOrder::Buy { price: 100, tax: 0 }).await;
+    assert!(matches!(untaxed, Err(ClientError::NotUpgraded { .. })), "{untaxed:?}");
+
+    let undiscounted = DiscountedOrder::Buy { price: 100, discount: 0 };
+    assert_eq!(site.client::<Sale>(&[1]).write(undiscounted).await, Ok(100));
 }
 
 fn assert_refuses(written: Result<u64, WriteError>, field: &str) {

@@ -5,7 +5,9 @@ use std::marker::PhantomData;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use quorate::parts::{decode_answer, decode_result, encode_request, read_bytes, write_bytes};
+use quorate::parts::{
+    decode_answer, decode_result, encode_request, read_bytes, settle_echoes, write_bytes,
+};
 use quorate::{ClientConfig, ClientError, ConfigError, Machine, Query};
 
 use crate::form::Form as _;
@@ -51,9 +53,14 @@ impl<S: Machine> Client<S> {
         key: impl AsRef<[u8]>,
         command: S::Command,
     ) -> Result<S::Answer, ClientError> {
-        let mut out = BytesMut::from(COMMAND_PREFIX);
-        (owned(key.as_ref())?, encode_request(&command)?).write(&mut out);
-        decode_answer(&decode_result(write_bytes(&self.inner, out.freeze()).await?)?)
+        let key = owned(key.as_ref())?;
+        let send = |command: Bytes| {
+            let mut out = BytesMut::from(COMMAND_PREFIX);
+            (key.clone(), command).write(&mut out);
+            write_bytes(&self.inner, out.freeze())
+        };
+        let result = settle_echoes::<S::Command, _, _>(encode_request(&command)?, send).await?;
+        decode_answer(&decode_result(result)?)
     }
 
     /// Like [`Shards::read`](crate::Shards::read).

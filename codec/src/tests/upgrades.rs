@@ -27,8 +27,8 @@ fn assert_no_loss<T: Value>(value: &Json) {
 fn assert_lost<T: Value>(value: &Json, path: &str) {
     let [plain, prefixed] = written(value);
     let results = [
-        try_command::<T>(&plain, no_migration),
-        try_command::<T>(&prefixed, no_migration),
+        try_command::<T>(&plain, no_migration).map(drop),
+        try_command::<T>(&prefixed, no_migration).map(drop),
         decode_command::<T>(&prefixed, no_migration).map(drop),
         decode_state::<T>(&prefixed, no_migration).map(drop),
     ];

@@ -5,13 +5,14 @@
 //!
 //!  0 unknown          4 too large       u64 bytes | u64 max
 //!  1 no leader        5 too old         duration
-//!  2 busy             6 forbidden       u8 0 reader, 1 writer, 2 admin
+//!  2 full             6 forbidden       u8 0 reader, 1 writer, 2 admin
 //!  3 disk full        7 other cluster   u64 expected | u64 found
 //!                     8 unknown query   name
 //!                     9 not upgraded    u64 node | reason
 //!                    10 no majority     varint count | u64 node, ..
 //!                    11 refused         reason
 //!                    12 no member       u64 node
+//!                    13 echo            u64 node | the request as that node writes it, as `Bytes`
 //! ```
 
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
@@ -65,6 +66,11 @@ pub(crate) fn encode(error: &ClientError, out: &mut BytesMut) {
             out.put_u8(12);
             out.put_u64_le(node.0);
         }
+        ClientError::Echo { node, echo } => {
+            out.put_u8(13);
+            out.put_u64_le(node.0);
+            echo.encode(out);
+        }
         // Nodes send only the first of these.
         ClientError::Refused { reason }
         | ClientError::Unreadable { reason }
@@ -104,6 +110,9 @@ pub(crate) fn decode(input: &mut Bytes) -> Result<ClientError, DecodeError> {
         }
         11 => ClientError::Refused { reason: String::decode(input)? },
         12 => ClientError::NoMember { node: NodeId(input.try_get_u64_le()?) },
+        13 => {
+            ClientError::Echo { node: NodeId(input.try_get_u64_le()?), echo: Bytes::decode(input)? }
+        }
         found => return Err(DecodeError::UnknownKind { field: "refusal", found }),
     })
 }

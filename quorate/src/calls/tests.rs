@@ -56,6 +56,7 @@ fn replies() -> Vec<Reply> {
         Err(ClientError::NoMajority { absent: vec![NodeId(3)] }),
         Err(ClientError::Refused { reason: "r".to_owned() }),
         Err(ClientError::NoMember { node: NodeId(3) }),
+        Err(ClientError::Echo { node: NodeId(3), echo: "e".into() }),
     ];
     results
         .map(|result| Reply { node: NodeId(1), cluster: 7, leader: Some(NodeId(2)), result })

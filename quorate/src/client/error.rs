@@ -3,6 +3,7 @@
 use std::fmt;
 use std::time::Duration;
 
+use bytes::Bytes;
 use quorate_consensus::raft::ChangeError;
 use quorate_core::{Certainty, NodeId};
 use thiserror::Error;
@@ -17,7 +18,8 @@ use crate::error::{ReadError, WriteError};
 #[derive(Clone, Debug, Eq, Error, PartialEq)]
 #[non_exhaustive]
 pub enum ClientError {
-    /// No node has answered. Check that the nodes run, their addresses, and the certificates.
+    /// No node has answered. Check that the nodes run, their addresses, and the certificates. A
+    /// slow query needs a longer [`timeout`](crate::ClientConfig::timeout).
     #[error("cannot reach a node at {address}: {cause}")]
     Unreachable {
         /// The last address that was tried.
@@ -32,7 +34,7 @@ pub enum ClientError {
     /// keeps only two backups for clients. Try again later.
     #[error("the node is starting or stopping, or has too many requests or backups: try later")]
     Full,
-    /// The disk is full, and no other node can lead. Free some space.
+    /// No node that was asked could write, and at least one has a full disk. Free some space.
     #[error("the disk is full")]
     DiskFull,
     /// The command, the query or the answer to a query is too long. In a sharded cluster, a key or
@@ -50,9 +52,9 @@ pub enum ClientError {
         /// The field that is the cause.
         reason: String,
     },
-    /// A node cannot read the command, or runs an older version of this crate. Finish the upgrade,
-    /// and check that client and nodes have the same type of state.
-    #[error("{node} must be upgraded, or has another type of command than the client: {reason}")]
+    /// A node cannot read the request, or runs an older version of this crate. Finish the upgrade,
+    /// and check that the addresses are those of a cluster with this type of state.
+    #[error("{node} must be upgraded, or its address is that of another service: {reason}")]
     NotUpgraded {
         /// The node.
         node: NodeId,
@@ -66,7 +68,10 @@ pub enum ClientError {
         age: Duration,
     },
     /// No node that has answered knows this query. Call [`Node::serve`](crate::Node::serve) for it.
-    #[error("no node serves the query `{name}`, or reads its fields: call `serve` at each node")]
+    #[error(
+        "no node serves the query `{name}`, or reads its fields: check the addresses, and call \
+         `serve` at each node"
+    )]
     UnknownQuery {
         /// [`Query::NAME`](crate::Query::NAME).
         name: String,
@@ -115,6 +120,11 @@ pub enum ClientError {
         /// The field that is the cause.
         reason: String,
     },
+    /// The node would ignore an empty field of the request. The client settles this, so callers
+    /// never get it.
+    #[doc(hidden)]
+    #[error("{node} must be upgraded: it lacks a field of the request")]
+    Echo { node: NodeId, echo: Bytes },
     /// The command may have been written, or may be written later, but never twice.
     #[error("nobody knows whether the command was written")]
     Unknown,

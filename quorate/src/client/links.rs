@@ -137,7 +137,7 @@ impl Links {
                 }
                 Err(ClientError::Unknown) => {
                     within = within.saturating_mul(2);
-                    self.unreachable(target, "it has not answered in time")
+                    self.unreachable(target, TOO_SLOW)
                 }
                 Err(error) if error.is_transient() || error.is_of_one_node() => error,
                 Err(error) => return Err(error),
@@ -340,6 +340,8 @@ impl Link {
 pub(super) fn now() -> Instant {
     Tokio.now()
 }
+
+const TOO_SLOW: &str = "it has not answered in time; if the request is slow, raise `timeout`";
 
 /// A longer timeout stands for none, and would overflow the clock.
 const TIMEOUT_MAX: Duration = Duration::from_secs(10 * 365 * 24 * 3600);

@@ -257,8 +257,12 @@ impl<C> Session<C> {
 
     /// Handles an error that proves that this attempt has put no write into a log.
     fn handle_refusal(&mut self, numbers: &[u64], error: ClientError, ended: &mut Vec<Ended<C>>) {
-        let is_of_one_command =
-            matches!(error, ClientError::NotUpgraded { .. } | ClientError::TooLarge { .. });
+        let is_of_one_command = matches!(
+            error,
+            ClientError::NotUpgraded { .. }
+                | ClientError::TooLarge { .. }
+                | ClientError::Echo { .. }
+        );
         let must_split = is_of_one_command && numbers.len() > 1;
         if !must_split && !is_worth_a_repeat(&error) {
             for &number in numbers {

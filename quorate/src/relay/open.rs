@@ -308,6 +308,8 @@ impl Relay {
         let status = self.raft.status();
         match status.leader {
             Some(leader) if leader == status.id => self.propose_requests(status.commit_index),
+            // This node would not get the entry, so the request could only end as unknown.
+            Some(_) if self.is_disk_full => false,
             Some(leader) => self.send_requests_to(leader),
             None => false,
         }

@@ -61,7 +61,11 @@ impl Door {
             _ => {}
         }
         if let Operation::Write { batch, .. } = &call.operation {
-            admit(batch).map_err(refuse)?;
+            admit(batch).map_err(|error| match error {
+                // An echo is a usual step of a rolling upgrade.
+                ClientError::Echo { .. } => error,
+                _ => refuse(error),
+            })?;
         }
         Ok(call)
     }

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use quorate_consensus::Index;
 use quorate_consensus::raft::ReadPolicy;
+use quorate_core::NodeId;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout_at};
 
@@ -15,7 +16,7 @@ use super::value_of;
 use crate::backlog::Backlog;
 use crate::calls::{Answer, Mode};
 use crate::client::ClientError;
-use crate::codec::{self, DecodeError};
+use crate::codec::{self, DecodeError, Request};
 use crate::machine::Machine;
 use crate::node::Node;
 use crate::query::Query;
@@ -33,7 +34,7 @@ struct Served<S: Machine> {
     decode: Decode<S>,
 }
 
-type Decode<S> = fn(&[u8]) -> Result<Box<dyn Decoded<S>>, DecodeError>;
+type Decode<S> = fn(&[u8]) -> Result<Request<Box<dyn Decoded<S>>>, DecodeError>;
 
 /// A query of any type.
 pub(super) trait Decoded<S: Machine>: Send {
@@ -66,9 +67,10 @@ impl<S: Machine> Queries<S> {
         Self { served: RwLock::default(), waits }
     }
 
-    /// Returns `query` as a value of the served type with this `name`.
+    /// Returns `query` as a value of the type that `node`, which is this one, serves as `name`.
     pub(super) fn resolve(
         &self,
+        node: NodeId,
         name: String,
         query: &[u8],
     ) -> Result<Box<dyn Decoded<S>>, ClientError> {
@@ -77,9 +79,13 @@ impl<S: Machine> Queries<S> {
         drop(served);
         // A newer node may read a query that this one cannot.
         let decoded = decode.and_then(|decode| catch_unwind(|| decode(query)).ok()?.ok());
-        decoded.ok_or_else(|| ClientError::UnknownQuery {
-            name: name.chars().take(NAME_CHARS_MAX).collect(),
-        })
+        match decoded {
+            Some(Request { value, echo: None }) => Ok(value),
+            Some(Request { echo: Some(echo), .. }) => Err(ClientError::Echo { node, echo }),
+            None => {
+                Err(ClientError::UnknownQuery { name: name.chars().take(NAME_CHARS_MAX).collect() })
+            }
+        }
     }
 }
 
@@ -92,8 +98,9 @@ impl<S: Machine> Node<S> {
     /// If another type with the same [`NAME`](Query::NAME) is served.
     pub fn serve<Q: Query<S>>(&self) {
         let decode: Decode<S> = |bytes| {
-            let query: Q = codec::with_stack_for(bytes, || codec::decode_command(bytes, |_| None))?;
-            Ok(Box::new(query))
+            let Request { value, echo } =
+                codec::with_stack_for(bytes, || codec::decode_request::<Q>(bytes))?;
+            Ok(Request { value: Box::new(value), echo })
         };
         let type_id = TypeId::of::<Q>();
         let served = &self.service().queries.served;

@@ -77,7 +77,8 @@ pub(crate) fn admit<S: Machine>(
 pub fn admit_command<S: Machine>(command: &[u8], node: NodeId) -> Result<(), ClientError> {
     let read = || codec::with_stack_for(command, || codec::try_command(command, S::migrated));
     let reason = match catch_unwind(AssertUnwindSafe(read)) {
-        Ok(Ok(())) => return Ok(()),
+        Ok(Ok(None)) => return Ok(()),
+        Ok(Ok(Some(echo))) => return Err(ClientError::Echo { node, echo }),
         Ok(Err(error)) => error.finding_without_variant(),
         Err(_) => "serde has panicked".to_owned(),
     };

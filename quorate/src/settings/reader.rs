@@ -18,7 +18,7 @@ pub(super) struct Reader {
     /// The line of the section `tls`.
     tls_line: Option<usize>,
     /// The beginning of the names of the variables.
-    prefix: &'static str,
+    prefix: String,
     environment: BTreeMap<String, String>,
 }
 
@@ -35,7 +35,7 @@ impl<T, F: FnOnce(Value) -> Result<T, &'static str>> Convert<T> for F {}
 impl Reader {
     pub(super) fn open(
         path: &Path,
-        prefix: &'static str,
+        prefix: &str,
         environment: BTreeMap<String, String>,
     ) -> Result<Self, ConfigError> {
         let text = read_text(path)
@@ -66,7 +66,13 @@ impl Reader {
                 }
             }
         }
-        Ok(Self { path: path.to_owned(), settings, tls_line, prefix, environment })
+        Ok(Self {
+            path: path.to_owned(),
+            settings,
+            tls_line,
+            prefix: prefix.to_owned(),
+            environment,
+        })
     }
 
     /// Takes the setting `key`. A variable has priority over the file.
