@@ -12,7 +12,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use quorate::{NodeId, Right};
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa,
-    Issuer, KeyPair, KeyUsagePurpose, date_time_ymd,
+    Issuer, KeyPair, KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, date_time_ymd,
 };
 use serde_json::json;
 use thiserror::Error;
@@ -59,11 +59,7 @@ struct Holder {
 pub(crate) fn run(order: &Order) -> Outcome {
     let authority_files = Pair::new(&order.out, "ca");
     let has_authority = authority_files.exists()?;
-    let key = if has_authority {
-        authority_files.read_authority(&order.out)?
-    } else {
-        KeyPair::generate()?
-    };
+    let key = if has_authority { authority_files.read_authority(&order.out)? } else { new_key()? };
 
     // All existing files are checked before the first one is written.
     let mut missing = Vec::new();
@@ -87,7 +83,7 @@ pub(crate) fn run(order: &Order) -> Outcome {
     }
     let issuer = Issuer::new(authority, key);
     for Holder { files, names } in missing {
-        let key = KeyPair::generate()?;
+        let key = new_key()?;
         let certificate = holder_params(names, order.days)?.signed_by(&key, &issuer)?;
         files.write(&certificate.pem(), &key)?;
         issued.push(files.certificate);
@@ -148,6 +144,11 @@ fn holders(order: &Order) -> Vec<Holder> {
     let nodes = nodes.into_iter().map(|node| holder(node.to_string(), Some("node")));
     let rights = [Right::Reader, Right::Writer, Right::Admin];
     nodes.chain(rights.map(|right| holder(right.to_string(), None))).collect()
+}
+
+/// The default of rcgen is P-384, whose handshakes take several times as long.
+fn new_key() -> Result<KeyPair, rcgen::Error> {
+    KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)
 }
 
 fn name_of(authority: &KeyPair) -> String {

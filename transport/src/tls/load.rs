@@ -13,7 +13,7 @@ use futures_rustls::rustls::client::danger::ServerCertVerifier as _;
 use futures_rustls::rustls::crypto::{CryptoProvider, ring};
 use futures_rustls::rustls::server::danger::ClientCertVerifier;
 use futures_rustls::rustls::server::{ParsedCertificate, WebPkiClientVerifier};
-use futures_rustls::rustls::{self, ClientConfig, RootCertStore, ServerConfig};
+use futures_rustls::rustls::{self, ClientConfig, NamedGroup, RootCertStore, ServerConfig};
 use thiserror::Error;
 
 use super::certificate::Certificate;
@@ -113,8 +113,7 @@ impl Tls {
     /// }
     /// ```
     pub fn from_pem(authority: &[u8], certificate: &[u8], key: &[u8]) -> Result<Self, TlsError> {
-        #[expect(deprecated, reason = "ring lacks post-quantum keys, but builds without cmake")]
-        let provider = Arc::new(ring::default_provider());
+        let provider = Arc::new(provider());
         let roots = Arc::new(read_roots(authority).map_err(TlsError::Authority)?);
         let chain =
             pem::certificates(certificate).map_err(|it| TlsError::Certificate(it.into()))?;
@@ -142,6 +141,15 @@ impl Tls {
         };
         configure().map(Self::new).map_err(|error| TlsError::Key(error.into()))
     }
+}
+
+/// Prefers X25519. The first choice of rustls is P-384, with which a burst of handshakes overloads
+/// a machine. The other groups stay, for peers that need them.
+#[expect(deprecated, reason = "ring lacks post-quantum keys, but builds without cmake")]
+fn provider() -> CryptoProvider {
+    let mut provider = ring::default_provider();
+    provider.kx_groups.sort_by_key(|group| group.name() != NamedGroup::X25519);
+    provider
 }
 
 fn read_roots(authority: &[u8]) -> Result<RootCertStore, Box<dyn Error + Send + Sync>> {
