@@ -136,6 +136,9 @@ fn listen(
         tcp::gated(Tokio, settings, gate.clone()).map_err(|error| failed(error.source))?;
     let environment = Environment::new(config.node, tcp, gate);
     environment.set_peers(&config.peers);
+    if config.listen.is_none() {
+        environment.set_warning("listen", tcp::loopback_warning(config.node, &config.peers, found));
+    }
     #[cfg(feature = "tls")]
     if let Some(certificates) = certificates {
         tokio::spawn(keep_reloading(Arc::new(certificates), environment.clone()));

@@ -1,8 +1,8 @@
 //! Finds mistakes in addresses, which would otherwise look like peers that are down.
 
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 
-use quorate_transport::tcp::AddressError;
+use quorate_transport::tcp::{AddressError, loopback_warning};
 
 use crate::config::Config;
 use crate::error::StartError;
@@ -58,28 +58,10 @@ pub(crate) fn warnings(config: &Config, local: SocketAddr) -> Vec<String> {
     for founder in config.founders.iter().filter(|it| !config.peers.contains_key(it)) {
         warnings.push(format!("`peers` has no address for the founder {founder}"));
     }
-    // Many systems resolve their own name to a loopback address.
-    if let Some(own) = config.peers.get(&config.node)
-        && config.listen.is_none()
-        && local.ip().is_loopback()
-        && config.peers.values().any(|it| host(it) != host(own) && !is_loopback(host(it)))
-    {
-        warnings.push(format!(
-            "this machine resolves `{own}` to {local}, which other machines cannot reach: set \
-             `listen`, for example to 0.0.0.0:{}",
-            local.port()
-        ));
+    if config.listen.is_none() {
+        warnings.extend(loopback_warning(config.node, &config.peers, local));
     }
     warnings
-}
-
-fn host(address: &str) -> &str {
-    address.rsplit_once(':').map_or(address, |(host, _)| host).trim()
-}
-
-fn is_loopback(host: &str) -> bool {
-    let ip = host.trim_matches(['[', ']']).parse::<IpAddr>();
-    host.eq_ignore_ascii_case("localhost") || ip.is_ok_and(|ip| ip.is_loopback())
 }
 
 #[cfg(test)]

@@ -9,6 +9,8 @@ use std::io::{self, Write as _};
 use std::path::PathBuf;
 
 use quorate_consensus::{Index, LogId, Term};
+use quorate_core::Disk as _;
+use quorate_wal::Directory;
 
 use crate::config::Config;
 use crate::directory_numbers::DirectoryNumbers;
@@ -274,8 +276,7 @@ fn exists(config: &Config, name: &str) -> Result<bool, StartError> {
 }
 
 fn sync_directory(config: &Config) -> io::Result<()> {
-    // On other systems, directories cannot be synced.
-    if cfg!(unix) { File::open(&config.data)?.sync_all() } else { Ok(()) }
+    Directory::new(&config.data)?.sync_dir()
 }
 
 fn failed(path: PathBuf) -> impl FnOnce(io::Error) -> StartError {

@@ -1,5 +1,7 @@
 //! Whether a node should be restarted, and whether it should get requests.
 
+use std::time::Duration;
+
 use serde::{Deserialize, Serialize};
 
 /// The result of [`Node::health`](crate::Node::health).
@@ -15,3 +17,6 @@ pub struct Health {
     /// peer belongs to another cluster.
     pub reason: Option<String>,
 }
+
+/// The driver runs no code of the user, so only a blocked runtime delays it for so long.
+pub(crate) const LIVE_WITHIN: Duration = Duration::from_secs(5);

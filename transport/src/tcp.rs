@@ -21,6 +21,7 @@
 
 mod dial;
 mod gate;
+mod loopback;
 mod peer;
 mod session;
 mod stats;
@@ -45,6 +46,7 @@ use crate::alarm::join_in_turns;
 use crate::queue::Queue;
 use peer::Peer;
 
+pub use self::loopback::loopback_warning;
 pub use crate::address::AddressError;
 pub use gate::Gate;
 pub use stats::Stats;

@@ -4,6 +4,9 @@ use std::fs::{self, File};
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 
+use quorate_core::Disk as _;
+use quorate_wal::Directory;
+
 use super::BackupError;
 use crate::start::random;
 
@@ -42,8 +45,7 @@ impl PartialFile {
         let finish = || {
             self.file.sync_all()?;
             fs::rename(&self.temporary, &self.path)?;
-            // On other systems, directories cannot be synced.
-            if cfg!(unix) { File::open(directory_of(&self.path))?.sync_all() } else { Ok(()) }
+            Directory::new(directory_of(&self.path))?.sync_dir()
         };
         finish().map_err(|source| self.failed(source))
     }

@@ -6,7 +6,7 @@ use quorate_consensus::raft::ReadPolicy;
 use tokio::time::timeout;
 
 use super::Node;
-use crate::health::Health;
+use crate::health::{Health, LIVE_WITHIN};
 use crate::machine::Machine;
 use crate::relay::COPY_WARNING;
 use crate::status::{PeerProblem, Reason, Status};
@@ -61,8 +61,5 @@ fn impairment(status: &Status) -> Option<String> {
     let is_copying = |warning: &&String| warning.starts_with(COPY_WARNING);
     foreign.or_else(|| status.warnings.iter().find(is_copying).cloned())
 }
-
-/// The driver runs no code of the user, so only a blocked runtime delays it for so long.
-const LIVE_WITHIN: Duration = Duration::from_secs(5);
 
 const READY_WITHIN: Duration = Duration::from_secs(1);

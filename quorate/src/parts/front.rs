@@ -13,6 +13,7 @@ use tokio::time::timeout;
 use super::{Surroundings, Ticket};
 use crate::batch::{Batch, BatchAnswers};
 use crate::calls::{Answer, Call, Operation, Reply};
+use crate::health::LIVE_WITHIN;
 use crate::meter::{Kind, Outcome, Stopwatch, Timed};
 use crate::service::{Served, response, value_of};
 use crate::{ClientError, Health, ReadError, Status};
@@ -179,7 +180,14 @@ impl<B: Backend> Served for Front<B> {
             batch.writes.iter().try_for_each(|write| self.backend.admit(&write.command))
         };
         let result = match door.check(&request, self.surroundings.identity(), admit) {
-            Ok(call) => self.perform(call, request.from).await,
+            Ok(call) => {
+                #[cfg(feature = "tracing")]
+                let span = crate::events::call_span(door.node, &request, &call.operation);
+                let performed = self.perform(call, request.from);
+                #[cfg(feature = "tracing")]
+                let performed = tracing::Instrument::instrument(performed, span);
+                performed.await
+            }
             Err(error) => Err(error),
         };
         // Without a leader to prefer, the clients spread over the nodes.
@@ -202,5 +210,3 @@ impl<B: Backend> Served for Front<B> {
         self.registry().await
     }
 }
-
-const LIVE_WITHIN: Duration = Duration::from_secs(5);
