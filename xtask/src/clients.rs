@@ -8,11 +8,11 @@ mod install;
 mod kafka;
 mod patroni;
 mod process;
+mod processes;
 mod report;
 mod scripts;
 mod shop;
 mod sql;
-mod wait;
 mod zookeeper;
 
 use std::env;

@@ -17,3 +17,4 @@ pub mod soak;
 pub mod test;
 pub mod tidy;
 pub mod tree;
+mod wait;

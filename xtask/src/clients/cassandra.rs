@@ -32,7 +32,7 @@ pub(super) fn run(context: &Context<'_>, report: &mut Report) -> Result<(), Stri
                 Cases::Script(script) => check_script(&cluster, script, report)?,
                 Cases::Faults(check) => check(&mut cluster, report)?,
             }
-            cluster.ensure_running()
+            cluster.processes.ensure_running()
         })?;
     }
     Ok(())

@@ -103,8 +103,7 @@ impl patroni::Store for Cluster<'_> {
     }
 
     fn kill_leader(&mut self) -> Result<(), String> {
-        self.kill(&[self.leader()?]);
-        Ok(())
+        self.processes.kill(&[self.leader()?])
     }
 }
 

@@ -40,7 +40,7 @@ pub(super) fn run(context: &Context<'_>, report: &mut Report) -> Result<(), Stri
                 }
                 Cases::Other(check) => check(&mut cluster, report)?,
             }
-            cluster.ensure_running()
+            cluster.processes.ensure_running()
         })?;
     }
     Ok(())

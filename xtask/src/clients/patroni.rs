@@ -12,7 +12,7 @@ use serde_json::Value;
 use self::database::{Database, Programs};
 use super::install::Installer;
 use super::report::{Report, ensure, ensure_equal};
-use super::wait;
+use crate::wait;
 
 /// The running cluster in which Patroni keeps its leader key.
 pub(super) trait Store: Send {

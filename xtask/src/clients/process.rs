@@ -4,16 +4,16 @@ use std::env;
 use std::ffi::OsStr;
 use std::fs::File;
 use std::io::Write as _;
-use std::net::{Ipv4Addr, TcpListener};
 use std::path::{Path, PathBuf};
-use std::process::{self, Child, Command, Stdio};
+use std::process::{Child, Command, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::mpsc::{self, Sender};
 use std::thread;
 
+use super::files;
 use super::report::{ensure, ensure_contains};
-use super::{files, wait};
 use crate::shell;
+use crate::wait;
 
 /// A child process, which is killed when this value is dropped.
 ///
@@ -147,21 +147,6 @@ pub(super) fn signal(id: u32, name: &str) -> Result<(), String> {
     ensure(is_sent, &format!("SIG{name} cannot be sent to process {id}"))
 }
 
-/// Returns a free port of the loopback interface, and another one in each call.
-pub(super) fn free_port() -> Result<u16, String> {
-    static TRIED: AtomicU32 = AtomicU32::new(0);
-    // Concurrent runs begin at different ports.
-    let start = process::id() % PORT_COUNT * 397;
-    for _ in 0..PORT_COUNT {
-        let offset = (start + TRIED.fetch_add(1, Ordering::Relaxed)) % PORT_COUNT;
-        let port = FIRST_PORT + offset as u16;
-        if TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok() {
-            return Ok(port);
-        }
-    }
-    Err("no port is free".to_owned())
-}
-
 fn last_lines(text: &str) -> String {
     let lines: Vec<_> = text.lines().collect();
     lines[lines.len().saturating_sub(3)..].join("\n")
@@ -169,7 +154,3 @@ fn last_lines(text: &str) -> String {
 
 /// The time limit of a command that usually needs less than a second.
 pub(super) const COMMAND_SECONDS: u64 = 30;
-
-/// The ports are below the ephemeral range, so no connection takes the port of a killed server.
-const FIRST_PORT: u16 = 12_000;
-const PORT_COUNT: u32 = 8_000;

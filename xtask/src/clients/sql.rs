@@ -27,7 +27,7 @@ pub(super) fn run(context: &Context<'_>, report: &mut Report) -> Result<(), Stri
             let programs = Programs::start(&scripts, directory)?;
             let mut cluster = Cluster::found(&server, &programs, group.settings)?;
             (group.cases)(&mut cluster, report)?;
-            cluster.ensure_running()
+            cluster.processes.ensure_running()
         })?;
         let Some(control) = group.control.filter(|_| context.choice.control) else { continue };
         report.group(&format!("postgres {}", group.name), |directory, report| {

@@ -34,7 +34,7 @@ pub(super) fn run(context: &Context<'_>, report: &mut Report) -> Result<(), Stri
                 let setup = Setup { context, scripts, mini_zookeeper, server, directory };
                 let mut ensemble = Ensemble::found(setup, "tested", group.timing)?;
                 (group.cases)(&mut ensemble, report)?;
-                ensemble.ensure_running()
+                ensemble.processes.ensure_running()
             })?;
         }
     }
@@ -80,7 +80,7 @@ impl patroni::Store for Ensemble<'_> {
     }
 
     fn kill_leader(&mut self) -> Result<(), String> {
-        self.kill(&[self.leader()?])
+        self.processes.kill(&[self.leader()?])
     }
 }
 

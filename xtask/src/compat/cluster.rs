@@ -4,15 +4,16 @@
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
-use std::net::{Ipv4Addr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Stdio};
 use std::time::{Duration, Instant};
 
+use quorate_test_server::free_port;
 use serde::Deserialize;
 
 use super::program::{Kind, Program};
 use super::remove_directory;
+use crate::wait;
 
 /// Nodes that are numbered from 1. The first three are the founders. Dropping kills all of them.
 pub(super) struct Cluster<'a> {
@@ -48,12 +49,11 @@ impl<'a> Cluster<'a> {
     ) -> Result<Self, String> {
         let directory = parent.join(format!("{name} {program}").replace(' ', "-"));
         fs::create_dir_all(&directory).map_err(|error| format!("{name}: {error}"))?;
-        let mut addresses = free_addresses();
         let mut peers = Vec::new();
         let mut endpoints = BTreeMap::new();
         for node in 1..=count {
-            peers.push(format!("{node}={}", addresses.next().ok_or("no port is free")?));
-            endpoints.insert(node, addresses.next().ok_or("no port is free")?);
+            peers.push(format!("{node}=127.0.0.1:{}", free_port()));
+            endpoints.insert(node, format!("127.0.0.1:{}", free_port()));
         }
         let peers = peers.join(",");
         let mut cluster = Self { directory, peers, endpoints, running: BTreeMap::new() };
@@ -201,24 +201,8 @@ impl Drop for Process<'_> {
 }
 
 /// Repeats `attempt` until it succeeds. After `TIMEOUT`, returns its last error.
-pub(super) fn retry<T>(mut attempt: impl FnMut() -> Result<T, String>) -> Result<T, String> {
-    let began = Instant::now();
-    loop {
-        match attempt() {
-            Err(_) if began.elapsed() < TIMEOUT => std::thread::sleep(Duration::from_millis(100)),
-            outcome => return outcome,
-        }
-    }
-}
-
-/// Returns loopback addresses that can be bound now. Their ports are below those that systems give
-/// to outgoing connections, so they stay free while a node restarts.
-fn free_addresses() -> impl Iterator<Item = String> {
-    let offset = u16::try_from(std::process::id() % 500).expect("it is less than 500");
-    let ports = 20_000 + 20 * offset..32_000;
-    ports
-        .filter(|port| TcpListener::bind((Ipv4Addr::LOCALHOST, *port)).is_ok())
-        .map(|port| format!("127.0.0.1:{port}"))
+pub(super) fn retry<T>(attempt: impl FnMut() -> Result<T, String>) -> Result<T, String> {
+    wait::until(TIMEOUT.as_secs(), attempt)
 }
 
 const FOUNDERS: [u64; 3] = [1, 2, 3];

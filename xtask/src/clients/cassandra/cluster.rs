@@ -1,14 +1,17 @@
 //! Runs processes of `mini-cassandra`. Node N serves its clients on 127.0.0.N.
 
+use quorate_test_server::free_port;
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use super::statements::{self, Answer};
 use crate::clients::process::{self, Process};
+use crate::clients::processes::Processes;
 use crate::clients::report::ensure;
 use crate::clients::scripts::Scripts;
-use crate::clients::{files, http, wait};
+use crate::clients::{files, http};
+use crate::wait;
 
 /// The nodes of one group of cases. Dropping kills all of them.
 pub(super) struct Cluster<'a> {
@@ -18,12 +21,12 @@ pub(super) struct Cluster<'a> {
     /// Drivers assume that all nodes have the same port.
     client_port: u16,
     nodes: BTreeMap<u64, Node>,
+    pub(super) processes: Processes,
 }
 
 struct Node {
     peer_port: u16,
     http_port: u16,
-    process: Option<Process>,
 }
 
 impl<'a> Cluster<'a> {
@@ -36,12 +39,19 @@ impl<'a> Cluster<'a> {
     ) -> Result<Self, String> {
         let mut nodes = BTreeMap::new();
         for id in 1..=count {
-            let peer_port = process::free_port()?;
-            let http_port = process::free_port()?;
-            nodes.insert(id, Node { peer_port, http_port, process: None });
+            let peer_port = free_port();
+            let http_port = free_port();
+            nodes.insert(id, Node { peer_port, http_port });
         }
-        let client_port = process::free_port()?;
-        let mut cluster = Self { server, scripts, directory, client_port, nodes };
+        let client_port = free_port();
+        let mut cluster = Self {
+            server,
+            scripts,
+            directory,
+            client_port,
+            nodes,
+            processes: Processes::default(),
+        };
         cluster.start(&cluster.ids())?;
         cluster.rows(1, "ONE", &[CREATE_KEYSPACE])?;
         Ok(cluster)
@@ -58,30 +68,16 @@ impl<'a> Cluster<'a> {
             command.args(["--http", &format!("127.0.0.1:{}", self.nodes[&id].http_port)]);
             // Tombstones are dropped while the cases run.
             command.args(["--sweep-interval-ms", "2000", "--data"]).arg(self.data(id));
-            self.node(id).process = Some(Process::start(&format!("n{id}"), &mut command)?);
+            self.processes.start(id, &mut command)?;
         }
         for id in ids {
             wait::until(RECOVERY_SECONDS, || {
-                self.ensure_running()?;
+                self.processes.ensure_running()?;
                 let status = http::status(self.nodes[id].http_port, "GET /readyz", "")?;
                 ensure(status == 200, &format!("n{id} is not ready"))
             })?;
         }
         Ok(())
-    }
-
-    /// Ends nodes with SIGKILL. Fails if a node has ended by itself.
-    pub(super) fn kill(&mut self, ids: &[u64]) -> Result<(), String> {
-        self.ensure_running()?;
-        for &id in ids {
-            self.node(id).process = None;
-        }
-        Ok(())
-    }
-
-    pub(super) fn ensure_running(&mut self) -> Result<(), String> {
-        let mut processes = self.nodes.values_mut().filter_map(|it| it.process.as_mut());
-        processes.try_for_each(Process::ensure_running)
     }
 
     /// Cuts a node off from its peers, shortly after this call. Clients still reach it.
@@ -92,11 +88,6 @@ impl<'a> Cluster<'a> {
     pub(super) fn reconnect(&self, id: u64) -> Result<(), String> {
         let path = self.data(id).join(SIDE_FILE);
         fs::remove_file(&path).map_err(files::error_at(&path))
-    }
-
-    pub(super) fn signal(&self, id: u64, name: &str) -> Result<(), String> {
-        let running = self.nodes[&id].process.as_ref().ok_or("the node does not run")?;
-        process::signal(running.id(), name)
     }
 
     /// Starts a file of `drivers/` with node `id` as its contact, and with the words of `line`.
@@ -129,10 +120,6 @@ impl<'a> Cluster<'a> {
 
     pub(super) fn data(&self, id: u64) -> PathBuf {
         self.directory.join(format!("n{id}"))
-    }
-
-    fn node(&mut self, id: u64) -> &mut Node {
-        self.nodes.get_mut(&id).expect("cases name only their own nodes")
     }
 }
 

@@ -3,9 +3,10 @@
 use std::collections::BTreeSet;
 
 use super::cluster::{Cluster, RECOVERY_SECONDS};
+use crate::clients::files;
 use crate::clients::process::Process;
 use crate::clients::report::{Report, ensure};
-use crate::clients::{files, wait};
+use crate::wait;
 
 pub(super) fn check(cluster: &mut Cluster<'_>, report: &mut Report) -> Result<(), String> {
     cluster.rows(1, "ONE", &["CREATE TABLE shop.events (k int, n int, PRIMARY KEY (k, n))"])?;
@@ -21,10 +22,10 @@ pub(super) fn check(cluster: &mut Cluster<'_>, report: &mut Report) -> Result<()
         Ok(())
     };
 
-    cluster.kill(&[3])?;
+    cluster.processes.kill(&[3])?;
     verify(cluster, 1, "n3 is killed")?;
     // The hints of n1 are lost with its process, so n3 returns with stale data.
-    cluster.kill(&[1])?;
+    cluster.processes.kill(&[1])?;
     cluster.start(&[3])?;
     verify(cluster, 3, "n1 is killed, and n3 restarts")?;
     cluster.start(&[1])?;
@@ -32,12 +33,12 @@ pub(super) fn check(cluster: &mut Cluster<'_>, report: &mut Report) -> Result<()
     // No read comes between these restarts, because its repairs would hide an incomplete refill.
     let all = cluster.ids();
     for &id in &all {
-        cluster.kill(&[id])?;
+        cluster.processes.kill(&[id])?;
         files::create_empty(&cluster.data(id))?;
         cluster.start(&[id])?;
     }
     verify(cluster, 1, "each node in turn restarts with an empty disk")?;
-    cluster.kill(&all)?;
+    cluster.processes.kill(&all)?;
     cluster.start(&all)?;
     verify(cluster, 2, "all nodes are killed and restart")
 }

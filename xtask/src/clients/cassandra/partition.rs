@@ -3,7 +3,7 @@
 use super::cluster::{Cluster, RECOVERY_SECONDS};
 use super::statements::Answer;
 use crate::clients::report::{Report, ensure, ensure_equal};
-use crate::clients::wait;
+use crate::wait;
 
 pub(super) fn check(cluster: &mut Cluster<'_>, report: &mut Report) -> Result<(), String> {
     cluster.rows(1, "ALL", BEFORE)?;
@@ -18,7 +18,7 @@ pub(super) fn check(cluster: &mut Cluster<'_>, report: &mut Report) -> Result<()
         let merged = wait::until(RECOVERY_SECONDS, || expect(cluster, id, "ONE", MERGED_ROWS));
         report.case(&format!("after healing, n{id} has the writes of both sides at ONE"), merged);
     }
-    cluster.kill(&[1, 2])?;
+    cluster.processes.kill(&[1, 2])?;
     report.case("n3 has them in its own copy", expect(cluster, 3, "ONE", MERGED_ROWS));
     Ok(())
 }

@@ -3,19 +3,19 @@
 use super::cluster::{Cluster, RECOVERY_SECONDS};
 use crate::clients::process::{COMMAND_SECONDS, Process};
 use crate::clients::report::{Report, ensure_contains, ensure_equal};
-use crate::clients::wait;
+use crate::wait;
 
 pub(super) fn check(cluster: &mut Cluster<'_>, report: &mut Report) -> Result<(), String> {
     cluster.rows(1, "ONE", &["CREATE TABLE shop.t (k int PRIMARY KEY)"])?;
     let writer = connect(cluster)?;
     let reader = connect(cluster)?;
-    cluster.signal(3, "STOP")?;
+    cluster.processes.signal(3, "STOP")?;
     writer.send("INSERT INTO shop.t (k) VALUES (1)\n")?;
     reader.send(&format!("{SELECT}\n"))?;
     report.case("a write times out with 2 of 3 answers", expect_timeout(writer, "WriteTimeout"));
     report.case("a read times out with 2 of 3 answers", expect_timeout(reader, "ReadTimeout"));
 
-    cluster.signal(3, "CONT")?;
+    cluster.processes.signal(3, "CONT")?;
     let is_spread = || ensure_equal(cluster.rows(3, "ONE", &[SELECT])?.concat().as_str(), "1");
     report.case("the write still spreads", wait::until(RECOVERY_SECONDS, is_spread));
     Ok(())

@@ -6,11 +6,14 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
+use quorate_test_server::free_port;
 use serde_json::Value;
 
+use crate::clients::files;
 use crate::clients::install::Installer;
 use crate::clients::process::{self, COMMAND_SECONDS, Process};
-use crate::clients::{files, wait};
+use crate::clients::processes::Processes;
+use crate::wait;
 
 /// Members that are numbered from 1, and named `n1`, `n2` and so on. Dropping kills all of them.
 pub(super) struct Cluster<'a> {
@@ -23,6 +26,7 @@ pub(super) struct Cluster<'a> {
     /// The snapshot from which members without data begin.
     pub(super) backup: Option<PathBuf>,
     members: BTreeMap<u64, Member>,
+    pub(super) processes: Processes,
 }
 
 /// The programs and the directory of one run of a group.
@@ -47,7 +51,6 @@ struct Member {
     id: String,
     peer_port: u16,
     client_port: u16,
-    process: Option<Process>,
 }
 
 impl<'a> Cluster<'a> {
@@ -58,9 +61,17 @@ impl<'a> Cluster<'a> {
         let mut members = BTreeMap::new();
         for number in FOUNDERS {
             let id = format!("{:x}", ID_BASE + number);
-            members.insert(number, Member::new(id, process::free_port()?)?);
+            members.insert(number, Member::new(id, free_port())?);
         }
-        Ok(Self { setup, directory, flags: Vec::new(), has_tls: false, backup: None, members })
+        Ok(Self {
+            setup,
+            directory,
+            flags: Vec::new(),
+            has_tls: false,
+            backup: None,
+            members,
+            processes: Processes::default(),
+        })
     }
 
     /// Starts three members, and waits until all are healthy.
@@ -73,7 +84,6 @@ impl<'a> Cluster<'a> {
     /// Starts members, and waits until each of them serves linearizable reads.
     pub(super) fn start(&mut self, numbers: &[u64]) -> Result<(), String> {
         for &number in numbers {
-            let name = format!("n{number}");
             let mut command = match self.setup.server {
                 Server::Etcd => self.etcd(number)?,
                 Server::Mini => self.mini_etcd(number),
@@ -83,28 +93,20 @@ impl<'a> Cluster<'a> {
                 command.args(["--cert-file", "../server.crt", "--key-file", "../server.key"]);
                 command.args(["--trusted-ca-file", "../ca.crt"]);
             }
-            self.member(number).process = Some(Process::start(&name, &mut command)?);
+            self.processes.start(number, &mut command)?;
         }
         for &number in numbers {
             wait::until(COMMAND_SECONDS, || {
-                self.ensure_running()?;
+                self.processes.ensure_running()?;
                 self.run(&[number], "get health --command-timeout=1s")
             })?;
         }
         Ok(())
     }
 
-    /// Ends members with SIGKILL.
-    pub(super) fn kill(&mut self, numbers: &[u64]) {
-        for &number in numbers {
-            self.member(number).process = None;
-        }
-    }
-
     /// Kills members, and restarts them after a short outage.
     pub(super) fn crash(&mut self, numbers: &[u64]) -> Result<(), String> {
-        self.ensure_running()?;
-        self.kill(numbers);
+        self.processes.kill(numbers)?;
         wait::pause(OUTAGE);
         self.start(numbers)
     }
@@ -112,22 +114,17 @@ impl<'a> Cluster<'a> {
     /// Kills the member `old`, removes it, and starts the member `new` with an empty directory.
     pub(super) fn replace(&mut self, old: u64, new: u64) -> Result<(), String> {
         let old_id = self.id(old)?;
+        self.processes.kill(&[old])?;
         self.members.remove(&old);
         let others: Vec<_> = self.members.keys().copied().collect();
         self.put(&others, "replacing", "yes")?;
         self.run(&others, &format!("member remove {old_id:x}"))?;
-        let port = process::free_port()?;
+        let port = free_port();
         let add = format!("member add n{new} --peer-urls=http://127.0.0.1:{port}");
         let added = self.run(&others, &add)?;
         let id = added.split_whitespace().nth(1).ok_or("member add prints no id")?;
         self.members.insert(new, Member::new(id.to_owned(), port)?);
         self.start(&[new])
-    }
-
-    /// Fails if a member has ended by itself.
-    pub(super) fn ensure_running(&mut self) -> Result<(), String> {
-        let mut processes = self.members.values_mut().filter_map(|member| member.process.as_mut());
-        processes.try_for_each(Process::ensure_running)
     }
 
     /// Starts `etcdctl` with the words of `line`, and with these members as its endpoints.
@@ -202,10 +199,6 @@ impl<'a> Cluster<'a> {
         self.members[&number].peer_port
     }
 
-    fn member(&mut self, number: u64) -> &mut Member {
-        self.members.get_mut(&number).expect("cases name only their own members")
-    }
-
     /// Returns the command for a member of etcd, after restoring its directory if necessary.
     fn etcd(&self, number: u64) -> Result<Command, String> {
         let url = |number| format!("http://127.0.0.1:{}", self.peer_port(number));
@@ -260,7 +253,7 @@ impl<'a> Cluster<'a> {
 
 impl Member {
     fn new(id: String, peer_port: u16) -> Result<Self, String> {
-        Ok(Self { id, peer_port, client_port: process::free_port()?, process: None })
+        Ok(Self { id, peer_port, client_port: free_port() })
     }
 }
 

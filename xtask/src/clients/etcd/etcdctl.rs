@@ -3,6 +3,7 @@
 mod normalize;
 mod script;
 
+use quorate_test_server::free_port;
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
@@ -12,7 +13,7 @@ use self::script::{Case, Step};
 use super::cluster::{Cluster, FOUNDERS, Server, Setup};
 use crate::clients::process::{self, COMMAND_SECONDS, Output, Process};
 use crate::clients::report::{Report, ensure, ensure_contains, ensure_equal};
-use crate::clients::wait;
+use crate::wait;
 
 /// Runs all cases that `program`, an `etcdctl` of this `version`, has the flags for.
 pub(super) fn compare(
@@ -32,7 +33,7 @@ pub(super) fn compare(
         if let Some(difference) = &case.difference {
             report.difference(difference.reason);
         }
-        ours.cluster.ensure_running()?;
+        ours.cluster.processes.ensure_running()?;
     }
     Ok(())
 }
@@ -95,8 +96,8 @@ impl<'a> Runner<'a> {
             runner.define_url(&format!("n{number}"), runner.cluster.client_port(number));
             runner.define_url(&format!("peer{number}"), runner.cluster.peer_port(number));
         }
-        runner.define_url("peer4", process::free_port()?);
-        runner.define_url("peer5", process::free_port()?);
+        runner.define_url("peer4", free_port());
+        runner.define_url("peer5", free_port());
         Ok(runner)
     }
 

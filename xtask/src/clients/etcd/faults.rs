@@ -1,9 +1,10 @@
 //! Kills members under long-running commands of `etcdctl`.
 
 use super::cluster::{self, Cluster, FOUNDERS, Setup};
+use crate::clients::http;
 use crate::clients::process::{COMMAND_SECONDS, Process};
 use crate::clients::report::{Report, ensure, ensure_contains, ensure_equal};
-use crate::clients::{http, wait};
+use crate::wait;
 
 pub(super) fn check(setup: Setup<'_>, report: &mut Report) -> Result<(), String> {
     let mut cluster = Cluster::found(setup, "store")?;
@@ -11,7 +12,7 @@ pub(super) fn check(setup: Setup<'_>, report: &mut Report) -> Result<(), String>
 
     // Killing each member in turn hits the leader, and the connection of every client.
     for member in FOUNDERS {
-        cluster.kill(&[member]);
+        cluster.processes.kill(&[member])?;
         clients.write(&cluster, &cluster::others(member))?;
         cluster.start(&[member])?;
     }
@@ -20,7 +21,7 @@ pub(super) fn check(setup: Setup<'_>, report: &mut Report) -> Result<(), String>
     cluster.crash(&FOUNDERS)?;
     clients.write(&cluster, &FOUNDERS)?;
     // A new leader restarts the time of leases, so only a later check proves renewals.
-    wait::throughout(TTL_SECONDS + 3, || cluster.ensure_running())?;
+    wait::throughout(TTL_SECONDS + 3, || cluster.processes.ensure_running())?;
     clients.check(&cluster, "all members are killed", report);
     report.case("the waiter gets the released lock", clients.release());
 
@@ -102,7 +103,7 @@ impl Clients {
 fn check_minority(cluster: &mut Cluster<'_>, report: &mut Report) -> Result<(), String> {
     let survivor = cluster.leader()?;
     cluster.put(&[survivor], "last", "readable")?;
-    cluster.kill(&cluster::others(survivor));
+    cluster.processes.kill(&cluster::others(survivor))?;
     for path in ["kv/put", "kv/range"] {
         let result = check_unavailable(cluster.client_port(survivor), path);
         report.case(&format!("{path} is UNAVAILABLE without a majority"), result);

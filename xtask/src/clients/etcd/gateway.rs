@@ -8,10 +8,11 @@ use serde_json::{Value, json};
 
 use self::generator::{Generator, Request};
 use super::cluster::{Cluster, FOUNDERS, Server, Setup};
+use crate::clients::files;
 use crate::clients::http::{self, Response};
 use crate::clients::process::COMMAND_SECONDS;
 use crate::clients::report::{Report, ensure, ensure_equal};
-use crate::clients::{files, wait};
+use crate::wait;
 
 /// Reports one case for each path. `differences.txt` gets all requests with different answers.
 pub(super) fn compare(setup: Setup<'_>, report: &mut Report) -> Result<(), String> {

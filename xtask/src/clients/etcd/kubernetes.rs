@@ -6,9 +6,10 @@ use serde_json::{Value, json};
 
 use self::control_plane::{ControlPlane, SETTLE_SECONDS};
 use super::cluster::{Cluster, FOUNDERS, Setup};
+use crate::clients::http;
 use crate::clients::process::{self, COMMAND_SECONDS, Process};
 use crate::clients::report::{Report, ensure, ensure_contains, ensure_equal};
-use crate::clients::{http, wait};
+use crate::wait;
 
 pub(super) fn check(setup: Setup<'_>, report: &mut Report) -> Result<(), String> {
     let packages = ["kubernetes-server=1.34.3", "kubernetes-client=1.34.3"];
@@ -29,7 +30,7 @@ pub(super) fn check(setup: Setup<'_>, report: &mut Report) -> Result<(), String>
     let leader = cluster.leader()?;
     plane.run(&format!("create deployment web -n shop --image=none --replicas={POD_COUNT}"))?;
     watch.process.wait_for("ADDED")?;
-    cluster.kill(&[leader]);
+    cluster.processes.kill(&[leader])?;
     let pods = wait::until(SETTLE_SECONDS, || all_pods(&plane))?;
     cluster.start(&[leader])?;
     report.case("a Deployment gets its 30 pods while the leader is killed", Ok(()));
@@ -44,7 +45,7 @@ pub(super) fn check(setup: Setup<'_>, report: &mut Report) -> Result<(), String>
     let result = wait::until(COMMAND_SECONDS, || watch.check(&pods));
     report.case("a watch has the creation and the deletion of each pod once", result);
     plane.wait_until_ready()?;
-    cluster.ensure_running()
+    cluster.processes.ensure_running()
 }
 
 fn check_anonymous(setup: Setup<'_>, cluster: &Cluster<'_>) -> Result<(), String> {

@@ -3,7 +3,7 @@
 use super::cluster::{self, Cluster, FOUNDERS, Server, Setup};
 use crate::clients::process::COMMAND_SECONDS;
 use crate::clients::report::{Report, ensure, ensure_contains, ensure_equal};
-use crate::clients::wait;
+use crate::wait;
 
 pub(super) fn check(setup: Setup<'_>, report: &mut Report) -> Result<(), String> {
     report.case("a failed member is replaced, and the new one votes", replace_member(setup));
@@ -38,7 +38,7 @@ fn replace_member(setup: Setup<'_>) -> Result<(), String> {
     })?;
 
     // The remaining founder has a majority only together with the new member.
-    cluster.kill(&members[..1]);
+    cluster.processes.kill(&members[..1])?;
     cluster.put(&[4], "voting", "yes")?;
     cluster.crash(&members)?;
     ensure_equal(cluster.run(&[4], READ_DATA)?, data)
@@ -51,7 +51,7 @@ fn restore(setup: Setup<'_>) -> Result<(), String> {
     old.run(&[1], &format!("put leased x --lease={lease}"))?;
     old.run(&[1], "snapshot save backup.db")?;
     let lost_revision = old.put(&FOUNDERS, "data/later", "x")?;
-    old.kill(&FOUNDERS);
+    old.processes.kill(&FOUNDERS)?;
 
     let mut new = Cluster::new(setup, "restored")?;
     new.backup = Some(old.directory.join("backup.db"));

@@ -8,7 +8,7 @@ use super::messages;
 use crate::clients::http::elements;
 use crate::clients::process::COMMAND_SECONDS;
 use crate::clients::report::{Report, ensure, ensure_equal};
-use crate::clients::wait;
+use crate::wait;
 
 pub(super) fn check(cluster: &mut Cluster<'_>, report: &mut Report) -> Result<(), String> {
     for client in LIBRARIES {

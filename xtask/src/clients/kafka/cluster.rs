@@ -3,37 +3,39 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
+use quorate_test_server::free_port;
 use serde_json::{Value, json};
 
 use super::client::Client;
 use super::programs::Programs;
 use crate::clients::http::elements;
 use crate::clients::process::{self, COMMAND_SECONDS, Process};
+use crate::clients::processes::Processes;
 use crate::clients::report::{ensure, ensure_equal};
-use crate::clients::wait;
+use crate::wait;
 
 /// The brokers of one group of cases. Dropping kills all of them.
 pub(super) struct Cluster<'a> {
     pub(super) programs: &'a Programs<'a>,
     pub(super) directory: &'a Path,
     brokers: BTreeMap<u64, Broker>,
+    pub(super) processes: Processes,
 }
 
 struct Broker {
     peer_port: u16,
     client_port: u16,
-    process: Option<Process>,
 }
 
 impl<'a> Cluster<'a> {
     pub(super) fn found(programs: &'a Programs<'a>, directory: &'a Path) -> Result<Self, String> {
         let mut brokers = BTreeMap::new();
         for id in BROKERS {
-            let peer_port = process::free_port()?;
-            let client_port = process::free_port()?;
-            brokers.insert(id, Broker { peer_port, client_port, process: None });
+            let peer_port = free_port();
+            let client_port = free_port();
+            brokers.insert(id, Broker { peer_port, client_port });
         }
-        let mut cluster = Self { programs, directory, brokers };
+        let mut cluster = Self { programs, directory, brokers, processes: Processes::default() };
         cluster.start(&BROKERS)?;
         Ok(cluster)
     }
@@ -45,37 +47,23 @@ impl<'a> Cluster<'a> {
             let mut command = process::isolated(&self.programs.mini_kafka, self.directory);
             command.args(["--id", &id.to_string(), "--peers", &peers.join(",")]);
             command.args(["--listen", &self.address(id)]).arg("--data").arg(self.data(id));
-            self.broker(id).process = Some(Process::start(&format!("n{id}"), &mut command)?);
+            self.processes.start(id, &mut command)?;
         }
         for &id in ids {
             wait::until(COMMAND_SECONDS, || {
-                self.ensure_running()?;
+                self.processes.ensure_running()?;
                 ensure_equal(elements(&self.metadata(id)?["brokers"]).len(), BROKERS.len())
             })?;
         }
         Ok(())
     }
 
-    /// Ends brokers with SIGKILL. Fails if a broker has ended by itself.
-    pub(super) fn kill(&mut self, ids: &[u64]) -> Result<(), String> {
-        self.ensure_running()?;
-        for &id in ids {
-            self.broker(id).process = None;
-        }
-        Ok(())
-    }
-
     /// Kills all brokers, starts them again, and waits until `topic` has recovered.
     pub(super) fn restart_all(&mut self, topic: &str) -> Result<(), String> {
-        self.kill(&BROKERS)?;
+        self.processes.kill(&BROKERS)?;
         self.start(&BROKERS)?;
         self.wait_in_sync(topic)?;
         wait::until(RECOVERY_SECONDS, || Client::Kcat.offset_at(self, topic, LATEST)).map(drop)
-    }
-
-    pub(super) fn ensure_running(&mut self) -> Result<(), String> {
-        let mut processes = self.brokers.values_mut().filter_map(|it| it.process.as_mut());
-        processes.try_for_each(Process::ensure_running)
     }
 
     /// Creates a topic with three replicas, and waits until it is ready.
@@ -94,7 +82,8 @@ impl<'a> Cluster<'a> {
     /// partitions of `topic`. Returns the leader of each partition.
     pub(super) fn wait_in_sync(&self, topic: &str) -> Result<Vec<u64>, String> {
         wait::until(RECOVERY_SECONDS, || {
-            let views = self.running().into_iter().map(|id| self.leaders_if_in_sync(id, topic));
+            let views =
+                self.processes.running().into_iter().map(|id| self.leaders_if_in_sync(id, topic));
             let mut views = views.collect::<Result<Vec<_>, _>>()?;
             views.dedup();
             ensure(views.len() == 1, &format!("the brokers name different leaders: {views:?}"))?;
@@ -122,7 +111,12 @@ impl<'a> Cluster<'a> {
 
     /// Returns the addresses of the running brokers, separated by commas.
     pub(super) fn bootstrap(&self) -> String {
-        self.running().into_iter().map(|id| self.address(id)).collect::<Vec<_>>().join(",")
+        self.processes
+            .running()
+            .into_iter()
+            .map(|id| self.address(id))
+            .collect::<Vec<_>>()
+            .join(",")
     }
 
     pub(super) fn address(&self, id: u64) -> String {
@@ -133,16 +127,11 @@ impl<'a> Cluster<'a> {
         self.directory.join(format!("n{id}"))
     }
 
-    pub(super) fn process_id(&self, id: u64) -> Result<u32, String> {
-        let process = self.brokers[&id].process.as_ref();
-        process.map(Process::id).ok_or_else(|| format!("broker {id} does not run"))
-    }
-
     fn leaders_if_in_sync(&self, asked: u64, topic: &str) -> Result<Vec<u64>, String> {
         let metadata = self.metadata(asked)?;
         let found = elements(&metadata["topics"]).iter().find(|it| it["topic"] == topic);
         let found = found.ok_or_else(|| format!("broker {asked} does not list {topic}"))?;
-        let running = self.running();
+        let running = self.processes.running();
         let mut leaders = Vec::new();
         for partition in elements(&found["partitions"]) {
             let mut in_sync: Vec<_> =
@@ -164,14 +153,6 @@ impl<'a> Cluster<'a> {
         let mut command = process::isolated(&self.programs.kcat, self.directory);
         command.args(["-b", &self.address(id), "-L", "-J", "-m", "1"]);
         serde_json::from_str(&process::run("metadata", &mut command)?).map_err(|it| it.to_string())
-    }
-
-    fn running(&self) -> Vec<u64> {
-        BROKERS.into_iter().filter(|id| self.brokers[id].process.is_some()).collect()
-    }
-
-    fn broker(&mut self, id: u64) -> &mut Broker {
-        self.brokers.get_mut(&id).expect("cases name only their own brokers")
     }
 }
 

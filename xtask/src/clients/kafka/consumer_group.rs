@@ -9,7 +9,7 @@ use super::messages::{self, Consumed};
 use crate::clients::http::elements;
 use crate::clients::process::Process;
 use crate::clients::report::{Report, ensure, ensure_equal};
-use crate::clients::wait;
+use crate::wait;
 
 pub(super) fn check(
     cluster: &mut Cluster<'_>,
@@ -62,7 +62,7 @@ impl Group<'_, '_> {
     fn kill_coordinator(&mut self) -> Result<(), String> {
         let coordinator = Client::Confluent.ask(self.cluster, &format!("coordinator {NAME}"))?;
         let coordinator = coordinator.as_u64().ok_or("the group has no coordinator")?;
-        self.cluster.kill(&[coordinator])?;
+        self.cluster.processes.kill(&[coordinator])?;
         self.cluster.wait_in_sync(NAME)?;
         self.pass_messages()?;
         self.wait_stable()

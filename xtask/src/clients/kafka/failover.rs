@@ -8,7 +8,7 @@ use super::cluster::{Cluster, WORKLOAD_SECONDS};
 use crate::clients::http::complete_messages;
 use crate::clients::process::Process;
 use crate::clients::report::{Report, ensure, ensure_equal};
-use crate::clients::wait;
+use crate::wait;
 
 pub(super) fn check(cluster: &mut Cluster<'_>, report: &mut Report) -> Result<(), String> {
     cluster.create(TOPIC, 1, "min.insync.replicas=2")?;
@@ -17,7 +17,7 @@ pub(super) fn check(cluster: &mut Cluster<'_>, report: &mut Report) -> Result<()
         let leader = cluster.wait_in_sync(TOPIC)?[0];
         producer.send(&format!("{HALF}\n"))?;
         wait_for_acknowledgments(&mut producer, first + HALF / 10)?;
-        cluster.kill(&[leader])?;
+        cluster.processes.kill(&[leader])?;
         wait::pause(REPORT_DELAY);
         let count = acknowledged(&producer)?;
         report.case(

@@ -13,14 +13,16 @@ use std::ops::Range;
 use std::path::Path;
 use std::process::Command;
 
+use quorate_test_server::free_port;
 use serde_json::{Value, json};
 
 use super::client::Client;
 use super::cluster::{Cluster, RECOVERY_SECONDS};
 use super::messages;
+use crate::clients::http;
 use crate::clients::process::{self, COMMAND_SECONDS, Process};
 use crate::clients::report::{Report, ensure, ensure_equal};
-use crate::clients::{http, wait};
+use crate::wait;
 
 pub(super) fn check(cluster: &mut Cluster<'_>, report: &mut Report) -> Result<(), String> {
     let packages = ["jaeger-collector=1.31.0", "jaeger-ingester=1.31.0"];
@@ -30,7 +32,7 @@ pub(super) fn check(cluster: &mut Cluster<'_>, report: &mut Report) -> Result<()
     // Without committed offsets, the ingester would skip the spans that arrive before it joins.
     let rewound = Client::Confluent.ask(cluster, &format!("rewind ingester spans {PARTITIONS}"))?;
     ensure_equal(rewound, json!(0))?;
-    let port = process::free_port()?;
+    let port = free_port();
     let _collector = start_collector(cluster, &bin, port)?;
 
     let mut ingester = start_ingester(cluster, &bin)?;
@@ -48,8 +50,8 @@ pub(super) fn check(cluster: &mut Cluster<'_>, report: &mut Report) -> Result<()
 
 fn start_collector(cluster: &Cluster<'_>, bin: &Path, port: u16) -> Result<Process, String> {
     let mut command = command(cluster, &bin.join("jaeger-collector"), "spans")?;
-    command.arg(on_loopback("collector.grpc-server", process::free_port()?));
-    command.arg(on_loopback("collector.http-server", process::free_port()?));
+    command.arg(on_loopback("collector.grpc-server", free_port()));
+    command.arg(on_loopback("collector.http-server", free_port()));
     command.arg(on_loopback("collector.zipkin", port));
     let mut collector = Process::start("collector", &mut command)?;
     wait::until(COMMAND_SECONDS, || {
@@ -74,7 +76,7 @@ fn command(cluster: &Cluster<'_>, program: &Path, topic: &str) -> Result<Command
     command.args(["--kafka.producer.brokers", &cluster.bootstrap()]);
     command.args(["--kafka.producer.topic", topic]);
     command.args(["--kafka.producer.protocol-version", PROTOCOL_VERSION]);
-    command.arg(on_loopback("admin.http", process::free_port()?));
+    command.arg(on_loopback("admin.http", free_port()));
     Ok(command)
 }
 

@@ -9,7 +9,7 @@ use super::fetch::Fetch;
 use super::{messages, usage};
 use crate::clients::process::COMMAND_SECONDS;
 use crate::clients::report::{Report, ensure, ensure_equal};
-use crate::clients::wait;
+use crate::wait;
 
 /// Every broker has a replica of each of 100 partitions.
 pub(super) fn partitions(cluster: &mut Cluster<'_>, report: &mut Report) -> Result<(), String> {
@@ -18,7 +18,7 @@ pub(super) fn partitions(cluster: &mut Cluster<'_>, report: &mut Report) -> Resu
     let memory = usage::greatest(|id| usage::peak_memory_bytes(cluster, id))? / MEGABYTE;
     report.case(&format!("each broker serves {PARTITIONS} partitions, within {memory} MB"), result);
 
-    cluster.kill(&[1])?;
+    cluster.processes.kill(&[1])?;
     report.case("they continue after a broker is killed", write_to_all_partitions(cluster, 1));
     cluster.start(&[1])?;
     report.case("the broker returns to every in-sync set", cluster.wait_in_sync(TOPIC).map(drop));

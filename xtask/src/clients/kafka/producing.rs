@@ -6,7 +6,7 @@ use super::fetch::Fetch;
 use super::messages::{self, ensure_exactly_once};
 use crate::clients::process::COMMAND_SECONDS;
 use crate::clients::report::{Report, ensure_equal};
-use crate::clients::wait;
+use crate::wait;
 
 pub(super) fn check(cluster: &Cluster<'_>, client: Client, report: &mut Report) {
     report.case("a producer creates an unknown topic", create_by_producing(cluster, client));

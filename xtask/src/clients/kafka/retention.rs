@@ -5,7 +5,7 @@ use super::cluster::{BROKERS, Cluster, EARLIEST, LATEST, RECOVERY_SECONDS};
 use super::{messages, usage};
 use crate::clients::process::COMMAND_SECONDS;
 use crate::clients::report::{Report, ensure, ensure_contains, ensure_equal};
-use crate::clients::wait;
+use crate::wait;
 
 pub(super) fn check(cluster: &mut Cluster<'_>, report: &mut Report) -> Result<(), String> {
     report.case("retention.bytes keeps the newest messages, and frees the disks", by_size(cluster));

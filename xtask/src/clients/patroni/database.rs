@@ -5,13 +5,15 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use quorate_test_server::free_port;
 use serde_json::{Value, json};
 
 use super::{Store, TTL_SECONDS};
+use crate::clients::files;
 use crate::clients::install::{self, Installer};
 use crate::clients::process::{self, COMMAND_SECONDS, Process};
 use crate::clients::report::ensure;
-use crate::clients::{files, wait};
+use crate::wait;
 
 /// The directory and the port of one server, which may or may not run.
 pub(super) struct Database<'a> {
@@ -43,7 +45,7 @@ impl<'a> Database<'a> {
     ) -> Result<Self, String> {
         let directory = parent.join(name);
         files::create_empty(&directory)?;
-        let database = Self { programs, directory, port: process::free_port()? };
+        let database = Self { programs, directory, port: free_port() };
         let mut configuration = database.configuration(name)?;
         configuration[S::KIND] = store.configuration();
         files::write(&database.directory.join("patroni.yml"), &configuration.to_string())?;
@@ -83,7 +85,7 @@ impl<'a> Database<'a> {
     }
 
     fn configuration(&self, name: &str) -> Result<Value, String> {
-        let api = format!("127.0.0.1:{}", process::free_port()?);
+        let api = format!("127.0.0.1:{}", free_port());
         let address = format!("127.0.0.1:{}", self.port);
         Ok(json!({
             "scope": "test",

@@ -8,8 +8,9 @@ use serde_json::json;
 
 use super::Setup;
 use super::console::{Canary, Console, PATIENCE_SECONDS};
+use crate::clients::http;
 use crate::clients::report::{Report, ensure, ensure_equal};
-use crate::clients::{http, wait};
+use crate::wait;
 
 pub(super) fn check(setup: Setup<'_>, report: &mut Report) -> Result<(), String> {
     let console = &Console::start(setup, &["--rate", "0"])?;

@@ -6,9 +6,10 @@ use serde_json::{Value, json};
 
 use super::Setup;
 use super::curl::Curl;
+use crate::clients::http;
 use crate::clients::process::{self, Process};
 use crate::clients::report::{ensure, ensure_equal};
-use crate::clients::{http, wait};
+use crate::wait;
 
 /// A running shop. Dropping it sends SIGTERM, so that the console also ends its children.
 pub(super) struct Console {

@@ -3,17 +3,19 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
+use quorate_test_server::free_port;
 use serde_json::{Value, json};
 
 use super::Setup;
 use super::console::{Console, PATIENCE_SECONDS, text};
 use crate::clients::process::{self, COMMAND_SECONDS, Process};
 use crate::clients::report::{Report, ensure, ensure_equal};
-use crate::clients::{files, http, wait};
+use crate::clients::{files, http};
+use crate::wait;
 
 pub(super) fn check(setup: Setup<'_>, report: &mut Report) -> Result<(), String> {
     let bin = setup.context.installer.conda("jaeger-all-in-one", &["jaeger-all-in-one=1.31.0"])?;
-    let zipkin_port = process::free_port()?;
+    let zipkin_port = free_port();
     let jaeger = Jaeger::start(&bin, setup.directory, zipkin_port)?;
     let collector = format!("http://127.0.0.1:{zipkin_port}/api/v2/spans");
     let console = &Console::start(setup, &["--rate", "50", "--zipkin", &collector])?;
@@ -48,12 +50,12 @@ struct Jaeger {
 
 impl Jaeger {
     fn start(bin: &Path, directory: &Path, zipkin_port: u16) -> Result<Self, String> {
-        let query_port = process::free_port()?;
+        let query_port = free_port();
         let mut command = process::isolated(bin.join("jaeger-all-in-one"), directory);
         command.arg(format!("--collector.zipkin.host-port=127.0.0.1:{zipkin_port}"));
         command.arg(format!("--query.http-server.host-port=127.0.0.1:{query_port}"));
         for flag in OTHER_PORTS {
-            command.arg(format!("--{flag}=127.0.0.1:{}", process::free_port()?));
+            command.arg(format!("--{flag}=127.0.0.1:{}", free_port()));
         }
         // Otherwise Jaeger sends traces of its own queries to the default port of an agent.
         command.env("JAEGER_DISABLED", "true");

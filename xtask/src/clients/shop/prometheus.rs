@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 use std::path::Path;
 
+use quorate_test_server::free_port;
 use serde_json::{Value, json};
 
 use super::Setup;
@@ -11,7 +12,8 @@ use super::console::{Canary, Console, PATIENCE_SECONDS, text};
 use super::curl::Curl;
 use crate::clients::process::{self, COMMAND_SECONDS, Process};
 use crate::clients::report::{Report, ensure, ensure_contains, ensure_equal};
-use crate::clients::{files, http, wait};
+use crate::clients::{files, http};
+use crate::wait;
 
 pub(super) fn check(setup: Setup<'_>, report: &mut Report) -> Result<(), String> {
     let bin = setup.context.installer.debian("prometheus", "bookworm", &["prometheus"])?;
@@ -48,7 +50,7 @@ impl Prometheus {
             }],
         });
         files::write(&directory.join("prometheus.yml"), &configuration.to_string())?;
-        let address = format!("127.0.0.1:{}", process::free_port()?);
+        let address = format!("127.0.0.1:{}", free_port());
         let mut command = process::isolated(bin.join("prometheus"), directory);
         command.args(["--config.file=prometheus.yml", "--storage.tsdb.path=series"]);
         let mut process = Process::start("prometheus", command.args([LISTEN_FLAG, &address]))?;

@@ -5,8 +5,9 @@ use serde_json::{Value, json};
 use super::Setup;
 use super::console::{Console, PATIENCE_SECONDS};
 use super::curl::JSON_TYPE;
+use crate::clients::http;
 use crate::clients::report::{Report, ensure, ensure_equal};
-use crate::clients::{http, wait};
+use crate::wait;
 
 pub(super) fn check(setup: Setup<'_>, report: &mut Report) -> Result<(), String> {
     // The shop's own clients would change prices, and place orders.

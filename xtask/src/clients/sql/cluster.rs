@@ -1,12 +1,15 @@
 //! Runs processes of `mini-sql` on the loopback interface.
 
+use quorate_test_server::free_port;
 use std::collections::BTreeMap;
 use std::path::Path;
 
 use super::programs::Programs;
-use crate::clients::process::{self, Process};
+use crate::clients::http;
+use crate::clients::process;
+use crate::clients::processes::Processes;
 use crate::clients::report::ensure;
-use crate::clients::{http, wait};
+use crate::wait;
 
 /// The nodes of one group of cases. Dropping kills all of them.
 pub(super) struct Cluster<'a> {
@@ -15,6 +18,7 @@ pub(super) struct Cluster<'a> {
     pub(super) settings: Settings,
     server: &'a Path,
     nodes: BTreeMap<u64, Node>,
+    pub(super) processes: Processes,
 }
 
 #[derive(Clone, Copy)]
@@ -34,7 +38,6 @@ struct Node {
     client_port: u16,
     peer_port: u16,
     http_port: u16,
-    process: Option<Process>,
 }
 
 impl<'a> Cluster<'a> {
@@ -43,7 +46,13 @@ impl<'a> Cluster<'a> {
         programs: &'a Programs<'a>,
         settings: Settings,
     ) -> Result<Self, String> {
-        let mut cluster = Self { programs, settings, server, nodes: BTreeMap::new() };
+        let mut cluster = Self {
+            programs,
+            settings,
+            server,
+            nodes: BTreeMap::new(),
+            processes: Processes::default(),
+        };
         for id in FOUNDERS {
             cluster.nodes.insert(id, Node::new()?);
         }
@@ -70,35 +79,11 @@ impl<'a> Cluster<'a> {
         self.wait_until_ready(id)
     }
 
-    /// Ends nodes with SIGKILL. Fails if a node has ended by itself.
-    pub(super) fn kill(&mut self, ids: &[u64]) -> Result<(), String> {
-        self.ensure_running()?;
-        for &id in ids {
-            self.node(id).process = None;
-        }
-        Ok(())
-    }
-
-    pub(super) fn ensure_running(&mut self) -> Result<(), String> {
-        let mut processes = self.nodes.values_mut().filter_map(|it| it.process.as_mut());
-        processes.try_for_each(Process::ensure_running)
-    }
-
-    pub(super) fn signal(&self, id: u64, name: &str) -> Result<(), String> {
-        let running = self.nodes[&id].process.as_ref().ok_or("the node does not run")?;
-        process::signal(running.id(), name)
-    }
-
     pub(super) fn ranges(&self) -> Result<Vec<Range>, String> {
         let rows = self.programs.query(self.any_port(), "SHOW RANGES")?;
         rows.lines()
             .map(|row| Range::parse(row).ok_or_else(|| format!("a range is {row}")))
             .collect()
-    }
-
-    /// Returns the ids of the running nodes.
-    pub(super) fn running(&self) -> Vec<u64> {
-        self.nodes.iter().filter(|(_, it)| it.process.is_some()).map(|(id, _)| *id).collect()
     }
 
     pub(super) fn port(&self, id: u64) -> u16 {
@@ -107,7 +92,7 @@ impl<'a> Cluster<'a> {
 
     /// Returns the port of the running node with the greatest id.
     pub(super) fn any_port(&self) -> u16 {
-        self.port(*self.running().last().expect("cases ask only while a node runs"))
+        self.port(*self.processes.running().last().expect("cases ask only while a node runs"))
     }
 
     fn spawn(&mut self, id: u64) -> Result<(), String> {
@@ -125,21 +110,17 @@ impl<'a> Cluster<'a> {
         if !FOUNDERS.contains(&id) {
             command.arg("--join");
         }
-        self.node(id).process = Some(Process::start(&format!("n{id}"), &mut command)?);
+        self.processes.start(id, &mut command)?;
         Ok(())
     }
 
     fn wait_until_ready(&mut self, id: u64) -> Result<(), String> {
         wait::until(RECOVERY_SECONDS, || {
-            self.ensure_running()?;
+            self.processes.ensure_running()?;
             let status = http::status(self.nodes[&id].http_port, "GET /readyz", "")?;
             ensure(status == 200, &format!("n{id} is not ready"))?;
             self.programs.query(self.port(id), "SHOW TABLES").map(drop)
         })
-    }
-
-    fn node(&mut self, id: u64) -> &mut Node {
-        self.nodes.get_mut(&id).expect("cases name only their own nodes")
     }
 }
 
@@ -155,12 +136,7 @@ impl Range {
 
 impl Node {
     fn new() -> Result<Self, String> {
-        Ok(Self {
-            client_port: process::free_port()?,
-            peer_port: process::free_port()?,
-            http_port: process::free_port()?,
-            process: None,
-        })
+        Ok(Self { client_port: free_port(), peer_port: free_port(), http_port: free_port() })
     }
 }
 

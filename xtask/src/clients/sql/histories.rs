@@ -7,7 +7,7 @@ use super::cluster::{Cluster, FOUNDERS, RECOVERY_SECONDS};
 use super::programs::Programs;
 use crate::clients::process::Process;
 use crate::clients::report::{Report, ensure};
-use crate::clients::wait;
+use crate::wait;
 
 pub(super) fn check(cluster: &mut Cluster<'_>, report: &mut Report) -> Result<(), String> {
     let programs = cluster.programs;
@@ -23,16 +23,16 @@ pub(super) fn check(cluster: &mut Cluster<'_>, report: &mut Report) -> Result<()
     clients.wait_for_commits()?;
     // Each node in turn, so that a fault hits every leader and the clients of every node.
     for id in FOUNDERS {
-        cluster.kill(&[id])?;
+        cluster.processes.kill(&[id])?;
         clients.wait_for_commits()?;
         cluster.start(&[id])?;
         clients.wait_for_commits()?;
-        cluster.signal(id, "STOP")?;
+        cluster.processes.signal(id, "STOP")?;
         clients.wait_for_commits()?;
-        cluster.signal(id, "CONT")?;
+        cluster.processes.signal(id, "CONT")?;
         clients.wait_for_commits()?;
     }
-    cluster.kill(&FOUNDERS)?;
+    cluster.processes.kill(&FOUNDERS)?;
     cluster.start(&FOUNDERS)?;
     clients.wait_for_commits()?;
 

@@ -6,7 +6,7 @@ use super::cluster::{Cluster, RECOVERY_SECONDS};
 use super::programs::number_after;
 use crate::clients::process::{self, Process};
 use crate::clients::report::ensure;
-use crate::clients::wait;
+use crate::wait;
 
 /// The script TPC-B in one query mode.
 pub(super) struct Load {
@@ -64,8 +64,8 @@ impl Load {
 
     /// pgbench never reconnects, and ends when all of its clients have given up.
     fn restart_ended_runs(&mut self, cluster: &mut Cluster<'_>) -> Result<(), String> {
-        cluster.ensure_running()?;
-        for id in cluster.running() {
+        cluster.processes.ensure_running()?;
+        for id in cluster.processes.running() {
             if self.runs.get_mut(&id).is_some_and(|run| run.ensure_running().is_ok()) {
                 continue;
             }

@@ -65,7 +65,7 @@ fn restart_and_split(cluster: &mut Cluster<'_>, load: &mut Load) -> Result<Strin
     cluster.settings.max_range_bytes /= 4;
     cluster.settings.retention_seconds = 60;
     for id in FOUNDERS {
-        cluster.kill(&[id])?;
+        cluster.processes.kill(&[id])?;
         load.wait_for_commits(cluster)?;
         cluster.start(&[id])?;
         load.wait_for_commits(cluster)?;
@@ -100,20 +100,20 @@ fn remove_node(cluster: &mut Cluster<'_>, load: &mut Load) -> Result<String, Str
     load.until(cluster, |cluster| {
         ensure(count_at(&cluster.ranges()?, REMOVED) < moved, "no range leaves the removed node")
     })?;
-    cluster.kill(&[RESTARTED])?;
+    cluster.processes.kill(&[RESTARTED])?;
     cluster.start(&[RESTARTED])?;
     load.until(cluster, |cluster| {
         let left = count_at(&settled_ranges(cluster)?, REMOVED);
         ensure(left == 0, &format!("the removed node still has {left} ranges"))
     })?;
     removal.finish(RECOVERY_SECONDS)?.success()?;
-    cluster.kill(&[REMOVED])?;
+    cluster.processes.kill(&[REMOVED])?;
     Ok(format!("{moved} ranges leave a removed node while another one is killed"))
 }
 
 fn kill_all(cluster: &mut Cluster<'_>, _: &mut Load) -> Result<String, String> {
-    let all = cluster.running();
-    cluster.kill(&all)?;
+    let all = cluster.processes.running();
+    cluster.processes.kill(&all)?;
     cluster.start(&all)?;
     Ok("all nodes are killed".to_owned())
 }

@@ -5,7 +5,8 @@ use std::process::Command;
 use super::ensemble::{Ensemble, MEMBERS};
 use crate::clients::process::{COMMAND_SECONDS, Output, Process};
 use crate::clients::report::{Report, ensure};
-use crate::clients::{scripts, wait};
+use crate::clients::scripts;
+use crate::wait;
 
 /// Runs `command` to its end. `drivers/README.md` describes the lines of its output.
 pub(super) fn run(
@@ -52,13 +53,13 @@ fn inject(fault: &str, ensemble: &mut Ensemble<'_>) -> Result<(), String> {
     match fault {
         "kill the leader" => {
             let old = ensemble.leader()?;
-            ensemble.kill(&[old])?;
+            ensemble.processes.kill(&[old])?;
             ensure(ensemble.leader()? != old, "the killed leader still answers")
         }
         "kill the followers" => {
             let leader = ensemble.leader()?;
             let followers: Vec<_> = MEMBERS.into_iter().filter(|&it| it != leader).collect();
-            ensemble.kill(&followers)
+            ensemble.processes.kill(&followers)
         }
         "restart" => ensemble.start(),
         _ => Err("no fault has this name".to_owned()),

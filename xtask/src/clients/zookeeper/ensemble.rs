@@ -1,5 +1,6 @@
 //! Runs three servers of ZooKeeper or `mini-zookeeper` on the loopback interface.
 
+use quorate_test_server::free_port;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::io::{self, Read as _, Write as _};
@@ -9,10 +10,12 @@ use std::process::Command;
 use std::time::Duration;
 
 use super::java;
-use crate::clients::process::{self, COMMAND_SECONDS, Process};
+use crate::clients::process::{self, COMMAND_SECONDS};
+use crate::clients::processes::Processes;
 use crate::clients::report::ensure_contains;
 use crate::clients::scripts::Scripts;
-use crate::clients::{Context, files, wait};
+use crate::clients::{Context, files};
+use crate::wait;
 
 /// Members that are numbered from 1. Dropping kills all of them.
 pub(super) struct Ensemble<'a> {
@@ -20,6 +23,7 @@ pub(super) struct Ensemble<'a> {
     pub(super) timing: Timing,
     directory: PathBuf,
     members: BTreeMap<u64, Member>,
+    pub(super) processes: Processes,
 }
 
 /// The programs and the directory of one run of a group.
@@ -50,7 +54,6 @@ struct Member {
     peer_port: u16,
     /// Only ZooKeeper has a port of its own for elections.
     election_port: u16,
-    process: Option<Process>,
 }
 
 impl<'a> Ensemble<'a> {
@@ -62,7 +65,8 @@ impl<'a> Ensemble<'a> {
         for number in MEMBERS {
             members.insert(number, Member::new()?);
         }
-        let mut ensemble = Self { setup, timing, directory, members };
+        let mut ensemble =
+            Self { setup, timing, directory, members, processes: Processes::default() };
         if setup.server == Server::ZooKeeper {
             MEMBERS.into_iter().try_for_each(|number| ensemble.configure_zookeeper(number))?;
         }
@@ -77,42 +81,26 @@ impl<'a> Ensemble<'a> {
     /// Starts the members that do not run, and waits until all of them serve.
     pub(super) fn start(&mut self) -> Result<(), String> {
         for number in MEMBERS {
-            if self.member(number).process.is_some() {
+            if self.processes.running().contains(&number) {
                 continue;
             }
             let mut command = match self.setup.server {
                 Server::ZooKeeper => self.zookeeper(number),
                 Server::Mini => self.mini_zookeeper(number),
             };
-            let process = Process::start(&format!("n{number}"), &mut command)?;
-            self.member(number).process = Some(process);
+            self.processes.start(number, &mut command)?;
         }
         wait::until(COMMAND_SECONDS, || {
-            self.ensure_running()?;
+            self.processes.ensure_running()?;
             MEMBERS.into_iter().try_for_each(|it| ensure_contains(&self.status(it)?, "Mode: "))
         })
     }
 
-    /// Ends members with SIGKILL.
-    pub(super) fn kill(&mut self, numbers: &[u64]) -> Result<(), String> {
-        self.ensure_running()?;
-        for &number in numbers {
-            self.member(number).process = None;
-        }
-        Ok(())
-    }
-
     /// Kills members, and restarts them after a short outage.
     pub(super) fn crash(&mut self, numbers: &[u64]) -> Result<(), String> {
-        self.kill(numbers)?;
+        self.processes.kill(numbers)?;
         wait::pause(OUTAGE);
         self.start()
-    }
-
-    /// Fails if a member has ended by itself.
-    pub(super) fn ensure_running(&mut self) -> Result<(), String> {
-        let mut processes = self.members.values_mut().filter_map(|member| member.process.as_mut());
-        processes.try_for_each(Process::ensure_running)
     }
 
     /// Waits for a leader, and returns its number.
@@ -130,10 +118,6 @@ impl<'a> Ensemble<'a> {
 
     pub(super) fn address(&self, number: u64) -> String {
         format!("127.0.0.1:{}", self.members[&number].client_port)
-    }
-
-    fn member(&mut self, number: u64) -> &mut Member {
-        self.members.get_mut(&number).expect("cases name only their own members")
     }
 
     /// Returns the answer to the command `srvr`.
@@ -189,12 +173,7 @@ impl<'a> Ensemble<'a> {
 
 impl Member {
     fn new() -> Result<Self, String> {
-        Ok(Self {
-            client_port: process::free_port()?,
-            peer_port: process::free_port()?,
-            election_port: process::free_port()?,
-            process: None,
-        })
+        Ok(Self { client_port: free_port(), peer_port: free_port(), election_port: free_port() })
     }
 }
 

@@ -1,10 +1,12 @@
 //! Draws requests for the JSON gateway. Few keys and leases are used, so that requests interact.
 
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+use quorate_check::quorate_core::SplitMix64;
 use serde_json::{Value, json};
 
 /// A seeded source of requests, some of which are invalid.
 pub(super) struct Generator {
-    state: u64,
+    random: SplitMix64,
     revision: i64,
     compacted: i64,
 }
@@ -17,7 +19,7 @@ pub(super) struct Request {
 
 impl Generator {
     pub(super) fn new(seed: u64) -> Self {
-        Self { state: seed, revision: 1, compacted: 0 }
+        Self { random: SplitMix64::new(seed), revision: 1, compacted: 0 }
     }
 
     /// Returns the next request, after any requests that prepare it.
@@ -178,13 +180,9 @@ impl Generator {
         self.below(100) < percent
     }
 
-    /// Returns a number from 0 to before `end`, by SplitMix64.
+    /// Returns a number from 0 to before `end`.
     fn below(&mut self, end: i64) -> i64 {
-        self.state = self.state.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut bits = self.state;
-        bits = (bits ^ (bits >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        bits = (bits ^ (bits >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        (bits ^ (bits >> 31)).cast_signed().rem_euclid(end)
+        self.random.next_u64().cast_signed().rem_euclid(end)
     }
 }
 
@@ -195,20 +193,8 @@ impl Request {
 }
 
 fn base64(bytes: &[u8]) -> String {
-    let mut text = String::new();
-    for chunk in bytes.chunks(3) {
-        let mut group = [0; 4];
-        group[1..=chunk.len()].copy_from_slice(chunk);
-        let bits = u32::from_be_bytes(group) as usize;
-        for index in 0..4 {
-            let digit = BASE64_DIGITS[(bits >> (18 - 6 * index)) & 63];
-            text.push(if index <= chunk.len() { char::from(digit) } else { '=' });
-        }
-    }
-    text
+    BASE64_STANDARD.encode(bytes)
 }
-
-const BASE64_DIGITS: &[u8] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
 
 /// Keys with shared prefixes, and with the least and the greatest byte.
 const KEYS: [&[u8]; 12] =
@@ -216,15 +202,3 @@ const KEYS: [&[u8]; 12] =
 
 /// Lease ids are signed on the wire.
 const LEASES: [&str; 4] = ["1", "77", "-5", "9223372036854775807"];
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn base64_is_padded() {
-        for (plain, encoded) in [("", ""), ("f", "Zg=="), ("fo", "Zm8="), ("foobar", "Zm9vYmFy")] {
-            assert_eq!(base64(plain.as_bytes()), encoded);
-        }
-    }
-}

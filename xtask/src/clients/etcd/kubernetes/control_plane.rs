@@ -2,10 +2,12 @@
 
 use std::path::Path;
 
+use quorate_test_server::free_port;
 use serde_json::{Value, json};
 
 use crate::clients::process::{self, COMMAND_SECONDS, Process};
-use crate::clients::{files, install, wait};
+use crate::clients::{files, install};
+use crate::wait;
 
 /// The processes of Kubernetes. Dropping kills them.
 pub(super) struct ControlPlane<'a> {
@@ -17,7 +19,7 @@ pub(super) struct ControlPlane<'a> {
 impl<'a> ControlPlane<'a> {
     /// Starts the programs of `bin`. `directory` has the files of `create_certificates`.
     pub(super) fn start(bin: &'a Path, directory: &'a Path, store: &str) -> Result<Self, String> {
-        let port = process::free_port()?;
+        let port = free_port();
         let server = format!("https://127.0.0.1:{port}");
         let cluster = json!({ "server": server, "certificate-authority": "ca.crt" });
         let user = json!({ "client-certificate": "client.crt", "client-key": "client.key" });

@@ -6,7 +6,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 /// Repeats `attempt` until it succeeds. Returns its last error after `seconds`.
-pub(super) fn until<T>(
+pub(crate) fn until<T>(
     seconds: u64,
     mut attempt: impl FnMut() -> Result<T, String>,
 ) -> Result<T, String> {
@@ -24,7 +24,7 @@ pub(super) fn until<T>(
 }
 
 /// Repeats `check` for `seconds`, and returns its first error.
-pub(super) fn throughout(
+pub(crate) fn throughout(
     seconds: u64,
     mut check: impl FnMut() -> Result<(), String>,
 ) -> Result<(), String> {
@@ -36,7 +36,7 @@ pub(super) fn throughout(
     Ok(())
 }
 
-pub(super) fn pause(duration: Duration) {
+pub(crate) fn pause(duration: Duration) {
     thread::sleep(duration);
 }
 
