@@ -59,7 +59,7 @@ struct Receivers {
 impl<T: Serialize + DeserializeOwned + Send> WorkQueue<T> {
     /// Starts a member on the present tokio runtime, as [`Node::start`] does, and returns the queue
     /// `default`. With a [`client_address`](Config::client_address), other processes can
-    /// [`connect`](Self::connect).
+    /// [`remote`](Self::remote).
     ///
     /// # Errors
     ///
