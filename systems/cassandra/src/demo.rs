@@ -13,10 +13,7 @@ use tokio::time::timeout;
 use self::load::Load;
 
 pub(crate) async fn run() -> Result<(), Failure> {
-    let mut cluster = Cluster::found(std::env::current_exe()?, 3, ARGUMENTS)?;
-    for id in 1..=3 {
-        say(format_args!("n{id}  {}", cluster.address(id)));
-    }
+    let mut cluster = Cluster::for_demo("", ARGUMENTS)?;
     let load = Load::new([1, 2, 3].map(|id| cluster.address(id)));
     let story = async {
         load.create_table().await;
@@ -49,12 +46,7 @@ async fn cause_faults(cluster: &mut Cluster, load: &Load) -> Result<(), Failure>
     load.show_progress("cut n3 off from the others").await;
     fs::remove_file(side)?;
 
-    for id in 1..=3 {
-        cluster.kill(id);
-    }
-    for id in 1..=3 {
-        cluster.start(id, ARGUMENTS)?;
-    }
+    cluster.restart_all(ARGUMENTS)?;
     load.show_progress("heal, kill -9 all nodes, and restart them").await;
     load.has_ended.set(true);
     Ok(())

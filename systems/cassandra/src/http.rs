@@ -1,8 +1,13 @@
 //! The probes and metrics of `--http`.
 
-use std::fmt::Display;
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 
+use prometheus_client::encoding::text::encode;
+use prometheus_client::metrics::counter::{ConstCounter, Counter};
+use prometheus_client::metrics::family::Family;
+use prometheus_client::metrics::gauge::{ConstGauge, Gauge};
+use prometheus_client::registry::Registry;
 use quorate_replication::leaderless::{Condition, Stats, Status};
 use quorate_systems::Probes;
 
@@ -19,13 +24,6 @@ pub(crate) struct Counters {
     unavailable: u64,
     timeouts: u64,
     overloaded: u64,
-}
-
-/// A text in the format of `OpenMetrics`.
-#[derive(Default)]
-struct Exposition {
-    text: String,
-    stores: Vec<Measured>,
 }
 
 struct Measured {
@@ -61,50 +59,60 @@ impl Probes for Probed {
 
     async fn metrics(&self) -> Result<String, String> {
         let Self(node) = self;
-        let mut out = Exposition::default();
+        let mut stores = Vec::new();
         for replica in node.replicas.values() {
             let (status, stats) = replica.measure().await.map_err(|_| "a store is overloaded")?;
-            out.stores.push(Measured { name: replica.name.clone(), status, stats });
+            stores.push(Measured { name: replica.name.clone(), status, stats });
         }
-        let counters = *node.counters.lock();
-        let is_full = node.has_full_disk(node.id);
-        out.single("nodes_up", "Nodes that are up, with this one", node.live_peers().len() + 1);
-        out.single("disk_full", "Whether a log has no room", u8::from(is_full));
-        out.single("buffered_bytes", "Requests and responses in memory", node.buffers.bytes());
-        out.single("requests_total", "Requests of clients", counters.requests);
-        out.single("unavailable_total", "Requests with too few replicas", counters.unavailable);
-        out.single("timeouts_total", "Requests that have timed out", counters.timeouts);
-        out.single("overloaded_total", "Requests that found no room", counters.overloaded);
-        out.per_store("refilling", "Whether the store still copies from its peers", |it| {
-            u8::from(it.status.condition != Condition::Complete)
-        });
-        out.per_store("partitions", "Keys with a value", |it| it.status.keys);
-        out.per_store("deleted_partitions", "Keys that await removal", |it| it.status.tombstones);
-        out.per_store("store_bytes", "Estimated memory", |it| it.status.bytes);
-        out.per_store("hints", "Writes that peers have yet to confirm", |it| it.status.hints);
-        out.per_store("hints_sent_total", "Hinted handoffs", |it| it.stats.hints_sent);
-        out.per_store("read_repairs_total", "Answers that differed", |it| it.stats.read_repairs);
-        out.per_store("exchanged_total", "Keys from anti-entropy", |it| it.stats.exchanged_keys);
-        Ok(out.text + "# EOF\n")
+        let mut registry = Registry::with_prefix("cassandra");
+        register_node(&mut registry, node);
+        register_stores(&mut registry, &stores);
+        let mut text = String::new();
+        encode(&mut text, &registry).map_err(|error| error.to_string())?;
+        Ok(text)
     }
 }
 
-impl Exposition {
-    fn single(&mut self, name: &str, help: &str, value: impl Display) {
-        self.heading(name, help);
-        self.text += &format!("cassandra_{name} {value}\n");
-    }
+fn register_node(registry: &mut Registry, node: &Node) {
+    let mut gauge =
+        |name, help, value: usize| registry.register(name, help, ConstGauge::new(value as u64));
+    gauge("nodes_up", "Nodes that are up, with this one", node.live_peers().len() + 1);
+    gauge("disk_full", "Whether a log has no room", node.has_full_disk(node.id).into());
+    gauge("buffered_bytes", "Requests and responses in memory", node.buffers.bytes());
 
-    fn per_store<T: Display>(&mut self, name: &str, help: &str, read: fn(&Measured) -> T) {
-        self.heading(name, help);
-        for store in &self.stores {
-            self.text += &format!("cassandra_{name}{{store=\"{}\"}} {}\n", store.name, read(store));
+    let counters = *node.counters.lock();
+    let mut counter = |name, help, value| registry.register(name, help, ConstCounter::new(value));
+    counter("requests", "Requests of clients", counters.requests);
+    counter("unavailable", "Requests with too few replicas", counters.unavailable);
+    counter("timeouts", "Requests that have timed out", counters.timeouts);
+    counter("overloaded", "Requests that found no room", counters.overloaded);
+}
+
+fn register_stores(registry: &mut Registry, stores: &[Measured]) {
+    let label = |store: &Measured| [("store", store.name.clone())];
+    let mut gauge = |name, help, read: fn(&Status) -> u64| {
+        let family: Family<_, Gauge<u64, AtomicU64>> = Family::default();
+        for store in stores {
+            family.get_or_create(&label(store)).set(read(&store.status));
         }
-    }
+        registry.register(name, help, family);
+    };
+    gauge("refilling", "Whether the store still copies from its peers", |it| {
+        u64::from(it.condition != Condition::Complete)
+    });
+    gauge("partitions", "Keys with a value", |it| it.keys as u64);
+    gauge("deleted_partitions", "Keys that await removal", |it| it.tombstones as u64);
+    gauge("store_bytes", "Estimated memory", |it| it.bytes);
+    gauge("hints", "Writes that peers have yet to confirm", |it| it.hints as u64);
 
-    fn heading(&mut self, name: &str, help: &str) {
-        let kind = if name.ends_with("_total") { "counter" } else { "gauge" };
-        let name = name.trim_end_matches("_total");
-        self.text += &format!("# HELP cassandra_{name} {help}.\n# TYPE cassandra_{name} {kind}\n");
-    }
+    let mut counter = |name, help, read: fn(&Stats) -> u64| {
+        let family: Family<_, Counter> = Family::default();
+        for store in stores {
+            family.get_or_create(&label(store)).inc_by(read(&store.stats));
+        }
+        registry.register(name, help, family);
+    };
+    counter("hints_sent", "Hinted handoffs", |it| it.hints_sent);
+    counter("read_repairs", "Answers that differed", |it| it.read_repairs);
+    counter("exchanged", "Keys from anti-entropy", |it| it.exchanged_keys);
 }

@@ -17,10 +17,7 @@ use crate::client::Client;
 use crate::proto::RangeRequest;
 
 pub(crate) async fn run() -> Result<(), Failure> {
-    let mut cluster = Cluster::found(std::env::current_exe()?, 3, &[])?;
-    for id in 1..=3 {
-        say(format_args!("n{id}  http://{}", cluster.address(id)));
-    }
+    let mut cluster = Cluster::for_demo("http://", &[])?;
     let load = Load::new([1, 2, 3].map(|id| Client::new(cluster.address(id))));
     let story = async {
         let work = async {

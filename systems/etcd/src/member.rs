@@ -9,8 +9,9 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use quorate::{Config, Node, NodeId, StartError, Status};
 use quorate_coordination::{Applied, Command, ConsistentCore, Failed, Refused, Revision, Store};
+use quorate_systems::run_blocking;
 use tokio::sync::{Notify, Semaphore, watch};
-use tokio::task::{JoinSet, spawn_blocking};
+use tokio::task::JoinSet;
 
 use crate::errors::{NO_LEADER, Result, STOPPED, TIMED_OUT, TOO_MANY_REQUESTS, status_of};
 use crate::proto::{Acknowledgement, ResponseHeader, signed};
@@ -143,13 +144,7 @@ impl Member {
         &self,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T> {
-        let thread = Arc::clone(&self.threads).acquire_owned().await;
-        let running = spawn_blocking(move || {
-            // The thread goes on if the client cancels its call.
-            let _thread = thread;
-            work()
-        });
-        running.await.map_err(|_| STOPPED.into())
+        run_blocking(&self.threads, work).await.map_err(|_| STOPPED.into())
     }
 
     /// Refuses a request of a client while the node is nearly full.

@@ -17,11 +17,10 @@ use parking_lot::{Mutex, RwLock};
 use quorate::quorate_consensus::Term;
 use quorate::{Node, NodeId, WriteError};
 use quorate_replication::primary::Roles;
-use quorate_systems::Buffers;
+use quorate_systems::{Buffers, run_blocking};
 use quorate_transport::Multiplexer;
 use quorate_transport::tcp::Tcp;
 use tokio::sync::{Notify, Semaphore, watch};
-use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
 pub(crate) use self::lookup::Lookup;
@@ -143,7 +142,7 @@ impl Broker {
         &self,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T> {
-        run_blocking(&self.reading_threads, work).await
+        run_blocking(&self.reading_threads, work).await.map_err(|_| Error::KafkaStorageError)
     }
 
     /// The same for opening and deleting logs, which must not delay fetches.
@@ -151,7 +150,7 @@ impl Broker {
         &self,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T> {
-        run_blocking(&self.file_threads, work).await
+        run_blocking(&self.file_threads, work).await.map_err(|_| Error::KafkaStorageError)
     }
 
     pub(crate) async fn next_tick(&self) {
@@ -218,19 +217,6 @@ impl Broker {
 /// Returns a number that differs in each call and each process.
 pub(crate) fn random() -> u64 {
     RandomState::new().hash_one(0)
-}
-
-async fn run_blocking<T: Send + 'static>(
-    threads: &Arc<Semaphore>,
-    work: impl FnOnce() -> T + Send + 'static,
-) -> Result<T> {
-    let thread = Arc::clone(threads).acquire_owned().await;
-    let running = spawn_blocking(move || {
-        // The work goes on if its client disconnects.
-        let _thread = thread;
-        work()
-    });
-    running.await.map_err(|_| Error::KafkaStorageError)
 }
 
 fn unavailable(cause: impl Display) -> Refusal {

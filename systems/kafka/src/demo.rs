@@ -12,10 +12,7 @@ use tokio::time::timeout;
 use self::load::{Load, PARTITIONS};
 
 pub(crate) async fn run() -> Result<(), Failure> {
-    let mut cluster = Cluster::found(std::env::current_exe()?, 3, ARGUMENTS)?;
-    for id in 1..=3 {
-        say(format_args!("n{id}  {}", cluster.address(id)));
-    }
+    let mut cluster = Cluster::for_demo("", ARGUMENTS)?;
     let load = Load::new([1, 2, 3].map(|id| cluster.address(id)));
     let story = async {
         let producers = try_join_all(PARTITIONS.map(|partition| load.produce(partition)));
@@ -44,12 +41,7 @@ async fn cause_faults(cluster: &mut Cluster, load: &Load) -> Result<(), Failure>
     cluster.resume(leader);
     load.show_progress(&format!("SIGCONT n{leader}")).await;
 
-    for id in 1..=3 {
-        cluster.kill(id);
-    }
-    for id in 1..=3 {
-        cluster.start(id, ARGUMENTS)?;
-    }
+    cluster.restart_all(ARGUMENTS)?;
     load.show_progress("kill -9 all brokers, and restart them").await;
     load.has_ended.set(true);
     Ok(())

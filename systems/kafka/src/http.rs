@@ -2,6 +2,10 @@
 
 use std::sync::{Arc, OnceLock};
 
+use prometheus_client::encoding::text::encode_registry;
+use prometheus_client::metrics::family::Family;
+use prometheus_client::metrics::gauge::{ConstGauge, Gauge};
+use prometheus_client::registry::{Metric, Registry};
 use quorate::Node;
 use quorate_systems::Probes;
 
@@ -60,24 +64,27 @@ async fn metrics_of(broker: &Broker) -> String {
         ("problems", "Replicas without a leader, or with a bad disk", problems),
         ("buffered_bytes", "Requests and responses in memory", broker.buffers.bytes()),
     ];
-    let mut text = String::new();
+    let mut registry = Registry::with_prefix("kafka");
     for (name, help, value) in gauges {
-        text += &format!("{}kafka_{name} {value}\n", heading(name, help));
+        registry.register(name, help, ConstGauge::new(value as u64));
     }
-    text += &offsets(&leaders, "start_offset", "The first retained offset", View::start_offset);
-    text + &offsets(&leaders, "high_water_mark", "The end for consumers", View::high_water_mark)
-}
+    let starts = offsets(&leaders, View::start_offset);
+    registry.register("start_offset", "The first retained offset", starts);
+    let ends = offsets(&leaders, View::high_water_mark);
+    registry.register("high_water_mark", "The end for consumers", ends);
 
-fn offsets(leaders: &[Arc<Partition>], name: &str, help: &str, read: fn(&View) -> i64) -> String {
-    let mut text = heading(name, help);
-    for leader in leaders {
-        let labels =
-            format!(r#"topic="{}",partition="{}""#, leader.log.topic, leader.log.partition);
-        text += &format!("kafka_{name}{{{labels}}} {}\n", read(&leader.view()));
-    }
+    let mut text = String::new();
+    // Writing to a `String` cannot fail.
+    _ = encode_registry(&mut text, &registry);
     text
 }
 
-fn heading(name: &str, help: &str) -> String {
-    format!("# HELP kafka_{name} {help}.\n# TYPE kafka_{name} gauge\n")
+fn offsets(leaders: &[Arc<Partition>], read: fn(&View) -> i64) -> impl Metric + use<> {
+    let family: Family<_, Gauge> = Family::default();
+    for leader in leaders {
+        let labels =
+            [("topic", leader.log.topic.clone()), ("partition", leader.log.partition.to_string())];
+        family.get_or_create(&labels).set(read(&leader.view()));
+    }
+    family
 }

@@ -51,7 +51,15 @@ async fn the_http_port_has_probes_and_the_metrics_of_partitions() {
         response
     };
     eventually(async || get("/readyz").await.find("200 OK")).await;
+    // Idle connections lock no probe out, and the oldest ones are closed.
+    let mut idle = Vec::new();
+    for _ in 0..100 {
+        idle.push(TcpStream::connect(address).await.unwrap());
+    }
     assert!(get("/livez").await.contains("200 OK"));
+    assert_eq!(bounded(idle[0].read(&mut [0])).await.unwrap(), 0);
+    idle[99].write_all(b"GET /livez HTTP/1.1\r\n\r\n").await.unwrap();
+    assert_eq!(bounded(idle[99].read_u8()).await.unwrap(), b'H');
     assert!(get("/other").await.contains("404"));
     let metrics = get("/metrics").await;
     let mark = r#"kafka_high_water_mark{topic="orders",partition="0"} 2"#;

@@ -10,7 +10,7 @@ use std::process::{Child, Command, Stdio};
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
-use crate::{Failure, Ports};
+use crate::{Failure, Ports, say};
 
 /// Processes on loopback, for demos and tests. Dropping it ends them, and removes their data.
 ///
@@ -52,6 +52,19 @@ impl Cluster {
         Ok(cluster)
     }
 
+    /// Starts three nodes of this program for a demo, and prints their addresses after `scheme`.
+    ///
+    /// # Errors
+    ///
+    /// If a node does not start.
+    pub fn for_demo(scheme: &str, arguments: &[&str]) -> Result<Self, Failure> {
+        let cluster = Self::found(std::env::current_exe()?, 3, arguments)?;
+        for id in 1..=3 {
+            say(format_args!("n{id}  {scheme}{}", cluster.address(id)));
+        }
+        Ok(cluster)
+    }
+
     /// Adds a node without starting it. The first of `ports` is for peers, the second for clients.
     pub fn add(&mut self, id: u64, ports: Ports) {
         self.nodes.insert(id, Process { ports, child: None });
@@ -82,6 +95,19 @@ impl Cluster {
             return Err(std::fs::read_to_string(log)?.into());
         }
         Ok(())
+    }
+
+    /// Kills all nodes, and then starts them again.
+    ///
+    /// # Errors
+    ///
+    /// If a node does not start.
+    pub fn restart_all(&mut self, arguments: &[&str]) -> Result<(), Failure> {
+        let ids = Vec::from_iter(self.nodes.keys().copied());
+        for &id in &ids {
+            self.kill(id);
+        }
+        ids.into_iter().try_for_each(|id| self.start(id, arguments))
     }
 
     /// Ends a node as `kill -9` does, if it runs.

@@ -12,6 +12,7 @@ use std::os::unix::fs::DirBuilderExt as _;
 use std::path::Path;
 
 use rustix::fs::{FlockOperation, flock};
+use rustix::io::Errno;
 
 use crate::Failure;
 
@@ -35,8 +36,10 @@ pub fn claim(directory: &Path, owner: &str) -> Result<File, Failure> {
         return Err(format!("{name} has the data of {found}, but this process runs {owner}").into());
     }
     let lock = File::open(directory.join("SYSTEM"))?;
-    flock(&lock, FlockOperation::NonBlockingLockExclusive)
-        .map_err(|_| format!("cannot lock {name}: if a node runs there, stop it first"))?;
+    flock(&lock, FlockOperation::NonBlockingLockExclusive).map_err(|error| match error {
+        Errno::WOULDBLOCK => format!("cannot lock {name}: if a node runs there, stop it first"),
+        _ => format!("cannot lock {name}: {error}"),
+    })?;
     Ok(lock)
 }
 

@@ -28,12 +28,7 @@ pub async fn cause_leader_faults(
     cluster.resume(suspended);
     show_progress(&format!("SIGCONT n{suspended}")).await;
 
-    for id in 1..=3 {
-        cluster.kill(id);
-    }
-    for id in 1..=3 {
-        cluster.start(id, &[])?;
-    }
+    cluster.restart_all(&[])?;
     show_progress(&format!("kill -9 all {noun}, and restart them")).await;
     Ok(())
 }

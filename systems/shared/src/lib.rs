@@ -2,6 +2,7 @@
 //! and clusters of child processes with their faults.
 
 mod arguments;
+mod blocking;
 mod buffers;
 mod cluster;
 mod directory;
@@ -16,14 +17,15 @@ mod program;
 mod readiness;
 
 pub use arguments::Arguments;
+pub use blocking::run_blocking;
 pub use buffers::{Buffers, Charge};
 pub use cluster::Cluster;
 pub use directory::{claim, read_or_create};
 pub use faults::cause_leader_faults;
 pub use guarded_disk::{DiskFault, Guarded};
 pub use layout::{Layout, Site, Spread, System};
-pub use listener::{accept, bind};
+pub use listener::{accept, accept_probes, bind};
 pub use ports::Ports;
-pub use probes::{Probes, serve_probes};
+pub use probes::{LIVE_WITHIN, Probes, serve_probes};
 pub use program::{Failure, Interrupt, end_with_parent, report, run, run_on, say, with_causes};
 pub use readiness::report_readiness;

@@ -1,5 +1,6 @@
-//! The port for clients.
+//! The ports for clients and for probes.
 
+use std::collections::VecDeque;
 use std::net::SocketAddr;
 use std::sync::LazyLock;
 use std::time::Duration;
@@ -7,7 +8,7 @@ use std::time::Duration;
 use rustix::process::{Resource, getrlimit};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::sync::Semaphore;
-use tokio::task::JoinSet;
+use tokio::task::{AbortHandle, JoinSet};
 
 use crate::Failure;
 
@@ -21,19 +22,48 @@ pub async fn accept<F: Future<Output = ()> + Send + 'static>(
 ) {
     let mut connections = JoinSet::new();
     loop {
-        let Ok((stream, _)) = listener.accept().await else {
-            // The machine may have too many open files.
-            tokio::time::sleep(Duration::from_millis(100)).await;
-            continue;
-        };
+        let stream = next_connection(&listener).await;
         while connections.try_join_next().is_some() {}
         let Ok(place) = PLACES.try_acquire() else { continue };
-        _ = stream.set_nodelay(true);
         let serving = Box::pin(serve(stream));
         connections.spawn(async move {
             serving.await;
             drop(place);
         });
+    }
+}
+
+/// Like [`accept`], for the port of probes, whose connections do not count towards the limit.
+///
+/// Neither clients nor idle connections may lock a probe out, because its supervisor would kill the
+/// node. So the oldest connection gives way.
+pub async fn accept_probes<F: Future<Output = ()> + Send + 'static>(
+    listener: TcpListener,
+    serve: impl Fn(TcpStream) -> F,
+) {
+    let mut tasks = JoinSet::new();
+    let mut connections: VecDeque<AbortHandle> = VecDeque::new();
+    loop {
+        let stream = next_connection(&listener).await;
+        while tasks.try_join_next().is_some() {}
+        connections.retain(|connection| !connection.is_finished());
+        if connections.len() >= PROBES_MAX
+            && let Some(oldest) = connections.pop_front()
+        {
+            oldest.abort();
+        }
+        connections.push_back(tasks.spawn(serve(stream)));
+    }
+}
+
+async fn next_connection(listener: &TcpListener) -> TcpStream {
+    loop {
+        if let Ok((stream, _)) = listener.accept().await {
+            _ = stream.set_nodelay(true);
+            return stream;
+        }
+        // The machine may have too many open files.
+        tokio::time::sleep(Duration::from_millis(100)).await;
     }
 }
 
@@ -61,6 +91,7 @@ static PLACES: LazyLock<Semaphore> = LazyLock::new(|| {
 });
 
 const CONNECTIONS_MAX: usize = 32_768;
+const PROBES_MAX: usize = 64;
 
 /// After a failure of another node, all its clients arrive at once.
 const BACKLOG: u32 = 4096;

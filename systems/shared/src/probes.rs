@@ -4,7 +4,7 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use hyper::body::Incoming;
-use hyper::header::{CONTENT_TYPE, HeaderValue};
+use hyper::header::{ALLOW, CONTENT_TYPE, HeaderValue};
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper::{Method, Request, Response, StatusCode};
@@ -12,7 +12,7 @@ use hyper_util::rt::TokioIo;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::timeout;
 
-use crate::accept;
+use crate::accept_probes;
 
 /// The answers of a node to its monitoring. An error is sent with the status 503.
 pub trait Probes: Clone + Send + Sync + 'static {
@@ -28,7 +28,7 @@ pub trait Probes: Clone + Send + Sync + 'static {
 
 /// Answers one request on each connection. Never ends.
 pub async fn serve_probes(port: TcpListener, probes: impl Probes) {
-    accept(port, move |stream| serve(probes.clone(), stream)).await;
+    accept_probes(port, move |stream| serve(probes.clone(), stream)).await;
 }
 
 async fn serve(probes: impl Probes, stream: TcpStream) {
@@ -45,10 +45,15 @@ async fn serve(probes: impl Probes, stream: TcpStream) {
 
 async fn respond(probes: &impl Probes, request: Request<Incoming>) -> Response<String> {
     if !matches!(*request.method(), Method::GET | Method::HEAD) {
-        return line(StatusCode::METHOD_NOT_ALLOWED, "use GET");
+        let mut response = line(StatusCode::METHOD_NOT_ALLOWED, "use GET");
+        response.headers_mut().insert(ALLOW, HeaderValue::from_static("GET, HEAD"));
+        return response;
     }
     let outcome = match request.uri().path() {
-        "/livez" => probes.liveness().await.map(|()| line(StatusCode::OK, "ok")),
+        "/livez" => match timeout(LIVE_WITHIN, probes.liveness()).await {
+            Ok(outcome) => outcome.map(|()| line(StatusCode::OK, "ok")),
+            Err(_) => Err("the node does not answer".to_owned()),
+        },
         "/readyz" => probes.readiness().await.map(|text| line(StatusCode::OK, &text)),
         "/metrics" => probes.metrics().await.map(|text| response(OPEN_METRICS, text)),
         _ => Ok(line(StatusCode::NOT_FOUND, "the paths are /metrics, /livez and /readyz")),
@@ -67,6 +72,9 @@ fn response(content_type: &'static str, body: String) -> Response<String> {
     response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
     response
 }
+
+/// The time in which a live node answers.
+pub const LIVE_WITHIN: Duration = Duration::from_secs(5);
 
 const OPEN_METRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 const REQUEST_BYTES_MAX: usize = 16 << 10;

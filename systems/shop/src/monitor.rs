@@ -11,6 +11,7 @@ use hyper::header::ACCEPT;
 use hyper::{Request, StatusCode};
 use quorate::NodeId;
 use quorate_resilience::breaker::State;
+use quorate_systems::accept_probes;
 use serde::{Deserialize, Serialize};
 use tokio::net::TcpListener;
 
@@ -134,7 +135,7 @@ pub(crate) async fn serve(listener: TcpListener, observed: Arc<impl Observed>) {
         let observed = Arc::clone(&observed);
         async move { respond(&*observed, &request).await }
     };
-    http::serve(listener, respond).await;
+    accept_probes(listener, |stream| http::serve_connection(stream, respond.clone())).await;
 }
 
 pub(crate) async fn respond(observed: &impl Observed, request: &Request<Incoming>) -> Response {

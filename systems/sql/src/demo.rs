@@ -5,16 +5,13 @@ mod bank;
 use std::time::Duration;
 
 use futures::future::join_all;
-use quorate_systems::{Cluster, Failure, say};
+use quorate_systems::{Cluster, Failure};
 use tokio::time::timeout;
 
 use self::bank::Bank;
 
 pub(crate) async fn run() -> Result<(), Failure> {
-    let mut cluster = Cluster::found(std::env::current_exe()?, 3, ARGUMENTS)?;
-    for id in 1..=3 {
-        say(format_args!("n{id}  {}", cluster.address(id)));
-    }
+    let mut cluster = Cluster::for_demo("", ARGUMENTS)?;
     let bank = Bank::new([1, 2, 3].map(|id| cluster.address(id)));
     let story = async {
         bank.open_accounts().await;
@@ -38,12 +35,7 @@ async fn cause_faults(cluster: &mut Cluster, bank: &Bank) -> Result<(), Failure>
     cluster.resume(2);
     bank.show_progress("SIGCONT n2").await;
 
-    for id in 1..=3 {
-        cluster.kill(id);
-    }
-    for id in 1..=3 {
-        cluster.start(id, ARGUMENTS)?;
-    }
+    cluster.restart_all(ARGUMENTS)?;
     bank.show_progress("kill -9 all nodes, and restart them").await;
     bank.has_closed.set(true);
     Ok(())

@@ -14,10 +14,7 @@ use tokio::time::timeout;
 use self::load::{Load, WORKERS};
 
 pub(crate) async fn run() -> Result<(), Failure> {
-    let mut cluster = Cluster::found(std::env::current_exe()?, 3, &[])?;
-    for id in 1..=3 {
-        say(format_args!("n{id}  {}", cluster.address(id)));
-    }
+    let mut cluster = Cluster::for_demo("", &[])?;
     let load = Load::new([1, 2, 3].map(|id| cluster.address(id)));
     let story = async {
         let workers = try_join_all((0..WORKERS).map(|worker| load.work(worker)));

@@ -1,7 +1,9 @@
 //! The plain HTTP paths of the port for clients.
 
 use hyper::{StatusCode, Uri};
+use quorate_systems::LIVE_WITHIN;
 use serde_json::json;
+use tokio::time::timeout;
 
 use super::{JSON, Response, whole};
 use crate::member::{ETCD_VERSION, Member};
@@ -18,7 +20,10 @@ pub(super) async fn respond(member: &Member, uri: &Uri) -> Response {
             let body = json!({ "health": health, "reason": problem.unwrap_or_default() });
             whole(status_for(problem.is_none()), JSON, body.to_string())
         }
-        "/livez" => verdict(member.status().await.is_ok(), None),
+        "/livez" => match timeout(LIVE_WITHIN, member.status()).await {
+            Ok(status) => verdict(status.is_ok(), None),
+            Err(_) => verdict(false, Some("the member does not answer")),
+        },
         "/readyz" if member.admit().is_err() => verdict(false, Some("too many requests")),
         "/readyz" => {
             let health = member.node().health().await;
