@@ -1,4 +1,8 @@
 //! The frames between nodes.
+//!
+//! Their version is the digit of `quorshd1` in the hello, and nodes with different digits do not
+//! connect. Within a version, the format grows by new kinds. A receiver drops and counts a whole
+//! frame with an unknown kind, so a new kind of note must be sent in a frame of its own.
 
 use std::fmt;
 

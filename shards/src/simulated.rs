@@ -188,8 +188,8 @@ impl<S: Machine> Core<S> {
 
     /// Returns the number of spaces that this node has ever made. Each copy begins a new one.
     #[must_use]
-    pub fn spaces(&self) -> u32 {
-        self.state.last_space()
+    pub const fn spaces(&self) -> u32 {
+        self.state.last_space
     }
 
     pub fn ranges(&self) -> impl Iterator<Item = RangeInfo> {

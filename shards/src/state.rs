@@ -14,6 +14,8 @@ mod keys;
 mod queries;
 mod replicas;
 mod spans;
+#[cfg(test)]
+mod tests;
 mod upkeep;
 mod work;
 
@@ -63,6 +65,8 @@ pub(crate) struct State<S: Machine> {
     /// By the number of the copy, with the last entry that it contains.
     exports: BTreeMap<u64, (Index, Export)>,
     imports: BTreeMap<u32, Import>,
+    /// A space that is issued twice would lose its data.
+    pub(crate) last_space: u32,
     may_have_garbage: bool,
     /// The replicas that may be too large.
     unsurveyed: BTreeSet<u32>,
@@ -90,6 +94,7 @@ impl<S: Machine> State<S> {
             committing: None,
             exports: BTreeMap::new(),
             imports: BTreeMap::new(),
+            last_space: 0,
             may_have_garbage: true,
             unsurveyed: BTreeSet::new(),
             survey: None,
@@ -159,8 +164,14 @@ impl<S: Machine> State<S> {
 
     fn load(&mut self) -> Result<(), StopError> {
         let Some(mut identity) = self.store.data.get(keys::IDENTITY) else { return Ok(()) };
-        if u32::read(&mut identity).map_err(corrupt)? != VERSION {
-            return Err(StopError::Store(Arc::new(io::ErrorKind::Unsupported.into())));
+        let version = u32::read(&mut identity).map_err(corrupt)?;
+        if version != VERSION {
+            let reason = format!("the store has version {version}");
+            let error = io::Error::new(io::ErrorKind::Unsupported, reason);
+            return Err(StopError::Store(Arc::new(error)));
+        }
+        if let Some(stored) = self.store.data.get(keys::LAST_SPACE) {
+            self.last_space = u32::from_bytes(stored).map_err(corrupt)?;
         }
         self.identity = Some(Identity::from_bytes(identity).map_err(corrupt)?);
         for (_, root) in Vec::from_iter(self.store.data.with_prefix(keys::ROOTS)) {
@@ -245,4 +256,5 @@ fn corrupt(error: DecodeError) -> StopError {
     StopError::Store(Arc::new(io::Error::new(io::ErrorKind::InvalidData, error)))
 }
 
+/// The version of the keys and values of a store, and so of its copies.
 const VERSION: u32 = 1;

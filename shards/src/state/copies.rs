@@ -1,7 +1,8 @@
 //! Reads and writes the copies of replicas.
 //!
 //! ```text
-//! stream   field with the root and the table | field with a key, field with its value, ..
+//! stream   field with the head | field with a key, field with its value, ..
+//! head     version of the store | root | table of requests
 //! ```
 
 use bytes::{Bytes, BytesMut};
@@ -11,7 +12,7 @@ use quorate_consensus::groups::ReplicaId;
 use quorate_core::DecodeError;
 use quorate_partitioning::KeyRange;
 
-use super::{Report, Root, State, keys};
+use super::{Report, Root, State, VERSION, keys};
 use crate::form::Form;
 
 /// A copy that is being written into a new space. That space is listed as garbage until the
@@ -22,6 +23,11 @@ pub(super) struct Import {
     unread: BytesMut,
     head: Option<(Root, Table)>,
     key: Option<Bytes>,
+}
+
+enum ImportError {
+    Invalid,
+    OtherVersion(u32),
 }
 
 impl<S: Machine> State<S> {
@@ -39,7 +45,7 @@ impl<S: Machine> State<S> {
             let last = root.applied.index;
             let span = keys::span(root.space, &root.descriptor.keys);
             let mut head = BytesMut::new();
-            (root, self.table(number)?.clone()).to_bytes().write(&mut head);
+            (VERSION, (root, self.table(number)?.clone())).to_bytes().write(&mut head);
             self.exports.insert(copy, (last, self.store.export(&span, keys::SPACE_BYTES, head)));
         }
         let max_bytes = max_bytes.min(self.setup.limits.piece_bytes);
@@ -52,7 +58,8 @@ impl<S: Machine> State<S> {
         Ok(())
     }
 
-    /// An invalid copy is dropped. The relay then notices that it has stalled.
+    /// An invalid copy is dropped. The relay then notices that it has stalled. A copy of another
+    /// version stops the node, as an unknown entry does, because each repeat would fail too.
     pub(super) fn import(&mut self, number: u32, piece: &Piece) -> Result<(), StopError> {
         self.reports.push(Report::Imported { number, copy: piece.copy });
         if piece.offset == 0 {
@@ -66,7 +73,12 @@ impl<S: Machine> State<S> {
         match self.write_fields(&mut import) {
             Ok(()) if piece.is_last => self.switch(number, import)?,
             Ok(()) => _ = self.imports.insert(number, import),
-            Err(_) => {}
+            Err(ImportError::Invalid) => {}
+            Err(ImportError::OtherVersion(found)) => {
+                self.range = self.roots.get(&number).map_or(0, |root| root.descriptor.id);
+                let reason = format!("a copy has version {found}; upgrade this program");
+                return Err(StopError::Unreadable { index: piece.last, reason });
+            }
         }
         Ok(())
     }
@@ -75,10 +87,10 @@ impl<S: Machine> State<S> {
         self.may_have_garbage |= self.imports.remove(&number).is_some();
     }
 
-    fn write_fields(&mut self, import: &mut Import) -> Result<(), DecodeError> {
+    fn write_fields(&mut self, import: &mut Import) -> Result<(), ImportError> {
         while let Some(field) = take_field(&mut import.unread)? {
             if import.head.is_none() {
-                import.head = Some(Form::from_bytes(field)?);
+                import.head = Some(read_head(field)?);
             } else if let Some(key) = import.key.take() {
                 self.store.data.put(keys::in_space(import.space, &key), field);
             } else {
@@ -109,5 +121,18 @@ impl<S: Machine> State<S> {
         // The copy may have skipped splits.
         self.reconcile(&old.descriptor.keys);
         Ok(())
+    }
+}
+
+impl From<DecodeError> for ImportError {
+    fn from(_: DecodeError) -> Self {
+        Self::Invalid
+    }
+}
+
+fn read_head(mut field: Bytes) -> Result<(Root, Table), ImportError> {
+    match u32::read(&mut field)? {
+        VERSION => Ok(Form::from_bytes(field)?),
+        found => Err(ImportError::OtherVersion(found)),
     }
 }

@@ -144,14 +144,9 @@ impl<S: Machine> State<S> {
 
     /// Empty replicas have the space 0, which is never issued.
     pub(super) fn new_space(&mut self) -> u32 {
-        let space = self.last_space() + 1;
-        self.store.data.put(keys::LAST_SPACE, space.to_bytes());
-        space
-    }
-
-    pub(crate) fn last_space(&self) -> u32 {
-        let stored = self.store.data.get(keys::LAST_SPACE);
-        stored.and_then(|stored| u32::from_bytes(stored).ok()).unwrap_or(0)
+        self.last_space += 1;
+        self.store.data.put(keys::LAST_SPACE, self.last_space.to_bytes());
+        self.last_space
     }
 
     fn delete(&mut self, number: u32) {

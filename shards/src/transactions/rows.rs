@@ -1,6 +1,6 @@
 //! The state of a key: the cells of its row. The empty key also has the cell of the oracle.
 
-use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
+use bytes::{BufMut as _, Bytes, BytesMut};
 use quorate::parts::horizon_of;
 use quorate::{Data, DiskMachine, OnDisk, Query};
 use quorate_clocks::{HybridState, Timestamp};
@@ -44,8 +44,8 @@ pub(super) enum AnswerKind {
     Oracle(Oracle),
 }
 
-/// The cell `[255]` of the empty key: `u8 is_bound | u64 last | u64 horizon`, big-endian.
-#[derive(Clone, Copy, Debug, Default, Deserialize, Serialize)]
+/// The cell `[255]` of the empty key: `u8 1 | u8 is_bound | u64 last | u64 horizon`, big-endian.
+#[derive(Clone, Copy, Debug, Default, Deserialize, PartialEq, Serialize)]
 pub(super) struct Oracle {
     pub(super) is_bound: bool,
     /// The greatest timestamp of a hybrid clock.
@@ -129,17 +129,33 @@ impl Oracle {
     }
 
     fn load(data: &Data) -> Option<Self> {
-        let mut cell = data.get(ORACLE_CELL)?;
-        Some(Self { is_bound: cell.get_u8() == 1, last: cell.get_u64(), horizon: cell.get_u64() })
+        let cell = data.get(ORACLE_CELL)?;
+        // As for a row, the node must stop.
+        Some(Self::from_cell(&cell).expect("the oracle is corrupt, or needs a newer program"))
     }
 
     fn save(self, data: &mut Data) -> Self {
+        data.put(ORACLE_CELL, self.to_cell());
+        self
+    }
+
+    fn from_cell(cell: &[u8]) -> Option<Self> {
+        let &[ORACLE_VERSION, flag @ (0 | 1), ref numbers @ ..] = cell else { return None };
+        let (last, horizon) = numbers.split_first_chunk()?;
+        Some(Self {
+            is_bound: flag == 1,
+            last: u64::from_be_bytes(*last),
+            horizon: u64::from_be_bytes(horizon.try_into().ok()?),
+        })
+    }
+
+    fn to_cell(self) -> BytesMut {
         let mut cell = BytesMut::new();
+        cell.put_u8(ORACLE_VERSION);
         cell.put_u8(self.is_bound.into());
         cell.put_u64(self.last);
         cell.put_u64(self.horizon);
-        data.put(ORACLE_CELL, cell);
-        self
+        cell
     }
 }
 
@@ -174,3 +190,28 @@ impl<'de, T: Wire> Deserialize<'de> for Encoded<T> {
 }
 
 const ORACLE_CELL: [u8; 1] = [255];
+const ORACLE_VERSION: u8 = 1;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_cell_of_the_oracle_keeps_its_format_and_no_other_is_read() {
+        let oracle = Oracle { is_bound: true, last: 5, horizon: 3 };
+        let cell = b"\x01\x01\0\0\0\0\0\0\0\x05\0\0\0\0\0\0\0\x03";
+        assert_eq!(ORACLE_CELL, [255]);
+        assert_eq!(oracle.to_cell(), cell[..]);
+        assert_eq!(Oracle::from_cell(cell), Some(oracle));
+
+        let others = [
+            ("version", [&[2], &cell[1..]].concat()),
+            ("flag", [&[1, 2], &cell[2..]].concat()),
+            ("shorter", cell[..17].to_vec()),
+            ("longer", [&cell[..], &[0]].concat()),
+        ];
+        for (difference, cell) in others {
+            assert_eq!(Oracle::from_cell(&cell), None, "{difference}");
+        }
+    }
+}

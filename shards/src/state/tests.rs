@@ -1,0 +1,120 @@
+//! Compares the keys of a store and the stream of a copy with stored bytes.
+
+use std::path::Path;
+
+use quorate::parts::{CopyMessage, Piece, PieceRequest};
+use quorate::{Config, NodeId, StateMachine};
+use quorate_consensus::{LogId, Term};
+use quorate_redb::Redb;
+use serde::{Deserialize, Serialize};
+
+use super::*;
+use crate::descriptor::Descriptor;
+use crate::layout::Layout;
+
+#[test]
+fn keys_keep_their_format() {
+    let cases: [(Vec<u8>, &[u8]); 6] = [
+        (keys::root(258), &[1, 0, 0, 1, 2]),
+        (keys::table(258), &[2, 0, 0, 1, 2]),
+        (keys::in_space(258, b"row"), b"\x03\0\0\x01\x02row"),
+        (keys::scope(258, b"a\0b"), b"\x03\0\0\x01\x02a\0\xffb\0\x01"),
+        (keys::after(258, b"a").to_vec(), b"\x03\0\0\x01\x02a\0\x02"),
+        (keys::garbage(b"first"), b"\x04first"),
+    ];
+    for (key, stored) in cases {
+        assert_eq!(key, stored);
+    }
+    assert_eq!(keys::owner(b"\x03\0\0\x01\x02a\0\xffb\0\x01data"), "a\0b");
+}
+
+#[test]
+fn the_identity_and_the_last_space_keep_their_keys_and_values() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut state = open(directory.path(), &[(&[0], IDENTITY), (&[5], &[7])]).unwrap();
+    assert_eq!(state.new_space(), 8);
+    assert_eq!(state.store.data.get([5]).unwrap(), [8][..]);
+
+    let identity = state.identity.clone().unwrap();
+    state.store.data.delete([0]);
+    state.adopt(identity);
+    assert_eq!(state.store.data.get([0]).unwrap(), IDENTITY);
+}
+
+#[test]
+fn a_store_of_another_version_or_with_an_unreadable_last_space_is_refused() {
+    let refusal = |pairs| match open(tempfile::tempdir().unwrap().path(), pairs).err() {
+        Some(StopError::Store(error)) => error,
+        other => panic!("{other:?}"),
+    };
+    let error = refusal(&[(&[0], &[2])]);
+    assert_eq!(error.kind(), io::ErrorKind::Unsupported);
+    assert_eq!(error.to_string(), "the store has version 2");
+    assert_eq!(refusal(&[(&[0], IDENTITY), (&[5], &[7, 0])]).kind(), io::ErrorKind::InvalidData);
+}
+
+#[test]
+fn a_replica_is_exported_as_the_stored_copy() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut state = open(directory.path(), &[(b"\x03\0\0\0\x06k\0\x01d", b"v")]).unwrap();
+    state.create(copied_root());
+    let request = PieceRequest { copy: 7, offset: 0, max_bytes: 1024 };
+    let reports = state.perform(vec![Work::Export { number: 8, to: state.id_of(9), request }]);
+    let Report::Exported { message, .. } = &reports.unwrap()[0] else { panic!("no export") };
+    assert_eq!(*message, CopyMessage::Piece(piece(1)));
+}
+
+#[test]
+fn the_stored_copy_is_imported_and_one_of_another_version_stops_the_node() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut state = open(directory.path(), &[]).unwrap();
+    state.create(Root { number: 8, descriptor: copied_root().descriptor, ..Root::default() });
+    state.perform(vec![Work::Import { number: 8, piece: piece(1) }]).unwrap();
+    assert_eq!(state.roots[&8], Root { space: 1, ..copied_root() });
+    assert_eq!(state.store.data.get(b"\x03\0\0\0\x01k\0\x01d").unwrap(), "v");
+
+    let error = state.perform(vec![Work::Import { number: 8, piece: piece(2) }]).unwrap_err();
+    assert_eq!(
+        error.to_string(),
+        "cannot read entry 20: in range 2: a copy has version 2; upgrade this program"
+    );
+}
+
+#[derive(Clone, Default, Deserialize, Serialize)]
+struct Blank;
+
+impl StateMachine for Blank {
+    type Command = ();
+    type Answer = ();
+
+    fn apply(&mut self, (): ()) {}
+}
+
+fn open(directory: &Path, pairs: &[(&[u8], &[u8])]) -> Result<State<Blank>, StopError> {
+    let config = Config::new(NodeId(1), directory, [(NodeId(1), "host-1")]);
+    let mut store = Buffered::open(Redb::new(), directory, false).unwrap();
+    for (key, value) in pairs {
+        store.data.put(key, value);
+    }
+    State::open(Setup::new(config, Layout::ordered(), 0).unwrap(), store)
+}
+
+fn copied_root() -> Root {
+    Root {
+        number: 8,
+        descriptor: Descriptor { id: 2, epoch: 5, ..Descriptor::default() },
+        applied: LogId { index: Index(20), term: Term(3) },
+        space: 6,
+        ..Root::default()
+    }
+}
+
+/// Returns the whole copy of [`copied_root`], with an empty table and one pair.
+fn piece(version: u8) -> Piece {
+    let root = [8, 2, 0, 0, 5, 0, 0, 20, 3, 0, 0, 0, 6, 0, 0];
+    let data = [&[17, version][..], &root, &[0], b"\x04k\0\x01d\x01v"].concat().into();
+    Piece { copy: 7, offset: 0, last: Index(20), is_last: true, data }
+}
+
+/// The version, and the identity of a node that has joined the cluster 90.
+const IDENTITY: &[u8] = &[1, 90, 0, 0, 3, 0, 6, 1, 0];
