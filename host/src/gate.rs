@@ -1,8 +1,12 @@
 //! Admits the known peers of the same protocol and cluster, and notes why others fail.
 //!
 //! ```text
-//! credentials   protocol | space | cluster | 0 | u64 directory | u64 accepted at | rejections
+//! credentials   protocol | space | cluster | 0 | u64 directory | u64 accepted at
+//!               | u8 count | u64 rejection, ..
 //! ```
+//!
+//! Integers are little-endian. The transport cuts long credentials, so rejections may be missing.
+//! Later versions may append further bytes.
 //!
 //! A node sends its credentials before it knows who has dialed. So they list the nodes that it has
 //! rejected most recently, and such a node finds itself there at its next attempt. A rejection is a
@@ -49,10 +53,11 @@ impl PeerGate {
         let rest = credentials.strip_prefix(self.names.as_bytes())?.strip_prefix(&[0])?;
         let (number, rest) = rest.split_first_chunk()?;
         let (time, rest) = rest.split_first_chunk()?;
+        let (count, rest) = rest.split_first()?;
         let number = u64::from_le_bytes(*number);
         let pin = Pin { number, accepted_at_millis: u64::from_le_bytes(*time) };
         let own = rejection(self.node, own).to_le_bytes();
-        Some((pin, rest.chunks(own.len()).any(|it| it == own)))
+        Some((pin, rest.chunks(own.len()).take(usize::from(*count)).any(|it| it == own)))
     }
 }
 
@@ -81,6 +86,8 @@ impl Gate for PeerGate {
         out.extend_from_slice(&[0]);
         out.extend_from_slice(&own.number.to_le_bytes());
         out.extend_from_slice(&own.accepted_at_millis.to_le_bytes());
+        let count = u8::try_from(peers.rejected.len()).expect("there are at most `REJECTED_MAX`");
+        out.extend_from_slice(&[count]);
         for rejection in &peers.rejected {
             out.extend_from_slice(&rejection.to_le_bytes());
         }
@@ -136,3 +143,34 @@ const OTHER_DIRECTORY: &str = "it has another directory than before: start it on
 
 /// About so many fit into a hello with short names.
 const REJECTED_MAX: usize = 16;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn credentials_keep_their_format() {
+        let directory = tempfile::tempdir().unwrap();
+        let sender = PeerGate::new(NodeId(1), "notes", "shop");
+        sender.peers.lock().pins = Some(Pins::read(directory.path(), NodeId(1), SENDER).unwrap());
+        sender.peers.lock().reject(NodeId(2), RECEIVER);
+        let stored = [HEAD, &[1], REJECTION].concat();
+        assert_eq!(sender.credentials(), stored);
+        assert_eq!(read(&stored), Some((SENDER, true)));
+    }
+
+    #[test]
+    fn appended_bytes_are_no_rejections_and_cut_ones_are_skipped() {
+        assert_eq!(read(&[HEAD, &[0], REJECTION].concat()), Some((SENDER, false)));
+        assert_eq!(read(&[HEAD, &[2], REJECTION, &[0xaa]].concat()), Some((SENDER, true)));
+    }
+
+    fn read(credentials: &[u8]) -> Option<(Pin, bool)> {
+        PeerGate::new(NodeId(2), "notes", "shop").read(credentials, RECEIVER)
+    }
+
+    const SENDER: Pin = Pin { number: 7, accepted_at_millis: 3 };
+    const RECEIVER: Pin = Pin { number: 9, accepted_at_millis: 5 };
+    const HEAD: &[u8] = b"notes shop\0\x07\0\0\0\0\0\0\0\x03\0\0\0\0\0\0\0";
+    const REJECTION: &[u8] = &0x12c0_ad4d_6c71_4060_u64.to_le_bytes();
+}

@@ -72,15 +72,39 @@ impl Pins {
 }
 
 fn parse_line(line: &str) -> Option<(NodeId, Pin)> {
-    let mut numbers = line.split_whitespace().map(|word| word.parse().ok());
-    let node = NodeId(numbers.next()??);
-    Some((node, Pin { number: numbers.next()??, accepted_at_millis: numbers.next()?? }))
+    let numbers: Option<Vec<u64>> = line.split_whitespace().map(|word| word.parse().ok()).collect();
+    // A further number is refused, because the next `save` would delete it.
+    let [node, number, accepted_at_millis] = numbers?.try_into().ok()?;
+    Some((NodeId(node), Pin { number, accepted_at_millis }))
 }
 
 pub(crate) const FILE: &str = "PEERS";
 
-const CORRUPT: &str =
-    "the file PEERS is corrupt: delete it, and start once with `accept_lost_records`";
+const CORRUPT: &str = "the file PEERS is corrupt, or from a newer version: run that version, or \
+                       delete the file, and start once with `accept_lost_records`";
 
 /// Room for more than 10,000 nodes.
 const FILE_BYTES_MAX: u64 = 1 << 20;
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use super::*;
+
+    #[test]
+    fn the_file_keeps_its_format_and_a_further_column_is_refused() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("PEERS");
+        let read = || Pins::read(directory.path(), NodeId(1), Pin::default());
+        fs::write(&path, "1 7 0\n2 9 5\n").unwrap();
+        let mut pins = read().unwrap();
+        assert_eq!(pins.all[&NodeId(2)], Pin { number: 9, accepted_at_millis: 5 });
+        assert!(pins.admit(NodeId(3), Pin { number: 8, accepted_at_millis: 4 }));
+        pins.save(directory.path()).unwrap();
+        assert_eq!(fs::read_to_string(&path).unwrap(), "1 7 0\n2 9 5\n3 8 4\n");
+
+        fs::write(&path, "1 7 0 6\n").unwrap();
+        assert_eq!(read().unwrap_err().to_string(), CORRUPT);
+    }
+}

@@ -228,8 +228,9 @@ impl<P: Protocol, A: Application<P>> Application<P> for Observed<A> {
     }
 }
 
-/// Every hello has this number, so that other users of the transport are refused.
-const HELLO_NUMBER: u64 = u64::from_le_bytes(*b"quorhost");
+/// Every hello has this number, so that other users of the transport are refused. Its digit is
+/// the version of the credentials.
+const HELLO_NUMBER: u64 = u64::from_le_bytes(*b"quorhst1");
 
 /// Room for commands whose callers cannot wait for a turn.
 const POSTED_COMMANDS_MAX: usize = 1 << 20;
