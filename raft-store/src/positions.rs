@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use quorate_consensus::raft::{HardState, Record};
 use quorate_consensus::{Index, LogId};
-use quorate_core::Wire as _;
+use quorate_core::{DecodeError, Wire as _};
 
 type Position = quorate_wal::Index;
 
@@ -157,16 +157,18 @@ impl Start {
         out.freeze()
     }
 
-    /// Decodes `bytes`. If they are empty, returns the start of a log without removed records.
-    pub(crate) fn decode(bytes: &Bytes) -> Self {
-        let mut input = bytes.clone();
-        let first_index = input.try_get_u64_le().map(Index);
-        let entries_at = input.try_get_u64_le().map(quorate_wal::Index);
-        match (first_index, entries_at, Record::decode(&mut input)) {
-            (Ok(first_index), Ok(entries_at), Ok(Record::HardState(hard_state))) => {
-                Self { first_index, entries_at, hard_state }
+    /// Decodes `input`. If it is empty, returns the start of a log without removed records.
+    pub(crate) fn decode(mut input: Bytes) -> Result<Self, DecodeError> {
+        if input.is_empty() {
+            return Ok(Self::default());
+        }
+        let first_index = Index(input.try_get_u64_le()?);
+        let entries_at = quorate_wal::Index(input.try_get_u64_le()?);
+        match Record::decode(&mut input)? {
+            Record::HardState(hard_state) if input.is_empty() => {
+                Ok(Self { first_index, entries_at, hard_state })
             }
-            _ => Self::default(),
+            _ => Err(DecodeError::Mismatch { field: "state of the log" }),
         }
     }
 }

@@ -174,7 +174,9 @@ impl<D: Disk + 'static> RaftStore<D> {
     }
 
     fn with(records: RecordStore<Record, D>, io_thread: Option<IoThread<D>>) -> Self {
-        let positions = Mutex::new(Positions::new(Start::decode(&records.wal().state())));
+        // `replay` reports an unreadable state.
+        let start = Start::decode(records.wal().state()).unwrap_or_default();
+        let positions = Mutex::new(Positions::new(start));
         let shared = Shared { records, positions, _io_thread: io_thread };
         Self { shared: Arc::new(shared), worker: None }
     }
@@ -375,6 +377,8 @@ impl<D: Disk + 'static> Storage<Record> for RaftStore<D> {
     type Answer = Answer;
 
     fn replay(&self) -> impl Iterator<Item = Result<Record, StorageError>> {
+        // Without its state, the log lacks the term and the vote from before its front.
+        let unreadable = Start::decode(self.shared.records.wal().state()).err();
         let before = self.shared.positions.lock().before();
         let records = self.shared.records.replay_indexed().filter_map(|item| {
             let (position, record) = match item {
@@ -384,7 +388,8 @@ impl<D: Disk + 'static> Storage<Record> for RaftStore<D> {
             let is_old = self.shared.positions.lock().is_superseded(&record, position);
             (!is_old).then(|| self.shared.push(&record, position).map(|()| record))
         });
-        before.into_iter().map(Ok).chain(records)
+        let refusal = unreadable.map(|error| Err(StorageError::failed(error)));
+        refusal.into_iter().chain(before.into_iter().map(Ok)).chain(records)
     }
 
     fn append(&self, write: WriteId, record: Record) -> Result<(), StorageError> {

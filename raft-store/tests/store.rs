@@ -10,7 +10,7 @@ use quorate_consensus::{
 };
 use quorate_core::{Disk as _, Output, Storage as _, WriteId};
 use quorate_raft_store::{RaftStore, ReplayError};
-use quorate_wal::{Config, Memory, OpenError, RecordStore, Recovery};
+use quorate_wal::{Ack, Batch, Config, Memory, OpenError, RecordStore, Recovery};
 
 fn record(entries: &[(u64, u64)]) -> Record {
     let entry = |&(index, term): &(u64, u64)| Entry {
@@ -97,6 +97,29 @@ fn records_before_a_snapshot_are_removed_and_the_others_survive_a_restart() {
     assert_eq!(replayed[..3], [voted(1), compact, record(&[(15, 1), (16, 1)])]);
     assert!(replayed.contains(&voted(3)));
     check(&store);
+}
+
+#[test]
+fn the_state_of_the_log_keeps_its_format_and_no_other_is_read() {
+    let disk = Memory::new();
+    let store = open(&disk);
+    let compact = Record::Compact { first_index: Index(3) };
+    let records = [voted(7), voted(9), record(&[(1, 1), (2, 1)]), record(&[(3, 1), (4, 1)])];
+    write(&store, records.into_iter().chain(snapshot(id(4, 1))).chain([compact.clone()]));
+    // The first index, the position of its record, and a hard state with the term 9.
+    let stored = [&[3, 4].map(u64::to_le_bytes).concat()[..], &[1, 1, 0, 0, 9], &[0; 23]].concat();
+    assert_eq!(store.records().wal().state(), stored);
+    drop(store);
+    assert_eq!(replay(&open(&disk))[..2], [voted(9), compact]);
+
+    let mut newer = stored.clone();
+    newer[16] = 2;
+    for state in [newer, stored[..20].to_vec(), [&stored[..], &[0]].concat()] {
+        let batch = Batch::new().set_state(state);
+        open(&disk).records().wal().write(batch).and_then(Ack::wait).expect("the disk works");
+        let error = open(&disk).replay().find_map(Result::err).expect("the state is unreadable");
+        assert!(error.to_string().contains("a newer version"), "{error}");
+    }
 }
 
 #[test]
