@@ -25,7 +25,13 @@ impl Head {
         for number in 0..SLOTS {
             let mut slot = [0; MAGIC.len() + 8 + HEAD_BYTES + 4];
             read_exact(file, number * SLOT_BYTES, &mut slot)?;
-            heads.extend(Self::from_slot(&slot));
+            let Some(content) = checked(&slot) else { continue };
+            // The other slots may be older than this one, so none of them may be used.
+            if !content.starts_with(MAGIC) && content.starts_with(NAME) {
+                let reason = format!("the file has version {}", content[NAME.len()].escape_ascii());
+                return Err(io::Error::new(io::ErrorKind::Unsupported, reason));
+            }
+            heads.extend(Self::from_content(content));
         }
         heads
             .into_iter()
@@ -41,14 +47,16 @@ impl Head {
         file.write_all_at(self.sequence % SLOTS * SLOT_BYTES, &slot)
     }
 
-    fn from_slot(slot: &[u8]) -> Option<Self> {
-        let (content, checksum) = slot.split_last_chunk()?;
-        if crc32fast::hash(content) != u32::from_le_bytes(*checksum) {
-            return None;
-        }
+    fn from_content(content: &[u8]) -> Option<Self> {
         let (sequence, bytes) = content.strip_prefix(MAGIC)?.split_first_chunk()?;
         Some(Self { bytes: bytes.try_into().ok()?, sequence: u64::from_le_bytes(*sequence) })
     }
+}
+
+/// Returns the content of a slot, if its checksum is right.
+fn checked(slot: &[u8]) -> Option<&[u8]> {
+    let (content, checksum) = slot.split_last_chunk()?;
+    (crc32fast::hash(content) == u32::from_le_bytes(*checksum)).then_some(content)
 }
 
 /// The header of redb has 320 bytes.
@@ -62,4 +70,6 @@ pub(crate) const START: u64 = SLOTS * SLOT_BYTES;
 const SLOTS: u64 = 4;
 const SLOT_BYTES: u64 = 4096;
 
+/// The magic of every version is this name and a digit.
+const NAME: &[u8] = b"quorstr";
 const MAGIC: &[u8] = b"quorstr1";

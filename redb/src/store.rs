@@ -22,6 +22,7 @@ use crate::view::{Snapshot, checksum};
 /// ```
 ///
 /// Integers are little-endian. Each sync writes the next slot, and the newest whole one counts.
+/// The digit is the version: a file with another digit in any whole slot is refused.
 ///
 /// # Examples
 ///

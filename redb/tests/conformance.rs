@@ -106,6 +106,19 @@ async fn the_stored_database_has_its_pairs_and_serves_a_node() {
 }
 
 #[test]
+fn a_database_with_one_slot_of_a_later_version_is_refused() {
+    let mut file = vector("state_db_1");
+    file[7] = b'2';
+    let checksum = crc32fast::hash(&file[..528]);
+    file[528..532].copy_from_slice(&checksum.to_le_bytes());
+    let directory = tempfile::tempdir().unwrap();
+    fs::write(directory.path().join("state.db"), file).unwrap();
+    let error = Redb::new().open(directory.path()).unwrap_err();
+    assert_eq!(error.kind(), std::io::ErrorKind::Unsupported);
+    assert_eq!(error.to_string(), "the file has version 2");
+}
+
+#[test]
 fn the_messages_of_a_copy_have_their_stored_bytes() {
     let rows = [
         (

@@ -299,6 +299,16 @@ fn a_mark_survives_a_flipped_bit_and_gives_doubt_if_it_is_destroyed() {
 }
 
 #[test]
+fn a_mark_of_a_later_format_gives_doubt() {
+    let (disk, _) = stopped(Stop::Clean);
+    let mut copy = disk.content("MARK").expect("it was saved")[..28].to_vec();
+    copy[24] = 2;
+    copy.extend(crc32fast::hash(&copy).to_le_bytes());
+    disk.install("MARK", &copy.repeat(2));
+    assert!(open(&disk).expect("the log is intact").is_in_doubt());
+}
+
+#[test]
 fn a_directory_without_a_mark_has_the_mark_zero() {
     let (disk, last) = stopped(Stop::Clean);
     disk.remove("MARK").expect("it exists");

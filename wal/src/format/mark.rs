@@ -5,7 +5,7 @@
 //!      0      8  magic       "QRTMRK\r\n"
 //!      8      8  log_id      as in the log
 //!     16      8  next_index  all records before this index have been synced
-//!     24      4  -           zeros
+//!     24      4  -           zeros; a later format may put its version here
 //!     28      4  crc         of bytes 0..28, start value 0
 //! ```
 
@@ -29,10 +29,11 @@ impl Mark {
         copy.repeat(2)
     }
 
-    /// Returns the first copy that is intact.
+    /// Returns the first copy that is intact, and of this format.
     pub(crate) fn from_file(bytes: &[u8]) -> Option<Self> {
         let is_intact = |copy: &&[u8]| {
-            copy.starts_with(MAGIC) && crc(0, &copy[..CRC_AT]) == u32_at(copy, CRC_AT)
+            let is_known = copy.starts_with(MAGIC) && u32_at(copy, ZEROS_AT) == 0;
+            is_known && crc(0, &copy[..CRC_AT]) == u32_at(copy, CRC_AT)
         };
         let copy = bytes.chunks_exact(FILE_BYTES / 2).find(is_intact)?;
         Some(Self { log_id: u64_at(copy, 8), next_index: Index(u64_at(copy, 16)) })
@@ -42,4 +43,5 @@ impl Mark {
 pub(crate) const FILE_BYTES: usize = 64;
 
 const MAGIC: &[u8] = b"QRTMRK\r\n";
+const ZEROS_AT: usize = 24;
 const CRC_AT: usize = 28;
