@@ -9,7 +9,7 @@ use std::io::{self, Write as _};
 use std::path::PathBuf;
 
 use quorate_consensus::{Index, LogId, Term};
-use quorate_core::Disk as _;
+use quorate_core::{DecodeError, Disk as _};
 use quorate_wal::Directory;
 
 use crate::config::Config;
@@ -151,14 +151,17 @@ pub(crate) fn begin_recovery(config: &Config) -> Result<(), StartError> {
     write(config, RECOVERING, "The next start makes this node a cluster of one.\n")
 }
 
-/// Returns 0 if the index is unknown.
-pub(crate) fn read_applied(config: &Config) -> Index {
-    let text = read(config, APPLIED).ok().flatten().unwrap_or_default();
-    Index(text.parse().unwrap_or_default())
+/// Returns 0 if there is no file.
+pub(crate) fn read_applied(config: &Config) -> Result<Index, StartError> {
+    let Some(text) = read(config, APPLIED)? else { return Ok(Index::ZERO) };
+    text.parse().map(Index).map_err(|_| {
+        let message = "expected an index; start and stop the node to replace the file";
+        failed(config.data.join(APPLIED))(io::Error::new(io::ErrorKind::InvalidData, message))
+    })
 }
 
 pub(crate) fn raise_applied(config: &Config, applied: Index) -> Result<(), StartError> {
-    if applied <= read_applied(config) {
+    if read_applied(config).is_ok_and(|stored| applied <= stored) {
         return Ok(());
     }
     write(config, APPLIED, format!("{applied}\n"))
@@ -182,12 +185,17 @@ pub(crate) fn remove_notes(config: &Config) -> Result<(), StartError> {
 
 pub(crate) fn read_directory_numbers(config: &Config) -> Result<DirectoryNumbers, StartError> {
     let path = config.data.join(DIRECTORIES);
-    let corrupt =
-        || io::Error::new(io::ErrorKind::InvalidData, "it is corrupt: empty the directory");
+    let unreadable = |error| match error {
+        DecodeError::UnknownKind { found, .. } => {
+            let message = format!("it has version {found}: upgrade this program");
+            io::Error::new(io::ErrorKind::Unsupported, message)
+        }
+        _ => io::Error::new(io::ErrorKind::InvalidData, "it is corrupt: empty the directory"),
+    };
     match fs::read(&path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(DirectoryNumbers::default()),
         read => read
-            .and_then(|bytes| DirectoryNumbers::from_file(&bytes).ok_or_else(corrupt))
+            .and_then(|bytes| DirectoryNumbers::from_file(&bytes).map_err(unreadable))
             .map_err(failed(path)),
     }
 }
@@ -316,5 +324,52 @@ mod tests {
         assert!(matches!(has_log(&config), Err(StartError::Folder { .. })));
         assert!(matches!(is_replaced(&config), Err(StartError::Folder { .. })));
         assert!(matches!(remove_notes(&config), Err(StartError::Folder { .. })));
+    }
+
+    #[test]
+    fn the_notes_of_skip_entry_keep_their_format() {
+        let data = tempfile::tempdir().expect("there is room for a directory");
+        let config = Config::new(NodeId(1), data.path(), [(NodeId(1), "host-1")]);
+        let text = |name| fs::read_to_string(data.path().join(name)).expect("it was written");
+        let skips =
+            [(17, 2), (20, 3)].map(|(index, term)| LogId { index: Index(index), term: Term(term) });
+        write_skips(&config, &skips).expect("there is room");
+        raise_applied(&config, Index(16)).expect("there is room");
+        assert_eq!(text("SKIP"), "17@2\n20@3\n");
+        assert_eq!(text("APPLIED"), "16\n");
+        assert_eq!(read_skips(&config).expect("it is valid"), skips);
+        assert_eq!(read_applied(&config).expect("it is valid"), Index(16));
+    }
+
+    #[test]
+    fn the_files_that_mark_a_directory_keep_their_names() {
+        type Write = fn(&Config) -> Result<(), StartError>;
+        let cases: [(Write, &str); 6] = [
+            (write_owner, "NODE"),
+            (write_sharded, "SHARDS"),
+            (write_replaced, "REPLACED"),
+            (begin_restore, "RESTORING"),
+            (begin_recovery, "RECOVERING"),
+            (write_has_store, "STORE"),
+        ];
+        let data = tempfile::tempdir().expect("there is room for a directory");
+        let config = Config::new(NodeId(1), data.path(), [(NodeId(1), "host-1")]);
+        for (write, name) in cases {
+            write(&config).expect("there is room");
+            assert!(data.path().join(name).exists(), "{name}");
+        }
+        assert_eq!(fs::read(data.path().join("NODE")).expect("it was written"), b"n1\n");
+    }
+
+    #[test]
+    fn directory_numbers_of_a_later_version_are_not_called_corrupt() {
+        let data = tempfile::tempdir().expect("there is room for a directory");
+        let config = Config::new(NodeId(1), data.path(), [(NodeId(1), "host-1")]);
+        let file = [&[2][..], &crc32fast::hash(&[2]).to_le_bytes()].concat();
+        fs::write(data.path().join("DIRECTORIES"), file).expect("there is room");
+        let Err(StartError::Folder { source, .. }) = read_directory_numbers(&config) else {
+            panic!("the file must be refused");
+        };
+        assert_eq!(source.to_string(), "it has version 2: upgrade this program");
     }
 }

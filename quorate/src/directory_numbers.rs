@@ -23,15 +23,22 @@ pub struct DirectoryNumbers {
 }
 
 impl DirectoryNumbers {
-    /// Reads the file. Returns `None` if it is corrupt.
-    #[must_use]
-    pub fn from_file(bytes: &[u8]) -> Option<Self> {
-        let (content, checksum) = bytes.split_last_chunk()?;
+    /// Reads the file.
+    ///
+    /// # Errors
+    ///
+    /// [`DecodeError::UnknownKind`] if it has another version. Other variants if it is corrupt.
+    pub fn from_file(bytes: &[u8]) -> Result<Self, DecodeError> {
+        let corrupt = DecodeError::Mismatch { field: "checksum" };
+        let (content, checksum) = bytes.split_last_chunk().ok_or(corrupt)?;
         if crc32fast::hash(content) != u32::from_le_bytes(*checksum) {
-            return None;
+            return Err(corrupt);
         }
-        let numbers = content.strip_prefix(&[VERSION])?;
-        Self::decode(&mut Bytes::copy_from_slice(numbers)).ok()
+        let mut input = Bytes::copy_from_slice(content);
+        match input.try_get_u8()? {
+            VERSION => Self::decode(&mut input),
+            found => Err(DecodeError::UnknownKind { field: "version", found }),
+        }
     }
 
     /// Raises the number of `node` to at least `number`. Drops the numbers of another cluster.

@@ -229,7 +229,7 @@ pub fn skip_entry(config: &Config, index: Index) -> Result<(), StartError> {
     let Some(entry) = found.filter(is_in_log).filter(is_command) else {
         return Err(StartError::NoCommand { path: config.data.clone(), index });
     };
-    if index <= directory::read_applied(config) {
+    if index <= directory::read_applied(config)? {
         return Err(StartError::Applied { path: config.data.clone(), index });
     }
     let mut skips = directory::read_skips(config)?;

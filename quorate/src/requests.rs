@@ -45,15 +45,15 @@ pub(crate) struct Key {
     pub(crate) oldest: u64,
 }
 
-/// The kinds of senders.
+/// The kinds of senders. Tables store their numbers.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub(crate) enum Group {
     /// A generation of a node: the time from one start to the next.
-    Node,
+    Node = 0,
     /// A client of `write_once`.
-    Client,
+    Client = 1,
     /// A `Client` in another process.
-    Remote,
+    Remote = 2,
 }
 
 /// The state of a request in the table.

@@ -1,4 +1,8 @@
 //! The state of a node, for monitoring.
+//!
+//! Clients of other versions read a `Status` by its serde names, which therefore never change. A
+//! new field needs `#[serde(default)]`. `Reason` may get new variants. The enums of Raft have no
+//! such fallback: a new variant must be sent as a known one, with the difference in a new field.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -7,7 +11,8 @@ use std::time::SystemTime;
 
 use quorate_consensus::{Index, Membership, Term, raft};
 use quorate_core::NodeId;
-use serde::{Deserialize, Serialize};
+use serde::de::IgnoredAny;
+use serde::{Deserialize, Deserializer, Serialize};
 
 use crate::ClusterId;
 use crate::error::names;
@@ -156,6 +161,7 @@ pub struct PeerProblem {
     /// The peer. For a caller of another cluster, this is its number in that cluster.
     pub node: NodeId,
     /// The reason.
+    #[serde(deserialize_with = "reason_or_unknown")]
     pub reason: Reason,
 }
 
@@ -212,6 +218,22 @@ pub enum Reason {
         /// The last of these entries.
         index: Index,
     },
+    /// The node has named a reason that this client is too old to know.
+    Unknown,
+}
+
+/// `#[serde(other)]` would accept only unknown variants without fields.
+fn reason_or_unknown<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Reason, D::Error> {
+    #[derive(Deserialize)]
+    #[serde(untagged)]
+    enum Sent {
+        Known(Reason),
+        Unknown(IgnoredAny),
+    }
+    Ok(match Sent::deserialize(deserializer)? {
+        Sent::Known(reason) => reason,
+        Sent::Unknown(_) => Reason::Unknown,
+    })
 }
 
 /// One line about this node, and one for each problem.
@@ -290,6 +312,23 @@ impl fmt::Display for Reason {
                 "had another state after entry {index}: `apply` is not deterministic, or has \
                  changed"
             ),
+            Self::Unknown => f.write_str("has a problem that only a newer client can show"),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::codec::decode_reply;
+
+    #[test]
+    fn a_reason_of_a_later_version_is_read_as_unknown() {
+        let reasons: [&[u8]; 2] = [b"\xa4late", b"\x81\xa4late\x81\xa2by\x05"];
+        for reason in reasons {
+            let sent = [b"\x82\xa6reason", reason, b"\xa4node\x02"].concat();
+            let problem = PeerProblem { node: NodeId(2), reason: Reason::Unknown };
+            assert_eq!(decode_reply::<PeerProblem>(&sent).expect("it is valid"), problem);
         }
     }
 }

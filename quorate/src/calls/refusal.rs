@@ -14,6 +14,9 @@
 //!                    12 no member       u64 node
 //!                    13 echo            u64 node | the request as that node writes it, as `Bytes`
 //! ```
+//!
+//! A client takes a reply with an unknown kind for an unknown outcome, and a call does not say
+//! which kinds its client knows. A later refusal must therefore be sent as kind 11.
 
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use quorate_core::{DecodeError, NodeId, Wire as _, varint};

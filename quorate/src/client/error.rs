@@ -138,11 +138,11 @@ pub enum ClientError {
 #[non_exhaustive]
 pub enum Right {
     /// Queries, the status and the health.
-    Reader,
+    Reader = 0,
     /// Writes.
-    Writer,
+    Writer = 1,
     /// Changes of members and of the leader, and backups.
-    Admin,
+    Admin = 2,
 }
 
 impl ClientError {

@@ -19,7 +19,7 @@ impl<S> Directory<S> {
 /// Returns `None` if a fault has corrupted the file. The node then acts as an older version does.
 pub(super) fn read_numbers(disk: &Disk) -> Option<DirectoryNumbers> {
     match disk.content(FILE) {
-        Some(bytes) => DirectoryNumbers::from_file(&bytes),
+        Some(bytes) => DirectoryNumbers::from_file(&bytes).ok(),
         None => Some(DirectoryNumbers::default()),
     }
 }

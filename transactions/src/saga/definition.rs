@@ -61,11 +61,12 @@ struct NamedStep {
     after: Vec<String>,
 }
 
+/// The numbers are part of the stored hash of a definition.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(super) enum Kind {
-    Undoable,
-    Pivot,
-    Retryable,
+    Undoable = 0,
+    Pivot = 1,
+    Retryable = 2,
 }
 
 /// A valid definition, with the positions of steps instead of their names.
