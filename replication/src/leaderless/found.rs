@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use bytes::{Buf as _, BufMut as _};
 use quorate_clocks::VersionVector;
 use quorate_core::{Bytes, BytesMut, DecodeError, SplitMix64, Wire};
 
@@ -26,7 +27,7 @@ pub struct Found {
 /// later writes of its key.
 ///
 /// ```text
-/// the version vector, then the checksum (8, little-endian)
+/// u8 1 | version vector | u64 checksum, little-endian
 /// ```
 #[doc(alias("causal context", "vector clock"))]
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
@@ -85,11 +86,16 @@ impl Context {
 
 impl Wire for Context {
     fn encode(&self, out: &mut BytesMut) {
+        out.put_u8(VERSION);
         self.versions.encode(out);
         self.checksum.encode(out);
     }
 
     fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
+        let found = input.try_get_u8()?;
+        if found != VERSION {
+            return Err(DecodeError::UnknownKind { field: "version", found });
+        }
         Ok(Self { versions: VersionVector::decode(input)?, checksum: u64::decode(input)? })
     }
 }
@@ -105,3 +111,5 @@ fn checksum(position: u64, versions: &VersionVector<u64>) -> u64 {
     let numbers = versions.iter().flat_map(|(writer, counter)| [*writer, counter]);
     numbers.fold(position, |sum, number| SplitMix64::new(sum ^ number).next_u64())
 }
+
+const VERSION: u8 = 1;

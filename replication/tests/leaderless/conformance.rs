@@ -23,7 +23,10 @@ fn a_stored_log_and_a_stored_context_keep_their_meaning() {
     assert_eq!((status.condition, status.keys, status.tombstones), (Condition::Complete, 2, 0));
     assert_eq!(store.peek(b"p").values, ["in parts"]);
     assert_eq!(store.peek(b"k").values, ["red"]);
-    let seen = Context::decode(&mut from_hex("01070000000000000002340a9a47f91e7367")).unwrap();
+    let stored = from_hex("0101070000000000000002340a9a47f91e7367");
+    let seen = Context::from_bytes(&stored).unwrap();
+    assert_eq!(store.peek(b"k").seen.to_bytes(), stored);
+    assert!(Context::from_bytes(&[&[2], &stored[1..]].concat()).is_err(), "a later version");
     store.replace(now, "k".into(), Some("blue".into()), seen, Copies::One).unwrap();
     assert_eq!(store.peek(b"k").values, ["blue"]);
 }

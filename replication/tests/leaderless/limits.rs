@@ -68,7 +68,7 @@ fn a_corrupt_context_or_that_of_another_key_is_refused() {
     for wrong in [&corrupt[..9], &corrupt.repeat(2)] {
         assert_eq!(Context::from_bytes(wrong), Err(Refused::ForeignContext));
     }
-    corrupt[9] += 1;
+    corrupt[10] += 1;
     let corrupt = Context::from_bytes(&corrupt).unwrap();
     for seen in [corrupt, cluster.put(1, "other", "v", All).unwrap().seen] {
         assert_eq!(cluster.replace(2, "w", &seen, All), Err(Refused::ForeignContext.into()));
@@ -81,14 +81,14 @@ fn a_forged_context_harms_only_its_own_key() {
         let numbers = versions.iter().flat_map(|(writer, counter)| [*writer, counter]);
         let sum =
             numbers.fold(Store::position(b"k"), |sum, it| SplitMix64::new(sum ^ it).next_u64());
-        Context::decode(&mut [encode(&versions), encode(&sum)].concat().into()).unwrap()
+        Context::from_bytes(&[&[1][..], &encode(&versions), &encode(&sum)].concat()).unwrap()
     };
     let mut cluster = Cluster::new(2);
     let seen = cluster.put(1, "k", "v", All).unwrap().seen;
     let huge = forge((0..2000).map(|writer| (writer, 1)).collect());
     assert_eq!(cluster.replace(2, "w", &huge, All), Err(Refused::ForeignContext.into()));
 
-    let versions = VersionVector::<u64>::decode(&mut encode(&seen)).unwrap();
+    let versions = VersionVector::<u64>::decode(&mut encode(&seen).slice(1..)).unwrap();
     let exhausted = forge(versions.iter().map(|(writer, _)| (*writer, u64::MAX)).collect());
     cluster.replace(2, "w", &exhausted, All).unwrap();
     cluster.delete(2, "k", All).unwrap();
