@@ -9,6 +9,8 @@ mod client;
 mod closing;
 mod cluster_id;
 mod config;
+#[cfg(test)]
+mod conformance;
 mod deterministic;
 mod directory;
 mod directory_numbers;

@@ -144,9 +144,6 @@ fn hex(records: &[Record]) -> String {
 #[test]
 fn a_node_writes_the_same_records_as_before() {
     let written = hex(&written_after(&[]));
-    if std::env::var_os("UPDATE_GOLDENFILES").is_some() {
-        fs::write(vectors().join("records_2"), &written).expect("the file can be written");
-    }
     assert_eq!(written, hex(&read("records_2")));
 }
 
@@ -159,10 +156,6 @@ fn batches_and_backups_have_the_same_bytes_as_before() {
     let mut backup = node.application.backup(&mut node.relay, node.now);
     node.run();
     let backup = backup.try_recv().ok().flatten().and_then(Result::ok).expect("the node leads");
-    if std::env::var_os("UPDATE_GOLDENFILES").is_some() {
-        fs::write(vectors().join("remote_2"), hex(&node.records)).expect("there is room");
-        fs::write(vectors().join("backup_1"), &backup).expect("there is room");
-    }
     assert_eq!(hex(&node.records), hex(&read("remote_2")));
     assert_eq!(backup, fs::read(vectors().join("backup_1")).expect("the file is there"));
 }

@@ -8,6 +8,7 @@ use super::*;
 use crate::ClusterId;
 use crate::batch::Write;
 use crate::client::ClientError;
+use crate::conformance::check;
 
 fn calls() -> Vec<Call> {
     let write = Write { number: 6, stamp: Index(9), command: Bytes::from("\u{1}") };
@@ -78,8 +79,25 @@ fn lines<T: Wire + PartialEq + std::fmt::Debug>(values: Vec<T>) -> String {
 fn calls_and_replies_have_the_same_bytes_as_before() {
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/vectors/calls_1");
     let written = lines(calls()) + &lines(replies());
-    if std::env::var_os("UPDATE_GOLDENFILES").is_some() {
-        fs::write(path, &written).expect("there is room");
-    }
     assert_eq!(written, fs::read_to_string(path).expect("the file is there"));
+}
+
+#[test]
+fn the_other_options_flags_and_rights_have_the_same_bytes_as_before() {
+    let write = Write { number: 6, stamp: Index(9), command: Bytes::from("c") };
+    let batch = Batch { client: 8, oldest: 5, writes: vec![write] };
+    let removal = Member::new(NodeId(4), false, "a".to_owned());
+    let calls = [
+        (Operation::Write { batch, new_stamp: None }, "82 7 3 00 8 0 5 01 01 09 0163"),
+        (Operation::Change { member: removal, is_forced: true }, "86 7 3 4 00 0161 01"),
+        (Operation::Transfer { to: None }, "87 7 3 00"),
+    ];
+    for (operation, stored) in calls {
+        check(&Call { cluster: 7, patience: Duration::from_micros(3), operation }, stored);
+    }
+    for (needed, stored) in [(Right::Reader, "1 7 00 00 06 00"), (Right::Writer, "1 7 00 00 06 01")]
+    {
+        let result = Err(ClientError::Forbidden { needed });
+        check(&Reply { node: NodeId(1), cluster: 7, leader: None, result }, stored);
+    }
 }

@@ -77,3 +77,51 @@ impl Measure {
         Ok(Self { bytes, hash })
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::io;
+    use std::ops::Range;
+    use std::path::Path;
+
+    use super::*;
+    use crate::disk::Buffered;
+    use crate::store::{Change, Store, View, Visit};
+
+    /// Nodes of different versions compare the hash. The state fills more than one piece.
+    #[test]
+    fn the_fingerprint_of_a_state_never_changes() {
+        let mut store = Buffered::open(Empty, Path::new(""), false).unwrap();
+        store.data.put("a", "tea");
+        store.data.put("b", vec![7; 64 << 10]);
+        let Ok(measure) = Measure::of(store.data.snapshot()) else { panic!("the store fails") };
+        assert_eq!(measure.bytes, 65_547);
+        assert_eq!(measure.hash, 0x788e_6bac_c1f2_1e02);
+    }
+
+    struct Empty;
+
+    impl Store for Empty {
+        fn open(&mut self, _: &Path) -> io::Result<()> {
+            Ok(())
+        }
+
+        fn view(&self) -> io::Result<Box<dyn View>> {
+            Ok(Box::new(Self))
+        }
+
+        fn commit(&mut self, _: &[Change]) -> io::Result<()> {
+            Err(io::ErrorKind::ReadOnlyFilesystem.into())
+        }
+    }
+
+    impl View for Empty {
+        fn get(&self, _: &[u8]) -> io::Result<Option<Bytes>> {
+            Ok(None)
+        }
+
+        fn scan(&self, _: Range<&[u8]>, _: Order, _: &mut Visit<'_>) -> io::Result<()> {
+            Ok(())
+        }
+    }
+}

@@ -27,6 +27,9 @@
 //! Kinds above 130 belong to version 2. Older nodes drop them, and only a transfer is sent to them.
 //! The cluster is 0 if the sender is empty. Integers are little-endian.
 
+#[cfg(test)]
+mod tests;
+
 use std::fmt;
 
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
