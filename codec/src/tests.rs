@@ -1,6 +1,7 @@
 //! Tests of the codec, and the codec of the first release to compare it with.
 
 mod attributes;
+mod conformance;
 mod depth;
 mod refusals;
 mod released;
