@@ -1,37 +1,10 @@
-//! Compares formats with stored bytes.
+//! Compares the store of a running node with stored bytes.
 
-use bytes::{Bytes, BytesMut};
 use quorate::store::Store as _;
-use quorate_core::Wire as _;
 use quorate_redb::Redb;
 use quorate_shards::Layout;
-use quorate_shards::simulated::Message;
 
 use crate::cluster::{Cluster, pause, run};
-
-#[test]
-fn notes_keep_their_format() {
-    let notes: [(&[u8], &str); 9] = [
-        (&[1, 9, 1, 64, 3, 0, 0, 1, 1, 0, 0], "Hello folder=9"),
-        (&[2, 7, 0, 3, 0], "Invite after=7"),
-        (&[3, 5, 0, 0, 3, 0, 9, 8, 0], "Welcome number=8"),
-        (&[4, 8, 1], "Dismiss number=8"),
-        (&[5, 6, 1, b'k', 2, 1, b'q', 0, 1], "Ask 6 key=k"),
-        (&[6, 6, 3], "Again 6"),
-        (&[7, 1, b'k'], "Where key=k"),
-        (&[9, 2, 4], "Propose"),
-        (&[10, 1, b'k', 5, 1, 4, 9, 1, 1, 2, 0], "Order start=k epoch=5"),
-    ];
-    for (note, words) in notes {
-        let mut frame = Bytes::from([&[2, 1], note, &[5, 1, 100, 0]].concat());
-        let stored = frame.clone();
-        let message = Message::decode(&mut frame).unwrap();
-        assert_eq!(message.to_string(), words);
-        let mut out = BytesMut::new();
-        message.encode(&mut out);
-        assert_eq!(out, stored);
-    }
-}
 
 #[test]
 fn a_hashed_key_keeps_its_place_in_the_store() {

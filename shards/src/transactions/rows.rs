@@ -194,6 +194,9 @@ const ORACLE_VERSION: u8 = 1;
 
 #[cfg(test)]
 mod tests {
+    use quorate_codec::{decode, encode};
+    use serde::de::DeserializeOwned;
+
     use super::*;
 
     #[test]
@@ -213,5 +216,36 @@ mod tests {
         for (difference, cell) in others {
             assert_eq!(Oracle::from_cell(&cell), None, "{difference}");
         }
+    }
+
+    /// The private names are in the log and in the tables of requests.
+    #[test]
+    fn commands_answers_and_queries_keep_their_bytes() {
+        let later = Timestamp::from_u64(9);
+        let collect = CommandKind::Row(Encoded(Write::Collect { horizon: later }));
+        check(&Command(collect), b"\x81\xa3Row\xc4\x0a\x01\x06\x00\x00\x00\x00\x00\x00\x00\x09");
+        let tick = CommandKind::Tick { is_bound: true, wall_nanos: 7 };
+        check(&Command(tick), b"\x81\xa4Tick\x82\xa8is_bound\xc3\xaawall_nanos\x07");
+        check(
+            &Command(CommandKind::Collected { horizon: 7 }),
+            b"\x81\xa9Collected\x81\xa7horizon\x07",
+        );
+
+        check(&Answer(AnswerKind::Row(Encoded(Response::Held))), b"\x81\xa3Row\xc4\x02\x01\x06");
+        let oracle = AnswerKind::Oracle(Oracle { is_bound: true, last: 5, horizon: 3 });
+        check(&Answer(oracle), b"\x81\xa6Oracle\x83\xa8is_bound\xc3\xa4last\x05\xa7horizon\x03");
+
+        assert_eq!([ReadRow::NAME, ReadOracle::NAME], ["row", "oracle"]);
+        check(
+            &ReadRow(Encoded(Read::Get { at: later })),
+            b"\xc4\x0a\x01\x01\x00\x00\x00\x00\x00\x00\x00\x09",
+        );
+        check(&ReadOracle, b"\x90");
+    }
+
+    #[track_caller]
+    fn check<T: Serialize + DeserializeOwned + Send>(value: &T, stored: &[u8]) {
+        assert_eq!(encode(value).unwrap(), stored);
+        assert_eq!(encode(&decode::<T>(stored).unwrap()).unwrap(), stored);
     }
 }
