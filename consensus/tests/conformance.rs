@@ -1,5 +1,6 @@
 //! Test cases of other implementations, and encodings that must never change.
 
+use std::fmt::Debug;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,7 +11,7 @@ use quorate_consensus::raft::{
 };
 use quorate_consensus::{
     Entry, Index, Instant, Joint, LogId, Majority, Membership, NodeId, Payload, Protocol as _,
-    Quorum as _, Tally, Term,
+    Quorum as _, Rule, Tally, Term,
 };
 use quorate_core::{DecodeError, Wire};
 
@@ -290,10 +291,10 @@ fn the_encoding_of_messages_and_records_never_changes() {
     ];
     for (body, expect) in bodies {
         let message = Message { term: Term(2), body };
-        assert_eq!(message.hex(), hex(&expect.replace('.', "2")), "{message}");
+        check(&message, &expect.replace('.', "2"));
     }
     let refill = Message { term: Term(2), body: Body::Refill { to: Index(4) } };
-    assert_eq!(refill.hex(), hex("0d 0000 2 4"));
+    check(&refill, "0d 0000 2 4");
 
     let state =
         HardState { term: Term(2), vote: Some(NodeId(3)), incarnation: 4, is_log_lost: true };
@@ -307,7 +308,7 @@ fn the_encoding_of_messages_and_records_never_changes() {
         ),
     ];
     for (record, expect) in records {
-        assert_eq!(record.hex(), hex(expect), "{record}");
+        check(&record, expect);
     }
 }
 
@@ -326,8 +327,35 @@ fn the_encoding_of_paxos_elections_never_changes() {
     ];
     for (body, expect) in bodies {
         let message = Message { term: Term(5), body };
-        assert_eq!(message.hex(), hex(expect), "{message}");
+        check(&message, expect);
     }
+}
+
+/// These bytes are released: a change needs a new version of the format.
+#[test]
+fn the_encoding_of_a_joint_membership_never_changes() {
+    let nodes = |ids: &[u64]| ids.iter().copied().map(NodeId).collect();
+    let mut membership = Membership::default().with_rule(Rule::Flexible { read: 3, write: 1 });
+    membership.voters = nodes(&[1, 2, 3]);
+    membership.outgoing = nodes(&[1, 2, 4]);
+    membership.learners = nodes(&[5, 6]);
+    membership.learners_next = nodes(&[4]);
+    membership.witnesses = nodes(&[3]);
+    membership.promote = nodes(&[6]);
+    membership.is_explicit = true;
+    let payload = Payload::Membership(Arc::new(membership));
+    let record = Record::Entries(vec![Entry { index: Index(4), term: Term(2), payload }]);
+    let lists = "0300 1 2 3 0300 1 2 4 0200 5 6 0100 4 0100 3 0100 6";
+    check(&record, &format!("02 0000 4 01000000 2 03 6a000000 02 01 0300 0100 {lists}"));
+}
+
+#[track_caller]
+fn check<T: Wire + PartialEq + Debug>(value: &T, expect: &str) {
+    let mut out = BytesMut::new();
+    value.encode(&mut out);
+    let mut stored = out.freeze();
+    assert_eq!(format!("{stored:x}"), hex(expect), "{value:?}");
+    assert_eq!(T::decode(&mut stored).as_ref(), Ok(value));
 }
 
 /// Returns the hex digits of version 1 and `text`. A single digit in `text` stands for a `u64`.
@@ -346,18 +374,6 @@ fn a_record_without_entries_is_an_error() {
     bytes[12] = 0;
     let refused = DecodeError::OutOfRange { field: "count", found: 0 };
     assert_eq!(Record::decode(&mut bytes.freeze()), Err(refused));
-}
-
-trait Encode {
-    fn hex(&self) -> String;
-}
-
-impl<W: Wire> Encode for W {
-    fn hex(&self) -> String {
-        let mut out = BytesMut::new();
-        self.encode(&mut out);
-        out.iter().map(|byte| format!("{byte:02x}")).collect()
-    }
 }
 
 fn at(node: NodeId) -> usize {

@@ -2,7 +2,7 @@
 
 use bytes::BytesMut;
 use quorate_core::NodeId;
-use quorate_transport::{Decoder, Frame, FrameError, Hello};
+use quorate_transport::{Decoder, Frame, FrameError, Hello, TraceContext};
 
 /// These bytes are released: a change needs a new version of the format.
 #[test]
@@ -28,11 +28,57 @@ fn the_encoding_of_frames_never_changes() {
         ),
     ];
     for (frame, expect) in cases {
-        let mut out = BytesMut::new();
-        frame.encode(&mut out);
-        let found: String = out.iter().map(|byte| format!("{byte:02x}")).collect();
-        assert_eq!(found, expect.replace(' ', ""), "{frame:?}");
+        check(frame, expect);
     }
+}
+
+#[test]
+fn the_encoding_of_the_other_frames_of_requests_never_changes() {
+    let headers = [
+        ("traceparent", "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01"),
+        ("tracestate", "shop=7"),
+    ];
+    let trace = TraceContext::from_headers(headers.into_iter()).expect("they are valid");
+    let cases = [
+        (
+            Frame::TracedRequest { id: 1, budget_ms: 250, trace, body: "tea".into() },
+            "35000000623cb870 01030100fa0000000100000000000000 \
+             004bf92f3577b34da6a3ce929d0e0e473600f067aa0ba902b7 \
+             01060073686f703d37746561",
+        ),
+        (
+            Frame::Batch(vec![(1, 250, "tea".into()), (2, 0, "".into())]),
+            "33000000c9be4829 010b0000000000000000000000000000 \
+             030000000100000000000000fa000000746561000000000200 \
+             00000000000000000000",
+        ),
+        (
+            Frame::Failure { id: 1, reason: 1, retry_after_ms: 100 },
+            "15000000f4300c0f 01050000000000000100000000000000 0164000000",
+        ),
+        (Frame::Cancel { id: 1 }, "1000000055752baf 01060000000000000100000000000000"),
+        (
+            Frame::Credit { bytes: 4096, requests: 2 },
+            "180000001de7cbac 01070000000000000000000000000000 0010000002000000",
+        ),
+        (
+            Frame::Goaway { reason: 2, epoch: 9, text: "bye".to_owned() },
+            "1c00000013e0e297 010a0000000000000000000000000000 020900000000000000627965",
+        ),
+    ];
+    for (frame, expect) in cases {
+        check(frame, expect);
+    }
+}
+
+fn check(frame: Frame, expect: &str) {
+    let mut out = BytesMut::new();
+    frame.encode(&mut out);
+    let found: String = out.iter().map(|byte| format!("{byte:02x}")).collect();
+    assert_eq!(found, expect.replace(' ', ""), "{frame:?}");
+    let mut decoder = Decoder::new(1024);
+    decoder.buffer().extend_from_slice(&out);
+    assert_eq!(decoder.next_frame(), Ok(Some(frame)));
 }
 
 /// The length field alone is checked, whatever follows it.

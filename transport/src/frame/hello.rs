@@ -181,3 +181,25 @@ pub(crate) const HELLO_BYTES: usize = 52;
 
 /// Receivers refuse hello frames above 256 bytes.
 const CREDENTIALS_BYTES_MAX: usize = 160;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_hello_with_limits_and_an_extension_keeps_its_bytes() {
+        let hello = Hello { node: NodeId(1), cluster: 2, epoch: 3, max_frame_bytes: 4 };
+        let extension = Extension { start: 7, acceptor: NodeId(8), credentials: "abc".into() };
+        let greeting = Greeting { extension: Some(extension), ..hello.with_limits(5, 6) };
+        let stored = [
+            &b"QRT1\x01\x01\0\0"[..],
+            &[1, 2, 3].map(u64::to_le_bytes).concat(),
+            &[4, 5, 6].map(u32::to_le_bytes).concat(),
+            &[0, 7, 8].map(u64::to_le_bytes).concat(),
+            b"abc",
+        ];
+        assert_eq!(greeting.encode(), stored.concat());
+        let read = Greeting::decode(stored.concat().into()).unwrap();
+        assert_eq!(format!("{read:?}"), format!("{greeting:?}"));
+    }
+}
