@@ -16,6 +16,8 @@
 mod candidate;
 mod client;
 mod command;
+#[cfg(test)]
+mod conformance;
 mod consistent_core;
 mod cut_off;
 mod error;

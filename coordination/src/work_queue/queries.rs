@@ -73,3 +73,26 @@ impl Query<QueueStore> for Names {
         store.names()
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::conformance::check_query;
+
+    #[test]
+    fn the_queries_of_queues_keep_their_bytes() {
+        check_query::<QueueStore, Stats>(
+            "quorate-coordination/queue/stats",
+            b"\x81\xa5queue\xa1q",
+            b"\x86\xa5ready\x01\xa7delayed\x02\xa9in_flight\x03\xa4dead\x04\xa5bytes\
+              \x05\xa6limits\x84\xacmax_attempts\x06\xa8max_jobs\x07\xa9max_bytes\
+              \x08\xa8max_keys\x09",
+        );
+        check_query::<QueueStore, DeadLetters>(
+            "quorate-coordination/queue/dead-letters",
+            b"\x82\xa5queue\xa1q\xa5after\x02",
+            b"\x91\x84\xa2id\x03\xa4body\xc4\x01b\xa8attempts\x04\xa6reason\xa1r",
+        );
+        check_query::<QueueStore, Names>("quorate-coordination/queue/names", b"\x80", b"\x91\xa1q");
+    }
+}

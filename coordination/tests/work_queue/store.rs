@@ -120,8 +120,11 @@ fn commands_answers_and_states_keep_their_bytes() {
     let mut store = QueueStore::default();
     let mut bytes = Vec::new();
     for command in actions.map(|it| on("q", it)).into_iter().chain([tick(0, 9), on("q", receive)]) {
-        bytes.extend(values::encode_value(&command).unwrap());
-        bytes.extend(values::encode_value(&store.apply(command)).unwrap());
+        let encoded = values::encode_value(&command).unwrap();
+        let answer = store.apply(values::decode_value(&encoded).unwrap());
+        let encoded_answer = values::encode_value(&answer).unwrap();
+        assert_eq!(values::decode_value(&encoded_answer), Ok(answer));
+        bytes.extend([encoded, encoded_answer].concat());
     }
     let stats = store.stats("q");
     assert_eq!([stats.ready, stats.delayed, stats.in_flight, stats.dead], [1; 4]);
