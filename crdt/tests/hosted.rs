@@ -80,3 +80,12 @@ async fn the_last_writer_wins_without_a_clock_of_the_user() {
     color(&nodes[1]).write(|it| it.set(6)).await.unwrap();
     until(async || read(&nodes[0]).await == Some(6)).await;
 }
+
+/// Another name would lock users out of their directories.
+#[tokio::test]
+async fn the_directory_keeps_the_name_of_its_protocol() {
+    let site = Site::new();
+    start(&site, 1, &[1, 2]).await.stop().await;
+    let owner = std::fs::read_to_string(site.config(1, &[1]).data.join("NODE"));
+    assert_eq!(owner.unwrap(), "n1 crdt default\n");
+}

@@ -58,3 +58,22 @@ pub(super) fn removed(members: &Members) -> BTreeSet<NodeId> {
 
 /// Users cannot give a value this name.
 pub(super) const NAME: &str = "";
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn listings_keep_their_name_and_their_bytes() {
+        assert_eq!(NAME, "");
+        let cases: [(Listing, &[u8]); 3] = [
+            (Listing::Configured("a".to_owned()), b"\x81\xaaConfigured\xa1a"),
+            (Listing::Added("a".to_owned()), b"\x81\xa5Added\xa1a"),
+            (Listing::Removed, b"\xa7Removed"),
+        ];
+        for (listing, stored) in cases {
+            assert_eq!(quorate_codec::encode(&listing).unwrap(), stored);
+            assert_eq!(quorate_codec::decode::<Listing>(stored).unwrap(), listing);
+        }
+    }
+}

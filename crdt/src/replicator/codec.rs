@@ -1,5 +1,8 @@
 //! Encodes and decodes messages. The documentation of [`Message`] has the format.
 
+#[cfg(test)]
+mod tests;
+
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use quorate_core::{DecodeError, NodeId, Wire, varint};
 

@@ -187,7 +187,7 @@ where
     }
 
     /// Returns the hash of this node and its peers other than `except`, with their generations.
-    fn hash_holders(&self, except: &BTreeSet<NodeId>) -> u64 {
+    pub(super) fn hash_holders(&self, except: &BTreeSet<NodeId>) -> u64 {
         let mut hash = hash_of(&[self.config.node.0, self.generation.0]);
         for (node, peer) in self.peers.iter().filter(|(node, _)| !except.contains(node)) {
             let generation = peer.generation.map_or(0, |generation| generation.0);
