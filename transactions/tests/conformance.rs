@@ -156,8 +156,35 @@ fn the_cores_write_the_stored_bytes() {
 
 #[test]
 fn the_keys_of_tasks_never_change() {
-    let solo = Solo::started(Definition::new("saga").step("a", &[]));
+    let mut solo = Solo::started(Definition::new("saga").step("a", &[]).step("b", &["a"]));
     assert_eq!(solo.running[0].key(), "fecd277c894dbc97a469aec55eaf1a37");
+    solo.complete("a", false, Ok("A".into())).unwrap();
+    solo.complete("b", false, Err(StepError::Refused("no".into()))).unwrap();
+    let undo = &solo.running[0];
+    assert_eq!(undo.key(), "fecd277c884dbc97a469aec55eaf18fc");
+    assert_eq!(undo.barrier_key(), "fecd277c894dbc97a469aec55eaf1a37");
+}
+
+#[test]
+fn barriers_keep_their_byte() {
+    use Operation::{Cancel, Confirm, Try};
+    let histories: [&[Operation]; 5] = [&[], &[Try], &[Try, Confirm], &[Try, Cancel], &[Cancel]];
+    for (byte, operations) in (0..).zip(histories) {
+        let mut barrier = Barrier::default();
+        for operation in operations {
+            _ = barrier.enter(*operation);
+        }
+        assert_eq!(u8::from(barrier), byte);
+        assert_eq!(Barrier::try_from(byte), Ok(barrier));
+    }
+}
+
+#[test]
+fn the_aborts_of_three_phase_commit_keep_their_meaning() {
+    for (hex, body) in [("010001010200", "Vote(Abort)"), ("0100010106", "DoAbort")] {
+        let stored = format!("3pc {hex} Message {{ id: n0.1.1, body: {body} }}");
+        assert_eq!(reread::<three_phase::Message>("3pc", &from_hex(hex)), stored);
+    }
 }
 
 fn messages<P: Core<Message: Debug>>(

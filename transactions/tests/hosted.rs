@@ -12,7 +12,7 @@ use quorate_transactions::two_phase::{Config, Event};
 use quorate_transactions::{Bytes, Certainty as _, Decision, NodeId};
 use serde::{Deserialize, Serialize};
 
-use crate::cluster::encode;
+use crate::cluster::{decode, encode};
 use crate::site::{Site, ends, until};
 
 /// The default is `FIRST`.
@@ -277,4 +277,21 @@ fn a_part_of_a_snapshot_has_these_bytes() {
     let bytes = b"\x42\x07\xac\x02\x01\x02\x02ab";
     assert_eq!(encode(&record), bytes[..]);
     assert_eq!(Record::decode(&mut Bytes::from_static(bytes)), Ok(record));
+}
+
+#[test]
+fn a_record_of_the_protocol_has_these_bytes() {
+    let bytes = Bytes::from_static(b"\x41\x02\x01\x01\x00\x01\x00\x00\x00\x00\x00");
+    let record = Record::Protocol(decode(bytes.slice(1..)));
+    assert_eq!(encode(&record), bytes);
+    assert_eq!(decode::<Record>(bytes), record);
+}
+
+/// Another name would lock users out of their directories.
+#[tokio::test]
+async fn the_directory_keeps_the_name_of_its_protocol() {
+    let site = Site::new();
+    start::<Account>(&site, 1).await.stop().await;
+    let owner = std::fs::read_to_string(site.config(1, &[1]).data.join("NODE"));
+    assert_eq!(owner.unwrap(), "n1 two-phase-commit default\n");
 }

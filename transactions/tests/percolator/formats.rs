@@ -92,6 +92,24 @@ fn the_cells_of_a_row_keep_their_format() {
 }
 
 #[test]
+fn a_locked_row_keeps_its_format() {
+    let mut row = Row::default();
+    row.apply(prewrite());
+    let head = [&[0, 1, 26, 1, 1][..], O, b"\x01\x01p", T9, b"\x01\x01v\x00"].concat();
+    check(&row, &[&[1], &[0; 8], &[1], &head]);
+}
+
+#[test]
+fn the_other_sides_of_options_keep_their_format() {
+    let call = Call::Scan { end: Some(bytes("z")), max_rows: 7, read: Read::Get { at: LATER } };
+    let scan = Message::Request(Request { id: ID, key: bytes("k"), call });
+    check(&scan, &[b"\x01\x01\x03\x04\x01k\x04\x01\x01z\x07\x01", T9]);
+    let reply = Reply::Page(Page { rows: Vec::new(), next: Some(bytes("n")), horizon: LATER });
+    check(&Message::Reply { id: ID, reply }, &[b"\x01\x02\x03\x04\x03\x00\x01\x01n", T9]);
+    check(&Response::Locked(Lock { primary: None, ..lock() }), &[&[1, 3], O, &[0], T9]);
+}
+
+#[test]
 fn records_keep_their_format() {
     let records: [(&str, &[&[u8]]); 4] = [
         (r#"keys "a".."b""#, &[b"\x01\x01\x01a\x01\x01b"]),
