@@ -9,7 +9,9 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use quorate::{Node, StateMachine};
-use quorate_replication::hosted::{ReadError, Replica, ReplicaConfig, RequestError, StartError};
+use quorate_replication::hosted::{
+    ReadError, Replica, ReplicaConfig, RequestError, StartError, Store,
+};
 use quorate_replication::primary::{Index, Role, Roles};
 use quorate_replication::{Bytes, Certainty as _, Copies, NodeId};
 use serde::{Deserialize, Serialize};
@@ -193,6 +195,21 @@ async fn a_failing_authority_is_named_and_asked_again() {
     *stored.lock().unwrap() = Some(StoredRoles(None));
     replica.append("a".into(), Copies::One).await.unwrap();
     assert!(!replica.status().to_string().contains("no route"));
+}
+
+/// Another name would lock users out of their directories.
+#[tokio::test]
+async fn directories_keep_the_names_of_their_protocols() {
+    let site = Site::new();
+    let config = |id| site.config(id, &[1, 2, 3]);
+    start(&site, 1).await.stop().await;
+    Store::start(config(2)).await.unwrap().stop().await;
+    let authority = |_| std::future::pending::<Result<Roles, String>>();
+    Replica::start_with_authority(config(3), quick, authority).await.unwrap().stop().await;
+    for (id, name) in [(1, "replica-1-2-3"), (2, "store-1-2-3"), (3, "replica-with-authority")] {
+        let owner = fs::read_to_string(config(id).data.join("NODE")).unwrap();
+        assert_eq!(owner, format!("n{id} {name} default\n"));
+    }
 }
 
 fn quick(options: &mut ReplicaConfig) {

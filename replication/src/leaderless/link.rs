@@ -211,3 +211,17 @@ const FIRST_RETRY_DIVISOR: u32 = 20;
 
 /// These take three quarters of the timeout.
 const STALLED_PROBES: u32 = 4;
+
+#[cfg(test)]
+mod tests {
+    use quorate_core::NodeId;
+
+    use super::*;
+
+    /// Replicas of different versions compare it.
+    #[test]
+    fn the_hash_of_the_replicas_never_changes() {
+        let link = Link::new(&Config::new(NodeId(1), [1, 2].map(NodeId)), 0, Instant::default());
+        assert_eq!(link.replicas_hash, 0xbcd9_dbb4_9673_066b);
+    }
+}

@@ -155,3 +155,24 @@ pub(super) const fn size(item: &Item) -> u64 {
 
 /// An estimate for the nodes of the maps and the headers of the allocations.
 const SLOT_BYTES: u64 = 250;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Replicas of different versions compare them.
+    #[test]
+    fn the_digests_of_items_and_the_sums_of_ranges_never_change() {
+        let mut table = Table::new();
+        for key in *b"kl" {
+            let bytes = [&[1, key][..], b"\x01\x07\0\0\0\0\0\0\0\x02\x01\x01\x03red"].concat();
+            let item = Item::parse(&bytes.into()).unwrap();
+            table.insert(Instant::default(), Slot { item, write: WriteId(1), offset: 0 });
+        }
+        let mut sums = [0; 64];
+        sums[42] = 0x7ec5_9a72_a3e5_afbc;
+        sums[48] = 0xfbb4_8821_6cc2_b6cb;
+        assert_eq!(table.child_sums(Range::WHOLE), sums);
+        assert_eq!(table.sum(Range::WHOLE), 0x7a7a_2294_10a8_6687);
+    }
+}

@@ -2,11 +2,11 @@
 
 use std::fmt::Display;
 
-use quorate_core::{Bytes, Instant, NodeId, Wire};
+use quorate_core::{Instant, NodeId, Wire};
 use quorate_replication::Copies;
 use quorate_replication::leaderless::{Condition, Config, Context, Message, Record, Store};
 
-use super::cluster::encode;
+use crate::conformance::{from_hex, reread};
 
 #[test]
 fn stored_messages_keep_their_meaning() {
@@ -31,21 +31,20 @@ fn a_stored_log_and_a_stored_context_keep_their_meaning() {
     assert_eq!(store.peek(b"k").values, ["blue"]);
 }
 
+#[test]
+fn the_conditions_of_a_replica_keep_their_meaning() {
+    for (byte, condition) in [("00", Condition::Refilling), ("02", Condition::Outdated)] {
+        let record = reread::<Record>(&format!("0101 01 {byte} 0700000000000000 02 01 0103"));
+        assert_eq!(record.to_string(), format!("{condition} floor=2 epochs=3"));
+    }
+}
+
 fn read<T: Display + Wire>(lines: &str) -> Vec<T> {
     let read_line = |line: &str| {
         let (hex, text) = line.split_once(' ').unwrap();
-        let bytes = from_hex(hex);
-        let value = T::decode(&mut bytes.clone()).unwrap();
+        let value = reread::<T>(hex);
         assert_eq!(value.to_string(), text);
-        assert_eq!(encode(&value), bytes);
-        for length in 0..bytes.len() {
-            assert!(T::decode(&mut bytes.slice(..length)).is_err(), "{text}");
-        }
         value
     };
     lines.lines().map(read_line).collect()
-}
-
-fn from_hex(hex: &str) -> Bytes {
-    (0..hex.len()).step_by(2).map(|at| u8::from_str_radix(&hex[at..at + 2], 16).unwrap()).collect()
 }
