@@ -189,6 +189,8 @@ fn the_binary_format_of_moves_is_stable() {
     let fence = task(Order::Fence { to: NodeId(4) });
     let report = Message::Report { task: fence, progress: Some(8) };
     freeze(&report, &format!("02 01 0800000000000000 {at} 05 0400000000000000"));
+    freeze(&task(Order::Finish { position: None }), &format!("{at} 02 0000000000000000"));
+    freeze(&task(Order::Drop { owner: NodeId(4) }), &format!("{at} 06 0400000000000000"));
     freeze(&Message::Greeting { term: 5 }, "03 0500000000000000");
     freeze(&Message::Ask { number: 6 }, "04 0600000000000000");
     freeze(&Message::Renewed { term: 5, number: 6 }, "05 0500000000000000 0600000000000000");
@@ -204,20 +206,77 @@ fn the_binary_format_of_moves_is_stable() {
     // The record of a new move, while an earlier target still has to delete its data.
     let golden = "03 07000000 0100000000000000 0300000000000000 0400000000000000 \
         01 0300000000000000 00 0000000000000000 0100 0200000000000000 01 0200000000000000";
-    let mut encoded = Bytes::from(bytes(&golden.replace(' ', "")));
-    let record = mover::Record::decode(&mut encoded).expect("it was written once");
+    let record: mover::Record = thaw(golden);
     assert_eq!(record.to_string(), "p7 at n1@3, copying to n3, n2@2 to drop");
     freeze(&record, golden);
+}
+
+#[test]
+fn each_step_and_outcome_of_a_move_is_stable() {
+    let cases = [
+        ("02 0300000000000000 01", "fencing for n3, move @2 done"),
+        ("03 0000000000000000 02", "starting, move @2 cancelled"),
+        ("00 0000000000000000 03", "settled, move @2 aborted, the copy made no progress"),
+        ("00 0000000000000000 04", "settled, move @2 aborted, the copy was not ready"),
+        ("00 0000000000000000 05", "settled, move @2 aborted, a node is lost"),
+    ];
+    for (middle, words) in cases {
+        let place = "03 07000000 0100000000000000 0300000000000000 0400000000000000";
+        let golden = format!("{place} {middle} 0200000000000000 0000");
+        let record: mover::Record = thaw(&golden);
+        assert_eq!(record.to_string(), format!("p7 at n1@3, {words}"));
+        freeze(&record, &golden);
+    }
+}
+
+fn thaw<T: Wire>(golden: &str) -> T {
+    T::decode(&mut Bytes::from(bytes(&golden.replace(' ', "")))).expect("it was written once")
 }
 
 #[test]
 fn the_binary_format_of_a_ring_is_stable() {
     let nodes = [Node::new(1).in_zone(7), Node::new(2).with_weight(2)];
     let ring = Ring::hashed(1).nodes(nodes).build().expect("the ring is valid");
-    let mut bytes = BytesMut::new();
-    ring.encode(&mut bytes);
-    let hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
-    assert_eq!(hex, GOLDEN.concat());
+    freeze(&ring, &GOLDEN.concat());
+
+    // One node with the token 9.
+    let golden = |source, checksum| {
+        let node = "00000001 0000000000000001 00000001 00";
+        format!("{} {source} {node} 00000001 0000000000000009 00000000 {checksum}", GOLDEN[0])
+    };
+    let given = Ring::with_tokens().tokens(Node::new(1), [9]).build().expect("the ring is valid");
+    freeze(&given, &golden("03 00000000 00000000 00", "8b142bd13e225c14"));
+    let allocated = golden("02 00000001 00000001 03", "d22de97a67103494");
+    let ring: Ring = thaw(&allocated);
+    assert!(ring.tokens().eq([(9, NodeId(1))]));
+    assert!(format!("{ring:?}").contains("Allocated { per_node: 1, weight_unit: 1, replicas: 3 }"));
+    freeze(&ring, &allocated);
+}
+
+#[cfg(feature = "serde")]
+#[test]
+fn the_serde_names_are_stable() {
+    use quorate_partitioning::{Assignment, Descriptor, Subscriber, TokenRange, Topic};
+    use serde::Serialize;
+    use serde::de::DeserializeOwned;
+
+    #[track_caller]
+    fn check<T: DeserializeOwned + Serialize>(golden: &str) {
+        let value: T = serde_json::from_str(golden).expect("it was written once");
+        assert_eq!(serde_json::to_string(&value).expect("it is JSON"), golden);
+    }
+    check::<Node>(r#"{"id":1,"weight":2,"zone":3}"#);
+    check::<TokenRange>(r#"{"start":1,"end":2}"#);
+    check::<Assignment>(r#"{"epoch":4,"lists":[[2,1],[3]]}"#);
+    check::<Topic>(r#"{"id":1,"partitions":2}"#);
+    check::<Subscriber>(concat!(
+        r#"{"id":1,"topics":[2],"#,
+        r#""claims":[{"partition":{"topic":2,"partition":3},"generation":4}]}"#,
+    ));
+    check::<Descriptor>(concat!(
+        r#"{"id":1,"range":{"start":[97],"end":[122]},"#,
+        r#""epoch":{"version":2,"replicas":3},"nodes":[5,4]}"#,
+    ));
 }
 
 /// The parts are described in `ring/wire.rs`: version, hash and check; source; nodes; points;
