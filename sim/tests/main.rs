@@ -2,6 +2,7 @@
 //! `cargo test -p quorate-sim MODULE::`.
 
 mod bandwidth;
+mod conformance;
 mod disk;
 mod exhaustive;
 mod kept;
