@@ -115,7 +115,9 @@ impl Pairs {
 mod tests {
     use std::collections::BTreeMap;
 
+    use quorate::values::{decode_value, encode_value};
     use serde::Serializer;
+    use serde::de::DeserializeOwned;
 
     use super::*;
 
@@ -137,5 +139,28 @@ mod tests {
         let delete = Operation::Delete { key: key.clone() };
         let changes = changes.into_iter().chain([delete]).map(Command::Change);
         quorate::assert_deterministic::<Pairs>([old.clone(), old].into_iter().chain(changes));
+    }
+
+    /// Nodes and clients of 0.1.0 have these names.
+    #[test]
+    fn commands_outcomes_states_and_the_query_keep_their_bytes() {
+        #[track_caller]
+        fn check<T: Serialize + DeserializeOwned + Send>(stored: &[u8]) {
+            assert_eq!(encode_value(&decode_value::<T>(stored).unwrap()).unwrap(), stored);
+        }
+        check::<Command>(b"\x81\xa6Change\x81\xa3Put\x82\xa3key\xc4\x01k\xa5value\xc4\x01v");
+        check::<Command>(b"\x81\xa6Change\x81\xa6Delete\x81\xa3key\xc4\x01k");
+        check::<Command>(
+            b"\x81\xa3Old\x83\xa6client\x07\xa6number\x01\xa9operation\x81\xa3Cas\x83\xa3key\
+              \xc4\x01k\xa3old\xc4\x01a\xa3new\xc4\x01b",
+        );
+        check::<Vec<Outcome>>(b"\x93\xa4Done\xa7Missing\x81\xa7Differs\xc4\x01v");
+        check::<Pairs>(b"\x81\xa6values\x81\xc4\x01k\xc4\x01v");
+        check::<Pairs>(
+            b"\x82\xa6values\x80\xa7clients\x83\xa7applied\x03\xa4last\x81\x07\x83\xa6number\
+              \x01\xa7outcome\xa4Done\xa2at\x02\xa5order\x81\x02\x07",
+        );
+        assert_eq!(Get::NAME, "get");
+        check::<Get>(b"\xc4\x01k");
     }
 }

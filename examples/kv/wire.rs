@@ -141,3 +141,49 @@ const STATUS_REFUSED: u16 = 4;
 const STATUS_UNKNOWN: u16 = 5;
 const STATUS_STATUS: u16 = 6;
 const STATUS_BUSY: u16 = 7;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_requests_of_older_clients_are_read() {
+        let key = || Bytes::from("k");
+        let change = |operation| Request::Change { client: 7, number: 8, operation };
+        let [seven, eight] = [7, 8].map(u64::to_le_bytes);
+        let head = [&seven[..], &eight, b"\x01\0\0\0k"].concat();
+        let cas = Operation::Cas { key: key(), old: "a".into(), new: "b".into() };
+        let cases: [(Request, &[&[u8]]); 8] = [
+            (
+                change(Operation::Put { key: key(), value: "v".into() }),
+                &[&[1], &head, b"\x01\0\0\0v"],
+            ),
+            (change(Operation::Delete { key: key() }), &[&[2], &head]),
+            (change(cas), &[&[3], &head, b"\x01\0\0\0a\x01\0\0\0b"]),
+            (Request::Get { key: key() }, &[b"\x04\x01\0\0\0k"]),
+            (Request::Status, &[&[5]]),
+            (Request::Join { node: 7, address: "a:1".to_owned() }, &[&[6], &seven, b"a:1"]),
+            (Request::Leave { node: 7, is_forced: false }, &[&[7], &seven]),
+            (Request::Leave { node: 7, is_forced: true }, &[&[8], &seven]),
+        ];
+        for (request, parts) in cases {
+            assert_eq!(Request::decode(parts.concat().into()), Some(request));
+        }
+    }
+
+    #[test]
+    fn the_responses_to_older_clients_keep_their_bytes() {
+        let cases = [
+            (Response::Done, 0, ""),
+            (Response::Value(Some("v".into())), 1, "\x01v"),
+            (Response::Differs(None), 2, "\0"),
+            (Response::Refused("why".to_owned()), 4, "why"),
+            (Response::Unknown("why".to_owned()), 5, "why"),
+            (Response::Status("{}".to_owned()), 6, "{}"),
+            (Response::Busy("why".to_owned()), 7, "why"),
+        ];
+        for (response, status, body) in cases {
+            assert_eq!(rpc::Response::from(response), rpc::Response { status, body: body.into() });
+        }
+    }
+}
