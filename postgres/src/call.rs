@@ -88,3 +88,14 @@ pub(crate) fn fingerprint(parts: &[&[u8]]) -> [u8; 32] {
 pub(crate) fn lock_number(parts: &[&[u8]]) -> i64 {
     i64::from_le_bytes(*fingerprint(parts).first_chunk().expect("a hash has 32 bytes"))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Replicas of different versions must wait for the same locks.
+    #[test]
+    fn the_number_of_a_lock_never_changes() {
+        assert_eq!(lock_number(&[b"migration", b"quorate"]), -554_243_390_528_169_527);
+    }
+}

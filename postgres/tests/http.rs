@@ -97,6 +97,29 @@ async fn a_repeat_gets_the_whole_response_and_another_request_422() {
     assert_eq!(app.send(post(key).header("user", "b"), ODD, status(200)).await.status(), 200);
 }
 
+/// With another hash of the caller, a repeat would run again after an upgrade.
+#[tokio::test]
+async fn a_stored_response_answers_a_repeat_and_a_new_one_has_the_same_hashes() {
+    let Some(lab) = Lab::new().await else { return };
+    let caller = r"\x76731ec881d7fcdd3643489c402681b233f95ea78aa4c9696d84ecc472c0b872";
+    let hash = r"\x39b083f2de08d35a0ced31aaf84e8e1e71aa7d457e7bc577051ebaf461e9ff99";
+    lab.run(&format!(
+        "insert into quorate.responses values
+         ('old', '{caller}', '{hash}', 201, '{{link}}', '{{next}}', 'stored', 'infinity')"
+    ))
+    .await;
+    let mut app = App::new(layer(&lab.database));
+    let request = |key: &str| post(key).uri("/a?b").header("user", "ada");
+    let repeat = app.send(request("old"), "tea", status(200)).await;
+    assert_eq!(repeat.status(), 201);
+    assert_eq!(repeat.headers()["link"], "next");
+    assert_eq!(to_bytes(repeat.into_body(), 100).await.unwrap(), "stored");
+
+    assert_eq!(app.send(request("new"), "tea", status(200)).await.status(), 200);
+    let columns = "select caller, fingerprint from quorate.responses where key = 'new'";
+    assert_eq!(lab.show(columns).await, format!("{caller}|{hash}"));
+}
+
 #[tokio::test]
 async fn a_concurrent_repeat_gets_409_until_the_first_request_has_ended() {
     let Some(lab) = Lab::new().await else { return };

@@ -2,6 +2,7 @@
 #![cfg(test)]
 
 mod cleanup;
+mod conformance;
 mod faults;
 mod guard;
 mod http;

@@ -1,0 +1,75 @@
+//! The rows of version 1 of the schema. Later versions must continue from them. `http.rs` has a
+//! stored response.
+
+use bytes::Bytes;
+use quorate_postgres::saga::{Outcome, SagaId};
+use quorate_postgres::{Call, migrations};
+use sha2::{Digest as _, Sha256};
+
+use crate::lab::{Lab, done, guard, soon};
+use crate::script::sagas;
+
+/// A change needs a further file, because existing databases never run this one again.
+#[test]
+fn the_first_migration_never_changes() {
+    let hash = Sha256::digest(&migrations("quorate").unwrap()[0]);
+    assert_eq!(
+        format!("{:x}", Bytes::copy_from_slice(&hash)),
+        "3a1b7f454d7a217568b4947561a873054a44e19b6e4cc9cce7063a3f1cc712d7"
+    );
+}
+
+#[tokio::test]
+async fn a_stored_key_answers_a_repeat_and_a_new_one_has_the_same_hash() {
+    let Some(lab) = Lab::new().await else { return };
+    let hash = r"\xe5849bf8b94b545e77406dac9b91150585fbb72984a973c11de64a27eef8a5f1";
+    lab.run(&format!(
+        "insert into quorate.keys (key, is_barrier, state, fingerprint, answer, expires_at)
+         values ('old', false, 1, '{hash}', 'stored', 'infinity')"
+    ))
+    .await;
+    for (key, answer) in [("old", "stored"), ("new", "ran")] {
+        let call = Call::new(key, "tea");
+        assert_eq!(guard(&lab.database, &call, done("ran")).await.unwrap(), done(answer));
+    }
+    let columns = "select state, fingerprint from quorate.keys where key = 'new'";
+    assert_eq!(lab.show(columns).await, format!("1|{hash}"));
+}
+
+/// The open saga has booked its flight, and has tried its card once.
+#[tokio::test]
+async fn stored_sagas_continue_and_a_new_one_has_the_same_definition() {
+    let Some(lab) = Lab::new().await else { return };
+    let id = "340282366920938463463374607431768211455";
+    let definition = r"\x33497afb4413f9c25f8c4a5b3d8dabdd";
+    lab.run(&format!(
+        r"insert into quorate.sagas (id, name, input, outcome, output, expires_at) values
+            ({id}, 'trip', 'input', null, null, null),
+            (1, 'trip', '', 'done', 'paid', 'infinity'),
+            (2, 'trip', '', 'undone', 'no', 'infinity'),
+            (3, 'trip', '', 'abandoned', '', 'infinity');
+          insert into quorate.saga_changes values ({id}, 0, '\x0101000003796573');
+          insert into quorate.saga_queue (id, definition, change_count, bytes, encoded_attempts)
+            values ({id}, '{definition}', 1, 13, '\x01010100000004646f776e')"
+    ))
+    .await;
+    let (sagas, mut steps) = sagas(&lab.database, |_| {}).await;
+    let card = steps.expect(&format!("{id} step card attempt=2")).await;
+    assert_eq!(card.argument.output_of("flight").unwrap(), "yes");
+    card.answer(done("ok"));
+    let outcomes = [
+        (u128::MAX, Outcome::Done("ok".into())),
+        (1, Outcome::Done("paid".into())),
+        (2, Outcome::Undone("no".into())),
+        (3, Outcome::Parked),
+    ];
+    for (id, outcome) in outcomes {
+        assert_eq!(soon(sagas.outcome(SagaId(id))).await.unwrap(), outcome);
+    }
+
+    lab.submit(&sagas, [4]).await;
+    steps.expect("4 step flight attempt=1").await.answer(done("yes"));
+    let stored = "select definition, change from quorate.saga_queue, quorate.saga_changes
+                  where id = 4 and saga = 4";
+    lab.until(stored, &format!(r"{definition}|\x0101000003796573")).await;
+}
