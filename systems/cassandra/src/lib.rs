@@ -5,6 +5,8 @@ mod call;
 mod catalog;
 pub mod client;
 mod clock;
+#[cfg(test)]
+mod conformance;
 mod connection;
 mod cql;
 mod demo;

@@ -1,4 +1,6 @@
 //! MessagePack, the form of the schema, of calls between nodes, and of paging states.
+//!
+//! Fields have positions and no names, so their order is the format. `conformance.rs` fixes it.
 
 use bytes::Bytes;
 use serde::Serialize;

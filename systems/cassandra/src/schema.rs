@@ -11,10 +11,12 @@ mod table_id;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use bytes::Bytes;
+use quorate_core::DecodeError;
 use serde::{Deserialize, Serialize};
 
 use crate::error::{Error, Result, invalid};
-use crate::packed::pack;
+use crate::packed::{pack, unpack};
 
 pub(crate) use replication::{DATA_CENTER, Replication};
 pub(crate) use table::{Column, Layout, Options, Place, TTL_SECONDS_MAX, Table};
@@ -65,6 +67,15 @@ pub(crate) struct Notice {
 }
 
 impl Schema {
+    /// Reads the result of [`to_stored`](Self::to_stored).
+    pub(crate) fn from_stored(bytes: &[u8]) -> Result<Self, DecodeError> {
+        let corrupt = DecodeError::Mismatch { field: "schema" };
+        match bytes.split_first().ok_or(corrupt)? {
+            (&VERSION, packed) => unpack(packed).ok_or(corrupt),
+            (&found, _) => Err(DecodeError::UnknownKind { field: "version of the schema", found }),
+        }
+    }
+
     /// Returns whether the change had an effect.
     pub(crate) fn apply(&mut self, change: &Change, witnesses: usize) -> Result<bool> {
         let Notice { is_created, keyspace: name, table } = change.notice();
@@ -112,6 +123,11 @@ impl Schema {
                 }
             }
         }
+    }
+
+    /// Returns the version in one byte, and the packed schema.
+    pub(crate) fn to_stored(&self) -> Bytes {
+        [&[VERSION][..], &pack(self)].concat().into()
     }
 
     /// Returns whether this schema has the table, or a change that has replaced it.
@@ -190,3 +206,5 @@ pub(crate) fn unknown_keyspace(name: &str) -> Error {
 pub(crate) fn unknown_table(name: &str) -> Error {
     invalid(format!("unconfigured table {name}"))
 }
+
+const VERSION: u8 = 1;

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::join_all;
-use quorate_core::{DecodeError, NodeId};
+use quorate_core::NodeId;
 use quorate_replication::Copies;
 use tokio::time::{Instant, sleep};
 
@@ -18,7 +18,7 @@ use crate::call::{Answer, Call, Miss, Outcome};
 use crate::catalog::Catalog;
 use crate::error::{Result, Shortfall, check_limit};
 use crate::level::Level;
-use crate::packed::{pack, unpack};
+use crate::packed::pack;
 use crate::protocol::Event;
 use crate::ring::StoreId;
 use crate::schema::{Change, Schema};
@@ -143,7 +143,7 @@ impl Node {
         let writing = self.schema_replica().update(SCHEMA_KEY.into(), copies, move |siblings| {
             let mut merged = merge_siblings(siblings)?;
             merged.merge(schema.clone());
-            Ok(Some(pack(&merged)))
+            Ok(Some(merged.to_stored()))
         });
         writing.await
     }
@@ -182,7 +182,7 @@ impl Node {
 fn merge_siblings(siblings: &[Bytes]) -> Outcome<Schema> {
     let mut schema = Schema::default();
     for sibling in siblings {
-        schema.merge(unpack(sibling).ok_or(DecodeError::Mismatch { field: "schema" })?);
+        schema.merge(Schema::from_stored(sibling)?);
     }
     Ok(schema)
 }
