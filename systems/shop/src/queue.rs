@@ -75,3 +75,16 @@ impl Observed for Member {
 
 /// A leader that is cut off never answers.
 const STATS_WITHIN: Duration = Duration::from_millis(300);
+
+#[cfg(test)]
+mod tests {
+    use quorate::values::{decode_value, encode_value};
+
+    use super::*;
+
+    #[test]
+    fn a_job_keeps_its_bytes() {
+        let stored = b"\x82\xa5order\x07\xabtraceparent\xa1t";
+        assert_eq!(encode_value(&decode_value::<Job>(stored).unwrap()).unwrap(), stored[..]);
+    }
+}

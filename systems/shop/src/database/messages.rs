@@ -1,4 +1,4 @@
-//! The calls to a replica of the database.
+//! The calls to a replica of the database. Fields have no names, so their order is the format.
 
 use std::time::Duration;
 
@@ -96,3 +96,52 @@ pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Option<T> {
 
 /// An answer that is not marked as stale reflects all writes that are older than this.
 pub(crate) const STALE_AFTER: Duration = Duration::from_millis(1500);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn requests_keep_their_bytes() {
+        let write = Request::Write(Command::Round { token: 1, number: 2 });
+        check(&write, b"\x81\xa5Write\x81\xa5Round\x92\x01\x02");
+        let queries: [(Query, &[u8]); 6] = [
+            (Query::Product(1), b"\x81\xa7Product\x01"),
+            (Query::PriceChanges, b"\xacPriceChanges"),
+            (Query::Order(1), b"\x81\xa5Order\x01"),
+            (Query::Overdue { age: Duration::new(1, 2) }, b"\x81\xa7Overdue\x91\x92\x01\x02"),
+            (Query::Recent, b"\xa6Recent"),
+            (Query::Audit, b"\xa5Audit"),
+        ];
+        for (query, stored) in queries {
+            let read = Request::Read { after: Index(7), query };
+            check(&read, &[b"\x81\xa4Read\x92\x07", stored].concat());
+        }
+    }
+
+    #[test]
+    fn replies_keep_their_bytes() {
+        let written = Written { index: Index(7), outcome: Ok(Outcome::Placed { number: 1 }) };
+        let answer = Answer::Products(vec![Product { id: 1, price: 2, version: Index(3) }]);
+        let read = Read { as_of: AsOf { index: Index(4), written_at: WallTime(5) }, answer };
+        let replies: [(Reply, &[u8]); 5] = [
+            (Reply::Written(written), b"\x81\xa7Written\x92\x07\x81\xa2Ok\x81\xa6Placed\x91\x01"),
+            (
+                Reply::Read(read),
+                b"\x81\xa4Read\x92\x92\x04\x05\x81\xa8Products\x91\x93\x01\x02\x03",
+            ),
+            (Reply::NotPrimary(NodeId(2)), b"\x81\xaaNotPrimary\x02"),
+            (Reply::Unavailable("why".to_owned()), b"\x81\xabUnavailable\xa3why"),
+            (Reply::Invalid, b"\xa7Invalid"),
+        ];
+        for (reply, stored) in replies {
+            check(&reply, stored);
+        }
+    }
+
+    #[track_caller]
+    fn check<T: Serialize + DeserializeOwned>(value: &T, stored: &[u8]) {
+        assert_eq!(encode(value), stored);
+        assert_eq!(encode(&decode::<T>(stored).unwrap()), stored);
+    }
+}

@@ -9,6 +9,7 @@ use crate::clock::WallTime;
 
 /// Stored as the version 1 in one byte, and then as MessagePack with the names of all fields.
 #[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
+#[serde(deny_unknown_fields)]
 pub(crate) struct Entry {
     /// By the clock of the primary.
     pub(crate) written_at: WallTime,
@@ -16,6 +17,7 @@ pub(crate) struct Entry {
 }
 
 #[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
+#[serde(deny_unknown_fields)]
 pub(crate) enum Command {
     /// Keeps the log moving, so that an idle replica can tell that it is up to date.
     Heartbeat,
@@ -40,6 +42,7 @@ pub(crate) enum Command {
 }
 
 #[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
+#[serde(deny_unknown_fields)]
 pub(crate) struct NewOrder {
     /// The idempotency key, among those of this customer.
     pub(crate) key: String,

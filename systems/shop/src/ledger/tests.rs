@@ -233,6 +233,18 @@ fn the_audit_finds_each_kind_of_damage() {
 }
 
 #[test]
+fn an_entry_with_an_unknown_field_is_refused() {
+    let entries: [&[u8]; 2] = [
+        b"\x01\x83\xaawritten_at\x07\xa7command\xa9Heartbeat\xa3new\x01",
+        b"\x01\x82\xaawritten_at\x07\xa7command\x81\xa5Round\x83\xa5token\x01\xa6number\
+          \x02\xa3new\x03",
+    ];
+    for stored in entries {
+        assert!(Entry::decode(stored).is_err());
+    }
+}
+
+#[test]
 fn entries_of_version_1_keep_their_bytes() {
     let note = "n".to_owned();
     let placed = NewOrder { note, traceparent: Some("t".to_owned()), ..order("k", 1, 2) };

@@ -107,3 +107,21 @@ pub(super) fn initial() -> [Route<usize>; 1] {
 
 pub(crate) const STABLE: &str = "stable";
 pub(crate) const CANARY: &str = "canary";
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::{RECOMMENDATIONS_FLAG, RECOMMENDER_ROUTES, SHOP_ROUTES};
+
+    #[test]
+    fn stored_settings_keep_their_keys_and_names() {
+        assert_eq!([SHOP_ROUTES, RECOMMENDER_ROUTES], ["routes/shop", "routes/recommender"]);
+        assert_eq!(RECOMMENDATIONS_FLAG, "flags/recommendations");
+        let stored = concat!(
+            r#"[{"headers":{"a":"b"},"weights":{"stable":1},"sticky_by":"c","#,
+            r#""delay_ms":2,"delay_percent":3,"abort_percent":4}]"#,
+        );
+        let rules: Vec<Rule> = serde_json::from_str(stored).unwrap();
+        assert_eq!(serde_json::to_string(&rules).unwrap(), stored);
+    }
+}
