@@ -179,7 +179,8 @@ fn systems(changes: &Changes) -> Vec<Step> {
         let has_changed_crate = crates.iter().any(|dir| changes.concern(dir, ""));
         let directory = format!("systems/{}", name.trim_start_matches("mini-"));
         if concerns_all || has_changed_crate || changes.concern(&directory, "") {
-            steps.push(Step::new(format!("test {place} -p {name}")));
+            // Alone, the shared crate would be built once more, with other features.
+            steps.push(Step::new(format!("test {place} -p quorate-systems -p {name}")));
         } else {
             println!("{name}: not tested, because it has not changed");
         }

@@ -1,5 +1,7 @@
 //! The state that Raft replicates: brokers, topics, roles, producer ids, and groups.
 
+#[cfg(test)]
+mod conformance;
 mod groups;
 mod roster;
 mod settings;

@@ -157,3 +157,69 @@ const VERSION: u8 = 1;
 
 /// As in PostgreSQL.
 const KEY_COLUMNS_MAX: usize = 32;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_definition_keeps_its_bytes() {
+        let stored = [
+            &b"\x01\x07\x02t\x06"[..],
+            b"\x02a\x14\x00\x01\x00",
+            b"\x02b\x93\x08\x09\x01\x00",
+            b"\x02c\x10\x00\x00\x05true",
+            b"\x02d\x92\x08\x03\x00\x00",
+            b"\x02e\xda\x08\x00\x00\x00",
+            b"\x02f\x17\x00\x00\x00",
+            b"\x02\x01\x00",
+        ];
+        assert_eq!(table().encode(), stored.concat());
+        assert_eq!(Table::decode(&stored.concat()).unwrap(), table());
+    }
+
+    #[test]
+    fn a_row_keeps_its_key_and_its_value() {
+        let row = [
+            Value::Integer(-2),
+            Value::text("k"),
+            Value::Bool(true),
+            Value::text("x  "),
+            Value::Timestamp(-100),
+            Value::Null,
+        ];
+        let key = b"\x03\0\0\0\x07k\0\x7f\xff\xff\xff\xff\xff\xff\xfe";
+        let value = b"\x03\x02x\xc8\x01\x00";
+        assert_eq!(table().key_of(&row).unwrap(), key[..]);
+        assert_eq!(table().encode_row(&row).unwrap(), value);
+        assert_eq!(table().decode_row(key, value).unwrap(), row);
+    }
+
+    #[test]
+    fn the_other_keys_keep_their_bytes() {
+        assert_eq!(key::LAST_ID, [0]);
+        assert_eq!(key::definition("t"), "\x01t");
+        assert_eq!(key::dropped(258), [2, 0, 0, 1, 2]);
+        assert_eq!(key::dropped_id(&[2, 0, 0, 1, 2]), Some(258));
+    }
+
+    fn table() -> Table {
+        let column = |name: &str, data_type| ColumnDefinition {
+            name: name.to_owned(),
+            data_type,
+            is_required: false,
+            default: None,
+        };
+        let columns = vec![
+            column("a", DataType::Bigint),
+            column("b", DataType::Varchar(Some(9))),
+            ColumnDefinition { default: Some("true".to_owned()), ..column("c", DataType::Bool) },
+            column("d", DataType::Char(Some(3))),
+            column("e", DataType::Timestamp),
+            column("f", DataType::Integer),
+        ];
+        let mut table = Table { id: 7, name: "t".to_owned(), columns, key: Vec::new() };
+        table.set_key(&["b".to_owned(), "a".to_owned()]).unwrap();
+        table
+    }
+}

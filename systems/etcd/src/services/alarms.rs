@@ -95,3 +95,24 @@ fn note(member: u64, store_bytes: Option<u64>) -> Command {
 const PREFIX: &str = "nospace/";
 
 const ALARMS_MAX: usize = 64;
+
+#[cfg(test)]
+mod tests {
+    use quorate::StateMachine as _;
+
+    use super::*;
+
+    #[test]
+    fn the_notes_in_the_store_keep_their_names_and_bytes() {
+        let value = Some(b"\0\0\0\0\0\0\x01\x02"[..].into());
+        let stored = Command::SetNote { name: "nospace/7".to_owned(), value };
+        assert_eq!(note(7, Some(258)), stored);
+        let mut store = Store::default();
+        store.apply(stored).unwrap();
+        let [Alarm { member: 7, store_bytes: 258 }] = all(&store)[..] else { panic!("no alarm") };
+
+        // The value of this note is a `Member` of etcd's protocol.
+        let removal = Command::SetNote { name: "member/7".to_owned(), value: None };
+        assert_eq!(crate::services::members::forget(quorate::NodeId(7)), removal);
+    }
+}

@@ -98,3 +98,36 @@ const HEADER_BYTES: usize = 41;
 const BATCH: u8 = 1;
 const CHECKPOINT: u8 = 2;
 const BARRIER: u8 = 3;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn entries_keep_their_bytes() {
+        // A batch of two records, at the offset 7 and in the leader epoch 3.
+        let batch = [&[0, 0, 0, 0, 0, 0, 0, 7, 0, 0, 0, 49, 0, 0, 0, 3, 2][..], &[0; 43], &[2]];
+        let cases = [
+            (1, 7, Content::Batch(Batch::new(batch.concat().into()).unwrap()), batch.concat()),
+            (2, 9, Content::Checkpoint("table".into()), b"table".to_vec()),
+            (3, 9, Content::Barrier, Vec::new()),
+        ];
+        for (kind, offset, content, rest) in cases {
+            let mark = Mark {
+                index: Index(20),
+                offset,
+                end_offset: 9,
+                total_bytes: 10,
+                greatest_time: 11,
+                appended_at: 12,
+                resume_at: Index(13),
+            };
+            let numbers = [9, 10, 11, 12, 13].map(u64::to_be_bytes).concat();
+            let stored = Bytes::from([vec![kind], numbers, rest].concat());
+            assert_eq!(Entry { mark, content }.encode(3), stored);
+            let read = Entry::decode(mark.index, stored.clone()).unwrap();
+            assert_eq!(read.mark, mark);
+            assert_eq!(read.encode(3), stored);
+        }
+    }
+}

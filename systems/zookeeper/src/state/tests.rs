@@ -5,7 +5,7 @@ use std::time::{Duration, UNIX_EPOCH};
 use bytes::Bytes;
 use quorate::{StateMachine as _, assert_deterministic};
 
-use super::{Claim, Command, ConnectionId, Holder, Job, State, Task};
+use super::{Claim, Command, ConnectionId, Effects, Holder, Job, State, Task};
 use crate::acl::Identities;
 use crate::client::{create, delete, set};
 use crate::path::Path;
@@ -62,6 +62,20 @@ fn version_1_of_the_commands_and_of_the_state_is_read() {
     let commands: Vec<Command> = rmp_serde::from_slice(COMMANDS).unwrap();
     assert_eq!(commands, story());
     assert_eq!(rmp_serde::from_slice::<State>(STATE).unwrap(), state_after(commands));
+}
+
+#[test]
+fn version_1_of_the_commands_and_of_the_state_is_written() {
+    assert_eq!(rmp_serde::to_vec_named(&story()).unwrap(), COMMANDS);
+    assert_eq!(rmp_serde::to_vec_named(&state_after(story())).unwrap(), STATE);
+}
+
+/// Snapshots have the last answers.
+#[test]
+fn an_answer_keeps_its_names() {
+    let stored = b"\x83\xa4zxid\x07\xa6packed\xc4\x01p\xa4acls\x91\xc4\x01a";
+    let effects: Effects = rmp_serde::from_slice(stored).unwrap();
+    assert_eq!(rmp_serde::to_vec_named(&effects).unwrap(), stored);
 }
 
 #[test]

@@ -39,3 +39,16 @@ pub(crate) fn open(mut file: impl Read + Seek) -> io::Result<impl Read> {
 }
 
 const DIGEST_BYTES: u64 = 32;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_end_of_the_file_keeps_its_bytes() {
+        let stored = [&[0; 498][..], &[0, 0, 0, 0, 0, 0, 0, 6]].concat();
+        assert_eq!(padding(6), stored);
+        let file = [&b"backup"[..], &stored, &[0xaa; 32]].concat();
+        assert_eq!(io::read_to_string(open(io::Cursor::new(file)).unwrap()).unwrap(), "backup");
+    }
+}
