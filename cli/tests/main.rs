@@ -4,6 +4,7 @@
 
 mod backups;
 mod certs;
+mod conformance;
 mod members;
 #[expect(unreachable_pub, reason = "the file belongs to a library")]
 #[path = "../../examples/kv/ports.rs"]
