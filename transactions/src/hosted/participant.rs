@@ -267,7 +267,6 @@ impl<R: Resource> Application<Ledger<R>> for Waiting {
                     Event::Mixed(id, _) => id,
                     Event::Orphaned { id, .. } | Event::LostVote { id, .. } => id,
                 };
-                event;
                 if self.incidents.len() < INCIDENTS_MAX || self.incidents.contains_key(&id) {
                     self.incidents.insert(id, event);
                 }
