@@ -100,3 +100,25 @@ fn has_foreign_data(directory: &Path) -> io::Result<bool> {
     }
     Ok(false)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_files_keep_their_format() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path();
+        // The second call reads the files of the first one.
+        let peers = [(); 2].map(|()| {
+            claim(path, "2 nodes of mini-etcd").unwrap();
+            lasting_peers(path, 2).unwrap()
+        });
+        assert_eq!(peers[0], peers[1]);
+        assert_eq!(fs::read_to_string(path.join("SYSTEM")).unwrap(), "2 nodes of mini-etcd\n");
+        assert_eq!(fs::read_to_string(path.join("PEERS")).unwrap(), peers[0].join("\n") + "\n");
+
+        fs::write(path.join("PEERS"), "127.0.0.1:1\n127.0.0.1:2\n").unwrap();
+        assert_eq!(lasting_peers(path, 2).unwrap(), ["127.0.0.1:1", "127.0.0.1:2"]);
+    }
+}
