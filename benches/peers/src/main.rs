@@ -22,6 +22,7 @@
 #[cfg(any(feature = "libraries", feature = "shards"))]
 mod adapters;
 mod check;
+mod children;
 #[cfg(feature = "libraries")]
 mod clocks;
 #[cfg(feature = "libraries")]

@@ -2,15 +2,16 @@
 
 use std::env;
 use std::io::{self, BufRead as _, BufReader, Write as _};
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 
 use tempfile::TempDir;
 
+use crate::children::Children;
 use crate::node::cluster::{FOLDER, free_addresses};
 
 /// Members that answer each line with their role. They are killed when this value is dropped.
 pub struct Processes {
-    children: Vec<Child>,
+    children: Children,
     leader: usize,
     directory: TempDir,
 }
@@ -19,8 +20,8 @@ impl Processes {
     /// Starts this program three times, with `child ARGUMENTS.. ID ADDRESSES DIRECTORY`.
     pub fn start(arguments: &[&str]) -> io::Result<Self> {
         let directory = tempfile::tempdir_in(FOLDER)?;
-        let mut processes = Self { children: Vec::new(), leader: 0, directory };
-        let addresses = free_addresses(3)?.join(",");
+        let mut processes = Self { children: Children::default(), leader: 0, directory };
+        let addresses = free_addresses(3).join(",");
         for id in ["1", "2", "3"] {
             let mut command = Command::new(env::current_exe()?);
             command.arg("child").args(arguments).args([id, &addresses]);
@@ -51,14 +52,5 @@ impl Processes {
     /// Returns the index of the member that last answered `leader`, or 0.
     pub const fn leader(&self) -> usize {
         self.leader
-    }
-}
-
-impl Drop for Processes {
-    fn drop(&mut self) {
-        for child in &mut self.children {
-            _ = child.kill();
-            _ = child.wait();
-        }
     }
 }

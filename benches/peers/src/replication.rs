@@ -48,7 +48,7 @@ struct Load {
 fn row(load: Load, rounds: usize) -> Row {
     let name = format!("append {} B with `All`, depth {}", load.bytes, load.depth);
     eprintln!("replication: {name}");
-    let peer = Peer { name: "our Raft", version: "0.1.0", target: load.has_target.then_some(AIM) };
+    let peer = Peer { name: "our Raft", version: "0.1.1", target: load.has_target.then_some(AIM) };
     let mut our_messages = 0;
     let mut their_messages = 0;
     let ours = || {

@@ -7,6 +7,8 @@ use std::io;
 use std::process::Command;
 use std::time::Instant;
 
+use crate::rounds::turns;
+
 /// The results of a family, or of a part of it.
 #[derive(Debug, Default)]
 pub struct Results {
@@ -171,13 +173,11 @@ pub fn in_turns(
 ) -> (f64, f64) {
     let mut our_times = Vec::new();
     let mut their_times = Vec::new();
-    for round in 0..rounds {
-        if round % 2 == 0 {
+    for side in turns(rounds, 2) {
+        if side == 0 {
             our_times.push(ours());
-            their_times.push(theirs());
         } else {
             their_times.push(theirs());
-            our_times.push(ours());
         }
     }
     (median(our_times), median(their_times))

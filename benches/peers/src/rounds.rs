@@ -4,6 +4,11 @@ use std::io;
 
 use crate::report::median;
 
+/// Returns the order in which `sides` are measured. Each round begins with another one.
+pub fn turns(rounds: usize, sides: usize) -> impl Iterator<Item = usize> {
+    (0..rounds).flat_map(move |round| (0..sides).map(move |turn| (round + turn) % sides))
+}
+
 /// Measures each side once in each round. Every other round begins with the peer. A side that is
 /// `None` gets no samples.
 pub fn in_turns<S, T>(
@@ -12,11 +17,9 @@ pub fn in_turns<S, T>(
     mut measure: impl FnMut(&mut S) -> io::Result<T>,
 ) -> io::Result<[Vec<T>; 2]> {
     let mut samples = [Vec::new(), Vec::new()];
-    for round in 0..rounds {
-        for index in [round % 2, 1 - round % 2] {
-            if let Some(side) = &mut sides[index] {
-                samples[index].push(measure(side)?);
-            }
+    for index in turns(rounds, 2) {
+        if let Some(side) = &mut sides[index] {
+            samples[index].push(measure(side)?);
         }
     }
     Ok(samples)

@@ -20,6 +20,7 @@ use tempfile::TempDir;
 
 use crate::node::cluster::FOLDER;
 use crate::report::{Peer, Results, Row, median};
+use crate::rounds::turns;
 
 /// Runs all rows.
 pub fn run(is_quick: bool) -> io::Result<Results> {
@@ -41,11 +42,8 @@ fn alternate<S, T>(
     measure: impl Fn(&S) -> Outcome<T>,
 ) -> io::Result<Vec<Vec<T>>> {
     let mut samples: Vec<Vec<T>> = sides.iter().map(|_| Vec::new()).collect();
-    for round in 0..rounds {
-        for turn in 0..sides.len() {
-            let side = (round + turn) % sides.len();
-            samples[side].push(measure(&sides[side]).map_err(io::Error::other)?);
-        }
+    for side in turns(rounds, sides.len()) {
+        samples[side].push(measure(&sides[side]).map_err(io::Error::other)?);
     }
     Ok(samples)
 }

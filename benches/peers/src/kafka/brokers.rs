@@ -2,19 +2,20 @@
 
 use std::io::{self, BufRead as _, BufReader};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 
 use tempfile::TempDir;
 
 use super::TOPIC;
 use super::connection::Connection;
+use crate::children::Children;
 use crate::node::build;
 use crate::node::cluster::{FOLDER, free_addresses, numbered, patiently};
 
 /// Brokers on the loopback interface. Dropping kills them, and removes their data.
 pub struct Brokers {
     pub addresses: Vec<String>,
-    processes: Vec<Child>,
+    processes: Children,
     directory: TempDir,
 }
 
@@ -22,7 +23,7 @@ impl Brokers {
     /// Starts one process for each replica, and waits until all partitions have leaders.
     pub fn ours(program: &Path, replicas: usize, partitions: usize) -> io::Result<Self> {
         let mut brokers = Self::new()?;
-        let mut peers = free_addresses(2 * replicas)?;
+        let mut peers = free_addresses(2 * replicas);
         brokers.addresses = peers.split_off(replicas);
         for (id, address) in (1..).zip(&brokers.addresses) {
             let mut command = Command::new(program);
@@ -65,17 +66,7 @@ impl Brokers {
 
     fn new() -> io::Result<Self> {
         let directory = tempfile::tempdir_in(FOLDER)?;
-        Ok(Self { addresses: Vec::new(), processes: Vec::new(), directory })
-    }
-}
-
-impl Drop for Brokers {
-    fn drop(&mut self) {
-        for process in &mut self.processes {
-            // Both calls fail only if the process is gone already.
-            _ = process.kill();
-            _ = process.wait();
-        }
+        Ok(Self { addresses: Vec::new(), processes: Children::default(), directory })
     }
 }
 

@@ -3,16 +3,17 @@
 use std::env;
 use std::fs;
 use std::io::{self, Read as _};
-use std::net::{Ipv4Addr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
+use quorate_test_server::free_port;
 use tempfile::TempDir;
 
 use super::etcd;
 use super::secured::Secured;
+use crate::children::Children;
 use crate::zookeeper::jvm::{Jvm, Ports};
 
 /// The program of the members and their clients.
@@ -51,7 +52,7 @@ pub struct Cost {
 /// Running members. They are killed when this value is dropped.
 pub struct Cluster<'a> {
     pub program: &'a Program,
-    members: Vec<Child>,
+    members: Children,
     /// The addresses for clients.
     clients: Vec<String>,
     /// The addresses for other members.
@@ -78,10 +79,10 @@ impl<'a> Cluster<'a> {
     pub fn new(program: &'a Program) -> io::Result<Self> {
         fs::create_dir_all(FOLDER)?;
         let folder = tempfile::tempdir_in(FOLDER)?;
-        let mut peers = free_addresses(9)?;
+        let mut peers = free_addresses(9);
         let elections = peers.split_off(6);
         let clients = peers.split_off(3);
-        Ok(Self { program, members: Vec::new(), clients, peers, elections, folder })
+        Ok(Self { program, members: Children::default(), clients, peers, elections, folder })
     }
 
     /// Starts the members with additional `flags`, and does not wait for them.
@@ -98,12 +99,7 @@ impl<'a> Cluster<'a> {
 
     /// Kills all members with `SIGKILL`, and keeps their files.
     pub fn kill(&mut self) {
-        for member in &mut self.members {
-            _ = member.kill();
-        }
-        for mut member in self.members.drain(..) {
-            _ = member.wait();
-        }
+        self.members.kill();
     }
 
     /// Runs clients until they have made all operations.
@@ -172,7 +168,7 @@ impl<'a> Cluster<'a> {
 
     /// Fails if the process of a member has ended.
     pub fn check_running(&self) -> io::Result<()> {
-        for (node, member) in (1..).zip(&self.members) {
+        for (node, member) in (1..).zip(self.members.iter()) {
             if state(member)? == 'Z' {
                 return Err(io::Error::other(format!("member {node} has exited")));
             }
@@ -281,23 +277,15 @@ impl<'a> Cluster<'a> {
     }
 }
 
-impl Drop for Cluster<'_> {
-    fn drop(&mut self) {
-        self.kill();
-    }
-}
-
 /// Returns the value of `--peers`, with ids from 1.
 pub fn numbered(peers: &[String]) -> String {
     let all = (1..).zip(peers).map(|(node, peer)| format!("{node}={peer}"));
     all.collect::<Vec<_>>().join(",")
 }
 
-/// Returns addresses on this machine that were free a moment ago.
-pub fn free_addresses(count: usize) -> io::Result<Vec<String>> {
-    let listen = |_| TcpListener::bind((Ipv4Addr::LOCALHOST, 0));
-    let sockets = (0..count).map(listen).collect::<io::Result<Vec<_>>>()?;
-    sockets.iter().map(|it| Ok(it.local_addr()?.to_string())).collect()
+/// Returns free addresses on loopback, which no connection takes while their server is down.
+pub fn free_addresses(count: usize) -> Vec<String> {
+    (0..count).map(|_| format!("127.0.0.1:{}", free_port())).collect()
 }
 
 /// Repeats `attempt` while servers start.

@@ -24,7 +24,7 @@ pub fn run(is_quick: bool) -> io::Result<Results> {
                 family: "replication",
                 row: format!("**{name} {}**", placement.name()),
                 peer: "our `Node`",
-                version: "0.1.0",
+                version: "0.1.1",
                 unit: "us",
                 ours: median(ours.iter().map(|times| times[index]).collect()),
                 peer_value: median(theirs.iter().map(|times| times[index]).collect()),

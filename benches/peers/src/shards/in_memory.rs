@@ -41,7 +41,7 @@ enum Side {
 }
 
 fn configs(directory: &Path) -> io::Result<[Config; 3]> {
-    let peers: Vec<_> = (1..).map(NodeId).zip(free_addresses(3)?).collect();
+    let peers: Vec<_> = (1..).map(NodeId).zip(free_addresses(3)).collect();
     let config = |id: u64| Config::new(NodeId(id), directory.join(id.to_string()), peers.clone());
     Ok([1, 2, 3].map(config))
 }

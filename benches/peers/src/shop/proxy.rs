@@ -26,7 +26,7 @@ pub fn run(is_quick: bool) -> io::Result<Results> {
     let version = haproxy_version()?;
     let program = super::program()?;
     let directory = tempfile::tempdir()?;
-    let backends = free_addresses(BACKENDS)?;
+    let backends = free_addresses(BACKENDS);
     let _backend = start_backend(&backends)?;
     let ours = Proxy::ours(&program, &backends)?;
     let theirs = Proxy::theirs(directory.path(), &backends)?;
@@ -54,7 +54,7 @@ impl Proxy {
     }
 
     fn theirs(directory: &Path, backends: &[String]) -> io::Result<Self> {
-        let address = free_addresses(1)?.remove(0);
+        let address = free_addresses(1).remove(0);
         let mut configuration = format!("{CONFIGURATION}  bind {address}\n");
         for (index, backend) in backends.iter().enumerate() {
             configuration += &format!("  server backend-{index} {backend}\n");

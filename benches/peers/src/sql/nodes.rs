@@ -1,7 +1,7 @@
 //! Starts the processes of `mini-sql`.
 
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::time::Duration;
 use std::{io, thread};
 
@@ -9,13 +9,14 @@ use quorate_test_server::{Server, free_port};
 use tempfile::TempDir;
 
 use super::database::Database;
+use crate::children::Children;
 use crate::node::build;
 use crate::node::cluster::{free_addresses, numbered, patiently};
 
 /// Nodes on the loopback interface. Dropping kills them, and removes their data.
 pub struct Nodes {
     ports: Vec<u16>,
-    processes: Vec<Child>,
+    processes: Children,
     directory: TempDir,
 }
 
@@ -24,8 +25,8 @@ impl Nodes {
     pub fn start(program: &Path, count: usize) -> io::Result<Self> {
         // PostgreSQL has its files in the temporary directory too.
         let directory = tempfile::tempdir()?;
-        let mut nodes = Self { ports: Vec::new(), processes: Vec::new(), directory };
-        let peers = numbered(&free_addresses(count)?);
+        let mut nodes = Self { ports: Vec::new(), processes: Children::default(), directory };
+        let peers = numbered(&free_addresses(count));
         for id in 1..=count {
             let port = free_port();
             let mut command = Command::new(program);
@@ -53,16 +54,6 @@ impl Nodes {
             }
             ranges = latest;
             thread::sleep(QUIET_TIME);
-        }
-    }
-}
-
-impl Drop for Nodes {
-    fn drop(&mut self) {
-        for process in &mut self.processes {
-            // Both calls fail only if the process is gone already.
-            _ = process.kill();
-            _ = process.wait();
         }
     }
 }
