@@ -60,11 +60,11 @@ impl Series {
 impl Resource {
     /// Returns the growth that is no leak, in a run of `seconds`.
     const fn tolerance(self, early: u64, seconds: usize) -> u64 {
-        // Logs fill and empty in cycles of some minutes. A third of a short run may have only the
-        // low or the high part of a cycle.
+        // A third of a short run has only some of the faults, and a part of the cycle in which a
+        // log fills and empties.
         let is_short = seconds < LONG_RUN_SECONDS;
         match self {
-            // A `Node` holds its log in memory until its next snapshot, which is due after 40 MiB.
+            // The first faults raise the peaks of the buffers.
             Self::Memory if is_short => early / 10 + 48 * MIB,
             // The allocator keeps some of the freed pages.
             Self::Memory => early / 10 + 12 * MIB,

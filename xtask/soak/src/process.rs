@@ -15,6 +15,9 @@ impl Process {
     pub(crate) fn start(arguments: &[&dyn AsRef<OsStr>], errors: Stdio) -> io::Result<Self> {
         let mut command = Command::new(env::current_exe()?);
         command.args(arguments).env(PARENT, std::process::id().to_string());
+        // Each arena of glibc keeps its own peak. With one for each thread, resident memory creeps
+        // up for a long time without any leak.
+        command.env("MALLOC_ARENA_MAX", "1");
         command.stdin(Stdio::null()).stderr(errors).spawn().map(Self)
     }
 
