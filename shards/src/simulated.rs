@@ -192,6 +192,12 @@ impl<S: Machine> Core<S> {
         self.state.last_space
     }
 
+    /// Returns the number of copies for which this node keeps a view of its store.
+    #[must_use]
+    pub fn exports(&self) -> usize {
+        self.state.export_count()
+    }
+
     pub fn ranges(&self) -> impl Iterator<Item = RangeInfo> {
         self.relay.directory.ranges.values().map(Listing::info)
     }

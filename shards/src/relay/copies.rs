@@ -2,11 +2,12 @@
 //! those of `Node`.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use quorate::parts::{CopyMessage, Fetch};
 use quorate_consensus::LogId;
 use quorate_consensus::groups::ReplicaId;
-use quorate_consensus::raft::{Body, Message};
+use quorate_consensus::raft::{Body, Message, PeerState, Role};
 use quorate_core::Instant;
 
 use super::Relay;
@@ -24,6 +25,7 @@ pub(super) struct Copies {
 #[derive(Clone, Copy, Debug)]
 struct Export {
     replica: u32,
+    receiver: ReplicaId,
     asked_at: Instant,
 }
 
@@ -43,7 +45,7 @@ impl Relay {
             return true;
         }
         // A former leader can finish its copy, as long as it answers.
-        let patience = 2 * self.setup.config.election_timeout.end;
+        let patience = self.short_patience();
         if let Some((fetch, _)) = self.copies.fetches.get(&number)
             && fetch.source != from.member()
             && fetch.is_stalled(self.now, patience)
@@ -69,7 +71,8 @@ impl Relay {
         match message {
             CopyMessage::Request(request) => {
                 if exports.len() < EXPORTS_MAX || exports.contains_key(&request.copy) {
-                    exports.insert(request.copy, Export { replica: number, asked_at: self.now });
+                    let export = Export { replica: number, receiver: from, asked_at: self.now };
+                    exports.insert(request.copy, export);
                     self.give(Work::Export { number, to: from, request });
                 }
             }
@@ -117,7 +120,7 @@ impl Relay {
             self.continue_fetch(number);
         }
         for (copy, export) in self.copies.exports.clone() {
-            if self.has_stalled(export.asked_at) {
+            if self.has_stalled(export.asked_at) || self.is_abandoned(export) {
                 self.end_export(copy);
             }
         }
@@ -149,6 +152,31 @@ impl Relay {
         if self.copies.exports.remove(&copy).is_some() {
             self.give(Work::EndExport { copy });
         }
+    }
+
+    /// Returns whether the receiver has stopped asking, and needs the copy no more. After a crash
+    /// it sends no `Done`, and the store grows with each write while the export keeps its view.
+    fn is_abandoned(&self, export: Export) -> bool {
+        if self.now < export.asked_at + self.short_patience() {
+            return false;
+        }
+        let mut exports = self.copies.exports.values();
+        if exports.any(|it| it.receiver == export.receiver && it.asked_at > export.asked_at) {
+            return true;
+        }
+        let Some(raft) = self.raft(export.replica) else { return true };
+        let status = raft.status();
+        if status.role != Role::Leader {
+            // The receiver turns to the next leader: see `admit`.
+            return status.leader.is_some();
+        }
+        let receiver = raft.peers().find(|peer| peer.node == export.receiver.member());
+        !receiver.is_some_and(|peer| matches!(peer.state, PeerState::Snapshot(_)))
+    }
+
+    /// The time without progress after which a copy gives way to another one.
+    fn short_patience(&self) -> Duration {
+        2 * self.setup.config.election_timeout.end
     }
 
     fn has_stalled(&self, since: Instant) -> bool {

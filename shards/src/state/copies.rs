@@ -87,6 +87,10 @@ impl<S: Machine> State<S> {
         self.may_have_garbage |= self.imports.remove(&number).is_some();
     }
 
+    pub(crate) fn export_count(&self) -> usize {
+        self.exports.len()
+    }
+
     fn write_fields(&mut self, import: &mut Import) -> Result<(), ImportError> {
         while let Some(field) = take_field(&mut import.unread)? {
             if import.head.is_none() {

@@ -115,6 +115,27 @@ fn a_copy_from_a_dead_node_gives_way_to_one_from_the_next_leader() {
 }
 
 #[test]
+fn a_copy_is_released_soon_after_its_receiver_has_begun_another_one() {
+    let mut scene = begin_copy();
+    assert_eq!(scene.core(2).exports(), 1);
+    scene.crash(4);
+    scene.restart(4);
+    // A copy without progress would end by itself only after 18 s.
+    scene.run_for(8000);
+    assert_eq!(scene.core(2).exports(), 0);
+}
+
+#[test]
+fn a_former_leader_soon_releases_the_copy_of_a_dead_receiver() {
+    let mut scene = begin_copy();
+    scene.crash(4);
+    scene.transfer(RANGE, 1);
+    assert_eq!(scene.core(2).exports(), 1);
+    scene.run_for(5000);
+    assert_eq!(scene.core(2).exports(), 0);
+}
+
+#[test]
 fn a_silent_node_loses_its_replicas() {
     let mut scene = with_spare_node(cluster_of(Layout::hashed(1)), 0);
     scene.crash(3);

@@ -97,10 +97,15 @@ impl Scene {
 
     /// Makes the founder `node` the leader of a group in which all replicas have `number`.
     pub(super) fn elect(&mut self, number: u32, node: u32) {
-        let leader = (1..=3).find(|node| self.leads(*node, number)).unwrap();
-        if leader == node {
-            return;
+        if !self.leads(node, number) {
+            self.transfer(number, node);
+            self.run_to_rest();
         }
+    }
+
+    /// Returns as soon as `node` leads.
+    pub(super) fn transfer(&mut self, number: u32, node: u32) {
+        let leader = (1..=3).find(|node| self.leads(*node, number)).unwrap();
         let target = ReplicaId { node, number }.member();
         let transfer = |it: &mut quorate_sim::Node<Cluster>| {
             let now = it.now();
@@ -109,7 +114,6 @@ impl Scene {
         };
         self.world.with(id(leader), transfer).unwrap();
         self.run_until(|scene| scene.leads(node, number));
-        self.run_to_rest();
     }
 
     /// Passes an encoded note to `node`, as if `from` had sent it.
