@@ -81,7 +81,7 @@ async fn show(
     for RangeInfo { id, keys, nodes, .. } in ranges {
         let marks =
             [1, 2, 3, 4, 5].map(|node| if nodes.contains(&NodeId(node)) { " x" } else { " ." });
-        println!("  {id:5}  {:9}  {}", String::from_utf8_lossy(&keys.start), marks.join(" "));
+        println!("  {:5}  {:9}  {}", id.0, String::from_utf8_lossy(&keys.start), marks.join(" "));
     }
     println!();
     Ok(())

@@ -128,6 +128,18 @@ impl KeyRange {
         Self { start: start.into(), end: Some(end.into()) }
     }
 
+    /// Makes the range of the keys that begin with `prefix`. With an empty one, these are all keys.
+    pub fn prefix(prefix: impl Into<Bytes>) -> Self {
+        let start = prefix.into();
+        // Bytes of 0xff cannot be raised. If there are no others, the range has no end.
+        let end = start.iter().rposition(|byte| *byte < u8::MAX).map(|last| {
+            let mut end = start[..=last].to_vec();
+            end[last] += 1;
+            Bytes::from(end)
+        });
+        Self { start, end }
+    }
+
     /// Returns whether the range contains `key`.
     #[must_use]
     pub fn contains(&self, key: &[u8]) -> bool {

@@ -273,7 +273,7 @@ pub enum StopError {
         reason: String,
     },
     /// `apply` has panicked. Correct the program, and start it again: it continues with this entry.
-    /// If it panics on every node, [`skip_entry`](crate::skip_entry) is the alternative.
+    /// If it panics on every `Node`, [`skip_entry`](crate::skip_entry) is the alternative.
     #[error("applying entry {index} has panicked: {message}")]
     Panicked {
         /// The entry.
@@ -282,7 +282,7 @@ pub enum StopError {
         message: String,
     },
     /// The cluster has removed this node.
-    #[error("the cluster has removed this node: to undo this, `add` it before its next start")]
+    #[error("the cluster has removed this node: `add` it again; a sharded one needs a new id")]
     Removed,
     /// [`recover_alone`](crate::recover_alone) has replaced the cluster of this node. Every further
     /// start ends in the same way. Empty the directory, and add the node to the new cluster. If

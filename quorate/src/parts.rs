@@ -15,6 +15,7 @@ pub use crate::client::{decode_answer, encode_request, read_bytes, settle_echoes
 pub use crate::directory::{check_sharded, write_sharded};
 pub use crate::disk::{Buffered, Export, horizon_of, take_field};
 pub use crate::machine::KeyError;
+pub use crate::program::program;
 pub use crate::relay::{CopyMessage, Fetch, Piece, PieceRequest};
 pub use crate::service::admit_command;
 pub use crate::start::{blocking, log_config, random, time_since_1970};

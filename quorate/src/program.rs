@@ -10,7 +10,9 @@ use crate::start::random;
 
 /// Returns [`Config::program`], or a hash of the executable and of the name of the state. The first
 /// call reads the executable.
-pub(crate) fn program<S>(config: &Config) -> u64 {
+#[doc(hidden)]
+#[must_use]
+pub fn program<S>(config: &Config) -> u64 {
     static EXECUTABLE: OnceLock<u64> = OnceLock::new();
     config.program.unwrap_or_else(|| {
         // An unknown program must differ from all others, so that its commands get trials.

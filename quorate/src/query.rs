@@ -9,7 +9,8 @@ use crate::machine::Machine;
 ///
 /// A closure cannot cross the network, so a query is a value with a name. Each node that should
 /// answer it calls [`Node::serve`](crate::Node::serve). A query is stored nowhere, so new ones need
-/// no care in an upgrade: a client tries the nodes until one knows the name.
+/// no care in an upgrade: a client tries the nodes until one knows the name. With shards, the
+/// leader of each range must know it.
 ///
 /// # Examples
 ///

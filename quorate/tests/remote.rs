@@ -96,6 +96,21 @@ async fn a_query_finds_the_node_that_serves_it_and_may_panic() {
     stop_all(&nodes).await;
 }
 
+#[tokio::test]
+async fn a_query_waits_for_a_node_that_has_not_called_serve_yet() {
+    let site = Site::new();
+    let node = site.serve(site.config_among(1, &[1])).await;
+    let mut config = site.client_config(&[1]);
+    config.timeout = Duration::from_secs(3600);
+    let client = Client::<Words>::new(config).expect("the address is valid");
+    client.write("tea".to_owned()).await.expect("there is a leader");
+    let (first, ()) = tokio::join!(ends(client.read(First)), async {
+        tokio::time::sleep(Duration::from_millis(200)).await;
+        node.serve::<First>();
+    });
+    assert_eq!(first, Ok("tea".to_owned()));
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_query_waits_for_the_only_node_that_serves_it() {
     let site = Site::new();

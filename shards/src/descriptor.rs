@@ -1,11 +1,9 @@
 //! The keys and the members of a range.
 
-use std::fmt;
-
 use bytes::Bytes;
 use quorate_consensus::groups::ReplicaId;
 use quorate_consensus::{Membership, NodeId};
-use quorate_partitioning::KeyRange;
+use quorate_partitioning::{KeyRange, RangeId};
 
 use crate::form::record;
 
@@ -13,7 +11,7 @@ use crate::form::record;
 #[derive(Clone, Debug, Eq, PartialEq)]
 #[non_exhaustive]
 pub struct RangeInfo {
-    /// The id of the range.
+    /// The id of the range. The lower half of a split keeps it.
     pub id: RangeId,
     /// Its keys. In a hashed layout, the bounds are hashes of 8 bytes.
     pub keys: KeyRange,
@@ -22,10 +20,6 @@ pub struct RangeInfo {
     /// Whether the range splits, or moves a replica.
     pub is_changing: bool,
 }
-
-/// Names a range. The lower half of a split keeps its id.
-#[derive(Clone, Copy, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
-pub struct RangeId(pub u32);
 
 /// The first key of a range never changes, and identifies the range in messages.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
@@ -84,11 +78,5 @@ impl Descriptor {
 
     pub(crate) const fn is_empty(&self) -> bool {
         self.epoch == 0
-    }
-}
-
-impl fmt::Display for RangeId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.fmt(f)
     }
 }

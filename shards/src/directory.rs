@@ -9,8 +9,9 @@ use std::ops::Bound;
 use bytes::Bytes;
 use imbl::{OrdMap, OrdSet};
 use quorate_consensus::groups::ReplicaId;
+use quorate_partitioning::RangeId;
 
-use crate::descriptor::{Descriptor, RangeId, RangeInfo};
+use crate::descriptor::{Descriptor, RangeInfo};
 use crate::form::{choice, record};
 use crate::identity::{FOUNDING_NUMBER, Genesis};
 use crate::layout::Layout;
@@ -200,7 +201,7 @@ impl Listing {
         let mut nodes = Vec::from_iter(voters.iter().map(|voter| voter.home()));
         nodes.sort_unstable();
         RangeInfo {
-            id: RangeId(*id),
+            id: RangeId((*id).into()),
             keys: keys.clone(),
             nodes,
             is_changing: self.operation.is_some(),

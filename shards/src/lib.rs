@@ -20,9 +20,9 @@ mod state;
 pub mod transactions;
 
 pub use client::Client;
-pub use descriptor::{RangeId, RangeInfo};
+pub use descriptor::RangeInfo;
 pub use layout::Layout;
 pub use page::Page;
 pub use quorate::{self, Bytes, Certainty, ClientConfig, ClientError, Config, NodeId, StartError};
-pub use quorate_partitioning::KeyRange;
+pub use quorate_partitioning::{KeyRange, RangeId};
 pub use shards::Shards;

@@ -29,6 +29,8 @@ pub struct Message {
     pub(crate) time: u64,
     /// The number of ranges that the sender leads.
     pub(crate) leads: u64,
+    /// The program of the sender, as in [`quorate::Config::program`].
+    pub(crate) program: u64,
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -108,7 +110,7 @@ pub(crate) struct Order {
     pub(crate) operation: Operation,
 }
 
-record!(Message { body, cluster, number, time, leads });
+record!(Message { body, cluster, number, time, leads, program });
 choice!(Body {
     1 => Groups { message },
     2 => Notes { notes },

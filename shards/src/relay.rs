@@ -210,6 +210,7 @@ impl Relay {
             number: self.directory_number(),
             time: self.time(),
             leads: self.leading.len() as u64,
+            program: self.setup.program(),
         };
         Output::Send { to, message }
     }

@@ -46,6 +46,45 @@ fn a_client_passes_over_a_node_that_has_not_joined() {
 }
 
 #[test]
+fn the_status_names_each_node_that_an_upgrade_has_not_reached() {
+    run(async {
+        let mut cluster = Cluster::new(3, Layout::hashed(1)).await;
+        for (node, old) in [(1, &[2, 3][..]), (2, &[3]), (3, &[])] {
+            cluster.stop(node).await;
+            let mut config = cluster.config(node);
+            config.program = Some(2);
+            cluster.start_with(config).await.unwrap();
+            let old = Vec::from_iter(old.iter().copied().map(NodeId));
+            while cluster.nodes[&1].status().await.unwrap().other_programs != old {
+                pause().await;
+            }
+        }
+    });
+}
+
+#[test]
+fn the_members_name_the_other_layout_of_a_new_node() {
+    run(async {
+        let mut cluster = Cluster::new(1, Layout::hashed(1)).await;
+        cluster.layout = Layout::ordered();
+        cluster.start(2).await.unwrap();
+        let member = &cluster.nodes[&1];
+        let warned = async {
+            let is_about_layout = |it: &String| it.starts_with("n2 has") && it.contains("layout");
+            while !member.status().await.unwrap().warnings.iter().any(is_about_layout) {
+                pause().await;
+            }
+        };
+        tokio::select! {
+            added = member.add(NodeId(2), cluster.config(2).peers[&NodeId(2)].clone()) => {
+                panic!("{added:?}");
+            }
+            () = warned => {}
+        }
+    });
+}
+
+#[test]
 fn the_address_of_a_running_member_is_refused() {
     run(async {
         let cluster = Cluster::new(1, Layout::hashed(1)).await;

@@ -246,3 +246,19 @@ pub(crate) fn routes((max_routes, changes): (usize, Vec<(Change, u8, usize)>)) {
         }
     }
 }
+
+#[test]
+fn a_range_of_a_prefix_has_exactly_the_keys_that_begin_with_it() {
+    let bytes = [0, 1, 0xfe, 0xff];
+    let mut keys = vec![Vec::new()];
+    for length in 0..3 {
+        let shorter = Vec::from_iter(keys.iter().filter(|key| key.len() == length).cloned());
+        keys.extend(shorter.iter().flat_map(|key| bytes.map(|byte| [&key[..], &[byte]].concat())));
+    }
+    for prefix in &keys {
+        let range = KeyRange::prefix(prefix.clone());
+        for key in &keys {
+            assert_eq!(range.contains(key), key.starts_with(prefix), "{prefix:?} {key:?}");
+        }
+    }
+}

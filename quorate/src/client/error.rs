@@ -67,7 +67,8 @@ pub enum ClientError {
         /// The age of one of them, or [`Duration::MAX`] if it is unknown.
         age: Duration,
     },
-    /// No node that has answered knows this query. Call [`Node::serve`](crate::Node::serve) for it.
+    /// No node that has answered within a tenth of the timeout knows this query. Call
+    /// [`Node::serve`](crate::Node::serve) for it.
     #[error(
         "no node serves the query `{name}`, or reads its fields: check the addresses, and call \
          `serve` at each node"

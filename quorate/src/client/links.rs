@@ -101,6 +101,7 @@ impl Links {
         let mut within = self.first_limit();
         let mut tried = vec![false; self.links.len()];
         let mut may_succeed_soon = false;
+        let mut served_by: Option<Instant> = None;
         let mut known: Option<ClientError> = None;
         loop {
             let target = match kind {
@@ -145,6 +146,11 @@ impl Links {
             tried[target] = true;
             // This node may serve the request after an election, whatever the other ones say.
             may_succeed_soon |= matches!(error, ClientError::NoLeader | ClientError::Full);
+            if matches!(error, ClientError::UnknownQuery { .. }) {
+                // A node opens its port a moment before its program calls `serve`.
+                let served_by = *served_by.get_or_insert(now() + self.reserve());
+                may_succeed_soon |= now() < served_by;
+            }
             let error = match known.take() {
                 Some(earlier) => earlier.or_later(error),
                 None => error,

@@ -4,11 +4,12 @@ use std::fmt::Debug;
 
 use quorate::parts::{decode_result, encode_result};
 use quorate::{ClientError, NodeId};
+use quorate_partitioning::RangeId;
 
 use super::*;
 use crate::client::{COMMAND_PREFIX, QUERY_NAME};
 use crate::command::{Command, SPAN_PREFIX, SpanCommand, Write};
-use crate::descriptor::{Descriptor, RangeId, RangeInfo};
+use crate::descriptor::{Descriptor, RangeInfo};
 use crate::directory::{Edit, Listing, Member, Move, Operation, Row, Stage};
 use crate::identity::{Founder, Genesis, Identity};
 use crate::layout::Layout;
@@ -151,15 +152,15 @@ fn layouts_keep_their_format_and_their_places() {
 
 #[test]
 fn frames_keep_their_format() {
-    let frame = |body| Message { body, cluster: 90, number: 3, time: 100, leads: 7 };
+    let frame = |body| Message { body, cluster: 90, number: 3, time: 100, leads: 7, program: 5 };
     let notes = Body::Notes { notes: vec![Note::Where { key: "k".into() }] };
-    check(&frame(notes), &[&[2, 1, 7, 1, b'k'], &[90, 3, 100, 7]]);
+    check(&frame(notes), &[&[2, 1, 7, 1, b'k'], &[90, 3, 100, 7, 5]]);
 
     // A frame of Raft groups without letters, from a node whose disk fails.
     let empty: &[u8] = &[1, 0, 42, 0, 0, 0, 0, 0, 0, 0, 0];
     let message = groups::Message::from_bytes(empty.into()).unwrap();
     assert_eq!(message.to_string(), "DiskFails");
-    check(&frame(Body::Groups { message }), &[&[1], empty, &[90, 3, 100, 7]]);
+    check(&frame(Body::Groups { message }), &[&[1], empty, &[90, 3, 100, 7, 5]]);
 }
 
 #[test]

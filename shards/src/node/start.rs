@@ -87,7 +87,8 @@ pub(crate) async fn start<S: Machine>(
     Ok((shell.run(Remote(Arc::new(node)), (host, log), ended, close), queries))
 }
 
-fn open<S: Machine>(setup: Setup, store: impl Store) -> Result<Opened<S>, StartError> {
+fn open<S: Machine>(mut setup: Setup, store: impl Store) -> Result<Opened<S>, StartError> {
+    setup.config.program = Some(parts::program::<S>(&setup.config));
     let config = &setup.config;
     parts::check_sharded(config)?;
     let mut log = parts::log_config();

@@ -24,7 +24,8 @@ pub(super) struct Joining {
     pub(super) hellos: BTreeMap<u32, Hello>,
     /// The members of a cluster that have called.
     pub(super) callers: BTreeSet<u32>,
-    pub(super) other_layout: Option<(u32, Layout)>,
+    /// The nodes whose last greeting or invitation had another layout.
+    pub(super) other_layouts: BTreeMap<u32, Layout>,
     invited: Option<u32>,
     has_seen_cluster: bool,
     is_adopting: bool,
@@ -81,13 +82,14 @@ impl Relay {
         }
         let Body::Notes { notes } = message.body else { return };
         for note in notes {
+            if let Note::Hello { hello: Hello { layout, .. } } | Note::Invite { layout, .. } = note
+            {
+                self.note_layout(from, layout);
+            }
             match note {
                 Note::Hello { hello } if !is_empty => self.answer_hello(from, hello),
                 Note::Hello { hello: Hello { layout, .. } } | Note::Invite { layout, .. }
-                    if layout != self.setup.layout =>
-                {
-                    self.joining.other_layout = Some((from, layout));
-                }
+                    if layout != self.setup.layout => {}
                 Note::Hello { hello } if self.setup.founders.contains(&from) => {
                     self.joining.hellos.insert(from, hello);
                 }
@@ -104,6 +106,16 @@ impl Relay {
     pub(super) fn set_identity(&mut self, identity: Identity) {
         self.duties.push_back(Duty::Identify { cluster: identity.cluster, name: identity.name });
         self.identity = Some(identity);
+        self.joining.other_layouts.clear();
+    }
+
+    fn note_layout(&mut self, node: u32, layout: Layout) {
+        let others = &mut self.joining.other_layouts;
+        if layout == self.setup.layout {
+            others.remove(&node);
+        } else if others.len() < NODES_MAX {
+            others.insert(node, layout);
+        }
     }
 
     fn handle_welcome(&mut self, from: u32, identity: Identity) {

@@ -19,6 +19,7 @@ pub(super) struct Peer {
     current_at: Instant,
     number: u32,
     leads: u64,
+    program: u64,
 }
 
 impl Relay {
@@ -40,12 +41,13 @@ impl Relay {
 
     pub(super) fn note_peer(&mut self, node: u32, message: &Message) {
         self.raise_time(message.time);
-        let Message { number, leads, .. } = *message;
+        let Message { number, leads, program, .. } = *message;
         let is_former = self.directory.members.get(&node).is_some_and(|it| number < it.number);
         let known = self.peers.get(&node).map(|peer| peer.current_at);
         let current_at = if is_former { known.unwrap_or(self.started_at) } else { self.now };
         if known.is_some() || self.peers.len() < PEERS_MAX {
-            self.peers.insert(node, Peer { heard_at: self.now, current_at, number, leads });
+            self.peers
+                .insert(node, Peer { heard_at: self.now, current_at, number, leads, program });
         }
     }
 
@@ -115,6 +117,11 @@ impl Relay {
             .replicas()
             .chain(voters)
             .any(|id| id.node == node && self.directory.is_lost(id))
+    }
+
+    /// Returns whether the last frame of `node` came from another program than this one.
+    pub(super) fn has_other_program(&self, node: u32) -> bool {
+        self.peers.get(&node).is_some_and(|peer| peer.program != self.setup.program())
     }
 
     /// Returns whether frames of `node` arrive, even if its disk fails.

@@ -90,6 +90,11 @@ impl Setup {
         Ok(setup)
     }
 
+    /// Returns the program that the start has found. Simulations have none.
+    pub(super) fn program(&self) -> u64 {
+        self.config.program.unwrap_or(0)
+    }
+
     pub(super) fn raft(&self, number: u32) -> raft::Config {
         let mut config = raft_config(&self.config);
         config.id = ReplicaId { node: self.node, number }.member();

@@ -42,6 +42,17 @@ impl Relay {
             if !self.is_working(id) {
                 status.peer_problems.push(peer_problem(node, Reason::Silent));
             }
+            if self.has_other_program(id) {
+                status.other_programs.push(node);
+            }
+        }
+        for (&node, layout) in &self.joining.other_layouts {
+            // A node that is no member does not concern a cluster.
+            if self.identity.is_none() || status.addresses.contains_key(&NodeId(node.into())) {
+                status
+                    .warnings
+                    .push(format!("n{node} has {layout}: give all nodes the same layout"));
+            }
         }
         let mut stuck = self.directory.ranges.values().filter(|range| !self.has_quorum(range));
         if let Some(first) = stuck.next() {
@@ -100,9 +111,6 @@ impl Relay {
     }
 
     fn explain_wait(&self, status: &mut Status) {
-        if let Some((node, layout)) = self.joining.other_layout {
-            status.warnings.push(format!("n{node} has {layout}: give all nodes the same layout"));
-        }
         for &node in self.setup.config.peers.keys().filter(|node| **node != self.setup.config.node)
         {
             let Some(id) = narrow(node).ok().filter(|id| !self.joining.callers.contains(id)) else {

@@ -94,7 +94,9 @@ pub(super) fn is_at_rest(world: &World<Cluster>) -> Result<(), String> {
         let core = &node.core;
         let fail = |what| Err(format!("{} {what}", node.id));
         let listed = BTreeMap::from_iter(
-            core.ranges().filter(|it| it.nodes.contains(&node.id)).map(|it| (it.id.0, it.keys)),
+            core.ranges()
+                .filter(|it| it.nodes.contains(&node.id))
+                .map(|it| (u32::try_from(it.id.0).unwrap(), it.keys)),
         );
         let held = BTreeMap::from_iter(
             core.replicas().filter(|it| it.range != 1).map(|it| (it.range, it.keys)),

@@ -225,8 +225,6 @@ impl Worker {
 fn ending_of(result: Result<Reading, ClientError>) -> Outcome<Ending> {
     match result {
         Ok(reading) => Ok(Ending::Answered(reading)),
-        // A node opens its port a moment before its program calls `serve`.
-        Err(ClientError::UnknownQuery { .. }) => Ok(Ending::Failed),
         Err(error) if error.is_permanent() => Err(format!("a client has failed: {error}").into()),
         Err(error) if error.is_definite() => Ok(Ending::Failed),
         Err(_) => Ok(Ending::Unknown),

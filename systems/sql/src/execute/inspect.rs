@@ -55,7 +55,7 @@ pub(crate) async fn show_ranges(
     let mut rows = ResultSet::new(range_fields(), formats, &transaction.node.memory);
     for range in ranges(&transaction.node).await? {
         rows.push(&[
-            Value::Integer(range.id.0.into()),
+            Value::Integer(range.id.0.cast_signed()),
             describe(&range.keys.start),
             range.keys.end.as_ref().map_or(Value::Null, describe),
             Value::text(nodes(&range)),
@@ -119,7 +119,7 @@ fn places(table: &Table, spans: &[Span], ranges: &[RangeInfo]) -> Vec<String> {
             Span::Range(keys) => range.keys.overlaps(keys),
         };
         for range in ranges.iter().filter(holds_span) {
-            lines.push(format!("    range {} on nodes {}", range.id, nodes(range)));
+            lines.push(format!("    range {} on nodes {}", range.id.0, nodes(range)));
         }
     }
     match spans.len() {
