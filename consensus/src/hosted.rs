@@ -24,7 +24,7 @@ use crate::paxos::{self, Failed, Refused, State};
 /// The voters are the [peers](Config::peers). Their addresses may change, but not their ids. A
 /// request needs a majority of them. A node with an empty directory first needs all of them, both
 /// in a new register and after the loss of its disk. Never restore a directory from a copy: the
-/// node would forget its promises.
+/// node would forget its promises. For the same reason, its peers reject a former directory.
 pub struct Register<T> {
     running: Running<paxos::Register, Waiting>,
     value: PhantomData<fn() -> T>,
@@ -85,6 +85,7 @@ impl<T: Serialize + DeserializeOwned + Send> Register<T> {
         }
         let protocol = config.name_with_peers("register");
         let running = Running::start(config, &protocol, move |boot| {
+            boot.reject_former_directories()?;
             let voters = Majority::new(boot.config.peers.keys().copied())?;
             let core = paxos::Register::new(settings, voters, boot.records, boot.seed, boot.now)?;
             Ok((core, Waiting::default()))

@@ -33,6 +33,28 @@ async fn one_owner_stays_after_a_restart_and_a_lost_disk() {
 }
 
 #[tokio::test]
+async fn a_former_directory_gives_no_majority() {
+    let site = Site::new();
+    let mut nodes = join_all([1, 2, 3].map(|id| start(&site, id))).await;
+    nodes[1].write(1).await.unwrap();
+    nodes[1].stop().await;
+    let mut mistyped = site.config(2, &[1, 2, 3]);
+    mistyped.data.set_extension("mistyped");
+    let patient = |it: &mut quorate_consensus::paxos::Config| it.timeout = Duration::from_secs(80);
+    nodes[1] = Register::start_with(mistyped, patient).await.unwrap();
+    nodes[1].write(2).await.unwrap();
+    nodes.pop().unwrap().stop().await;
+    nodes[1].write(3).await.unwrap();
+    drop(nodes);
+
+    // Together, these two would read the value 2.
+    let [_former, third] = [start(&site, 2).await, start(&site, 3).await];
+    until(async || third.status().to_string().contains("n2: it has a former directory")).await;
+    let _first = start(&site, 1).await;
+    assert_eq!(third.read().await.unwrap().value, Some(3));
+}
+
+#[tokio::test]
 async fn concurrent_increments_are_all_counted() {
     let site = Site::new();
     let nodes = join_all([1, 2, 3].map(|id| start(&site, id))).await;

@@ -10,7 +10,7 @@ use quorate_core::{Instant, NodeId};
 use quorate_transport::tcp::Tcp;
 
 use crate::gate::{PeerGate, Peers};
-use crate::pins::{Pin, Pins};
+use crate::pins::{self, Pin, Pins, Succession};
 use crate::thread::wall_millis;
 use crate::{Config, StartError, Status, directory};
 
@@ -51,15 +51,36 @@ impl<R> Boot<R> {
     ///
     /// [`StartError::Open`] if that file cannot be read or written.
     pub fn pin_directories(&self) -> Result<(), StartError> {
+        self.pin(Succession::ByConsent)
+    }
+
+    /// Makes this node reject the former directory of a peer that has come with a later one. Call
+    /// it at all nodes of a core that refills an emptied directory: the former one lacks all that
+    /// the peer has promised since. The wall clock of the peer orders its directories.
+    ///
+    /// # Errors
+    ///
+    /// As for [`pin_directories`](Self::pin_directories).
+    pub fn reject_former_directories(&self) -> Result<(), StartError> {
+        self.pin(Succession::ByAge)
+    }
+
+    fn pin(&self, succession: Succession) -> Result<(), StartError> {
         let config = &self.config;
+        let failed = || directory::failed(config);
+        let is_new = !config.data.join(pins::FILE).try_exists().map_err(failed())?;
         let mut new = Pin { number: self.seed, accepted_at_millis: 0 };
         if config.accept_lost_records {
             directory::accept_loss(config, &self.environment)?;
+        }
+        if config.accept_lost_records || (is_new && succession == Succession::ByAge) {
             new.accepted_at_millis = wall_millis();
         }
-        let pins = Pins::read(&config.data, config.node, new).map_err(directory::failed(config))?;
-        pins.save(&config.data).map_err(directory::failed(config))?;
-        self.environment.gate.peers.lock().pins = Some(pins);
+        let pins = Pins::read(&config.data, config.node, new).map_err(failed())?;
+        pins.save(&config.data).map_err(failed())?;
+        let mut peers = self.environment.gate.peers.lock();
+        peers.pins = Some(pins);
+        peers.succession = succession;
         Ok(())
     }
 }

@@ -19,7 +19,7 @@ use parking_lot::Mutex;
 use quorate_core::{Bytes, BytesMut, NodeId, SplitMix64};
 use quorate_transport::tcp::Gate;
 
-use crate::pins::{Pin, Pins};
+use crate::pins::{Pin, Pins, Succession};
 
 #[derive(Debug)]
 pub(crate) struct PeerGate {
@@ -37,6 +37,7 @@ pub(crate) struct Peers {
     pub(crate) removed: BTreeSet<NodeId>,
     /// `None` if a peer may have any directory.
     pub(crate) pins: Option<Pins>,
+    pub(crate) succession: Succession,
     /// The newest rejection comes first, because the transport cuts long credentials.
     rejected: VecDeque<u64>,
     /// The peers whose last hello has rejected this node.
@@ -110,10 +111,11 @@ impl Gate for PeerGate {
             }
             return false;
         }
+        let is_by_age = peers.succession == Succession::ByAge;
         let has_right_directory = peers.pins.as_mut().is_none_or(|pins| pins.admit(peer, pin));
         if !has_right_directory {
             peers.reject(peer, pin);
-            peers.explain(peer, OTHER_DIRECTORY);
+            peers.explain(peer, if is_by_age { FORMER_DIRECTORY } else { OTHER_DIRECTORY });
             return false;
         }
         if rejects_this_node {
@@ -122,7 +124,8 @@ impl Gate for PeerGate {
             // This node was added again, which a peer that is down cannot confirm.
             peers.rejecting.clear();
         }
-        peers.explain(peer, if rejects_this_node { REJECTS } else { CLOSED });
+        let rejection = if is_by_age { REJECTS_AS_FORMER } else { REJECTS };
+        peers.explain(peer, if rejects_this_node { rejection } else { CLOSED });
         !rejects_this_node
     }
 
@@ -140,6 +143,11 @@ const CLOSED: &str = "it has closed the connection: this node may not be among i
 const REJECTS: &str = "it rejects this node, which was removed or has another directory";
 const OTHER_DIRECTORY: &str = "it has another directory than before: start it on the former one, \
                                or once with `accept_lost_records`";
+
+const FORMER_DIRECTORY: &str = "it has a former directory, or one of the two is from another \
+                                cluster: start the node that most peers reject on an empty one";
+const REJECTS_AS_FORMER: &str = "it rejects this directory as a former one: if most peers do, start \
+                                 this node on an empty one";
 
 /// About so many fit into a hello with short names.
 const REJECTED_MAX: usize = 16;

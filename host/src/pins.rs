@@ -3,7 +3,7 @@
 //! The file `PEERS` has a line for each node, including this one, with three decimal numbers:
 //!
 //! ```text
-//! id | number of its directory | time of its last accepted loss in ms since 1970, or 0
+//! id | number of its directory | time at which it was accepted in ms since 1970, or 0
 //! ```
 
 use std::collections::BTreeMap;
@@ -24,8 +24,18 @@ pub(crate) struct Pins {
 pub(crate) struct Pin {
     /// Drawn at random for each new log.
     pub(crate) number: u64,
-    /// A directory replaces another one only if an operator has accepted it later.
+    /// A directory replaces another one only if it was accepted later: see [`Succession`].
     pub(crate) accepted_at_millis: u64,
+}
+
+/// When a new directory of a node replaces its former one.
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+pub(crate) enum Succession {
+    /// Once an operator has accepted the loss of the former one.
+    #[default]
+    ByConsent,
+    /// At once: its creation counts as the consent.
+    ByAge,
 }
 
 impl Pins {

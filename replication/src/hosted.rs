@@ -11,6 +11,7 @@ mod status;
 mod store;
 mod stores;
 
+pub use crate::primary::Index;
 pub use error::{AppendError, ReadError};
 pub use quorate_host::{Config, NodeId, RequestError, StartError, Status, StopError};
 #[cfg(feature = "tls")]

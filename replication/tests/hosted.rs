@@ -104,6 +104,8 @@ async fn the_directory_of_another_log_with_newer_roles_changes_nothing() {
     replicas.pop();
     let mut config = site.config(3, &[1, 2, 3]);
     config.data = other.config(3, &[]).data;
+    // Without this file, the peers take the directory for a new one, and admit it.
+    fs::remove_file(config.data.join("PEERS")).unwrap();
     let wrong = Replica::start_with(config, quick).await.unwrap();
     until(async || replicas[0].status().to_string().contains("n3 has another log")).await;
     append(&replicas, "later".into()).await;
@@ -113,6 +115,33 @@ async fn the_directory_of_another_log_with_newer_roles_changes_nothing() {
     // The wrong directory gives the register no majority.
     replicas.pop();
     until(async || replicas[0].status().to_string().contains("waits for the authority")).await;
+}
+
+#[tokio::test]
+async fn a_former_directory_does_not_replace_the_entries_of_a_later_one() {
+    let site = Site::new();
+    let mut replicas = start_three(&site).await;
+    let first = append(&replicas, "first".into()).await;
+    read(&replicas[1], first).await;
+
+    // n2 runs on a mistyped path for a while, and commits an entry without n3.
+    replicas[1].stop().await;
+    let mut mistyped = site.config(2, &[1, 2, 3]);
+    mistyped.data.set_extension("mistyped");
+    replicas[1] = Replica::start_with(mistyped, quick).await.unwrap();
+    read(&replicas[1], first).await;
+    until(async || replicas[2].status().host.connected.contains(&NodeId(2))).await;
+    replicas.pop().unwrap().stop().await;
+    let payment = append(&replicas, "payment".into()).await;
+    drop(replicas);
+
+    let [former, third] = [start(&site, 2).await, start(&site, 3).await];
+    until(async || third.status().to_string().contains("n2: it has a former directory")).await;
+    until(async || former.status().to_string().contains("rejects this directory")).await;
+    former.stop().await;
+    site.empty(2);
+    let _others = [start(&site, 1).await, start(&site, 2).await];
+    assert_eq!(read(&third, payment).await, "payment");
 }
 
 #[tokio::test]

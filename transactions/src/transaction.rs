@@ -1,6 +1,7 @@
 //! The ids, votes and decisions of atomic commit protocols.
 
 use std::fmt;
+use std::str::FromStr;
 
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use quorate_core::{DecodeError, NodeId, Wire};
@@ -95,6 +96,21 @@ impl Field for Decision {
 impl fmt::Debug for TransactionId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Display::fmt(self, f)
+    }
+}
+
+/// Reads the printed form, as an operator types it.
+impl FromStr for TransactionId {
+    type Err = DecodeError;
+
+    fn from_str(text: &str) -> Result<Self, DecodeError> {
+        let numbers = text.trim().strip_prefix('n').and_then(|numbers| {
+            numbers.splitn(3, '.').map(|it| it.parse().ok()).collect::<Option<Vec<u64>>>()
+        });
+        match numbers.as_deref() {
+            Some(&[node, start, number]) => Ok(Self { coordinator: NodeId(node), start, number }),
+            _ => Err(DecodeError::Mismatch { field: "transaction id, such as n1.3.17" }),
+        }
     }
 }
 

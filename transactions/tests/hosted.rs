@@ -150,6 +150,8 @@ async fn an_operator_ends_the_transaction_of_a_lost_coordinator() {
     let transfer = coordinator.transact([(NodeId(2), -80), (NodeId(3), 80)]);
     assert!(!tokio::join!(transfer, stop_in_doubt).0.unwrap_err().is_definite());
     payer.stop().await;
+    let upgraded = Participant::<WithFee>::start(site.config(2, &[1, 2, 3])).await;
+    assert!(format!("{upgraded:?}").contains("has promised work"), "{upgraded:?}");
     let payer = start::<Account>(&site, 2).await;
     let withdraw = || ends(payer.transact([(NodeId(2), -30)]));
     assert_eq!(withdraw().await, Err(TransactError::VotedNo { node: NodeId(2) }));
@@ -168,6 +170,7 @@ async fn an_operator_ends_the_transaction_of_a_lost_coordinator() {
         panic!("no orphan")
     };
     assert_eq!(payer.in_doubt().await, Ok([(id, -80)].into()));
+    assert_eq!(id.to_string().parse(), Ok(id));
     payer.forget(id).await.expect_err("it is still in doubt");
     payer.resolve(id, Decision::Abort).await.unwrap();
     payer.forget(id).await.unwrap();

@@ -80,6 +80,7 @@ fn build(
     settings: primary::Config,
     authority: Authority,
 ) -> Result<(Combined, Callers), BoxError> {
+    boot.reject_former_directories()?;
     let Boot { config, records, seed, now, environment, .. } = boot;
     let (of_replica, of_register) = Write::split(records);
     // The stored entries count as applied, so that the replica does not read them again.

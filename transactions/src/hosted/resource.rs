@@ -41,8 +41,9 @@ pub trait Resource: Default + Serialize + DeserializeOwned + Send + 'static {
     type Work: Serialize + DeserializeOwned + Send + 'static;
 
     /// Raise this number when [`commit`](Self::commit) gets another effect for existing work. A
-    /// node then refuses to start if it would repeat commits of another version. Before such an
-    /// upgrade, let all transactions end, and call [`stop`](super::Participant::stop).
+    /// node then refuses to start if it would repeat commits of another version, or keep its
+    /// promises. Before such an upgrade, let all transactions end, and call
+    /// [`stop`](super::Participant::stop).
     const VERSION: u64 = 0;
 
     /// Votes: returns whether this node promises to commit `work`. A panic counts as `false`.
