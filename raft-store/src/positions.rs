@@ -22,6 +22,8 @@ pub(crate) struct Positions {
     unfinished: Option<Snapshot>,
     /// The first entry that the node needs.
     needed: Index,
+    /// The position after the last record that has replaced whole records of entries.
+    replaced_until: Position,
 }
 
 /// Information from the removed front of the log.
@@ -84,6 +86,7 @@ impl Positions {
                 let first = entries.first().map_or(Index::ZERO, |entry| entry.index);
                 while self.entries.back().is_some_and(|(last, _)| first <= *last) {
                     self.entries.pop_back();
+                    self.replaced_until = self.end;
                 }
                 self.entries.push_back((first, position));
             }
@@ -101,6 +104,7 @@ impl Positions {
                     self.snapshot = self.unfinished.take();
                     if !keeps_entries {
                         self.entries.clear();
+                        self.replaced_until = self.end;
                         self.needed = meta.last.index.next();
                     }
                 }
@@ -125,7 +129,17 @@ impl Positions {
 
     /// Returns the position of the first record that is needed, but at most `limit`, and the
     /// `Start` for a log that begins there.
-    pub(crate) fn front(&self, limit: Position) -> Option<(Position, Start)> {
+    ///
+    /// On a full disk, the `Start` can become durable before the records from `durable_end` on. So
+    /// it depends on none of them, and there is none while one of them replaces entries.
+    pub(crate) fn front(
+        &self,
+        limit: Position,
+        durable_end: Position,
+    ) -> Option<(Position, Start)> {
+        if self.replaced_until > durable_end {
+            return None;
+        }
         let snapshot = self.snapshot.as_ref()?;
         let piece = snapshot.pieces.first()?.1;
         let entries = self.find(self.needed).map(|(position, _)| position);
@@ -134,6 +148,7 @@ impl Positions {
         let kept = self.entries.iter().find(|(_, at)| position <= *at);
         let (first_index, entries_at) =
             kept.copied().unwrap_or_else(|| (snapshot.last.index.next(), self.end));
+        let entries_at = entries_at.min(durable_end);
         let before = self.hard_states.iter().rfind(|(_, at)| *at < position);
         let hard_state = before.map_or(self.start.hard_state, |(state, _)| *state);
         Some((position, Start { first_index, entries_at, hard_state }))
@@ -170,5 +185,49 @@ impl Start {
             }
             _ => Err(DecodeError::Mismatch { field: "state of the log" }),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use quorate_consensus::raft::SnapshotMeta;
+    use quorate_consensus::{Entry, NodeId, Payload, Term};
+    use quorate_wal::Index as At;
+
+    use super::*;
+
+    #[test]
+    fn the_start_waits_for_records_that_replace_entries() {
+        for (replacement, first_index) in [(snapshot(9), 10), (entry(2), 2)] {
+            let mut positions = Positions::default();
+            positions.push(&snapshot(1), At(2), false);
+            positions.push(&entry(2), At(3), true);
+            positions.push(&replacement, At(4), false);
+            assert_eq!(positions.front(At(2), At(4)), None);
+            let (_, start) = positions.front(At(2), At(5)).expect("all records are durable");
+            assert_eq!(start.first_index, Index(first_index));
+        }
+    }
+
+    #[test]
+    fn the_start_names_no_position_that_a_crash_gives_to_another_record() {
+        let mut positions = Positions::default();
+        positions.push(&snapshot(1), At(2), false);
+        positions.push(&Record::HardState(HardState::default()), At(3), true);
+        positions.push(&entry(2), At(4), true);
+        let (_, start) = positions.front(At(2), At(3)).expect("nothing is replaced");
+        assert_eq!((start.first_index, start.entries_at), (Index(2), At(3)));
+    }
+
+    fn entry(index: u64) -> Record {
+        Record::Entries(vec![Entry { index: Index(index), term: Term(1), payload: Payload::Blank }])
+    }
+
+    fn snapshot(index: u64) -> Record {
+        let last = LogId { index: Index(index), term: Term(1) };
+        let meta = SnapshotMeta { last, membership: Arc::default(), writer: NodeId(1) };
+        Record::SnapshotChunk { meta, offset: 0, data: Bytes::new(), last: true }
     }
 }

@@ -325,7 +325,10 @@ impl<D: Disk + 'static> Shared<D> {
     /// Removes the records before `limit` that are no longer needed. Blocks for two syncs.
     pub(crate) fn free(&self, limit: quorate_wal::Index) -> Result<(), StorageError> {
         let wal = self.records.wal();
-        let Some((position, start)) = self.positions.lock().front(limit) else { return Ok(()) };
+        let durable_end = wal.durable_end();
+        let Some((position, start)) = self.positions.lock().front(limit, durable_end) else {
+            return Ok(());
+        };
         if position <= wal.first_index() {
             return Ok(());
         }
