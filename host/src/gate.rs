@@ -146,8 +146,8 @@ const OTHER_DIRECTORY: &str = "it has another directory than before: start it on
 
 const FORMER_DIRECTORY: &str = "it has a former directory, or one of the two is from another \
                                 cluster: start the node that most peers reject on an empty one";
-const REJECTS_AS_FORMER: &str = "it rejects this directory as a former one: if most peers do, start \
-                                 this node on an empty one";
+const REJECTS_AS_FORMER: &str = "it rejects this directory as a former one: if most peers do, \
+                                 start this node on an empty one";
 
 /// About so many fit into a hello with short names.
 const REJECTED_MAX: usize = 16;

@@ -148,7 +148,7 @@ impl Links {
             may_succeed_soon |= matches!(error, ClientError::NoLeader | ClientError::Full);
             if matches!(error, ClientError::UnknownQuery { .. }) {
                 // A node opens its port a moment before its program calls `serve`.
-                let served_by = *served_by.get_or_insert(now() + self.reserve());
+                let served_by = *served_by.get_or_insert_with(|| now() + self.reserve());
                 may_succeed_soon |= now() < served_by;
             }
             let error = match known.take() {
