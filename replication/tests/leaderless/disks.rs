@@ -182,7 +182,8 @@ fn the_log_stays_small_and_keeps_every_live_record() {
             }
         }
         let seen = cluster.get(1, "k", One).unwrap().seen;
-        assert!(encode(&seen).len() < 20, "the replica has kept its name");
+        // The version, a count, one name with its counter, and the checksum.
+        assert_eq!(encode(&seen).len(), 1 + 1 + (8 + 2) + 8, "the replica has kept its name");
         cluster.start(1);
         assert_eq!(cluster.store(1).status().keys, 51);
     }
