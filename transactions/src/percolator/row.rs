@@ -23,7 +23,9 @@ use crate::wire::{Field, take_version};
 /// # Examples
 ///
 /// ```
-/// use quorate_transactions::percolator::{Lock, Owner, Read, Response, Row, Timestamp, Write};
+/// use quorate_transactions::percolator::{
+///     ClientId, Lock, Owner, Read, Response, Row, Timestamp, Write,
+/// };
 ///
 /// let at = Timestamp::from_u64;
 /// let owner = Owner { start: at(10), client: ClientId(1) };

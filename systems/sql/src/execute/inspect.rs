@@ -55,7 +55,7 @@ pub(crate) async fn show_ranges(
     let mut rows = ResultSet::new(range_fields(), formats, &transaction.node.memory);
     for range in ranges(&transaction.node).await? {
         rows.push(&[
-            Value::Integer(range.id.0.cast_signed()),
+            Value::Integer(range.id.0.into()),
             describe(&range.keys.start),
             range.keys.end.as_ref().map_or(Value::Null, describe),
             Value::text(nodes(&range)),
