@@ -67,7 +67,7 @@ impl Config {
     ///
     /// # Errors
     ///
-    /// Those of `from_file`.
+    /// [`ConfigError`], as for `from_file`.
     pub fn from_file_with_prefix(
         path: impl AsRef<Path>,
         prefix: &str,
