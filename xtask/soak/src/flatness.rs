@@ -67,7 +67,7 @@ impl Resource {
             // The first faults raise the peaks of the buffers.
             Self::Memory if is_short => early / 10 + 48 * MIB,
             // The allocator keeps some of the freed pages.
-            Self::Memory => early / 10 + 12 * MIB,
+            Self::Memory => early / 10 + 2 * MIB,
             // The log of `Shards` has two to five files of 64 MiB.
             Self::Disk if is_short => 192 * MIB,
             Self::Disk => 64 * MIB,
@@ -163,6 +163,11 @@ mod tests {
         assert!(!is_flat(Memory, |second| (40 + second % 36) * MIB + second * (24 << 10)));
         assert!(!is_flat(OpenFiles, |second| 30 + second % 20 + second / 100));
         assert!(!is_flat(Threads, |second| 8 + second / 240));
+    }
+
+    #[test]
+    fn a_leak_of_20_mib_an_hour_is_found() {
+        assert!(!is_flat(Memory, |second| 36 * MIB + second * 20 * MIB / 3600));
     }
 
     #[test]
