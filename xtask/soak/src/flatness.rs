@@ -11,6 +11,8 @@ pub(crate) struct Series {
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Resource {
+    /// The allocations that are not freed, in bytes.
+    Heap,
     /// Resident memory, in bytes.
     Memory,
     OpenFiles,
@@ -65,9 +67,10 @@ impl Resource {
         let is_short = seconds < LONG_RUN_SECONDS;
         match self {
             // The first faults raise the peaks of the buffers.
-            Self::Memory if is_short => early / 10 + 48 * MIB,
-            // The allocator keeps some of the freed pages.
-            Self::Memory => early / 10 + 2 * MIB,
+            Self::Heap | Self::Memory if is_short => early / 10 + 48 * MIB,
+            Self::Heap => early / 10 + 2 * MIB,
+            // The allocator keeps some of the freed pages, so each new peak is a step upwards.
+            Self::Memory => early / 10 + 12 * MIB,
             // The log of `Shards` has two to five files of 64 MiB.
             Self::Disk if is_short => 192 * MIB,
             Self::Disk => 64 * MIB,
@@ -80,7 +83,9 @@ impl Resource {
 
     fn show(self, amount: u64) -> String {
         match self {
-            Self::Memory | Self::Disk => format!("{:.1} MiB", amount as f64 / MIB as f64),
+            Self::Heap | Self::Memory | Self::Disk => {
+                format!("{:.1} MiB", amount as f64 / MIB as f64)
+            }
             Self::OpenFiles | Self::Threads => amount.to_string(),
         }
     }
@@ -99,6 +104,7 @@ impl Trend {
 impl fmt::Display for Resource {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
+            Self::Heap => "heap",
             Self::Memory => "memory",
             Self::OpenFiles => "open files",
             Self::Threads => "threads",
@@ -134,7 +140,7 @@ const LONG_RUN_SECONDS: usize = 1200;
 
 #[cfg(test)]
 mod tests {
-    use super::Resource::{Disk, Memory, OpenFiles, Threads};
+    use super::Resource::{Disk, Heap, Memory, OpenFiles, Threads};
     use super::*;
 
     /// The sample of each second.
@@ -167,7 +173,7 @@ mod tests {
 
     #[test]
     fn a_leak_of_20_mib_an_hour_is_found() {
-        assert!(!is_flat(Memory, |second| 36 * MIB + second * 20 * MIB / 3600));
+        assert!(!is_flat(Heap, |second| 36 * MIB + second * 20 * MIB / 3600));
     }
 
     #[test]

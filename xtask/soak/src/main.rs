@@ -16,6 +16,7 @@ mod client;
 mod cluster;
 mod faults;
 mod flatness;
+mod heap;
 mod history;
 mod load;
 mod member;

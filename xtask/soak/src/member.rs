@@ -9,11 +9,12 @@ use quorate_redb::Redb;
 use quorate_shards::{Layout, Shards};
 
 use crate::register::{Get, GetKey, Register, Registers};
-use crate::{Outcome, Target};
+use crate::{Outcome, Target, heap};
 
 /// Runs a member. Succeeds only if the cluster removes it.
 pub(crate) async fn run(target: Target, settings: &Path) -> Outcome<()> {
     tracing_subscriber::fmt().with_writer(std::io::stderr).init();
+    heap::publish(settings.with_extension("heap"))?;
     let config = Config::from_file(settings)?;
     let stopped = match target {
         Target::Node => run_node(config).await?,

@@ -6,9 +6,9 @@ use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use crate::Outcome;
 use crate::cluster::{Cluster, SURVIVOR, VETERAN};
 use crate::flatness::{Resource, Series};
+use crate::{Outcome, heap};
 
 /// Takes one sample of each series in a second.
 pub(crate) struct Meter {
@@ -19,7 +19,7 @@ pub(crate) struct Meter {
 
 struct Gauge {
     series: Series,
-    /// A directory of `/proc`, or that of a node.
+    /// A directory of `/proc`, that of a node, or the file with the count of a heap.
     source: PathBuf,
 }
 
@@ -36,8 +36,11 @@ impl Meter {
         let mut add = |owner: &str, resource, source| {
             gauges.push(Gauge { series: Series::new(owner, resource), source });
         };
+        let heap_file = |owner: &str| cluster.site.root.join(format!("{owner}.heap"));
+        heap::publish(heap_file("clients"))?;
         let survivor = (SURVIVOR.to_string(), cluster.process_id(SURVIVOR));
         for (owner, id) in [survivor, ("clients".to_owned(), std::process::id())] {
+            add(&owner, Resource::Heap, heap_file(&owner));
             for resource in [Resource::Memory, Resource::OpenFiles, Resource::Threads] {
                 add(&owner, resource, PathBuf::from(format!("/proc/{id}")));
             }
@@ -102,6 +105,7 @@ impl Truncations {
 
 fn measure(resource: Resource, source: &Path) -> io::Result<u64> {
     match resource {
+        Resource::Heap => heap::read(source),
         Resource::Memory => Ok(status_field(source, "VmRSS:")? << 10),
         Resource::Threads => status_field(source, "Threads:"),
         Resource::OpenFiles => Ok(fs::read_dir(source.join("fd"))?.count() as u64),
