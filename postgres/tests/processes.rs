@@ -12,8 +12,8 @@ use std::{env, fs, io, process, thread};
 
 use quorate_core::SplitMix64;
 use quorate_postgres::saga::{Sagas, Task};
-use quorate_test_server::Pooler;
 use tempfile::NamedTempFile;
+use xtask::servers::Pooler;
 
 use crate::lab::{Lab, done, holds_soon, open, pause};
 use crate::script::{sagas, trip};

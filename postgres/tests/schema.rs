@@ -5,7 +5,7 @@ use std::time::Duration;
 use futures::future::try_join_all;
 use quorate_postgres::saga::{self, Definition, Outcome, SagaId, Sagas};
 use quorate_postgres::{Call, Config, Database, Error, migrations};
-use quorate_test_server::Pooler;
+use xtask::servers::Pooler;
 
 use crate::lab::{Lab, done, guard, open, soon};
 use crate::script::{relay, sagas, trip};

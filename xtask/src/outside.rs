@@ -5,13 +5,12 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use quorate_test_server::Server;
-
 use crate::metadata::Metadata;
+use crate::servers::Server;
 use crate::shell;
 
 /// Builds the programs of three READMEs in empty folders and runs each twice,
-/// installs and runs `kv` and `quorate`, and builds the package of each published crate. Only the
+/// installs and runs `kv` and `quorate`, and builds the package of each crate. Only the
 /// packages contain changes that are not committed.
 ///
 /// # Errors
@@ -35,8 +34,7 @@ pub fn run(root: &Path) -> Result<(), String> {
     forget_packages(&place);
     let mut package = shell::cargo(root);
     package.env("CARGO_TARGET_DIR", place);
-    package.args(["package", "--quiet", "--allow-dirty"]);
-    metadata.published().for_each(|it| _ = package.args(["-p", &it.name]));
+    package.args(["package", "--quiet", "--allow-dirty", "--workspace"]);
     expect("cargo package", &mut package)?;
     println!(
         "outside: the programs of the READMEs, kv, quorate and {} packages",

@@ -14,9 +14,9 @@ use crate::shell;
 pub fn run(root: &Path, arguments: &[String]) -> Result<(), String> {
     let target = Metadata::read(root)?.target_directory;
     // The test issues its certificates with the program of `cli`.
-    let packages = ["-p", "quorate-soak", "-p", "quorate-cli"];
-    succeed(shell::cargo(root).args(["build", "--release"]).args(packages), "the build")?;
-    let mut soak = Command::new(target.join("release/soak"));
+    let build = "build --release -p quorate-soak --example soak -p quorate-cli --bin quorate";
+    succeed(shell::cargo(root).args(build.split(' ')), "the build")?;
+    let mut soak = Command::new(target.join("release/examples/soak"));
     succeed(soak.arg("--directory").arg(target.join("soak")).args(arguments), "the test")
 }
 

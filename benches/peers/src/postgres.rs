@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use futures::future::LocalBoxFuture;
 use quorate_postgres::BoxError;
-use quorate_test_server::Server;
+use xtask::servers::Server;
 
 use self::queue::{Acknowledgment, Queue};
 use self::tables::Tables;

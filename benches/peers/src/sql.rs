@@ -7,7 +7,7 @@ mod nodes;
 
 use std::io;
 
-use quorate_test_server::Server;
+use xtask::servers::Server;
 
 use self::database::{Database, Load, Measurement, Script};
 use self::nodes::Nodes;

@@ -7,7 +7,7 @@ use std::sync::mpsc::{self, Receiver};
 use std::thread;
 use std::time::Duration;
 
-use quorate_test_server::Server;
+use xtask::servers::Server;
 
 struct Replica {
     process: Child,

@@ -97,7 +97,8 @@ impl Site {
 
 /// Issues the missing certificates of `node` and of the clients, as an operator does.
 fn issue_certificates(node: NodeId, directory: &Path) -> Outcome<()> {
-    let program = env::current_exe()?.with_file_name("quorate");
+    // This program is in the folder `examples`, which is beside that one.
+    let program = env::current_exe()?.with_file_name("../quorate");
     let mut command = Command::new(&program);
     command.args(["certs", "--domain", DOMAIN, "--nodes", &node.0.to_string(), "--out"]);
     let output = command.arg(directory).output().map_err(|error| {

@@ -8,11 +8,11 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Stdio};
 use std::time::{Duration, Instant};
 
-use quorate_test_server::free_port;
 use serde::Deserialize;
 
 use super::program::{Kind, Program};
 use super::remove_directory;
+use crate::servers::free_port;
 use crate::wait;
 
 /// Nodes that are numbered from 1. The first three are the founders. Dropping kills all of them.

@@ -8,8 +8,8 @@ use std::process::{Child, Command, Stdio};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use quorate_test_server::free_port;
 use tempfile::TempDir;
+use xtask::servers::free_port;
 
 use super::etcd;
 use super::secured::Secured;

@@ -5,8 +5,8 @@ use std::time::{Duration, Instant};
 use std::{fs, thread};
 
 use quorate_postgres::{Answer, Call, Database, Error};
-use quorate_test_server::Server;
 use tempfile::NamedTempFile;
+use xtask::servers::Server;
 
 use super::Result;
 use super::load::{nanoseconds_each, random_below, repeat};

@@ -2,9 +2,9 @@
 
 use futures::future::try_join_all;
 use quorate_postgres::{Config, Database};
-use quorate_test_server::Server;
 use sqlx::postgres::PgPoolOptions;
 use sqlx::{AssertSqlSafe, PgPool};
+use xtask::servers::Server;
 
 use super::Result;
 

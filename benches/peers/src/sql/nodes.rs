@@ -5,8 +5,8 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 use std::{io, thread};
 
-use quorate_test_server::{Server, free_port};
 use tempfile::TempDir;
+use xtask::servers::{Server, free_port};
 
 use super::database::Database;
 use crate::children::Children;

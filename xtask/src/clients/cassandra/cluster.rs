@@ -1,6 +1,5 @@
 //! Runs processes of `mini-cassandra`. Node N serves its clients on 127.0.0.N.
 
-use quorate_test_server::free_port;
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -11,6 +10,7 @@ use crate::clients::processes::Processes;
 use crate::clients::report::ensure;
 use crate::clients::scripts::Scripts;
 use crate::clients::{files, http};
+use crate::servers::free_port;
 use crate::wait;
 
 /// The nodes of one group of cases. Dropping kills all of them.

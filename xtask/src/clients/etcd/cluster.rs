@@ -6,13 +6,13 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-use quorate_test_server::free_port;
 use serde_json::Value;
 
 use crate::clients::files;
 use crate::clients::install::Installer;
 use crate::clients::process::{self, COMMAND_SECONDS, Process};
 use crate::clients::processes::Processes;
+use crate::servers::free_port;
 use crate::wait;
 
 /// Members that are numbered from 1, and named `n1`, `n2` and so on. Dropping kills all of them.

@@ -3,7 +3,6 @@
 mod normalize;
 mod script;
 
-use quorate_test_server::free_port;
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
@@ -13,6 +12,7 @@ use self::script::{Case, Step};
 use super::cluster::{Cluster, FOUNDERS, Server, Setup};
 use crate::clients::process::{self, COMMAND_SECONDS, Output, Process};
 use crate::clients::report::{Report, ensure, ensure_contains, ensure_equal};
+use crate::servers::free_port;
 use crate::wait;
 
 /// Runs all cases that `program`, an `etcdctl` of this `version`, has the flags for.

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use quorate_test_server::free_port;
 use serde_json::{Value, json};
 
 use super::client::Client;
@@ -12,6 +11,7 @@ use crate::clients::http::elements;
 use crate::clients::process::{self, COMMAND_SECONDS, Process};
 use crate::clients::processes::Processes;
 use crate::clients::report::{ensure, ensure_equal};
+use crate::servers::free_port;
 use crate::wait;
 
 /// The brokers of one group of cases. Dropping kills all of them.

@@ -13,7 +13,6 @@ use std::ops::Range;
 use std::path::Path;
 use std::process::Command;
 
-use quorate_test_server::free_port;
 use serde_json::{Value, json};
 
 use super::client::Client;
@@ -22,6 +21,7 @@ use super::messages;
 use crate::clients::http;
 use crate::clients::process::{self, COMMAND_SECONDS, Process};
 use crate::clients::report::{Report, ensure, ensure_equal};
+use crate::servers::free_port;
 use crate::wait;
 
 pub(super) fn check(cluster: &mut Cluster<'_>, report: &mut Report) -> Result<(), String> {

@@ -5,7 +5,6 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use quorate_test_server::free_port;
 use serde_json::{Value, json};
 
 use super::{Store, TTL_SECONDS};
@@ -13,6 +12,7 @@ use crate::clients::files;
 use crate::clients::install::{self, Installer};
 use crate::clients::process::{self, COMMAND_SECONDS, Process};
 use crate::clients::report::ensure;
+use crate::servers::free_port;
 use crate::wait;
 
 /// The directory and the port of one server, which may or may not run.

@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-use quorate_test_server::free_port;
 use serde_json::{Value, json};
 
 use super::Setup;
@@ -11,6 +10,7 @@ use super::console::{Console, PATIENCE_SECONDS, text};
 use crate::clients::process::{self, COMMAND_SECONDS, Process};
 use crate::clients::report::{Report, ensure, ensure_equal};
 use crate::clients::{files, http};
+use crate::servers::free_port;
 use crate::wait;
 
 pub(super) fn check(setup: Setup<'_>, report: &mut Report) -> Result<(), String> {

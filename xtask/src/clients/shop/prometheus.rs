@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 use std::path::Path;
 
-use quorate_test_server::free_port;
 use serde_json::{Value, json};
 
 use super::Setup;
@@ -13,6 +12,7 @@ use super::curl::Curl;
 use crate::clients::process::{self, COMMAND_SECONDS, Process};
 use crate::clients::report::{Report, ensure, ensure_contains, ensure_equal};
 use crate::clients::{files, http};
+use crate::servers::free_port;
 use crate::wait;
 
 pub(super) fn check(setup: Setup<'_>, report: &mut Report) -> Result<(), String> {

@@ -1,6 +1,5 @@
 //! Runs processes of `mini-sql` on the loopback interface.
 
-use quorate_test_server::free_port;
 use std::collections::BTreeMap;
 use std::path::Path;
 
@@ -9,6 +8,7 @@ use crate::clients::http;
 use crate::clients::process;
 use crate::clients::processes::Processes;
 use crate::clients::report::ensure;
+use crate::servers::free_port;
 use crate::wait;
 
 /// The nodes of one group of cases. Dropping kills all of them.

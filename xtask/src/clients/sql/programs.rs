@@ -4,11 +4,10 @@ use std::path::Path;
 use std::process::Command;
 use std::str::FromStr;
 
-use quorate_test_server::Server;
-
 use crate::clients::process::{self, COMMAND_SECONDS, Output, Process};
 use crate::clients::report::ensure;
 use crate::clients::scripts::Scripts;
+use crate::servers::Server;
 
 /// Runs clients against ports of the loopback interface. Dropping ends the control.
 pub(super) struct Programs<'a> {

@@ -1,6 +1,5 @@
 //! Runs three servers of ZooKeeper or `mini-zookeeper` on the loopback interface.
 
-use quorate_test_server::free_port;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::io::{self, Read as _, Write as _};
@@ -15,6 +14,7 @@ use crate::clients::processes::Processes;
 use crate::clients::report::ensure_contains;
 use crate::clients::scripts::Scripts;
 use crate::clients::{Context, files};
+use crate::servers::free_port;
 use crate::wait;
 
 /// Members that are numbered from 1. Dropping kills all of them.

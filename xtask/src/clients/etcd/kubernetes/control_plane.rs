@@ -2,11 +2,11 @@
 
 use std::path::Path;
 
-use quorate_test_server::free_port;
 use serde_json::{Value, json};
 
 use crate::clients::process::{self, COMMAND_SECONDS, Process};
 use crate::clients::{files, install};
+use crate::servers::free_port;
 use crate::wait;
 
 /// The processes of Kubernetes. Dropping kills them.

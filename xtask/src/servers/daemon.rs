@@ -15,27 +15,27 @@ use tempfile::TempDir;
 
 /// A shell that runs the server, and signals it when the input of the shell ends.
 #[derive(Debug)]
-pub(crate) struct Daemon(Child);
+pub(super) struct Daemon(Child);
 
 /// A temporary directory. Neither server runs as root, so root gives it to the user `nobody`.
 #[derive(Debug)]
-pub(crate) struct Home {
+pub(super) struct Home {
     directory: TempDir,
     user: Option<u32>,
 }
 
 impl Home {
-    pub(crate) fn new() -> Self {
+    pub(super) fn new() -> Self {
         let directory = TempDir::with_prefix("quorate-postgres-").expect("the disk has room");
         let user = hand_over(directory.path()).expect("root can change owners");
         Self { directory, user }
     }
 
-    pub(crate) fn path(&self) -> &Path {
+    pub(super) fn path(&self) -> &Path {
         self.directory.path()
     }
 
-    pub(crate) fn command(&self, program: &Path) -> Command {
+    pub(super) fn command(&self, program: &Path) -> Command {
         let mut command = Command::new(program);
         command.current_dir(self.path()).env("LC_ALL", "C");
         #[cfg(unix)]
@@ -48,7 +48,7 @@ impl Home {
 
     /// Starts `program`, and waits until its output has `ready`. `signal` ends it at once.
     #[expect(clippy::disallowed_methods, reason = "a process takes its time")]
-    pub(crate) fn spawn(
+    pub(super) fn spawn(
         &self,
         program: &Path,
         arguments: &[&str],
@@ -75,7 +75,7 @@ impl Home {
 
 impl Daemon {
     /// Ends the server with `signal` instead of its usual one.
-    pub(crate) fn end_with(self, signal: &str) {
+    pub(super) fn end_with(self, signal: &str) {
         let mut input = self.0.stdin.as_ref().expect("the input is a pipe");
         writeln!(input, "{signal}").expect("the shell reads its input");
     }
@@ -102,7 +102,7 @@ pub fn free_port() -> u16 {
 }
 
 /// Looks for `program` on the path and then in `directories`, or reports the skipped test.
-pub(crate) fn find(program: &str, package: &str, directories: Vec<PathBuf>) -> Option<PathBuf> {
+pub(super) fn find(program: &str, package: &str, directories: Vec<PathBuf>) -> Option<PathBuf> {
     let path = env::var_os("PATH").unwrap_or_default();
     let mut files = env::split_paths(&path).chain(directories).map(|it| it.join(program));
     if cfg!(unix)

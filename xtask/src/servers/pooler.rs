@@ -2,8 +2,8 @@
 
 use std::fs;
 
-use crate::Server;
-use crate::daemon::{Daemon, Home, find, free_port};
+use super::Server;
+use super::daemon::{Daemon, Home, find, free_port};
 
 /// A pooler in front of all databases of a server. Consecutive transactions get different sessions.
 #[derive(Debug)]
