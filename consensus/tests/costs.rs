@@ -115,6 +115,21 @@ fn many_entries_at_once_share_their_allocations() {
     assert!(counted.count_total < 6_400, "{counted:?}");
 }
 
+/// A follower may sync once for each append, so the messages also limit the syncs.
+#[test]
+fn a_new_leader_splits_only_its_first_batches() {
+    let mut trio = Trio::elect();
+    let payloads = vec![Bytes::from_static(&[7; 128]); 64];
+    let messages = [(); 10].map(|()| {
+        let before = trio.messages;
+        trio.commit(&payloads);
+        trio.messages - before
+    });
+    println!("messages of each batch: {messages:?}");
+    assert!(messages[0] > 4, "the congestion window begins small: {messages:?}");
+    assert_eq!(messages[5..], [4; 5], "two appends and their replies");
+}
+
 /// The vectors are those of the leader's record, two appends and three deliveries. Followers write
 /// the vectors that they receive.
 #[test]
