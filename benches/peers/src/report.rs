@@ -226,7 +226,7 @@ fn section(family: &str, results: &Results) -> io::Result<String> {
     text.push_str(&results.text);
     text.push_str(match family {
         "clocks" => CLOCKS_NOTES,
-        "consensus" => CONSENSUS_NOTES,
+        "consensus" => concat!("\n", include_str!("consensus/method.md")),
         "coordination" => COORDINATION_NOTES,
         "crdt" => CRDT_NOTES,
         "etcd" => ETCD_NOTES,
@@ -304,23 +304,6 @@ const CLOCKS_NOTES: &str = "
   result to nanoseconds. `crdts` is also fast for vectors of three replicas and for equal vectors.
   For a range in the past, the versions of each key are searched, while the newest version of a key
   is found without a search.
-";
-
-const CONSENSUS_NOTES: &str = "
-- `consensus`: three nodes run in one thread. Messages are passed by value and not encoded. Each
-  payload has its own buffer, which is allocated during the measurement for all libraries. Each peer
-  uses the cheapest log that its interface allows.
-- `consensus`, register: the peer is our own Raft with one entry at a time. The register has no log,
-  and shares one copy of its value among all records and messages.
-- `consensus`, losses and small leads: records, appends and deliveries each own a `Vec<Entry>`,
-  and these types are released. Three nodes therefore clone an entry eight times, and each clone
-  updates an atomic reference count. With the allocations, that is most of our time at depth 64.
-  With one entry at a time, the remaining cost is that of a round. raft-io and omnipaxos do less in
-  a round: they do not hold back messages until data is durable, and they have no limits. Our idle
-  groups send as many messages as those of `raft`, four for each heartbeat, and save only the ticks
-  between heartbeats. Durable commits wait for the same syncs on both sides.
-- `consensus`, clients of openraft: the nodes of openraft call each other and pass values. Our nodes
-  encode frames, and each command goes through the queue of the driver.
 ";
 
 const COORDINATION_NOTES: &str = "
