@@ -223,7 +223,8 @@ fn section(family: &str, results: &Results) -> io::Result<String> {
     _ = writeln!(text, "- Compiler: {}", output("rustc", &["--version"]));
     _ = writeln!(text, "- Date: {}\n", output("date", &["-u", "+%Y-%m-%d"]));
     text.push_str(&table(&results.rows));
-    text.push_str(&results.text);
+    // An error of a log may name its folder.
+    text.push_str(&results.text.replace(concat!(env!("CARGO_MANIFEST_DIR"), "/"), ""));
     text.push_str(match family {
         "clocks" => CLOCKS_NOTES,
         "consensus" => concat!("\n", include_str!("consensus/method.md")),
@@ -293,6 +294,8 @@ const WAL_NOTES: &str = "
   nothing was appended. okaywal is excluded because it keeps less than 1 MiB.
 - `wal`, p99.9: one append in 256 begins a segment. Before that append, our log syncs the end of the
   old segment, the header of the new one, and the folder.
+- `wal`, noise: in the rows for unsynced appends and large logs, the times of other logs differ up
+  to fivefold between runs on a shared machine, and ours up to twofold.
 ";
 
 const CLOCKS_NOTES: &str = "
