@@ -43,7 +43,8 @@ pub enum ClientError {
     TooLarge {
         /// Its encoded size.
         bytes: usize,
-        /// The limit.
+        /// The limit. A client itself refuses a request above 4 MiB, so the
+        /// [limit of the nodes](crate::Config::max_command_bytes) may be lower still.
         max: usize,
     },
     /// The command or the query cannot be encoded and read back. Nothing was sent.
@@ -160,10 +161,15 @@ impl ClientError {
         matches!(self, Self::TooOld { .. } | Self::UnknownQuery { .. } | Self::OtherCluster { .. })
     }
 
-    /// Returns the error that says more. Any reply of a node says more than an unreachable one.
+    /// Returns the error that says more, or else the later one.
     pub(crate) fn or_later(self, later: Self) -> Self {
+        if self.says_more_than(&later) { self } else { later }
+    }
+
+    /// Any reply of a node says more than an unreachable one.
+    pub(crate) fn says_more_than(&self, other: &Self) -> bool {
         let is_unreachable = |error: &Self| matches!(error, Self::Unreachable { .. });
-        if is_unreachable(&later) && !is_unreachable(&self) { self } else { later }
+        is_unreachable(other) && !is_unreachable(self)
     }
 }
 

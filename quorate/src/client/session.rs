@@ -33,7 +33,14 @@ pub(crate) struct Session<C> {
     /// The size of the longest command that the nodes accept.
     max_command_bytes: usize,
     /// Why the last attempts have failed. `None` after a success.
-    last_error: Option<ClientError>,
+    last_failure: Option<Failure>,
+}
+
+#[derive(Debug)]
+struct Failure {
+    error: ClientError,
+    /// The number of the newest write at the time of the error.
+    last_number: u64,
 }
 
 #[derive(Debug)]
@@ -91,7 +98,7 @@ impl<C> Session<C> {
             queued_bytes: 0,
             stamp: None,
             max_command_bytes: usize::MAX,
-            last_error: None,
+            last_failure: None,
         }
     }
 
@@ -170,7 +177,7 @@ impl<C> Session<C> {
     pub(crate) fn note_stamp(&mut self, now: Instant, index: Index) {
         let index = self.stamp.map_or(index, |stamp| stamp.index.max(index));
         self.stamp = Some(Stamp { index, at: now });
-        self.last_error = None;
+        self.last_failure = None;
     }
 
     pub(crate) fn note_max_command_bytes(&mut self, bytes: u64) {
@@ -194,7 +201,8 @@ impl<C> Session<C> {
             // The write is in a call.
             return self.end(number, Err(ClientError::Unknown));
         }
-        self.refuse(number, self.last_error.clone().unwrap_or(ClientError::Full))
+        let error = self.last_failure.as_ref().map(|failure| failure.error.clone());
+        self.refuse(number, error.unwrap_or(ClientError::Full))
     }
 
     /// Returns the queue to the writes of a call that was dropped without a result.
@@ -281,11 +289,16 @@ impl<C> Session<C> {
         }
     }
 
+    /// Keeps the error that says most. A reply counts only while a write of its time is open, or
+    /// the last words of a dead node would explain all later failures.
     fn remember(&mut self, error: ClientError) {
-        self.last_error = Some(match self.last_error.take() {
-            Some(earlier) => earlier.or_later(error),
-            None => error,
+        let keeps_earlier = self.last_failure.as_ref().is_some_and(|earlier| {
+            let is_recent = self.open.range(..=earlier.last_number).next().is_some();
+            is_recent && earlier.error.says_more_than(&error)
         });
+        if !keeps_earlier {
+            self.last_failure = Some(Failure { error, last_number: self.last_number });
+        }
     }
 
     fn repeat_unknown(&mut self, number: u64) {
@@ -333,3 +346,26 @@ const STAMP_AGE_MAX: Duration = Duration::from_secs(10);
 
 /// The size of a batch, unless its only command is longer. It takes 4 s at 128 kbit/s.
 const BATCH_BYTES: usize = 64 << 10;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_reply_explains_only_the_writes_that_were_open_at_its_time() {
+        let refused = ClientError::Unreachable { address: "a:1".into(), cause: "refused".into() };
+        for reply in [ClientError::Full, ClientError::NoLeader, ClientError::DiskFull] {
+            let mut session = Session::new(1);
+            let mut ended = Vec::new();
+            let early = session.push(Bytes::new(), (), Instant::default());
+            session.note_error(reply.clone(), &mut ended);
+            let late = session.push(Bytes::new(), (), Instant::default());
+            session.note_error(refused.clone(), &mut ended);
+            ended.extend(session.abandon(early));
+            session.note_error(refused.clone(), &mut ended);
+            ended.extend(session.abandon(late));
+            let results: Vec<_> = ended.into_iter().map(|write| write.result).collect();
+            assert_eq!(results, [Err(reply), Err(refused.clone())]);
+        }
+    }
+}
