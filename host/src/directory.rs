@@ -80,6 +80,14 @@ pub(crate) fn accept_loss(config: &Config, environment: &Environment) -> Result<
     Ok(())
 }
 
+/// Warns if the directory was deleted, emptied or moved. Writes to its open files still succeed.
+pub(crate) fn check_presence(directory: &Path, environment: &Environment) {
+    let is_gone = matches!(directory.join(OWNER).try_exists(), Ok(false));
+    let warning = "the data directory was deleted or moved, so a restart loses its data: restart \
+                   this node only if the others have a copy, and else save the state first";
+    environment.set_warning("directory", is_gone.then(|| warning.to_owned()));
+}
+
 pub(crate) fn failed<E: Into<BoxError>>(config: &Config) -> impl FnOnce(E) -> StartError {
     |error| StartError::Open { path: config.data.clone(), source: error.into() }
 }
@@ -94,6 +102,11 @@ fn is_owned(config: &Config, directory: &Directory, owner: &str) -> Result<bool,
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
             let names = directory.list().map_err(failed(config))?;
             if has_segments(&names) {
+                // Some cores keep a second log in a subdirectory.
+                if read_owner(&path.join("..")).is_ok_and(|found| found == owner) {
+                    let reason = "it is a part of this node's directory: use its parent".to_owned();
+                    return Err(StartError::Invalid { key: "data", reason });
+                }
                 return Err(StartError::NoOwner { path, expected });
             }
             if let Some(child) = owned_child(&path, owner) {

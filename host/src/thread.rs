@@ -175,8 +175,8 @@ async fn keep_reloading(certificates: Arc<Certificates>, environment: Environmen
     }
 }
 
-/// Notes how far the log is synced, and which directories the peers have, until the sender of
-/// `ended` is dropped. Both may block.
+/// Notes how far the log is synced, which directories the peers have, and whether its own is still
+/// there, until the sender of `ended` is dropped. All of these may block.
 fn keep_marking<R>(
     storage: &impl Storage<R>,
     environment: &Environment,
@@ -188,6 +188,7 @@ fn keep_marking<R>(
         let warning = "the mark of the log cannot be saved: check the directory and the disk";
         environment.set_warning("mark", has_failed.then(|| warning.to_owned()));
         environment.save_pins(path);
+        directory::check_presence(path, environment);
     }
     environment.save_pins(path);
 }

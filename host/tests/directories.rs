@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use quorate_host::{Config, NodeId, Running, StartError};
 
 use crate::notes::{add, all, build, start};
-use crate::site::Site;
+use crate::site::{Site, until};
 
 fn files(directory: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     let paths = fs::read_dir(directory).unwrap().map(|file| file.unwrap().path());
@@ -81,6 +81,33 @@ async fn an_operator_names_the_owner_of_a_bare_log() {
         fs::write(config.data.join("NODE"), bytes).unwrap();
         assert_eq!(all(&start(config.clone()).await.unwrap()).await, ["tea"]);
     }
+}
+
+#[tokio::test]
+async fn a_log_inside_the_directory_of_this_node_is_not_offered_for_adoption() {
+    let site = Site::new();
+    let outer = site.config(1, &[1]);
+    let mut inner = outer.clone();
+    inner.data = outer.data.join("roles");
+    add(&start(outer).await.unwrap(), "tea").await.unwrap();
+    add(&start(inner.clone()).await.unwrap(), "milk").await.unwrap();
+    fs::remove_file(inner.data.join("NODE")).unwrap();
+    let refused = start(inner).await.unwrap_err();
+    assert!(refused.to_string().contains("use its parent"), "{refused}");
+}
+
+#[tokio::test]
+async fn a_running_node_reports_that_its_directory_is_gone() {
+    let site = Site::new();
+    let config = site.config(1, &[1]);
+    let node = start(config.clone()).await.unwrap();
+    add(&node, "tea").await.unwrap();
+    let away = config.data.with_extension("away");
+    let is_reported = || node.status().warnings.concat().contains("directory was deleted");
+    fs::rename(&config.data, &away).unwrap();
+    until(async || is_reported()).await;
+    fs::rename(&away, &config.data).unwrap();
+    until(async || !is_reported()).await;
 }
 
 #[tokio::test]

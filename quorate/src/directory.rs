@@ -100,6 +100,11 @@ pub(crate) fn write_owner(config: &Config) -> Result<(), StartError> {
     write(config, NODE, format!("{}\n", config.node))
 }
 
+/// Returns whether the directory of a running node was deleted, emptied or moved.
+pub(crate) fn is_gone(config: &Config) -> bool {
+    matches!(exists(config, NODE), Ok(false))
+}
+
 pub(crate) fn is_replaced(config: &Config) -> Result<bool, StartError> {
     exists(config, REPLACED)
 }

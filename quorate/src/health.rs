@@ -13,8 +13,8 @@ pub struct Health {
     pub is_live: bool,
     /// Whether a linearizable read has succeeded. A node that is still loading is not ready.
     pub is_ready: bool,
-    /// Why the node is not ready. A node that is ready has one too if its disk is full, or if a
-    /// peer belongs to another cluster.
+    /// Why the node is not ready. A node that is ready has one too if its disk is full, if its
+    /// directory was deleted, or if a peer belongs to another cluster.
     pub reason: Option<String>,
 }
 

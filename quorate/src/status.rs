@@ -43,7 +43,7 @@ pub struct Status {
     /// The members that last ran another [program](crate::Config::program). A rolling upgrade is
     /// complete when this list is empty.
     pub other_programs: Vec<NodeId>,
-    /// Likely mistakes in the configuration.
+    /// Likely mistakes in the configuration, or of an operator.
     pub warnings: Vec<String>,
     /// Whether the disk is full.
     pub is_disk_full: bool,

@@ -1,10 +1,10 @@
-//! A node that returns to its former directory, after it has run with another one.
+//! A node that returns to its former directory, or loses its directory while it runs.
 
 use std::fs;
 
 use quorate::{Config, Node, NodeId, StartError, StopError};
 
-use crate::site::{Site, Words, ends, start, stop_all, until_voter, words, write};
+use crate::site::{Site, Words, ends, start, stop_all, until, until_voter, words, write};
 
 /// Returns the configuration of the third node with a mistake in its path.
 fn mistyped(site: &Site) -> Config {
@@ -42,7 +42,7 @@ async fn a_former_directory_stays_valid_if_the_other_one_never_took_part() {
     write(&third, "tea").await;
     stop_all(&[second, third]).await;
     let waiting = start::<Words>(mistyped(&site)).await;
-    crate::site::until(&waiting, |status| status.waits_for == [NodeId(2)]).await;
+    until(&waiting, |status| status.waits_for == [NodeId(2)]).await;
     waiting.stop().await;
 
     let third = site.start::<Words>(3).await;
@@ -104,4 +104,22 @@ async fn a_segment_that_cannot_be_written_is_named_at_the_start() {
         matches!(&refused, Err(StartError::Folder { path, .. }) if *path == segment),
         "{refused:?}"
     );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_running_node_reports_that_its_directory_is_gone() {
+    let site = Site::new();
+    let nodes = site.start_three::<Words>().await;
+    write(&nodes[0], "tea").await;
+    // Deleting the log too could end the node, if it has not opened the file of its mark yet.
+    let owner = site.config(1).data.join("NODE");
+    fs::rename(&owner, site.path("away")).unwrap();
+    let status = until(&nodes[0], |status| !status.warnings.is_empty()).await;
+    assert!(status.warnings[0].contains("directory was deleted"), "{status:?}");
+    assert_eq!(nodes[0].health().await.reason.as_ref(), status.warnings.first());
+    assert_eq!(nodes[1].status().await.unwrap().warnings, [""; 0]);
+
+    fs::rename(site.path("away"), &owner).unwrap();
+    until(&nodes[0], |status| status.warnings.is_empty()).await;
+    stop_all(&nodes).await;
 }

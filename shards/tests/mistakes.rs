@@ -156,6 +156,19 @@ fn requests_for_a_range_without_a_leader_give_way() {
 }
 
 #[test]
+fn a_running_node_reports_that_its_directory_is_gone() {
+    run(async {
+        let cluster = Cluster::new(1, Layout::hashed(2)).await;
+        fs::remove_file(cluster.config(1).data.join("NODE")).unwrap();
+        let node = &cluster.nodes[&1];
+        while !node.health().await.reason.is_some_and(|it| it.contains("directory was deleted")) {
+            pause().await;
+        }
+        assert!(node.status().await.unwrap().warnings.concat().contains("directory was deleted"));
+    });
+}
+
+#[test]
 fn a_panic_in_apply_names_its_range() {
     run(async {
         let cluster = Cluster::new(1, Layout::hashed(2)).await;

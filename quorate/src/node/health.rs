@@ -6,6 +6,7 @@ use quorate_consensus::raft::ReadPolicy;
 use tokio::time::timeout;
 
 use super::Node;
+use crate::files::GONE_WARNING;
 use crate::health::{Health, LIVE_WITHIN};
 use crate::machine::Machine;
 use crate::relay::COPY_WARNING;
@@ -58,8 +59,9 @@ fn impairment(status: &Status) -> Option<String> {
     }
     let is_foreign = |problem: &&PeerProblem| matches!(problem.reason, Reason::OtherCluster { .. });
     let foreign = status.peer_problems.iter().find(is_foreign).map(ToString::to_string);
-    let is_copying = |warning: &&String| warning.starts_with(COPY_WARNING);
-    foreign.or_else(|| status.warnings.iter().find(is_copying).cloned())
+    let is_grave =
+        |warning: &&String| warning.starts_with(COPY_WARNING) || *warning == GONE_WARNING;
+    foreign.or_else(|| status.warnings.iter().find(is_grave).cloned())
 }
 
 const READY_WITHIN: Duration = Duration::from_secs(1);

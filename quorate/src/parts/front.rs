@@ -77,7 +77,9 @@ impl<B: Backend> Front<B> {
             Ok(readiness) => (true, readiness.err()),
             Err(reason) => (false, Some(reason)),
         };
-        Health { is_live, is_ready: reason.is_none(), reason: reason.map(str::to_owned) }
+        let is_ready = reason.is_none();
+        let reason = reason.or_else(|| self.surroundings.files.gone_warning());
+        Health { is_live, is_ready, reason: reason.map(str::to_owned) }
     }
 
     #[cfg(feature = "metrics")]

@@ -37,7 +37,7 @@ pub struct Surroundings {
     pub(super) backlogs: Backlogs,
     pub(super) progress: Arc<Progress>,
     sockets: Sockets,
-    files: Arc<Files>,
+    pub(super) files: Arc<Files>,
     /// The last failure of a dial to each peer.
     failures: Mutex<BTreeMap<NodeId, Reason>>,
 }
