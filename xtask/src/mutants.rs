@@ -101,7 +101,7 @@ pub fn run(root: &Path, choice: Choice<'_>) -> Result<(), String> {
     if tried < chosen.len() {
         println!("mutants: {} were not tried for lack of time", chosen.len() - tried);
     }
-    println!("mutants: {tried} planted, survived {}", failures.len());
+    println!("mutants: {tried} planted, {} not caught", failures.len());
     if failures.is_empty() { Ok(()) } else { Err(failures.join("\n")) }
 }
 

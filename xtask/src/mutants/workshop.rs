@@ -20,6 +20,8 @@ pub(super) enum Verdict {
     Caught(Vec<String>),
     /// This test did not fail.
     Survived(String),
+    /// The code does not build, or lacks a test, for this reason.
+    Untried(String),
 }
 
 pub(super) struct Workshop {
@@ -74,12 +76,13 @@ impl Workshop {
             }
             self.write(&path, &text)?;
         }
-        let verdict = self.judge(mutant);
+        // One outdated mistake must not end a run of hours.
+        let verdict = self.judge(mutant).unwrap_or_else(Verdict::Untried);
         for file in files {
             let path = mutant.path_of(file);
             self.write(&path, self.tree.text(&path).unwrap_or_default())?;
         }
-        verdict
+        Ok(verdict)
     }
 
     fn judge(&self, mutant: &Mutant) -> Result<Verdict, String> {
@@ -192,6 +195,7 @@ impl fmt::Display for Verdict {
         match self {
             Self::Caught(tests) => write!(f, "caught by {}", tests.join(", ")),
             Self::Survived(test) => write!(f, "SURVIVES {test}"),
+            Self::Untried(why) => write!(f, "NOT TRIED: {why}"),
         }
     }
 }
