@@ -2,9 +2,13 @@
 //!
 //! No step is ever left out. A step whose tool is missing fails, and `.ci/run` installs the tools.
 
-use std::path::Path;
+use std::fs::{self, File};
+use std::io;
+use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::Instant;
+
+use quorate_harness::Process;
 
 use crate::metadata::Metadata;
 use crate::shell;
@@ -17,16 +21,26 @@ use crate::shell;
 /// If a step fails. The error names it.
 #[expect(clippy::disallowed_methods, reason = "a person waits for this")]
 pub fn run(root: &Path, all: bool) -> Result<(), String> {
+    let metadata = Metadata::read(root)?;
     let mut steps = before_a_merge();
     if all {
-        steps.extend(before_a_release(&Metadata::read(root)?));
+        steps.extend(before_a_release(&metadata));
     }
 
     let started = Instant::now();
+    let mut ahead = start_ahead(root, &steps, &metadata.target_directory.join("ci"))
+        .map_err(|error| format!("ci: cannot start a step: {error}"))?
+        .into_iter();
+
     for step in &steps {
         println!("--- {}", step.line());
         let began = Instant::now();
-        let is_good = step.command(root).status().is_ok_and(|status| status.success());
+        let is_good = if step.runs_ahead {
+            ahead.next().is_some_and(Ahead::finish)
+        } else {
+            step.command(root).status().is_ok_and(|status| status.success())
+        };
+
         let mark = if is_good { "ok" } else { "FAILED" };
         println!("{mark}: {} ({:.1} s)", step.line(), began.elapsed().as_secs_f64());
         if !is_good {
@@ -48,11 +62,14 @@ fn before_a_merge() -> Vec<Step> {
         Step::new("test --workspace"),
         Step::new("xtask test"),
         Step::new("xtask compat stored"),
-        Step::new("run --release --example kv -- --json --writes 2000"),
         Step::new(format!("clippy {SYSTEMS} --all-targets -- -D warnings")),
         Step::new(format!("test {SYSTEMS}")),
-        Step::new("check --manifest-path fuzz/Cargo.toml").with("RUSTFLAGS", "--cfg fuzzing"),
-        Step::new("xtask platforms"),
+        Step::new("check --manifest-path fuzz/Cargo.toml")
+            .with("RUSTFLAGS", "--cfg fuzzing")
+            .ahead(),
+        Step::new("xtask platforms").ahead(),
+        Step::new("build --release --example kv").ahead(),
+        Step::new("run --release --example kv -- --json --writes 2000"),
     ]
 }
 
@@ -88,15 +105,22 @@ struct Step {
     arguments: String,
     /// An environment variable and its value.
     variable: Option<(&'static str, &'static str)>,
+    runs_ahead: bool,
 }
 
 impl Step {
     fn new(arguments: impl Into<String>) -> Self {
-        Self { arguments: arguments.into(), variable: None }
+        Self { arguments: arguments.into(), variable: None, runs_ahead: false }
     }
 
     fn with(self, name: &'static str, value: &'static str) -> Self {
         Self { variable: Some((name, value)), ..self }
+    }
+
+    /// Lets the step start with the first one, and use the processors while tests wait. It must only
+    /// compile, and not into `target/debug`, which cargo locks.
+    fn ahead(self) -> Self {
+        Self { runs_ahead: true, ..self }
     }
 
     /// Returns the command as it is typed in a shell.
@@ -119,6 +143,37 @@ impl Step {
         command.stdin(Stdio::null());
         command
     }
+}
+
+/// A step that was started before its turn.
+struct Ahead {
+    process: Process,
+    /// The file with its output.
+    log: PathBuf,
+}
+
+impl Ahead {
+    /// Waits for the step, shows its output, and returns whether it has passed.
+    fn finish(mut self) -> bool {
+        let is_good = self.process.wait().is_ok_and(|status| status.success());
+        print!("{}", String::from_utf8_lossy(&fs::read(&self.log).unwrap_or_default()));
+        is_good
+    }
+}
+
+/// Starts those `steps` that run ahead, with their output in the folder `logs`.
+fn start_ahead(root: &Path, steps: &[Step], logs: &Path) -> io::Result<Vec<Ahead>> {
+    fs::create_dir_all(logs)?;
+
+    let mut started = Vec::new();
+    for (number, step) in steps.iter().enumerate().filter(|(_, step)| step.runs_ahead) {
+        let log = logs.join(format!("{number}.log"));
+        let output = File::create(&log)?;
+        let mut command = shell::nice(step.command(root));
+        command.stdin(Stdio::null()).stdout(output.try_clone()?).stderr(output);
+        started.push(Ahead { process: Process::spawn(&mut command)?, log });
+    }
+    Ok(started)
 }
 
 /// Runs each benchmark once.
@@ -227,6 +282,18 @@ mod tests {
         ];
         let step = oldest_compiler(&Metadata { packages, target_directory: "/t".into() });
         assert_eq!(step.line(), "cargo +1.88 check --lib --bins --all-features -p old");
+    }
+
+    #[test]
+    fn a_step_that_runs_ahead_keeps_its_verdict_and_its_variable() {
+        let logs = tempfile::tempdir().expect("there is room");
+        let steps = [
+            Step::new("no-such-tool").ahead(),
+            Step::new("--version"),
+            Step::new("mine").with("CARGO_ALIAS_MINE", "version").ahead(),
+        ];
+        let started = start_ahead(root(), &steps, logs.path()).expect("cargo starts");
+        assert_eq!(Vec::from_iter(started.into_iter().map(Ahead::finish)), [false, true]);
     }
 
     #[test]

@@ -23,6 +23,27 @@ pub fn cargo(root: &Path) -> Command {
     command
 }
 
+/// Returns the same command with the lowest priority, so that it only uses idle processors.
+#[must_use]
+pub fn nice(command: Command) -> Command {
+    if !cfg!(unix) {
+        return command;
+    }
+
+    let mut nice = Command::new("nice");
+    nice.args(["-n", "19"]).arg(command.get_program()).args(command.get_args());
+    if let Some(folder) = command.get_current_dir() {
+        nice.current_dir(folder);
+    }
+    for (name, value) in command.get_envs() {
+        match value {
+            Some(value) => nice.env(name, value),
+            None => nice.env_remove(name),
+        };
+    }
+    nice
+}
+
 /// Runs the command without showing its output, and returns whether it succeeds.
 #[must_use]
 pub fn answers(command: &mut Command) -> bool {

@@ -8,6 +8,7 @@ mod campaigns;
 
 use std::path::Path;
 use std::process::Command;
+use std::thread;
 use std::time::Instant;
 
 use crate::programs::{self, Program};
@@ -27,27 +28,29 @@ pub fn run(root: &Path, all: bool) -> Result<(), String> {
     let mut build = shell::cargo(root);
     build.args(["test", "--workspace", "--no-run", "--quiet"]);
 
-    let mut failed = Vec::new();
+    let (mut examples, mut tests) = (Vec::new(), Vec::new());
     for program in &programs::build(&mut build)? {
         let folder = program.folder();
         let dir = folder.strip_prefix(root).unwrap_or(folder).display().to_string();
-        let mut commands = Vec::new();
+        let named = |command| (format!("{dir} {}", program.name()), command);
         if program.is_example() {
-            commands.extend(example(program));
-        } else {
-            commands.extend(campaigns_of(program, &tree, &dir));
-            if all {
-                commands.extend(full_tests_of(program, &dir));
-            }
+            examples.extend(example(program).map(named));
+            continue;
         }
 
-        let name = format!("{dir} {}", program.name());
-        for command in commands {
-            if !passes(&name, command) {
-                failed.push(name.clone());
-            }
+        tests.extend(campaigns_of(program, &tree, &dir).into_iter().map(named));
+        if all {
+            tests.extend(full_tests_of(program, &dir).into_iter().map(named));
         }
     }
+
+    // Most examples wait, and most campaigns end with one long test. Together they fill two cores.
+    let failed = thread::scope(|scope| {
+        let examples = scope.spawn(|| failures(examples));
+        let mut failed = failures(tests);
+        failed.extend(examples.join().expect("running a command does not panic"));
+        failed
+    });
     if failed.is_empty() { Ok(()) } else { Err(format!("these failed: {}", failed.join(", "))) }
 }
 
@@ -97,14 +100,26 @@ fn full_tests_of(program: &Program, dir: &str) -> Vec<Command> {
     commands
 }
 
-/// Runs `command`, and prints its time.
+/// Runs one command after the other, and prints the output and the time of each at its end. Returns
+/// the names of those that fail.
 #[expect(clippy::disallowed_methods, reason = "a person waits for this")]
-fn passes(name: &str, mut command: Command) -> bool {
-    println!("--- {name}");
-    let began = Instant::now();
-    let has_passed = command.status().is_ok_and(|status| status.success());
-    println!("--- {name}: {:.1} s", began.elapsed().as_secs_f64());
-    has_passed
+fn failures(commands: Vec<(String, Command)>) -> Vec<String> {
+    let mut failed = Vec::new();
+    for (name, mut command) in commands {
+        println!("--- {name}");
+        let began = Instant::now();
+        let (has_passed, output) = match command.output() {
+            Ok(ended) => (ended.status.success(), [ended.stdout, ended.stderr].concat()),
+            Err(error) => (false, format!("{error}\n").into_bytes()),
+        };
+
+        let output = String::from_utf8_lossy(&output);
+        println!("{output}--- {name}: {:.1} s", began.elapsed().as_secs_f64());
+        if !has_passed {
+            failed.push(name);
+        }
+    }
+    failed
 }
 
 /// The test program of a crate that has its module `simulation`.
