@@ -216,7 +216,9 @@ fn memory() -> Row {
     let ours = bytes(&mut || (0..COUNT).for_each(|it| sets.ours.add(it)));
     let crdts = bytes(&mut || (0..COUNT).for_each(|it| add(&mut sets.crdts, 1, it)));
     // The check compares all three sets.
-    (0..COUNT).for_each(|it| sets.kit.insert(it));
+    for element in 0..COUNT {
+        sets.kit.insert(element);
+    }
     sets.check();
     Row {
         family: "crdt",
