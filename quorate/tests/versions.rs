@@ -68,14 +68,14 @@ fn the_first_remote_write_needs_a_new_answer_of_every_member() {
     assert_eq!(write_remote(&mut cluster, 3), Ok(count + 1));
 }
 
-#[test]
-fn the_first_remote_write_waits_for_a_member_that_has_just_been_added() {
+/// Returns a cluster at the moment in which node 2 has become a member. Node 1 has run for longer
+/// than an election timeout, and has never probed node 2.
+fn cluster_with_a_new_member() -> Cluster<Words> {
     let mut cluster = Cluster::<Words>::default();
     cluster.disks.entry(NodeId(1)).or_default().records = read("records_1");
     cluster.restart_with(1, Options::default());
     cluster.run();
 
-    // Node 1 has run for longer than an election timeout, and has never heard of node 2.
     cluster.start(2, &[]);
     let (relay, application) = cluster.nodes.get_mut(&NodeId(1)).expect("it runs");
     drop(application.change(relay, cluster.now, NodeId(2), true));
@@ -84,7 +84,24 @@ fn the_first_remote_write_waits_for_a_member_that_has_just_been_added() {
         cluster.relay(1).status().membership.contains(NodeId(2))
     });
     assert!(is_added);
-    write_remote(&mut cluster, 1).expect("all members answer");
+    cluster
+}
+
+#[test]
+fn the_first_remote_write_waits_for_a_member_that_has_just_been_added() {
+    write_remote(&mut cluster_with_a_new_member(), 1).expect("all members answer");
+}
+
+#[test]
+fn a_new_member_is_silent_only_after_it_had_the_time_to_answer() {
+    let mut cluster = cluster_with_a_new_member();
+    assert_eq!(cluster.relay(1).status().peer_problems, []);
+
+    cluster.nodes.remove(&NodeId(2));
+    cluster.run();
+    let status = cluster.relay(1).status();
+    let problems: Vec<_> = status.peer_problems.iter().map(|it| (it.node, &it.reason)).collect();
+    assert_eq!(problems, [(NodeId(2), &Reason::Silent)]);
 }
 
 #[test]

@@ -153,17 +153,27 @@ impl Relay {
 
     /// Returns whether `node` has not been heard for an election timeout, or cannot be dialed.
     pub(super) fn is_silent(&self, node: NodeId) -> bool {
-        let heard_at = self.peer(node).map_or(self.started_at, |peer| peer.heard_at);
-        self.now.saturating_duration_since(heard_at) >= self.config.election_timeout.end
-            || self.contacts.has_failed_since(node, heard_at)
+        let heard_at = self.peer(node).map(|peer| peer.heard_at);
+        let since = heard_at.unwrap_or_else(|| self.first_probed_at(node));
+        self.now.saturating_duration_since(since) >= self.config.election_timeout.end
+            || self.contacts.has_failed_since(node, heard_at.unwrap_or(self.started_at))
     }
 
-    /// Returns whether `node` is silent although it has been probed for an election timeout. A new
-    /// member is silent at first, because it was not probed before.
+    /// Returns whether `node` is silent although it has been probed for an election timeout. A dial
+    /// may have failed just before a new member was started.
     pub(super) fn ignores_probes(&self, node: NodeId) -> bool {
-        let Some(since) = self.probes.probed_since.get(&node) else { return false };
-        self.now.saturating_duration_since(*since) >= self.config.election_timeout.end
-            && self.is_silent(node)
+        let probed_for = self.now.saturating_duration_since(self.first_probed_at(node));
+        probed_for >= self.config.election_timeout.end && self.is_silent(node)
+    }
+
+    /// Returns the time from which `node` could have replied.
+    fn first_probed_at(&self, node: NodeId) -> Instant {
+        match self.probes.probed_since.get(&node) {
+            Some(since) => *since,
+            // The member is new, and gets the next probe.
+            None if self.other_members().any(|member| member == node) => self.now,
+            None => self.started_at,
+        }
     }
 
     /// Returns whether `node` has replied, and is not silent.
