@@ -108,8 +108,13 @@ impl<'de, D: Deserializer<'de>> Deserializer<'de> for Strict<'_, 'de, D> {
     }
 
     fn deserialize_identifier<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, D::Error> {
+        let earlier_text = self.seen.text.get();
         let identifier = self.inner.deserialize_identifier(Strict::new(visitor, self.seen))?;
-        self.seen.name.set(Some(self.seen.text.get()));
+
+        // Serde also takes a number as an identifier. The last text is then a value of the user.
+        let text = self.seen.text.get();
+        let is_name = !std::ptr::eq(text, earlier_text);
+        self.seen.name.set(is_name.then_some(text));
         Ok(identifier)
     }
 

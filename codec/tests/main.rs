@@ -23,6 +23,12 @@ fn the_error_for_another_type_quotes_no_value() {
 }
 
 #[test]
+fn a_number_in_place_of_a_variant_gives_no_name_to_the_error() {
+    let error = decode::<(String, Drink)>(&encode(&("secret".to_owned(), 0)).unwrap()).unwrap_err();
+    assert!(error.to_string().starts_with("the value cannot be read"), "{error}");
+}
+
+#[test]
 fn endless_nesting_is_refused() {
     let error = decode::<serde_json::Value>(&vec![0x91; 1 << 20]).unwrap_err();
     assert!(error.to_string().contains("deeper than 1024 levels"), "{error}");
