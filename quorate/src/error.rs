@@ -37,7 +37,8 @@ pub enum WriteError {
         /// [`Config::max_requests`](crate::Config::max_requests).
         limit: usize,
     },
-    /// This node found no leader in time. Nothing was written: try again later.
+    /// This node found no leader in time, or has not caught up since its start. Nothing was
+    /// written: try again later.
     #[error("there is no leader")]
     NoLeader,
     /// The disk of this node is full. Nothing was written: free some space, or ask another node.
@@ -263,8 +264,8 @@ pub enum StopError {
     /// failure, and the log has all entries that the store lacks.
     #[error("the store has failed: {}", store_remedy(.0))]
     Store(#[source] Arc<io::Error>),
-    /// A newer program has written an entry or a snapshot that this one cannot read. Start that
-    /// program: it continues with this entry.
+    /// A newer program, or one with another state, has written an entry or a snapshot that this one
+    /// cannot read. Start that program: it continues with this entry.
     #[error("cannot read entry {index}: {reason}")]
     Unreadable {
         /// The entry, or the last one of the snapshot.

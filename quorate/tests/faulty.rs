@@ -12,6 +12,7 @@ use quorate::{Config, Node, NodeId, ReadError, StateMachine, StopError, WriteErr
 use quorate_harness::Ports;
 use serde::{Deserialize, Serialize};
 
+use crate::lockstep::Cluster;
 use crate::site::sum;
 
 sum!(Faulty, u64, |number| 100 / number);
@@ -99,6 +100,42 @@ async fn an_old_program_stops_at_the_first_entry_of_a_newer_one() {
     let StopError::Unreadable { reason, .. } = error else { panic!("{error}") };
     assert!(reason.contains("times"), "{reason}");
     assert_eq!(place.start::<New>().await.read(|sum| sum.0).await, Ok(11));
+}
+
+#[test]
+fn a_program_that_cannot_read_the_log_adds_nothing_to_it() {
+    let mut cluster = Cluster::<Old>::of(&[1, 2, 3]);
+    cluster.write(1, &Add { number: 1 });
+
+    // The commands of this program are numbers. It writes one before it has seen the log.
+    let mut cluster = cluster.restart_as::<Corrected>();
+    cluster.is_state_slow = true;
+    cluster.write(1, &7);
+    cluster.run();
+    cluster.is_state_slow = false;
+    cluster.run();
+    assert!(matches!(cluster.ended(1), Some(Err(StopError::Unreadable { .. }))));
+
+    let mut cluster = cluster.restart_as::<Old>();
+    cluster.run();
+    cluster.write(1, &Add { number: 1 });
+    assert_eq!(cluster.state(1).0, 2);
+}
+
+#[test]
+fn a_write_waits_for_a_replay_that_is_longer_than_its_timeout() {
+    let mut cluster = Cluster::<Old>::of(&[1]);
+    cluster.write(1, &Add { number: 1 });
+
+    let mut cluster = cluster.restart_as::<Old>();
+    cluster.is_state_slow = true;
+    cluster.write(1, &Add { number: 1 });
+    for _ in 0..3 {
+        cluster.run();
+    }
+    cluster.is_state_slow = false;
+    cluster.run();
+    assert_eq!(cluster.state(1).0, 2);
 }
 
 /// A command that cannot be read back.

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use quorate::quorate_consensus::raft::Record;
 use quorate::quorate_core::{Instant, Output, Protocol as _};
-use quorate::simulated::{Application, DirectoryNumbers, Event, Options, Relay, start};
+use quorate::simulated::{Application, Delivery, DirectoryNumbers, Event, Options, Relay, start};
 use quorate::{Config, NodeId, StateMachine, StopError};
 
 use crate::held::Held;
@@ -29,6 +29,9 @@ pub(crate) struct Cluster<S: StateMachine = Empty> {
     pub(crate) disks: BTreeMap<NodeId, Disk>,
     /// The program of the nodes that are started next.
     pub(crate) program: Option<u64>,
+    /// While this is set, deliveries wait in `backlog`.
+    pub(crate) is_state_slow: bool,
+    backlog: BTreeMap<NodeId, Vec<Delivery>>,
     starts: u64,
 }
 
@@ -70,8 +73,8 @@ impl<S: StateMachine> Cluster<S> {
 
     /// Restarts all nodes with another state.
     pub(crate) fn restart_as<T: StateMachine>(self) -> Cluster<T> {
-        let Self { now, nodes, disks, program, starts } = self;
-        let mut cluster = Cluster { now, nodes: BTreeMap::new(), disks, program, starts };
+        let Self { now, nodes, disks, program, starts, .. } = self;
+        let mut cluster = Cluster { now, disks, program, starts, ..Cluster::default() };
         for id in nodes.keys() {
             cluster.restart_with(id.0, Options::default());
         }
@@ -123,6 +126,12 @@ impl<S: StateMachine> Cluster<S> {
         for id in ids {
             let (mut relay, mut application) = self.nodes.remove(&id).expect("it is there");
             let disk = self.disks.entry(id).or_default();
+            if !self.is_state_slow {
+                for delivery in self.backlog.remove(&id).unwrap_or_default() {
+                    application.deliver(&mut relay, self.now, delivery);
+                }
+            }
+
             relay.handle_timeout(self.now);
             while let Some(output) = relay.poll_output() {
                 match output {
@@ -139,6 +148,9 @@ impl<S: StateMachine> Cluster<S> {
                     Output::Fetch { fetch, query } => {
                         let answer = Held::near(&disk.records, &query).answer(query);
                         relay.handle_fetched(self.now, fetch, answer);
+                    }
+                    Output::Deliver(delivery) if self.is_state_slow => {
+                        self.backlog.entry(id).or_default().push(delivery);
                     }
                     Output::Deliver(delivery) => {
                         application.deliver(&mut relay, self.now, delivery);

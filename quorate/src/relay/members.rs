@@ -139,6 +139,7 @@ impl Relay {
     /// Notes that the state contains everything that was committed before the read `read`.
     pub(crate) fn handle_confirmed(&mut self, now: Instant, read: u64) {
         self.observe(now);
+        self.reads.is_replayed = true;
         if self.members.barrier_read == Some(read) {
             self.members.barrier_read = None;
             self.check_members();

@@ -64,7 +64,7 @@ struct Open {
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Stage {
-    /// It waits for a leader, or for room in the window of its lane.
+    /// It waits for a leader, for the replay of the log, or for room in the window of its lane.
     Queued,
     /// It waits for the conditions in `vetting`.
     Vetted,
@@ -152,6 +152,16 @@ impl OpenRequests {
             may_be_in_log,
         };
         self.all.insert(request, open);
+    }
+
+    /// Gives a new deadline to the callers at this node. Remote clients can try another one.
+    fn postpone_own(&mut self, deadline: Instant) {
+        for open in self.all.values_mut() {
+            if !matches!(open.content, Content::Batch(_)) {
+                open.deadline = deadline;
+                open.refused_at = deadline;
+            }
+        }
     }
 
     /// Moves the requests for which `is_lost` holds to the front of their queues, in their order.
@@ -305,6 +315,12 @@ impl Relay {
         if approved.is_empty() && lanes.iter().all(|lane| lane.queue.is_empty()) {
             return false;
         }
+        // A program that cannot read the log must not add to it, or no program would read all of
+        // it. A full disk takes no entry anyway, and its error need not wait.
+        if !self.reads.is_replayed && !self.is_disk_full {
+            return false;
+        }
+
         let status = self.raft.status();
         match status.leader {
             Some(leader) if leader == status.id => self.propose_requests(status.commit_index),
@@ -331,6 +347,11 @@ impl Relay {
     /// Ends requests that have waited too long, and repeats those that are lost.
     pub(super) fn check_requests(&mut self) {
         let now = self.now;
+        // The cluster works, and only a slow `apply` delays the requests.
+        if self.reads.is_current && !self.reads.is_replayed {
+            self.open.postpone_own(now + self.config.request_timeout);
+        }
+
         let late = self.open.all.iter().filter(|(_, open)| open.is_late(now));
         let late: Vec<Request> = late.map(|(request, _)| *request).collect();
         let error = if self.is_disk_full { WriteError::DiskFull } else { WriteError::NoLeader };

@@ -20,6 +20,8 @@ pub(super) struct Reads {
     waiting: Vec<OpenRead>,
     /// Whether all entries that were committed before the start of this node are delivered.
     pub(super) is_current: bool,
+    /// Whether the state has also applied these entries.
+    pub(super) is_replayed: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
