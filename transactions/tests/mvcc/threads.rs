@@ -1,11 +1,12 @@
 //! One store under real threads.
 
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
 use std::time::Duration;
 
 use bytes::Buf as _;
 use quorate_core::SplitMix64;
+use quorate_harness::wait;
 use quorate_transactions::mvcc::{Conflict, Isolation, Prepared, Store, Transaction};
 
 use super::store_with;
@@ -83,15 +84,24 @@ fn short_transactions_do_not_starve_a_long_one() {
         config.max_priority_wait = Duration::from_secs(600);
     });
     let is_done = &AtomicBool::new(false);
+    let short_commits = &AtomicU64::new(0);
     let result = thread::scope(|scope| {
         scope.spawn(|| {
             while !is_done.load(Ordering::Relaxed) {
                 store.transact(|t| add(t, 0, 1)).unwrap();
+                short_commits.fetch_add(1, Ordering::Relaxed);
             }
         });
         let result = store.transact(|t| {
-            #[expect(clippy::disallowed_methods, reason = "the other thread needs time to commit")]
-            thread::sleep(Duration::from_millis(10));
+            // The first of two commits may have been complete before this attempt began.
+            let overtaken_at = short_commits.load(Ordering::Relaxed) + 2;
+            // This times out once the long transaction has priority.
+            _ = wait::until(1, || {
+                if short_commits.load(Ordering::Relaxed) < overtaken_at {
+                    return Err("no short transaction has committed".to_owned());
+                }
+                Ok(())
+            });
             add(t, 0, 1)
         });
         is_done.store(true, Ordering::Relaxed);
