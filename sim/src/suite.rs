@@ -256,7 +256,8 @@ impl<S: System + Send> Suite<S> {
     }
 
     /// Sets how many runs may be used to shrink a failure. Default: 2,000. With fewer runs, the
-    /// report comes sooner, but its plan is longer. Shrinking also ends after 30 s.
+    /// report comes sooner, but its plan is longer. Shrinking also ends after 30 s, or after
+    /// the time in the variable `SHRINK_SECONDS`.
     #[must_use]
     pub fn max_shrink_runs(mut self, runs: u32) -> Self {
         self.max_shrink_runs = runs;

@@ -118,6 +118,19 @@ fn run(runner: &Runner) -> Report {
     panic!("no run has more than 20 operations");
 }
 
+/// Runs incorrect nodes for longer and longer, until some operations show their mistake. The order
+/// of operations depends on the scheduler.
+fn expose(mut runner: Runner) -> Report {
+    for seconds in [1, 2, 4, 8] {
+        let report = run(&runner);
+        if report.verdict != Verdict::Valid {
+            return report;
+        }
+        runner = runner.time(Duration::from_secs(seconds));
+    }
+    run(&runner)
+}
+
 /// Configures a run whose nodes do not end with their input.
 fn lingering(role: &str) -> Runner {
     runner(Workload::Echo, role).grace(SHORT)
@@ -192,7 +205,7 @@ fn a_log_with_faults_is_invalid() {
         ("forgets commits", "commit-lost"),
     ];
     together(faults, |(role, expected)| {
-        let report = run(&runner(Workload::Kafka, role).nodes(1));
+        let report = expose(runner(Workload::Kafka, role).nodes(1));
         assert!(why(&report).contains(expected), "{role}: {report}");
     });
 }
@@ -208,32 +221,33 @@ fn transactions_that_violate_their_model_are_invalid() {
         (runner(TxnRwRegister).model(uncommitted), true),
     ];
     together(cases, |(runner, is_valid)| {
-        let report = run(&runner);
         if is_valid {
+            let report = run(&runner);
             assert_eq!(report.verdict, Verdict::Valid, "{report}");
         } else {
+            let report = expose(runner);
             assert!(why(&report).starts_with("not strict-serializable: "), "{report}");
         }
     });
 }
 
 fn a_register_that_forgets_is_invalid() {
-    let report = run(&runner(Workload::LinKv, "forgets").nodes(1));
+    let report = expose(runner(Workload::LinKv, "forgets").nodes(1));
     assert!(why(&report).starts_with("not linearizable"), "{report}");
 }
 
 fn a_wrong_echo_is_invalid() {
-    let report = run(&runner(Workload::Echo, "mishears"));
+    let report = expose(runner(Workload::Echo, "mishears"));
     assert!(why(&report).contains("said"), "{report}");
 }
 
 fn ids_that_come_twice_are_invalid() {
-    let report = run(&runner(Workload::UniqueIds, "repeats ids"));
+    let report = expose(runner(Workload::UniqueIds, "repeats ids"));
     assert!(why(&report).contains("ids were given again"), "{report}");
 }
 
 fn a_lost_broadcast_is_invalid() {
-    let report = run(&runner(Workload::Broadcast, "loses").topology(Topology::Line));
+    let report = expose(runner(Workload::Broadcast, "loses").topology(Topology::Line));
     assert!(why(&report).contains("acknowledged elements are lost"), "{report}");
     let report = run(&runner(Workload::Broadcast, "floods neighbors").topology(Topology::Line));
     assert_eq!(report.verdict, Verdict::Valid, "{report}");
@@ -242,7 +256,7 @@ fn a_lost_broadcast_is_invalid() {
 
 fn an_addition_that_counts_twice_is_invalid() {
     for workload in [Workload::GCounter, Workload::PnCounter] {
-        let report = run(&runner(workload, "counts twice").nodes(1));
+        let report = expose(runner(workload, "counts twice").nodes(1));
         assert!(why(&report).contains("acceptable"), "{report}");
     }
 }

@@ -77,6 +77,7 @@ impl<S: System + Send> Suite<S> {
     /// - `TRACE=dir` writes the trace of every run to this folder.
     /// - `COLLECT=1` continues after a failure, and reports one failure for each fingerprint.
     /// - `SHRINK=0` reports failures without shrinking them.
+    /// - `SHRINK_SECONDS=300` limits the time to shrink one failure. Default: 30.
     ///
     /// The plan and the picture of a failure are written to `target/sim` if the program is in a
     /// target folder of Cargo, as tests and examples are. Any other program writes them to a new
@@ -159,9 +160,12 @@ impl<S: System + Send> Suite<S> {
                 .err()
                 .map(|it| *it)
         };
+        let max_time = env::var("SHRINK_SECONDS").map_or(SHRINK_TIME_MAX, |seconds| {
+            Duration::from_secs(seconds.parse().expect("SHRINK_SECONDS is a number"))
+        });
         #[expect(clippy::disallowed_methods, reason = "a user waits for this")]
         let started = std::time::Instant::now();
-        let may_go_on = || started.elapsed() < SHRINK_TIME_MAX;
+        let may_go_on = || started.elapsed() < max_time;
         let limits = (*self.setting.nodes.start(), max_runs);
         let (shortest, runs) = shrink(failed.clone(), limits, &mut run, &may_go_on);
         let mut failure = match self.reproduce(&shortest.plan) {
