@@ -117,8 +117,8 @@ impl Step {
         Self { variable: Some((name, value)), ..self }
     }
 
-    /// Lets the step start with the first one, and use the processors while tests wait. It must only
-    /// compile, and not into `target/debug`, which cargo locks.
+    /// Lets the step start with the first one, and use the processors while tests wait. It must
+    /// only compile, and not into `target/debug`, which cargo locks.
     fn ahead(self) -> Self {
         Self { runs_ahead: true, ..self }
     }
