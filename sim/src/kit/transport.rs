@@ -72,14 +72,18 @@ impl<T: Transport> End<T> {
         wait("send", self.transport.send(to, frame))
     }
 
-    /// Returns the next frame that is not a greeting.
-    fn recv(&self) -> Checked<(NodeId, Bytes)> {
+    /// Returns the next frame that is not a greeting. On a busy machine, those may be very late.
+    async fn next_frame(&self) -> Checked<(NodeId, Bytes)> {
         loop {
-            let (from, frame) = done("recv", wait("recv", self.transport.recv())?)?;
+            let (from, frame) = done("recv", self.transport.recv().await)?;
             if frame != HELLO {
                 return Ok((from, frame));
             }
         }
+    }
+
+    fn recv(&self) -> Checked<(NodeId, Bytes)> {
+        wait("recv", self.next_frame())?
     }
 
     fn expect_frame(&self, expected: &Bytes) -> Checked<NodeId> {
@@ -167,10 +171,8 @@ fn many_frames_under_way_arrive<T: Transport>([one, two]: [End<T>; 2]) -> Checke
 }
 
 fn recv_waits_while_nothing_comes<T: Transport>([one, two]: [End<T>; 2]) -> Checked {
-    one.drain()?;
-    match wait_for(HELLO_EVERY, one.transport.recv()) {
-        None => {}
-        Some(heard) => return Err(Stop::broken(format!("{heard:?} arrived, but was never sent"))),
+    if let Some(heard) = wait_for(HELLO_EVERY, one.next_frame()) {
+        return Err(Stop::broken(format!("{:?} arrived, but was never sent", heard?)));
     }
     // And then it is there.
     two.send(one.id, Bytes::from_static(b"late"))?;
@@ -179,8 +181,7 @@ fn recv_waits_while_nothing_comes<T: Transport>([one, two]: [End<T>; 2]) -> Chec
 
 fn recv_is_woken_by_a_frame<T: Transport>([one, two]: [End<T>; 2]) -> Checked {
     let frame = Bytes::from_static(b"wake up");
-    two.drain()?;
-    let mut recv = pin!(two.transport.recv());
+    let mut recv = pin!(two.next_frame());
     let mut is_sent = false;
     // The frame is sent after the receiver has started to wait.
     let heard = poll_fn(|cx| match recv.as_mut().poll(cx) {
@@ -191,7 +192,7 @@ fn recv_is_woken_by_a_frame<T: Transport>([one, two]: [End<T>; 2]) -> Checked {
                 Err(stop) => Poll::Ready(Err(stop)),
             }
         }
-        polled => polled.map(|heard| done("recv", heard)),
+        polled => polled,
     });
     let (_, heard) = wait("a recv that waited before the frame was sent", heard)??;
     expect("the frame", heard, frame.clone())
@@ -220,15 +221,6 @@ fn a_dropped_recv_loses_no_frame<T: Transport>([one, two]: [End<T>; 2]) -> Check
 }
 
 impl<T: Transport> End<T> {
-    /// Receives greetings that arrived late.
-    fn drain(&self) -> Checked {
-        while let Some(heard) = wait_for(HELLO_EVERY, self.transport.recv()) {
-            let (_, frame) = done("recv", heard)?;
-            expect("a frame before the first of the case", frame, Bytes::from_static(HELLO))?;
-        }
-        Ok(())
-    }
-
     fn expect_frames_of(&self, sent: &BTreeSet<Bytes>, mut left: BTreeSet<Bytes>) -> Checked {
         while !left.is_empty() {
             let Some(heard) = wait_for(super::limit(), self.transport.recv()) else {

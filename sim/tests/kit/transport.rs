@@ -16,6 +16,8 @@ use super::expect_failed;
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 enum Fault {
     None,
+    /// This one is allowed.
+    RepeatsTheGreetingLate,
     DropsFrames,
     NamesTheWrongSender,
     CutsFrames,
@@ -75,6 +77,9 @@ impl Transport for Faulty {
         }
         let mut inboxes = self.inboxes.lock();
         let Some(inbox) = inboxes.get_mut(&to) else { return };
+        if self.fault == Fault::RepeatsTheGreetingLate && sent == 1 {
+            inbox.frames.push_back((from, Bytes::from_static(b"hello")));
+        }
         let last = inbox.frames.back_mut().filter(|_| self.fault == Fault::JoinsFrames);
         match last {
             Some((_, last)) => *last = [&last[..], &frame[..]].concat().into(),
@@ -113,6 +118,7 @@ impl Transport for Faulty {
 #[test]
 fn a_transport_without_a_fault_passes() {
     kit::transport::check(|| pair(Fault::None)).expect_passed();
+    kit::transport::check(|| pair(Fault::RepeatsTheGreetingLate)).expect_passed();
 }
 
 #[test]
