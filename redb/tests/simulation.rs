@@ -35,7 +35,7 @@ fn nodes_on_disk_keep_their_laws() {
         .run();
 }
 
-/// A node loses its directory. Another one pauses until it needs a copy beside its old state.
+/// A node loses its directory. Another one is cut off until it needs a copy beside its old state.
 #[test]
 fn nodes_on_disk_are_refilled_and_keep_no_garbage() {
     let fault = |at, millis, kind| Fault {
@@ -52,10 +52,13 @@ fn nodes_on_disk_are_refilled_and_keep_no_garbage() {
             plan.max_down = 1;
             plan.faults = vec![
                 fault(3, 100, FaultKind::Wipe { node: NodeId(1) }),
-                fault(7, 3000, FaultKind::Pause { node: NodeId(2) }),
+                fault(7, 3000, FaultKind::Isolate { node: NodeId(2) }),
             ];
         })
         .converges(Duration::from_secs(60), |world| {
+            if !world.law().is_some_and(|it: &NoEnd| it.copied_to.contains(&NodeId(2))) {
+                return Err("n2 has caught up without a copy".to_owned());
+            }
             agree(world, 3).and_then(|()| have_one_space(world))
         })
         .must_see(["copy"])
@@ -79,6 +82,8 @@ fn suite(name: &'static str) -> Suite<Cluster> {
 struct NoEnd {
     /// The nodes that need no leader to fill them.
     voters: BTreeSet<NodeId>,
+    /// The nodes that have received a piece of a copy.
+    copied_to: BTreeSet<NodeId>,
     seen: BTreeSet<&'static str>,
 }
 
@@ -87,8 +92,9 @@ impl Law<Cluster> for NoEnd {
         "no node ends"
     }
 
-    fn delivered(&mut self, _: &Node<Cluster>, delivery: &Delivery) -> Result<(), String> {
+    fn delivered(&mut self, node: &Node<Cluster>, delivery: &Delivery) -> Result<(), String> {
         if let Delivery::Store(StoreOrder::Write(_)) = delivery {
+            self.copied_to.insert(node.id);
             self.seen.insert("copy");
         }
         Ok(())
