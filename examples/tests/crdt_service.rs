@@ -44,6 +44,10 @@ async fn share_carts(bytes_per_second: u64, kilobytes: u64) {
         written.expect("there is room").await.expect("the node runs").expect("it is valid");
     }
     wait_for(2 * kilobytes, [&first, &second]).await;
+    // Otherwise the first node would repeat its unacknowledged items after the restart.
+    while !first.is_acknowledged().await {
+        sleep(Duration::from_millis(20)).await;
+    }
     let carried_bytes = link.take_carried_bytes();
     println!("{carried_bytes} bytes for twice {kilobytes} kB");
     assert!(carried_bytes < 2 * 1200 * kilobytes, "{carried_bytes} bytes");
@@ -105,6 +109,14 @@ impl Node {
         let read = |cart: &Cart| (cart.value().len() as u64, cart.value().fingerprint());
         let content = self.handle.with(move |cart, (), _| read(cart));
         content.expect("there is room").await.expect("the node runs")
+    }
+
+    /// Returns whether this node knows that its peer has its last change.
+    async fn is_acknowledged(&self) -> bool {
+        let has_holder = self.handle.with(|cart, (), _| {
+            cart.last_change().is_some_and(|change| cart.holders(change).next().is_some())
+        });
+        has_holder.expect("there is room").await.expect("the node runs")
     }
 
     async fn stop(mut self) {
