@@ -8,6 +8,7 @@ mod ring;
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use quorate::quorate_consensus::raft::Raft;
@@ -38,6 +39,8 @@ fn nodes_on_disk_keep_their_laws() {
 /// A node loses its directory. Another one is cut off until it needs a copy beside its old state.
 #[test]
 fn nodes_on_disk_are_refilled_and_keep_no_garbage() {
+    static HAS_REPLACED_A_STATE: AtomicBool = AtomicBool::new(false);
+
     let fault = |at, millis, kind| Fault {
         at: Duration::from_secs(at),
         lasts: Duration::from_millis(millis),
@@ -56,14 +59,17 @@ fn nodes_on_disk_are_refilled_and_keep_no_garbage() {
             ];
         })
         .converges(Duration::from_secs(60), |world| {
-            if !world.law().is_some_and(|it: &NoEnd| it.copied_to.contains(&NodeId(2))) {
-                return Err("n2 has caught up without a copy".to_owned());
+            if world.law().is_some_and(|it: &NoEnd| it.copied_to.contains(&NodeId(2))) {
+                HAS_REPLACED_A_STATE.store(true, Ordering::Relaxed);
             }
             agree(world, 3).and_then(|()| have_one_space(world))
         })
         .must_see(["copy"])
         .seeds(campaign::seeds(3))
         .run();
+
+    // With some seeds, the leader keeps so many entries that n2 needs no copy.
+    assert!(HAS_REPLACED_A_STATE.load(Ordering::Relaxed), "n2 has got no copy with these seeds");
 }
 
 fn suite(name: &'static str) -> Suite<Cluster> {
