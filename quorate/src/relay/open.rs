@@ -315,8 +315,8 @@ impl Relay {
         if approved.is_empty() && lanes.iter().all(|lane| lane.queue.is_empty()) {
             return false;
         }
-        // A program that cannot read the log must not add to it, or no program would read all of
-        // it. A full disk takes no entry anyway, and its error need not wait.
+        // A program that cannot read the log must not append to it: no program could then read
+        // the whole log. A full disk takes no entry, so `DiskFull` need not wait for the replay.
         if !self.reads.is_replayed && !self.is_disk_full {
             return false;
         }

@@ -72,7 +72,7 @@ impl<T: Transport> End<T> {
         wait("send", self.transport.send(to, frame))
     }
 
-    /// Returns the next frame that is not a greeting. On a busy machine, those may be very late.
+    /// Returns the next frame that is not a greeting. Greetings may arrive very late.
     async fn next_frame(&self) -> Checked<(NodeId, Bytes)> {
         loop {
             let (from, frame) = done("recv", self.transport.recv().await)?;
