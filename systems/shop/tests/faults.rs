@@ -52,6 +52,16 @@ fn pages_load_without_the_cache_and_the_recommender_and_never_keep_an_old_price(
     shop.fault("heal", "cache");
     assert_eq!(page_with("a hit", &is_whole)["price"], 4242);
 
+    // The first shard to return may never have had the product, so ask again once all are back.
+    eventually("current shards", || {
+        let is_current = |it: &&Value| it["tier"] == "cache" && it["status"]["is_ready"] == true;
+        (shop.processes().iter().filter(is_current).count() == 3).then_some(())
+    });
+    for price in [4343, 4242] {
+        shop.set_price(7, price);
+        page_with("a hit with the new price", &|page| is_whole(page) && page["price"] == price);
+    }
+
     shop.fault("kill", "cache");
     shop.fault("kill", "recommender");
     let page = shop.product(7);
