@@ -188,6 +188,8 @@ fn suite(margin: Duration) -> Suite<Leases> {
         .adjust(|plan| plan.max_down = 1)
         .workload(|_| "write")
         .law(OneWriter::default())
+        // Each run is long, and further runs would only remove a few more operations.
+        .max_shrink_runs(100)
 }
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
