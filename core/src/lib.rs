@@ -15,6 +15,8 @@ mod time;
 mod transport;
 pub mod varint;
 mod wire;
+#[doc(hidden)]
+pub mod witness;
 
 pub use backoff::exponential_backoff;
 pub use bytes::{Bytes, BytesMut};

@@ -10,6 +10,7 @@ use std::convert::Infallible;
 use bytes::Bytes;
 use libfuzzer_sys::fuzz_target;
 use quorate_core::Wire;
+use quorate_core::witness::Claim;
 use quorate_fuzz::check_decoder;
 
 fn check<T: Wire>(input: &[u8]) {
@@ -18,11 +19,12 @@ fn check<T: Wire>(input: &[u8]) {
 
 fuzz_target!(|input: &[u8]| {
     let Some((kind, input)) = input.split_first() else { return };
-    match kind % 5 {
+    match kind % 6 {
         0 => check::<()>(input),
         1 => check::<u64>(input),
         2 => check::<Bytes>(input),
         3 => check::<String>(input),
+        4 => check::<Claim>(input),
         _ => check::<Infallible>(input),
     }
 });

@@ -7,7 +7,10 @@
 //! ```
 
 use bytes::{Bytes, BytesMut};
+use quorate_core::witness::Witness as _;
 
+use crate::data_dir::{self, DataDir, OnRollback, RunConfig};
+use crate::disk::Memory;
 use crate::error::Why;
 use crate::format::frame::{self, Frame, HEAD_BYTES, Head, Kind};
 use crate::format::header::{HEADER_BYTES, Header};
@@ -175,6 +178,30 @@ fn check_sealed(bytes: &[u8], offset: u32, salt: u32) {
     assert_eq!(bytes[..end], encoded, "{sealed:?}");
     assert_eq!(sealed.chain_crc, payload_crc);
     check_footer(&sealed.footer.encode());
+}
+
+/// Checks `bytes` as two slots and the notes of a file `HISTORY`.
+pub fn history(bytes: &[u8]) {
+    let with_crc = |content: Vec<u8>| [&content[..], &crc(0, &content).to_le_bytes()].concat();
+    let mut input = Input(bytes);
+    let accepts_loss = input.byte() % 2 == 1;
+
+    let mut file = Vec::new();
+    for _ in 0..2 {
+        file.extend(with_crc([&b"QRTRUN1\n"[..], &input.take::<52>()].concat()));
+    }
+    file.resize(1 << 16, 0);
+    let length = u32::try_from(input.0.len()).expect("inputs are short").to_le_bytes();
+    file.extend(with_crc([&b"QRTNOT1\n"[..], &length, input.0].concat()));
+
+    let directory = DataDir::new(Memory::default());
+    directory.replace("HISTORY", &file).expect("memory has room");
+    let on_rollback = OnRollback::Refuse;
+    let config =
+        RunConfig { on_rollback, last_resort: "", accepts_loss, run_id: 1, wall_millis: 1 };
+    let run = data_dir::Run::open(directory, Vec::new(), config).expect("corruption is no error");
+    run.save().expect("memory has room");
+    _ = run.claim();
 }
 
 /// Checks `bytes` as the start of a snapshot, and as its chunk `number`.

@@ -1,6 +1,8 @@
 #![doc = include_str!("../README.md")]
 
 mod config;
+#[doc(hidden)]
+pub mod data_dir;
 mod disk;
 mod entry_log;
 mod error;

@@ -3,6 +3,7 @@
 //! The modules of this crate are grouped by task. From the caller down to the disk:
 //!
 //! ```text
+//! data_dir                 the directory of a node, and its defenses against accidents
 //! entry_log, record_store  logs for protocol cores, built on `Wal`
 //! snapshot                 snapshots, which allow old records to be removed
 //! inspect                  reports on a log without opening it

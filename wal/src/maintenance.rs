@@ -4,6 +4,7 @@
 pub(crate) mod compact;
 pub(crate) mod hold;
 pub(crate) mod merge;
+pub(crate) mod presence;
 pub(crate) mod repair;
 pub(crate) mod restore;
 pub(crate) mod retention;

@@ -259,7 +259,7 @@ pub(crate) fn examine<D: Disk>(disk: &D, config: &Config) -> Result<Option<Exami
 }
 
 /// The name of the lock file.
-const LOCK: &str = "LOCK";
+pub(crate) const LOCK: &str = "LOCK";
 
 fn doing(doing: &'static str) -> impl Fn(io::Error) -> OpenError {
     move |source| OpenError::Io { doing, source }

@@ -232,6 +232,8 @@ fn write<D: Disk>(disk: &D, mark: Mark) -> Result<(), StorageError> {
             _ = disk.remove(TEMPORARY);
             Err(StorageError::Full)
         }
+        // The directory was deleted. The node must stay live, so that its state can be saved.
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Err(StorageError::Full),
         Err(error) => Err(StorageError::failed(error)),
     }
 }
@@ -248,9 +250,9 @@ fn has(names: &[String], name: &str) -> bool {
     names.iter().any(|it| it == name)
 }
 
-const MARK: &str = "MARK";
+pub(crate) const MARK: &str = "MARK";
 const TEMPORARY: &str = "MARK.tmp";
-const DOUBT: &str = "DOUBT";
+pub(crate) const DOUBT: &str = "DOUBT";
 
 /// The mark of a directory without the file. Indexes begin with 1.
 const NO_RECORDS: Index = Index(1);

@@ -5,6 +5,7 @@
 mod compact;
 mod conformance;
 mod damage;
+mod data_dir;
 mod durability;
 mod entry_log;
 mod entry_log_concurrent;

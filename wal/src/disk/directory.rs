@@ -70,6 +70,13 @@ impl Directory {
         Ok(Self { path, folder })
     }
 
+    /// Opens the folder `path`, and changes nothing.
+    pub(crate) fn existing(path: &Path) -> io::Result<Self> {
+        let path = std::path::absolute(path)?;
+        let folder = system::open_folder(&path).map_err(name(&path))?;
+        Ok(Self { path, folder })
+    }
+
     /// Returns the absolute path of the folder.
     #[must_use]
     pub fn path(&self) -> &Path {
@@ -137,6 +144,11 @@ impl Disk for Directory {
 }
 
 impl Directory {
+    /// Returns the free space on the disk, if the system tells it.
+    pub(crate) fn free_bytes(&self) -> Option<u64> {
+        system::free_bytes(&self.folder)
+    }
+
     fn names(&self) -> io::Result<Vec<String>> {
         let mut names = Vec::new();
         for entry in fs::read_dir(&self.path).map_err(name(&self.path))? {

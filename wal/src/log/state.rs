@@ -10,6 +10,7 @@ use quorate_core::Disk;
 use crate::config::{Config, Durability};
 use crate::error::WriteError;
 use crate::format::frame::{self, Kind};
+use crate::format::name::Name;
 use crate::index::Index;
 use crate::log::Stats;
 use crate::log::ack::Group;
@@ -21,6 +22,7 @@ use crate::log::timers::Timers;
 use crate::log::tip::Tip;
 use crate::log::watchers::Watchers;
 use crate::maintenance::hold::Limits;
+use crate::maintenance::presence::missing_error;
 use crate::reading::tail::Visible;
 use crate::sync::Ordering;
 
@@ -51,6 +53,8 @@ pub(crate) struct State<D: Disk> {
     /// The length of all frames in the queue and in flight.
     pub(crate) backlog_bytes: usize,
     pub(crate) poison: Option<WriteError>,
+    /// A segment that was deleted while the log is open.
+    pub(crate) missing: Option<Name>,
     pub(crate) is_closed: bool,
     /// Whether only the [`EntryLog`](crate::EntryLog) of this log may change it.
     pub(crate) is_owned: bool,
@@ -141,6 +145,7 @@ impl<D: Disk> State<D> {
             unsynced: Vec::new(),
             backlog_bytes: 0,
             poison: None,
+            missing: None,
             is_closed: false,
             is_owned: false,
             dropped: Vec::new(),
@@ -171,6 +176,11 @@ impl<D: Disk> State<D> {
             None if self.is_closed => Err(WriteError::Closed),
             None => self.check_writable(),
         }
+    }
+
+    /// Returns an error if a restart would not find new records.
+    pub(crate) fn check_present(&self) -> Result<(), WriteError> {
+        self.missing.map_or(Ok(()), |name| Err(missing_error(name)))
     }
 
     /// Returns an error if only an `EntryLog` may change the log.

@@ -180,6 +180,7 @@ impl<D: Disk> Wal<D> {
     pub fn write(&self, batch: Batch) -> Result<Ack<D>, WriteError> {
         let state = self.shared.state.lock();
         state.check_not_owned()?;
+        state.check_present()?;
         self.stage(state, batch)
     }
 
@@ -313,6 +314,7 @@ impl<D: Disk> Wal<D> {
     pub fn ack(&self) -> Result<Ack<D>, WriteError> {
         let mut state = self.shared.state.lock();
         state.check_open()?;
+        state.check_present()?;
         self.report_drops(&mut state)?;
         let group = state.sync_group();
         let next_index = Index(state.tip.next_index);
@@ -451,6 +453,14 @@ impl<D: Disk> Wal<D> {
             Some(error) if state.has_unreported_drop(last_reported_drop) => Err(error.clone()),
             _ => Ok(()),
         }
+    }
+
+    /// Returns a number that rises with every sync, and that no truncation and no crash lowers: the
+    /// sequence of the last segment, and below it the synced length of that segment.
+    pub(crate) fn synced_position(&self) -> u64 {
+        let state = self.shared.state.lock();
+        let sequence = state.segments.active.header.sequence;
+        sequence.saturating_mul(1 << 32).saturating_add(state.synced.end)
     }
 
     /// Returns the random id of the log.

@@ -25,6 +25,15 @@ pub struct Verified {
     pub bytes: u64,
 }
 
+/// The result of checking one segment.
+pub(crate) struct VerifiedSegment {
+    pub(crate) outcome: Result<Verified, ReadError>,
+    /// The length of the segment.
+    pub(crate) bytes: u64,
+    /// `None` after the last segment.
+    pub(crate) next_sequence: Option<u64>,
+}
+
 impl<D: Disk> Wal<D> {
     /// Reads all written records, and checks every byte. Call it from time to time, because opening
     /// does not read sealed segments.
@@ -47,7 +56,9 @@ impl<D: Disk> Wal<D> {
         };
         let mut verified = Verified::default();
         let mut next = 0;
-        while let Some(name) = self.sealed_from(next).filter(|it| it.first < active.sequence) {
+        while let Some((name, _)) = self.sealed_from(next)
+            && name.first < active.sequence
+        {
             match self.verify_sealed(name) {
                 Ok(checked) => {
                     verified.add(checked);
@@ -66,11 +77,35 @@ impl<D: Disk> Wal<D> {
         Ok(verified)
     }
 
-    /// Returns the oldest sealed segment whose last sequence is `sequence` or later.
-    fn sealed_from(&self, sequence: u64) -> Option<Name> {
+    /// Checks the synced bytes of the oldest segment whose last sequence is `sequence` or later.
+    pub(crate) fn verify_segment(&self, sequence: u64) -> VerifiedSegment {
+        if let Some((name, bytes)) = self.sealed_from(sequence) {
+            let outcome = self.unless_gone(name, self.verify_sealed(name));
+            return VerifiedSegment { outcome, bytes, next_sequence: Some(name.last() + 1) };
+        }
+
+        let state = self.shared().state.lock();
+        let header = state.segments.active.header.clone();
+        let file = Arc::clone(&state.segments.active.file);
+        let is_sealed = state.segments.active.sealed.is_some();
+        let bytes = state.synced.end;
+        drop(state);
+
+        let checked = match is_sealed {
+            // The next segment could not be created.
+            true => self.verify_sealed(header.name()),
+            false => verify_frames(&*file, &header, bytes),
+        };
+        let outcome = self.unless_gone(header.name(), checked);
+        VerifiedSegment { outcome, bytes, next_sequence: None }
+    }
+
+    /// Returns the oldest sealed segment that reaches `sequence` or a later one, and its length.
+    fn sealed_from(&self, sequence: u64) -> Option<(Name, u64)> {
         let state = self.shared().state.lock();
         let sealed = &state.segments.sealed;
-        sealed.get(sealed.partition_point(|it| it.name.last() < sequence)).map(|it| it.name)
+        let segment = sealed.get(sealed.partition_point(|it| it.name.last() < sequence))?;
+        Some((segment.name, segment.file_bytes))
     }
 
     /// Ignores the error if the segment was removed in the meantime. Its file does not exist then,

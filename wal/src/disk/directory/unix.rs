@@ -26,6 +26,12 @@ pub(super) fn unlock(file: &File) {
     _ = retry_on_intr(|| flock(file, FlockOperation::Unlock));
 }
 
+pub(super) fn free_bytes(folder: &File) -> Option<u64> {
+    let stats = rustix::fs::fstatvfs(folder).ok()?;
+    // Some virtual file systems report no size at all.
+    (stats.f_blocks > 0).then(|| stats.f_bavail.saturating_mul(stats.f_frsize))
+}
+
 pub(super) fn read_at(file: &File, offset: u64, out: &mut [u8]) -> io::Result<usize> {
     file.read_at(out, offset)
 }

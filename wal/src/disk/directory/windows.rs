@@ -28,6 +28,11 @@ pub(super) fn lock(options: &OpenOptions, path: &Path) -> io::Result<File> {
 /// handle.
 pub(super) const fn unlock(_: &File) {}
 
+/// The standard library has no such call.
+pub(super) const fn free_bytes(_: &File) -> Option<u64> {
+    None
+}
+
 pub(super) fn read_at(file: &File, offset: u64, out: &mut [u8]) -> io::Result<usize> {
     file.seek_read(out, offset)
 }

@@ -1,0 +1,117 @@
+//! The checks of a running node on its files: whether they still exist, and are intact.
+
+use quorate_core::Disk;
+
+use super::{DataDir, OWNER, not_found_as_none};
+use crate::error::{Damage, ReadError, WriteError};
+use crate::log::Wal;
+
+/// The progress of the checks. They take one step a second.
+#[derive(Debug, Default)]
+pub(super) struct Inspection {
+    logs: Vec<LogProgress>,
+}
+
+/// The problems after a step, each with its remedy.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Findings {
+    /// Why a log refuses writes, unless its disk is full.
+    pub(super) stall: Option<String>,
+    pub(super) warnings: Vec<String>,
+}
+
+#[derive(Debug, Default)]
+struct LogProgress {
+    /// The number of failed writes at the last step.
+    drops: u64,
+    /// The sequence of the segment that is verified next.
+    next_sequence: u64,
+    /// The steps until then.
+    pause: u64,
+    /// The first corruption that was found.
+    damage: Option<Damage>,
+}
+
+impl Inspection {
+    pub(super) fn step<D: Disk>(&mut self, directory: &DataDir<D>, logs: &[Wal<D>]) -> Findings {
+        self.logs.resize_with(logs.len(), LogProgress::default);
+        let mut findings = Findings::default();
+
+        for (log, progress) in logs.iter().zip(&mut self.logs) {
+            if let Some(file) = log.check_presence() {
+                findings.stall = Some(format!(
+                    "the log file {file} or the data directory was deleted, moved or replaced, so \
+                     this node acknowledges no writes, and {RESTART_LOSES_DATA}"
+                ));
+                continue;
+            }
+            if let Some(stall) = progress.find_missing_resource(log) {
+                findings.stall.get_or_insert(stall);
+            }
+            if let Some(damage) = progress.scrub(log) {
+                findings.warnings.push(format!(
+                    "the log is corrupt ({damage}), so the next start may fail: while the other \
+                     nodes are healthy, start this one with an empty directory; if it has the only \
+                     copy, save the state first"
+                ));
+            }
+        }
+
+        let has_no_owner = matches!(not_found_as_none(directory.disk.open(OWNER)), Ok(None));
+        if has_no_owner && findings.stall.is_none() {
+            let warning =
+                format!("the data directory was deleted or moved, so {RESTART_LOSES_DATA}");
+            findings.warnings.insert(0, warning);
+        }
+        findings
+    }
+}
+
+impl LogProgress {
+    /// Returns why the log has failed to create a segment since the last step. Its core treats that
+    /// like a full disk.
+    fn find_missing_resource<D: Disk>(&mut self, log: &Wal<D>) -> Option<String> {
+        let state = log.shared().state.lock();
+        let has_new_drops = state.drops > self.drops;
+        self.drops = state.drops;
+
+        match &state.last_drop {
+            Some(WriteError::NoSegment { source }) if has_new_drops => Some(format!(
+                "the log cannot create its next file, so writes wait: {source}; if the process is \
+                 out of file handles, raise its limit (`ulimit -n`)"
+            )),
+            _ => None,
+        }
+    }
+
+    /// Verifies the next segment if it is due. Returns a corruption that is still in the log.
+    fn scrub<D: Disk>(&mut self, log: &Wal<D>) -> Option<Damage> {
+        if self.pause > 0 {
+            self.pause -= 1;
+        } else {
+            let step = log.verify_segment(self.next_sequence);
+            self.pause = step.bytes / SCRUB_BYTES_PER_STEP;
+            self.next_sequence = step.next_sequence.unwrap_or(0);
+            if step.next_sequence.is_none() {
+                self.pause = self.pause.max(STEPS_BETWEEN_PASSES);
+            }
+            // Other errors, such as a lack of file handles, say nothing about the bytes.
+            if let Err(ReadError::Corrupt(damage)) = step.outcome {
+                self.damage.get_or_insert(damage);
+            }
+        }
+
+        // A snapshot may have replaced the segment.
+        let segments = &log.shared().state.lock().segments;
+        self.damage = self.damage.filter(|damage| segments.has(damage.name()));
+        self.damage
+    }
+}
+
+const RESTART_LOSES_DATA: &str = "a restart loses its data: restart this node only if the others \
+                                  have theirs, and else save the state first";
+
+/// The average rate of the verification. It is too low to slow writes down.
+const SCRUB_BYTES_PER_STEP: u64 = 1 << 20;
+
+const STEPS_BETWEEN_PASSES: u64 = 10;
