@@ -1,4 +1,4 @@
-//! Decodes the first message of a connection from any bytes. It must not panic. A decoded message
+//! Decodes the first messages of a connection from any bytes. It must not panic. A decoded message
 //! must be the same after it is encoded and decoded again.
 
 #![no_main]
@@ -6,9 +6,11 @@
 use bytes::Bytes;
 use libfuzzer_sys::fuzz_target;
 use quorate_transport::Hello;
+use quorate_transport::tcp::fuzz_claims;
 
 fuzz_target!(|input: &[u8]| {
     if let Ok(hello) = Hello::decode(Bytes::copy_from_slice(input)) {
         assert_eq!(Hello::decode(hello.encode()), Ok(hello));
     }
+    fuzz_claims(input);
 });

@@ -169,7 +169,7 @@ where
     let mut fetches = FuturesUnordered::new();
     let mut sync = pin!(Fuse::terminated());
     let mut unsynced = Unsynced::default();
-    let mut obsolete = Obsolete::default();
+    let mut obsolete = Obsolete::new(host.compacts_at_once);
     let mut compaction = pin!(Fuse::terminated());
     let mut rounds = 0;
     loop {

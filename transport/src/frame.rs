@@ -44,14 +44,15 @@ pub use hello::{Hello, HelloError};
 /// 10 goaway     u8 reason | u64 epoch or 0 | UTF-8 text of at most 256 bytes
 /// 11 batch      for each request: u32 length of its body | u64 id | u32 budget | body;
 ///               at most 64 KiB together
+/// 12 claims     how far the directory of a node is synced; see `docs/FORMAT.md`
 ///
 /// trace         u8 version, 0 | 16 bytes trace id | 8 bytes span id | u8 flags
 ///               | u16 length of the tracestate | tracestate
 /// ```
 ///
 /// Integers are little-endian. The length is checked before memory is reserved. `Tcp` sends the
-/// kinds 1, 2 and 8, which every version knows, and 10 only over TLS with a domain. A body is never
-/// split into several frames.
+/// kinds 1, 2 and 8, which every version knows, 10 only over TLS with a domain, and 12 only if both
+/// hellos announce it. A body is never split into several frames.
 #[derive(Clone, Debug, Eq, PartialEq)]
 #[non_exhaustive]
 pub enum Frame {
@@ -131,6 +132,9 @@ pub enum Frame {
         /// An explanation for people. Only its first 256 bytes are encoded.
         text: String,
     },
+    /// A step in the exchange of claims about data directories.
+    #[doc(hidden)]
+    Claims(Bytes),
 }
 
 /// Why bytes are not a valid frame. The next frame cannot be found after this error: close the
@@ -223,6 +227,7 @@ impl Frame {
             Self::Ping { id } => (KIND_PING, 0, id),
             Self::Goaway { .. } => (KIND_GOAWAY, 0, 0),
             Self::Batch(_) => (KIND_BATCH, 0, 0),
+            Self::Claims(_) => (KIND_CLAIMS, 0, 0),
         }
     }
 
@@ -263,6 +268,7 @@ impl Frame {
             KIND_PING => Some(Self::Ping { id }),
             KIND_GOAWAY => body::goaway(&bytes),
             KIND_BATCH => body::batch(bytes),
+            KIND_CLAIMS => Some(Self::Claims(bytes)),
             found => return unknown("kind", found.into()),
         };
         frame.ok_or(FrameError::Body { kind })
@@ -293,6 +299,7 @@ const KIND_CREDIT: u8 = 7;
 const KIND_PING: u8 = 8;
 const KIND_GOAWAY: u8 = 10;
 const KIND_BATCH: u8 = 11;
+const KIND_CLAIMS: u8 = 12;
 const FLAG_TRACE: u16 = 1;
 
 const LENGTH_AND_CRC_BYTES: usize = 8;

@@ -18,6 +18,7 @@ pub struct Host<P, A> {
     pub(crate) core: P,
     pub(crate) application: A,
     pub(crate) commands: Arc<Queue<Command<P, A>>>,
+    pub(crate) compacts_at_once: bool,
 }
 
 /// Sends commands to a core that a driver runs. Cheap to clone.
@@ -116,7 +117,14 @@ impl<P: Protocol, A> Host<P, A> {
     pub fn new(core: P, application: A, max_commands: usize) -> (Self, Handle<P, A>) {
         let commands = Arc::new(Queue::new(max_commands, usize::MAX));
         let handle = Handle { commands: Arc::clone(&commands) };
-        (Self { core, application, commands }, handle)
+        (Self { core, application, commands, compacts_at_once: false }, handle)
+    }
+
+    /// Lets the storage drop obsolete records without a delay. For a core whose records become
+    /// obsolete rarely, and then many at once.
+    #[doc(hidden)]
+    pub const fn compact_at_once(&mut self) {
+        self.compacts_at_once = true;
     }
 }
 

@@ -223,6 +223,23 @@ impl Socket {
         }
     }
 
+    /// Sends `frame`, and returns the next frame of the peer. For a step of a handshake after the
+    /// hellos, which may take as long as `limit`.
+    pub(crate) async fn exchange(
+        &mut self,
+        runtime: &impl Runtime,
+        limit: Duration,
+        frame: Frame,
+    ) -> Result<Frame, End> {
+        frame.encode(&mut self.out);
+        let reply = poll_fn(|cx| self.poll_first_frame(cx, runtime.now()));
+        let reply = within(runtime, limit, reply).await.ok_or(End::NoHello)??;
+
+        // As after the hellos, the first ping of the peer may take a round trip longer.
+        self.silent_at = runtime.now() + self.round_trip_timeout;
+        Ok(reply)
+    }
+
     /// Fails if the certificate of the peer no longer counts. Each turn begins with this check.
     #[cfg_attr(
         not(any(feature = "tls", feature = "rustls-0_23-no-provider")),
@@ -380,7 +397,7 @@ impl Socket {
         Pin::new(&mut self.stream).poll_flush(cx)
     }
 
-    /// Sends the hello in `out`, and then waits for that of the peer.
+    /// Sends the frame in `out`, such as a hello, and then waits for that of the peer.
     fn poll_first_frame(&mut self, cx: &mut Context<'_>, now: Instant) -> Poll<Result<Frame, End>> {
         futures::ready!(self.poll_write(cx))?;
         loop {

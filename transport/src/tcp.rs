@@ -19,6 +19,7 @@
 //! Source: Joshi, "Patterns of Distributed Systems" (2023), "Single-Socket Channel". Jitter:
 //! Brooker, "Exponential Backoff and Jitter" (2015).
 
+mod claims;
 mod dial;
 mod gate;
 mod loopback;
@@ -44,8 +45,12 @@ use thiserror::Error;
 use crate::address::AddressText;
 use crate::alarm::join_in_turns;
 use crate::queue::Queue;
+use claims::Claims;
 use peer::Peer;
 
+#[cfg(fuzzing)]
+#[doc(hidden)]
+pub use self::claims::fuzz_claims;
 pub use self::loopback::loopback_warning;
 pub use crate::address::AddressError;
 pub use gate::Gate;
@@ -199,8 +204,9 @@ struct Shared {
     /// The epoch of the last dial.
     epoch: AtomicU64,
     gate: Option<Arc<dyn Gate>>,
-    /// The number of calls of [`Tcp::reconnect`].
+    /// How often all sessions were ended, as by [`Tcp::reconnect`].
     round: AtomicU64,
+    claims: Mutex<Claims>,
 }
 
 impl Shared {
@@ -294,6 +300,7 @@ impl Tcp {
             epoch: AtomicU64::new(config.epoch),
             gate,
             round: AtomicU64::new(0),
+            claims: Mutex::default(),
             config,
         });
         let tcp = Self { shared: Arc::clone(&shared), alive };

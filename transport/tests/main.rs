@@ -5,6 +5,8 @@ mod addresses;
 mod answers;
 mod callers;
 mod calls;
+#[cfg(feature = "tokio")]
+mod claims;
 mod conformance;
 mod courier;
 mod driver;

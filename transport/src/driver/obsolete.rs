@@ -21,9 +21,14 @@ pub(super) struct Obsolete {
     compacted_before: WriteId,
     compacted_at: Instant,
     compacted_while_full: bool,
+    compacts_at_once: bool,
 }
 
 impl Obsolete {
+    pub(super) fn new(compacts_at_once: bool) -> Self {
+        Self { compacts_at_once, ..Self::default() }
+    }
+
     /// `durable` is `None` if the disk is full.
     pub(super) fn handle_synced(&mut self, durable: Option<WriteId>) {
         self.has_synced = true;
@@ -46,7 +51,8 @@ impl Obsolete {
         }
 
         let count = self.before.0 - self.compacted_before.0;
-        let is_late = now.saturating_duration_since(self.compacted_at) >= COMPACT_INTERVAL;
+        let waited = now.saturating_duration_since(self.compacted_at);
+        let is_late = self.compacts_at_once || waited >= COMPACT_INTERVAL;
         // A storage may have kept the records at the last attempt, so a full disk repeats it.
         let needs_room = self.is_full && self.before.0 > 0;
         if !(needs_room || count >= OBSOLETE_MAX || (is_late && count > 0)) {

@@ -9,7 +9,10 @@ use crate::TraceContext;
 impl Frame {
     pub(super) fn encode_body(&self, out: &mut BytesMut) {
         match self {
-            Self::Hello(body) | Self::Message(body) | Self::Request { body, .. } => {
+            Self::Hello(body)
+            | Self::Message(body)
+            | Self::Claims(body)
+            | Self::Request { body, .. } => {
                 out.put_slice(body);
             }
             Self::Response { status, body, .. } => {

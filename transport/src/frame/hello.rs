@@ -22,7 +22,7 @@ use super::VERSION;
 ///     32      4  max_frame_bytes  the longest frame that the sender accepts
 ///     36      4  max_requests     the limit of open requests, 0 = none allowed
 ///     40      4  window_bytes     the limit for the bodies of open requests, 0 = no limit
-///     44      8  features         0
+///     44      8  features         bit 0: the sender exchanges claims; other bits are ignored
 ///     52      8  start            the generation of the sender: its `tcp::Config::epoch`
 ///     60      8  acceptor         the node that the dialer expects, or the sender if it accepted
 ///     68      .  credentials      from the gate of the sender, at most 160 bytes
@@ -52,6 +52,8 @@ pub(crate) struct Greeting {
     pub(crate) hello: Hello,
     pub(crate) max_requests: u32,
     pub(crate) window_bytes: u32,
+    /// Whether the sender exchanges claims about data directories.
+    pub(crate) has_claims: bool,
     pub(crate) extension: Option<Extension>,
 }
 
@@ -119,7 +121,7 @@ impl Hello {
 
     /// Adds the limits for requests. A side that accepts none has the limits 0.
     pub(crate) const fn with_limits(self, max_requests: u32, window_bytes: u32) -> Greeting {
-        Greeting { hello: self, max_requests, window_bytes, extension: None }
+        Greeting { hello: self, max_requests, window_bytes, has_claims: false, extension: None }
     }
 }
 
@@ -136,7 +138,7 @@ impl Greeting {
         out.put_u32_le(self.hello.max_frame_bytes);
         out.put_u32_le(self.max_requests);
         out.put_u32_le(self.window_bytes);
-        out.put_u64_le(0);
+        out.put_u64_le(if self.has_claims { FEATURE_CLAIMS } else { 0 });
         if let Some(Extension { start, acceptor, credentials }) = &self.extension {
             out.put_u64_le(*start);
             out.put_u64_le(acceptor.0);
@@ -164,19 +166,19 @@ impl Greeting {
         };
         let max_requests = body.get_u32_le();
         let window_bytes = body.get_u32_le();
-        // The features.
-        body.advance(8);
+        let has_claims = body.get_u64_le() & FEATURE_CLAIMS != 0;
         let extension = (body.len() >= 16).then(|| Extension {
             start: body.get_u64_le(),
             acceptor: NodeId(body.get_u64_le()),
             // A slice would keep the buffer of the connection in memory.
             credentials: Bytes::copy_from_slice(&body),
         });
-        Ok(Self { hello, max_requests, window_bytes, extension })
+        Ok(Self { hello, max_requests, window_bytes, has_claims, extension })
     }
 }
 
 const MAGIC: &[u8] = b"QRT1";
+const FEATURE_CLAIMS: u64 = 1;
 pub(crate) const HELLO_BYTES: usize = 52;
 
 /// Receivers refuse hello frames above 256 bytes.

@@ -37,6 +37,12 @@ pub(crate) enum End {
     Closed,
     #[error("{0} connections are open already")]
     TooMany(usize),
+    #[error("one of the two nodes is still starting")]
+    Starting,
+    #[error("this node takes no part, because its data directory has gone back")]
+    WentBack,
+    #[error("its data directory is an old copy or a clone, and its status has the remedy")]
+    PeerWentBack,
     #[error("the connection is no longer needed")]
     Replaced,
     #[error("this side has closed the connection")]
@@ -64,7 +70,7 @@ impl End {
             #[cfg(any(feature = "tls", feature = "rustls-0_23-no-provider"))]
             Self::Identity(_) => true,
             Self::Tls(_) | Self::Refused(_) | Self::Hello(_) => true,
-            Self::NoHello | Self::TooMany(_) => true,
+            Self::NoHello | Self::TooMany(_) | Self::PeerWentBack => true,
             _ => false,
         }
     }

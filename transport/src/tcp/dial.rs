@@ -6,25 +6,26 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures::channel::oneshot;
 use futures::future::{Either, select};
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use futures::{FutureExt as _, TryFutureExt as _, select_biased};
 use quorate_core::{NodeId, Runtime};
 
+use super::claims::Handshake;
 use super::peer::{Origin, Peer};
-use super::session::{Renewal, SIDE, Session};
+use super::session::{Admitted, Renewal, SIDE, Session};
 use super::{Config, Shared};
 use crate::address::{self, AddressText};
 use crate::alarm::within;
 use crate::backoff::Backoff;
 use crate::frame::{Extension, Greeting, Hello, HelloError};
-use crate::socket::{self, Dial, End, Settings, Socket};
+use crate::socket::{self, Dial, End, Settings};
 
 /// A dialed connection that this node may use.
 struct Dialed {
-    socket: Socket,
-    hello: Hello,
+    admitted: Admitted,
     origin: Origin,
     /// The value of `Shared::round` before the handshake.
     round: u64,
@@ -99,9 +100,9 @@ impl Shared {
         peer: &Peer,
         dialed: Dialed,
     ) -> Option<Dialed> {
-        let Dialed { socket, hello, origin, round } = dialed;
+        let Dialed { admitted, origin, round } = dialed;
         let (request, requested) = oneshot::channel();
-        let session = Session::new(self, peer, socket, hello, Renewal::Dial(request));
+        let session = Session::new(self, peer, admitted, Renewal::Dial(request));
         let count = |end| self.count_end(&end, &peer.node);
         let mut session = pin!(session.run(runtime, origin, round).unwrap_or_else(count));
         if let Either::Left(_) = select(&mut session, requested).await {
@@ -131,7 +132,7 @@ impl Shared {
             return None;
         }
         self.stats.lock().dials += 1;
-        let connecting = self.connect(runtime, peer.node, &addresses);
+        let connecting = peer.note_dial(self.connect(runtime, peer.node, &addresses));
         match select(pin!(connecting), pin!(peer.redial.pop())).await {
             Either::Left((dialed, _)) => dialed,
             // The address or the credentials have changed, or the peer was removed.
@@ -153,17 +154,24 @@ impl Shared {
         loop {
             let round = self.round.load(Ordering::SeqCst);
             let epoch = self.epoch.fetch_add(1, Ordering::Relaxed).saturating_add(1);
-            let end = match dial.next(self.settings(epoch, Some(node))).await? {
-                (_, Ok((socket, Greeting { hello, extension, .. }))) => {
-                    match self.admit(hello.node, extension, true) {
-                        Ok(start) => {
-                            let origin = Origin { start, dialer: self.config.node, epoch };
-                            return Some(Dialed { socket, hello, origin, round });
-                        }
-                        Err(end) => end,
+            let (address, opened) = dial.next(self.settings(epoch, Some(node))).await?;
+            let checked = async {
+                let (mut socket, greeting) = opened?;
+                let handshake = Handshake { greeting: &greeting, is_dialed: true, round };
+                let witness = self.exchange_claims(runtime, &mut socket, handshake).await?;
+                Ok((Admitted { socket, hello: greeting.hello, witness }, greeting.extension))
+            };
+
+            let end = match checked.await {
+                Ok((admitted, extension)) => match self.admit(node, extension, true) {
+                    Ok(start) => {
+                        let origin = Origin { start, dialer: self.config.node, epoch };
+                        return Some(Dialed { admitted, origin, round });
                     }
-                }
-                (address, Err(end)) => {
+                    // The gate knows its own reason.
+                    Err(end) => end,
+                },
+                Err(end) => {
                     self.report_failed_dial(node, address, addresses, &end);
                     end
                 }
@@ -175,6 +183,9 @@ impl Shared {
     fn report_failed_dial(&self, peer: NodeId, address: &str, all: &AddressText, end: &End) {
         let Some(gate) = &self.gate else { return };
         let mut cause = match end {
+            // The node that is starting dials as soon as it is ready.
+            End::Starting => return,
+            End::PeerWentBack => return gate.peer_went_back(peer, &address::redact(address), end),
             End::Hello(HelloError::Node { found }) => format!("{found} listens at this address"),
             _ => end.to_string(),
         };
@@ -188,25 +199,43 @@ impl Shared {
     /// Runs an incoming connection until it ends. Fails if it is never established.
     async fn accept<R: Runtime>(&self, runtime: &R, stream: R::Stream) -> Result<(), End> {
         let round = self.round.load(Ordering::SeqCst);
-        let (socket, Greeting { hello, extension, .. }) =
+        let (mut socket, greeting) =
             socket::open(runtime, stream, None, self.settings(0, None)).await?;
+        let hello = greeting.hello;
         #[cfg(any(feature = "tls", feature = "rustls-0_23-no-provider"))]
         if socket.needs_host_check() {
             let address = self.peers.read().get(&hello.node).map(|peer| peer.address());
             let address = address.ok_or(HelloError::Node { found: hello.node })?;
             crate::tls::check_host(socket.certificate.as_deref(), &address)?;
         }
-        let start = self.admit(hello.node, extension, false)?;
+        // A dialer that has expected another node closes the connection without an exchange.
+        self.check_addressee(hello.node, greeting.extension.as_ref())?;
+
+        let handshake = Handshake { greeting: &greeting, is_dialed: false, round };
+        let witness = self.exchange_claims(runtime, &mut socket, handshake).await?;
+        let start = self.admit(hello.node, greeting.extension, false)?;
+
         let peer = match start {
             Some(_) => Some(self.peer_or_insert(hello.node)),
             None => self.peers.read().get(&hello.node).cloned(),
         };
         let peer = peer.ok_or(HelloError::Node { found: hello.node })?;
         let origin = Origin { start, dialer: hello.node, epoch: hello.epoch };
-        let session = Session::new(self, &peer, socket, hello, Renewal::SendGoaway);
+        let admitted = Admitted { socket, hello, witness };
+        let session = Session::new(self, &peer, admitted, Renewal::SendGoaway);
         let ended = session.run(runtime, origin, round).await;
         self.forget_if_unused(&peer);
         ended
+    }
+
+    /// Fails if `caller` has the id of this node, or has dialed another node.
+    fn check_addressee(&self, caller: NodeId, extension: Option<&Extension>) -> Result<(), End> {
+        let own = self.config.node;
+        let is_misdirected = self.gate.is_some() && extension.is_some_and(|it| it.acceptor != own);
+        if caller == own || is_misdirected {
+            return Err(HelloError::Node { found: caller }.into());
+        }
+        Ok(())
     }
 
     /// Checks whether this node may use a connection with `node`. Returns the start of the peer if
@@ -219,10 +248,6 @@ impl Shared {
     ) -> Result<Option<u64>, End> {
         let own = self.config.node;
         let extension = extension.filter(|_| self.gate.is_some());
-        let is_misdirected = !is_dialed && extension.as_ref().is_some_and(|it| it.acceptor != own);
-        if node == own || is_misdirected {
-            return Err(HelloError::Node { found: node }.into());
-        }
         let start = extension.as_ref().map(|it| it.start);
         let credentials = extension.map(|it| it.credentials);
         let is_admitted =
@@ -258,13 +283,19 @@ impl Shared {
     /// Returns the settings for a dial to `peer`, or for an incoming connection.
     fn settings(&self, epoch: u64, peer: Option<NodeId>) -> Settings {
         let Config { node, cluster, max_frame_bytes, epoch: start, .. } = self.config;
+        let claims = self.claims.lock();
+        let has_claims = claims.witness.is_some();
+        let is_starting = claims.is_starting;
+        drop(claims);
+
         let extension = self.gate.as_ref().map(|gate| {
-            let acceptor = peer.unwrap_or(node);
-            Extension { start, acceptor, credentials: gate.credentials() }
+            // The gate has not read its directory yet, and an older peer would believe it.
+            let credentials = if is_starting { Bytes::new() } else { gate.credentials() };
+            Extension { start, acceptor: peer.unwrap_or(node), credentials }
         });
         let hello = Hello { node, cluster, epoch, max_frame_bytes };
         Settings {
-            greeting: Greeting { extension, ..hello.with_limits(0, 0) },
+            greeting: Greeting { has_claims, extension, ..hello.with_limits(0, 0) },
             peer,
             handshake_timeout: self.config.handshake_timeout,
             ping_interval: self.config.ping_interval,

@@ -23,4 +23,10 @@ pub trait Gate: Debug + Send + Sync + 'static {
 
     /// Handles the report that a dial has not reached `peer` at `address`.
     fn dial_failed(&self, peer: NodeId, address: &str, cause: &dyn Display);
+
+    /// Handles the report that `peer` runs at `address` with an old copy of its data directory.
+    #[doc(hidden)]
+    fn peer_went_back(&self, peer: NodeId, address: &str, cause: &dyn Display) {
+        self.dial_failed(peer, address, cause);
+    }
 }

@@ -1,5 +1,7 @@
 //! One peer of a node: its address, its queue, and the connection in use.
 
+use std::sync::atomic::{AtomicBool, Ordering};
+
 use bytes::Bytes;
 use futures::channel::oneshot;
 use parking_lot::Mutex;
@@ -16,6 +18,10 @@ pub(super) struct Peer {
     address: Mutex<AddressText>,
     /// Has an item if the next dial must not wait. Closed when the peer is removed.
     pub(super) redial: Queue<()>,
+    /// Whether a dial is under way.
+    is_dialing: AtomicBool,
+    /// Whether a dial has ended, with any outcome.
+    was_dialed: AtomicBool,
     pub(super) outbox: Queue<Bytes>,
     /// The newest connection, which may have ended.
     active: Mutex<Option<ActiveConnection>>,
@@ -58,6 +64,8 @@ impl Peer {
             node,
             address: Mutex::new(address),
             redial: Queue::new(1, 0),
+            is_dialing: AtomicBool::new(false),
+            was_dialed: AtomicBool::new(false),
             outbox: Queue::new(config.max_queued_frames, config.max_queued_bytes),
             active: Mutex::default(),
         }
@@ -78,6 +86,28 @@ impl Peer {
     /// Ends a dial that is under way, and the wait for the next one.
     pub(super) fn dial_at_once(&self) {
         _ = self.redial.try_push((), 0);
+    }
+
+    /// Ends the wait for the next dial, but lets a dial that is under way continue.
+    pub(super) fn dial_if_idle(&self) {
+        if !self.is_dialing.load(Ordering::Relaxed) {
+            self.dial_at_once();
+        }
+    }
+
+    /// Runs one dial, and notes its beginning and its end.
+    pub(super) async fn note_dial<T>(&self, dial: impl Future<Output = T>) -> T {
+        self.is_dialing.store(true, Ordering::Relaxed);
+        // The future may be dropped before the dial has ended.
+        scopeguard::defer!(self.is_dialing.store(false, Ordering::Relaxed));
+
+        let outcome = dial.await;
+        self.was_dialed.store(true, Ordering::Relaxed);
+        outcome
+    }
+
+    pub(super) fn was_dialed(&self) -> bool {
+        self.was_dialed.load(Ordering::Relaxed)
     }
 
     pub(super) fn is_connected(&self) -> bool {

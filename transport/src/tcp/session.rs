@@ -1,13 +1,16 @@
 //! An established connection between two nodes, with frames in both directions.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
 use futures::FutureExt as _;
 use futures::channel::oneshot;
+use quorate_core::witness::{Claim, Witness};
 use quorate_core::{Instant, NodeId, Runtime};
 
+use super::claims::Message;
 use super::peer::{Origin, Peer};
 use super::{Shared, is_too_long};
 use crate::alarm::{AT_ONCE, take_turns};
@@ -25,6 +28,18 @@ pub(super) struct Session<'a> {
     /// A message for which the inbox has no room.
     held: Option<Waiting<(NodeId, Bytes)>>,
     renewal: Renewal,
+    /// `None` unless both nodes exchange claims.
+    witness: Option<Arc<dyn Witness>>,
+    sent_claim: Option<Claim>,
+}
+
+/// A connection whose handshakes have passed.
+pub(super) struct Admitted {
+    pub(super) socket: Socket,
+    /// The hello of the peer.
+    pub(super) hello: Hello,
+    /// `None` unless both nodes exchange claims.
+    pub(super) witness: Option<Arc<dyn Witness>>,
 }
 
 /// The way in which a connection asks for its successor, which only its dialer can make.
@@ -38,14 +53,14 @@ pub(super) enum Renewal {
 }
 
 impl<'a> Session<'a> {
-    pub(super) const fn new(
+    pub(super) fn new(
         shared: &'a Shared,
         peer: &'a Peer,
-        socket: Socket,
-        hello: Hello,
+        admitted: Admitted,
         renewal: Renewal,
     ) -> Self {
-        Self { shared, peer, socket, hello, held: None, renewal }
+        let Admitted { socket, hello, witness } = admitted;
+        Self { shared, peer, socket, hello, held: None, renewal, witness, sent_claim: None }
     }
 
     /// Exchanges frames until the connection ends. Fails if the peer has a better connection.
@@ -64,6 +79,14 @@ impl<'a> Session<'a> {
         }
         shared.stats.lock().sessions += 1;
         report_begin(SIDE, &node);
+
+        // A session with an older version counts too, although it carries no claims.
+        let own_witness = shared.claims.lock().witness.clone();
+        if let Some(witness) = own_witness {
+            witness.note_session();
+        }
+        self.send_claim();
+
         // The connection also ends if this future is dropped.
         let mut end = scopeguard::guard(End::Stopped, |end| shared.count_end(&end, &node));
         let turns = take_turns(runtime, |cx| {
@@ -102,6 +125,10 @@ impl<'a> Session<'a> {
 
     /// Returns whether further frames can be written at once.
     fn send(&mut self, cx: &mut Context<'_>, now: Instant) -> Result<bool, End> {
+        if self.socket.is_idle(now) {
+            // Records may have been synced that no message has followed.
+            self.send_claim();
+        }
         while self.socket.has_room()
             && let Poll::Ready(body) = self.peer.outbox.poll_pop(cx)
         {
@@ -109,11 +136,29 @@ impl<'a> Session<'a> {
             if is_too_long(&body, self.hello.max_frame_bytes) {
                 self.shared.stats.lock().dropped += 1;
             } else {
+                // The claim is made after the message, so it covers all that the message promises.
+                self.send_claim();
                 Frame::Message(body).encode(&mut self.socket.out);
                 self.shared.stats.lock().sent += 1;
             }
         }
         self.socket.write(cx, now)
+    }
+
+    /// Tells the peer how far the directory is synced, unless it knows that.
+    fn send_claim(&mut self) {
+        let Some(claim) = self.witness.as_ref().and_then(|it| it.claim()) else { return };
+        if self.sent_claim != Some(claim) {
+            self.sent_claim = Some(claim);
+            Message::Claim(claim).to_frame().encode(&mut self.socket.out);
+        }
+    }
+
+    fn receive_claim(&self, frame: Frame) {
+        match (&self.witness, Message::from_frame(frame)) {
+            (Some(witness), Some(Message::Claim(claim))) => witness.remember(self.peer.node, claim),
+            _ => self.shared.stats.lock().bad_frames += 1,
+        }
     }
 
     /// Returns whether bytes have arrived.
@@ -133,6 +178,7 @@ impl<'a> Session<'a> {
                     let bytes = body.len();
                     self.held = Some(Waiting::new((self.hello.node, body), bytes));
                 }
+                Some((frame @ Frame::Claims(_), _)) => self.receive_claim(frame),
                 // The peer has renewed its certificates.
                 Some((Frame::Goaway { .. }, _))
                     if self.socket.is_encrypted() && matches!(self.renewal, Renewal::Dial(_)) =>

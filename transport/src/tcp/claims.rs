@@ -1,0 +1,302 @@
+//! The exchange of claims, which keeps a node with an old copy of its directory out of the cluster.
+//!
+//! If both hellos announce the exchange, it runs before the `Gate` admits the connection. So a
+//! clone is refused before its connection can replace that of the original node.
+//!
+//! ```text
+//! both send Recall    what they remember of the other side
+//! both check it       against their own directories
+//! both send Answer    unless both are Ready, the connection ends
+//! session             a Claim precedes the next message whenever the synced position has changed
+//! ```
+
+mod message;
+
+use std::collections::BTreeMap;
+use std::pin::pin;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use futures::future::select;
+use quorate_core::witness::Witness;
+use quorate_core::{Instant, NodeId, Runtime};
+
+use self::message::{Answer, Recall};
+use super::peer::Peer;
+use super::{Shared, Tcp};
+use crate::alarm::within;
+use crate::frame::{Greeting, HelloError};
+use crate::socket::{End, Socket};
+
+pub(super) use self::message::Message;
+#[cfg(fuzzing)]
+pub use self::message::fuzz_claims;
+
+/// The state of the exchange at one node.
+#[derive(Debug, Default)]
+pub(super) struct Claims {
+    /// `None` if this node takes no part in the exchange.
+    pub(super) witness: Option<Arc<dyn Witness>>,
+    /// Whether the node only asks its peers, because its core does not run yet.
+    pub(super) is_starting: bool,
+    evidence: Evidence,
+    /// The last recall of each peer that knows the directory of this node.
+    reports: BTreeMap<NodeId, Report>,
+}
+
+/// How this node can tell that its cluster works.
+#[derive(Clone, Copy, Debug, Default)]
+enum Evidence {
+    /// By its connections with a majority of the nodes.
+    #[default]
+    Connections,
+    /// By the leader that the application knows.
+    Leader(Option<NodeId>),
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+struct Report {
+    /// Until when the peer counts as connected to a process with the id of this node.
+    is_connected_until: Option<Instant>,
+    /// Until when the peer vouches that this process has the address of the member, and that the
+    /// cluster works without this node.
+    vouches_until: Option<Instant>,
+}
+
+/// One side of a connection whose hellos are exchanged.
+#[derive(Clone, Copy)]
+pub(super) struct Handshake<'a> {
+    pub(super) greeting: &'a Greeting,
+    pub(super) is_dialed: bool,
+    /// The value of `Shared::round` before the hellos.
+    pub(super) round: u64,
+}
+
+#[doc(hidden)]
+impl Tcp {
+    /// Makes this node exchange claims. Call it before the sockets run, and again after the
+    /// directory was replaced.
+    pub fn set_witness(&self, witness: Arc<dyn Witness>) {
+        let mut claims = self.shared.claims.lock();
+        claims.witness = Some(witness);
+        claims.reports.clear();
+    }
+
+    /// Names the leader that this node knows. Without this call, the cluster counts as working
+    /// while this node is connected with a majority.
+    pub fn set_leader(&self, leader: Option<NodeId>) {
+        self.shared.claims.lock().evidence = Evidence::Leader(leader);
+    }
+
+    /// Asks each peer what it remembers of this node, before the core runs. Otherwise, a quick peer
+    /// without that memory could form a majority with an old copy.
+    ///
+    /// Polls `sockets` meanwhile, and calls no gate. If the directory has gone back and
+    /// `can_rebuild` is set, also waits briefly for the peers to allow a rebuild. Returns whether
+    /// they do.
+    pub async fn ask_peers(
+        &self,
+        runtime: &impl Runtime,
+        sockets: impl Future<Output = ()> + Unpin,
+        can_rebuild: bool,
+    ) -> bool {
+        let shared = &self.shared;
+        shared.claims.lock().is_starting = true;
+
+        let asking = async {
+            within(runtime, ASK_TIMEOUT, poll(runtime, ASK_INTERVAL, || shared.has_dialed_all()))
+                .await;
+            if can_rebuild && shared.awaits_rebuild() {
+                let is_allowed = || shared.is_rebuild_allowed(runtime.now());
+                within(runtime, VOUCH_TIMEOUT, poll(runtime, ASK_INTERVAL, is_allowed)).await;
+            }
+        };
+        select(pin!(asking), sockets).await;
+
+        shared.claims.lock().is_starting = false;
+        self.reconnect();
+        can_rebuild && shared.is_rebuild_allowed(runtime.now())
+    }
+
+    /// Waits until the directory has gone back, and the peers allow a rebuild.
+    pub async fn until_rebuild(&self, runtime: &impl Runtime) {
+        poll(runtime, WATCH_INTERVAL, || self.shared.is_rebuild_allowed(runtime.now())).await;
+    }
+}
+
+impl Shared {
+    /// Runs the exchange. Returns the witness if the session carries claims, and fails if either
+    /// node must not use the connection.
+    pub(super) async fn exchange_claims(
+        &self,
+        runtime: &impl Runtime,
+        socket: &mut Socket,
+        handshake: Handshake<'_>,
+    ) -> Result<Option<Arc<dyn Witness>>, End> {
+        let Some(witness) = self.claims.lock().witness.clone() else { return Ok(None) };
+        if !handshake.greeting.has_claims {
+            // The peer runs an older version, and gets no new frames.
+            return self.own_answer(&*witness, handshake).own_outcome().map(|()| None);
+        }
+        let node = handshake.greeting.hello.node;
+        let limit = self.config.handshake_timeout;
+
+        let recall = Message::Recall(self.recall(&*witness, node));
+        let reply = socket.exchange(runtime, limit, recall.to_frame()).await?;
+        let Some(Message::Recall(theirs)) = Message::from_frame(reply) else {
+            return Err(HelloError::NotHello.into());
+        };
+        self.check_recall(&*witness, &theirs, handshake, runtime.now());
+
+        let own = self.own_answer(&*witness, handshake);
+        let reply = socket.exchange(runtime, limit, Message::Answer(own).to_frame()).await?;
+        let Some(Message::Answer(theirs)) = Message::from_frame(reply) else {
+            return Err(HelloError::NotHello.into());
+        };
+        own.own_outcome()?;
+
+        match theirs {
+            Answer::Ready => Ok(Some(witness)),
+            Answer::Starting => Err(End::Starting),
+            Answer::WentBack => {
+                // The caller may be a clone. Dial the member, to see which process has its address.
+                let member = self.peers.read().get(&node).cloned();
+                if let Some(member) = member
+                    && !handshake.is_dialed
+                    && !member.is_connected()
+                {
+                    member.dial_if_idle();
+                }
+                Err(End::PeerWentBack)
+            }
+        }
+    }
+
+    fn recall(&self, witness: &dyn Witness, node: NodeId) -> Recall {
+        let peers = self.peers.read();
+        let is_connected = peers.get(&node).is_some_and(|peer| peer.is_connected());
+        let connected_others =
+            peers.values().filter(|peer| peer.node != node && peer.is_connected()).count();
+        let nodes = peers.len() + 1;
+        drop(peers);
+
+        let evidence = self.claims.lock().evidence;
+        let has_working_cluster = match evidence {
+            Evidence::Connections => 2 * (connected_others + 1) > nodes,
+            Evidence::Leader(leader) => leader.is_some_and(|leader| leader != node),
+        };
+        let works_without = has_working_cluster && witness.rollback().is_none();
+        Recall { claims: witness.recall(node), is_connected, works_without }
+    }
+
+    fn check_recall(
+        &self,
+        witness: &dyn Witness,
+        recall: &Recall,
+        handshake: Handshake<'_>,
+        now: Instant,
+    ) {
+        let node = handshake.greeting.hello.node;
+        let had_gone_back = witness.rollback().is_some();
+        let mut knows_directory = false;
+        for claim in &recall.claims {
+            knows_directory |= witness.check(node, *claim);
+        }
+        if !had_gone_back && witness.rollback().is_some() {
+            self.end_sessions();
+        }
+
+        // A node of another cluster has no say about a rebuild.
+        let mut claims = self.claims.lock();
+        if !knows_directory || claims.reports.len() >= REPORTS_MAX {
+            return;
+        }
+        let report = claims.reports.entry(node).or_default();
+        report.is_connected_until = recall.is_connected.then_some(now + REPORT_LIFETIME);
+        if !recall.works_without {
+            report.vouches_until = None;
+        } else if !handshake.is_dialed {
+            // The peer has dialed the address of the member, and has reached this process.
+            report.vouches_until = Some(now + REPORT_LIFETIME);
+        }
+    }
+
+    fn own_answer(&self, witness: &dyn Witness, handshake: Handshake<'_>) -> Answer {
+        // If the sessions were ended since the hellos, the own hello may be stale.
+        let is_outdated = self.round.load(Ordering::SeqCst) != handshake.round;
+        if witness.rollback().is_some() {
+            Answer::WentBack
+        } else if is_outdated || self.claims.lock().is_starting {
+            Answer::Starting
+        } else {
+            Answer::Ready
+        }
+    }
+
+    /// Ends the established connections, and those whose exchange has just passed.
+    fn end_sessions(&self) {
+        self.round.fetch_add(1, Ordering::SeqCst);
+        let peers: Vec<Arc<Peer>> = self.peers.read().values().cloned().collect();
+        for peer in peers.iter().filter(|peer| peer.is_connected()) {
+            peer.disconnect();
+        }
+    }
+
+    fn has_dialed_all(&self) -> bool {
+        self.peers.read().values().all(|peer| peer.was_dialed() || peer.address().0.is_empty())
+    }
+
+    /// After a node has taken part with an old copy, only an operator can choose the history.
+    fn awaits_rebuild(&self) -> bool {
+        let witness = self.claims.lock().witness.clone();
+        witness.and_then(|it| it.rollback()).is_some_and(|rollback| !rollback.has_taken_part)
+    }
+
+    fn is_rebuild_allowed(&self, now: Instant) -> bool {
+        if !self.awaits_rebuild() || !self.has_dialed_all() {
+            return false;
+        }
+        let claims = self.claims.lock();
+        let holds = |until: Option<Instant>| until.is_some_and(|until| now < until);
+
+        // The rebuild of a clone would evict the original.
+        if claims.reports.values().any(|report| holds(report.is_connected_until)) {
+            return false;
+        }
+        claims.reports.values().any(|report| holds(report.vouches_until))
+    }
+}
+
+impl Answer {
+    /// Returns the end of a connection on which this node has given the answer.
+    const fn own_outcome(self) -> Result<(), End> {
+        match self {
+            Self::Ready => Ok(()),
+            Self::Starting => Err(End::Starting),
+            Self::WentBack => Err(End::WentBack),
+        }
+    }
+}
+
+/// Waits until `holds` returns true.
+async fn poll(runtime: &impl Runtime, interval: Duration, holds: impl Fn() -> bool) {
+    while !holds() {
+        runtime.sleep_until(runtime.now() + interval).await;
+    }
+}
+
+/// A start waits so long for peers that neither answer nor refuse. They are asked again later.
+const ASK_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Long enough for the peers to elect another leader, and to dial this node.
+const VOUCH_TIMEOUT: Duration = Duration::from_secs(5);
+
+const ASK_INTERVAL: Duration = Duration::from_millis(2);
+const WATCH_INTERVAL: Duration = Duration::from_millis(500);
+
+/// Longer than the default time between two dials.
+const REPORT_LIFETIME: Duration = Duration::from_secs(5);
+
+/// Far more than the peers that can know one directory.
+const REPORTS_MAX: usize = 4096;

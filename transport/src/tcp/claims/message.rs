@@ -1,0 +1,146 @@
+//! The bodies of the frames that carry claims.
+//!
+//! ```text
+//! recall   u8 1 | u8 flags: 1 is connected, 2 works without | u8 count | claim, ..
+//! answer   u8 2 | u8 0 ready, 1 starting, 2 went back
+//! claim    u8 3 | claim
+//! ```
+//!
+//! Later versions may append further bytes, and set further flags.
+
+use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
+use quorate_core::witness::Claim;
+use quorate_core::{DecodeError, Wire};
+
+use crate::frame::Frame;
+
+#[derive(Clone, Debug, Eq, PartialEq)]
+pub(in crate::tcp) enum Message {
+    Recall(Recall),
+    Answer(Answer),
+    Claim(Claim),
+}
+
+/// What the sender knows about the receiver.
+#[derive(Clone, Debug, Eq, PartialEq)]
+pub(in crate::tcp) struct Recall {
+    pub(super) claims: Vec<Claim>,
+    /// Whether the sender has another connection with the id of the receiver.
+    pub(super) is_connected: bool,
+    /// Whether the cluster of the sender works without the receiver.
+    pub(super) works_without: bool,
+}
+
+/// Whether the sender can use the connection, after it has checked the recall.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(in crate::tcp) enum Answer {
+    Ready,
+    Starting,
+    WentBack,
+}
+
+impl Message {
+    /// Returns `None` for a frame of another kind, and for an invalid body.
+    pub(in crate::tcp) fn from_frame(frame: Frame) -> Option<Self> {
+        let Frame::Claims(mut body) = frame else { return None };
+        Self::decode(&mut body).ok()
+    }
+
+    pub(in crate::tcp) fn to_frame(&self) -> Frame {
+        let mut body = BytesMut::with_capacity(USUAL_BYTES);
+        self.encode(&mut body);
+        Frame::Claims(body.freeze())
+    }
+}
+
+impl Wire for Message {
+    fn encode(&self, out: &mut BytesMut) {
+        match self {
+            Self::Recall(Recall { claims, is_connected, works_without }) => {
+                let count = u8::try_from(claims.len()).unwrap_or(u8::MAX);
+                out.put_u8(RECALL);
+                out.put_u8(u8::from(*is_connected) | u8::from(*works_without) << 1);
+                out.put_u8(count);
+                for claim in &claims[..count.into()] {
+                    claim.encode(out);
+                }
+            }
+            Self::Answer(answer) => {
+                out.put_u8(ANSWER);
+                out.put_u8(match answer {
+                    Answer::Ready => 0,
+                    Answer::Starting => 1,
+                    Answer::WentBack => 2,
+                });
+            }
+            Self::Claim(claim) => {
+                out.put_u8(CLAIM);
+                claim.encode(out);
+            }
+        }
+    }
+
+    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
+        match input.try_get_u8()? {
+            RECALL => {
+                let flags = input.try_get_u8()?;
+                let count = input.try_get_u8()?;
+                let claims = (0..count).map(|_| Claim::decode(input)).collect::<Result<_, _>>()?;
+                let is_connected = flags & 1 != 0;
+                let works_without = flags & 2 != 0;
+                Ok(Self::Recall(Recall { claims, is_connected, works_without }))
+            }
+            ANSWER => match input.try_get_u8()? {
+                0 => Ok(Self::Answer(Answer::Ready)),
+                1 => Ok(Self::Answer(Answer::Starting)),
+                2 => Ok(Self::Answer(Answer::WentBack)),
+                found => Err(DecodeError::UnknownKind { field: "answer", found }),
+            },
+            CLAIM => Claim::decode(input).map(Self::Claim),
+            found => Err(DecodeError::UnknownKind { field: "message about claims", found }),
+        }
+    }
+}
+
+/// Checks any `bytes` as the body of a frame: a decoded message must survive its own encoding.
+#[cfg(fuzzing)]
+pub fn fuzz_claims(bytes: &[u8]) {
+    if let Some(message) = Message::from_frame(Frame::Claims(Bytes::copy_from_slice(bytes))) {
+        assert_eq!(Message::from_frame(message.to_frame()), Some(message));
+    }
+}
+
+const RECALL: u8 = 1;
+const ANSWER: u8 = 2;
+const CLAIM: u8 = 3;
+
+/// Room for one claim.
+const USUAL_BYTES: usize = 64;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn messages_keep_their_bytes_and_cut_ones_are_refused() {
+        let claim = Claim { directory: 1, timeline: 2, run: 3, run_id: 4, positions: [5, 6] };
+        let numbers = [1, 2, 3, 4, 5, 6].map(u64::to_le_bytes).concat();
+        let recall = Recall { claims: vec![claim], is_connected: false, works_without: true };
+        let cases = [
+            (Message::Recall(recall), [&[1, 2, 1], &numbers[..]].concat()),
+            (Message::Answer(Answer::Ready), vec![2, 0]),
+            (Message::Answer(Answer::Starting), vec![2, 1]),
+            (Message::Answer(Answer::WentBack), vec![2, 2]),
+            (Message::Claim(claim), [&[3], &numbers[..]].concat()),
+        ];
+        let read = |body: &[u8]| Message::from_frame(Frame::Claims(Bytes::copy_from_slice(body)));
+
+        for (message, stored) in cases {
+            assert_eq!(message.to_frame(), Frame::Claims(stored.clone().into()));
+            assert_eq!(read(&[&stored[..], b"later"].concat()), Some(message));
+            for end in 0..stored.len() {
+                assert_eq!(read(&stored[..end]), None);
+            }
+        }
+    }
+}
