@@ -6,7 +6,7 @@ use std::marker::PhantomData;
 
 use bytes::Bytes;
 use quorate_core::{Certainty, Instant, Reply, RequestId};
-use quorate_host::{Application, Caller, Running};
+use quorate_host::{Application, Caller, OnRollback, Running};
 pub use quorate_host::{Config, NodeId, RequestError, StartError, Status, StopError};
 #[cfg(feature = "tls")]
 pub use quorate_host::{TlsConfig, TlsStage};
@@ -23,8 +23,8 @@ use crate::paxos::{self, Failed, Refused, State};
 ///
 /// The voters are the [peers](Config::peers). Their addresses may change, but not their ids. A
 /// request needs a majority of them. A node with an empty directory first needs all of them, both
-/// in a new register and after the loss of its disk. Never restore a directory from a copy: the
-/// node would forget its promises. For the same reason, its peers reject a former directory.
+/// in a new register and after the loss of its disk. A node with a former directory or an old
+/// copy has forgotten promises, so its peers reject it. They rebuild an old copy.
 pub struct Register<T> {
     running: Running<paxos::Register, Waiting>,
     value: PhantomData<fn() -> T>,
@@ -71,7 +71,7 @@ impl<T: Serialize + DeserializeOwned + Send> Register<T> {
     ///
     /// See [`StartError`]. Values may have at most 7 MiB.
     pub async fn start_with(
-        config: Config,
+        mut config: Config,
         tune: impl FnOnce(&mut paxos::Config),
     ) -> Result<Self, StartError> {
         let mut settings = paxos::Config::new(config.node);
@@ -83,6 +83,8 @@ impl<T: Serialize + DeserializeOwned + Send> Register<T> {
             let reason = format!("a message has room for {VALUE_BYTES_MAX} bytes");
             return Err(StartError::Invalid { key: "max_value_bytes", reason });
         }
+
+        config.on_rollback = OnRollback::Rebuild;
         let protocol = config.name_with_peers("register");
         let running = Running::start(config, &protocol, move |boot| {
             boot.reject_former_directories()?;
@@ -190,6 +192,9 @@ impl<T: Serialize + DeserializeOwned + Send> Register<T> {
 
     async fn explain_timeout(&self) -> RequestError {
         let status = self.status();
+        if let Some(impairment) = self.running.impairment() {
+            return RequestError::unknown(impairment);
+        }
         let has_majority = status.connected.len() >= status.unreachable.len();
         let cause = self.running.with(move |core, waiting, _| {
             if waiting.is_disk_full {

@@ -368,6 +368,15 @@ where
         self.peers.values().any(|peer| peer.has(dots))
     }
 
+    /// Returns the peers that have not reported yet, or that have changes which this node lacks.
+    #[cfg(feature = "hosted")]
+    pub(crate) fn peers_ahead(&self) -> Vec<NodeId> {
+        let has_no_more = |peer: &Peer| {
+            peer.is_current && peer.view.as_ref().is_some_and(|view| view.extra.is_empty())
+        };
+        self.peers.iter().filter(|(_, peer)| !has_no_more(peer)).map(|(node, _)| *node).collect()
+    }
+
     fn update_clock(&mut self, now: Instant) {
         self.now = self.now.max(now);
     }

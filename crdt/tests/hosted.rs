@@ -40,6 +40,26 @@ async fn writes_without_peers_meet_and_refill_an_emptied_disk() {
 }
 
 #[tokio::test]
+async fn a_node_is_ready_once_it_has_the_writes_of_every_member() {
+    let site = Site::new();
+    for id in [1, 2] {
+        add(&start(&site, id, &[1, 2, 3]).await, "cart", id).await;
+    }
+    let _first = start(&site, 1, &[1, 2, 3]).await;
+    let empty = start(&site, 3, &[1, 2, 3]).await;
+
+    let ready = async {
+        empty.ready().await.unwrap();
+        elements::<u64>(&empty, "cart").await
+    };
+    let start_last_member = async {
+        until(async || elements::<u64>(&empty, "cart").await == [1]).await;
+        start(&site, 2, &[1, 2, 3]).await
+    };
+    assert_eq!(ends(futures::future::join(ready, start_last_member)).await.0, [1, 2]);
+}
+
+#[tokio::test]
 #[ignore = "campaign"]
 async fn ten_thousand_values_reach_a_peer_and_its_readers() {
     let site = Site::new();

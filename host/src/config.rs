@@ -5,6 +5,7 @@ use std::path::PathBuf;
 
 use quorate_core::{NodeId, SplitMix64};
 use quorate_transport::tcp::AddressError;
+use quorate_wal::data_dir::OnRollback;
 
 use crate::StartError;
 
@@ -33,12 +34,17 @@ pub struct Config {
     /// The number of requests in progress. Further callers wait for their turn. More requests share
     /// a sync, and need more memory. Default: 1,024.
     pub max_requests: usize,
-    /// Starts on a log whose end is corrupt or missing, although the node may then have forgotten
-    /// what it has acknowledged. Set it for one start, if the peers cannot refill an emptied
-    /// directory. It also makes peers accept a new directory of this node, if they
+    /// Starts on an old copy of the directory, or on a log whose end is corrupt or missing,
+    /// although the node may then have forgotten what it has acknowledged. Set it for one start, if
+    /// the peers cannot refill an emptied directory.
+    ///
+    /// It also makes peers accept a new directory of this node, if they
     /// [pin](crate::Boot::pin_directories) directories. An interrupted write needs no such
     /// permission. Default: `false`.
     pub accept_lost_records: bool,
+    /// Each typed handle sets this itself.
+    #[doc(hidden)]
+    pub on_rollback: OnRollback,
     /// The files for mutual TLS. Without them, anyone who reaches the port can act as a peer.
     /// Default: none.
     #[cfg(feature = "tls")]
@@ -61,6 +67,7 @@ impl Config {
             cluster: "default".to_owned(),
             max_requests: 1024,
             accept_lost_records: false,
+            on_rollback: OnRollback::Ignore,
             #[cfg(feature = "tls")]
             tls: None,
         }

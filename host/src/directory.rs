@@ -1,62 +1,135 @@
-//! The owner and the log of a directory.
+//! The owner and the logs of a directory.
 
-use std::fs::{self, File};
-use std::io::{self, Read as _, Write as _};
+use std::fs;
+use std::io;
 use std::path::{Path, PathBuf};
 
-use quorate_core::{Disk as _, Storage as _, Wire};
-use quorate_wal::{Directory, DirectoryLock, IoThread, OpenError, RecordStore};
+use quorate_core::{Storage as _, Wire};
+use quorate_wal::data_dir::{Contents, DataDir, OnRollback, RunConfig, Upkeep};
+use quorate_wal::{Directory, DirectoryLock, IoThread, OpenError, RecordStore, Wal};
 
+use crate::environment::{random, wall_millis};
 use crate::{BoxError, Config, Environment, StartError, pins};
 
-/// Locks the directory, and makes this node its owner if it has none.
-pub(crate) fn claim(config: &Config, protocol: &str) -> Result<DirectoryLock, StartError> {
-    let owner = format!("{} {protocol} {}", config.node, config.cluster);
-    let no_data = || StartError::NoData { path: config.data.clone() };
-    if !config.creates_directory && !config.data.try_exists().map_err(failed(config))? {
-        return Err(no_data());
-    }
-    let directory = Directory::new(&config.data).map_err(failed(config))?;
-    // The lock is a file, which the directory of another owner must not get.
-    if !is_owned(config, &directory, &owner)? && !config.creates_directory {
-        return Err(no_data());
-    }
-    let lock = directory.lock(LOCK).map_err(|error| match error.kind() {
-        io::ErrorKind::WouldBlock => StartError::InUse { path: config.data.clone() },
-        _ => failed(config)(error),
-    })?;
-    if !is_owned(config, &directory, &owner)? {
-        replace_file(&config.data, OWNER, &format!("{owner}\n")).map_err(failed(config))?;
-    }
-    Ok(lock)
+/// A directory that belongs to this node, and is locked.
+pub(crate) struct OwnDirectory {
+    files: DataDir,
+    /// Whether this start has made the node its owner.
+    pub(crate) is_new: bool,
+    _lock: DirectoryLock,
 }
 
-/// Notices a log that has lost all its segments. Opening it would begin a new one.
-pub(crate) fn check_segments(config: &Config, environment: &Environment) -> Result<(), StartError> {
-    let names = Directory::new(&config.data).and_then(|it| it.list()).map_err(failed(config))?;
-    let has_mark = names.iter().any(|name| name == "MARK" || name == "DOUBT");
-    if has_mark && !has_segments(&names) {
-        accept_loss(config, environment)?;
+/// An open storage.
+pub(crate) struct Opened<S> {
+    pub(crate) storage: S,
+    /// The logs below the storage, if they are known.
+    pub(crate) logs: Vec<Wal>,
+    /// `None` if the storage has its own threads.
+    pub(crate) _io_thread: Option<IoThread<Directory>>,
+}
+
+impl OwnDirectory {
+    /// Locks the directory, and makes this node its owner if it has none.
+    pub(crate) fn claim(config: &Config, protocol: &str) -> Result<Self, StartError> {
+        let owner = format!("{} {protocol} {}", config.node, config.cluster);
+        let no_data = || StartError::NoData { path: config.data.clone() };
+        if !config.creates_directory && !config.data.try_exists().map_err(failed(config))? {
+            return Err(no_data());
+        }
+        let files = DataDir::create(&config.data).map_err(failed(config))?;
+
+        // The lock is a file, which the directory of another owner must not get.
+        if !is_owned(config, &files, &owner)? && !config.creates_directory {
+            return Err(no_data());
+        }
+        let lock = files.lock(LOCK).map_err(|error| match error.kind() {
+            io::ErrorKind::WouldBlock => StartError::InUse { path: config.data.clone() },
+            _ => failed(config)(error),
+        })?;
+
+        let is_new = !is_owned(config, &files, &owner)?;
+        if is_new {
+            files.set_owner(&owner).map_err(failed(config))?;
+        }
+        files.resume_set_aside(is_data).map_err(failed(config))?;
+        Ok(Self { files, is_new, _lock: lock })
     }
-    Ok(())
+
+    /// Opens the storage with `open`, and begins a run on its logs.
+    pub(crate) fn open<S>(
+        &self,
+        config: &Config,
+        environment: &Environment,
+        open: &mut impl FnMut(&Config, &Environment) -> Result<Opened<S>, StartError>,
+    ) -> Result<(Opened<S>, Upkeep), StartError> {
+        // Opening the storage would begin a new log.
+        if self.has_lost_log().map_err(failed(config))? {
+            accept_loss(config, environment)?;
+        }
+        let opened = open(config, environment)?;
+
+        let settings = RunConfig {
+            on_rollback: config.on_rollback,
+            last_resort: "start this node once with `accept_lost_records`",
+            accepts_loss: config.accept_lost_records,
+            run_id: random(),
+            wall_millis: wall_millis(),
+        };
+        let files = DataDir::create(&config.data).map_err(failed(config))?;
+        let upkeep = Upkeep::open(files, opened.logs.clone(), settings).map_err(failed(config))?;
+
+        // The consent voids the claims, so the core must expect an old copy that was not found yet.
+        let may_be_old_copy =
+            config.accept_lost_records && config.on_rollback != OnRollback::Ignore && !self.is_new;
+        if upkeep.run().has_lost_records() || may_be_old_copy {
+            accept_loss(config, environment)?;
+        }
+        environment.set_run(config, upkeep.run());
+        Ok((opened, upkeep))
+    }
+
+    /// Leaves only the owner in the directory. The storage must be closed.
+    pub(crate) fn set_aside(
+        &self,
+        config: &Config,
+        environment: &Environment,
+    ) -> Result<(), StartError> {
+        let place = self.files.set_aside(is_data).map_err(failed(config))?;
+        environment.set_warning("rebuild", Some(DataDir::rebuild_warning(&place)));
+        Ok(())
+    }
+
+    fn has_lost_log(&self) -> io::Result<bool> {
+        for place in ["."].into_iter().chain(SUBDIRECTORIES) {
+            let path = self.files.path().join(place);
+            if path.is_dir()
+                && let Some(directory) = DataDir::find(&path)?
+                && directory.contents()? == Contents::LostLog
+            {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
 }
 
 /// Opens the log, and starts the thread that writes it.
 pub(crate) fn open_log<R: Wire>(
     config: &Config,
     environment: &Environment,
-) -> Result<(RecordStore<R>, IoThread<Directory>), StartError> {
+) -> Result<Opened<RecordStore<R>>, StartError> {
     let directory = || Directory::new(&config.data).map_err(failed(config));
-    let names = directory()?.list().map_err(failed(config))?;
+    let has_log = DataDir::new(directory()?).contents().map_err(failed(config))? == Contents::Log;
     // With this file, the peers would take a new log for the former one.
-    if names.iter().any(|name| name == pins::FILE) && !has_segments(&names) {
+    if !has_log && config.data.join(pins::FILE).try_exists().map_err(failed(config))? {
         accept_loss(config, environment)?;
     }
+
     let mut settings = quorate_wal::Config::default();
     // No record is read after the replay.
     settings.tail_cache_bytes = 0;
     settings.segment_bytes = SEGMENT_BYTES;
-    let store = match RecordStore::open_marked(directory()?, settings.clone()) {
+    let storage = match RecordStore::open_marked(directory()?, settings.clone()) {
         Ok((store, _)) if !store.is_in_doubt() => store,
         damaged @ (Ok(_) | Err(OpenError::SyncedRecordsLost { .. })) => {
             // An open log holds its lock.
@@ -66,8 +139,9 @@ pub(crate) fn open_log<R: Wire>(
         }
         Err(error) => return Err(failed(config)(error)),
     };
-    let thread = store.wal().spawn_io_thread().map_err(StartError::Thread)?;
-    Ok((store, thread))
+
+    let io_thread = storage.wal().spawn_io_thread().map_err(StartError::Thread)?;
+    Ok(Opened { logs: vec![storage.wal().clone()], storage, _io_thread: Some(io_thread) })
 }
 
 /// Fails unless the operator accepts the loss of synced records.
@@ -80,86 +154,60 @@ pub(crate) fn accept_loss(config: &Config, environment: &Environment) -> Result<
     Ok(())
 }
 
-/// Warns if the directory was deleted, emptied or moved. Writes to its open files still succeed.
-pub(crate) fn check_presence(directory: &Path, environment: &Environment) {
-    let is_gone = matches!(directory.join(OWNER).try_exists(), Ok(false));
-    let warning = "the data directory was deleted or moved, so a restart loses its data: restart \
-                   this node only if the others have a copy, and else save the state first";
-    environment.set_warning("directory", is_gone.then(|| warning.to_owned()));
-}
-
 pub(crate) fn failed<E: Into<BoxError>>(config: &Config) -> impl FnOnce(E) -> StartError {
     |error| StartError::Open { path: config.data.clone(), source: error.into() }
 }
 
 /// Returns `true` for a directory of `owner`, and `false` for one that is free.
-fn is_owned(config: &Config, directory: &Directory, owner: &str) -> Result<bool, StartError> {
+fn is_owned(config: &Config, files: &DataDir, owner: &str) -> Result<bool, StartError> {
     let path = config.data.clone();
     let expected = owner.to_owned();
-    match read_owner(&path) {
-        Ok(found) if found == expected => Ok(true),
-        Ok(found) => Err(StartError::OtherOwner { path, expected, found }),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => {
-            let names = directory.list().map_err(failed(config))?;
-            if has_segments(&names) {
-                // Some cores keep a second log in a subdirectory.
-                if read_owner(&path.join("..")).is_ok_and(|found| found == owner) {
-                    let reason = "it is a part of this node's directory: use its parent".to_owned();
-                    return Err(StartError::Invalid { key: "data", reason });
-                }
-                return Err(StartError::NoOwner { path, expected });
-            }
-            if let Some(child) = owned_child(&path, owner) {
-                let child = child.display();
-                let reason =
-                    format!("the data of this node are in {child}: use it, or move it away");
-                return Err(StartError::Invalid { key: "data", reason });
-            }
-            Ok(false)
-        }
-        Err(error) => Err(failed(config)(error)),
+    match files.owner().map_err(failed(config))? {
+        Some(found) if found == expected => return Ok(true),
+        Some(found) if found.is_empty() => return Err(StartError::NoOwner { path, expected }),
+        Some(found) => return Err(StartError::OtherOwner { path, expected, found }),
+        None => {}
     }
-}
 
-fn has_segments(names: &[String]) -> bool {
-    names.iter().any(|name| name.ends_with(".wal"))
-}
-
-fn read_owner(directory: &Path) -> io::Result<String> {
-    let mut bytes = Vec::new();
-    File::open(directory.join(OWNER))?.take(OWNER_BYTES_MAX).read_to_end(&mut bytes)?;
-    // An operator may have written the file, with a byte-order mark, in UTF-16, or with any spaces.
-    bytes.retain(|byte| *byte != 0);
-    let words = bytes.split(|byte| !byte.is_ascii_graphic()).filter(|word| !word.is_empty());
-    Ok(words.map(String::from_utf8_lossy).collect::<Vec<_>>().join(" "))
-}
-
-/// Writes a small file, durably and atomically.
-pub(crate) fn replace_file(directory: &Path, name: &str, text: &str) -> io::Result<()> {
-    let path = directory.join(name);
-    let temporary = path.with_extension("new");
-    let mut file = File::create(&temporary)?;
-    file.write_all(text.as_bytes())?;
-    file.sync_all()?;
-    fs::rename(temporary, path)?;
-    Directory::new(directory)?.sync_dir()
+    if files.contents().map_err(failed(config))? == Contents::Log {
+        // Some cores keep a second log in a subdirectory.
+        if belongs_to(&path.join(".."), owner) {
+            let reason = "it is a part of this node's directory: use its parent".to_owned();
+            return Err(StartError::Invalid { key: "data", reason });
+        }
+        return Err(StartError::NoOwner { path, expected });
+    }
+    if let Some(child) = owned_child(&path, owner) {
+        let child = child.display();
+        let reason = format!("the data of this node are in {child}: use it, or move it away");
+        return Err(StartError::Invalid { key: "data", reason });
+    }
+    Ok(false)
 }
 
 /// Returns a subdirectory that belongs to `owner`, as `data/1` does if the setting is only `data`.
 fn owned_child(directory: &Path, owner: &str) -> Option<PathBuf> {
     let mut children = fs::read_dir(directory).ok()?.flatten().map(|entry| entry.path());
-    children.find(|child| read_owner(child).is_ok_and(|found| found == owner))
+    children.find(|child| child.is_dir() && belongs_to(child, owner))
+}
+
+fn belongs_to(directory: &Path, owner: &str) -> bool {
+    let Ok(Some(files)) = DataDir::find(directory) else { return false };
+    files.owner().is_ok_and(|found| found.as_deref() == Some(owner))
+}
+
+/// Selects what a rebuild sets aside, besides a log in the directory itself.
+fn is_data(name: &str) -> bool {
+    name == pins::FILE || SUBDIRECTORIES.contains(&name)
 }
 
 /// The topic of the warning after an accepted loss.
 pub(crate) const LOST_RECORDS: &str = "lost records";
 
-/// `quorate::Node` has a file of the same name, so each refuses the directory of the other.
-const OWNER: &str = "NODE";
-const LOCK: &str = "NODE.lock";
+/// A `Replica` has its logs in these.
+const SUBDIRECTORIES: [&str; 2] = ["log", "roles"];
 
-/// Room for an id and two names, in any encoding.
-const OWNER_BYTES_MAX: u64 = 1024;
+const LOCK: &str = "NODE.lock";
 
 /// Space is freed in whole segments, and most hosted cores have little data.
 const SEGMENT_BYTES: u32 = 1 << 20;

@@ -1,17 +1,20 @@
 //! The values with which a core starts, and its access to the peers and the status.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::hash::{BuildHasher as _, RandomState};
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::{SystemTime, UNIX_EPOCH};
 
 use parking_lot::Mutex;
+use quorate_core::witness::Witness as _;
 use quorate_core::{Instant, NodeId};
 use quorate_transport::tcp::Tcp;
+use quorate_wal::data_dir::{OnRollback, Run};
 
 use crate::gate::{PeerGate, Peers};
 use crate::pins::{self, Pin, Pins, Succession};
-use crate::thread::wall_millis;
 use crate::{Config, StartError, Status, directory};
 
 /// The arguments for the constructor of a core, whose records have the type `R`.
@@ -69,6 +72,7 @@ impl<R> Boot<R> {
         let config = &self.config;
         let failed = || directory::failed(config);
         let is_new = !config.data.join(pins::FILE).try_exists().map_err(failed())?;
+
         let mut new = Pin { number: self.seed, accepted_at_millis: 0 };
         if config.accept_lost_records {
             directory::accept_loss(config, &self.environment)?;
@@ -78,7 +82,9 @@ impl<R> Boot<R> {
         }
         let pins = Pins::read(&config.data, config.node, new).map_err(failed())?;
         pins.save(&config.data).map_err(failed())?;
+
         let mut peers = self.environment.gate.peers.lock();
+        peers.may_supersede = is_new && config.on_rollback != OnRollback::Ignore;
         peers.pins = Some(pins);
         peers.succession = succession;
         Ok(())
@@ -120,6 +126,27 @@ impl Environment {
         rejecting.first().copied()
     }
 
+    /// Returns the warning about a directory that has gone back, if a peer has found that.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn rollback(&self) -> Option<String> {
+        self.run().filter(|run| run.rollback().is_some())?.impairment()
+    }
+
+    /// Returns why this node can acknowledge no write, unless its disk is full.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn impairment(&self) -> Option<String> {
+        self.run()?.impairment()
+    }
+
+    /// Names the node that leads. A peer with an old copy of its directory is then rebuilt only
+    /// while another node does.
+    #[doc(hidden)]
+    pub fn set_leader(&self, leader: Option<NodeId>) {
+        self.tcp.set_leader(leader);
+    }
+
     /// Sets or clears the one of [`Status::warnings`] that concerns `topic`.
     pub fn set_warning(&self, topic: &'static str, warning: Option<String>) {
         let Some(warning) = warning else {
@@ -140,16 +167,37 @@ impl Environment {
         let is_connected = |node: &NodeId| self.tcp.is_connected(*node);
         let connected: BTreeSet<_> = unreachable.keys().copied().filter(is_connected).collect();
         unreachable.retain(|node, _| !connected.contains(node));
+
+        self.update_warnings();
+        let mut warnings = self.warnings.lock().clone();
+        if self.run().is_some_and(|run| run.is_stalled()) {
+            // The core takes each log that refuses writes for a full disk.
+            warnings.remove(DISK_FULL);
+        }
+
         let stats = self.tcp.stats();
         Status {
             node: self.node,
             address: self.tcp.local_address(),
             connected,
             unreachable,
-            warnings: self.warnings.lock().values().cloned().collect(),
+            warnings: warnings.into_values().collect(),
             refused_connections: stats.refused,
             bad_frames: stats.bad_frames + self.undecodable_frames.load(Ordering::Relaxed),
         }
+    }
+
+    pub(crate) fn set_run(&self, config: &Config, run: &Arc<Run>) {
+        self.gate.peers.lock().run = Some(Arc::clone(run));
+        if config.on_rollback != OnRollback::Ignore {
+            self.tcp.set_witness(run.clone());
+        }
+    }
+
+    /// Takes over the warnings about the directory.
+    pub(crate) fn update_warnings(&self) {
+        let warnings = self.run().map(|run| run.warnings()).unwrap_or_default();
+        self.set_warning("directory", (!warnings.is_empty()).then(|| warnings.join("; ")));
     }
 
     pub(crate) fn save_pins(&self, directory: &Path) {
@@ -166,4 +214,23 @@ impl Environment {
     pub(crate) fn count_undecodable(&self) {
         self.undecodable_frames.fetch_add(1, Ordering::Relaxed);
     }
+
+    fn run(&self) -> Option<Arc<Run>> {
+        self.gate.peers.lock().run.clone()
+    }
 }
+
+/// Returns the milliseconds since 1970.
+#[expect(clippy::disallowed_methods, reason = "the number must rise with every start")]
+pub(crate) fn wall_millis() -> u64 {
+    let time = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
+}
+
+/// Returns a random number. The keys of the hash are random numbers of the system.
+pub(crate) fn random() -> u64 {
+    RandomState::new().hash_one(0_u64)
+}
+
+/// The topic of the warning about a full disk.
+pub(crate) const DISK_FULL: &str = "disk";

@@ -101,8 +101,9 @@ pub enum RequestError {
     /// A limit of the node is reached.
     #[error("the node has too much unfinished work: try again later")]
     Full,
-    /// The disk is full. The node continues by itself once there is room.
-    #[error("the disk is full: free some space, and try again")]
+    /// The disk is full, or the log cannot be written for a reason that the
+    /// [status](crate::Status::warnings) names. The node continues by itself once that is over.
+    #[error("the disk is full, or the log cannot be written: see the status, and try again")]
     DiskFull,
     /// The node has stopped. Its method `stopped` returns the reason.
     #[error("the node has stopped: start it again")]
@@ -137,6 +138,10 @@ pub enum StopError {
     /// The core, its application or a command has panicked.
     #[error("the node has panicked: see the message of the panic")]
     Panicked,
+    /// The directory is an old copy, and the other nodes work without this one. The next start
+    /// moves its files into a subdirectory, and the peers rebuild the node.
+    #[error("the data directory is an old copy: start the node again, and its peers rebuild it")]
+    WentBack,
 }
 
 impl RequestError {

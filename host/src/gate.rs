@@ -2,11 +2,11 @@
 //!
 //! ```text
 //! credentials   protocol | space | cluster | 0 | u64 directory | u64 accepted at
-//!               | u8 count | u64 rejection, ..
+//!               | u8 count | u64 rejection, .. | u64 latest time of a directory
 //! ```
 //!
-//! Integers are little-endian. The transport cuts long credentials, so rejections may be missing.
-//! Later versions may append further bytes.
+//! Integers are little-endian. The transport cuts long credentials, so the fields after the count
+//! may be missing. Release 0.1.1 sends no latest time. Later versions may append further bytes.
 //!
 //! A node sends its credentials before it knows who has dialed. So they list the nodes that it has
 //! rejected most recently, and such a node finds itself there at its next attempt. A rejection is a
@@ -14,10 +14,13 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt::Display;
+use std::sync::Arc;
 
 use parking_lot::Mutex;
+use quorate_core::witness::Witness as _;
 use quorate_core::{Bytes, BytesMut, NodeId, SplitMix64};
 use quorate_transport::tcp::Gate;
+use quorate_wal::data_dir::Run;
 
 use crate::pins::{Pin, Pins, Succession};
 
@@ -42,6 +45,19 @@ pub(crate) struct Peers {
     rejected: VecDeque<u64>,
     /// The peers whose last hello has rejected this node.
     pub(crate) rejecting: BTreeSet<NodeId>,
+    /// `None` until the logs are open.
+    pub(crate) run: Option<Arc<Run>>,
+    /// Whether this start has created the directory, and the node exchanges claims.
+    pub(crate) may_supersede: bool,
+}
+
+/// The content of the credentials of a peer.
+#[derive(Debug, PartialEq)]
+struct Credentials {
+    pin: Pin,
+    rejects_this_node: bool,
+    /// No directory that the peer knows was accepted later.
+    latest_millis: Option<u64>,
 }
 
 impl PeerGate {
@@ -49,16 +65,20 @@ impl PeerGate {
         Self { node, names: format!("{protocol} {cluster}"), peers: Mutex::default() }
     }
 
-    /// Returns the directory of the sender, and whether the sender rejects this node.
-    fn read(&self, credentials: &[u8], own: Pin) -> Option<(Pin, bool)> {
+    /// Returns `None` for the credentials of another protocol or cluster.
+    fn read(&self, credentials: &[u8], own: Pin) -> Option<Credentials> {
         let rest = credentials.strip_prefix(self.names.as_bytes())?.strip_prefix(&[0])?;
         let (number, rest) = rest.split_first_chunk()?;
         let (time, rest) = rest.split_first_chunk()?;
         let (count, rest) = rest.split_first()?;
         let number = u64::from_le_bytes(*number);
         let pin = Pin { number, accepted_at_millis: u64::from_le_bytes(*time) };
-        let own = rejection(self.node, own).to_le_bytes();
-        Some((pin, rest.chunks(own.len()).take(usize::from(*count)).any(|it| it == own)))
+
+        let (numbers, _cut) = rest.as_chunks();
+        let mut numbers = numbers.iter().map(|bytes| u64::from_le_bytes(*bytes));
+        let rejections: Vec<u64> = numbers.by_ref().take(usize::from(*count)).collect();
+        let rejects_this_node = rejections.contains(&rejection(self.node, own));
+        Some(Credentials { pin, rejects_this_node, latest_millis: numbers.next() })
     }
 }
 
@@ -72,6 +92,20 @@ impl Peers {
         self.rejected.truncate(REJECTED_MAX);
     }
 
+    /// Dates a new directory after all that `peer` knows, because a wrong clock may have dated the
+    /// former one. Returns whether it did.
+    fn supersede(&mut self, peer: NodeId, latest_millis: u64) -> bool {
+        // A peer that has admitted this directory before rejects it for one that really is newer.
+        let was_never_admitted = self.run.as_ref().is_some_and(|run| run.recall(peer).is_empty());
+        match &mut self.pins {
+            Some(pins) if self.may_supersede && was_never_admitted => {
+                pins.supersede(latest_millis);
+                true
+            }
+            _ => false,
+        }
+    }
+
     fn explain(&mut self, peer: NodeId, text: impl Display) {
         if let Some(reason) = self.reasons.get_mut(&peer) {
             *reason = text.to_string();
@@ -83,6 +117,7 @@ impl Gate for PeerGate {
     fn credentials(&self) -> Bytes {
         let peers = self.peers.lock();
         let own = peers.own_pin();
+
         let mut out = BytesMut::from(self.names.as_str());
         out.extend_from_slice(&[0]);
         out.extend_from_slice(&own.number.to_le_bytes());
@@ -92,25 +127,30 @@ impl Gate for PeerGate {
         for rejection in &peers.rejected {
             out.extend_from_slice(&rejection.to_le_bytes());
         }
+        out.extend_from_slice(&peers.pins.as_ref().map_or(0, Pins::latest_millis).to_le_bytes());
         out.freeze()
     }
 
     fn admits(&self, peer: NodeId, credentials: Option<Bytes>, _is_dialed: bool) -> bool {
         let mut peers = self.peers.lock();
         let credentials = credentials.unwrap_or_default();
-        let Some((pin, rejects_this_node)) = self.read(&credentials, peers.own_pin()) else {
+        let Some(theirs) = self.read(&credentials, peers.own_pin()) else {
             let found = credentials.split(|byte| *byte == 0).next().unwrap_or_default();
             let found = found.escape_ascii();
             peers.explain(peer, format_args!("it runs `{found}`, and this node `{}`", self.names));
             return false;
         };
+        let Credentials { pin, rejects_this_node, latest_millis } = theirs;
+        // If the peer is still unwelcome, it is listed again as the newest rejection.
         peers.rejected.retain(|it| *it != rejection(peer, pin));
+
         if !peers.reasons.contains_key(&peer) {
             if peers.removed.contains(&peer) {
                 peers.reject(peer, pin);
             }
             return false;
         }
+
         let is_by_age = peers.succession == Succession::ByAge;
         let has_right_directory = peers.pins.as_mut().is_none_or(|pins| pins.admit(peer, pin));
         if !has_right_directory {
@@ -118,7 +158,12 @@ impl Gate for PeerGate {
             peers.explain(peer, if is_by_age { FORMER_DIRECTORY } else { OTHER_DIRECTORY });
             return false;
         }
+
         if rejects_this_node {
+            if is_by_age && latest_millis.is_some_and(|latest| peers.supersede(peer, latest)) {
+                // The next dial shows the new time.
+                return false;
+            }
             peers.rejecting.insert(peer);
         } else if peers.rejecting.contains(&peer) {
             // This node was added again, which a peer that is down cannot confirm.
@@ -162,19 +207,27 @@ mod tests {
         let sender = PeerGate::new(NodeId(1), "notes", "shop");
         sender.peers.lock().pins = Some(Pins::read(directory.path(), NodeId(1), SENDER).unwrap());
         sender.peers.lock().reject(NodeId(2), RECEIVER);
-        let stored = [HEAD, &[1], REJECTION].concat();
+        let stored = [HEAD, &[1], REJECTION, &3_u64.to_le_bytes()].concat();
         assert_eq!(sender.credentials(), stored);
-        assert_eq!(read(&stored), Some((SENDER, true)));
+        assert_eq!(read(&stored), (true, Some(3)));
     }
 
     #[test]
     fn appended_bytes_are_no_rejections_and_cut_ones_are_skipped() {
-        assert_eq!(read(&[HEAD, &[0], REJECTION].concat()), Some((SENDER, false)));
-        assert_eq!(read(&[HEAD, &[2], REJECTION, &[0xaa]].concat()), Some((SENDER, true)));
+        assert!(!read(&[HEAD, &[0], REJECTION].concat()).0);
+        assert_eq!(read(&[HEAD, &[2], REJECTION, &[0xaa]].concat()), (true, None));
     }
 
-    fn read(credentials: &[u8]) -> Option<(Pin, bool)> {
-        PeerGate::new(NodeId(2), "notes", "shop").read(credentials, RECEIVER)
+    #[test]
+    fn credentials_without_a_latest_time_are_read() {
+        assert_eq!(read(&[HEAD, &[1], REJECTION].concat()), (true, None));
+    }
+
+    /// Returns whether the sender rejects the receiver, and its latest time.
+    fn read(credentials: &[u8]) -> (bool, Option<u64>) {
+        let found = PeerGate::new(NodeId(2), "notes", "shop").read(credentials, RECEIVER).unwrap();
+        assert_eq!(found.pin, SENDER);
+        (found.rejects_this_node, found.latest_millis)
     }
 
     const SENDER: Pin = Pin { number: 7, accepted_at_millis: 3 };

@@ -6,6 +6,7 @@ mod directory;
 mod environment;
 mod error;
 mod gate;
+mod listen;
 mod pins;
 mod running;
 mod status;
@@ -20,5 +21,7 @@ pub use quorate_core::{self, Bytes, Certainty, NodeId};
 pub use quorate_transport::{self, Application};
 #[cfg(feature = "tls")]
 pub use quorate_transport::{TlsConfig, TlsStage};
+#[doc(hidden)]
+pub use quorate_wal::data_dir::OnRollback;
 pub use running::Running;
 pub use status::Status;

@@ -7,11 +7,11 @@
 //! ```
 
 use std::collections::BTreeMap;
-use std::fs::File;
-use std::io::{self, Read as _};
+use std::io;
 use std::path::Path;
 
 use quorate_core::NodeId;
+use quorate_wal::data_dir::DataDir;
 
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Pins {
@@ -41,15 +41,11 @@ pub(crate) enum Succession {
 impl Pins {
     /// Reads the file. A directory without one gets the number of `new`.
     pub(crate) fn read(directory: &Path, node: NodeId, new: Pin) -> io::Result<Self> {
-        let mut bytes = Vec::new();
-        match File::open(directory.join(FILE)) {
-            Ok(file) => _ = file.take(FILE_BYTES_MAX).read_to_end(&mut bytes)?,
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-            Err(error) => return Err(error),
-        }
+        let bytes = open(directory)?.read(FILE)?.unwrap_or_default();
         let all: Option<BTreeMap<_, _>> =
             String::from_utf8_lossy(&bytes).lines().map(parse_line).collect();
         let mut all = all.ok_or_else(|| io::Error::other(CORRUPT))?;
+
         let own = all.entry(node).or_insert(new);
         own.accepted_at_millis = own.accepted_at_millis.max(new.accepted_at_millis);
         Ok(Self { node, all })
@@ -64,6 +60,17 @@ impl Pins {
         known.number == pin.number
     }
 
+    /// Makes the own directory later than one that was accepted at `millis`.
+    pub(crate) fn supersede(&mut self, millis: u64) {
+        let own = self.all.get_mut(&self.node).expect("`all` has this node");
+        own.accepted_at_millis = own.accepted_at_millis.max(millis.saturating_add(1));
+    }
+
+    /// Returns the time of the directory that was accepted last.
+    pub(crate) fn latest_millis(&self) -> u64 {
+        self.all.values().map(|pin| pin.accepted_at_millis).max().unwrap_or(0)
+    }
+
     pub(crate) fn own(&self) -> Pin {
         self.all[&self.node]
     }
@@ -74,11 +81,17 @@ impl Pins {
             format!("{} {} {}\n", node.0, pin.number, pin.accepted_at_millis)
         };
         let text: String = self.all.iter().map(line).collect();
-        if std::fs::read(directory.join(FILE)).is_ok_and(|stored| stored == text.as_bytes()) {
+
+        let files = open(directory)?;
+        if files.read(FILE).is_ok_and(|stored| stored.as_deref() == Some(text.as_bytes())) {
             return Ok(());
         }
-        crate::directory::replace_file(directory, FILE, &text)
+        files.replace(FILE, text.as_bytes())
     }
+}
+
+fn open(directory: &Path) -> io::Result<DataDir> {
+    DataDir::find(directory)?.ok_or_else(|| io::ErrorKind::NotFound.into())
 }
 
 fn parse_line(line: &str) -> Option<(NodeId, Pin)> {
@@ -92,9 +105,6 @@ pub(crate) const FILE: &str = "PEERS";
 
 const CORRUPT: &str = "the file PEERS is corrupt, or from a newer version: run that version, or \
                        delete the file, and start once with `accept_lost_records`";
-
-/// Room for more than 10,000 nodes.
-const FILE_BYTES_MAX: u64 = 1 << 20;
 
 #[cfg(test)]
 mod tests {

@@ -10,13 +10,15 @@ use std::thread::{self, JoinHandle};
 use quorate_core::{Instant, Protocol, Storage, Wire};
 use quorate_transport::tcp::Tcp;
 use quorate_transport::{Application, CommandError};
+use quorate_wal::Wal;
+use quorate_wal::data_dir::OnRollback;
 use tokio::runtime;
 use tokio::sync::{Semaphore, oneshot, watch};
 
+use crate::directory::{self, Opened};
 use crate::thread::{Launch, Replay, Started};
 use crate::{
     Boot, BoxError, Caller, Config, Environment, RequestError, StartError, Status, StopError,
-    directory,
 };
 
 /// A core `P` with its application `A`, which run on a directory and TCP. Cheap to clone. The
@@ -118,22 +120,45 @@ where
         open: impl FnOnce(&Path) -> Result<S, BoxError> + Send + 'static,
         build: impl FnOnce(Boot<P::Record>) -> Result<(P, A), BoxError> + Send + 'static,
     ) -> Result<Self, StartError> {
-        let open = |config: &Config, environment: &Environment| {
-            let storage = open(&config.data).map_err(directory::failed(config))?;
+        // Claims need the logs below the storage.
+        let config = Config { on_rollback: OnRollback::Ignore, ..config };
+        let mut open = Some(open);
+        let open_once = move |path: &Path| {
+            let open = open.take().ok_or("only a rebuild opens a storage twice")?;
+            Ok((open(path)?, Vec::new()))
+        };
+        Self::start_on_logs(config, protocol, open_once, build).await
+    }
+
+    /// Like [`start_on`](Self::start_on), for a storage whose one or two logs are watched like the
+    /// usual one. `open` also returns these logs, and is called again after a rebuild.
+    ///
+    /// # Errors
+    ///
+    /// See [`StartError`].
+    #[doc(hidden)]
+    pub async fn start_on_logs<S: Storage<P::Record, Query = P::Query, Answer = P::Answer>>(
+        config: Config,
+        protocol: &str,
+        mut open: impl FnMut(&Path) -> Result<(S, Vec<Wal>), BoxError> + Send + 'static,
+        build: impl FnOnce(Boot<P::Record>) -> Result<(P, A), BoxError> + Send + 'static,
+    ) -> Result<Self, StartError> {
+        let open = move |config: &Config, environment: &Environment| {
+            let (storage, logs) = open(&config.data).map_err(directory::failed(config))?;
             if storage.is_in_doubt() {
                 directory::accept_loss(config, environment)?;
                 storage.end_doubt();
             }
-            Ok((storage, ()))
+            Ok(Opened { storage, logs, _io_thread: None })
         };
         let build = with_all_records(build);
         Self::launch(Launch { config, protocol: protocol.to_owned(), open, build }).await
     }
 
-    async fn launch<O, B, S, G>(launch: Launch<O, B>) -> Result<Self, StartError>
+    async fn launch<O, B, S>(launch: Launch<O, B>) -> Result<Self, StartError>
     where
         S: Storage<P::Record, Query = P::Query, Answer = P::Answer>,
-        O: FnOnce(&Config, &Environment) -> Result<(S, G), StartError> + Send + 'static,
+        O: FnMut(&Config, &Environment) -> Result<Opened<S>, StartError> + Send + 'static,
         B: FnOnce(Boot<P::Record>, &mut Replay<'_, P::Record>) -> Result<(P, A), StartError>
             + Send
             + 'static,
@@ -141,6 +166,7 @@ where
         let max_requests = launch.config.max_requests;
         let (announcer, started) = oneshot::channel();
         let (reporter, outcome) = watch::channel(None);
+
         let run = move || {
             let runtime = runtime::Builder::new_current_thread().enable_all().build();
             let runtime = runtime.map_err(StartError::Thread)?;
@@ -154,6 +180,7 @@ where
             let ended = catch_unwind(AssertUnwindSafe(|| launch.run(&runtime, announce)));
             // A lookup of a name may hang for a long time.
             runtime.shutdown_background();
+
             let outcome = match ended {
                 Ok(outcome) => outcome?,
                 Err(panic) if environment.is_none() => resume_unwind(panic),
@@ -165,6 +192,7 @@ where
             reporter.send_replace(Some(outcome));
             Ok(())
         };
+
         let builder = thread::Builder::new().name("quorate-host".to_owned());
         let thread = builder.stack_size(STACK_BYTES).spawn(run).map_err(StartError::Thread)?;
         let Ok((node, mut owner)) = started.await else {
@@ -172,6 +200,7 @@ where
             let result = thread.join().unwrap_or_else(|panic| resume_unwind(panic));
             return Err(result.expect_err("a node that has started announces that"));
         };
+
         let turns = Arc::new(Semaphore::new(max_requests));
         owner.thread = Some(thread);
         Ok(Self { shared: Arc::new(Shared { node, turns, outcome }), owner: Some(Arc::new(owner)) })
@@ -257,6 +286,13 @@ impl<P, A> Running<P, A> {
         let mut outcome = self.shared.outcome.clone();
         let ended = outcome.wait_for(Option::is_some).await;
         ended.ok().and_then(|outcome| outcome.clone()).unwrap_or(Err(StopError::Panicked))
+    }
+
+    /// See [`Environment::impairment`].
+    #[doc(hidden)]
+    #[must_use]
+    pub fn impairment(&self) -> Option<String> {
+        self.shared.node.environment.impairment()
     }
 
     /// Returns the state of the network and the disk.

@@ -1,31 +1,26 @@
 //! The thread of a node: it opens the port and the directory, runs the driver, and closes both.
 
-use std::convert::Infallible;
-use std::hash::{BuildHasher as _, RandomState};
-use std::net::ToSocketAddrs as _;
 use std::path::Path;
-use std::sync::Arc;
-use std::sync::mpsc::{self, RecvTimeoutError};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
-use std::{io, thread};
+use std::thread;
 
 use futures::executor::block_on;
-use futures::future::{BoxFuture, FutureExt as _};
+use futures::future;
 use quorate_core::{Instant, NodeId, Protocol, Storage, StorageError, Timer as _, Wire};
-use quorate_transport::{Application, DriveError, Handle, Host, Tokio, drive, tcp};
-#[cfg(feature = "tls")]
-use quorate_transport::{Certificates, CertificatesError};
+use quorate_transport::{Application, DriveError, Handle, Host, Tokio, drive};
+use quorate_wal::data_dir::{DataDir, OnRollback, Upkeep};
 use tokio::runtime;
 
-use crate::gate::PeerGate;
+use crate::directory::{LOST_RECORDS, Opened, OwnDirectory};
+use crate::environment::{DISK_FULL, random};
+use crate::listen::listen;
 use crate::storage::Borrowed;
-use crate::{Boot, Config, Environment, StartError, StopError, directory};
+use crate::{Boot, Config, Environment, StartError, StopError};
 
 /// The arguments of a start.
 pub(crate) struct Launch<O, B> {
     pub(crate) config: Config,
     pub(crate) protocol: String,
-    /// Returns the storage, and a value that must live as long as the storage.
+    /// Opens the storage. Called again if the directory is rebuilt.
     pub(crate) open: O,
     pub(crate) build: B,
 }
@@ -48,7 +43,7 @@ pub(crate) struct Observed<A> {
 
 impl<O, B> Launch<O, B> {
     /// Runs the node until its transport is closed. Calls `announce` once it has started.
-    pub(crate) fn run<P, A, S, G>(
+    pub(crate) fn run<P, A, S>(
         self,
         runtime: &runtime::Runtime,
         announce: impl FnOnce(Started<P, A>),
@@ -57,140 +52,115 @@ impl<O, B> Launch<O, B> {
         P: Protocol<Message: Wire>,
         A: Application<P>,
         S: Storage<P::Record, Query = P::Query, Answer = P::Answer>,
-        O: FnOnce(&Config, &Environment) -> Result<(S, G), StartError>,
+        O: FnMut(&Config, &Environment) -> Result<Opened<S>, StartError>,
         B: FnOnce(Boot<P::Record>, &mut Replay<'_, P::Record>) -> Result<(P, A), StartError>,
     {
         let Self { config, protocol, open, build } = self;
         let _context = runtime.enter();
         // The port is opened first, so that a node without one changes nothing on the disk.
-        let (environment, sockets) = listen(&config, &protocol)?;
-        let _lock = directory::claim(&config, &protocol)?;
-        directory::check_segments(&config, &environment)?;
-        let (storage, _guard) = open(&config, &environment)?;
+        let (environment, mut sockets) = listen(&config, &protocol)?;
+        let directory = OwnDirectory::claim(&config, &protocol)?;
+        environment.set_warning("path", DataDir::path_warning(&config.data));
+        let ask_peers = |can_rebuild| {
+            runtime.block_on(environment.tcp.ask_peers(&Tokio, &mut sockets, can_rebuild))
+        };
+        let (opened, upkeep) = open_checked(&config, &environment, &directory, ask_peers, open)?;
+        let storage = &opened.storage;
 
-        let path = config.data.clone();
-        let max_commands = config.max_requests + POSTED_COMMANDS_MAX;
-        // The keys of the hash are random numbers of the system.
-        let seed = RandomState::new().hash_one(config.node);
-        let now = Tokio.now();
-        let has_lost_records = environment.has_warning(directory::LOST_RECORDS);
         let boot = Boot {
-            config,
+            config: config.clone(),
             records: Vec::new(),
-            has_lost_records,
-            seed,
-            now,
+            has_lost_records: environment.has_warning(LOST_RECORDS),
+            seed: random(),
+            now: Tokio.now(),
             environment: environment.clone(),
         };
+        let path = &config.data;
         let unreadable =
             |error: StorageError| StartError::Open { path: path.clone(), source: error.into() };
         let (core, application) =
             build(boot, &mut storage.replay().map(|it| it.map_err(unreadable)))?;
         let observed = Observed { application, environment: environment.clone() };
-        let (host, commands) = Host::new(core, observed, max_commands);
+        let (host, commands) = Host::new(core, observed, config.max_requests + POSTED_COMMANDS_MAX);
 
         let driven = thread::scope(|scope| {
-            let (_is_driving, ended) = mpsc::channel();
-            let marks = || {
+            let each_second = || {
                 let _context = runtime.enter();
-                keep_marking(&storage, &environment, &path, ended);
+                keep_up(storage, &environment, path);
             };
-            let builder = thread::Builder::new().name("quorate-mark".to_owned());
-            builder.spawn_scoped(scope, marks).map_err(StartError::Thread)?;
-            let driver = drive(host, environment.tcp.clone(), Borrowed(&storage), Tokio);
-            let environment = environment.clone();
+            let _upkeep = upkeep.start_in(scope, each_second).map_err(StartError::Thread)?;
+
+            let driver = drive(host, environment.tcp.clone(), Borrowed(storage), Tokio);
             // A task of its own, so that neither the driver nor the sockets starve the other.
             runtime.spawn(sockets);
-            announce(Started { commands, environment, runtime: runtime.handle().clone() });
-            Ok(runtime.block_on(driver))
+            let runtime_handle = runtime.handle().clone();
+            announce(Started {
+                commands,
+                environment: environment.clone(),
+                runtime: runtime_handle,
+            });
+            Ok(runtime.block_on(run_until_rebuild(driver, &config, &environment)))
         })?;
-        Ok(match driven {
-            Ok(()) => runtime.block_on(close(&storage)),
-            Err(DriveError::Storage(error)) => Err(error.into()),
-            Err(other) => Err(StorageError::failed(other).into()),
-        })
-    }
-}
 
-/// Opens the port. Returns the future that runs all sockets.
-fn listen(
-    config: &Config,
-    protocol: &str,
-) -> Result<(Environment, BoxFuture<'static, ()>), StartError> {
-    let address = config.check(protocol)?;
-    let failed = |source| StartError::Listen { address: address.to_owned(), source };
-    let found = address.to_socket_addrs().map_err(failed)?.next();
-    let found = found.ok_or_else(|| failed(io::Error::other("the name has no address")))?;
-    let generation = wall_millis() << 16;
-    let mut settings = tcp::Config::new(config.node, found, [].into(), generation);
-    settings.cluster = HELLO_NUMBER;
-    #[cfg(feature = "tls")]
-    let certificates = load_certificates(config)?;
-    #[cfg(feature = "tls")]
-    if let Some(certificates) = &certificates {
-        settings.tls = Some(certificates.tls.clone());
-    }
-
-    let gate = Arc::new(PeerGate::new(config.node, protocol, &config.cluster));
-    let (tcp, sockets) =
-        tcp::gated(Tokio, settings, gate.clone()).map_err(|error| failed(error.source))?;
-    let environment = Environment::new(config.node, tcp, gate);
-    environment.set_peers(&config.peers);
-    if config.listen.is_none() {
-        environment.set_warning("listen", tcp::loopback_warning(config.node, &config.peers, found));
-    }
-    #[cfg(feature = "tls")]
-    if let Some(certificates) = certificates {
-        tokio::spawn(keep_reloading(Arc::new(certificates), environment.clone()));
-    }
-    Ok((environment, sockets.boxed()))
-}
-
-/// Returns the milliseconds since 1970.
-#[expect(clippy::disallowed_methods, reason = "the number must rise with every start")]
-pub(crate) fn wall_millis() -> u64 {
-    let time = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
-}
-
-#[cfg(feature = "tls")]
-fn load_certificates(config: &Config) -> Result<Option<Certificates>, StartError> {
-    let Some(tls) = &config.tls else { return Ok(None) };
-    match Certificates::load(tls.clone(), vec![tls.name_of(config.node)]) {
-        Ok(certificates) => Ok(Some(certificates)),
-        Err(CertificatesError::Invalid { key, reason }) => Err(StartError::Invalid { key, reason }),
-        Err(CertificatesError::File { path, source }) => {
-            Err(StartError::Open { path, source: source.into() })
-        }
-    }
-}
-
-#[cfg(feature = "tls")]
-async fn keep_reloading(certificates: Arc<Certificates>, environment: Environment) {
-    loop {
-        tokio::time::sleep(certificates.interval()).await;
-        let files = Arc::clone(&certificates);
-        _ = tokio::task::spawn_blocking(move || files.reload()).await;
-        environment.set_warning("certificates", certificates.warning());
-    }
-}
-
-/// Notes how far the log is synced, which directories the peers have, and whether its own is still
-/// there, until the sender of `ended` is dropped. All of these may block.
-fn keep_marking<R>(
-    storage: &impl Storage<R>,
-    environment: &Environment,
-    path: &Path,
-    ended: mpsc::Receiver<Infallible>,
-) {
-    while ended.recv_timeout(MARK_INTERVAL) == Err(RecvTimeoutError::Timeout) {
-        let has_failed = matches!(block_on(storage.save_mark()), Err(StorageError::Failed(_)));
-        let warning = "the mark of the log cannot be saved: check the directory and the disk";
-        environment.set_warning("mark", has_failed.then(|| warning.to_owned()));
         environment.save_pins(path);
-        directory::check_presence(path, environment);
+        Ok(driven.and_then(|()| runtime.block_on(close(storage))))
     }
+}
+
+/// Opens the storage, and asks the peers whether the directory has gone back. If it has, and they
+/// allow a rebuild, opens a new storage in its place.
+fn open_checked<S>(
+    config: &Config,
+    environment: &Environment,
+    directory: &OwnDirectory,
+    ask_peers: impl FnOnce(bool) -> bool,
+    mut open: impl FnMut(&Config, &Environment) -> Result<Opened<S>, StartError>,
+) -> Result<(Opened<S>, Upkeep), StartError> {
+    let (opened, upkeep) = directory.open(config, environment, &mut open)?;
+    if directory.is_new || config.on_rollback == OnRollback::Ignore {
+        return Ok((opened, upkeep));
+    }
+    let can_rebuild = config.on_rollback == OnRollback::Rebuild;
+    if !ask_peers(can_rebuild) {
+        return Ok((opened, upkeep));
+    }
+
+    drop(upkeep);
+    drop(opened);
+    directory.set_aside(config, environment)?;
+    directory.open(config, environment, &mut open)
+}
+
+/// Runs `driver` until it ends, or until the next start can rebuild an old copy of the directory.
+async fn run_until_rebuild(
+    driver: impl Future<Output = Result<(), DriveError>>,
+    config: &Config,
+    environment: &Environment,
+) -> Result<(), StopError> {
+    let rebuild = async {
+        match config.on_rollback {
+            OnRollback::Rebuild => environment.tcp.until_rebuild(&Tokio).await,
+            OnRollback::Ignore | OnRollback::Refuse => future::pending().await,
+        }
+    };
+    tokio::select! {
+        biased;
+        driven = driver => driven.map_err(|error| match error {
+            DriveError::Storage(error) => error.into(),
+            other => StorageError::failed(other).into(),
+        }),
+        () = rebuild => Err(StopError::WentBack),
+    }
+}
+
+/// Notes how far the log is synced, and which directories the peers have. Blocks.
+fn keep_up<R>(storage: &impl Storage<R>, environment: &Environment, path: &Path) {
+    let has_failed = matches!(block_on(storage.save_mark()), Err(StorageError::Failed(_)));
+    let warning = "the mark of the log cannot be saved: check the directory and the disk";
+    environment.set_warning("mark", has_failed.then(|| warning.to_owned()));
+
     environment.save_pins(path);
+    environment.update_warnings();
 }
 
 async fn close<R>(storage: &impl Storage<R>) -> Result<(), StopError> {
@@ -219,7 +189,7 @@ impl<P: Protocol, A: Application<P>> Application<P> for Observed<A> {
     }
 
     fn storage_full(&mut self, is_full: bool) {
-        self.environment.set_warning("disk", is_full.then(|| "the disk is full".to_owned()));
+        self.environment.set_warning(DISK_FULL, is_full.then(|| "the disk is full".to_owned()));
         self.application.storage_full(is_full);
     }
 
@@ -229,12 +199,5 @@ impl<P: Protocol, A: Application<P>> Application<P> for Observed<A> {
     }
 }
 
-/// Every hello has this number, so that other users of the transport are refused. Its digit is
-/// the version of the credentials.
-const HELLO_NUMBER: u64 = u64::from_le_bytes(*b"quorhst1");
-
 /// Room for commands whose callers cannot wait for a turn.
 const POSTED_COMMANDS_MAX: usize = 1 << 20;
-
-/// The loss of records that were synced within this time may look like an interrupted write.
-const MARK_INTERVAL: Duration = Duration::from_secs(1);

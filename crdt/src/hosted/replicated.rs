@@ -1,6 +1,6 @@
 //! The handle of a node with named values.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -34,8 +34,8 @@ pub struct Replicated {
 impl Replicated {
     /// Starts a node, and restores its values. Does not wait for its peers.
     ///
-    /// The peers refill an empty directory, or one from a backup. If several directories were
-    /// restored, call [`renew`](Self::renew).
+    /// The peers refill an empty directory, or one from a backup: see [`ready`](Self::ready). If
+    /// several directories were restored, call [`renew`](Self::renew).
     ///
     /// # Errors
     ///
@@ -65,6 +65,31 @@ impl Replicated {
         let settings = crate::Config { node, members, peers, ..tuned };
         let running = Running::start(config, "crdt", |boot| Ok(Service::start(settings, boot)?));
         Ok(Self { running: running.await? })
+    }
+
+    /// Waits until this node has had all changes of each other member, however long that takes.
+    ///
+    /// Until then, a node on an empty directory or an old copy shows values without these changes.
+    /// A [`BoundedCounter`](crate::BoundedCounter) could even spend its rights twice. Call this
+    /// after a start unless the node must serve while a member is down.
+    ///
+    /// # Errors
+    ///
+    /// [`RequestError`] if the node has stopped.
+    pub async fn ready(&self) -> Result<(), RequestError> {
+        // Under constant writes, there may be no moment at which all peers are level.
+        let mut caught_up = BTreeSet::new();
+        loop {
+            let (members, ahead) = self
+                .running
+                .with(|core, service, _| (service.members.clone(), core.peers_ahead()))
+                .await?;
+            caught_up.extend(members.into_keys().filter(|member| !ahead.contains(member)));
+            if ahead.iter().all(|peer| caught_up.contains(peer)) {
+                return Ok(());
+            }
+            self.pause(FLUSH_INTERVAL).await;
+        }
     }
 
     /// Returns the value with this name, of 1 to 1,024 bytes. A value that was never written is

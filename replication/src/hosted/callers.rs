@@ -58,6 +58,8 @@ impl Callers {
     /// Ends overdue appends, and updates the warnings.
     pub(super) fn tick(&mut self, core: &mut Combined, now: Instant) {
         self.submit_queued(core, now);
+        self.environment.set_leader(self.view.borrow().primary());
+
         let warning = match core.unreadable {
             Some(error) => Some(format!("the roles cannot be read, upgrade this node: {error}")),
             None => self.view.borrow().problem(self.config.min_in_sync).map(str::to_owned),

@@ -22,8 +22,8 @@ use crate::primary::{self, Answer, Entries, Index, LogStore, Query, Role, Roles}
 /// example.
 ///
 /// A new log has all [peers](Config::peers) as its replicas, and the lowest id as its primary. The
-/// directory has the entries in `log`, and the register in `roles`. Never restore it from a copy:
-/// start with an empty one, which the primary refills.
+/// directory has the entries in `log`, and the register in `roles`. The primary refills an empty
+/// directory, and an old copy of which a peer remembers a later state.
 #[derive(Clone)]
 pub struct Replica {
     pub(super) running: Running<Combined, Callers>,

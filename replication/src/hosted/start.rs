@@ -3,7 +3,7 @@
 use std::sync::mpsc;
 
 use quorate_consensus::{Majority, paxos};
-use quorate_host::{Boot, BoxError, Config, Running, StartError};
+use quorate_host::{Boot, BoxError, Config, OnRollback, Running, StartError};
 
 use super::Replica;
 use super::callers::Callers;
@@ -29,7 +29,7 @@ pub(super) enum Authority {
 }
 
 pub(super) async fn start(
-    config: Config,
+    mut config: Config,
     tune: impl FnOnce(&mut ReplicaConfig),
     authority: Authority,
 ) -> Result<Replica, StartError> {
@@ -45,17 +45,19 @@ pub(super) async fn start(
         Authority::External => "replica-with-authority".to_owned(),
     };
 
+    config.on_rollback = OnRollback::Rebuild;
     let accepts_loss = config.accept_lost_records;
     let (log_sender, log) = mpsc::channel();
     let (view_sender, view) = mpsc::channel();
-    let running = Running::start_on(
+    let running = Running::start_on_logs(
         config,
         &protocol,
         move |path| {
-            let stores = Stores::open(path, tuned.log, accepts_loss)?;
+            let stores = Stores::open(path, tuned.log.clone(), accepts_loss)?;
             // The caller may have dropped its future.
             _ = log_sender.send(stores.log.clone());
-            Ok(stores)
+            let logs = stores.logs();
+            Ok((stores, logs))
         },
         move |boot| {
             let (core, callers) = build(boot, settings, authority)?;
@@ -64,13 +66,16 @@ pub(super) async fn start(
         },
     )
     .await?;
+
     running.spawn(|running| async move {
         loop {
             tokio::time::sleep(settings.heartbeat_interval).await;
             _ = running.post(|core, callers, now| callers.tick(core, now));
         }
     });
-    let log = log.try_recv().expect("a started node has opened its stores");
+
+    // A rebuild opens the stores twice.
+    let log = log.try_iter().last().expect("a started node has opened its stores");
     let view = view.try_recv().expect("a started node has built its core");
     Ok(Replica { running, log, view, config: settings })
 }

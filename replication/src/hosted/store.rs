@@ -4,9 +4,10 @@ mod callers;
 
 use std::fmt;
 use std::sync::Arc;
+use std::time::Duration;
 
 use quorate_core::Bytes;
-use quorate_host::{Config, Running, StartError, StopError};
+use quorate_host::{Config, OnRollback, Running, StartError, StopError};
 use tokio::sync::watch;
 
 use self::callers::{Call, Callers, Operation};
@@ -54,12 +55,15 @@ impl Store {
     ///
     /// See [`StartError`].
     pub async fn start_with(
-        config: Config,
+        mut config: Config,
         tune: impl FnOnce(&mut leaderless::Config),
     ) -> Result<Self, StartError> {
         let settings = Arc::new(settings(&config, tune)?);
         let mut own = leaderless::Config::clone(&settings);
         let (sender, condition) = watch::channel(Condition::Refilling);
+
+        // A rebuild would drop writes of which this replica has the only copy.
+        config.on_rollback = OnRollback::Refuse;
         let protocol = config.name_with_peers("store");
         let running = Running::start_streaming(config, &protocol, move |boot, records| {
             own.has_lost_records |= boot.config.accept_lost_records;
@@ -68,11 +72,21 @@ impl Store {
                 boot.environment.set_warning("refill", Some(warning.to_owned()));
             }
             let callers = Callers::new(own.request_timeout, boot.environment, sender);
-            let core = leaderless::Store::new(own, records, boot.seed, boot.now)?;
+            let mut core = leaderless::Store::new(own, records, boot.seed, boot.now)?;
+            callers.check_directory(&mut core);
             callers.publish(core.status().condition);
             Ok((core, callers))
         });
-        Ok(Self { running: running.await?, settings, condition })
+        let running = running.await?;
+
+        // The peer that remembers a later state of the directory may return at any time.
+        running.spawn(|running| async move {
+            loop {
+                tokio::time::sleep(CHECK_INTERVAL).await;
+                _ = running.post(|core, callers, _| callers.check_directory(core));
+            }
+        });
+        Ok(Self { running, settings, condition })
     }
 
     /// Waits until a replica with a new directory has copied from all its peers, however long that
@@ -244,3 +258,5 @@ fn settings(
     }
     Ok(settings)
 }
+
+const CHECK_INTERVAL: Duration = Duration::from_millis(500);

@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 use quorate_consensus::paxos;
 use quorate_core::{Disk, Storage, StorageError, WriteId};
 use quorate_host::BoxError;
-use quorate_wal::{Directory, IoThread, OpenError, RecordStore};
+use quorate_wal::{Directory, IoThread, OpenError, RecordStore, Wal};
 
 use super::combined::Write;
 use crate::primary::{Answer, LogStore, Query};
@@ -49,6 +49,10 @@ impl Stores {
         let mut stores = Self::new(LogStore::open(path.join("log"), log_config)?, register);
         stores.register_thread = Some(stores.register.wal().spawn_io_thread()?);
         Ok(stores)
+    }
+
+    pub(super) fn logs(&self) -> Vec<Wal> {
+        vec![self.register.wal().clone(), self.log.wal().clone()]
     }
 }
 

@@ -173,6 +173,11 @@ impl<D: Disk + 'static> LogStore<D> {
         }
     }
 
+    #[cfg(feature = "hosted")]
+    pub(crate) fn wal(&self) -> &quorate_wal::Wal<D> {
+        &self.shared.files.wal
+    }
+
     async fn run<T: Send + 'static>(
         &self,
         job: impl FnOnce(&Shared<D>) -> Result<T, StorageError> + Send + 'static,

@@ -5,7 +5,7 @@ use std::fmt;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::Arc;
 
-use quorate_host::{Application, Caller, Environment, Running};
+use quorate_host::{Application, Caller, Environment, OnRollback, Running};
 
 use super::{
     Config, Ended, Ledger, NodeId, Notice, RequestError, Resource, StartError, Status, StopError,
@@ -19,7 +19,8 @@ use crate::{Decision, TransactionId, TwoPhaseCommit};
 ///
 /// The resource is not replicated: a node whose directory is lost begins again with the default.
 /// Its peers reject it until it starts with [`Config::accept_lost_records`]. Without
-/// [`Config::creates_directory`], such a node does not start.
+/// [`Config::creates_directory`], such a node does not start. A node on an old copy of its
+/// directory needs the same consent, once a peer remembers a later state.
 pub struct Participant<R: Resource> {
     running: Running<Ledger<R>, Waiting>,
     nodes: Arc<BTreeSet<NodeId>>,
@@ -41,7 +42,7 @@ impl<R: Resource> Participant<R> {
     ///
     /// See [`StartError`]. Work may have at most 7 MiB.
     pub async fn start_with(
-        config: Config,
+        mut config: Config,
         tune: impl FnOnce(&mut two_phase::Config),
     ) -> Result<Self, StartError> {
         let mut settings = two_phase::Config::new(config.node);
@@ -51,6 +52,9 @@ impl<R: Resource> Participant<R> {
             let reason = format!("a message has room for {WORK_BYTES_MAX} bytes");
             return Err(StartError::Invalid { key: "max_work_bytes", reason });
         }
+
+        // No peer has a copy of the resource.
+        config.on_rollback = OnRollback::Refuse;
         let nodes = Arc::new(config.peers.keys().copied().collect());
         let running = Running::start(config, "two-phase-commit", move |boot| {
             boot.pin_directories()?;
@@ -94,6 +98,9 @@ impl<R: Resource> Participant<R> {
             encoded.push((node, quorate_codec::encode(&work).map_err(RequestError::refused)?));
         }
         let ended = self.running.request(|ledger, waiting, now, caller| {
+            if let Some(impairment) = waiting.environment.impairment() {
+                return caller.answer(Err(RequestError::refused(impairment)));
+            }
             if waiting.is_disk_full {
                 return caller.answer(Err(RequestError::DiskFull));
             }
@@ -235,6 +242,9 @@ struct Waiting {
 
 impl Waiting {
     fn check_directory(&self) -> Result<(), RequestError> {
+        if let Some(rollback) = self.environment.rollback() {
+            return Err(RequestError::refused(rollback));
+        }
         let Some(peer) = self.environment.rejected_by() else { return Ok(()) };
         Err(RequestError::refused(format!(
             "{peer} knows this node with another directory: start it on that one, or once with \

@@ -53,9 +53,18 @@ impl Callers {
     }
 
     pub(super) fn call(&mut self, core: &mut Store, call: Call) {
+        self.check_directory(core);
+
         let now = call.called_at;
         self.queue.push_back(call);
         self.begin_queued(core, now);
+    }
+
+    /// Passes a finding of the host to the core, whose own epochs notice only older copies.
+    pub(super) fn check_directory(&self, core: &mut Store) {
+        if self.environment.rollback().is_some() {
+            core.become_outdated();
+        }
     }
 
     pub(super) fn publish(&self, condition: Condition) {

@@ -34,15 +34,22 @@ impl Store {
             // A new disk continues the epochs of the lost one.
             self.note_epoch(self.local.config.id, epoch);
         } else if is_of_former_run && epoch > self.epoch.at_start {
-            self.set_condition(Condition::Outdated);
-            self.local.write_identity();
-            self.abandon_requests();
+            self.become_outdated();
             return Ok(());
         }
         self.peers[index].session.stage = Stage::Verified;
         self.raise_epoch_if_due();
         self.announce_epoch(index);
         Ok(())
+    }
+
+    /// Ends all work, because the disk is an old copy.
+    pub(crate) fn become_outdated(&mut self) {
+        if !self.is_outdated() {
+            self.set_condition(Condition::Outdated);
+            self.local.write_identity();
+            self.abandon_requests();
+        }
     }
 
     pub(super) fn handle_epoch(&mut self, index: usize, epoch: u64, is_complete: bool) {

@@ -14,7 +14,7 @@ use crate::primary::outline::Completeness;
 use crate::primary::{Answer, Entry, Index, Record};
 
 pub(super) struct Files<D: Disk> {
-    wal: Wal<D>,
+    pub(super) wal: Wal<D>,
     /// Describes the durable records.
     header: Mutex<Header>,
     /// Excludes readers during a cut or a reset, after which an index may name other data.
