@@ -79,6 +79,9 @@ pub(crate) enum Command {
     Restore {
         /// The file, or - for the standard input
         file: PathBuf,
+        /// Restore although other nodes answer, and stop their cluster even if it works
+        #[arg(long)]
+        force: bool,
         #[command(flatten)]
         node: StoppedNode,
     },
@@ -86,7 +89,13 @@ pub(crate) enum Command {
     ///
     /// Stop all nodes first. Writes that only the lost disks had are gone, and the former members
     /// cannot return with their data.
-    Recover(StoppedNode),
+    Recover {
+        /// Recover although other nodes answer, and stop their cluster even if it works
+        #[arg(long)]
+        force: bool,
+        #[command(flatten)]
+        node: StoppedNode,
+    },
     /// Make the empty directory of a node a new cluster of one
     ///
     /// Run this once, for one node. Give all nodes `founders = []`, start them, and add the others.

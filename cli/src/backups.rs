@@ -9,7 +9,7 @@ use bytesize::ByteSize;
 use quorate::{Backup, BackupError, BackupInfo, Client, ClientConfig, Config, verify_backup};
 use serde_json::json;
 
-use crate::offline::NEXT_STEPS;
+use crate::offline::{NEXT_STEPS, check_peers_stopped};
 use crate::report::{Outcome, Report, bar, spinner};
 use crate::status::of_one_cluster;
 
@@ -38,8 +38,15 @@ pub(crate) fn verify(file: &Path) -> Outcome {
     Ok(report("verified", verify_backup(open(file, "verifying")?)?))
 }
 
-pub(crate) fn restore(config: &Config, file: &Path) -> Outcome {
-    let mut report = report("restored", quorate::restore(config, open(file, "restoring")?)?);
+pub(crate) async fn restore(config: &Config, file: &Path, is_forced: bool) -> Outcome {
+    let info = if is_forced {
+        quorate::force_restore(config, open(file, "restoring")?)?
+    } else {
+        check_peers_stopped(config).await?;
+        quorate::restore(config, open(file, "restoring")?)?
+    };
+
+    let mut report = report("restored", info);
     let directory = config.data.display();
     report.text += &format!("\n{} in {directory} is a cluster of one. {NEXT_STEPS}", config.node);
     Ok(report)

@@ -40,8 +40,10 @@ async fn run(command: Command) -> Outcome {
         Command::Transfer { node, cluster } => members::transfer(&cluster.config()?, node).await,
         Command::Backup { file, cluster } => backups::take(cluster.config()?, &file).await,
         Command::Verify { file } => backups::verify(&file),
-        Command::Restore { file, node } => backups::restore(&node.config()?, &file),
-        Command::Recover(node) => offline::recover(&node.config()?),
+        Command::Restore { file, force, node } => {
+            backups::restore(&node.config()?, &file, force).await
+        }
+        Command::Recover { force, node } => offline::recover(&node.config()?, force).await,
         Command::Found(node) => offline::found(&node.config()?),
         Command::Skip { index, node } => offline::skip(&node.config()?, index),
         Command::Certs(order) => certs::run(&order),

@@ -47,6 +47,20 @@ async fn only_a_whole_backup_is_restored_and_only_into_an_empty_directory() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_restore_and_a_recovery_beside_a_running_node_need_force() {
+    let site = Site::new();
+    let node = site.start_alone().await;
+    site.succeed("backup saved").await;
+
+    site.fail("restore saved --config n2.toml", "these nodes still answer: n1.").await;
+    assert!(!fs::exists(site.path("data2")).unwrap());
+    site.succeed("restore saved --config n2.toml --force").await;
+    site.fail("recover --config n2.toml", "these nodes still answer: n1.").await;
+    site.succeed("recover --config n2.toml --force").await;
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_backup_begins_again_if_its_node_restarts() {
     let site = Site::new();
     let node = site.start_alone().await;

@@ -43,7 +43,11 @@ pub struct Config {
     /// |---|---|
     /// | `NODE` | the node whose log is in the directory, such as `n1` |
     /// | `DIRECTORIES` | the numbers by which members recognize the former directories of a node |
+    /// | `HISTORY` | the starts of this node, and how far its peers have synced their logs |
+    /// | `set-aside-1/` | the files of an old copy, from before a rebuild; delete it when done |
+    /// | `REJOIN` | exists if the directory has ever lost its log, so the node founds no cluster |
     /// | `REPLACED` | exists if the cluster was recovered without this node |
+    /// | `YIELDED` | exists if this node had a second cluster, which gave way to the working one |
     /// | `RESTORING` | exists until a [`restore`](crate::restore) has finished |
     /// | `APPLIED` | the greatest index that the node had applied when it ended |
     /// | `SKIP` | one `index@term` in each line: the entries that the operator wants to skip |
@@ -51,6 +55,9 @@ pub struct Config {
     /// | `STORE` | exists if the state is on disk, in the files of its store |
     /// | `RESTORED`, `RECOVERING` | a restore or a recovery of such a state, until the next start |
     pub data: PathBuf,
+    /// Begins a new log if `data` is missing or empty. Turn it off after the first start, so that a
+    /// mistyped path or an unmounted disk fails the start. Default: `true`.
+    pub creates_directory: bool,
     /// The addresses of all nodes, including this one: `10.0.0.7:7100`, or a name such as
     /// `db-2.internal:7100`.
     pub peers: BTreeMap<NodeId, String>,
@@ -148,6 +155,7 @@ impl Config {
         Self {
             node,
             data: data.into(),
+            creates_directory: true,
             founders: peers.keys().copied().collect(),
             peers,
             listen: None,

@@ -5,16 +5,43 @@
 //! Each function that writes expects that the caller has opened the log, which locks the directory.
 
 use std::fs::{self, File};
-use std::io::{self, Write as _};
-use std::path::PathBuf;
+use std::io;
+use std::path::{Path, PathBuf};
 
 use quorate_consensus::{Index, LogId, Term};
-use quorate_core::{DecodeError, Disk as _};
-use quorate_wal::Directory;
+use quorate_core::DecodeError;
+use quorate_wal::Wal;
+use quorate_wal::data_dir::{Contents, DataDir, OnRollback, RunConfig, Upkeep};
 
 use crate::config::Config;
 use crate::directory_numbers::DirectoryNumbers;
 use crate::error::StartError;
+use crate::start::{random, time_since_1970};
+
+/// Whether an operator accepts that the directory lacks records.
+#[derive(Clone, Copy, Eq, PartialEq)]
+pub(crate) enum Consent {
+    None,
+    Recovery,
+}
+
+/// Does what a start must do before it looks at the log: it checks that the directory exists if
+/// it has to, and finishes an interrupted rebuild.
+pub(crate) fn prepare(config: &Config) -> Result<(), StartError> {
+    if !config.creates_directory && !exists(config, NODE)? && !has_log(config)? {
+        let path = std::path::absolute(&config.data).unwrap_or_else(|_| config.data.clone());
+        return Err(StartError::NoDirectory { path });
+    }
+    check_node(config)?;
+    if exists(config, YIELDED)? && has_log(config)? {
+        let reason = "it belongs to a second cluster, which has yielded to the working one: move \
+                      the directory away, or stop that cluster and run `quorate recover`";
+        return Err(StartError::OtherState { path: config.data.clone(), reason });
+    }
+
+    let Some(directory) = find(config)? else { return Ok(()) };
+    directory.resume_set_aside(data_filter(config)?).map_err(failed(config.data.clone()))
+}
 
 /// Checks that the directory is not that of another node, or of an unfinished restore. Changes
 /// nothing.
@@ -38,7 +65,7 @@ pub fn check_sharded(config: &Config) -> Result<(), StartError> {
     if !has_log(config)? {
         crate::addresses::check_founders(config)?;
     }
-    check_writable(config)
+    Ok(())
 }
 
 #[doc(hidden)]
@@ -53,9 +80,17 @@ fn check_node(config: &Config) -> Result<(), StartError> {
     if exists(config, RESTORING)? {
         return Err(StartError::HalfRestored { path: config.data.clone() });
     }
-    match read(config, NODE)? {
-        Some(found) if found != config.node.to_string() => {
-            Err(StartError::OtherNode { path: config.data.clone(), node: config.node, found })
+    let Some(directory) = find(config)? else { return Ok(()) };
+    let node = config.node;
+
+    match directory.owner().map_err(failed(config.data.join(NODE)))? {
+        Some(found) if found.is_empty() => {
+            let message =
+                format!("it is empty: write `{node}` into it if these data are of {node}");
+            Err(failed(config.data.join(NODE))(io::Error::new(io::ErrorKind::InvalidData, message)))
+        }
+        Some(found) if found != node.to_string() => {
+            Err(StartError::OtherNode { path: config.data.clone(), node, found })
         }
         _ => Ok(()),
     }
@@ -64,45 +99,55 @@ fn check_node(config: &Config) -> Result<(), StartError> {
 /// Returns whether the directory has a segment of a log. A directory that cannot be listed is an
 /// error, because a start without a log deletes the other files.
 pub(crate) fn has_log(config: &Config) -> Result<bool, StartError> {
-    let files = match fs::read_dir(&config.data) {
-        Ok(files) => files,
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(false),
-        Err(error) => return Err(failed(config.data.clone())(error)),
-    };
-    for file in files {
-        let path = file.map_err(failed(config.data.clone()))?.path();
-        if path.extension().is_some_and(|extension| extension == "wal") {
-            return Ok(true);
-        }
-    }
-    Ok(false)
+    Ok(contents(config)? == Contents::Log)
 }
 
-/// Checks that this process may write each segment. The log itself would open them for reading.
+/// Checks that this process may write each segment.
 pub(crate) fn check_writable(config: &Config) -> Result<(), StartError> {
-    let files = fs::read_dir(&config.data).into_iter().flatten().flatten();
-    for path in files.map(|file| file.path()) {
-        if path.extension().is_some_and(|extension| extension == "wal")
-            && let Err(error) = File::options().write(true).open(&path)
-            && error.kind() != io::ErrorKind::NotFound
-        {
-            let message = format!("{error}; the user of the node must own all files beside it");
-            return Err(failed(path)(io::Error::new(error.kind(), message)));
-        }
+    match find(config)?.and_then(|directory| directory.find_unwritable()) {
+        Some((path, error)) => Err(failed(path)(error)),
+        None => Ok(()),
     }
-    Ok(())
+}
+
+/// Keeps a directory whose segments were deleted from founding a cluster. Call it before a new log
+/// removes the mark of the former one, which is the only evidence.
+pub(crate) fn note_lost_log(config: &Config) -> Result<(), StartError> {
+    if contents(config)? == Contents::LostLog { write_rejoin(config) } else { Ok(()) }
+}
+
+#[doc(hidden)]
+pub fn has_lost_log(config: &Config) -> Result<bool, StartError> {
+    exists(config, REJOIN)
+}
+
+/// Moves the data of an old copy into a subdirectory, and returns its path. The log must be closed.
+pub(crate) fn set_aside(config: &Config) -> Result<PathBuf, StartError> {
+    write_rejoin(config)?;
+    open(config)?.set_aside(data_filter(config)?).map_err(failed(config.data.clone()))
+}
+
+/// Reads the history of the directory whose log is `log`.
+pub(crate) fn open_upkeep(
+    config: &Config,
+    log: Wal,
+    consent: Consent,
+) -> Result<Upkeep, StartError> {
+    let settings = RunConfig {
+        on_rollback: OnRollback::Rebuild,
+        last_resort: if exists(config, SHARDS)? { SHARDED_LAST_RESORT } else { LAST_RESORT },
+        accepts_loss: consent == Consent::Recovery,
+        run_id: random(),
+        wall_millis: u64::try_from(time_since_1970().as_millis()).unwrap_or(u64::MAX),
+    };
+    Upkeep::open(open(config)?, vec![log], settings).map_err(failed(config.data.clone()))
 }
 
 pub(crate) fn write_owner(config: &Config) -> Result<(), StartError> {
     if exists(config, NODE)? {
         return Ok(());
     }
-    write(config, NODE, format!("{}\n", config.node))
-}
-
-/// Returns whether the directory of a running node was deleted, emptied or moved.
-pub(crate) fn is_gone(config: &Config) -> bool {
-    matches!(exists(config, NODE), Ok(false))
+    open(config)?.set_owner(&config.node.to_string()).map_err(failed(config.data.join(NODE)))
 }
 
 pub(crate) fn is_replaced(config: &Config) -> Result<bool, StartError> {
@@ -111,6 +156,10 @@ pub(crate) fn is_replaced(config: &Config) -> Result<bool, StartError> {
 
 pub(crate) fn write_replaced(config: &Config) -> Result<(), StartError> {
     write(config, REPLACED, "The cluster was recovered without this node.\n")
+}
+
+pub(crate) fn write_yielded(config: &Config) -> Result<(), StartError> {
+    write(config, YIELDED, "Another cluster works, and lists this node.\n")
 }
 
 pub(crate) fn begin_restore(config: &Config) -> Result<(), StartError> {
@@ -153,7 +202,8 @@ pub(crate) fn is_recovering(config: &Config) -> Result<bool, StartError> {
 }
 
 pub(crate) fn begin_recovery(config: &Config) -> Result<(), StartError> {
-    write(config, RECOVERING, "The next start makes this node a cluster of one.\n")
+    write(config, RECOVERING, "The next start makes this node a cluster of one.\n")?;
+    remove(config, YIELDED)
 }
 
 /// Returns 0 if there is no file.
@@ -176,6 +226,7 @@ pub(crate) fn raise_applied(config: &Config, applied: Index) -> Result<(), Start
 /// recovered cluster may put other entries at indexes that were applied before.
 pub(crate) fn forget_former_cluster(config: &Config) -> Result<(), StartError> {
     remove(config, REPLACED)?;
+    remove(config, YIELDED)?;
     remove(config, DIRECTORIES)?;
     remove(config, APPLIED)?;
     remove(config, RECOVERING)
@@ -210,6 +261,13 @@ pub(crate) fn write_directory_numbers(
     numbers: &DirectoryNumbers,
 ) -> Result<(), StartError> {
     write(config, DIRECTORIES, numbers.to_file())
+}
+
+/// Returns the space that the node can use: its files, and the free part of their disk. `None` if
+/// the system does not tell. Creates the directory.
+pub(crate) fn room_bytes(config: &Config) -> Option<u64> {
+    let free_bytes = DataDir::create(&config.data).ok()?.free_bytes()?;
+    Some(free_bytes.saturating_add(used_bytes(config)))
 }
 
 /// Returns the size of all files. Those that are deleted meanwhile do not count.
@@ -251,6 +309,32 @@ pub(crate) fn write_skips(config: &Config, skips: &[LogId]) -> Result<(), StartE
     write(config, SKIP, kept.iter().map(|skip| format!("{skip}\n")).collect::<String>())
 }
 
+fn write_rejoin(config: &Config) -> Result<(), StartError> {
+    write(config, REJOIN, "This directory has lost its log, so its node founds no cluster.\n")
+}
+
+/// Returns which entries a rebuild sets aside, besides the log.
+fn data_filter(config: &Config) -> Result<impl Fn(&str) -> bool + use<>, StartError> {
+    // An interrupted rebuild may have moved this file already.
+    let had_store = exists(config, STORE)? || exists(config, "set-aside.tmp/STORE")?;
+    let has_store = had_store || exists(config, SHARDS)?;
+
+    Ok(move |name: &str| {
+        if !has_store {
+            return [DIRECTORIES, REPLACED, APPLIED, SKIP].contains(&name);
+        }
+        // A store chooses the names of its files. Settings and certificates may be beside them.
+        let extension = Path::new(name).extension().and_then(|it| it.to_str());
+        let is_setting = extension.is_some_and(|it| ["toml", "pem", "crt", "key"].contains(&it));
+        !is_setting && ![NODE, SHARDS, REJOIN, "certs", "lost+found"].contains(&name)
+    })
+}
+
+fn contents(config: &Config) -> Result<Contents, StartError> {
+    let Some(directory) = find(config)? else { return Ok(Contents::NoLog) };
+    directory.contents().map_err(failed(config.data.clone()))
+}
+
 /// Returns the text of a file without the marks and spaces that editors add.
 fn read(config: &Config, name: &str) -> Result<Option<String>, StartError> {
     let path = config.data.join(name);
@@ -263,24 +347,14 @@ fn read(config: &Config, name: &str) -> Result<Option<String>, StartError> {
 
 /// Replaces a file atomically and durably.
 fn write(config: &Config, name: &str, content: impl AsRef<[u8]>) -> Result<(), StartError> {
-    let path = config.data.join(name);
-    let replace = || {
-        let temporary = path.with_extension("new");
-        let mut file = File::create(&temporary)?;
-        file.write_all(content.as_ref())?;
-        file.sync_all()?;
-        fs::rename(&temporary, &path)?;
-        sync_directory(config)
-    };
-    replace().map_err(failed(path.clone()))
+    open(config)?.replace(name, content.as_ref()).map_err(failed(config.data.join(name)))
 }
 
 fn remove(config: &Config, name: &str) -> Result<(), StartError> {
     if !exists(config, name)? {
         return Ok(());
     }
-    let path = config.data.join(name);
-    fs::remove_file(&path).and_then(|()| sync_directory(config)).map_err(failed(path))
+    open(config)?.remove(name).map_err(failed(config.data.join(name)))
 }
 
 fn exists(config: &Config, name: &str) -> Result<bool, StartError> {
@@ -288,8 +362,13 @@ fn exists(config: &Config, name: &str) -> Result<bool, StartError> {
     path.try_exists().map_err(failed(path))
 }
 
-fn sync_directory(config: &Config) -> io::Result<()> {
-    Directory::new(&config.data)?.sync_dir()
+fn find(config: &Config) -> Result<Option<DataDir>, StartError> {
+    DataDir::find(&config.data).map_err(failed(config.data.clone()))
+}
+
+/// Opens a directory that must exist. Creating it again would hide its deletion.
+fn open(config: &Config) -> Result<DataDir, StartError> {
+    find(config)?.ok_or_else(|| failed(config.data.clone())(io::ErrorKind::NotFound.into()))
 }
 
 fn failed(path: PathBuf) -> impl FnOnce(io::Error) -> StartError {
@@ -299,6 +378,7 @@ fn failed(path: PathBuf) -> impl FnOnce(io::Error) -> StartError {
 const NODE: &str = "NODE";
 const DIRECTORIES: &str = "DIRECTORIES";
 const REPLACED: &str = "REPLACED";
+const YIELDED: &str = "YIELDED";
 const RESTORING: &str = "RESTORING";
 const SHARDS: &str = "SHARDS";
 const STORE: &str = "STORE";
@@ -306,6 +386,13 @@ const RESTORED: &str = "RESTORED";
 const RECOVERING: &str = "RECOVERING";
 const APPLIED: &str = "APPLIED";
 const SKIP: &str = "SKIP";
+const REJOIN: &str = "REJOIN";
+
+const LAST_RESORT: &str = "stop all nodes, and run `quorate recover` at the node with the newest \
+                           data, which has no such warning";
+
+const SHARDED_LAST_RESORT: &str =
+    "stop all nodes, and delete the file HISTORY in each directory, which accepts the loss";
 
 /// The most entries in the file `SKIP`. All of them must fit into one message to a peer.
 const SKIPS_MAX: usize = 256;
@@ -349,7 +436,9 @@ mod tests {
     #[test]
     fn the_files_that_mark_a_directory_keep_their_names() {
         type Write = fn(&Config) -> Result<(), StartError>;
-        let cases: [(Write, &str); 6] = [
+        let cases: [(Write, &str); 8] = [
+            (write_yielded, "YIELDED"),
+            (write_rejoin, "REJOIN"),
             (write_owner, "NODE"),
             (write_sharded, "SHARDS"),
             (write_replaced, "REPLACED"),

@@ -15,7 +15,9 @@ use futures::channel::oneshot;
 use quorate_consensus::{Index, raft};
 use quorate_core::{Instant, NodeId};
 use quorate_transport::Application;
+use quorate_wal::data_dir::Run;
 
+use crate::ClusterId;
 use crate::codec::Spool;
 use crate::directory_numbers::DirectoryNumbers;
 use crate::disk::Outgoing;
@@ -65,6 +67,10 @@ pub(crate) struct Progress {
     pub(crate) outgoing: Outgoing,
     /// The place for temporary files. Unset if the storage belongs to the caller.
     pub(crate) directory: OnceLock<PathBuf>,
+    /// The present run on that directory.
+    pub(crate) run: OnceLock<Arc<Run>>,
+    /// The problems that the start has found in the directory.
+    pub(crate) start_warnings: OnceLock<Vec<String>>,
     leader: Mutex<Option<NodeId>>,
 }
 
@@ -75,6 +81,26 @@ impl Progress {
 
     pub(crate) fn leader(&self) -> Option<NodeId> {
         *self.leader.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns why the directory keeps this node from taking part.
+    pub(crate) fn impairment(&self) -> Option<String> {
+        self.run.get()?.impairment()
+    }
+
+    /// Returns the gravest problem of the directory.
+    pub(crate) fn directory_problem(&self) -> Option<String> {
+        self.run.get()?.warnings().into_iter().next()
+    }
+
+    /// Adds the problems of the directory to `status`.
+    pub(crate) fn report_directory(&self, status: &mut Status) {
+        let Some(run) = self.run.get() else { return };
+        status.warnings.extend(run.warnings());
+        status.warnings.extend(self.start_warnings.get().into_iter().flatten().cloned());
+
+        // The core takes each log that refuses writes for a full disk.
+        status.is_disk_full &= !run.is_stalled();
     }
 
     fn set_leader(&self, leader: Option<NodeId>) {
@@ -90,6 +116,9 @@ pub(crate) trait Environment: Send + 'static {
     /// Receives the identity of the cluster.
     fn set_identity(&self, identity: Identity);
 
+    /// Receives the leader and the members after each event of Raft.
+    fn set_leader(&self, leader: Option<NodeId>, members: Vec<NodeId>);
+
     /// Makes `numbers` durable, and then passes them to `Relay::handle_directories_stored`.
     fn store_directories(&self, numbers: DirectoryNumbers);
 
@@ -102,6 +131,8 @@ impl Environment for () {
     fn set_address(&self, _: NodeId, _: &str) {}
 
     fn set_identity(&self, _: Identity) {}
+
+    fn set_leader(&self, _: Option<NodeId>, _: Vec<NodeId>) {}
 
     fn store_directories(&self, _: DirectoryNumbers) {}
 
@@ -174,6 +205,7 @@ impl Dispatcher {
         status.applied = Index(self.progress.applied.load(Ordering::Relaxed));
         status.bad_frames += self.bad_frames;
         self.environment.measure(&mut status);
+        self.progress.report_directory(&mut status);
         status
     }
 }
@@ -183,12 +215,20 @@ impl Application<Relay> for Dispatcher {
     fn deliver(&mut self, _: Delivery) {}
 
     fn deliver_to(&mut self, relay: &mut Relay, now: Instant, delivery: Delivery) {
+        if let (Delivery::Committed(_), Some(run)) = (&delivery, self.progress.run.get()) {
+            let commit = relay.known_commit();
+            run.note_commit(commit.index.0, commit.term.0);
+        }
         self.give(relay, now, Task::Deliver(delivery));
     }
 
-    #[cfg(feature = "tracing")]
     fn event_to(&mut self, relay: &mut Relay, _: Instant, event: Event) {
+        #[cfg(feature = "tracing")]
         crate::events::report(relay, &event);
+
+        if let (Event::Raft(_), Some(raft)) = (&event, relay.raft()) {
+            self.environment.set_leader(raft.status().leader, raft.membership().nodes().collect());
+        }
         self.event(event);
     }
 
@@ -208,8 +248,14 @@ impl Application<Relay> for Dispatcher {
             Event::DoubtEnded => self.progress.has_doubt_ended.store(true, Ordering::Relaxed),
             Event::Removed => self.finish(Err(StopError::Removed)),
             Event::Replaced => self.finish(Err(StopError::Replaced)),
+            Event::Yielded { node, cluster } => {
+                self.finish(Err(StopError::Yielded { node, cluster: ClusterId(cluster) }));
+            }
             Event::DirectoriesDue(numbers) => self.environment.store_directories(numbers),
             Event::Superseded => self.finish(Err(StopError::Superseded)),
+            Event::Forked { entry, leader } => {
+                self.finish(Err(StopError::Forked { entry, leader }));
+            }
             Event::Diverged { index } => self.finish(Err(StopError::Diverged { index })),
             Event::NotSkipped { entry, node } => {
                 self.finish(Err(StopError::NotSkipped { index: entry.index, node }));

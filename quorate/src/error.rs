@@ -5,12 +5,13 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_consensus::Index;
 use quorate_consensus::raft::{ChangeError, RestoreError};
+use quorate_consensus::{Index, LogId};
 use quorate_core::{Certainty, NodeId, StorageError};
 use quorate_wal::OpenError;
 use thiserror::Error;
 
+use crate::ClusterId;
 use crate::config::ConfigError;
 
 /// Why a write has no answer.
@@ -41,8 +42,10 @@ pub enum WriteError {
     /// written: try again later.
     #[error("there is no leader")]
     NoLeader,
-    /// The disk of this node is full. Nothing was written: free some space, or ask another node.
-    #[error("the disk is full")]
+    /// The disk of this node is full, or its log cannot be written for a reason that the
+    /// [status](crate::Status::warnings) names. Nothing was written: correct that, or ask another
+    /// node.
+    #[error("the disk is full, or the log cannot be written: see the status")]
     DiskFull,
     /// The members cannot be changed in this way. Nothing was written.
     #[error(transparent)]
@@ -177,6 +180,16 @@ pub enum StartError {
     /// There is nothing to recover: the directory has no data of a node, or only a part of them.
     #[error("{path} does not have all data of a node")]
     NoData {
+        /// The directory.
+        path: PathBuf,
+    },
+    /// The directory is missing or empty, and
+    /// [`creates_directory`](crate::Config::creates_directory) is off. Nothing was created.
+    #[error(
+        "{path} has no data of this node: correct `data`, mount its disk, or set \
+         `creates_directory` for a first start"
+    )]
+    NoDirectory {
         /// The directory.
         path: PathBuf,
     },
@@ -328,6 +341,40 @@ pub enum StopError {
     /// The task of the node has panicked, or was dropped with its runtime. Start the node again.
     #[error("the task of the node has panicked, or its runtime has ended")]
     Aborted,
+    /// The directory is an old copy, and the other nodes work without this one. The next start
+    /// moves its files into a subdirectory, and the peers rebuild the node.
+    #[error("the data directory is an old copy: start the node again, and its peers rebuild it")]
+    WentBack,
+    /// This node had a second cluster, after a [`restore`](crate::restore) or because it had
+    /// founded one on an empty directory, but the first cluster still works. Further starts are
+    /// refused, and the files are unchanged. Move the directory away, so that the first cluster
+    /// rebuilds the node. To continue with these data instead, stop that cluster, and call
+    /// [`recover_alone`](crate::recover_alone).
+    #[error(
+        "{node} belongs to the working cluster {cluster}, which lists this node, so its second \
+         cluster has ended: move its directory away, and start it again"
+    )]
+    Yielded {
+        /// A member of the working cluster.
+        node: NodeId,
+        /// The identity of that cluster.
+        cluster: ClusterId,
+    },
+    /// The cluster has two histories: an old copy of a directory has helped to elect a leader that
+    /// lacks a committed entry. The files of this node are unchanged, and may be the only ones with
+    /// that entry. Keep a copy of the directories of both nodes. Then stop all nodes, and call
+    /// [`recover_alone`](crate::recover_alone) for the history that is to continue.
+    #[error(
+        "the leader {leader} lacks the committed entry {entry}, so the cluster has two histories: \
+         copy the directories of both nodes, and run `quorate recover` at the one that is to \
+         continue"
+    )]
+    Forked {
+        /// The last entry that this node knows to be committed.
+        entry: LogId,
+        /// The leader of the other history.
+        leader: NodeId,
+    },
 }
 
 const fn remedy(error: &OpenError) -> &'static str {

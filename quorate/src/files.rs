@@ -1,6 +1,6 @@
 //! The work of a running node on the files beside its log.
 
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -21,8 +21,6 @@ pub(crate) struct Files {
     /// Locked during each write, so that none reaches a directory that the node has given up.
     is_closed: Mutex<bool>,
     used_bytes: AtomicU64,
-    /// Writes to the open files of a deleted directory still succeed, so no error shows this.
-    is_gone: AtomicBool,
     /// Why the last write has failed.
     error: Mutex<Option<String>>,
 }
@@ -31,13 +29,7 @@ impl Files {
     /// Measures the directory. Blocks.
     pub(crate) fn new(config: Config) -> Self {
         let used_bytes = AtomicU64::new(directory::used_bytes(&config));
-        Self {
-            config,
-            is_closed: Mutex::new(false),
-            used_bytes,
-            is_gone: AtomicBool::new(false),
-            error: Mutex::new(None),
-        }
+        Self { config, is_closed: Mutex::new(false), used_bytes, error: Mutex::new(None) }
     }
 
     /// Ends once `numbers` are durable. Tries again after each failure, such as on a full disk.
@@ -70,6 +62,7 @@ impl Files {
         _ = directory::raise_applied(config, applied);
         match reason {
             Some(StopError::Replaced) => _ = directory::write_replaced(config),
+            Some(StopError::Yielded { .. }) => _ = directory::write_yielded(config),
             Some(StopError::NotSkipped { index, .. }) => {
                 if let Ok(mut skips) = directory::read_skips(config) {
                     skips.retain(|skip| skip.index != *index);
@@ -82,18 +75,12 @@ impl Files {
 
     pub(crate) fn measure(&self, status: &mut Status) {
         status.disk_bytes = self.used_bytes.load(Ordering::Relaxed);
-        status.warnings.extend(self.gone_warning().map(str::to_owned));
         status.warnings.extend(lock(&self.error).clone());
-    }
-
-    pub(crate) fn gone_warning(&self) -> Option<&'static str> {
-        self.is_gone.load(Ordering::Relaxed).then_some(GONE_WARNING)
     }
 
     /// Blocks.
     fn inspect(&self) {
         self.used_bytes.store(directory::used_bytes(&self.config), Ordering::Relaxed);
-        self.is_gone.store(directory::is_gone(&self.config), Ordering::Relaxed);
     }
 
     fn try_store(&self, numbers: &DirectoryNumbers) -> bool {
@@ -115,9 +102,6 @@ impl Files {
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
-
-pub(crate) const GONE_WARNING: &str = "the data directory was deleted or moved, so a restart loses \
-    its data: restart this node only if the others have theirs, and else save the state first";
 
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 

@@ -9,6 +9,10 @@
 //! | any | older version | unless the identity is random |
 //!
 //! An empty node without other peers cannot dial, and accepts any cluster that its name allows.
+//!
+//! A member that knows a leader appends the ids of the members to its credentials, as a varint
+//! count and varints. The transport may cut that list. A rival that finds itself there may have to
+//! yield.
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
@@ -16,18 +20,19 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use bytes::{Bytes, BytesMut};
 use futures::channel::mpsc;
-use quorate_core::{NodeId, Wire as _};
+use quorate_core::{NodeId, Wire as _, varint};
 use quorate_transport::tcp::Gate;
 
 use crate::addresses::explain_other_port;
 use crate::config::Config;
 use crate::identity::{Credentials, Identity};
-use crate::relay::Contact;
+use crate::relay::{Contact, Rival};
 use crate::status::Reason;
 
 /// The gate of one node.
 #[derive(Debug)]
 pub(crate) struct IdentityGate {
+    node: NodeId,
     has_other_peers: bool,
     state: Mutex<State>,
 }
@@ -35,6 +40,8 @@ pub(crate) struct IdentityGate {
 #[derive(Debug)]
 struct State {
     own: Credentials,
+    /// The members of the cluster while it has a leader, and otherwise none.
+    working_members: Vec<NodeId>,
     /// The cluster that the last dial to each peer has found, while this node is empty.
     found: BTreeMap<NodeId, u64>,
     contacts: mpsc::Sender<Contact>,
@@ -45,13 +52,22 @@ impl IdentityGate {
     pub(crate) fn new(config: &Config) -> (Self, mpsc::Receiver<Contact>) {
         let (contacts, receiver) = mpsc::channel(CONTACTS_MAX);
         let own = Credentials::Empty { name: config.cluster };
-        let state = Mutex::new(State { own, found: BTreeMap::new(), contacts });
+        let state = Mutex::new(State {
+            own,
+            working_members: Vec::new(),
+            found: BTreeMap::new(),
+            contacts,
+        });
         let has_other_peers = config.peers.keys().any(|peer| *peer != config.node);
-        (Self { has_other_peers, state }, receiver)
+        (Self { node: config.node, has_other_peers, state }, receiver)
     }
 
     pub(crate) fn set_identity(&self, identity: Identity) {
         self.state().own = Credentials::Member(identity);
+    }
+
+    pub(crate) fn set_working_members(&self, members: Vec<NodeId>) {
+        self.state().working_members = members;
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -94,14 +110,22 @@ impl State {
 impl Gate for IdentityGate {
     fn credentials(&self) -> Bytes {
         let mut out = BytesMut::new();
-        self.state().own.encode(&mut out);
+        let state = self.state();
+        state.own.encode(&mut out);
+
+        if !state.working_members.is_empty() {
+            varint::put(state.working_members.len() as u64, &mut out);
+            for member in &state.working_members {
+                varint::put(member.0, &mut out);
+            }
+        }
         out.freeze()
     }
 
-    fn admits(&self, node: NodeId, credentials: Option<Bytes>, is_dialed: bool) -> bool {
-        let theirs = match credentials {
+    fn admits(&self, node: NodeId, mut credentials: Option<Bytes>, is_dialed: bool) -> bool {
+        let theirs = match &mut credentials {
             // Later versions may append further bytes.
-            Some(mut bytes) => match Credentials::decode(&mut bytes) {
+            Some(bytes) => match Credentials::decode(bytes) {
                 Ok(theirs) => Some(theirs),
                 Err(_) => return false,
             },
@@ -130,7 +154,9 @@ impl Gate for IdentityGate {
                 !self.has_other_peers || state.found.values().any(|id| *id == identity.id)
             }
         };
-        state.report(Contact::Cluster { node, is_dialed, identity });
+
+        let claims_this_node = credentials.is_some_and(|members| lists(members, self.node));
+        state.report(Contact::Cluster(Rival { node, is_dialed, identity, claims_this_node }));
         is_admitted
     }
 
@@ -139,6 +165,18 @@ impl Gate for IdentityGate {
         let reason = Reason::Unreachable { address: address.to_owned(), cause };
         self.state().report(Contact::Refused { node, is_dialed: true, reason });
     }
+
+    fn peer_went_back(&self, node: NodeId, _: &str, _: &dyn Display) {
+        let reason = Reason::LogWentBack;
+        self.state().report(Contact::Refused { node, is_dialed: true, reason });
+    }
+}
+
+/// Returns whether the list of `members` after some credentials has `node`.
+fn lists(mut members: Bytes, node: NodeId) -> bool {
+    let count = varint::take("members", &mut members).unwrap_or(0);
+    let mut ids = (0..count).map_while(|_| varint::take("member", &mut members).ok());
+    ids.any(|id| id == node.0)
 }
 
 /// The number of reports that wait for the node.

@@ -11,10 +11,11 @@ pub struct Health {
     /// False if the node has ended, or if its driver hangs. A restart may then help. A missing
     /// quorum does not count, because restarts would make it worse.
     pub is_live: bool,
-    /// Whether a linearizable read has succeeded. A node that is still loading is not ready.
+    /// Whether a linearizable read has succeeded. A node that is still loading is not ready. Nor is
+    /// one whose log was deleted, or whose directory is an old copy.
     pub is_ready: bool,
     /// Why the node is not ready. A node that is ready has one too if its disk is full, if its
-    /// directory was deleted, or if a peer belongs to another cluster.
+    /// directory is damaged, or if a peer belongs to another cluster.
     pub reason: Option<String>,
 }
 

@@ -6,6 +6,9 @@
 //! credentials   u8 0 | name         an empty node, with the name in its configuration
 //!               u8 1 | identity     a node of a cluster
 //! ```
+//!
+//! The identity after a restore without force is *tentative*: the low 16 bits of its id are those
+//! of its first former id, inverted. The mark thereby reaches every member, in released formats.
 
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use quorate_core::{DecodeError, Wire, varint};
@@ -44,14 +47,19 @@ impl Identity {
         Self { id: random.max(1), revision: 1, name, former: Vec::new() }
     }
 
-    /// Returns the identity that replaces this one in a recovery.
+    /// Returns the identity that replaces this one in a recovery, or in a forced restore.
     pub(crate) fn successor(&self, random: u64, name: Option<u64>) -> Self {
-        let former = [self.id].into_iter().chain(self.former.iter().copied());
-        Self {
-            revision: self.revision.saturating_add(1),
-            former: former.take(FORMER_MAX).collect(),
-            ..Self::draw(random, self.name.or(name))
-        }
+        let looks_tentative = has_tentative_mark(random, self.id);
+        self.followed_by(if looks_tentative { random ^ 1 } else { random }, name)
+    }
+
+    /// Like `successor`, for a restore that gives way if this cluster still works.
+    pub(crate) fn tentative_successor(&self, random: u64, name: Option<u64>) -> Self {
+        self.followed_by((random & !MARK_BITS) | (!self.id & MARK_BITS), name)
+    }
+
+    pub(crate) fn is_tentative(&self) -> bool {
+        self.former.first().is_some_and(|former| has_tentative_mark(self.id, *former))
     }
 
     /// Returns whether the identity is random. All members then read version 2 of the formats.
@@ -67,6 +75,15 @@ impl Identity {
     /// Returns whether this cluster was recovered from `other`.
     pub(crate) fn replaces(&self, other: &Self) -> bool {
         self.former.contains(&other.id)
+    }
+
+    fn followed_by(&self, random: u64, name: Option<u64>) -> Self {
+        let former = [self.id].into_iter().chain(self.former.iter().copied());
+        Self {
+            revision: self.revision.saturating_add(1),
+            former: former.take(FORMER_MAX).collect(),
+            ..Self::draw(random, self.name.or(name))
+        }
     }
 }
 
@@ -120,6 +137,12 @@ impl Wire for Credentials {
         }
     }
 }
+
+const fn has_tentative_mark(id: u64, former: u64) -> bool {
+    (id ^ former) & MARK_BITS == MARK_BITS
+}
+
+const MARK_BITS: u64 = 0xffff;
 
 /// The number of former identities that a cluster remembers. They must fit into a hello.
 const FORMER_MAX: usize = 8;

@@ -61,7 +61,7 @@ mod work;
 
 use quorate_codec::node as codec;
 
-pub use backup::{Backup, BackupError, BackupInfo, restore, verify_backup};
+pub use backup::{Backup, BackupError, BackupInfo, force_restore, restore, verify_backup};
 pub use bytes::Bytes;
 pub use client::{Client, ClientConfig, ClientError, Right};
 pub use cluster_id::ClusterId;

@@ -14,7 +14,7 @@ use quorate_wal::{Damage, Directory, OpenError, Recovery, Wal};
 
 use crate::backup::snapshot_records;
 use crate::config::Config;
-use crate::directory;
+use crate::directory::{self, Consent};
 use crate::disk::MARKER_TAG;
 use crate::entry::{Entry, Member};
 use crate::error::StartError;
@@ -116,7 +116,22 @@ pub fn recover_alone(config: &Config) -> Result<(), StartError> {
         directory::begin_recovery(config)?;
         return append(&storage, Vec::new());
     }
-    append(&storage, records)?;
+    finish_recovery(config, &storage, records)
+}
+
+/// Appends the `records` of a recovery, and voids all that the former cluster knows of this node.
+pub(crate) fn finish_recovery(
+    config: &Config,
+    storage: &RaftStore<Directory>,
+    records: Vec<Record>,
+) -> Result<(), StartError> {
+    let upkeep =
+        directory::open_upkeep(config, storage.records().wal().clone(), Consent::Recovery)?;
+    append(storage, records)?;
+
+    // After a crash before this step, the former members still refuse an old copy.
+    let path = config.data.clone();
+    upkeep.run().save().map_err(|source| StartError::Folder { path, source })?;
     directory::forget_former_cluster(config)
 }
 

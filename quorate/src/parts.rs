@@ -12,13 +12,13 @@ use crate::calls::refusal;
 use crate::{ClientError, Config, PeerProblem, Reason};
 
 pub use crate::client::{decode_answer, encode_request, read_bytes, settle_echoes, write_bytes};
-pub use crate::directory::{check_sharded, write_sharded};
+pub use crate::directory::{check_sharded, has_lost_log, write_sharded};
 pub use crate::disk::{Buffered, Export, horizon_of, take_field};
 pub use crate::machine::KeyError;
 pub use crate::program::program;
 pub use crate::relay::{CopyMessage, Fetch, Piece, PieceRequest};
 pub use crate::service::admit_command;
-pub use crate::start::{blocking, log_config, random, time_since_1970};
+pub use crate::start::{fitted_log_config, random, time_since_1970};
 pub use crate::status::blank_status;
 pub use crate::work::message_of;
 pub use front::{Backend, Front};

@@ -8,6 +8,8 @@
 //! | `probes`, `contacts` | what this node knows about its peers, and why it refuses some |
 //! | `bootstrap`, `doubt` | the start without a log, and with a corrupt last record |
 //! | `directories` | recognizing the former directory of a node that has run with another one |
+//! | `rivals` | which node stops when two clusters claim the same members |
+//! | `forks` | refusing a leader that lacks an entry which this node knows to be committed |
 //! | `open`, `content`, `lane`, `vetting`, `reads` | requests, their windows and conditions |
 //! | `members`, `transfer` | adding and removing nodes, and moving the leadership |
 //! | `version` | the first use of forms that older nodes cannot read |
@@ -21,6 +23,7 @@ mod content;
 mod copies;
 mod directories;
 mod doubt;
+mod forks;
 mod lane;
 mod members;
 mod message;
@@ -28,6 +31,7 @@ mod open;
 mod output;
 mod probes;
 mod reads;
+mod rivals;
 mod saving;
 mod skips;
 mod start;
@@ -40,7 +44,7 @@ mod vetting;
 use std::collections::{BTreeSet, VecDeque};
 
 use quorate_consensus::raft::{self, Answer, Query, Raft, Record, Role};
-use quorate_consensus::{Entry as RaftEntry, Index, Payload, Term};
+use quorate_consensus::{Entry as RaftEntry, Index, LogId, Payload, Term};
 use quorate_core::{
     FetchId, Instant, NodeId, Output, OutputOf, Protocol, SplitMix64, Wire as _, WriteId,
 };
@@ -73,6 +77,7 @@ pub use message::Message;
 pub(crate) use message::TrialResult;
 pub use output::{Delivery, Event};
 pub(crate) use probes::PROBES_IN_TIMEOUT;
+pub(crate) use rivals::Rival;
 pub use start::{Limits, Notes};
 pub(crate) use start::{NO_LOG, Setup, restore};
 pub use unwritten::Unwritten;
@@ -115,6 +120,8 @@ pub struct Relay {
     last_leader_term: Term,
     /// The last entry that was passed to the state.
     delivered: Index,
+    /// The newest entry that was committed in its own term, as far as any run has learned.
+    known_commit: LogId,
     /// The last entry that the state has reported as applied.
     applied: Index,
     /// Whether the state was asked for its progress, and has not answered yet.
@@ -353,6 +360,9 @@ impl Relay {
                 Err(_) => {}
             }
         }
+        if let Some(last) = entries.last() {
+            self.note_commit(last);
+        }
         if let Some(index) = last_check {
             self.begin_check(index);
         }
@@ -416,7 +426,8 @@ impl Protocol for Relay {
                 if self.leader == Some(from) {
                     self.leader_seen_at = self.now;
                 }
-                if self.admits(from, &message) {
+                let has_forked = self.check_fork(from, &message);
+                if !has_forked && self.admits(from, &message) {
                     self.raft.handle_message(now, from, message);
                 }
             }

@@ -84,6 +84,7 @@ impl Config {
             data.clone().unwrap_or_default(),
             peers.clone().unwrap_or_default(),
         );
+        file.set("creates_directory", &mut config.creates_directory, Value::flag)?;
         file.set("founders", &mut config.founders, Value::nodes)?;
         config.listen = file.take("listen", Value::text)?;
         config.client_address = file.take("client_address", Value::text)?;

@@ -3,6 +3,8 @@
 mod environment;
 mod on_disk;
 mod ports;
+mod rollback;
+mod room;
 mod sockets;
 
 use std::hash::{BuildHasher as _, RandomState};
@@ -14,11 +16,11 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use futures::channel::mpsc;
 use futures::future::BoxFuture;
 use futures::{StreamExt as _, future};
-use quorate_consensus::Index;
+use quorate_consensus::{Index, LogId, Term};
 use quorate_core::{Storage as _, Timer as _};
 use quorate_raft_store::RaftStore;
-use quorate_transport::TokioTimer;
-use quorate_wal::Directory;
+use quorate_transport::{Tokio, TokioTimer};
+use quorate_wal::{Directory, Wal};
 use tokio::task::spawn_blocking;
 
 use crate::config::Config;
@@ -29,11 +31,12 @@ use crate::files::Files;
 use crate::keeper::InitialState;
 use crate::machine::StateMachine;
 use crate::node::{AnyNode, Node, Owner, Parts};
-use crate::relay::{Contact, Limits, Notes, Relay, Setup};
-use crate::security::Security;
+use crate::relay::{Contact, Notes, Relay, Setup};
 use crate::{addresses, closing, directory};
 use environment::TcpAndLog;
+use room::Room;
 
+pub(crate) use rollback::{Checked, OpenLog, open_checked};
 pub(crate) use sockets::Sockets;
 
 impl<S: StateMachine> Node<S, S> {
@@ -42,7 +45,12 @@ impl<S: StateMachine> Node<S, S> {
     ///
     /// At the first start, all [founders](Config::founders) must run once. After the data of a node
     /// were lost, start it in the same way with an empty directory: the others fill it, before it
-    /// votes. Never restore the directory from a copy, because the node would forget its votes.
+    /// votes.
+    ///
+    /// A node on an old copy of its directory would forget its votes. The start therefore asks the
+    /// peers what they remember of the directory, which takes up to a second if one of them hangs.
+    /// An old copy takes no part. Once the others work without it, its files are set aside, and
+    /// it is filled like an empty one: in this call, or after [`StopError::WentBack`].
     ///
     /// # Bootstrap
     ///
@@ -86,29 +94,33 @@ impl<S: StateMachine> Node<S, S> {
 /// The start of a node. The box keeps the code of the future in this crate.
 type Launch = BoxFuture<'static, Result<Owner, StartError>>;
 
-/// Reads a node from its directory.
-type Open = Box<dyn FnOnce(&Config, TokioTimer) -> Result<Opened, StartError> + Send>;
+/// Checks the directory for one kind of state, before the log is opened. Blocks.
+type Prepare = Box<dyn FnOnce(&Config) -> Result<ReadLog, StartError> + Send>;
+
+/// Reads a node from its open log. Blocks.
+type ReadLog = Box<dyn FnOnce(&Config, TokioTimer, Log) -> Result<Opened, StartError> + Send>;
 
 fn launch_in_memory(config: Config, state: InitialState) -> Launch {
-    let open = |config: &Config, timer| {
+    let prepare = |config: &Config| -> Result<ReadLog, StartError> {
         if directory::has_store(config)? {
             return Err(StartError::OtherState { path: config.data.clone(), reason: ON_DISK });
         }
-        read_log(config, timer, open_log(config)?, state)
+        Ok(Box::new(|config, timer, log| read_log(config, timer, log, state)))
     };
-    Box::pin(launch(config, Box::new(open)))
+    Box::pin(launch(config, Box::new(prepare)))
 }
 
-/// Starts the node that `open` reads from its directory.
-async fn launch(config: Config, open: Open) -> Result<Owner, StartError> {
+/// Starts the node in the directory of `config`.
+async fn launch(config: Config, prepare: Prepare) -> Result<Owner, StartError> {
     let served = Arc::new(OnceLock::new());
     // The sockets are opened first, so that a node without them changes nothing on the disk.
     let (network, contacts, sockets) = Sockets::open(&config, PROTOCOL, &served).await?;
-    let Sockets { tcp, ports, security, .. } = network.clone();
+    let mut sockets = Box::pin(sockets);
+    let Sockets { tcp, ports, .. } = network.clone();
+    tcp.set_leader(None);
+
     let timer = TokioTimer::new();
-    let own_config = config.clone();
-    let opened = blocking(move || open(&own_config, timer)).await;
-    let Opened { relay, state, store, log: Log { storage, torn_bytes }, files } = match opened {
+    let (opened, checked) = match open(&config, &network, &mut sockets, timer, prepare).await {
         Ok(opened) => opened,
         Err(error) => {
             // The caller may repair the directory, and start again at once.
@@ -116,17 +128,25 @@ async fn launch(config: Config, open: Open) -> Result<Owner, StartError> {
             return Err(error);
         }
     };
+    let Opened { relay, state, store, log: Log { storage, torn_bytes, .. }, files } = opened;
 
     let log = storage.records().wal().clone();
     let (due_numbers, numbers) = mpsc::unbounded();
-    let environment =
-        TcpAndLog { network, log: log.clone(), files: Arc::clone(&files), due_numbers, torn_bytes };
+    let environment = TcpAndLog {
+        network: network.clone(),
+        log: log.clone(),
+        files: Arc::clone(&files),
+        due_numbers,
+        torn_bytes,
+    };
     let Parts { owner, runner, ended } =
         AnyNode::assemble(&config, relay, state, Some(Box::new(environment)))?;
+    checked.publish(&config, &runner.progress);
     closing::register(owner.presence(), owner.node.ending());
     served.get_or_init(|| Arc::clone(&owner.node));
-    let upkeep = keep_up(Arc::clone(&owner.node), contacts, numbers, Arc::clone(&files), security);
+    let upkeep = keep_up(Arc::clone(&owner.node), contacts, numbers, Arc::clone(&files), network);
     let progress = Arc::clone(&runner.progress);
+
     tokio::spawn(async move {
         // The first poll of the node gives the gate its identity, before any connection.
         let result = tokio::select! {
@@ -138,6 +158,7 @@ async fn launch(config: Config, open: Open) -> Result<Owner, StartError> {
         let applied = Index(progress.applied.load(Ordering::Relaxed));
         let close = move || {
             files.close(applied, reason.as_ref());
+            drop(checked);
             drop(store);
             _ = log.close();
         };
@@ -148,8 +169,35 @@ async fn launch(config: Config, open: Open) -> Result<Owner, StartError> {
     Ok(owner)
 }
 
-#[doc(hidden)]
-pub async fn blocking<T: Send + 'static>(
+/// Opens the directory, checks it with the peers, and reads the node from it.
+async fn open(
+    config: &Config,
+    network: &Sockets,
+    sockets: impl Future<Output = ()> + Unpin,
+    timer: TokioTimer,
+    prepare: Prepare,
+) -> Result<(Opened, Checked), StartError> {
+    let own_config = config.clone();
+    let read = blocking(move || {
+        directory::prepare(&own_config)?;
+        prepare(&own_config)
+    });
+    let read = read.await?;
+
+    let (mut log, mut checked) = open_checked(config, &network.tcp, sockets, open_log).await?;
+    let (index, term) = checked.upkeep.run().last_commit();
+    log.known_commit = LogId { index: Index(index), term: Term(term) };
+
+    let config = config.clone();
+    let opened = blocking(move || {
+        let opened = read(&config, timer, log)?;
+        checked.upkeep.start().map_err(StartError::Thread)?;
+        Ok((opened, checked))
+    });
+    opened.await
+}
+
+pub(crate) async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, StartError> + Send + 'static,
 ) -> Result<T, StartError> {
     match spawn_blocking(work).await {
@@ -166,7 +214,7 @@ async fn keep_up(
     contacts: mpsc::Receiver<Contact>,
     mut due_numbers: mpsc::UnboundedReceiver<DirectoryNumbers>,
     files: Arc<Files>,
-    security: Security,
+    network: Sockets,
 ) {
     let handle = node.handle();
     let pass_contacts = contacts.for_each(|contact| {
@@ -183,9 +231,13 @@ async fn keep_up(
         #[cfg(feature = "tracing")]
         crate::events::report_changes(&node).await;
     };
+    let stop_for_rebuild = async {
+        network.tcp.until_rebuild(&Tokio).await;
+        _ = handle.with(|_, dispatcher, _| dispatcher.finish(Err(StopError::WentBack)));
+    };
     let measure = Arc::clone(&files).keep_measuring();
-    future::join5(pass_contacts, store_numbers, report_changes, measure, security.keep_reloading())
-        .await;
+    let reload = network.security.clone().keep_reloading();
+    futures::join!(pass_contacts, store_numbers, report_changes, stop_for_rebuild, measure, reload);
 }
 
 /// A node whose log has been read.
@@ -201,6 +253,9 @@ struct Opened {
 struct Log {
     storage: RaftStore<Directory>,
     torn_bytes: u64,
+    /// The last entry that an earlier run has known to be committed.
+    known_commit: LogId,
+    room: Room,
 }
 
 /// Closes the store when it is dropped, although threads and backups may still refer to it.
@@ -213,19 +268,24 @@ impl Drop for Closing {
 }
 
 /// Opens the log, which locks the directory.
-fn open_log(config: &Config) -> Result<Log, StartError> {
+fn open_log(config: &Config) -> Result<(Log, Wal), StartError> {
     directory::check_owner(config)?;
-    directory::check_writable(config)?;
     let is_new = !directory::has_log(config)?;
     if is_new {
         addresses::check_founders(config)?;
+        directory::note_lost_log(config)?;
     }
-    let (storage, recovered) = RaftStore::open_marked(&config.data, log_config())
+
+    let room = Room::new(directory::room_bytes(config));
+    let (storage, recovered) = RaftStore::open_marked(&config.data, room.log_config())
         .map_err(|source| StartError::Open { path: config.data.clone(), source })?;
     if is_new {
         directory::remove_notes(config)?;
     }
-    Ok(Log { storage, torn_bytes: recovered.cut.map_or(0, |cut| cut.bytes) })
+
+    let wal = storage.records().wal().clone();
+    let torn_bytes = recovered.cut.map_or(0, |cut| cut.bytes);
+    Ok((Log { storage, torn_bytes, known_commit: LogId::default(), room }, wal))
 }
 
 /// Reads the log. Blocks for a time that grows with its size.
@@ -242,13 +302,15 @@ fn read_log(
         program: state.machine.program(config),
         generation: u128::from(random()) << 64 | u128::from(random()),
         seed: random(),
-        limits: Limits::default(),
+        limits: log.room.limits(),
         notes: Notes {
             is_in_doubt: storage.is_in_doubt(),
             is_replaced: directory::is_replaced(config)?,
             skips: directory::read_skips(config)?,
             directories: Some(directory::read_directory_numbers(config)?),
             start_millis: u64::try_from(time_since_1970().as_millis()).unwrap_or(u64::MAX),
+            known_commit: log.known_commit,
+            has_lost_log: directory::has_lost_log(config)?,
         },
     };
     let relay = Relay::start(setup, storage.replay(), || timer.now())?;
@@ -257,9 +319,14 @@ fn read_log(
     Ok(Opened { relay, state, store: None, log, files })
 }
 
+/// Returns the settings of a log that fits the disk of the directory.
 #[must_use]
 #[doc(hidden)]
-pub fn log_config() -> quorate_wal::Config {
+pub fn fitted_log_config(config: &Config) -> quorate_wal::Config {
+    Room::new(directory::room_bytes(config)).log_config()
+}
+
+pub(crate) fn log_config() -> quorate_wal::Config {
     let mut config = quorate_wal::Config::default();
     config.seed = None;
     // Raft keeps the newest entries in memory itself.

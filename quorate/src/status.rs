@@ -205,7 +205,7 @@ pub enum Reason {
     },
     /// An empty node has called, which this node has not reached at a known address.
     EmptyCaller,
-    /// The peer lacks entries that it has acknowledged: it runs with a copy of its directory, or
+    /// The peer lacks records that it had synced: it runs with a copy of its directory, or
     /// with a former one.
     LogWentBack,
     /// This node waits to skip an entry, and the peer has no note for it.
@@ -302,7 +302,8 @@ impl fmt::Display for Reason {
                  address",
             ),
             Self::LogWentBack => f.write_str(
-                "lacks entries that it has acknowledged: its directory is an old one, so empty it",
+                "lacks records that it had synced, so its directory is an old one: see its own \
+                 status, or move the directory away while all other members are healthy",
             ),
             Self::DoesNotSkip { index } => {
                 write!(f, "does not skip entry {index}: stop it, and call `skip_entry` for it")

@@ -108,6 +108,28 @@ async fn a_segment_that_cannot_be_written_is_named_at_the_start() {
     );
 }
 
+#[tokio::test]
+async fn a_node_that_may_create_no_directory_starts_only_on_its_own() {
+    let site = Site::new();
+    let mut config = site.config_among(1, &[1]);
+    config.creates_directory = false;
+    let refused = Node::<Words>::start(config.clone()).await;
+    assert!(matches!(refused, Err(StartError::NoDirectory { .. })), "{refused:?}");
+    assert!(!config.data.exists());
+
+    quorate::found_alone(&config).unwrap();
+    write(&start(config).await, "tea").await;
+}
+
+#[tokio::test]
+async fn an_empty_owner_file_is_named_with_its_content() {
+    let site = Site::new();
+    fs::create_dir(site.path(1)).unwrap();
+    fs::write(site.path(1).join("NODE"), "\n").unwrap();
+    let refused = Node::<Words>::start(site.config(1)).await;
+    assert!(format!("{refused:?}").contains("it is empty: write `n1` into it"), "{refused:?}");
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_running_node_reports_that_its_directory_is_gone() {
     let site = Site::new();

@@ -18,10 +18,12 @@ mod load;
 mod lockstep;
 #[cfg(feature = "http")]
 mod monitoring;
+mod old_copies;
 mod operators;
 mod properties;
 mod remote;
 mod requests;
+mod rivals;
 mod roles;
 mod scripts;
 mod signatures;

@@ -4,10 +4,10 @@ use std::error::Error;
 use std::fs;
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
-use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 use std::time::Duration;
 
+use quorate_harness::Mount;
 use serde_json::Value;
 
 use cluster::{Cluster, content, kv};
@@ -383,15 +383,14 @@ fn writes_fail_while_the_disk_is_full_and_succeed_afterwards() -> Result {
     let mut cluster = Cluster::new(1)?;
     let data = cluster.data(1);
     fs::create_dir(&data)?;
-    let mount = Mount::new(&data, "4m")?;
-    let Some(_mount) = mount else {
+    let Some(_mount) = Mount::new(&data, 16) else {
         println!("skipped: no permission to mount a file system");
         return Ok(());
     };
     cluster.start_node(1)?;
     cluster.put("first", "1")?;
     let filler = data.join("filler");
-    fs::write(&filler, vec![7; 1 << 20])?;
+    fs::write(&filler, vec![7; 13 << 20])?;
     let value = "x".repeat(50_000);
     let mut acknowledged = Vec::new();
     let message = loop {
@@ -435,7 +434,7 @@ fn another_node_leads_while_the_disk_of_the_leader_is_full() -> Result {
     let mut mounts = Vec::new();
     for id in 1..=3 {
         fs::create_dir(cluster.data(id))?;
-        let Some(mount) = Mount::new(&cluster.data(id), "8m")? else {
+        let Some(mount) = Mount::new(&cluster.data(id), 8) else {
             println!("skipped: no permission to mount a file system");
             return Ok(());
         };
@@ -472,22 +471,4 @@ fn another_node_leads_while_the_disk_of_the_leader_is_full() -> Result {
     }
     assert_eq!((cluster.get("next")?, cluster.get("last")?), ("2".into(), "3".into()));
     (1..=3).try_for_each(|id| cluster.kill(id))
-}
-
-/// A file system in memory. It is unmounted when this value is dropped.
-struct Mount(PathBuf);
-
-impl Mount {
-    fn new(path: &Path, size: &str) -> Result<Option<Self>> {
-        let mut command = Command::new("mount");
-        command.args(["-t", "tmpfs", "-o", &format!("size={size}"), "tmpfs"]).arg(path);
-        let is_mounted = command.stderr(Stdio::null()).status().is_ok_and(|it| it.success());
-        Ok(is_mounted.then(|| Self(path.to_owned())))
-    }
-}
-
-impl Drop for Mount {
-    fn drop(&mut self) {
-        _ = Command::new("umount").arg("-l").arg(&self.0).status();
-    }
 }

@@ -19,6 +19,7 @@ use crate::disk::after_marker;
 use crate::entry::Entry;
 use crate::error::StartError;
 use crate::header::{Header, Label};
+use crate::identity::Identity;
 use crate::start::{random, time_since_1970};
 use crate::{directory, offline};
 
@@ -46,10 +47,14 @@ pub fn verify_backup(source: impl Read) -> Result<BackupInfo, BackupError> {
 /// Makes the empty directory of this node a cluster of one, with the state in a backup. Then start
 /// this node, and [add](crate::Node::add) others with empty directories and no founders.
 ///
-/// The cluster gets a new identity, and has none of the old members. Former members that reach this
-/// node end with [`Replaced`](crate::StopError::Replaced), and former clients get
+/// The cluster gets a new identity, and has none of the old members. Former clients get
 /// [`OtherCluster`](crate::ClientError::OtherCluster). The state learns of the restore by
 /// [`after_restore`](crate::StateMachine::after_restore).
+///
+/// If a majority of the former members still works, it has newer writes than the backup. It then
+/// continues, and this node ends with [`Yielded`](crate::StopError::Yielded). Former members that
+/// have had no leader for five election timeouts end with [`Replaced`](crate::StopError::Replaced).
+/// To replace a working cluster, call [`force_restore`].
 ///
 /// The whole backup is verified before the log is written, so `source` may be a pipe. A state in
 /// memory is read into memory. The backup of a state on disk is copied into the directory, and the
@@ -77,13 +82,31 @@ pub fn verify_backup(source: impl Read) -> Result<BackupInfo, BackupError> {
 /// }
 /// ```
 pub fn restore(config: &Config, source: impl Read) -> Result<BackupInfo, BackupError> {
+    restore_with(config, source, |former| former.tentative_successor(random(), None))
+}
+
+/// Like [`restore`], but each former member that reaches this node ends with
+/// [`Replaced`](crate::StopError::Replaced), even one of a working majority. Its files stay.
+///
+/// # Errors
+///
+/// As for `restore`.
+pub fn force_restore(config: &Config, source: impl Read) -> Result<BackupInfo, BackupError> {
+    restore_with(config, source, |former| former.successor(random(), None))
+}
+
+fn restore_with(
+    config: &Config,
+    source: impl Read,
+    succeed: fn(&Identity) -> Identity,
+) -> Result<BackupInfo, BackupError> {
     check_empty(config)?;
     let mut copy = None;
     let keep_piece = |piece: &[u8]| {
         copy = Some(keep(config, copy.take(), piece)?);
         Ok(())
     };
-    let (info, records) = restored_records(config, source, time_since_1970, random(), keep_piece)?;
+    let (info, records) = restored_records(config, source, time_since_1970, succeed, keep_piece)?;
 
     // A pipe may have taken long, and a node may have run meanwhile.
     check_empty(config)?;
@@ -104,14 +127,15 @@ pub fn restore(config: &Config, source: impl Read) -> Result<BackupInfo, BackupE
     Ok(info)
 }
 
-/// Reads a backup, and returns the log of its restore. `clock` returns the time since 1970.
+/// Reads a backup, and returns the log of its restore. `clock` returns the time since 1970, and
+/// `succeed` the identity that follows that of the backup.
 ///
 /// For a state on disk, the log has only a marker, and `keep` gets all pieces of the backup.
 pub(crate) fn restored_records(
     config: &Config,
     source: impl Read,
     clock: impl FnOnce() -> Duration,
-    random: u64,
+    succeed: impl FnOnce(&Identity) -> Identity,
     mut keep: impl FnMut(&[u8]) -> Result<(), BackupError>,
 ) -> Result<(BackupInfo, Vec<Record>), BackupError> {
     let mut blocks = Blocks::open(source)?;
@@ -136,7 +160,7 @@ pub(crate) fn restored_records(
         return Err(BackupError::Clock { behind });
     }
     let micros = u64::try_from(now.as_micros()).unwrap_or(u64::MAX);
-    let records = records_of(config, info.last, snapshot.freeze(), micros, random)
+    let records = records_of(config, info.last, snapshot.freeze(), micros, succeed)
         .ok_or(BackupError::Corrupt { offset: HEAD_BYTES as u64 })?;
     Ok((info, records))
 }
@@ -174,13 +198,13 @@ fn records_of(
     last: LogId,
     mut snapshot: Bytes,
     micros: u64,
-    random: u64,
+    succeed: impl FnOnce(&Identity) -> Identity,
 ) -> Option<Vec<Record>> {
     let old = Header::decode(&mut snapshot).ok()??;
     if last.index.0 == 0 || last.index.0 > POSITION_MAX || last.term.0 > POSITION_MAX {
         return None;
     }
-    let mut identity = old.label.identity.successor(random, None);
+    let mut identity = succeed(&old.label.identity);
     identity.name = config.cluster.or(identity.name);
     let label = Label::of(identity.clone());
     let mut header = BytesMut::new();

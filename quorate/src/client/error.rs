@@ -35,7 +35,7 @@ pub enum ClientError {
     #[error("the node is starting or stopping, or has too many requests or backups: try later")]
     Full,
     /// No node that was asked could write, and at least one has a full disk. Free some space.
-    #[error("the disk is full")]
+    #[error("the disk is full, or the log cannot be written: see the status")]
     DiskFull,
     /// The command, the query or the answer to a query is too long. In a sharded cluster, a key or
     /// its state may be too long as well.

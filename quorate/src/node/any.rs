@@ -76,7 +76,7 @@ impl AnyNode {
         let progress = Arc::new(Progress::default());
         let uses_tcp = environment.is_some();
         // The number of commands is limited by that of open requests.
-        let (host, handle) = match environment {
+        let (mut host, handle) = match environment {
             None => Host::new(
                 relay,
                 Dispatcher::new(make(), end_sender, Arc::clone(&progress)),
@@ -98,6 +98,9 @@ impl AnyNode {
                 (host, handle)
             }
         };
+
+        // Each snapshot frees much of the log, and a small disk needs that room.
+        host.compact_at_once();
 
         let node = Arc::new(Self {
             id: config.node,

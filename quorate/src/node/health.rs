@@ -6,7 +6,6 @@ use quorate_consensus::raft::ReadPolicy;
 use tokio::time::timeout;
 
 use super::{AnyNode, Node};
-use crate::files::GONE_WARNING;
 use crate::health::{Health, LIVE_WITHIN};
 use crate::machine::Machine;
 use crate::relay::COPY_WARNING;
@@ -36,6 +35,10 @@ impl AnyNode {
         if let Err(reason) = self.check_liveness().await {
             return Health { is_live: false, is_ready: false, reason: Some(reason.to_owned()) };
         }
+        if let Some(reason) = self.progress().impairment() {
+            return Health { is_live: true, is_ready: false, reason: Some(reason) };
+        }
+
         let read = self.view(ReadPolicy::Index, READY_WITHIN / 2, |_| ());
         let failure = match timeout(READY_WITHIN, read).await {
             Ok(Ok(())) => None,
@@ -44,7 +47,8 @@ impl AnyNode {
         };
         let is_ready = failure.is_none();
         let status = timeout(READY_WITHIN, self.status()).await.ok().and_then(Result::ok);
-        let reason = status.as_ref().and_then(impairment).or(failure);
+        let problem = status.as_ref().and_then(problem_in);
+        let reason = problem.or_else(|| self.progress().directory_problem()).or(failure);
         Health { is_live: true, is_ready, reason }
     }
 
@@ -59,14 +63,13 @@ impl AnyNode {
 }
 
 /// Returns a problem that a read may not notice, and that explains its failure best.
-fn impairment(status: &Status) -> Option<String> {
+fn problem_in(status: &Status) -> Option<String> {
     if status.is_disk_full {
         return Some("the disk is full".to_owned());
     }
     let is_foreign = |problem: &&PeerProblem| matches!(problem.reason, Reason::OtherCluster { .. });
     let foreign = status.peer_problems.iter().find(is_foreign).map(ToString::to_string);
-    let is_grave =
-        |warning: &&String| warning.starts_with(COPY_WARNING) || *warning == GONE_WARNING;
+    let is_grave = |warning: &&String| warning.starts_with(COPY_WARNING);
     foreign.or_else(|| status.warnings.iter().find(is_grave).cloned())
 }
 

@@ -77,9 +77,11 @@ impl<B: Backend> Front<B> {
             Ok(readiness) => (true, readiness.err()),
             Err(reason) => (false, Some(reason)),
         };
+        let progress = &self.surroundings.progress;
+        let impairment = progress.impairment().filter(|_| is_live);
+        let reason = impairment.or_else(|| reason.map(str::to_owned));
         let is_ready = reason.is_none();
-        let reason = reason.or_else(|| self.surroundings.files.gone_warning());
-        Health { is_live, is_ready, reason: reason.map(str::to_owned) }
+        Health { is_live, is_ready, reason: reason.or_else(|| progress.directory_problem()) }
     }
 
     #[cfg(feature = "metrics")]

@@ -18,17 +18,19 @@ use crate::dispatcher::Progress;
 use crate::files::Files;
 use crate::identity::Identity;
 use crate::node::Ending;
-use crate::relay::Contact;
+use crate::relay::{Contact, Rival};
 use crate::running::Runner;
 use crate::service::Door;
-use crate::start::{SHARDED_PROTOCOL, Sockets};
-use crate::{ClusterId, Config, Reason, StartError, Status, StopError, closing};
+use crate::start::{Checked, OpenLog, SHARDED_PROTOCOL, Sockets, blocking, open_checked};
+use crate::{ClusterId, Config, Reason, StartError, Status, StopError, closing, directory};
 
 /// A node whose sockets are open, and that does not run yet.
 pub struct Shell<B> {
     pub surroundings: Arc<Surroundings>,
     served: Arc<OnceLock<Front<B>>>,
     upkeep: BoxFuture<'static, ()>,
+    /// `None` until the log is open.
+    checked: Option<Checked>,
 }
 
 /// The connections, the files and the meter of a node.
@@ -37,7 +39,7 @@ pub struct Surroundings {
     pub(super) backlogs: Backlogs,
     pub(super) progress: Arc<Progress>,
     sockets: Sockets,
-    pub(super) files: Arc<Files>,
+    files: Arc<Files>,
     /// The last failure of a dial to each peer.
     failures: Mutex<BTreeMap<NodeId, Reason>>,
 }
@@ -70,7 +72,7 @@ impl<B: Backend> Shell<B> {
         let front = Arc::clone(&served);
         let noting = async move {
             while let Some(contact) = contacts.next().await {
-                if let (Contact::Cluster { is_dialed: true, .. }, Some(front)) =
+                if let (Contact::Cluster(Rival { is_dialed: true, .. }), Some(front)) =
                     (&contact, front.get())
                 {
                     front.backend.note_cluster();
@@ -79,7 +81,31 @@ impl<B: Backend> Shell<B> {
             }
         };
         let upkeep = future::join4(connections, reloading, measuring, noting).map(drop).boxed();
-        Ok(Self { surroundings, served, upkeep })
+        Ok(Self { surroundings, served, upkeep, checked: None })
+    }
+
+    /// Opens the storage with `open_log`, checks the directory with the peers, and passes the
+    /// storage to `read`. Both functions may block.
+    pub async fn open_directory<L: Send + 'static, T: Send + 'static>(
+        &mut self,
+        config: &Config,
+        open_log: OpenLog<L>,
+        read: impl FnOnce(L) -> Result<T, StartError> + Send + 'static,
+    ) -> Result<T, StartError> {
+        let own_config = config.clone();
+        blocking(move || directory::prepare(&own_config)).await?;
+        let tcp = &self.surroundings.sockets.tcp;
+        let (storage, mut checked) = open_checked(config, tcp, &mut self.upkeep, open_log).await?;
+
+        let opened = blocking(move || {
+            let opened = read(storage)?;
+            checked.upkeep.start().map_err(StartError::Thread)?;
+            Ok((opened, checked))
+        });
+        let (opened, checked) = opened.await?;
+        checked.publish(config, &self.surroundings.progress);
+        self.checked = Some(checked);
+        Ok(opened)
     }
 
     /// Frees the ports after a failed start.
@@ -103,7 +129,7 @@ impl<B: Backend> Shell<B> {
         P: Protocol<Delivery: Send, Event: Send>,
         A: Application<P> + 'static,
     {
-        let Self { surroundings, served, upkeep } = self;
+        let Self { surroundings, served, upkeep, checked } = self;
         let (presence, dropped) = oneshot::channel();
         let progress = Arc::clone(&surroundings.progress);
         let runner = Runner { id: surroundings.door.node, host, end, dropped, progress };
@@ -113,10 +139,15 @@ impl<B: Backend> Shell<B> {
             // The first poll of the node gives the gate its identity, before any connection.
             let result = tokio::select! {
                 biased;
-                result = runner.run(storage, tcp, Tokio) => result,
+                result = runner.run(storage, tcp.clone(), Tokio) => result,
+                () = tcp.until_rebuild(&Tokio) => Err(StopError::WentBack),
                 () = upkeep => Err(StopError::Aborted),
             };
-            _ = spawn_blocking(close).await;
+            let close_all = move || {
+                drop(checked);
+                close();
+            };
+            _ = spawn_blocking(close_all).await;
             ports.close().await;
             result
         });
@@ -150,6 +181,7 @@ impl Surroundings {
     pub(super) fn measure(&self, status: &mut Status) {
         self.sockets.measure(status);
         self.files.measure(status);
+        self.progress.report_directory(status);
         status.refused_calls = self.door.refused_calls();
         let failures = self.failures();
         for problem in status.peer_problems.iter_mut().filter(|it| it.reason == Reason::Silent) {
@@ -164,12 +196,14 @@ impl Surroundings {
     fn note(&self, contact: Contact) {
         let (node, reason) = match contact {
             Contact::Refused { node, is_dialed: true, reason } => (node, reason),
-            Contact::Cluster { node, is_dialed: true, identity } => match self.identity() {
-                Some(_) => (node, Reason::OtherCluster { identity: ClusterId(identity.id) }),
-                None => (node, Reason::NotAdded { identity: ClusterId(identity.id) }),
-            },
+            Contact::Cluster(Rival { node, is_dialed: true, identity, .. }) => {
+                match self.identity() {
+                    Some(_) => (node, Reason::OtherCluster { identity: ClusterId(identity.id) }),
+                    None => (node, Reason::NotAdded { identity: ClusterId(identity.id) }),
+                }
+            }
             // A caller from another cluster may have the id of a peer.
-            Contact::Refused { .. } | Contact::Cluster { .. } => return,
+            Contact::Refused { .. } | Contact::Cluster(_) => return,
         };
         self.failures().insert(node, reason);
     }

@@ -29,6 +29,8 @@ pub(super) struct Bootstrap {
     pub(super) awaited: Vec<PeerProblem>,
     /// Whether the node has no founders and has found no cluster, so no certain peer is awaited.
     pub(super) waits_to_be_added: bool,
+    /// Whether the directory is empty because its log was deleted or set aside.
+    has_lost_log: bool,
 }
 
 /// How an empty node starts.
@@ -45,6 +47,10 @@ enum StartMode {
 }
 
 impl Bootstrap {
+    pub(super) fn new(has_lost_log: bool) -> Self {
+        Self { has_lost_log, ..Self::default() }
+    }
+
     pub(super) fn note_cluster(&mut self, node: NodeId, identity: u64) {
         if self.clusters_seen.len() < UNKNOWN_NODES_MAX {
             self.clusters_seen.insert(node, identity);
@@ -122,10 +128,15 @@ impl Relay {
 
     /// Returns a warning if this node waits to be added, which no `PeerProblem` would show.
     pub(super) fn bootstrap_warning(&self) -> Option<String> {
-        let waits_to_be_added = self.bootstrap.as_ref().is_some_and(|it| it.waits_to_be_added);
-        let text = "this node is empty, and has no founders: add it to a cluster, or stop it and \
-                    call `found_alone`";
-        waits_to_be_added.then(|| text.to_owned())
+        let bootstrap = self.bootstrap.as_ref().filter(|it| it.waits_to_be_added)?;
+        let text = if bootstrap.has_lost_log {
+            "this directory has lost its log, so the node founds no cluster: start the nodes that \
+             have the data; if none is left, empty all directories, and restore a backup"
+        } else {
+            "this node is empty, and has no founders: add it to a cluster, or stop it and call \
+             `found_alone`"
+        };
+        Some(text.to_owned())
     }
 
     /// Delays the start in an existing cluster until this directory has superseded the former ones.

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use quorate_core::{Instant, NodeId};
 
-use super::{Event, Relay};
+use super::{Relay, Rival};
 use crate::ClusterId;
-use crate::identity::{Credentials, Identity};
+use crate::identity::Credentials;
 use crate::status::{PeerProblem, Reason, Status};
 
 /// A handshake or a probe reply that shows a problem with `node`. `is_dialed` is true if this node
@@ -15,7 +15,7 @@ use crate::status::{PeerProblem, Reason, Status};
 #[derive(Clone, Debug)]
 pub(crate) enum Contact {
     /// The node has an identity that this node does not have.
-    Cluster { node: NodeId, is_dialed: bool, identity: Identity },
+    Cluster(Rival),
     /// The node is refused, or cannot be reached.
     Refused { node: NodeId, is_dialed: bool, reason: Reason },
 }
@@ -100,10 +100,11 @@ impl Relay {
                 self.contacts.insert(node, is_dialed, Failure { at: self.now, reason });
             }
             // The node is from this cluster: the handshake began before this node had its identity.
-            Contact::Cluster { identity, .. } if identity.id == self.cluster() => {}
-            Contact::Cluster { node, is_dialed, identity } => {
-                let reason = self.handle_other_cluster(node, is_dialed, &identity);
-                self.contacts.insert(node, is_dialed, Failure { at: self.now, reason });
+            Contact::Cluster(rival) if rival.identity.id == self.cluster() => {}
+            Contact::Cluster(rival) => {
+                self.check_rival(&rival);
+                let reason = self.handle_other_cluster(&rival);
+                self.contacts.insert(rival.node, rival.is_dialed, Failure { at: self.now, reason });
             }
         }
     }
@@ -134,7 +135,9 @@ impl Relay {
                 if fits && is_expected {
                     return Ok(());
                 }
-                Err(Contact::Cluster { node, is_dialed, identity: identity.clone() })
+                // Only a hello says whether a cluster has a leader.
+                let identity = identity.clone();
+                Err(Contact::Cluster(Rival { node, is_dialed, identity, claims_this_node: false }))
             }
             // The sender is empty, and unknown to this node.
             _ if !is_dialed => refused(Reason::EmptyCaller),
@@ -235,17 +238,8 @@ impl Relay {
     }
 
     /// Handles a node of a cluster that this node does not belong to, and returns the reason.
-    fn handle_other_cluster(
-        &mut self,
-        node: NodeId,
-        is_dialed: bool,
-        identity: &Identity,
-    ) -> Reason {
-        // A former member runs in a cluster that `recover_alone` has made from this one.
-        let is_member = is_dialed && self.raft.membership().contains(node);
-        if is_member && self.identity.as_ref().is_some_and(|own| identity.replaces(own)) {
-            self.notify(Event::Replaced);
-        }
+    fn handle_other_cluster(&mut self, rival: &Rival) -> Reason {
+        let Rival { node, is_dialed, ref identity, .. } = *rival;
         match &mut self.bootstrap {
             // This node is empty, and configured for a cluster with another name.
             Some(_) if !identity.is_allowed_by(self.config.cluster) => {

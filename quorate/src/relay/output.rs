@@ -121,10 +121,24 @@ pub enum Event {
     DoubtEnded,
     /// The cluster was recovered without this node.
     Replaced,
+    /// A working cluster lists this node, so the cluster of this node must end.
+    Yielded {
+        /// A member of the working cluster.
+        node: NodeId,
+        /// The identity of that cluster.
+        cluster: u64,
+    },
     /// These numbers should be made durable, and passed to `handle_directories_stored`.
     DirectoriesDue(DirectoryNumbers),
     /// This node has run with another directory since it last used this one.
     Superseded,
+    /// The log of a leader lacks an entry that this node knows to be committed.
+    Forked {
+        /// The entry.
+        entry: LogId,
+        /// The leader.
+        leader: NodeId,
+    },
     /// The state of this node differs from that of a majority.
     Diverged {
         /// The last entry of the compared states.
@@ -183,8 +197,10 @@ impl fmt::Display for Event {
             Self::Upgraded => f.write_str("Upgraded"),
             Self::DoubtEnded => f.write_str("DoubtEnded"),
             Self::Replaced => f.write_str("Replaced"),
+            Self::Yielded { node, cluster } => write!(f, "Yielded to {node} of {cluster:#x}"),
             Self::DirectoriesDue(_) => f.write_str("DirectoriesDue"),
             Self::Superseded => f.write_str("Superseded"),
+            Self::Forked { entry, leader } => write!(f, "Forked: {leader} lacks {entry}"),
             Self::Diverged { index } => write!(f, "Diverged at {index}"),
             Self::NotSkipped { entry, node } => write!(f, "NotSkipped {entry}, applied by {node}"),
             Self::Stopped => f.write_str("Stopped"),

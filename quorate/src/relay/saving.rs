@@ -5,7 +5,8 @@
 //! ```
 //!
 //! Each piece waits until the previous one is durable, so that writes are delayed by one piece
-//! only. A snapshot is postponed, until the log has eight times its usual size:
+//! only. A snapshot is postponed, until the log has eight times its usual size, or a third of the
+//! size of its disk:
 //!
 //! - while a follower catches up, because it would have to begin again with the new snapshot;
 //! - while the programs of the members differ, because old ones may not read the snapshot.
@@ -216,8 +217,9 @@ impl Relay {
         }
         // While a state on disk is copied, the log may also grow by twice the size of the copy.
         let excess_bytes = log_bytes.saturating_sub(self.saving.copied_bytes.saturating_mul(2));
-        let may_wait =
-            forced_compaction.is_none() && excess_bytes < due_bytes.saturating_mul(POSTPONED_LOGS);
+        let may_wait = forced_compaction.is_none()
+            && excess_bytes < due_bytes.saturating_mul(POSTPONED_LOGS)
+            && log_bytes < self.limits.max_postponed_bytes;
         if self.delivered <= snapshot_index || (may_wait && self.should_postpone_snapshot()) {
             return;
         }

@@ -53,6 +53,10 @@ pub struct Notes {
     pub directories: Option<DirectoryNumbers>,
     /// The time of this start, since 1970. A new directory gets at least this number.
     pub start_millis: u64,
+    /// The last value of `Relay::known_commit` that was saved.
+    pub known_commit: LogId,
+    /// Whether the directory has ever lost its log. The node then founds no cluster.
+    pub has_lost_log: bool,
 }
 
 /// Sizes that are constants outside of tests.
@@ -62,6 +66,8 @@ pub struct Limits {
     pub min_log_bytes: usize,
     /// The size of the entries that stay in the log for lagging followers.
     pub kept_bytes: usize,
+    /// No snapshot is postponed once the log has this size.
+    pub max_postponed_bytes: usize,
     /// The size of one piece of a snapshot. It delays the writes after it by some milliseconds.
     pub piece_bytes: usize,
     /// The size of the requests in one message, unless the last one is longer.
@@ -84,6 +90,7 @@ impl Default for Limits {
         Self {
             min_log_bytes: 32 << 20,
             kept_bytes: 4 << 20,
+            max_postponed_bytes: usize::MAX,
             piece_bytes: 256 << 10,
             message_bytes: 1 << 20,
             sent_bytes: 4 << 20,
@@ -150,7 +157,7 @@ impl Relay {
         records: impl Iterator<Item = Result<Record, StorageError>>,
         clock: impl Fn() -> Instant,
     ) -> Result<Self, StartError> {
-        let Setup { config, program, generation, seed, limits, notes, store } = setup;
+        let Setup { mut config, program, generation, seed, limits, notes, store } = setup;
         let mut random = SplitMix64::new(seed);
         let restored = restore(&config, records, random.next_u64(), clock())?;
         if let Some(store) = &store {
@@ -160,6 +167,10 @@ impl Relay {
         let now = clock();
         let is_empty = restored.is_empty();
         let Restored { raft, identity, stored, members } = restored;
+        if is_empty && notes.has_lost_log {
+            // A new cluster would hide the loss.
+            config.founders.clear();
+        }
         if is_empty && config.founders.contains(&config.node) {
             // Raft starts later, when no caller could receive an error, so check the founders now.
             let founders = Membership::of(config.founders.iter().copied());
@@ -173,7 +184,7 @@ impl Relay {
             now,
             started_at: now,
             raft,
-            bootstrap: is_empty.then(Bootstrap::default),
+            bootstrap: is_empty.then(|| Bootstrap::new(notes.has_lost_log)),
             identity,
             stored,
             doubt: None,
@@ -192,6 +203,7 @@ impl Relay {
             leader_seen_at: now,
             last_leader_term: Term(0),
             delivered: Index::ZERO,
+            known_commit: notes.known_commit,
             applied: Index::ZERO,
             is_progress_requested: false,
             is_state_busy: false,

@@ -56,13 +56,14 @@ impl<S: Machine> Application<S> {
     }
 }
 
-/// Returns the records that `restore` writes. The new identity is drawn from `random`.
+/// Returns the records that `force_restore` writes. The new identity is drawn from `random`.
 ///
 /// # Errors
 ///
 /// [`BackupError`] if the backup is not whole.
 pub fn restore(config: &Config, backup: &[u8], random: u64) -> Result<Vec<Record>, BackupError> {
-    Ok(restored_records(config, backup, || 2 * TAKEN_AT, random, |_| Ok(()))?.1)
+    let succeed = |former: &super::Identity| former.successor(random, None);
+    Ok(restored_records(config, backup, || 2 * TAKEN_AT, succeed, |_| Ok(()))?.1)
 }
 
 /// The time of each simulated backup, since 1970.

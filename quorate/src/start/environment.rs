@@ -31,6 +31,10 @@ impl Environment for TcpAndLog {
         self.network.set_identity(identity);
     }
 
+    fn set_leader(&self, leader: Option<NodeId>, members: Vec<NodeId>) {
+        self.network.set_leader(leader, members);
+    }
+
     fn store_directories(&self, numbers: DirectoryNumbers) {
         // An error means that the node has ended.
         _ = self.due_numbers.unbounded_send(numbers);

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use quorate_core::{Instant, Storage as _};
 use quorate_transport::TokioTimer;
 
-use super::{Closing, Launch, Opened, launch, open_log, read_log};
+use super::{Closing, Launch, Log, Opened, ReadLog, launch, read_log};
 use crate::config::Config;
 use crate::disk::{self, Data, DiskMachine, Erase, OnDisk, OwnedStore, Tuning};
 use crate::error::StartError;
@@ -52,15 +52,10 @@ impl<M: DiskMachine> Node<OnDisk<M>> {
 }
 
 fn launch_on(config: Config, store: Closing, erase: Erase) -> Launch {
-    Box::pin(launch(config, Box::new(move |config, timer| open(config, timer, store, erase))))
+    Box::pin(launch(config, Box::new(move |config| prepare(config, store, erase))))
 }
 
-fn open(
-    config: &Config,
-    timer: TokioTimer,
-    store: Closing,
-    erase: Erase,
-) -> Result<Opened, StartError> {
+fn prepare(config: &Config, store: Closing, erase: Erase) -> Result<ReadLog, StartError> {
     // Checked first, because a new log would replace the notes of the missing one.
     if directory::has_store(config)? && !directory::has_log(config)? {
         return Err(StartError::OtherState { path: config.data.clone(), reason: NO_LOG });
@@ -69,7 +64,25 @@ fn open(
     if directory::is_recovering(config)? {
         recovered = Some(recover(config, &store.0, erase)?);
     }
-    let log = open_log(config)?;
+
+    let parts = StoreParts { store, erase, recovered };
+    Ok(Box::new(move |config, timer, log| open(config, timer, log, parts)))
+}
+
+/// A store that waits for its log.
+struct StoreParts {
+    store: Closing,
+    erase: Erase,
+    /// Set if a recovery has opened the store already.
+    recovered: Option<disk::Opened>,
+}
+
+fn open(
+    config: &Config,
+    timer: TokioTimer,
+    log: Log,
+    StoreParts { store, erase, recovered }: StoreParts,
+) -> Result<Opened, StartError> {
     if !directory::has_store(config)? {
         // Checked first, so that a mistake leaves no store in the directory.
         if restore(config, log.storage.replay(), 0, Instant::default())?.has_entries() {
@@ -95,8 +108,8 @@ fn recover(
     let state = open_store(config, store, erase)?;
     let facts = state.facts();
     restore(config, storage.replay(), 0, Instant::default())?.check_store(config, &facts)?;
-    offline::append(&storage, offline::recovery_records(config, &storage, facts.last)?)?;
-    directory::forget_former_cluster(config)?;
+    let records = offline::recovery_records(config, &storage, facts.last)?;
+    offline::finish_recovery(config, &storage, records)?;
     Ok(state)
 }
 

@@ -72,6 +72,12 @@ impl Sockets {
         self.tcp.reconnect();
     }
 
+    /// `members` are those of a cluster that follows `leader`.
+    pub(crate) fn set_leader(&self, leader: Option<NodeId>, members: Vec<NodeId>) {
+        self.tcp.set_leader(leader);
+        self.gate.set_working_members(if leader.is_some() { members } else { Vec::new() });
+    }
+
     pub(crate) fn measure(&self, status: &mut Status) {
         status.warnings.extend_from_slice(&self.warnings);
         let network = self.tcp.stats();

@@ -87,6 +87,7 @@ impl Machines for Patient {
             piece_bytes: 8000,
             message_bytes: 1,
             sent_bytes: 100_000,
+            ..Limits::default()
         };
         let options = Options { limits, ..Options::default() };
         let records = storage.replay().collect::<Vec<_>>().into_iter();

@@ -14,6 +14,7 @@ use quorate::{Config, Machine, StartError, StopError};
 use quorate_core::Timer as _;
 use quorate_raft_store::GroupStore;
 use quorate_transport::{Handle, Host, Tokio};
+use quorate_wal::Wal;
 
 use super::{Dispatcher, Node, Remote};
 use crate::layout::Layout;
@@ -27,6 +28,11 @@ struct Opened<S: Machine> {
     torn_bytes: u64,
 }
 
+struct Log {
+    storage: GroupStore,
+    torn_bytes: u64,
+}
+
 pub(crate) async fn start<S: Machine>(
     config: Config,
     layout: Layout,
@@ -34,10 +40,11 @@ pub(crate) async fn start<S: Machine>(
 ) -> Result<(Running<Remote>, Arc<Queries<S>>), StartError> {
     let millis = u64::try_from(parts::time_since_1970().as_millis()).unwrap_or(0);
     let setup = Setup::new(config, layout, millis)?;
-    let shell = Shell::open(&setup.config).await?;
+    let mut shell = Shell::open(&setup.config).await?;
     let own_setup = setup.clone();
+    let read = |log| read_log(own_setup, store, log);
     let Opened { relay, state, log, torn_bytes } =
-        match parts::blocking(|| open(own_setup, store)).await {
+        match shell.open_directory(&setup.config, open_log, read).await {
             Ok(opened) => opened,
             Err(error) => {
                 shell.close().await;
@@ -87,18 +94,33 @@ pub(crate) async fn start<S: Machine>(
     Ok((shell.run(Remote(Arc::new(node)), (host, log), ended, close), queries))
 }
 
-fn open<S: Machine>(mut setup: Setup, store: impl Store) -> Result<Opened<S>, StartError> {
-    setup.config.program = Some(parts::program::<S>(&setup.config));
-    let config = &setup.config;
+fn open_log(config: &Config) -> Result<(Log, Wal), StartError> {
     parts::check_sharded(config)?;
-    let mut log = parts::log_config();
-    log.initial_state = parts::random().max(1).to_le_bytes().to_vec().into();
-    let (log, recovered) = GroupStore::open(&config.data, log)
+    let mut settings = parts::fitted_log_config(config);
+    settings.initial_state = parts::random().max(1).to_le_bytes().to_vec().into();
+    let (storage, recovered) = GroupStore::open(&config.data, settings)
         .map_err(|source| StartError::Open { path: config.data.clone(), source })?;
     parts::write_sharded(config)?;
-    let store = Buffered::open(store, &config.data, true)?;
-    let (relay, state) = Relay::start(setup, store, &log, parts::random(), Tokio.now())?;
-    Ok(Opened { relay, state, log, torn_bytes: recovered.cut.map_or(0, |cut| cut.bytes) })
+
+    let wal = storage.wal().clone();
+    Ok((Log { storage, torn_bytes: recovered.cut.map_or(0, |cut| cut.bytes) }, wal))
+}
+
+fn read_log<S: Machine>(
+    mut setup: Setup,
+    store: impl Store,
+    Log { storage: log, torn_bytes }: Log,
+) -> Result<Opened<S>, StartError> {
+    setup.config.program = Some(parts::program::<S>(&setup.config));
+    let has_lost_log = parts::has_lost_log(&setup.config)?;
+    let store = Buffered::open(store, &setup.config.data, true)?;
+
+    let (mut relay, state) = Relay::start(setup, store, &log, parts::random(), Tokio.now())?;
+    if has_lost_log {
+        // The node has been a member of a cluster, so it founds no other one.
+        relay.note_cluster();
+    }
+    Ok(Opened { relay, state, log, torn_bytes })
 }
 
 /// Returns when the driver has ended.

@@ -102,6 +102,9 @@ async fn wait_for_end(member: Arc<Member>, tasks: JoinSet<()>) -> Result<(), Fai
     match member.node().stopped().await {
         Ok(()) => {}
         Err(StopError::Removed) => report(format_args!("{name}: removed from the cluster")),
+        Err(error @ StopError::Yielded { .. }) => {
+            return Err(format!("{name}: {error} without --restore").into());
+        }
         Err(error) => return Err(format!("{name}: {}", with_causes(&error)).into()),
     }
     tokio::time::sleep(LAST_ANSWERS).await;

@@ -91,10 +91,14 @@ async fn a_whole_snapshot_starts_a_new_cluster_with_higher_revisions() {
     restored.start(1, &arguments).unwrap();
     let alone = Client::new(restored.address(1));
     let log = restored.directory(1).with_extension("log");
-    tokio::select! {
-        answer = alone.status() => panic!("{answer:?}"),
-        () = until(async || fs::read_to_string(&log).unwrap().contains("another cluster")) => {}
-    }
+    let answer = alone.status().await;
+    assert!(answer.is_err(), "{answer:?}");
+    until(async || fs::read_to_string(&log).unwrap().contains("again without --restore")).await;
+
+    fs::remove_dir_all(restored.directory(1)).unwrap();
+    restored.start(1, &[]).unwrap();
+    let rebuilt = Client::new(restored.address(1));
+    until(async || rebuilt.range(range("\0", "\0")).await.is_ok_and(|all| all.count == 300)).await;
 }
 
 #[tokio::test]

@@ -2,6 +2,7 @@
 #![expect(clippy::disallowed_methods, reason = "real processes run in real time")]
 
 pub mod campaign;
+mod mount;
 pub mod open_files;
 mod parent;
 mod ports;
@@ -12,6 +13,7 @@ mod site;
 pub mod wait;
 pub mod wait_async;
 
+pub use mount::Mount;
 pub use parent::{end_with_parent, follow_parent};
 pub use ports::{Ports, free_port};
 pub use process::Process;

@@ -1,0 +1,53 @@
+//! Keeps a node from discarding an entry that it knows to be committed.
+//!
+//! Raft never asks for that. But an old copy of a directory can help to elect a leader that lacks
+//! the entry, while no node that remembers the later state of that directory is running.
+
+use quorate_consensus::{Entry, LogId, raft};
+use quorate_core::NodeId;
+
+use super::{Event, Relay};
+
+impl Relay {
+    /// Returns the newest entry that every later leader must have, or the default.
+    pub(crate) const fn known_commit(&self) -> LogId {
+        self.known_commit
+    }
+
+    /// Notes the last one of some committed entries.
+    pub(super) fn note_commit(&mut self, entry: &Entry) {
+        // An entry of an earlier term binds only the leaders after the one that has committed it.
+        if entry.term == self.raft.status().term && entry.index > self.known_commit.index {
+            self.known_commit = entry.id();
+        }
+    }
+
+    /// Stops this node if `message` shows that the log of its `leader` lacks the known commit.
+    /// Returns whether it does.
+    pub(super) fn check_fork(&mut self, leader: NodeId, message: &raft::Message) -> bool {
+        let commit = self.known_commit;
+        if message.term < commit.term {
+            // The sender was deposed before the commit.
+            return false;
+        }
+
+        // Terms never fall along a log, so the entries of a message bound those around them.
+        let excludes_commit = |id: LogId| {
+            let is_too_new = id.index <= commit.index && id.term > commit.term;
+            let is_too_old = id.index >= commit.index && id.term < commit.term;
+            is_too_new || is_too_old
+        };
+        let has_forked = match &message.body {
+            raft::Body::Append { previous, entries, .. } => {
+                excludes_commit(*previous) || entries.iter().map(Entry::id).any(excludes_commit)
+            }
+            raft::Body::Install { meta, .. } => excludes_commit(meta.last),
+            _ => false,
+        };
+
+        if has_forked {
+            self.notify(Event::Forked { entry: commit, leader });
+        }
+        has_forked
+    }
+}

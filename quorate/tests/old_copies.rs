@@ -1,0 +1,125 @@
+//! A node on an old copy of its directory. `cargo xtask compat accidents` has further cases.
+
+use std::fs;
+use std::path::Path;
+
+use quorate::quorate_consensus::LogId;
+use quorate::simulated::{Notes, Options};
+use quorate::{Node, NodeId, Reason, StopError};
+
+use crate::lockstep::Cluster;
+use crate::site::{
+    Site, Words, ends, start, stop_all, until, until_problem, until_voter, words, write,
+};
+
+fn copy_directory(from: &Path, to: &Path) {
+    _ = fs::remove_dir_all(to);
+    fs::create_dir(to).expect("there is room");
+    for entry in fs::read_dir(from).expect("the directory is there").flatten() {
+        fs::copy(entry.path(), to.join(entry.file_name())).expect("there is room");
+    }
+}
+
+/// Starts the third node again as often as it asks for that, as a supervisor does.
+async fn supervise(site: &Site, mut node: Node<Words>) -> Node<Words> {
+    while !site.path(3).join("set-aside-1").exists() {
+        assert!(matches!(ends(node.stopped()).await, Err(StopError::WentBack)));
+        node = site.start(3).await;
+    }
+    node
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_old_copy_forms_no_majority_and_is_rebuilt_once_the_others_work() {
+    let site = Site::new();
+    let [first, second, third] = site.start_three::<Words>().await;
+    third.stop().await;
+    copy_directory(&site.path(3), &site.path("copy"));
+    let third = site.start::<Words>(3).await;
+
+    // With this write, the second node has heard the later run.
+    until_voter(&third).await;
+    first.stop().await;
+    write(&second, "tea").await;
+    let first = site.start::<Words>(1).await;
+    second.stop().await;
+    write(&first, "milk").await;
+    stop_all(&[first, third]).await;
+
+    // These two are a majority, and lack the second word.
+    copy_directory(&site.path("copy"), &site.path(3));
+    let third = site.start::<Words>(3).await;
+    let second = site.start::<Words>(2).await;
+    until_problem(&second, 3, |reason| *reason == Reason::LogWentBack).await;
+    let health = third.health().await;
+    assert!(health.is_live && !health.is_ready);
+    assert!(health.reason.unwrap().contains("n2 has seen a later state"));
+
+    let first = site.start::<Words>(1).await;
+    let third = supervise(&site, third).await;
+    until_voter(&third).await;
+    assert_eq!(words(&third).await, "tea milk");
+    assert!(site.path(3).join("set-aside-1/00000000000000000001.wal").exists());
+    stop_all(&[first, second, third]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_whose_log_was_deleted_can_be_backed_up_and_founds_no_cluster() {
+    let site = Site::new();
+    let mut config = site.config_among(1, &[1]);
+    let node = start::<Words>(config.clone()).await;
+    write(&node, "tea").await;
+    node.stop().await;
+    config.request_timeout /= 20;
+    let node = start::<Words>(config.clone()).await;
+    quorate_harness::wait_async::until(async || node.health().await.is_ready).await;
+
+    fs::remove_file(config.data.join("00000000000000000001.wal")).unwrap();
+    until(&node, |status| status.warnings.concat().contains("acknowledges no writes")).await;
+    assert!(node.write("milk".to_owned()).await.is_err());
+    let health = node.health().await;
+    assert!(health.is_live && !health.is_ready);
+    node.backup().await.unwrap().save(site.path("backup")).await.unwrap();
+    node.stop().await;
+
+    // The second start no longer finds the mark of the former log.
+    for _ in 0..2 {
+        let node = start::<Words>(config.clone()).await;
+        until(&node, |status| status.warnings.concat().contains("has lost its log")).await;
+        node.stop().await;
+    }
+
+    site.empty(1);
+    quorate::restore(&config, fs::File::open(site.path("backup")).unwrap()).unwrap();
+    let node = start::<Words>(site.config_among(1, &[1])).await;
+    assert_eq!(words(&node).await, "tea");
+}
+
+#[test]
+fn a_node_stops_before_it_discards_an_entry_that_it_knows_to_be_committed() {
+    let mut cluster = <Cluster>::of(&[1, 2, 3]);
+    let witness = cluster.leader(1).expect("there is a leader");
+    let [absent, restored] = [0, 1].map(|step| NodeId(1 + (witness.0 + step) % 3));
+    let copy = cluster.disks[&restored].records.clone();
+    cluster.nodes.remove(&absent);
+    cluster.write(witness.0, &());
+    let status = cluster.relay(witness.0).status().raft;
+    let known_commit = LogId { index: status.commit_index, term: status.term };
+
+    // The absent node and the old copy elect a leader in a later term.
+    cluster.nodes.clear();
+    cluster.disks.get_mut(&restored).expect("it was started").records = copy;
+    for node in [absent, restored] {
+        cluster.restart_with(node.0, Options::default());
+    }
+    cluster.run();
+    assert!(cluster.relay(absent.0).status().raft.term > known_commit.term);
+
+    let notes = Notes { known_commit, ..Notes::default() };
+    cluster.restart_with(witness.0, Options { notes, ..Options::default() });
+    cluster.run();
+    let ended = cluster.ended(witness.0);
+    assert!(matches!(ended, Some(Err(StopError::Forked { .. }))), "{ended:?}");
+    let raft = cluster.relay(witness.0).raft().expect("it has started");
+    assert_eq!(raft.term_at(known_commit.index), Some(known_commit.term));
+}
