@@ -1,6 +1,7 @@
 //! Full, failing, corrupt, emptied and outdated disks.
 
 use std::fs;
+use std::process::Command;
 
 use mini_kafka::client::requests;
 use quorate_systems::DiskFault;
@@ -94,6 +95,34 @@ async fn a_leader_that_returns_with_an_empty_or_older_log_loses_nothing() {
     kafka.restart(2);
     assert_eq!(kafka.produce(3, &["d"]).await, 3);
     assert_eq!(kafka.read(0).await, ["a", "b", "c", "d"]);
+}
+
+#[tokio::test]
+async fn a_broker_on_an_old_copy_of_its_directory_names_the_remedy() {
+    let mut kafka = Kafka::start(3, QUICK);
+    let directory = kafka.cluster.directory(3);
+    let copy = directory.with_extension("copy");
+    kafka.cluster.kill(3);
+    assert!(Command::new("cp").arg("-R").args([&directory, &copy]).status().unwrap().success());
+    kafka.restart(3);
+    kafka.create(&[3, 1], &[]).await;
+    kafka.produce(0, &["a"]).await;
+
+    kafka.wipe(3);
+    fs::rename(copy, directory).unwrap();
+    // If the others are still electing a leader, the first start only finds the old copy.
+    let refusal = loop {
+        match kafka.cluster.start(3, QUICK) {
+            Ok(()) => kafka.wait_for_report(3, "start the node again").await,
+            Err(refusal) => break refusal.to_string(),
+        }
+    };
+    assert!(refusal.contains("is an old copy: move it away"), "{refusal}");
+
+    kafka.wipe(3);
+    kafka.restart(3);
+    assert_eq!(kafka.produce(1, &["b"]).await, 1);
+    assert_eq!(kafka.read(0).await, ["a", "b"]);
 }
 
 #[tokio::test]

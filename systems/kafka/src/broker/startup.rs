@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -60,7 +60,14 @@ impl Starting {
         let data = site.config.data.clone();
         site.config.data.push("catalog");
         site.config.max_command_bytes = COMMAND_BYTES_MAX;
+        let set_aside = site.config.data.join("set-aside-1");
         let node = Node::start(site.config).await?;
+        if set_aside.exists() {
+            // Only the catalog is rebuilt. The old partitions would still count as in sync.
+            node.stop().await;
+            return Err(old_copy(&data, &set_aside));
+        }
+
         let serving = Arc::default();
         let mut tasks = JoinSet::new();
         if let Some(port) = http_port {
@@ -161,14 +168,19 @@ impl Starting {
             };
             sleep(REDIAL_PAUSE_MAX).await;
             let Ok(status) = self.node.status().await else { continue };
-            if reported.as_ref() != Some(&status.peer_problems) {
+
+            let problems = (status.peer_problems.clone(), status.warnings.clone());
+            if reported.as_ref() != Some(&problems) {
                 let cause =
                     if status.is_disk_full { "the disk is full".into() } else { error.to_string() };
                 report(format_args!("{}: waiting for the catalog: {cause}", self.id));
                 for problem in &status.peer_problems {
                     report(format_args!("{}: {problem}", self.id));
                 }
-                reported = Some(status.peer_problems);
+                for warning in &status.warnings {
+                    report(format_args!("{}: {warning}", self.id));
+                }
+                reported = Some(problems);
             }
         }
     }
@@ -197,6 +209,16 @@ impl Starting {
             accept(listener, |stream| wire::serve(Arc::clone(&broker), stream)).await;
         });
     }
+}
+
+fn old_copy(data: &Path, set_aside: &Path) -> Failure {
+    let text = format!(
+        "{} is an old copy: move it away, and start this broker while all others run. To keep its \
+         partitions, although they may have lost messages, delete {}",
+        data.display(),
+        set_aside.display()
+    );
+    text.into()
 }
 
 async fn tick(broker: Arc<Broker>) {
