@@ -6,9 +6,11 @@
 //! | `build`, `manifest`, `files` | export and build the releases |
 //! | `cases`, `cluster`, `program` | run clusters |
 //! | `contents`, `snapshots`, `load` | write and compare their keys |
+//! | `accidents` | the accidents of operators, with today's programs |
 //! | `api` | the check of the public API |
 //! | `examples`, `mixed`, `directories`, `stored`, `upgrade`, `gossip`, `systems` | the checks |
 
+mod accidents;
 mod api;
 mod build;
 mod cases;
@@ -53,6 +55,8 @@ enum Part {
     Api,
     /// Opens the committed directories of all releases. Builds no release.
     Stored,
+    /// Restores, clones, deletes and corrupts the directories of today's clusters.
+    Accidents,
     /// Builds the released examples and benchmarks with today's crates, and runs the examples.
     Examples,
     /// Simulates released replicators and today's in one group.
@@ -88,6 +92,7 @@ pub fn run(root: &Path, choice: &Choice) -> Result<(), String> {
         match part {
             Part::Api => api::check(&builder, &report)?,
             Part::Stored => stored::check(&builder, &report)?,
+            Part::Accidents => accidents::check(&builder, &report)?,
             Part::Examples => examples::check(&builder, &report),
             Part::Mixed => mixed::check(&builder, &report),
             Part::Directories => directories::check(&builder, &report)?,
@@ -102,9 +107,10 @@ pub fn run(root: &Path, choice: &Choice) -> Result<(), String> {
     report.finish()
 }
 
-const CHECKS: [Part; 7] = [
+const CHECKS: [Part; 8] = [
     Part::Api,
     Part::Stored,
+    Part::Accidents,
     Part::Directories,
     Part::Upgrades,
     Part::Mixed,

@@ -1,6 +1,7 @@
 //! The interface that every entry point gets, so that one scenario serves all of them.
 
 use std::collections::BTreeMap;
+use std::fmt::Display;
 
 use crate::arguments::Arguments;
 
@@ -29,6 +30,22 @@ pub(crate) trait Adapter: Sized + 'static {
 pub(crate) type Contents = BTreeMap<String, String>;
 
 pub(crate) type Result<T = ()> = std::result::Result<T, Box<dyn std::error::Error + Send + Sync>>;
+
+/// Answers `report` with what an operator sees: why the node has stopped, or else its status.
+pub(crate) async fn report<S: Display, E: Display>(
+    words: &[&str],
+    stopped: impl Future<Output = std::result::Result<(), E>>,
+    status: impl Future<Output = Result<S>>,
+) -> Result<String> {
+    if words != ["report"] {
+        return Err(format!("unknown request {words:?}").into());
+    }
+    tokio::select! {
+        biased;
+        Err(error) = stopped => Ok(format!("stopped: {error}")),
+        status = status => Ok(status?.to_string()),
+    }
+}
 
 /// Writes a value that compresses well, and deletes it.
 pub(crate) async fn write_filler(adapter: &impl Adapter, bytes: usize) -> Result {

@@ -24,6 +24,12 @@ pub(crate) struct Arguments {
     /// A directory, or the URL of a PostgreSQL database.
     #[arg(long)]
     pub(crate) data: String,
+    /// Sets the field of this name in the settings of a hosted core.
+    #[arg(long)]
+    pub(crate) accept_lost_records: bool,
+    /// Calls `recover_alone` before the start.
+    #[arg(long)]
+    pub(crate) recover: bool,
 }
 
 impl Arguments {

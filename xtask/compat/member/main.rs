@@ -14,6 +14,7 @@ mod server;
 mod table;
 
 use std::io::Read as _;
+use std::process::ExitCode;
 
 use clap::Parser as _;
 use tokio::task::LocalSet;
@@ -23,19 +24,27 @@ use self::arguments::Arguments;
 use self::server::serve;
 
 #[tokio::main(flavor = "current_thread")]
-async fn main() -> Result {
-    let arguments = Arguments::parse();
+async fn main() -> ExitCode {
+    let Err(error) = LocalSet::new().run_until(run(&Arguments::parse())).await else {
+        return ExitCode::SUCCESS;
+    };
 
+    // One line with all causes, as a service would log it.
+    let causes = std::iter::successors(error.source(), |cause| cause.source());
+    eprintln!("{}", causes.fold(error.to_string(), |line, cause| format!("{line}: {cause}")));
+    ExitCode::FAILURE
+}
+
+async fn run(arguments: &Arguments) -> Result {
     // The member must not outlive its parent process. The releases have no harness for this.
     std::thread::Builder::new().spawn(|| {
         _ = std::io::stdin().read_to_end(&mut Vec::new());
         std::process::exit(0);
     })?;
 
-    LocalSet::new().run_until(run(&arguments)).await
-}
-
-async fn run(arguments: &Arguments) -> Result {
+    if arguments.recover {
+        quorate::recover_alone(&arguments.raft_config())?;
+    }
     match arguments.entry_point.as_str() {
         "node" => serve::<node::InMemory>(arguments).await,
         "consistent-core" => serve::<consistent_core::Keys>(arguments).await,

@@ -35,5 +35,7 @@ pub(crate) async fn run(arguments: &Arguments) -> Result {
 
 /// Returns the settings of a hosted core.
 fn host_config(arguments: &Arguments) -> Config {
-    Config::new(arguments.node(), &arguments.data, arguments.peers())
+    let mut config = Config::new(arguments.node(), &arguments.data, arguments.peers());
+    config.accept_lost_records = arguments.accept_lost_records;
+    config
 }

@@ -1,4 +1,4 @@
-//! The requests of the entry points that run Raft: `status`, `add ID ADDRESS` and `remove ID`.
+//! Requests to the entry points that run Raft: `status`, `add ID ADDRESS`, `remove ID`, `report`.
 
 use quorate::{NodeId, Status};
 use serde_json::json;
@@ -17,7 +17,10 @@ macro_rules! answer {
                 $node.remove($crate::raft::parse_id(id)?).await?;
                 Ok(String::new())
             }
-            _ => Err(format!("unknown request {:?}", $words).into()),
+            _ => {
+                let status = async { Ok($crate::raft::problems(&$node.status().await?)) };
+                $crate::adapter::report($words, $node.stopped(), status).await
+            }
         }
     };
 }
@@ -32,6 +35,11 @@ pub(crate) fn describe(status: &Status) -> String {
         "members": status.membership.to_string(),
     });
     status.to_string()
+}
+
+/// Returns the status with its warnings. That of 0.1.0 has only `Debug`.
+pub(crate) fn problems(status: &Status) -> String {
+    format!("{status:?}")
 }
 
 pub(crate) fn parse_id(text: &str) -> Result<NodeId, std::num::ParseIntError> {

@@ -26,7 +26,7 @@ struct Outcomes {
 
 /// One check of one entry point of one release.
 pub(super) struct Case {
-    name: String,
+    pub(super) name: String,
     pub(super) entry_point: EntryPoint,
     pub(super) release: Release,
 }
@@ -42,9 +42,14 @@ impl<'a> Report<'a> {
         Self { only: only.unwrap_or_default(), outcomes: Mutex::default() }
     }
 
+    /// Returns whether the case with this name is chosen.
+    pub(super) fn wants(&self, name: &str) -> bool {
+        name.contains(self.only)
+    }
+
     /// Runs a case if it is chosen. `check` returns what it has seen.
     pub(super) fn run(&self, name: &str, check: impl FnOnce() -> Result<String, String>) {
-        if !name.contains(self.only) {
+        if !self.wants(name) {
             return;
         }
         match check() {
@@ -65,7 +70,7 @@ impl<'a> Report<'a> {
         for entry_point in entry_point::ALL {
             for release in entry_point.since.and_later() {
                 let name = format!("{check} {} of {release}", entry_point.name);
-                if name.contains(self.only) {
+                if self.wants(&name) {
                     cases.push(Case { name, entry_point, release });
                 }
             }
@@ -146,4 +151,4 @@ impl Builds {
 }
 
 /// A cluster spends most of its time waiting for elections.
-const CONCURRENT_CLUSTERS: usize = 3;
+const CONCURRENT_CLUSTERS: usize = 5;

@@ -4,10 +4,10 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::path::{Path, PathBuf};
-use std::process::Stdio;
+use std::process::{Command, Stdio};
 
 use quorate_harness::postgres::Server;
-use quorate_harness::{Ports, Process, wait};
+use quorate_harness::{Ports, Process, Signal, wait};
 use serde::Deserialize;
 
 use super::entry_point::{EntryPoint, KV, Kind};
@@ -73,27 +73,42 @@ impl<'a> Cluster<'a> {
 
     /// Starts a node, with the same arguments each time.
     pub(super) fn start(&mut self, node: u64, program: Program<'a>) -> Result<(), String> {
-        let mut command = program.node();
-        let peers = self.ports.keys().map(|peer| format!("{peer}={}", self.peer_address(*peer)));
-        command.args(["--id", &node.to_string(), "--peers", &Vec::from_iter(peers).join(",")]);
-        command.args(["--client", &self.endpoint(node), "--data"]);
-        match &self.database {
-            Some(server) => command.arg(server.url("postgres")),
-            None => command.arg(self.data(node)),
-        };
-        if node <= FOUNDERS_MAX {
-            let founders = self.ports.range(..=FOUNDERS_MAX).map(|(peer, _)| peer.to_string());
-            command.args(["--founders", &Vec::from_iter(founders).join(",")]);
-        } else {
-            command.arg("--joins");
-        }
+        self.start_with(node, program, |_| {})
+    }
 
-        let fail = |error| format!("n{node} cannot be started: {error}");
-        let log = File::options().create(true).append(true).open(self.log(node)).map_err(fail)?;
-        command.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(log);
-        let process = RefCell::new(Process::spawn(&mut command).map_err(fail)?);
-        self.running.insert(node, Node { program, process });
-        Ok(())
+    /// Like [`start`](Self::start), and lets `extend` add arguments.
+    pub(super) fn start_with(
+        &mut self,
+        node: u64,
+        program: Program<'a>,
+        extend: impl FnOnce(&mut Command),
+    ) -> Result<(), String> {
+        let mut command = self.command(node, node, program);
+        extend(&mut command);
+        self.spawn(node, program, command)
+    }
+
+    /// Starts a process with the id of `original`, but the directory and the ports of [`CLONE`].
+    pub(super) fn start_clone(
+        &mut self,
+        original: u64,
+        program: Program<'a>,
+    ) -> Result<(), String> {
+        self.ports.insert(CLONE, Ports::reserve(2).map_err(|error| error.to_string())?);
+        self.spawn(CLONE, program, self.command(CLONE, original, program))
+    }
+
+    pub(super) fn signal(&self, node: u64, signal: Signal) -> Result<(), String> {
+        self.running[&node].process.borrow().signal(signal).map_err(|error| error.to_string())
+    }
+
+    /// Returns the last line that `node` has printed, if it has ended by itself.
+    pub(super) fn last_words(&self, node: u64) -> Result<Option<String>, String> {
+        let ended = self.running[&node].process.borrow_mut().try_wait();
+        if ended.map_err(|error| error.to_string())?.is_none() {
+            return Ok(None);
+        }
+        Ok(Some(files::read(&self.log(node))?.lines().last().unwrap_or_default().to_owned()))
     }
 
     /// Kills a node, and waits until its process has ended.
@@ -188,6 +203,44 @@ impl<'a> Cluster<'a> {
         self.directory.join(format!("n{node}"))
     }
 
+    /// Returns the command for a process with the ports and the directory of `node`, and this `id`.
+    fn command(&self, node: u64, id: u64, program: Program<'a>) -> Command {
+        let mut command = program.node();
+        let mut peers = Vec::new();
+        for peer in self.ports.keys().filter(|peer| **peer != CLONE) {
+            let address = self.peer_address(if *peer == id { node } else { *peer });
+            peers.push(format!("{peer}={address}"));
+        }
+
+        command.args(["--id", &id.to_string(), "--peers", &peers.join(",")]);
+        command.args(["--client", &self.endpoint(node), "--data"]);
+        match &self.database {
+            Some(server) => command.arg(server.url("postgres")),
+            None => command.arg(self.data(node)),
+        };
+        if id <= FOUNDERS_MAX {
+            let founders = self.ports.range(..=FOUNDERS_MAX).map(|(peer, _)| peer.to_string());
+            command.args(["--founders", &Vec::from_iter(founders).join(",")]);
+        } else {
+            command.arg("--joins");
+        }
+        command
+    }
+
+    fn spawn(
+        &mut self,
+        node: u64,
+        program: Program<'a>,
+        mut command: Command,
+    ) -> Result<(), String> {
+        let fail = |error| format!("n{node} cannot be started: {error}");
+        let log = File::options().create(true).append(true).open(self.log(node)).map_err(fail)?;
+        command.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(log);
+        let process = RefCell::new(Process::spawn(&mut command).map_err(fail)?);
+        self.running.insert(node, Node { program, process });
+        Ok(())
+    }
+
     fn check_running(&self) -> Result<(), String> {
         for (id, node) in &self.running {
             let ended = node.process.borrow_mut().try_wait().map_err(|error| error.to_string())?;
@@ -207,6 +260,9 @@ impl<'a> Cluster<'a> {
         self.directory.join(format!("n{node}.log"))
     }
 }
+
+/// The number under which a second process with the id of a member runs.
+pub(super) const CLONE: u64 = 99;
 
 const FOUNDERS_MAX: u64 = 3;
 

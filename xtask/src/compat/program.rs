@@ -38,7 +38,7 @@ impl Program<'_> {
         } else {
             ask_member(endpoint, words).map_err(|error| error.to_string())
         };
-        answer.map_err(|why| format!("`{}` at {endpoint}: {why}", words.join(" ")))
+        answer.map_err(|why| format!("`{:.80}` at {endpoint}: {why}", words.join(" ")))
     }
 
     fn run_client(self, endpoints: &str, words: &[&str]) -> Result<String, String> {

@@ -3,7 +3,7 @@
 use quorate::NodeId;
 use quorate_transactions::hosted::{Participant, Resource};
 
-use crate::adapter::{Adapter, Contents, Result};
+use crate::adapter::{Adapter, Contents, Result, report};
 use crate::arguments::Arguments;
 use crate::table::{Change, Table};
 
@@ -29,6 +29,10 @@ impl Adapter for Copies {
             return Err(format!("transactions need an operator: {incidents:?}").into());
         }
         Ok(self.participant.read(Table::contents).await?)
+    }
+
+    async fn answer(&self, words: &[&str]) -> Result<String> {
+        report(words, self.participant.stopped(), async { Ok(self.participant.status()) }).await
     }
 }
 

@@ -2,7 +2,7 @@
 
 use quorate_consensus::hosted::Register;
 
-use crate::adapter::{Adapter, Contents, Result};
+use crate::adapter::{Adapter, Contents, Result, report};
 use crate::arguments::Arguments;
 use crate::table::{Change, Table};
 
@@ -28,5 +28,9 @@ impl Adapter for OneValue {
             description.push_str(&format!(" in version {}", found.version.0));
         }
         Ok(contents)
+    }
+
+    async fn answer(&self, words: &[&str]) -> Result<String> {
+        report(words, self.0.stopped(), async { Ok(self.0.status()) }).await
     }
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use quorate_replication::Copies;
 use quorate_replication::hosted::{Index, Replica};
 
-use crate::adapter::{Adapter, Contents, FILLER_BYTES, FILLER_KEY, Result, write_filler};
+use crate::adapter::{Adapter, Contents, FILLER_BYTES, FILLER_KEY, Result, report, write_filler};
 use crate::arguments::Arguments;
 use crate::table::Change;
 
@@ -66,6 +66,10 @@ impl Adapter for Log {
             self.replica.compact(first).await?;
         }
         Ok(())
+    }
+
+    async fn answer(&self, words: &[&str]) -> Result<String> {
+        report(words, self.replica.stopped(), async { Ok(self.replica.status()) }).await
     }
 }
 

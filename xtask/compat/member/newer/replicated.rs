@@ -3,7 +3,7 @@
 use quorate_crdt::OrMap;
 use quorate_crdt::hosted::{Replicated, Value};
 
-use crate::adapter::{Adapter, Contents, Result};
+use crate::adapter::{Adapter, Contents, Result, report};
 use crate::arguments::Arguments;
 use crate::table::Change;
 
@@ -41,5 +41,9 @@ impl Adapter for Map {
             contents
         });
         Ok(read.await?)
+    }
+
+    async fn answer(&self, words: &[&str]) -> Result<String> {
+        report(words, self.node.stopped(), async { Ok(self.node.status()) }).await
     }
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use quorate_replication::Copies;
 use quorate_replication::hosted::Store;
 
-use crate::adapter::{Adapter, Contents, Result};
+use crate::adapter::{Adapter, Contents, Result, report};
 use crate::arguments::Arguments;
 
 pub(super) struct Quorums(Store);
@@ -37,5 +37,9 @@ impl Adapter for Quorums {
             contents.insert(key.escape_ascii().to_string(), siblings.join(" or "));
         }
         Ok(contents)
+    }
+
+    async fn answer(&self, words: &[&str]) -> Result<String> {
+        report(words, self.0.stopped(), async { Ok(self.0.status().await?) }).await
     }
 }

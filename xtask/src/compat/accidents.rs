@@ -1,0 +1,121 @@
+//! One table of operators' accidents, which runs against every entry point as real processes.
+//!
+//! Each case ends in one of two ways: nothing is lost, or a node names the cause and a remedy. The
+//! case then follows that remedy. An entry point joins the table by a line in [`DEFENSES`].
+
+mod damage;
+mod old_copies;
+mod room;
+mod trial;
+
+use self::trial::Trial;
+use super::build::Builder;
+use super::cases::{Case, Report};
+use super::entry_point;
+use super::program::Program;
+use super::release::Release;
+
+/// How an entry point treats a directory that has gone back.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+enum Defense {
+    /// The peers rebuild the node.
+    Rebuild,
+    /// The node refills itself after the consent of an operator.
+    Refill,
+    /// The node has the only copy, so an operator must accept the loss.
+    Refuse,
+    /// The old copy merges with its peers.
+    Merge,
+}
+
+struct Accident {
+    name: &'static str,
+    applies_to: fn(&str, Defense) -> bool,
+    run: fn(&mut Trial<'_, '_>) -> Result<String, String>,
+}
+
+const DEFENSES: [(&str, Defense); 10] = [
+    ("node", Defense::Rebuild),
+    ("node-on-redb", Defense::Rebuild),
+    ("consistent-core", Defense::Rebuild),
+    ("work-queue", Defense::Rebuild),
+    ("shards", Defense::Rebuild),
+    ("register", Defense::Rebuild),
+    ("replica", Defense::Rebuild),
+    ("store", Defense::Refill),
+    ("participant", Defense::Refuse),
+    ("replicated", Defense::Merge),
+];
+
+const ACCIDENTS: [Accident; 15] = [
+    Accident { name: "kills", applies_to: all, run: damage::kills },
+    Accident { name: "emptied", applies_to: all, run: damage::emptied },
+    Accident { name: "wrong-path", applies_to: all, run: damage::wrong_path },
+    Accident { name: "foreign", applies_to: all, run: damage::foreign },
+    Accident { name: "deleted-logs", applies_to: all, run: damage::deleted_logs },
+    Accident { name: "cut-log", applies_to: all, run: damage::cut_log },
+    Accident { name: "corrupt-record", applies_to: has_replicas, run: damage::corrupt_record },
+    Accident { name: "wrong-clock", applies_to: dates_directories, run: damage::wrong_clock },
+    Accident { name: "small-disks", applies_to: forgets_old_values, run: room::small_disks },
+    Accident { name: "full-disk", applies_to: all, run: room::full_disk },
+    Accident { name: "old-copy", applies_to: all, run: old_copies::beside_running_peers },
+    Accident { name: "old-majority", applies_to: has_quorums, run: old_copies::in_a_majority },
+    Accident { name: "old-unwitnessed", applies_to: has_quorums, run: old_copies::unwitnessed },
+    Accident { name: "old-everywhere", applies_to: has_quorums, run: old_copies::everywhere },
+    Accident { name: "clone", applies_to: makes_claims, run: old_copies::clone },
+];
+
+pub(super) fn check(builder: &Builder<'_>, report: &Report<'_>) -> Result<(), String> {
+    let today = builder.today()?;
+    for accident in &ACCIDENTS {
+        report.run_clusters(builder, &cases(report, accident), |case, cluster| {
+            let defense = defense_of(case.entry_point.name).ok_or("it has no defense")?;
+            let program = Program { entry_point: case.entry_point, build: &today };
+            (accident.run)(&mut Trial::start(cluster, program, defense)?)
+        });
+    }
+    Ok(())
+}
+
+fn cases(report: &Report<'_>, accident: &Accident) -> Vec<Case> {
+    let mut cases = Vec::new();
+    for entry_point in entry_point::ALL {
+        let name = format!("accident {} at {}", accident.name, entry_point.name);
+        let defense = defense_of(entry_point.name);
+        if defense.is_some_and(|it| (accident.applies_to)(entry_point.name, it))
+            && report.wants(&name)
+        {
+            cases.push(Case { name, entry_point, release: Release::V0_1_1 });
+        }
+    }
+    cases
+}
+
+fn defense_of(entry_point: &str) -> Option<Defense> {
+    DEFENSES.iter().find(|(name, _)| *name == entry_point).map(|(_, defense)| *defense)
+}
+
+const fn all(_: &str, _: Defense) -> bool {
+    true
+}
+
+fn has_replicas(_: &str, defense: Defense) -> bool {
+    defense != Defense::Refuse
+}
+
+fn has_quorums(_: &str, defense: Defense) -> bool {
+    matches!(defense, Defense::Rebuild | Defense::Refill)
+}
+
+fn makes_claims(_: &str, defense: Defense) -> bool {
+    defense != Defense::Merge
+}
+
+/// The other programs keep the overwritten values, so their state outgrows any disk.
+fn forgets_old_values(entry_point: &str, _: Defense) -> bool {
+    !["node-on-redb", "consistent-core", "work-queue", "replica"].contains(&entry_point)
+}
+
+fn dates_directories(entry_point: &str, _: Defense) -> bool {
+    ["register", "replica"].contains(&entry_point)
+}
