@@ -36,6 +36,24 @@ async fn a_restored_node_yields_to_a_working_majority() {
     stop_all(&survivors).await;
 }
 
+/// The restored node knows no peers, so it cannot yield before the majority has dialed it.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_working_majority_continues_after_it_has_dialed_a_restored_node() {
+    let site = Site::new();
+    let (survivors, backup) = survivors_and_backup(&site).await;
+    let alone = site.config_among(3, &[3]);
+    restore(&alone, backup).unwrap();
+
+    let restored = start::<Words>(alone).await;
+    assert!(matches!(ends(restored.stopped()).await, Err(StopError::Yielded { .. })));
+    write(&survivors[0], "later").await;
+
+    stop_all(&survivors).await;
+    for survivor in survivors {
+        survivor.stopped().await.unwrap();
+    }
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_restored_node_replaces_a_former_member_without_a_majority() {
     let site = Site::new();
