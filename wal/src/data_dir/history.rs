@@ -75,7 +75,7 @@ impl History {
             return claim.timeline < current.timeline;
         }
         if claim.run.saturating_add(RUNS_MAX) <= current.run {
-            // That run is too old to be on record, so nothing can refute its claim.
+            // The claimed run is too old to be on record, so nothing can refute the claim.
             return true;
         }
 

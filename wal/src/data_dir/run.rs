@@ -37,9 +37,9 @@ pub struct Run<D: Disk = Directory> {
 #[derive(Clone, Copy, Debug)]
 #[expect(clippy::exhaustive_structs, reason = "each entry point must choose each value")]
 pub struct RunConfig {
-    /// What the node does if its directory has gone back.
+    /// The reaction of the node to a rollback of its directory.
     pub on_rollback: OnRollback,
-    /// What an operator does if the node is not rebuilt. It ends the warning about a rollback.
+    /// The remedy for a node that is not rebuilt, as the last words of the rollback warning.
     pub last_resort: &'static str,
     /// Whether an operator accepts that the directory lacks records.
     pub accepts_loss: bool,

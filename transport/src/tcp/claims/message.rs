@@ -21,7 +21,7 @@ pub(in crate::tcp) enum Message {
     Claim(Claim),
 }
 
-/// What the sender knows about the receiver.
+/// The claims of the receiver that the sender remembers, and the sender's view of the receiver.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub(in crate::tcp) struct Recall {
     pub(super) claims: Vec<Claim>,
