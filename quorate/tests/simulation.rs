@@ -1,9 +1,11 @@
 //! Runs the protocol of a node, with its state, under all faults of the simulator.
 
+mod claims;
 mod cluster;
 mod directory;
 mod hurry;
 mod list;
+mod old_copies;
 mod operator;
 mod remote;
 mod slow_links;
@@ -117,7 +119,7 @@ fn suite(name: &'static str, are_members_changing: bool) -> Suite<Cluster<InMemo
 }
 
 /// More than half of the nodes have applied everything. The others may be cut off.
-fn agree(world: &World<Cluster<InMemory>>) -> Result<(), String> {
+fn agree<M: Machines>(world: &World<Cluster<M>>) -> Result<(), String> {
     let nodes = world.nodes();
     let applied = nodes.iter().map(|node| node.application.node.state());
     let applied: Vec<Index> = applied.map(|(index, _)| index).collect();

@@ -89,6 +89,9 @@ enum Survival {
     Drawn,
 }
 
+/// The durable content of each file.
+pub(crate) type Snapshot = BTreeMap<Arc<str>, Vec<u8>>;
+
 impl Disk {
     /// Makes an empty disk without a size limit.
     #[must_use]
@@ -299,6 +302,18 @@ impl Disk {
     pub fn count_changes(&self) -> u64 {
         let state = self.state.lock();
         state.faults.count_changes()
+    }
+
+    pub(crate) fn snapshot(&self) -> Snapshot {
+        let names = self.state.lock().folder.durable_names();
+        let with_content = |name: Arc<str>| self.durable_content(&name).map(|bytes| (name, bytes));
+        names.into_iter().filter_map(with_content).collect()
+    }
+
+    pub(crate) fn restore(&self, snapshot: &Snapshot) {
+        for (name, bytes) in snapshot {
+            self.install(name, bytes);
+        }
     }
 
     fn open_file(&self, state: &mut State, name: Arc<str>, id: FileId) -> DiskFile {

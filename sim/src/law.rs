@@ -25,6 +25,18 @@ pub trait Law<S: System>: Any {
         _ = node;
     }
 
+    /// Called when the disk of `node` was replaced by an [old copy](crate::FaultKind::Restore).
+    #[doc(hidden)]
+    fn restored(&mut self, node: NodeId) {
+        _ = node;
+    }
+
+    /// Returns whether the law still holds after an old copy has taken part without a witness.
+    #[doc(hidden)]
+    fn survives_forks(&self) -> bool {
+        false
+    }
+
     /// Called when a client starts `operation`.
     fn invoked(&mut self, id: OpId, operation: &S::Operation) {
         _ = (id, operation);

@@ -61,4 +61,6 @@ pub use system::{
 pub use time::{VirtualTime, VirtualTimer};
 pub use trace::Trace;
 pub use violation::{Fingerprint, Phase, Violation};
+#[doc(hidden)]
+pub use world::{Guard, Remedy};
 pub use world::{Stats, World, ready};

@@ -79,6 +79,15 @@ impl<R> Log<R> {
         self.covered = None;
     }
 
+    /// Returns a log with the durable records.
+    pub(crate) fn snapshot(&self) -> Self
+    where
+        R: Clone,
+    {
+        let records = self.records[..self.durable].to_vec();
+        Self { records, durable: self.durable, ..Self::default() }
+    }
+
     fn write_at(&self, len: usize) -> WriteId {
         WriteId((len - self.run_start) as u64 + self.forgotten)
     }

@@ -322,12 +322,33 @@ impl<S: System + Send> Suite<S> {
         world.run_for(world.plan().time)?;
         let seed = world.plan().seed;
         // Half of the runs heal all nodes. The others heal only as many as the system needs.
-        if mix(seed, HEAL, 0).is_multiple_of(2) {
+        if world.has_restores() {
+            // All witnesses return, and the old copies are repaired.
+            world.heal_all()?;
+            world.run_for(REPAIR_TIME)?;
+        } else if mix(seed, HEAL, 0).is_multiple_of(2) {
             world.heal_all()?;
         } else {
             let core = self.core(world);
             world.heal_core(&core)?;
         }
+
+        if !world.may_need_operator() {
+            self.wait_for_agreement(world)?;
+        }
+        if world.may_have_forked() {
+            return Ok(());
+        }
+        for judge in &self.judges {
+            if let Err(why) = judge.judge(world.history()) {
+                return Err(world.violation(ViolationKind::Judge, judge.name(), why));
+            }
+        }
+        Ok(())
+    }
+
+    /// Waits for progress, for the end of all operations, and for the agreement of the nodes.
+    fn wait_for_agreement(&self, world: &mut World<S>) -> Result<(), Violation> {
         if self.workload.is_some() && 0 < world.plan().clients {
             let before = world.stats().completed;
             let why = "no operation succeeded after the faults ended";
@@ -344,11 +365,6 @@ impl<S: System + Send> Suite<S> {
         })?;
         if let Some(agrees) = &self.agrees {
             self.wait(world, ViolationKind::Convergence, "agreement", agrees)?;
-        }
-        for judge in &self.judges {
-            if let Err(why) = judge.judge(world.history()) {
-                return Err(world.violation(ViolationKind::Judge, judge.name(), why));
-            }
         }
         Ok(())
     }
@@ -403,3 +419,6 @@ const HEAL: u64 = 0x6865_616c;
 
 /// The virtual time between two checks of a condition.
 const STEP: Duration = Duration::from_millis(100);
+
+/// Long enough for an old copy to meet all peers, and to restart.
+const REPAIR_TIME: Duration = Duration::from_secs(3);

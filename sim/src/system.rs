@@ -12,6 +12,7 @@ use crate::client::{Done, Invoked, OpId};
 use crate::clock::Clock;
 use crate::disk::Disk;
 use crate::records::{Log, Records};
+use crate::world::Guard;
 
 /// Connects a protocol to a [`World`](crate::World): starts its nodes, and hands them the requests
 /// of clients.
@@ -250,6 +251,8 @@ pub struct Boot<'a, P: Protocol> {
     pub(crate) clock: &'a Clock,
     pub(crate) disk: &'a Disk,
     pub(crate) log: &'a Arc<Mutex<Log<P::Record>>>,
+    pub(crate) accepts_loss: bool,
+    pub(crate) guard: &'a Mutex<Option<Guard>>,
 }
 
 impl<P: Protocol> Boot<'_, P> {
@@ -299,6 +302,19 @@ impl<P: Protocol> Boot<'_, P> {
     #[must_use]
     pub const fn tuning_number(&self) -> u64 {
         self.tuning_number
+    }
+
+    /// Makes this run exchange claims about its disk. All nodes of a world must do so, or none.
+    #[doc(hidden)]
+    pub fn set_guard(&self, guard: Guard) {
+        *self.guard.lock() = Some(guard);
+    }
+
+    /// Returns whether an operator accepts that the disk is an old copy.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn accepts_loss(&self) -> bool {
+        self.accepts_loss
     }
 
     /// Returns the wall clock of the node.

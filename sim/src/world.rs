@@ -5,12 +5,15 @@ mod drain;
 mod faults;
 mod hand;
 mod queue;
+mod restores;
+mod sessions;
 mod site;
 mod start;
 mod stats;
 
 pub(crate) use self::clients::Workload;
 pub use self::drain::ready;
+pub use self::sessions::{Guard, Remedy};
 pub use self::stats::Stats;
 use std::any::Any;
 use std::fmt;
@@ -24,6 +27,8 @@ use quorate_core::{Instant, NodeId, Protocol as _};
 use self::clients::Clients;
 use self::faults::Chaos;
 use self::queue::Queue;
+use self::restores::Restores;
+use self::sessions::Sessions;
 use self::site::{Event, NEVER, Site};
 use crate::client::{Done, OpId};
 use crate::history::History;
@@ -31,7 +36,7 @@ use crate::law::{Broken, Law, ViolationKind};
 use crate::links::Links;
 use crate::mistake::Mistake;
 use crate::plan::Plan;
-use crate::system::{Node, Nodes, System};
+use crate::system::{Node, Nodes, RecordOf, System};
 use crate::trace::{Noted, Trace, TraceEvent};
 use crate::violation::{Phase, Violation, panic_message};
 
@@ -93,6 +98,8 @@ pub struct World<S: System> {
     links: Links,
     queue: Queue<Event<S::Core, S::Return>>,
     chaos: Chaos,
+    restores: Restores<RecordOf<S::Core>>,
+    sessions: Sessions,
     /// Nanoseconds since the start.
     now: u64,
     /// Nanoseconds since the start, shared with the wall clocks.
@@ -129,6 +136,8 @@ impl<S: System> World<S> {
             links: Links::new(plan.seed, ids.len(), &plan.knobs),
             queue: Queue::new(plan.knobs.shuffle_ties.then_some(plan.seed)),
             chaos: Chaos::new(plan.faults.len()),
+            restores: Restores::new(),
+            sessions: Sessions::default(),
             nodes: Nodes { ids, slots },
             now: 0,
             elapsed,
@@ -308,6 +317,9 @@ impl<S: System> World<S> {
             ("partition", stats.partitions),
             ("refused start", stats.refused),
             ("completed", stats.completed),
+            ("old copy refused", self.sessions.refusals),
+            ("old copy repaired", self.sessions.remedies),
+            ("fork", self.may_have_forked().into()),
         ];
         let counted = counts.into_iter().filter(|(_, count)| 0 < *count).map(|(name, _)| name);
         counted.chain(self.laws.iter().flat_map(|law| law.seen())).collect()
@@ -375,7 +387,8 @@ impl<S: System> World<S> {
             Event::Fetched { node, epoch, fetch, query } if self.is_current(node, epoch) => {
                 self.fetched(node, fetch, query)
             }
-            Event::Synced { .. } | Event::Fetched { .. } => Ok(()),
+            Event::Upkeep { node, epoch } if self.is_current(node, epoch) => self.keep_up(node),
+            Event::Synced { .. } | Event::Fetched { .. } | Event::Upkeep { .. } => Ok(()),
             Event::Restart { node, epoch } => self.restart_if_due(node, epoch),
             Event::Fault { index } => self.begin_fault(index),
             Event::FaultEnds { index } => self.end_fault(index),
@@ -394,6 +407,7 @@ impl<S: System> World<S> {
             Event::Timer { node, .. }
             | Event::Synced { node, .. }
             | Event::Fetched { node, .. }
+            | Event::Upkeep { node, .. }
             | Event::Client { step: site::ClientStep::RequestArrives { node, .. }, .. } => node,
             _ => return Some(event),
         };

@@ -137,7 +137,9 @@ impl Clients {
         match self.node.ended() {
             // It would be stopped. Here it takes part again if it is added again.
             None | Some(Err(StopError::Removed)) => {}
-            Some(Err(error @ (StopError::Replaced | StopError::Superseded))) => {
+            Some(Err(
+                error @ (StopError::Replaced | StopError::Superseded | StopError::Forked { .. }),
+            )) => {
                 self.stop = Some(error);
             }
             Some(result) => panic!("the node has ended: {result:?}"),

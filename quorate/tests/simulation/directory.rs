@@ -3,6 +3,7 @@
 use quorate::quorate_consensus::raft::Record;
 use quorate::quorate_core::{Storage, StorageError, WriteId};
 use quorate::simulated::DirectoryNumbers;
+use quorate_raft_store::RaftStore;
 use quorate_sim::Disk;
 
 pub(super) struct Directory<S> {
@@ -14,6 +15,13 @@ impl<S> Directory<S> {
     pub(super) fn store_numbers(&self, numbers: &DirectoryNumbers) {
         self.disk.install(FILE, &numbers.to_file());
     }
+}
+
+pub(super) fn open_log(disk: Disk, seed: u64) -> Result<RaftStore<Disk>, quorate_wal::OpenError> {
+    let mut log = quorate_wal::Config::default();
+    log.seed = Some(seed);
+    log.segment_bytes = 64 << 10;
+    Ok(RaftStore::inline_marked(disk, log)?.0)
 }
 
 /// Returns `None` if a fault has corrupted the file. The node then acts as an older version does.

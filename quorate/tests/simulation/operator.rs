@@ -20,7 +20,7 @@ use quorate_sim::check::Linearizable;
 use quorate_sim::{Bandwidth, Boot, Disk, Family, Faults, Judge as _, Refused, Suite, World};
 
 use super::cluster::{Cluster, Machines, Program, SameStates, draw_limits};
-use super::directory::read_numbers;
+use super::directory::{open_log, read_numbers};
 use super::list::{Operation, Words};
 use super::{SEEDS, hurry};
 use crate::corruption::flip_last_bit;
@@ -103,7 +103,7 @@ impl Machines for Site {
         config.heartbeat_interval = Duration::from_millis(100);
         config.request_timeout = Duration::from_secs(2);
         config.program = Some(self.program(id) as u64);
-        let storage = open(boot.disk(), boot.seed()).map_err(Refused::new)?;
+        let storage = open_log(boot.disk(), boot.seed()).map_err(Refused::new)?;
         let options = Options {
             limits: boot.tuning().map(draw_limits).unwrap_or_default(),
             notes: Notes {
@@ -126,13 +126,6 @@ impl Machines for Site {
             Program::Old
         }
     }
-}
-
-fn open(disk: Disk, seed: u64) -> Result<RaftStore<Disk>, quorate_wal::OpenError> {
-    let mut log = quorate_wal::Config::default();
-    log.seed = Some(seed);
-    log.segment_bytes = 64 << 10;
-    Ok(RaftStore::inline_marked(disk, log)?.0)
 }
 
 struct Operator {
@@ -244,7 +237,7 @@ impl Operator {
         self.world.crash(witness)?;
         let disk = self.world.disk(victim);
         flip_last_bit(&disk);
-        if open(disk, 0).is_err() {
+        if open_log(disk, 0).is_err() {
             // The error tells the operator to do this.
             self.empty(victim)?;
         }

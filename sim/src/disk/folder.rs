@@ -43,6 +43,10 @@ impl Folder {
         self.durable.values().copied().collect()
     }
 
+    pub(super) fn durable_names(&self) -> Vec<Arc<str>> {
+        self.durable.keys().cloned().collect()
+    }
+
     pub(super) fn names(&self) -> Vec<String> {
         self.entries.keys().map(|name| name.to_string()).collect()
     }

@@ -179,6 +179,14 @@ pub enum FaultKind {
         #[serde(with = "node")]
         node: NodeId,
     },
+    /// The durable data of a node is copied, as by a snapshot of its volume. When the fault ends,
+    /// the node crashes, and restarts with that copy. No budget limits this fault, and only
+    /// [`Plan::add_restores`](crate::Plan::add_restores) draws it.
+    Restore {
+        /// The node.
+        #[serde(with = "node")]
+        node: NodeId,
+    },
 }
 
 impl FaultKind {
@@ -188,7 +196,7 @@ impl FaultKind {
         match self {
             Self::Crash { .. } => Family::Crash,
             Self::CrashStorm => Family::CrashStorm,
-            Self::Wipe { .. } => Family::Wipe,
+            Self::Wipe { .. } | Self::Restore { .. } => Family::Wipe,
             Self::Pause { .. } => Family::Pause,
             Self::Isolate { .. } => Family::Isolate,
             Self::Split { .. } => Family::Split,
@@ -222,6 +230,7 @@ impl FaultKind {
             Self::Clog { from, to } | Self::Reset { from, to } => vec![*from, *to],
             Self::Crash { node }
             | Self::Wipe { node }
+            | Self::Restore { node }
             | Self::Pause { node }
             | Self::Isolate { node }
             | Self::DiskStall { node }
@@ -251,6 +260,7 @@ impl fmt::Display for FaultKind {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::ShortWrite { .. } => f.write_str("short_write")?,
+            Self::Restore { .. } => f.write_str("restore")?,
             _ => write!(f, "{}", self.family())?,
         }
         self.nodes().iter().try_for_each(|node| write!(f, " {node}"))?;

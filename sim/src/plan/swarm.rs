@@ -79,6 +79,33 @@ impl Plan {
         plan
     }
 
+    /// Adds faults of the kind [`FaultKind::Restore`], which follow from the seed. Three of four
+    /// plans restore one node once or twice. The others restore several nodes at one moment, from
+    /// copies of different moments.
+    pub fn add_restores(&mut self) {
+        let draw = Draw { number: mix(self.seed, Purpose::Knob as u64, RESTORES) };
+        let nodes = self.nodes as u64;
+        let is_single = draw.choose(0, 4) > 0 || nodes == 1;
+        let victims = if is_single { 1 } else { 2 + draw.choose(1, nodes - 1) };
+        let rounds = if is_single { 1 + draw.choose(1, 2) } else { 1 };
+        let round_nanos = nanos(self.time) / rounds;
+
+        for round in 0..rounds {
+            let one = Draw { number: mix(draw.number, 2, round) };
+            let restored_at = round_nanos / 4 + one.choose(0, round_nanos / 2);
+            for victim in 0..victims {
+                let copied_at = one.choose(1 + victim, restored_at);
+                let node = NodeId(1 + (draw.choose(2, nodes) + victim) % nodes);
+                self.faults.push(Fault {
+                    at: Duration::from_nanos(round * round_nanos + copied_at),
+                    lasts: Duration::from_nanos(restored_at - copied_at),
+                    kind: FaultKind::Restore { node },
+                });
+            }
+        }
+        self.faults.sort_by_key(|fault| fault.at);
+    }
+
     /// Sets the knobs of `family`.
     fn turn_on(&mut self, family: Family, draw: Draw) {
         let knobs = &mut self.knobs;
@@ -282,6 +309,9 @@ fn low(number: u64) -> u32 {
 
 /// The maximum number of faults of one family in a plan.
 const FAULTS_MAX: u64 = 200;
+
+/// The key of the random numbers for restores. No family has it.
+const RESTORES: u64 = u64::MAX;
 
 const MILLI: u64 = 1_000_000;
 const SECOND: u64 = 1_000 * MILLI;

@@ -252,7 +252,11 @@ impl<S: System> World<S> {
         };
         live.now = self.sites[node].clock.local(self.now);
         self.stats.events += 1;
-        let invoked = self.system.invoke(live, open.id, &open.operation, &mut self.done);
+        let invoked = if self.sites[node].is_old_copy_refused() {
+            Invoked::BUSY
+        } else {
+            self.system.invoke(live, open.id, &open.operation, &mut self.done)
+        };
         let id = open.id;
         self.note(Kind::Command, node, || TraceEvent::Asked { id, invoked });
         match invoked {

@@ -68,6 +68,10 @@ impl<S: System> World<S> {
             self.lose(from, to, id, why);
             return Ok(());
         }
+        if self.sessions.is_on && !self.pass_session(from, to, id) {
+            self.lose(from, to, id, "no session");
+            return Ok(());
+        }
         let Some(live) = &mut self.nodes.slots[to] else {
             self.lose(from, to, id, "dead");
             return Ok(());
@@ -226,6 +230,11 @@ impl<S: System> World<S> {
     fn perform_output(&mut self, node: usize, output: OutputOf<S::Core>) -> Result<(), Broken> {
         match output {
             Output::Send { to, message } => {
+                if self.sessions.is_on
+                    && let Some(peer) = self.nodes.index(to)
+                {
+                    self.connect(node, peer)?;
+                }
                 let Some(live) = &self.nodes.slots[node] else { return Ok(()) };
                 let verdict = self.laws.iter_mut().try_for_each(|law| {
                     law.sent(live, to, &message).map_err(|why| Broken::law(law.name(), why))
@@ -270,6 +279,9 @@ impl<S: System> World<S> {
             self.note(Kind::Lost, from, || TraceEvent::Lost { to, id, why: "nobody has this id" });
             return;
         };
+        if self.sessions.is_on {
+            self.send_claim(from, to, id);
+        }
         match self.links.send(self.now, from, to, || self.system.bytes(&message)) {
             Fate::Lost { why } => self.lose(from, to, id, why),
             Fate::Arrives { at, again, damage, connection } => {

@@ -57,6 +57,11 @@ impl<S: System> World<S> {
         let until = self.now.saturating_add(nanos(lasts));
         self.note_all(Kind::Fault, || TraceEvent::FaultBegins { index, kind: kind.clone(), until });
         self.queue.push(until, Event::FaultEnds { index });
+        if let FaultKind::Restore { node } = kind {
+            self.copy_disk(index, self.at(node));
+            return Ok(());
+        }
+
         // The key is not the index: removing a fault from the plan must not change the others.
         let key = nanos(at) ^ ((kind.family() as u64) << 56);
         let number = mix(self.plan.seed, Purpose::Fault as u64, key);
@@ -81,7 +86,7 @@ impl<S: System> World<S> {
             FaultKind::Wipe { node } => {
                 let node = self.at(*node);
                 self.crash_until(node, until);
-                self.sites[node].wipe();
+                self.wipe_node(node);
             }
             FaultKind::Pause { node } => self.pause_node(self.at(*node)),
             FaultKind::Clog { from, to } => {
@@ -152,6 +157,7 @@ impl<S: System> World<S> {
         self.note_all(Kind::Fault, || TraceEvent::FaultEnds { index });
         match &kind {
             FaultKind::Pause { node } => self.resume_node(self.at(*node)),
+            FaultKind::Restore { .. } => self.restore_disk(index),
             FaultKind::Full { node } => self.sites[self.at(*node)].set_full(false),
             FaultKind::BrokenBound { node, .. } => self.sites[self.at(*node)].wall.break_bound(0),
             FaultKind::Isolate { .. }
@@ -241,6 +247,8 @@ impl<S: System> World<S> {
         // Crash the disk first: a storage that writes while it is dropped must have no effect.
         self.sites[node].end();
         self.nodes.slots[node] = None;
+        self.end_sessions(node);
+        self.restores.note_crash(node);
         self.stats.crashes += 1;
         self.stats.events += 1;
         self.note(Kind::Crash, node, || TraceEvent::Crashes);
@@ -268,7 +276,7 @@ impl<S: System> World<S> {
         self.queue.push(until, Event::Restart { node, epoch });
     }
 
-    fn crash_for(&mut self, node: usize, nanos: u64) {
+    pub(super) fn crash_for(&mut self, node: usize, nanos: u64) {
         self.crash_until(node, self.now.saturating_add(nanos));
     }
 

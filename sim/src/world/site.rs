@@ -7,6 +7,7 @@ use std::sync::atomic::AtomicU64;
 use parking_lot::Mutex;
 use quorate_core::{FetchId, Instant, Protocol, WriteId};
 
+use super::Guard;
 use crate::clock::{Clock, LocalClock};
 use crate::decision::{Delay, nanos, scale};
 use crate::disk::Disk;
@@ -21,6 +22,7 @@ pub(super) enum Event<P: Protocol, R> {
     Timer { node: usize, number: u32 },
     Synced { node: usize, epoch: u32 },
     Fetched { node: usize, epoch: u32, fetch: FetchId, query: P::Query },
+    Upkeep { node: usize, epoch: u32 },
     Restart { node: usize, epoch: u32 },
     Fault { index: usize },
     FaultEnds { index: usize },
@@ -79,6 +81,10 @@ pub(super) struct Site<P: Protocol, R> {
     pub(super) held: Option<P::Delivery>,
     /// The last known badge of the node.
     pub(super) badge: Badge,
+    /// `None` while the node is down, or if it makes no claims about its disk.
+    pub(super) guard: Option<Guard>,
+    /// Whether an operator has accepted an old copy of the disk, and no start has recorded that.
+    pub(super) accepts_loss: bool,
     pub(super) chance: Chance,
 }
 
@@ -153,6 +159,8 @@ impl<P: Protocol, R> Site<P, R> {
             is_spoiled: false,
             held: None,
             badge: Badge::default(),
+            guard: None,
+            accepts_loss: false,
             chance: Chance {
                 power_cut: about(Purpose::PowerCut),
                 sync: about(Purpose::Sync),
@@ -176,8 +184,14 @@ impl<P: Protocol, R> Site<P, R> {
         self.timer = Timer { number: self.timer.number + 1, ..Timer::default() };
         self.sync = Sync::default();
         self.held = None;
+        self.guard = None;
         self.badge = Badge::default();
         self.waiting.clear();
+    }
+
+    /// Returns whether the node knows that its disk is an old copy, and therefore takes no part.
+    pub(super) fn is_old_copy_refused(&self) -> bool {
+        self.guard.as_ref().is_some_and(|guard| guard.witness.rollback().is_some())
     }
 
     /// Fills the disk, or frees its space again.

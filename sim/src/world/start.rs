@@ -1,5 +1,7 @@
 //! Starts nodes, for the first time and after crashes.
 
+use parking_lot::Mutex;
+
 use super::site::Event;
 use super::{Kind, World};
 use crate::decision::nanos;
@@ -34,6 +36,7 @@ impl<S: System> World<S> {
         let incarnation = u64::from(site.epoch) + 1;
         let now = site.clock.local(self.now);
         let tuning_number = crate::mix(self.plan.seed, Purpose::Tuning as u64, 0);
+        let guard = Mutex::default();
         let boot = Boot {
             id,
             ids: &self.nodes.ids,
@@ -45,6 +48,8 @@ impl<S: System> World<S> {
             clock: &site.wall,
             disk: &site.disk,
             log: &site.log,
+            accepts_loss: site.accepts_loss,
+            guard: &guard,
         };
         self.stats.boots += 1;
         let strikes = site.disk.count_strikes();
@@ -78,6 +83,9 @@ impl<S: System> World<S> {
         let live = Node { id, core, storage, application, now, incarnation };
         self.laws.iter_mut().for_each(|law| law.booted(&live));
         self.nodes.slots[node] = Some(live);
+        if let Some(guard) = guard.into_inner() {
+            self.start_guard(node, guard)?;
+        }
         self.settle(node)
     }
 }

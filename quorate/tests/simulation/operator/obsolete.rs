@@ -8,7 +8,7 @@ use quorate::{Config, NodeId, StopError, simulated};
 
 use super::super::SEEDS;
 use super::super::cluster::SameStates;
-use super::{OURS, Operator, Outcome, open};
+use super::{OURS, Operator, Outcome, open_log};
 
 #[test]
 fn the_former_directory_of_a_node_loses_no_write() {
@@ -79,7 +79,7 @@ impl Operator {
         self.empty(second)?;
         let config = Config::new(first, "", [(first, first)]);
         let records = simulated::restore(&config, &backup, self.random.next_u64())?;
-        let storage = open(self.world.disk(first), 0)?;
+        let storage = open_log(self.world.disk(first), 0)?;
         for (write, record) in (1..).map(WriteId).zip(records) {
             storage.append(write, record)?;
         }
