@@ -30,9 +30,15 @@ pub trait Witness: Debug + Send + Sync {
     fn recall(&self, peer: NodeId) -> Vec<Claim>;
 
     /// Compares a claim that `peer` remembers with the own directory, and notes a rollback if the
-    /// directory falls short of it. Returns whether the claim is about this directory, even if the
-    /// directory fails it.
-    fn check(&self, peer: NodeId, recalled: Claim) -> bool;
+    /// directory falls short of it.
+    fn check(&self, peer: NodeId, recalled: Claim) -> Verdict;
+
+    /// Returns the id of the own directory, and those of all remembered ones.
+    fn known_directories(&self) -> Vec<u64>;
+
+    /// Notes that `peer` has taken part with a copy that is older than the remembered claim. If
+    /// this node `is_alone`, it may have the only copy of the first history, and stands back too.
+    fn note_fork(&self, peer: NodeId, is_alone: bool);
 
     /// Notes that messages of the protocol may pass between this node and a peer.
     fn note_session(&self);
@@ -53,21 +59,45 @@ pub struct Claim {
     pub timeline: u64,
     /// The number of starts of the directory.
     pub run: u64,
-    /// Drawn at random for each start, because a copy repeats the numbers of runs.
+    /// Differs for each start, because a copy repeats the numbers of runs.
     pub run_id: u64,
     /// The synced end of each log, or 0 for a log that the directory lacks.
     pub positions: [u64; Self::LOGS_MAX],
 }
 
-/// The finding that a directory lacks a state which it has claimed.
+/// The result of the check of one claim.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+#[expect(clippy::exhaustive_enums, reason = "a transport must handle each case")]
+pub enum Verdict {
+    /// The claim is about another directory.
+    OtherDirectory,
+    /// The directory has all that the claim states.
+    Confirmed,
+    /// The directory lacks the claimed state.
+    FallsShort,
+}
+
+/// The finding that a directory lacks a state which it has claimed. The node takes no part.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 #[expect(clippy::exhaustive_structs, reason = "a further field needs a new format")]
 pub struct Rollback {
-    /// The peer that remembers the claim.
-    pub witness: NodeId,
-    /// Whether the node has written records in contact with peers before the finding. The cluster
-    /// may then have two histories.
-    pub has_taken_part: bool,
+    /// The node at whose connection it was found.
+    pub peer: NodeId,
+    /// Which of the two directories has gone back, and with what consequence.
+    pub kind: RollbackKind,
+}
+
+/// The kinds of a [`Rollback`].
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+#[expect(clippy::exhaustive_enums, reason = "a further kind needs a new format")]
+pub enum RollbackKind {
+    /// The own directory is an old copy, which was found before it took part.
+    OldCopy,
+    /// The own directory is an old copy, and has written records in contact with other nodes. The
+    /// cluster may have two histories.
+    Forked,
+    /// The peer reports `Forked`. The own directory is intact, and has the first history.
+    PeerForked,
 }
 
 impl Claim {

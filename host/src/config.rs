@@ -45,6 +45,9 @@ pub struct Config {
     /// Each typed handle sets this itself.
     #[doc(hidden)]
     pub on_rollback: OnRollback,
+    /// The remedy for a node that stands back after a fork. `None` if the core handles forks.
+    #[doc(hidden)]
+    pub fork_remedy: Option<&'static str>,
     /// The files for mutual TLS. Without them, anyone who reaches the port can act as a peer.
     /// Default: none.
     #[cfg(feature = "tls")]
@@ -68,6 +71,7 @@ impl Config {
             max_requests: 1024,
             accept_lost_records: false,
             on_rollback: OnRollback::Ignore,
+            fork_remedy: None,
             #[cfg(feature = "tls")]
             tls: None,
         }

@@ -5,7 +5,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use quorate_core::{Storage as _, Wire};
-use quorate_wal::data_dir::{Contents, DataDir, OnRollback, RunConfig, Upkeep};
+use quorate_wal::data_dir::{Contents, DataDir, RunConfig, Upkeep};
 use quorate_wal::{Directory, DirectoryLock, IoThread, OpenError, RecordStore, Wal};
 
 use crate::environment::{random, wall_millis};
@@ -47,6 +47,7 @@ impl OwnDirectory {
             _ => failed(config)(error),
         })?;
 
+        files.use_reserve();
         let is_new = !is_owned(config, &files, &owner)?;
         if is_new {
             files.set_owner(&owner).map_err(failed(config))?;
@@ -80,7 +81,7 @@ impl OwnDirectory {
 
         // The consent voids the claims, so the core must expect an old copy that was not found yet.
         let may_be_old_copy =
-            config.accept_lost_records && config.on_rollback != OnRollback::Ignore && !self.is_new;
+            config.accept_lost_records && config.on_rollback.refuses() && !self.is_new;
         if upkeep.run().has_lost_records() || may_be_old_copy {
             accept_loss(config, environment)?;
         }

@@ -182,6 +182,7 @@ impl Environment {
             connected,
             unreachable,
             warnings: warnings.into_values().collect(),
+            created_at: self.run().and_then(|run| run.created_at()),
             refused_connections: stats.refused,
             bad_frames: stats.bad_frames + self.undecodable_frames.load(Ordering::Relaxed),
         }
@@ -191,6 +192,15 @@ impl Environment {
         self.gate.peers.lock().run = Some(Arc::clone(run));
         if config.on_rollback != OnRollback::Ignore {
             self.tcp.set_witness(run.clone());
+        }
+        if let Some(remedy) = config.fork_remedy {
+            run.stand_back_after_forks(remedy);
+        }
+
+        #[cfg(feature = "tracing")]
+        if run.is_new() {
+            let path = std::path::absolute(&config.data).unwrap_or_else(|_| config.data.clone());
+            tracing::warn!(node = self.node.0, path = %path.display(), "started without data");
         }
     }
 

@@ -174,6 +174,10 @@ impl Gate for PeerGate {
         !rejects_this_node
     }
 
+    fn refuses_foreign_directories(&self) -> bool {
+        true
+    }
+
     fn dial_failed(&self, peer: NodeId, address: &str, cause: &dyn Display) {
         self.peers.lock().explain(peer, format_args!("cannot connect to {address}: {cause}"));
     }

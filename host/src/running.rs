@@ -6,6 +6,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::path::Path;
 use std::sync::Arc;
 use std::thread::{self, JoinHandle};
+use std::time::Duration;
 
 use quorate_core::{Instant, Protocol, Storage, Wire};
 use quorate_transport::tcp::Tcp;
@@ -153,6 +154,18 @@ where
         };
         let build = with_all_records(build);
         Self::launch(Launch { config, protocol: protocol.to_owned(), open, build }).await
+    }
+
+    /// Runs `command` on the thread of the node once a second, until the node stops.
+    #[doc(hidden)]
+    pub fn each_second(&self, command: fn(&mut P, &mut A)) {
+        self.spawn(|running| async move {
+            loop {
+                tokio::time::sleep(Duration::from_secs(1)).await;
+                // If the queue is full, the next second has another try.
+                _ = running.post(move |core, application, _| command(core, application));
+            }
+        });
     }
 
     async fn launch<O, B, S>(launch: Launch<O, B>) -> Result<Self, StartError>

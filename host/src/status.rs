@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::net::SocketAddr;
+use std::time::SystemTime;
 
 use quorate_core::NodeId;
 
@@ -20,6 +21,9 @@ pub struct Status {
     pub unreachable: BTreeMap<NodeId, String>,
     /// Problems that need an operator, such as a full disk or invalid certificates.
     pub warnings: Vec<String>,
+    /// When this node began with an empty directory. A recent time at all nodes means that they
+    /// have founded a new cluster, for example on a wrong path. `None` if it is not on record.
+    pub created_at: Option<SystemTime>,
     /// The connections that were refused, for example those of another cluster.
     pub refused_connections: u64,
     /// The frames that were corrupt, or no message of the protocol.

@@ -117,7 +117,7 @@ fn open_checked<S>(
     mut open: impl FnMut(&Config, &Environment) -> Result<Opened<S>, StartError>,
 ) -> Result<(Opened<S>, Upkeep), StartError> {
     let (opened, upkeep) = directory.open(config, environment, &mut open)?;
-    if directory.is_new || config.on_rollback == OnRollback::Ignore {
+    if directory.is_new || !config.on_rollback.refuses() {
         return Ok((opened, upkeep));
     }
     let can_rebuild = config.on_rollback == OnRollback::Rebuild;
@@ -140,7 +140,7 @@ async fn run_until_rebuild(
     let rebuild = async {
         match config.on_rollback {
             OnRollback::Rebuild => environment.tcp.until_rebuild(&Tokio).await,
-            OnRollback::Ignore | OnRollback::Refuse => future::pending().await,
+            OnRollback::Ignore | OnRollback::Merge | OnRollback::Refuse => future::pending().await,
         }
     };
     tokio::select! {
@@ -161,6 +161,9 @@ fn keep_up<R>(storage: &impl Storage<R>, environment: &Environment, path: &Path)
 
     environment.save_pins(path);
     environment.update_warnings();
+    if let Ok(Some(directory)) = DataDir::find(path) {
+        directory.keep_reserve();
+    }
 }
 
 async fn close<R>(storage: &impl Storage<R>) -> Result<(), StopError> {

@@ -333,8 +333,11 @@ impl<S: System + Send> Suite<S> {
             world.heal_core(&core)?;
         }
 
-        if !world.may_need_operator() {
-            self.wait_for_agreement(world)?;
+        if !world.may_need_operator()
+            && let Err(violation) = self.wait_for_agreement(world)
+            && !(violation.kind == ViolationKind::Progress && self.has_lost_quorum(world))
+        {
+            return Err(violation);
         }
         if world.may_have_forked() {
             return Ok(());
@@ -345,6 +348,13 @@ impl<S: System + Send> Suite<S> {
             }
         }
         Ok(())
+    }
+
+    /// Returns whether restores, which no budget limits, have left too few nodes that count.
+    fn has_lost_quorum(&self, world: &World<S>) -> bool {
+        let ids = world.nodes().ids();
+        let impaired = ids.iter().filter(|id| (self.is_impaired)(world, **id)).count();
+        world.has_restores() && impaired > (self.setting.spare)(ids.len())
     }
 
     /// Waits for progress, for the end of all operations, and for the agreement of the nodes.

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
-use quorate_core::witness::{Claim, Rollback, Witness};
+use quorate_core::witness::{Claim, Rollback, RollbackKind, Verdict, Witness};
 use quorate_core::{NodeId, Transport as _};
 use quorate_harness::wait_async::{ends, until};
 use quorate_transport::Tokio;
@@ -85,6 +85,22 @@ async fn a_rebuild_needs_a_peer_that_reaches_the_node_and_works_without_it() {
 }
 
 #[tokio::test]
+async fn a_fork_stops_only_a_witness_that_is_alone() {
+    let [alone, working, its_peer, unaware, copy] =
+        [1, 2, 3, 4, 5].map(|id| Node::new(id, 5).run());
+    *copy.state.rollback.lock() = Some(Rollback { peer: alone.id, kind: RollbackKind::Forked });
+    working.dial(&its_peer);
+    until(async || working.tcp.is_connected(its_peer.id)).await;
+
+    for (node, seen, stands_back) in [(alone, 9, true), (working, 9, false), (unaware, 5, false)] {
+        node.state.remember(copy.id, claim_at(5, seen));
+        node.dial(&copy);
+        until(async || node.state.failure.lock().contains("directory")).await;
+        assert_eq!(node.state.rollback().is_some(), stands_back, "{}", node.id);
+    }
+}
+
+#[tokio::test]
 async fn a_starting_node_reaches_no_gate() {
     let peer = Node::new(1, 0).run();
     let mut starting = Node::new(2, 5);
@@ -131,11 +147,22 @@ impl Witness for State {
         self.remembered.lock().get(&peer).copied().into_iter().collect()
     }
 
-    fn check(&self, peer: NodeId, recalled: Claim) -> bool {
-        if recalled.positions[0] > self.position.load(Ordering::SeqCst) {
-            *self.rollback.lock() = Some(Rollback { witness: peer, has_taken_part: false });
+    fn check(&self, peer: NodeId, recalled: Claim) -> Verdict {
+        if recalled.positions[0] <= self.position.load(Ordering::SeqCst) {
+            return Verdict::Confirmed;
         }
-        true
+        self.rollback.lock().get_or_insert(Rollback { peer, kind: RollbackKind::OldCopy });
+        Verdict::FallsShort
+    }
+
+    fn known_directories(&self) -> Vec<u64> {
+        vec![self.directory]
+    }
+
+    fn note_fork(&self, peer: NodeId, is_alone: bool) {
+        if is_alone {
+            *self.rollback.lock() = Some(Rollback { peer, kind: RollbackKind::PeerForked });
+        }
     }
 
     fn note_session(&self) {}

@@ -13,6 +13,7 @@
 mod history;
 mod history_file;
 mod inspection;
+mod reserve;
 mod run;
 mod set_aside;
 mod upkeep;
@@ -26,6 +27,7 @@ use quorate_core::{Disk, File as _};
 use crate::disk::Directory;
 use crate::log::create::create_temporary;
 use crate::reading::source::Source;
+use crate::recovery::LOCK;
 use crate::sync_mark::{DOUBT, MARK};
 
 pub use self::run::{OnRollback, Run, RunConfig};
@@ -112,6 +114,16 @@ impl<D: Disk> DataDir<D> {
     /// Takes the lock `name`. Fails with `WouldBlock` if another node holds it.
     pub fn lock(&self, name: &str) -> io::Result<D::Lock> {
         self.disk.lock(name)
+    }
+
+    /// Takes the lock of the log, for a tool that changes the directory of a stopped node.
+    pub fn lock_log(&self) -> io::Result<D::Lock> {
+        self.lock(LOCK).map_err(|error| match error.kind() {
+            io::ErrorKind::WouldBlock => {
+                io::Error::new(error.kind(), "its node runs: stop it first")
+            }
+            _ => error,
+        })
     }
 
     /// Returns whether the directory has a log, or has lost one.

@@ -3,8 +3,9 @@
 use std::fs;
 use std::io::ErrorKind;
 use std::path::Path;
+use std::time::{Duration, UNIX_EPOCH};
 
-use quorate_core::witness::{Claim, Rollback, Witness as _};
+use quorate_core::witness::{Claim, Rollback, RollbackKind, Verdict, Witness as _};
 use quorate_core::{Disk as _, NodeId, SplitMix64};
 use quorate_sim::{Disk, Op};
 use quorate_wal::data_dir::{Contents, DataDir, OnRollback, Run, RunConfig};
@@ -47,7 +48,7 @@ impl Node {
 
     /// Returns whether the directory falls short of a claim that `PEER` remembers.
     fn is_refused_by(&self, claim: Claim) -> bool {
-        assert!(self.run.check(PEER, claim), "the claim concerns this directory");
+        assert_ne!(self.run.check(PEER, claim), Verdict::OtherDirectory);
         self.run.rollback().is_some()
     }
 
@@ -122,6 +123,64 @@ fn a_claim_covers_each_synced_record_and_no_other() {
 }
 
 #[test]
+fn a_copy_that_has_taken_part_is_known_although_its_original_had_more_restarts() {
+    let start_at = |disk: &Disk, wall_millis| {
+        Node::start_with(disk, RunConfig { wall_millis, ..run_config(wall_millis) })
+    };
+    let take_part = |node: Node| {
+        node.run.note_session();
+        node.write(10).unwrap();
+        node.run.save().unwrap();
+    };
+    let disk = Disk::new();
+    take_part(start_at(&disk, 1));
+    let [idle_copy, active_copy] = [(); 2].map(|()| copy_of(&disk));
+    let [.., claim] = [2, 3, 4, 5].map(|millis| start_at(&disk, millis).claim());
+    take_part(start_at(&active_copy, 6));
+
+    for (copy, kind) in [(idle_copy, RollbackKind::OldCopy), (active_copy, RollbackKind::Forked)] {
+        let node = start_at(&copy, 7);
+        assert!(node.is_refused_by(claim));
+        assert_eq!(node.run.rollback(), Some(Rollback { peer: PEER, kind }));
+    }
+}
+
+#[test]
+fn a_witness_stands_back_after_a_fork_unless_it_has_continued_or_was_chosen() {
+    let disk = Disk::new();
+    let node = Node::start(&disk, 1);
+    node.run.remember(PEER, Claim::default());
+    node.run.save().unwrap();
+
+    let stands_back = |disk: &Disk, config, is_alone| {
+        let node = Node::start_with(disk, config);
+        node.run.stand_back_after_forks("choose a history");
+        node.run.note_fork(PEER, is_alone);
+        node.run.save().unwrap();
+        node.run.impairment().is_some_and(|warning| warning.ends_with("choose a history"))
+    };
+    let [returned, continued, chosen] = [(); 3].map(|()| copy_of(&disk));
+    assert!(stands_back(&returned, run_config(2), true));
+    assert!(stands_back(&returned, run_config(3), false), "a restart forgets nothing");
+    assert!(!stands_back(&continued, run_config(2), false));
+    assert!(!stands_back(&continued, run_config(3), true));
+    assert!(!stands_back(&chosen, RunConfig { accepts_loss: true, ..run_config(2) }, true));
+}
+
+#[test]
+fn only_a_start_on_empty_logs_sets_the_time_of_creation() {
+    let disk = Disk::new();
+    let start_at =
+        |wall_millis| Node::start_with(&disk, RunConfig { wall_millis, ..run_config(1) });
+    start_at(1000).write(10).unwrap();
+    assert_eq!(start_at(2000).run.created_at(), Some(UNIX_EPOCH + Duration::from_secs(1)));
+
+    // An older version has written no history.
+    disk.remove("HISTORY").unwrap();
+    assert_eq!(start_at(3000).run.created_at(), None);
+}
+
+#[test]
 fn a_rollback_stays_until_its_loss_is_accepted() {
     let disk = Disk::new();
     let node = Node::start(&disk, 1);
@@ -138,7 +197,7 @@ fn a_rollback_stays_until_its_loss_is_accepted() {
     copy.crash_losing_unsynced();
 
     let again = Node::start(&copy, 3);
-    assert_eq!(again.run.rollback(), Some(Rollback { witness: PEER, has_taken_part: true }));
+    assert_eq!(again.run.rollback(), Some(Rollback { peer: PEER, kind: RollbackKind::Forked }));
     assert!(again.run.impairment().unwrap().contains("acknowledged writes may be missing"));
     copy.crash_losing_unsynced();
 
@@ -170,7 +229,7 @@ fn a_copy_that_has_taken_part_knows_that_after_a_restart() {
 
         let again = Node::start(&copy, 4);
         assert!(again.is_refused_by(claim));
-        assert_eq!(again.run.rollback().unwrap().has_taken_part, copy_takes_part);
+        assert_eq!(again.run.rollback().unwrap().kind == RollbackKind::Forked, copy_takes_part);
     }
 }
 
@@ -209,7 +268,7 @@ fn a_new_log_answers_for_no_claim_about_the_former_one() {
     disk.remove(FIRST_SEGMENT).unwrap();
 
     let node = Node::start(&disk, 2);
-    assert!(!node.run.check(PEER, claim));
+    assert_eq!(node.run.check(PEER, claim), Verdict::OtherDirectory);
     assert_eq!(node.run.rollback(), None);
 }
 

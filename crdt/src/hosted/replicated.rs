@@ -51,7 +51,7 @@ impl Replicated {
     ///
     /// See [`StartError`]. Messages may have at most 3 MiB, and entries their default size.
     pub async fn start_with(
-        config: Config,
+        mut config: Config,
         tune: impl FnOnce(&mut crate::Config),
     ) -> Result<Self, StartError> {
         let defaults = crate::Config::new(config.node, config.peers.keys().copied());
@@ -63,6 +63,8 @@ impl Replicated {
         check_limit("max_entry_bytes", tuned.max_entry_bytes, defaults.max_entry_bytes)?;
         let crate::Config { node, members, peers, .. } = defaults;
         let settings = crate::Config { node, members, peers, ..tuned };
+
+        config.on_rollback = quorate_host::OnRollback::Merge;
         let running = Running::start(config, "crdt", |boot| Ok(Service::start(settings, boot)?));
         Ok(Self { running: running.await? })
     }

@@ -67,7 +67,8 @@ impl Machines for Guarded {
             open_log(boot.disk(), boot.seed())
         });
         let storage = storage.map_err(Refused::new)?;
-        claims::guard(boot, boot.disk(), vec![storage.records().wal().clone()], Remedy::Rebuild)?;
+        let logs = vec![storage.records().wal().clone()];
+        claims::guard(boot, boot.disk(), logs, Remedy::Rebuild)?.stand_back_after_forks("recover");
 
         let options = Options {
             limits: boot.tuning().map(draw_limits).unwrap_or_default(),

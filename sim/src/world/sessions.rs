@@ -4,13 +4,13 @@
 //! when two running nodes have checked what each remembers of the other. Two laws hold:
 //!
 //! - A node with an old copy of its disk gets no session with a peer that has seen a later state.
-//! - No other node is ever refused.
+//! - No other node is ever refused, unless an old copy has taken part.
 
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
-use quorate_core::witness::{Claim, Witness};
+use quorate_core::witness::{Claim, RollbackKind, Verdict, Witness};
 
 use super::restores::RESTORE_NANOS;
 use super::site::Event;
@@ -77,6 +77,7 @@ impl<S: System> World<S> {
         self.schedule_upkeep(node);
         for peer in self.reachable_peers(node) {
             self.check_memory(node, peer)?;
+            self.check_memory(peer, node)?;
         }
         Ok(())
     }
@@ -164,7 +165,11 @@ impl<S: System> World<S> {
         let peer_id = self.nodes.ids[peer];
         let was_refused = self.is_refused(node);
         for claim in other.recall(id) {
-            own.check(peer_id, claim);
+            let falls_short = own.check(peer_id, claim) == Verdict::FallsShort;
+            if falls_short && own.rollback().is_some_and(|it| it.kind == RollbackKind::Forked) {
+                let is_alone = !self.sessions.open.keys().any(|(from, _)| *from == peer);
+                other.note_fork(id, is_alone);
+            }
         }
 
         if !self.is_refused(node) {
@@ -176,7 +181,11 @@ impl<S: System> World<S> {
             }
             return Ok(());
         }
-        if !self.restores.victims.contains(&node) && !self.sites[node].is_spoiled {
+        let is_justified = match own.rollback().map(|rollback| rollback.kind) {
+            Some(RollbackKind::PeerForked) => self.may_have_forked(),
+            _ => self.restores.victims.contains(&node) || self.sites[node].is_spoiled,
+        };
+        if !is_justified {
             let why = format!("{peer_id} refuses {id}, whose disk has lost nothing");
             return Err(Broken::law("intact disks are accepted", why));
         }
@@ -193,7 +202,7 @@ impl<S: System> World<S> {
         let Some(rollback) = self.witness(node).and_then(|it| it.rollback()) else { return };
         let peers = self.reachable_peers(node);
         let healthy = peers.into_iter().filter(|peer| !self.is_refused(*peer)).count();
-        let can_rebuild = !rollback.has_taken_part && 2 * healthy > self.sites.len();
+        let can_rebuild = rollback.kind == RollbackKind::OldCopy && 2 * healthy > self.sites.len();
         if remedy == Remedy::Rebuild && !can_rebuild {
             return;
         }

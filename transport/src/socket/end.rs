@@ -39,10 +39,17 @@ pub(crate) enum End {
     TooMany(usize),
     #[error("one of the two nodes is still starting")]
     Starting,
-    #[error("this node takes no part, because its data directory has gone back")]
+    #[error("this node takes no part, because a data directory has gone back")]
     WentBack,
     #[error("its data directory is an old copy or a clone, and its status has the remedy")]
     PeerWentBack,
+    #[error("it may have acknowledged writes that this node lacks, and its status has the remedy")]
+    PeerKeepsFirstHistory,
+    #[error(
+        "the two data directories are from different clusters: correct the address, or start the \
+         node that most peers refuse on its own directory or an empty one"
+    )]
+    ForeignDirectory,
     #[error("the connection is no longer needed")]
     Replaced,
     #[error("this side has closed the connection")]
@@ -70,7 +77,7 @@ impl End {
             #[cfg(any(feature = "tls", feature = "rustls-0_23-no-provider"))]
             Self::Identity(_) => true,
             Self::Tls(_) | Self::Refused(_) | Self::Hello(_) => true,
-            Self::NoHello | Self::TooMany(_) | Self::PeerWentBack => true,
+            Self::NoHello | Self::TooMany(_) | Self::PeerWentBack | Self::ForeignDirectory => true,
             _ => false,
         }
     }

@@ -19,7 +19,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures::future::select;
-use quorate_core::witness::Witness;
+use quorate_core::witness::{RollbackKind, Verdict, Witness};
 use quorate_core::{Instant, NodeId, Runtime};
 
 use self::message::{Answer, Recall};
@@ -142,24 +142,37 @@ impl Shared {
         let node = handshake.greeting.hello.node;
         let limit = self.config.handshake_timeout;
 
-        let recall = Message::Recall(self.recall(&*witness, node));
-        let reply = socket.exchange(runtime, limit, recall.to_frame()).await?;
+        let recall = self.recall(&*witness, node);
+        let frame = Message::Recall(recall.clone()).to_frame();
+        let reply = socket.exchange(runtime, limit, frame).await?;
         let Some(Message::Recall(theirs)) = Message::from_frame(reply) else {
             return Err(HelloError::NotHello.into());
         };
-        self.check_recall(&*witness, &theirs, handshake, runtime.now());
+        if recall.is_foreign_to(&theirs) {
+            return Err(End::ForeignDirectory);
+        }
+        let verdict = self.check_recall(&*witness, &theirs, handshake, runtime.now());
 
-        let own = self.own_answer(&*witness, handshake);
+        let own = match self.own_answer(&*witness, handshake) {
+            // This peer has seen nothing that the copy lacks, so it has no first history to keep.
+            Answer::Forked if verdict != Verdict::FallsShort => Answer::WentBack,
+            answer => answer,
+        };
         let reply = socket.exchange(runtime, limit, Message::Answer(own).to_frame()).await?;
         let Some(Message::Answer(theirs)) = Message::from_frame(reply) else {
             return Err(HelloError::NotHello.into());
         };
+        // A caller may be a clone or a former member, which must not stop this node.
+        if theirs == Answer::Forked && handshake.is_dialed {
+            self.note_fork(&*witness, node);
+        }
         own.own_outcome()?;
 
         match theirs {
             Answer::Ready => Ok(Some(witness)),
             Answer::Starting => Err(End::Starting),
-            Answer::WentBack => {
+            Answer::KeepsFirstHistory => Err(End::PeerKeepsFirstHistory),
+            Answer::WentBack | Answer::Forked => {
                 // The caller may be a clone. Dial the member, to see which process has its address.
                 let member = self.peers.read().get(&node).cloned();
                 if let Some(member) = member
@@ -187,7 +200,22 @@ impl Shared {
             Evidence::Leader(leader) => leader.is_some_and(|leader| leader != node),
         };
         let works_without = has_working_cluster && witness.rollback().is_none();
-        Recall { claims: witness.recall(node), is_connected, works_without }
+
+        let mut directories = Vec::new();
+        if self.gate.as_ref().is_some_and(|gate| gate.refuses_foreign_directories()) {
+            directories = witness.known_directories();
+            directories.truncate(u8::MAX.into());
+        }
+        Recall { claims: witness.recall(node), is_connected, works_without, directories }
+    }
+
+    fn note_fork(&self, witness: &dyn Witness, node: NodeId) {
+        let had_rollback = witness.rollback().is_some();
+        let is_alone = !self.peers.read().values().any(|peer| peer.is_connected());
+        witness.note_fork(node, is_alone);
+        if !had_rollback && witness.rollback().is_some() {
+            self.end_sessions();
+        }
     }
 
     fn check_recall(
@@ -196,21 +224,20 @@ impl Shared {
         recall: &Recall,
         handshake: Handshake<'_>,
         now: Instant,
-    ) {
+    ) -> Verdict {
         let node = handshake.greeting.hello.node;
         let had_gone_back = witness.rollback().is_some();
-        let mut knows_directory = false;
-        for claim in &recall.claims {
-            knows_directory |= witness.check(node, *claim);
-        }
+        let mut verdicts = recall.claims.iter().map(|claim| witness.check(node, *claim));
+        let about_own = verdicts.find(|verdict| *verdict != Verdict::OtherDirectory);
+        // A node of another cluster has no say about a rebuild.
+        let Some(verdict) = about_own else { return Verdict::OtherDirectory };
         if !had_gone_back && witness.rollback().is_some() {
             self.end_sessions();
         }
 
-        // A node of another cluster has no say about a rebuild.
         let mut claims = self.claims.lock();
-        if !knows_directory || claims.reports.len() >= REPORTS_MAX {
-            return;
+        if claims.reports.len() >= REPORTS_MAX {
+            return verdict;
         }
         let report = claims.reports.entry(node).or_default();
         report.is_connected_until = recall.is_connected.then_some(now + REPORT_LIFETIME);
@@ -220,17 +247,18 @@ impl Shared {
             // The peer has dialed the address of the member, and has reached this process.
             report.vouches_until = Some(now + REPORT_LIFETIME);
         }
+        verdict
     }
 
     fn own_answer(&self, witness: &dyn Witness, handshake: Handshake<'_>) -> Answer {
         // If the sessions were ended since the hellos, the own hello may be stale.
         let is_outdated = self.round.load(Ordering::SeqCst) != handshake.round;
-        if witness.rollback().is_some() {
-            Answer::WentBack
-        } else if is_outdated || self.claims.lock().is_starting {
-            Answer::Starting
-        } else {
-            Answer::Ready
+        match witness.rollback().map(|rollback| rollback.kind) {
+            Some(RollbackKind::OldCopy) => Answer::WentBack,
+            Some(RollbackKind::Forked) => Answer::Forked,
+            Some(RollbackKind::PeerForked) => Answer::KeepsFirstHistory,
+            None if is_outdated || self.claims.lock().is_starting => Answer::Starting,
+            None => Answer::Ready,
         }
     }
 
@@ -250,7 +278,7 @@ impl Shared {
     /// After a node has taken part with an old copy, only an operator can choose the history.
     fn awaits_rebuild(&self) -> bool {
         let witness = self.claims.lock().witness.clone();
-        witness.and_then(|it| it.rollback()).is_some_and(|rollback| !rollback.has_taken_part)
+        witness.and_then(|it| it.rollback()).is_some_and(|it| it.kind == RollbackKind::OldCopy)
     }
 
     fn is_rebuild_allowed(&self, now: Instant) -> bool {
@@ -274,7 +302,7 @@ impl Answer {
         match self {
             Self::Ready => Ok(()),
             Self::Starting => Err(End::Starting),
-            Self::WentBack => Err(End::WentBack),
+            Self::WentBack | Self::Forked | Self::KeepsFirstHistory => Err(End::WentBack),
         }
     }
 }

@@ -24,6 +24,13 @@ pub trait Gate: Debug + Send + Sync + 'static {
     /// Handles the report that a dial has not reached `peer` at `address`.
     fn dial_failed(&self, peer: NodeId, address: &str, cause: &dyn Display);
 
+    /// Returns whether the transport must tell clusters apart by the directories that their nodes
+    /// have met, because the credentials have no random identity.
+    #[doc(hidden)]
+    fn refuses_foreign_directories(&self) -> bool {
+        false
+    }
+
     /// Handles the report that `peer` runs at `address` with an old copy of its data directory.
     #[doc(hidden)]
     fn peer_went_back(&self, peer: NodeId, address: &str, cause: &dyn Display) {

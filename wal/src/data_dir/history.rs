@@ -11,6 +11,7 @@
 //! after writes and after up to [`RUNS_MAX`] restarts, whereas it would soon pass a check of the
 //! position alone.
 
+use std::cmp::Ordering;
 use std::collections::VecDeque;
 
 use quorate_core::witness::Claim;
@@ -93,12 +94,23 @@ impl History {
         reaches(reached, claim.positions)
     }
 
-    /// Returns whether the own run with the number `run` has certainly begun after this directory
-    /// was copied, given that the directory fails `claim`.
+    /// Returns whether the own run with the number `run` has begun after this directory was copied,
+    /// given that the directory fails `claim`.
     pub(super) fn is_run_of_copy(&self, run: u64, claim: Claim) -> bool {
-        let has_other_id = |own: &Claim| own.run == run && own.run_id != claim.run_id;
-        run > claim.run || (run == claim.run && self.runs.iter().any(has_other_id))
+        let Some(own) = self.runs.iter().find(|own| own.run == run) else { return false };
+        match run.cmp(&claim.run) {
+            Ordering::Greater => true,
+            Ordering::Equal => own.run_id != claim.run_id,
+            // A run that both directories have has begun before the claimed one. With a wrong
+            // clock, the copy is still refused: this only decides whether it needs an operator.
+            Ordering::Less => own.run_id >> RANDOM_BITS > claim.run_id >> RANDOM_BITS,
+        }
     }
+}
+
+/// Returns the id of a run, which has the time of its start above some random bits.
+pub(super) const fn run_id(wall_millis: u64, random: u64) -> u64 {
+    (wall_millis << RANDOM_BITS) | (random % (1 << RANDOM_BITS))
 }
 
 /// Returns whether each log is at least at its `target`.
@@ -108,6 +120,9 @@ pub(super) fn reaches(positions: Positions, target: Positions) -> bool {
 
 /// The number of runs that a directory remembers.
 pub(super) const RUNS_MAX: u64 = 1024;
+
+/// The other 42 bits of the id of a run hold the milliseconds until the year 2109.
+const RANDOM_BITS: u32 = 22;
 
 #[cfg(test)]
 mod model;

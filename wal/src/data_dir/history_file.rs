@@ -11,9 +11,11 @@
 //! slot    "QRTRUN1\n" | claim at the start of the run | u32 0 | u32 crc
 //! notes   "QRTNOT1\n" | u32 length of the rest before the crc | u64 sequence | u64 directory
 //!         | u64 timeline | two u64 own positions
-//!         | u8 rollback: 0 none, 1 found, 2 found after taking part
-//!         | u64 its witness | u64 greatest timeline of peers | u64 commit index | u64 commit term
-//!         | u64 last active run | u16 count | u64 peer and claim, .. | u32 crc
+//!         | u8 rollback: 0 none, 1 found, 2 found after taking part, 3 the same at a peer
+//!         | u64 its peer | u64 greatest timeline of peers | u64 commit index | u64 commit term
+//!         | u64 last active run | u64 creation of the logs in ms since 1970, or 0
+//!         | u16 count | memory, .. | u32 crc
+//! memory  u64 peer | claim | u8 1 if a fork of that peer is settled
 //! ```
 //!
 //! Integers are little-endian. A crc starts at 0, and covers all earlier bytes of its slot or
@@ -22,7 +24,7 @@
 use std::io;
 
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
-use quorate_core::witness::{Claim, Rollback};
+use quorate_core::witness::{Claim, Rollback, RollbackKind};
 use quorate_core::{DecodeError, Disk, File, NodeId, Wire};
 
 use super::DataDir;
@@ -62,8 +64,19 @@ pub(super) struct Notes {
     pub(super) commit_term: u64,
     /// The number of the last run that has written while it had met a peer, or 0.
     pub(super) active_run: u64,
+    /// When the logs were empty, since 1970. 0 if an older version has created them.
+    pub(super) created_millis: u64,
     /// The claims of peers, the most recent one last.
-    pub(super) claims: Vec<(NodeId, Claim)>,
+    pub(super) claims: Vec<Memory>,
+}
+
+/// The last claim of one directory of a peer.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(super) struct Memory {
+    pub(super) peer: NodeId,
+    pub(super) claim: Claim,
+    /// Whether this node continues even if an older copy of that directory has taken part.
+    pub(super) is_fork_settled: bool,
 }
 
 impl Stored {
@@ -91,8 +104,12 @@ impl Stored {
         let has_later_timeline =
             self.runs.iter().any(|run| run.directory == id && run.timeline > self.notes.timeline);
         if accepts_loss || has_later_timeline {
-            let Notes { recalled_timeline, claims, .. } = self.notes.clone();
-            return Notes { recalled_timeline, claims, ..Notes::default() };
+            let Notes { recalled_timeline, created_millis, mut claims, .. } = self.notes.clone();
+            for memory in &mut claims {
+                // The operator has chosen the history of this directory.
+                memory.is_fork_settled = true;
+            }
+            return Notes { recalled_timeline, created_millis, claims, ..Notes::default() };
         }
         self.notes.clone()
     }
@@ -190,21 +207,24 @@ impl Wire for Notes {
         for position in self.positions {
             out.put_u64_le(position);
         }
-        out.put_u8(match self.rollback {
+        out.put_u8(match self.rollback.map(|rollback| rollback.kind) {
             None => 0,
-            Some(Rollback { has_taken_part: false, .. }) => 1,
-            Some(Rollback { has_taken_part: true, .. }) => 2,
+            Some(RollbackKind::OldCopy) => 1,
+            Some(RollbackKind::Forked) => 2,
+            Some(RollbackKind::PeerForked) => 3,
         });
-        out.put_u64_le(self.rollback.map_or(0, |rollback| rollback.witness.0));
+        out.put_u64_le(self.rollback.map_or(0, |rollback| rollback.peer.0));
         out.put_u64_le(self.recalled_timeline);
         out.put_u64_le(self.commit_index);
         out.put_u64_le(self.commit_term);
         out.put_u64_le(self.active_run);
+        out.put_u64_le(self.created_millis);
 
         out.put_u16_le(u16::try_from(self.claims.len()).expect("there are at most `CLAIMS_MAX`"));
-        for (peer, claim) in &self.claims {
+        for Memory { peer, claim, is_fork_settled } in &self.claims {
             out.put_u64_le(peer.0);
             claim.encode(out);
+            out.put_u8((*is_fork_settled).into());
         }
     }
 
@@ -212,23 +232,31 @@ impl Wire for Notes {
         let directory = input.try_get_u64_le()?;
         let timeline = input.try_get_u64_le()?;
         let positions = [input.try_get_u64_le()?, input.try_get_u64_le()?];
-        let kind = input.try_get_u8()?;
-        let witness = NodeId(input.try_get_u64_le()?);
+        let kind = match input.try_get_u8()? {
+            0 => None,
+            1 => Some(RollbackKind::OldCopy),
+            3 => Some(RollbackKind::PeerForked),
+            // An unknown kind must also wait for an operator.
+            _ => Some(RollbackKind::Forked),
+        };
+        let peer = NodeId(input.try_get_u64_le()?);
         let mut notes = Self {
             directory,
             timeline,
             positions,
-            rollback: (kind > 0).then_some(Rollback { witness, has_taken_part: kind > 1 }),
+            rollback: kind.map(|kind| Rollback { peer, kind }),
             recalled_timeline: input.try_get_u64_le()?,
             commit_index: input.try_get_u64_le()?,
             commit_term: input.try_get_u64_le()?,
             active_run: input.try_get_u64_le()?,
+            created_millis: input.try_get_u64_le()?,
             claims: Vec::new(),
         };
 
         for _ in 0..usize::from(input.try_get_u16_le()?).min(CLAIMS_MAX) {
             let peer = NodeId(input.try_get_u64_le()?);
-            notes.claims.push((peer, Claim::decode(input)?));
+            let claim = Claim::decode(input)?;
+            notes.claims.push(Memory { peer, claim, is_fork_settled: input.try_get_u8()? != 0 });
         }
         Ok(notes)
     }
@@ -237,7 +265,7 @@ impl Wire for Notes {
 pub(super) const HISTORY: &str = "HISTORY";
 
 /// So many claims fit into the notes.
-pub(super) const CLAIMS_MAX: usize = 288;
+pub(super) const CLAIMS_MAX: usize = 280;
 
 const SLOT_MAGIC: &[u8] = b"QRTRUN1\n";
 const NOTES_MAGIC: &[u8] = b"QRTNOT1\n";
@@ -252,6 +280,7 @@ mod tests {
     use super::*;
 
     const CLAIM: Claim = Claim { directory: 1, timeline: 2, run: 3, run_id: 4, positions: [5, 6] };
+    const MEMORY: Memory = Memory { peer: NodeId(14), claim: CLAIM, is_fork_settled: true };
 
     #[test]
     fn slots_and_notes_keep_their_bytes() {
@@ -266,21 +295,23 @@ mod tests {
             directory: 8,
             timeline: 9,
             positions: [20, 21],
-            rollback: Some(Rollback { witness: NodeId(10), has_taken_part: true }),
+            rollback: Some(Rollback { peer: NodeId(10), kind: RollbackKind::Forked }),
             recalled_timeline: 11,
             commit_index: 12,
             commit_term: 13,
             active_run: 15,
-            claims: vec![(NodeId(14), CLAIM)],
+            created_millis: 16,
+            claims: vec![MEMORY],
         };
         let parts = [
-            &b"QRTNOT1\n\x8b\0\0\0"[..],
+            &b"QRTNOT1\n\x94\0\0\0"[..],
             &[7, 8, 9, 20, 21].map(u64::to_le_bytes).concat(),
             &[2],
-            &[10, 11, 12, 13, 15].map(u64::to_le_bytes).concat(),
+            &[10, 11, 12, 13, 15, 16].map(u64::to_le_bytes).concat(),
             &[1, 0],
             &14_u64.to_le_bytes(),
             &claim,
+            &[1],
         ];
         let stored = with_crc(parts.concat());
         assert_eq!(encode_notes(7, &notes), stored);
@@ -289,7 +320,7 @@ mod tests {
 
     #[test]
     fn the_most_claims_fit_and_no_flipped_bit_is_read() {
-        let full = Notes { claims: vec![(NodeId(1), CLAIM); CLAIMS_MAX], ..Notes::default() };
+        let full = Notes { claims: vec![MEMORY; CLAIMS_MAX], ..Notes::default() };
         assert!(encode_notes(1, &full).len() <= NOTES_BYTES);
         assert_eq!(SLOTS_BYTES as u64, RUNS_MAX * SLOT_BYTES as u64);
 

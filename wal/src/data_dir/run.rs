@@ -1,15 +1,19 @@
-//! One start of a node on its directory: its claims, and its memory of the claims of peers.
+//! One start of a node on its directory: its place in the history, and its problems.
+
+mod claims;
 
 use std::fmt;
 use std::io;
+use std::sync::OnceLock;
+use std::time::{Duration, SystemTime};
 
 use parking_lot::{Condvar, Mutex};
-use quorate_core::witness::{Claim, Rollback, Witness};
-use quorate_core::{Disk, NodeId, SplitMix64};
+use quorate_core::witness::Claim;
+use quorate_core::{Disk, SplitMix64};
 
 use super::DataDir;
-use super::history::{History, Positions, Start, reaches};
-use super::history_file::{CLAIMS_MAX, HistoryFile, Notes, Stored};
+use super::history::{History, Positions, Start, reaches, run_id};
+use super::history_file::{HistoryFile, Notes, Stored};
 use super::inspection::{Findings, Inspection};
 use crate::disk::Directory;
 use crate::log::Wal;
@@ -25,6 +29,8 @@ pub struct Run<D: Disk = Directory> {
     config: RunConfig,
     history: History,
     has_lost_records: bool,
+    is_new: bool,
+    fork_remedy: OnceLock<&'static str>,
     /// Never locked during I/O, because the task of the sockets takes this lock.
     pub(super) state: Mutex<State<D>>,
     /// Wakes the upkeep when the notes have changed, and when the run ends.
@@ -54,9 +60,11 @@ pub struct RunConfig {
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 #[expect(clippy::exhaustive_enums, reason = "a start must handle each case")]
 pub enum OnRollback {
-    /// The protocol repairs that by itself, so the node makes no claims.
+    /// The node makes no claims, so nothing is found.
     #[default]
     Ignore,
+    /// The protocol repairs an old copy by itself. Claims only tell the peers its directory.
+    Merge,
     /// The node takes no part until an operator accepts the loss.
     Refuse,
     /// The node takes no part. Once the others work without it, it sets its files aside.
@@ -89,6 +97,14 @@ struct Files<D: Disk> {
     is_closed: bool,
 }
 
+impl OnRollback {
+    /// Returns whether an old copy is kept from taking part.
+    #[must_use]
+    pub const fn refuses(self) -> bool {
+        matches!(self, Self::Refuse | Self::Rebuild)
+    }
+}
+
 impl<D: Disk> Run<D> {
     /// Reads the history of `directory`, whose open `logs` have no new records yet. Changes
     /// nothing, so the start may still fail.
@@ -115,7 +131,7 @@ impl<D: Disk> Run<D> {
         let above_peers = notes.recalled_timeline.saturating_add(1).max(config.wall_millis);
         let start = Start {
             directory: id,
-            run_id: config.run_id,
+            run_id: run_id(config.wall_millis, config.run_id),
             positions: positions_of(&logs),
             new_timeline: voids_claims.then_some(above_peers),
         };
@@ -124,6 +140,11 @@ impl<D: Disk> Run<D> {
         notes.directory = id;
         notes.timeline = history.current().timeline;
         notes.positions = start.positions;
+
+        let is_new = history.current().run == 1 && are_new(&logs);
+        if is_new {
+            notes.created_millis = config.wall_millis;
+        }
 
         let state = State {
             logs,
@@ -147,6 +168,8 @@ impl<D: Disk> Run<D> {
             config,
             history,
             has_lost_records,
+            is_new,
+            fork_remedy: OnceLock::new(),
             state: Mutex::new(state),
             changed: Condvar::new(),
             files: Mutex::new(files),
@@ -198,6 +221,19 @@ impl<D: Disk> Run<D> {
     /// Returns whether a log ends before a position that the directory itself has noted.
     pub const fn has_lost_records(&self) -> bool {
         self.has_lost_records
+    }
+
+    /// Returns whether this is the first run, and has begun with empty logs.
+    pub const fn is_new(&self) -> bool {
+        self.is_new
+    }
+
+    /// Returns the start of the run that has begun with empty logs, if that is on record.
+    pub fn created_at(&self) -> Option<SystemTime> {
+        match self.state.lock().notes.created_millis {
+            0 => None,
+            millis => SystemTime::UNIX_EPOCH.checked_add(Duration::from_millis(millis)),
+        }
     }
 
     /// Returns why the node takes no part, with the remedy.
@@ -290,80 +326,6 @@ impl<D: Disk> Run<D> {
             self.changed.notify_one();
         }
     }
-
-    fn describe(&self, Rollback { witness, has_taken_part }: Rollback) -> String {
-        let remedy = if has_taken_part {
-            "It has run with these files, so acknowledged writes may be missing: copy the \
-             directories of both nodes before you choose one history. Then"
-        } else if self.config.on_rollback == OnRollback::Rebuild {
-            "It is rebuilt once the other nodes work without it. If they cannot,"
-        } else {
-            "If its newer directory is lost,"
-        };
-        format!(
-            "the data directory is an old copy or a clone: {witness} has seen a later state, so \
-             this node takes no part. {remedy} {}",
-            self.config.last_resort
-        )
-    }
-}
-
-impl<D: Disk> Witness for Run<D> {
-    fn claim(&self) -> Option<Claim> {
-        let state = self.state.lock();
-        if !state.is_recorded {
-            return None;
-        }
-        Some(Claim { positions: positions_of(&state.logs), ..self.history.current() })
-    }
-
-    fn remember(&self, peer: NodeId, claim: Claim) {
-        let mut state = self.state.lock();
-        self.mark_dirty(&mut state);
-        let claims = &mut state.notes.claims;
-        claims.retain(|(node, former)| *node != peer || former.directory != claim.directory);
-
-        // The peer may have started on a wrong path, so its former directory stays known.
-        let mut of_peer = (0..claims.len()).rev().filter(|at| claims[*at].0 == peer);
-        if let Some(oldest) = of_peer.nth(DIRECTORIES_MAX - 1) {
-            claims.remove(oldest);
-        } else if claims.len() >= CLAIMS_MAX {
-            claims.remove(0);
-        }
-        claims.push((peer, claim));
-    }
-
-    fn recall(&self, peer: NodeId) -> Vec<Claim> {
-        let state = self.state.lock();
-        let of_peer = state.notes.claims.iter().filter(|(node, _)| *node == peer);
-        of_peer.map(|(_, claim)| *claim).collect()
-    }
-
-    fn check(&self, peer: NodeId, recalled: Claim) -> bool {
-        let mut state = self.state.lock();
-        if recalled.directory != self.history.current().directory || state.logs.is_empty() {
-            return false;
-        }
-        let synced = positions_of(&state.logs);
-        if self.history.confirms(recalled, synced) {
-            return true;
-        }
-
-        let has_taken_part =
-            self.is_active(&state) || self.history.is_run_of_copy(state.notes.active_run, recalled);
-        state.notes.rollback.get_or_insert(Rollback { witness: peer, has_taken_part });
-        state.notes.recalled_timeline = state.notes.recalled_timeline.max(recalled.timeline);
-        self.mark_dirty(&mut state);
-        true
-    }
-
-    fn note_session(&self) {
-        self.state.lock().has_had_session = true;
-    }
-
-    fn rollback(&self) -> Option<Rollback> {
-        self.state.lock().notes.rollback
-    }
 }
 
 impl<D: Disk> fmt::Debug for Run<D> {
@@ -380,6 +342,10 @@ fn positions_of<D: Disk>(logs: &[Wal<D>]) -> Positions {
     positions
 }
 
+fn are_new<D: Disk>(logs: &[Wal<D>]) -> bool {
+    !logs.is_empty() && logs.iter().all(|log| log.next_index().0 <= 1)
+}
+
 fn has_doubt<D: Disk>(logs: &[Wal<D>]) -> io::Result<bool> {
     for log in logs {
         if log.shared().disk.list()?.iter().any(|name| name == DOUBT) {
@@ -388,6 +354,3 @@ fn has_doubt<D: Disk>(logs: &[Wal<D>]) -> io::Result<bool> {
     }
     Ok(false)
 }
-
-/// The number of directories that a node remembers of each peer.
-const DIRECTORIES_MAX: usize = 3;

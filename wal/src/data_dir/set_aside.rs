@@ -14,6 +14,7 @@ use quorate_core::Disk as _;
 
 use super::DataDir;
 use super::history_file::HISTORY;
+use super::reserve::RESERVE;
 use crate::disk::Directory;
 use crate::format::name::Name;
 use crate::recovery::LOCK;
@@ -28,7 +29,7 @@ impl DataDir {
 
         let entries: Vec<_> = fs::read_dir(self.path())?.collect::<Result<_, _>>()?;
         for name in entries.iter().filter_map(|entry| entry.file_name().into_string().ok()) {
-            let stays = name == LOCK || name.starts_with(PREFIX);
+            let stays = name == LOCK || name == RESERVE || name.starts_with(PREFIX);
             if !stays && (belongs_to_log(&name) || is_data(&name)) {
                 fs::rename(self.path().join(&name), unfinished.path().join(&name))?;
             }

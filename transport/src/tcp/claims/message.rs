@@ -2,7 +2,8 @@
 //!
 //! ```text
 //! recall   u8 1 | u8 flags: 1 is connected, 2 works without | u8 count | claim, ..
-//! answer   u8 2 | u8 0 ready, 1 starting, 2 went back
+//!          | u8 count | u64 known directory, ..
+//! answer   u8 2 | u8 0 ready, 1 starting, 2 went back, 3 has forked, 4 keeps the first history
 //! claim    u8 3 | claim
 //! ```
 //!
@@ -29,6 +30,8 @@ pub(in crate::tcp) struct Recall {
     pub(super) is_connected: bool,
     /// Whether the cluster of the sender works without the receiver.
     pub(super) works_without: bool,
+    /// The directories of the cluster of the sender. Empty if the gates tell clusters apart.
+    pub(super) directories: Vec<u64>,
 }
 
 /// Whether the sender can use the connection, after it has checked the recall.
@@ -37,6 +40,24 @@ pub(in crate::tcp) enum Answer {
     Ready,
     Starting,
     WentBack,
+    /// The sender has taken part with a copy that is older than the receiver's memory of it.
+    Forked,
+    /// The sender stands back, because a third node has forked.
+    KeepsFirstHistory,
+}
+
+impl Recall {
+    /// Returns whether the senders of the two recalls belong to different clusters.
+    pub(super) fn is_foreign_to(&self, other: &Self) -> bool {
+        if self.directories.is_empty() || other.directories.is_empty() {
+            return false;
+        }
+        // A node that has never met the other id may be new, or from a half that has started apart.
+        if self.claims.is_empty() || other.claims.is_empty() {
+            return false;
+        }
+        !self.directories.iter().any(|directory| other.directories.contains(directory))
+    }
 }
 
 impl Message {
@@ -56,13 +77,19 @@ impl Message {
 impl Wire for Message {
     fn encode(&self, out: &mut BytesMut) {
         match self {
-            Self::Recall(Recall { claims, is_connected, works_without }) => {
+            Self::Recall(Recall { claims, is_connected, works_without, directories }) => {
                 let count = u8::try_from(claims.len()).unwrap_or(u8::MAX);
                 out.put_u8(RECALL);
                 out.put_u8(u8::from(*is_connected) | u8::from(*works_without) << 1);
                 out.put_u8(count);
                 for claim in &claims[..count.into()] {
                     claim.encode(out);
+                }
+
+                let count = u8::try_from(directories.len()).unwrap_or(u8::MAX);
+                out.put_u8(count);
+                for directory in &directories[..count.into()] {
+                    out.put_u64_le(*directory);
                 }
             }
             Self::Answer(answer) => {
@@ -71,6 +98,8 @@ impl Wire for Message {
                     Answer::Ready => 0,
                     Answer::Starting => 1,
                     Answer::WentBack => 2,
+                    Answer::Forked => 3,
+                    Answer::KeepsFirstHistory => 4,
                 });
             }
             Self::Claim(claim) => {
@@ -86,14 +115,20 @@ impl Wire for Message {
                 let flags = input.try_get_u8()?;
                 let count = input.try_get_u8()?;
                 let claims = (0..count).map(|_| Claim::decode(input)).collect::<Result<_, _>>()?;
+                let count = input.try_get_u8()?;
+                let directories =
+                    (0..count).map(|_| input.try_get_u64_le()).collect::<Result<_, _>>()?;
+
                 let is_connected = flags & 1 != 0;
                 let works_without = flags & 2 != 0;
-                Ok(Self::Recall(Recall { claims, is_connected, works_without }))
+                Ok(Self::Recall(Recall { claims, is_connected, works_without, directories }))
             }
             ANSWER => match input.try_get_u8()? {
                 0 => Ok(Self::Answer(Answer::Ready)),
                 1 => Ok(Self::Answer(Answer::Starting)),
                 2 => Ok(Self::Answer(Answer::WentBack)),
+                3 => Ok(Self::Answer(Answer::Forked)),
+                4 => Ok(Self::Answer(Answer::KeepsFirstHistory)),
                 found => Err(DecodeError::UnknownKind { field: "answer", found }),
             },
             CLAIM => Claim::decode(input).map(Self::Claim),
@@ -122,15 +157,45 @@ mod tests {
     use super::*;
 
     #[test]
+    fn nodes_are_foreign_only_if_both_have_met_the_other_id_and_share_no_directory() {
+        let recall = |claims, directories: &[u64]| Recall {
+            claims: vec![Claim::default(); claims],
+            is_connected: false,
+            works_without: false,
+            directories: directories.to_vec(),
+        };
+        let member = recall(1, &[1, 2, 3]);
+        for (case, other, is_foreign) in [
+            ("another deployment", recall(1, &[7, 8, 9]), true),
+            ("two new disks that have met each other", recall(0, &[8, 9]), false),
+            ("a common third node", recall(1, &[7, 2, 9]), false),
+            ("a gate with identities", recall(1, &[]), false),
+        ] {
+            assert_eq!(member.is_foreign_to(&other), is_foreign, "{case}");
+            assert_eq!(other.is_foreign_to(&member), is_foreign, "{case}");
+        }
+    }
+
+    #[test]
     fn messages_keep_their_bytes_and_cut_ones_are_refused() {
         let claim = Claim { directory: 1, timeline: 2, run: 3, run_id: 4, positions: [5, 6] };
         let numbers = [1, 2, 3, 4, 5, 6].map(u64::to_le_bytes).concat();
-        let recall = Recall { claims: vec![claim], is_connected: false, works_without: true };
+        let recall = Recall {
+            claims: vec![claim],
+            is_connected: false,
+            works_without: true,
+            directories: vec![7],
+        };
         let cases = [
-            (Message::Recall(recall), [&[1, 2, 1], &numbers[..]].concat()),
+            (
+                Message::Recall(recall),
+                [&[1, 2, 1], &numbers[..], &[1], &7_u64.to_le_bytes()].concat(),
+            ),
             (Message::Answer(Answer::Ready), vec![2, 0]),
             (Message::Answer(Answer::Starting), vec![2, 1]),
             (Message::Answer(Answer::WentBack), vec![2, 2]),
+            (Message::Answer(Answer::Forked), vec![2, 3]),
+            (Message::Answer(Answer::KeepsFirstHistory), vec![2, 4]),
             (Message::Claim(claim), [&[3], &numbers[..]].concat()),
         ];
         let read = |body: &[u8]| Message::from_frame(Frame::Claims(Bytes::copy_from_slice(body)));

@@ -1,0 +1,73 @@
+//! The file `RESERVE`, whose only purpose is to hold space for a start on a full disk.
+//!
+//! A node must write before it can delete: a log shrinks only after a snapshot, and a torn tail is
+//! cut only after a note. A start on a full disk deletes the reserve, and so has room for both.
+
+use std::fs;
+use std::io;
+
+use quorate_core::{Disk as _, File};
+
+use super::{DataDir, not_found_as_none};
+
+impl DataDir {
+    /// Deletes the reserve if the disk has less free space than the reserve holds. Call it in a
+    /// start, before the log is opened.
+    pub fn use_reserve(&self) {
+        if self.free_bytes().is_some_and(|free_bytes| free_bytes < self.reserve_bytes()) {
+            // If this fails, the node starts as it would without a reserve.
+            _ = self.remove(RESERVE);
+        }
+    }
+
+    /// Lets the reserve grow with the files beside it, while the disk has ample room. Blocks.
+    pub fn keep_reserve(&self) {
+        let held_bytes = self.reserve_bytes();
+        let share = self.used_bytes().saturating_sub(held_bytes) / 4;
+        // Powers of two, so that the file seldom changes.
+        let wanted_bytes = 1 << share.clamp(RESERVE_BYTES_MIN, RESERVE_BYTES_MAX).ilog2();
+
+        let has_room = self.free_bytes().is_some_and(|free_bytes| free_bytes > 8 * wanted_bytes);
+        if has_room && held_bytes < wanted_bytes {
+            // The next call tries again.
+            _ = self.grow_reserve(held_bytes, wanted_bytes);
+        }
+    }
+
+    /// Returns the size of the files, without those in subdirectories.
+    #[must_use]
+    pub fn used_bytes(&self) -> u64 {
+        let entries = fs::read_dir(self.path()).into_iter().flatten().flatten();
+        let files = entries.filter_map(|entry| entry.metadata().ok()).filter(fs::Metadata::is_file);
+        files.map(|file| file.len()).sum()
+    }
+
+    fn reserve_bytes(&self) -> u64 {
+        fs::metadata(self.path().join(RESERVE)).map_or(0, |file| file.len())
+    }
+
+    fn grow_reserve(&self, held_bytes: u64, wanted_bytes: u64) -> io::Result<()> {
+        let file = match not_found_as_none(self.disk.open(RESERVE))? {
+            Some(file) => file,
+            None => self.disk.create_new(RESERVE)?,
+        };
+        if file.allocate(wanted_bytes)? {
+            return file.set_len(wanted_bytes);
+        }
+
+        // The file system reserves no space without data.
+        let block = [0xa5; 4096];
+        for offset in (held_bytes..wanted_bytes).step_by(block.len()) {
+            file.write_all_at(offset, &block)?;
+        }
+        Ok(())
+    }
+}
+
+pub(super) const RESERVE: &str = "RESERVE";
+
+/// Room for the small files of a start.
+const RESERVE_BYTES_MIN: u64 = 128 << 10;
+
+/// Room for a new segment with the snapshot of a small state.
+const RESERVE_BYTES_MAX: u64 = 16 << 20;

@@ -1,0 +1,128 @@
+//! The claims of a run about its own directory, and its memory of the claims of peers.
+
+use quorate_core::witness::{Claim, Rollback, RollbackKind, Verdict, Witness};
+use quorate_core::{Disk, NodeId};
+
+use super::{OnRollback, Run, positions_of};
+use crate::data_dir::history_file::{CLAIMS_MAX, Memory};
+
+impl<D: Disk> Run<D> {
+    /// Makes this node stand back if it returns to a cluster that has continued with an old copy.
+    /// Its protocol could otherwise overwrite the only copy of acknowledged writes. `remedy` ends
+    /// the warning.
+    pub fn stand_back_after_forks(&self, remedy: &'static str) {
+        self.fork_remedy.get_or_init(|| remedy);
+    }
+
+    pub(super) fn describe(&self, Rollback { peer, kind }: Rollback) -> String {
+        let condition = match kind {
+            RollbackKind::OldCopy if self.config.on_rollback == OnRollback::Rebuild => {
+                "It is rebuilt once the other nodes work without it. If they cannot,"
+            }
+            RollbackKind::OldCopy => "If its newer directory is lost,",
+            RollbackKind::Forked => {
+                "It has run with these files, so acknowledged writes may be missing: copy the \
+                 directories of both nodes before you choose one history. Then"
+            }
+            RollbackKind::PeerForked => {
+                let remedy = self.fork_remedy.get().unwrap_or(&self.config.last_resort);
+                return format!(
+                    "{peer} has run with an old copy of its directory, so the cluster may have two \
+                     histories. This node takes no part, because it may have the only copy of \
+                     acknowledged writes. Stop all nodes, and copy their directories. Then {remedy}"
+                );
+            }
+        };
+        format!(
+            "the data directory is an old copy or a clone: {peer} has seen a later state, so this \
+             node takes no part. {condition} {}",
+            self.config.last_resort
+        )
+    }
+}
+
+impl<D: Disk> Witness for Run<D> {
+    fn claim(&self) -> Option<Claim> {
+        let state = self.state.lock();
+        if !state.is_recorded {
+            return None;
+        }
+        if self.config.on_rollback == OnRollback::Merge {
+            // Peers need only the id of the directory, and a constant claim is sent only once.
+            return Some(self.history.current());
+        }
+        Some(Claim { positions: positions_of(&state.logs), ..self.history.current() })
+    }
+
+    fn remember(&self, peer: NodeId, claim: Claim) {
+        let mut state = self.state.lock();
+        self.mark_dirty(&mut state);
+        let claims = &mut state.notes.claims;
+        claims.retain(|former| former.peer != peer || former.claim.directory != claim.directory);
+
+        // The peer may have started on a wrong path, so its former directory stays known.
+        let mut of_peer = (0..claims.len()).rev().filter(|at| claims[*at].peer == peer);
+        if let Some(oldest) = of_peer.nth(DIRECTORIES_MAX - 1) {
+            claims.remove(oldest);
+        } else if claims.len() >= CLAIMS_MAX {
+            claims.remove(0);
+        }
+        claims.push(Memory { peer, claim, is_fork_settled: false });
+    }
+
+    fn recall(&self, peer: NodeId) -> Vec<Claim> {
+        let state = self.state.lock();
+        let of_peer = state.notes.claims.iter().filter(|memory| memory.peer == peer);
+        of_peer.map(|memory| memory.claim).collect()
+    }
+
+    fn check(&self, peer: NodeId, recalled: Claim) -> Verdict {
+        let mut state = self.state.lock();
+        if recalled.directory != self.history.current().directory || state.logs.is_empty() {
+            return Verdict::OtherDirectory;
+        }
+        let synced = positions_of(&state.logs);
+        if !self.config.on_rollback.refuses() || self.history.confirms(recalled, synced) {
+            return Verdict::Confirmed;
+        }
+
+        let has_taken_part =
+            self.is_active(&state) || self.history.is_run_of_copy(state.notes.active_run, recalled);
+        let kind = if has_taken_part { RollbackKind::Forked } else { RollbackKind::OldCopy };
+        state.notes.rollback.get_or_insert(Rollback { peer, kind });
+        state.notes.recalled_timeline = state.notes.recalled_timeline.max(recalled.timeline);
+        self.mark_dirty(&mut state);
+        Verdict::FallsShort
+    }
+
+    fn known_directories(&self) -> Vec<u64> {
+        let state = self.state.lock();
+        let of_peers = state.notes.claims.iter().rev().map(|memory| memory.claim.directory);
+        [self.history.current().directory].into_iter().chain(of_peers).collect()
+    }
+
+    fn note_fork(&self, peer: NodeId, is_alone: bool) {
+        let mut state = self.state.lock();
+        let newest = state.notes.claims.iter_mut().rfind(|memory| memory.peer == peer);
+        let Some(memory) = newest.filter(|memory| !memory.is_fork_settled) else { return };
+
+        // A node that works with other nodes has their history. It must not stop now, and neither
+        // after its next restart, when it is alone for a moment.
+        memory.is_fork_settled = true;
+        if is_alone && self.fork_remedy.get().is_some() {
+            state.notes.rollback.get_or_insert(Rollback { peer, kind: RollbackKind::PeerForked });
+        }
+        self.mark_dirty(&mut state);
+    }
+
+    fn note_session(&self) {
+        self.state.lock().has_had_session = true;
+    }
+
+    fn rollback(&self) -> Option<Rollback> {
+        self.state.lock().notes.rollback
+    }
+}
+
+/// The number of directories that a node remembers of each peer.
+const DIRECTORIES_MAX: usize = 3;
