@@ -6,7 +6,7 @@ use std::marker::PhantomData;
 
 use bytes::Bytes;
 use quorate_core::{Certainty, Instant, Reply, RequestId};
-use quorate_host::{Application, Caller, OnRollback, Running};
+use quorate_host::{Application, Caller, Environment, OnRollback, Running};
 pub use quorate_host::{Config, NodeId, RequestError, StartError, Status, StopError};
 #[cfg(feature = "tls")]
 pub use quorate_host::{TlsConfig, TlsStage};
@@ -25,6 +25,9 @@ use crate::paxos::{self, Failed, Refused, State};
 /// request needs a majority of them. A node with an empty directory first needs all of them, both
 /// in a new register and after the loss of its disk. A node with a former directory or an old
 /// copy has forgotten promises, so its peers reject it. They rebuild an old copy.
+///
+/// If a majority has lost its directories, start these nodes once with
+/// [`accept_lost_records`](Config::accept_lost_records). They copy the newest remaining value.
 pub struct Register<T> {
     running: Running<paxos::Register, Waiting>,
     value: PhantomData<fn() -> T>,
@@ -85,14 +88,26 @@ impl<T: Serialize + DeserializeOwned + Send> Register<T> {
         }
 
         config.on_rollback = OnRollback::Rebuild;
+        config.fork_remedy = Some(FORK_REMEDY);
         let protocol = config.name_with_peers("register");
         let running = Running::start(config, &protocol, move |boot| {
             boot.reject_former_directories()?;
             let voters = Majority::new(boot.config.peers.keys().copied())?;
-            let core = paxos::Register::new(settings, voters, boot.records, boot.seed, boot.now)?;
-            Ok((core, Waiting::default()))
+            let mut core =
+                paxos::Register::new(settings, voters, boot.records, boot.seed, boot.now)?;
+            if boot.config.accept_lost_records {
+                core.accept_lost_quorum();
+            }
+            let environment = boot.environment;
+            Ok((core, Waiting { callers: BTreeMap::new(), is_disk_full: false, environment }))
         });
-        Ok(Self { running: running.await?, value: PhantomData })
+
+        let running = running.await?;
+        running.each_second(|core, waiting| {
+            let warning = core.has_lost_quorum().then(|| LOST_QUORUM.to_owned());
+            waiting.environment.set_warning("quorum", warning);
+        });
+        Ok(Self { running, value: PhantomData })
     }
 
     /// Returns the present value and its version.
@@ -199,6 +214,8 @@ impl<T: Serialize + DeserializeOwned + Send> Register<T> {
         let cause = self.running.with(move |core, waiting, _| {
             if waiting.is_disk_full {
                 "this node cannot write: free some space"
+            } else if core.has_lost_quorum() {
+                "too few voters have their records"
             } else if !core.is_voter() {
                 "this node has a new directory, so it needs all voters, and most of them with \
                  their records"
@@ -251,8 +268,8 @@ struct Answer {
     differs: bool,
 }
 
-#[derive(Default)]
 struct Waiting {
+    environment: Environment,
     callers: BTreeMap<RequestId, Caller<Result<State, Failed>>>,
     is_disk_full: bool,
 }
@@ -279,3 +296,10 @@ fn value_of<T: Serialize + DeserializeOwned + Send>(state: &State) -> Result<T, 
 
 /// A frame has 8 MiB.
 const VALUE_BYTES_MAX: usize = 7 << 20;
+
+const LOST_QUORUM: &str = "a majority of the voters has empty directories: bring one of them back, \
+                           or start these nodes once with `accept_lost_records`, which may lose \
+                           the last writes";
+
+const FORK_REMEDY: &str = "empty all directories but the one whose value is to continue, and start \
+                           all nodes once with `accept_lost_records`";

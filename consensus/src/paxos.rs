@@ -45,6 +45,7 @@ use quorate_core::{
 };
 
 use self::acceptor::Acceptor;
+use self::bootstrap::LostDisks;
 pub use self::config::{Config, ConfigError};
 use self::fairness::Rivals;
 use self::message::{Kind, Owner};
@@ -142,6 +143,7 @@ pub struct Register<Q = Majority> {
     /// The number of lost rounds since the last reply.
     lost_rounds: u32,
     rivals: Rivals,
+    lost_disks: LostDisks,
     /// The voters that have accepted the last proposal of this node, and promised its next round.
     promised_next: Voters,
     /// The greatest round and version that the node takes from a message.
@@ -216,6 +218,7 @@ impl<Q: Quorum> Register<Q> {
             repeats: Repeats::default(),
             lost_rounds: 0,
             rivals: Rivals::default(),
+            lost_disks: LostDisks::default(),
             promised_next: voters::NONE,
             max_number: NUMBER_STEP,
             outputs: Outputs::default(),
@@ -331,6 +334,8 @@ impl<Q: Quorum> Protocol for Register<Q> {
             self.stats.invalid += 1;
             return;
         }
+        self.lost_disks.note_stage(position, message.sender.stage);
+
         let is_ignored = match message.kind {
             // A question for the acceptor. Without room for the answer, it counts as dropped.
             Kind::Meet | Kind::Read | Kind::Prepare | Kind::Accept => {

@@ -4,8 +4,9 @@
 //! its trace. `tests/mutants` has mistakes that break these laws.
 
 use quorate_consensus::raft::Raft;
-use quorate_sim::{Mistake, Records, World, check_seeds};
+use quorate_sim::{Mistake, Plan, Records, World, check_seeds};
 
+mod guarded;
 mod paxos;
 mod paxos_links;
 #[path = "simulation/raft.rs"]
@@ -204,6 +205,20 @@ fn paxos_keeps_its_laws() {
 #[test]
 fn paxos_keeps_its_laws_with_small_write_quorums() {
     paxos::small_writes("paxos_keeps_its_laws_with_small_write_quorums").run();
+}
+
+#[test]
+fn paxos_keeps_its_laws_with_old_copies() {
+    paxos::with_claims("paxos_keeps_its_laws_with_old_copies")
+        .adjust(Plan::add_restores)
+        .must_see(["adopted", "old copy refused", "old copy repaired", "fork"])
+        .run();
+}
+
+/// The world fails a run in which a node with an intact disk is refused.
+#[test]
+fn paxos_keeps_its_laws_and_crashes_need_no_rebuild() {
+    paxos::with_claims("paxos_keeps_its_laws_and_crashes_need_no_rebuild").run();
 }
 
 #[test]

@@ -4,6 +4,8 @@
 //! prints its events.
 
 mod commit;
+#[path = "../../consensus/tests/simulation/guarded.rs"]
+mod guarded;
 mod ledgers;
 mod lock;
 mod mvcc;

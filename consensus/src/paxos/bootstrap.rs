@@ -9,7 +9,48 @@ use super::proposer::{PAUSE_MAX, Phase};
 use super::voters::{self, Voters};
 use crate::Quorum;
 
+/// The knowledge of a node about voters without records, for its operator.
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+pub(super) struct LostDisks {
+    /// The other voters whose last message has shown no records.
+    empty: Voters,
+    /// Whether an operator accepts that a quorum has lost its records.
+    is_accepted: bool,
+    /// Whether the bootstrap of this node has found a lost quorum.
+    is_waiting: bool,
+}
+
+impl LostDisks {
+    pub(super) fn note_stage(&mut self, position: usize, stage: Stage) {
+        if stage == Stage::Empty {
+            self.empty |= voters::only(position);
+        } else {
+            self.empty &= !voters::only(position);
+        }
+    }
+}
+
 impl<Q: Quorum> Register<Q> {
+    /// Lets this node, if it has no records, continue from the remaining voters although a quorum
+    /// has lost its records. It still waits for all voters, and copies their newest value.
+    ///
+    /// Writes that only the lost disks had are gone, and their versions are used again. Call this
+    /// only on the command of an operator.
+    pub const fn accept_lost_quorum(&mut self) {
+        self.lost_disks.is_accepted = true;
+    }
+
+    /// Returns whether so many voters were last seen without records that they wait for each other.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_lost_quorum(&self) -> bool {
+        let mut known = self.lost_disks;
+        known.note_stage(self.position, self.acceptor.stage);
+        // All voters of a new register are empty too.
+        let exists = self.acceptor.is_voter() || known.is_waiting;
+        exists && self.is_lost_quorum(known.empty)
+    }
+
     #[cfg(feature = "hosted")]
     pub(crate) const fn is_voter(&self) -> bool {
         self.acceptor.is_voter()
@@ -27,9 +68,7 @@ impl<Q: Quorum> Register<Q> {
     /// `empty` have no records.
     pub(super) fn end_bootstrap_step(&mut self, empty: Voters, known_empty: Voters) {
         let has_new_empty_voter = empty & !known_empty != voters::NONE;
-        // A lost write quorum may have had the only copies of a value, and a lost read quorum the
-        // only promises for an `Accept` that is still in transit.
-        let too_many_are_lost = self.has_write_quorum(empty) || self.has_read_quorum(empty);
+        let too_many_are_lost = self.is_lost_quorum(empty) && !self.lost_disks.is_accepted;
         let stage = match self.acceptor.stage {
             // Another disk is empty too. The other answers may be older than its loss, so the node
             // asks all voters again.
@@ -43,6 +82,7 @@ impl<Q: Quorum> Register<Q> {
             // The register exists, but cannot be recovered. The node asks again at the deadline,
             // because one of the disks may return.
             Stage::Empty if too_many_are_lost => {
+                self.lost_disks.is_waiting = true;
                 self.begin_bootstrap(known_empty);
                 self.deadline = self.now + PAUSE_MAX;
                 return;
@@ -64,5 +104,11 @@ impl<Q: Quorum> Register<Q> {
         }
         self.persist_acceptor();
         self.phase = Phase::Idle;
+    }
+
+    /// A lost write quorum may have had the only copies of a value, and a lost read quorum the only
+    /// promises for an `Accept` that is still in transit.
+    fn is_lost_quorum(&self, empty: Voters) -> bool {
+        self.has_write_quorum(empty) || self.has_read_quorum(empty)
     }
 }

@@ -185,8 +185,16 @@ impl Search {
     fn add(&mut self, local: Local, records: Vec<Record>) -> usize {
         let mut text = format!("{local:?}");
         // Times, random numbers, counters and numbers of durable writes do not change what may
-        // happen next. The turns of rivals only delay it.
-        for name in ["Rivals(", "Instant {", "SplitMix64 {", "Stats {", "Outputs {", "WriteId("] {
+        // happen next. The turns of rivals only delay it, and no operator accepts a loss.
+        for name in [
+            "Rivals(",
+            "LostDisks {",
+            "Instant {",
+            "SplitMix64 {",
+            "Stats {",
+            "Outputs {",
+            "WriteId(",
+        ] {
             let end = if name.ends_with('{') { '}' } else { ')' };
             while let Some(start) = text.find(name) {
                 let length = text[start..].find(end).expect("the value ends");

@@ -7,10 +7,11 @@ use std::time::Duration;
 
 use quorate_consensus::paxos::{Config, Message, Record, Register};
 use quorate_consensus::{FetchId, Instant, NodeId, Protocol, WriteId};
-use quorate_core::{Output, OutputOf, Reply, RequestId, SplitMix64, Storage as _};
+use quorate_core::{Output, OutputOf, Reply, RequestId, SplitMix64, Storage};
+use quorate_harness::campaign;
 use quorate_sim::{
     Boot, Done, Family, FaultKind, Faults, Invoked, Knobs, Law, Node, Nodes, OpId, Plan, Records,
-    Refused, Suite, System, World,
+    Refused, Remedy, Suite, System, World,
 };
 
 use crate::paxos::cluster::Outcome;
@@ -18,20 +19,29 @@ use crate::paxos::model::{Answer, Operation, judge};
 use crate::paxos::shape::Shape;
 
 /// Registers whose quorum system follows from the number of nodes.
-pub(super) struct Registers {
+pub(super) struct Registers<S = Records<Core>> {
+    open: fn(&Boot<'_, Core>) -> Result<S, Refused>,
     shape: fn(usize) -> Shape,
     /// Replaces the default timeout of requests.
     timeout: Option<Duration>,
 }
 
+/// The storage of a register.
+pub(super) trait Log:
+    Storage<Record, Query = Infallible, Answer = Infallible> + 'static
+{
+}
+
+impl<S: Storage<Record, Query = Infallible, Answer = Infallible> + 'static> Log for S {}
+
 impl Registers {
     fn new(shape: fn(usize) -> Shape) -> Self {
-        Self { shape, timeout: None }
+        Self { open: |boot| Ok(boot.records_without_fetch()), shape, timeout: None }
     }
 
     /// Returns registers whose requests wait for a minute.
     pub(super) fn patient() -> Self {
-        Self { shape: Shape::majority, timeout: Some(Duration::from_secs(60)) }
+        Self { timeout: Some(Duration::from_secs(60)), ..Self::new(Shape::majority) }
     }
 }
 
@@ -68,10 +78,24 @@ pub(super) fn grid(name: &'static str) -> Suite<Registers> {
     suite(name, |_| Shape::grid()).nodes(6..=6).spare(|_| 1).seeds(0..SEEDS / 2)
 }
 
+/// Registers on real logs, whose nodes exchange claims as the hosted ones do.
+pub(super) fn with_claims(name: &'static str) -> Suite<Registers<impl Log>> {
+    let open = |boot: &Boot<'_, Core>| super::guarded::open(boot, Remedy::Rebuild);
+    suite_of(name, Registers { open, shape: Shape::majority, timeout: None })
+        .nodes(3..=5)
+        .time(Duration::from_secs(10))
+        .seeds(campaign::seeds(SEEDS))
+}
+
 fn suite(name: &'static str, shape: fn(usize) -> Shape) -> Suite<Registers> {
-    Suite::new(name, Registers::new(shape))
+    suite_of(name, Registers::new(shape))
         .faults(Faults::all().with(Family::Wipe))
         .adjust(limit_wipes)
+        .must_see(["adopted"])
+}
+
+fn suite_of<S: Log>(name: &'static str, registers: Registers<S>) -> Suite<Registers<S>> {
+    Suite::new(name, registers)
         .clients(4)
         .operations(60)
         .seeds(0..SEEDS)
@@ -83,7 +107,7 @@ fn suite(name: &'static str, shape: fn(usize) -> Shape) -> Suite<Registers> {
         // A node that does not vote yet needs all others.
         .impaired(|world, id| !world.node(id).is_some_and(|node| node.core.votes))
         .law(ValidMessages::default())
-        .must_see(["adopted", "crash", "partition"])
+        .must_see(["crash", "partition"])
         .judge(("linearizable", judge))
 }
 
@@ -99,15 +123,15 @@ fn limit_wipes(plan: &mut Plan) {
     }
 }
 
-impl System for Registers {
+impl<S: Log> System for Registers<S> {
     type Core = Core;
-    type Storage = Records<Core>;
+    type Storage = S;
     type Application = Clients;
     type Operation = Operation;
     type Return = Answer;
 
-    fn boot(&self, boot: &Boot<'_, Core>) -> Result<(Core, Records<Core>), Refused> {
-        let storage = boot.records_without_fetch();
+    fn boot(&self, boot: &Boot<'_, Core>) -> Result<(Core, S), Refused> {
+        let storage = (self.open)(boot)?;
         let records: Vec<_> = storage.replay().collect::<Result<_, _>>().map_err(Refused::new)?;
         let mut config = Config::new(boot.id());
         if let Some(mut random) = boot.tuning() {
@@ -167,12 +191,16 @@ struct ValidMessages {
     saw_adoption: bool,
 }
 
-impl Law<Registers> for ValidMessages {
+impl<S: Log> Law<Registers<S>> for ValidMessages {
     fn name(&self) -> &'static str {
         "valid messages"
     }
 
-    fn check(&mut self, _: &Nodes<Registers>, changed: &Node<Registers>) -> Result<(), String> {
+    fn check(
+        &mut self,
+        _: &Nodes<Registers<S>>,
+        changed: &Node<Registers<S>>,
+    ) -> Result<(), String> {
         self.saw_adoption |= changed.core.has_adopted;
         match changed.core.register.stats().invalid {
             0 => Ok(()),

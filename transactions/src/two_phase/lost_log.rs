@@ -148,7 +148,8 @@ impl TwoPhaseCommit {
 
     /// Continues in a later range, so that no id of the present one is used again or presumed to be
     /// aborted, also after a restart.
-    pub(crate) fn change_range(&mut self) {
+    #[doc(hidden)]
+    pub fn change_range(&mut self) {
         // At least two ranges, so that `origin_of_vote` finds each old id a whole range away.
         let distance = 2 + log_id(self.last_id.start, self.now);
         let log = self.last_id.start / GENERATIONS_PER_LOG + distance;

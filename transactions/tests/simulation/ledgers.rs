@@ -1,22 +1,53 @@
 //! The cores of the module `hosted`, with snapshots of several parts after every few records.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::convert::Infallible;
 use std::fmt;
 use std::time::Duration;
 
-use quorate_core::{Protocol as _, Storage as _};
+use quorate_core::{Protocol as _, Storage};
 use quorate_harness::campaign;
 use quorate_sim::{
-    Boot, Done, Invoked, Law, Node, NodeId, Nodes, OpId, Records, Refused, Reply, System, World,
+    Boot, Done, Invoked, Law, Node, NodeId, Nodes, OpId, RecordOf, Refused, Remedy, Reply, Suite,
+    System, World,
 };
 use quorate_transactions::TransactionId;
 use quorate_transactions::hosted::{Ended, Ledger, Resource};
-use quorate_transactions::two_phase::Config;
+use quorate_transactions::two_phase::{Config, TwoPhaseCommit};
 use serde::{Deserialize, Serialize};
+
+use super::guarded;
 
 #[test]
 fn each_transfer_is_booked_twice_or_not_at_all() {
-    super::suite("each_transfer_is_booked_twice_or_not_at_all", Bank)
+    let bank = Bank { open: |boot| Ok(boot.records_without_fetch()) };
+    suite("each_transfer_is_booked_twice_or_not_at_all", bank).run();
+}
+
+/// The world checks that each witness refuses an old copy. After the operator has accepted the
+/// loss, transfers must work again, and the other nodes must keep their books.
+#[test]
+fn old_copies_book_nothing_before_their_loss_is_accepted() {
+    let bank = Bank { open: |boot| guarded::open(boot, Remedy::AcceptLoss) };
+    suite("old_copies_book_nothing_before_their_loss_is_accepted", bank)
+        .adjust(|plan| {
+            plan.max_down = plan.nodes;
+            plan.add_restores();
+        })
+        .converges(Duration::from_secs(60), |_| Ok(()))
+        .must_see(["old copy refused", "old copy repaired"])
+        .run();
+}
+
+/// The world fails a run in which a node with an intact disk is refused.
+#[test]
+fn crashes_need_no_operator() {
+    let bank = Bank { open: |boot| guarded::open(boot, Remedy::AcceptLoss) };
+    suite("crashes_need_no_operator", bank).run();
+}
+
+fn suite<S: Log>(name: &'static str, bank: Bank<S>) -> Suite<Bank<S>> {
+    super::suite(name, bank)
         .nodes(3..=3)
         .workload(|draw| {
             let from = draw.below(3);
@@ -28,10 +59,18 @@ fn each_transfer_is_booked_twice_or_not_at_all() {
         .converges(Duration::from_secs(60), are_balanced)
         .must_see(["crash", "power cut", "in doubt", "compacted"])
         .seeds(campaign::seeds(60))
-        .run();
 }
 
-struct Bank;
+struct Bank<S> {
+    open: fn(&Boot<'_, Ledger<Account>>) -> Result<S, Refused>,
+}
+
+/// The storage of a ledger.
+trait Log: Storage<Record, Query = Infallible, Answer = Infallible> + 'static {}
+
+impl<S: Storage<Record, Query = Infallible, Answer = Infallible> + 'static> Log for S {}
+
+type Record = RecordOf<Ledger<Account>>;
 
 #[derive(Clone)]
 struct Transfer {
@@ -63,20 +102,26 @@ impl Resource for Account {
     }
 }
 
-impl System for Bank {
+impl<S: Log> System for Bank<S> {
     type Core = Ledger<Account>;
-    type Storage = Records<Self::Core>;
+    type Storage = S;
     type Application = BTreeMap<TransactionId, OpId>;
     type Operation = Transfer;
     type Return = bool;
 
     fn boot(&self, boot: &Boot<'_, Self::Core>) -> Result<(Self::Core, Self::Storage), Refused> {
-        let storage = boot.records_without_fetch();
+        let storage = (self.open)(boot)?;
         let records = storage.replay().collect::<Result<_, _>>().map_err(Refused::new)?;
         let mut config = Config::new(boot.id());
         config.checkpoint_after = usize::try_from(boot.seed() % 12).unwrap();
         config.max_work_bytes = 64;
-        Ok((Ledger::new(config, records, boot.now()).map_err(Refused::new)?, storage))
+        config.seed = boot.seed();
+
+        let mut ledger = Ledger::new(config, records, boot.now()).map_err(Refused::new)?;
+        if boot.accepts_loss() {
+            ledger.command(boot.now(), TwoPhaseCommit::change_range);
+        }
+        Ok((ledger, storage))
     }
 
     fn invoke(
@@ -109,13 +154,17 @@ struct Books {
     seen: BTreeSet<&'static str>,
 }
 
-impl Law<Bank> for Books {
+impl<S: Log> Law<Bank<S>> for Books {
     fn name(&self) -> &'static str {
         "books"
     }
 
-    fn booted(&mut self, node: &Node<Bank>) {
+    fn booted(&mut self, node: &Node<Bank<S>>) {
         self.seen.extend(node.core.promised().map(|_| "in doubt"));
+    }
+
+    fn restored(&mut self, node: NodeId) {
+        self.accounts.remove(&node);
     }
 
     fn completed(&mut self, id: OpId, _: &Transfer, reply: &Reply<bool>) -> Result<(), String> {
@@ -125,7 +174,7 @@ impl Law<Bank> for Books {
         Ok(())
     }
 
-    fn check(&mut self, _: &Nodes<Bank>, node: &Node<Bank>) -> Result<(), String> {
+    fn check(&mut self, _: &Nodes<Bank<S>>, node: &Node<Bank<S>>) -> Result<(), String> {
         if node.core.first_needed().0 > 20 {
             self.seen.insert("compacted");
         }
@@ -145,7 +194,7 @@ impl Law<Bank> for Books {
     }
 }
 
-fn are_balanced(world: &World<Bank>) -> Result<(), String> {
+fn are_balanced<S: Log>(world: &World<Bank<S>>) -> Result<(), String> {
     let mut bookings = BTreeMap::<u64, Vec<i64>>::new();
     for node in world.nodes().iter() {
         if node.core.promised().next().is_some() || !node.application.is_empty() {
