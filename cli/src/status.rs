@@ -43,6 +43,10 @@ pub(crate) async fn run(config: &ClientConfig) -> Outcome {
         text =
             text.trim_end().to_owned() + "\n\nthe members run different programs, as in an upgrade";
     }
+    if let Some(time) = overview.oldest_directory() {
+        let time = humantime::format_rfc3339_seconds(time);
+        text = format!("{}\n\nthe oldest directory began empty at {time}", text.trim_end());
+    }
     let json = json!({
         // A text, because many readers of JSON round large numbers.
         "cluster": overview.newest().and_then(|it| it.identity).map(|id| id.to_string()),
@@ -123,6 +127,15 @@ impl Overview {
         self.statuses().max_by_key(|Status { raft, .. }| {
             (raft.term, raft.role == Role::Leader, raft.commit_index)
         })
+    }
+
+    /// Returns the time of the founding, until the directories of all founders were replaced.
+    fn oldest_directory(&self) -> Option<SystemTime> {
+        // `None < Some`: a directory without a time may be the oldest one.
+        let oldest = self.statuses().map(|status| status.created_at).min()??;
+        // The format has four digits for the year.
+        let seconds = oldest.duration_since(SystemTime::UNIX_EPOCH).ok()?.as_secs();
+        (seconds < 1 << 37).then_some(oldest)
     }
 
     fn summary(&self) -> String {

@@ -45,6 +45,7 @@ pub struct Config {
     /// | `DIRECTORIES` | the numbers by which members recognize the former directories of a node |
     /// | `HISTORY` | the starts of this node, and how far its peers have synced their logs |
     /// | `set-aside-1/` | the files of an old copy, from before a rebuild; delete it when done |
+    /// | `RESERVE` | holds up to 16 MiB, which a start on a full disk frees |
     /// | `REJOIN` | exists if the directory has ever lost its log, so the node founds no cluster |
     /// | `REPLACED` | exists if the cluster was recovered without this node |
     /// | `YIELDED` | exists if this node had a second cluster, which gave way to the working one |

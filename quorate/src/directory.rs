@@ -10,8 +10,8 @@ use std::path::{Path, PathBuf};
 
 use quorate_consensus::{Index, LogId, Term};
 use quorate_core::DecodeError;
-use quorate_wal::Wal;
 use quorate_wal::data_dir::{Contents, DataDir, OnRollback, RunConfig, Upkeep};
+use quorate_wal::{DirectoryLock, Wal};
 
 use crate::config::Config;
 use crate::directory_numbers::DirectoryNumbers;
@@ -40,6 +40,7 @@ pub(crate) fn prepare(config: &Config) -> Result<(), StartError> {
     }
 
     let Some(directory) = find(config)? else { return Ok(()) };
+    directory.use_reserve();
     directory.resume_set_aside(data_filter(config)?).map_err(failed(config.data.clone()))
 }
 
@@ -102,6 +103,11 @@ pub(crate) fn has_log(config: &Config) -> Result<bool, StartError> {
     Ok(contents(config)? == Contents::Log)
 }
 
+/// Takes the lock that an open log holds. A node may still run although its log was deleted.
+pub(crate) fn lock(config: &Config) -> Result<DirectoryLock, StartError> {
+    open(config)?.lock_log().map_err(failed(config.data.clone()))
+}
+
 /// Checks that this process may write each segment.
 pub(crate) fn check_writable(config: &Config) -> Result<(), StartError> {
     match find(config)?.and_then(|directory| directory.find_unwritable()) {
@@ -133,14 +139,19 @@ pub(crate) fn open_upkeep(
     log: Wal,
     consent: Consent,
 ) -> Result<Upkeep, StartError> {
+    let is_sharded = exists(config, SHARDS)?;
     let settings = RunConfig {
         on_rollback: OnRollback::Rebuild,
-        last_resort: if exists(config, SHARDS)? { SHARDED_LAST_RESORT } else { LAST_RESORT },
+        last_resort: if is_sharded { SHARDED_LAST_RESORT } else { LAST_RESORT },
         accepts_loss: consent == Consent::Recovery,
         run_id: random(),
         wall_millis: u64::try_from(time_since_1970().as_millis()).unwrap_or(u64::MAX),
     };
-    Upkeep::open(open(config)?, vec![log], settings).map_err(failed(config.data.clone()))
+
+    let upkeep =
+        Upkeep::open(open(config)?, vec![log], settings).map_err(failed(config.data.clone()))?;
+    upkeep.run().stand_back_after_forks(if is_sharded { SHARDED_FORK_REMEDY } else { FORK_REMEDY });
+    Ok(upkeep)
 }
 
 pub(crate) fn write_owner(config: &Config) -> Result<(), StartError> {
@@ -263,21 +274,21 @@ pub(crate) fn write_directory_numbers(
     write(config, DIRECTORIES, numbers.to_file())
 }
 
-/// Returns the space that the node can use: its files, and the free part of their disk. `None` if
-/// the system does not tell. Creates the directory.
-pub(crate) fn room_bytes(config: &Config) -> Option<u64> {
-    let free_bytes = DataDir::create(&config.data).ok()?.free_bytes()?;
-    Some(free_bytes.saturating_add(used_bytes(config)))
+/// Returns the free space on the disk, if the system tells it. Creates the directory.
+pub(crate) fn free_bytes(config: &Config) -> Option<u64> {
+    DataDir::create(&config.data).ok()?.free_bytes()
 }
 
 /// Returns the size of all files. Those that are deleted meanwhile do not count.
 pub(crate) fn used_bytes(config: &Config) -> u64 {
-    let files = fs::read_dir(&config.data).into_iter().flatten().flatten();
-    files
-        .filter_map(|file| file.metadata().ok())
-        .filter(fs::Metadata::is_file)
-        .map(|it| it.len())
-        .sum()
+    find(config).ok().flatten().map_or(0, |directory| directory.used_bytes())
+}
+
+/// Keeps some space for a start on a full disk.
+pub(crate) fn keep_reserve(config: &Config) {
+    if let Ok(Some(directory)) = find(config) {
+        directory.keep_reserve();
+    }
 }
 
 /// Cuts the file `name` off after `length` bytes, durably.
@@ -393,6 +404,11 @@ const LAST_RESORT: &str = "stop all nodes, and run `quorate recover` at the node
 
 const SHARDED_LAST_RESORT: &str =
     "stop all nodes, and delete the file HISTORY in each directory, which accepts the loss";
+
+const FORK_REMEDY: &str = "run `quorate recover` at the node whose history is to continue";
+
+const SHARDED_FORK_REMEDY: &str = "move this directory away, and delete the file HISTORY at the \
+                                   other nodes, whose history continues";
 
 /// The most entries in the file `SKIP`. All of them must fit into one message to a peer.
 const SKIPS_MAX: usize = 256;

@@ -11,6 +11,7 @@
 #[doc(hidden)]
 mod buffered;
 mod data;
+mod full_disk;
 mod incoming;
 mod keeper;
 mod layout;
@@ -30,6 +31,7 @@ use serde::de::DeserializeOwned;
 
 pub use buffered::{Buffered, Export, horizon_of};
 pub use data::Data;
+pub(crate) use full_disk::FullDisk;
 pub use incoming::take_field;
 pub(crate) use layout::MARKER_TAG;
 pub(crate) use open::{Erase, Opened, Tuning, after_marker, read_back};

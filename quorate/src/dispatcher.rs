@@ -20,7 +20,7 @@ use quorate_wal::data_dir::Run;
 use crate::ClusterId;
 use crate::codec::Spool;
 use crate::directory_numbers::DirectoryNumbers;
-use crate::disk::Outgoing;
+use crate::disk::{FullDisk, Outgoing};
 use crate::error::StopError;
 use crate::identity::Identity;
 use crate::keeper::Kept;
@@ -71,6 +71,8 @@ pub(crate) struct Progress {
     pub(crate) run: OnceLock<Arc<Run>>,
     /// The problems that the start has found in the directory.
     pub(crate) start_warnings: OnceLock<Vec<String>>,
+    /// Unset for a state in memory.
+    pub(crate) full_disk: OnceLock<Arc<FullDisk>>,
     leader: Mutex<Option<NodeId>>,
 }
 
@@ -96,11 +98,18 @@ impl Progress {
     /// Adds the problems of the directory to `status`.
     pub(crate) fn report_directory(&self, status: &mut Status) {
         let Some(run) = self.run.get() else { return };
+        status.created_at = run.created_at();
         status.warnings.extend(run.warnings());
         status.warnings.extend(self.start_warnings.get().into_iter().flatten().cloned());
 
         // The core takes each log that refuses writes for a full disk.
         status.is_disk_full &= !run.is_stalled();
+        status.is_disk_full |= self.is_store_full();
+    }
+
+    /// Returns whether a commit of the store waits for room.
+    pub(crate) fn is_store_full(&self) -> bool {
+        self.full_disk.get().is_some_and(|disk| disk.is_full())
     }
 
     fn set_leader(&self, leader: Option<NodeId>) {

@@ -367,7 +367,7 @@ pub enum StopError {
     #[error(
         "the leader {leader} lacks the committed entry {entry}, so the cluster has two histories: \
          copy the directories of both nodes, and run `quorate recover` at the one that is to \
-         continue"
+         continue; a sharded cluster continues without the directory of this node"
     )]
     Forked {
         /// The last entry that this node knows to be committed.

@@ -11,6 +11,7 @@ use tracing::{Span, debug_span, error, info, info_span, warn};
 
 use crate::calls::Operation;
 use crate::client::ClientError;
+use crate::config::Config;
 use crate::error::StopError;
 use crate::meter::Kind;
 use crate::node::AnyNode;
@@ -83,6 +84,14 @@ fn problems_of(status: &Status) -> BTreeSet<String> {
     problems.extend(status.warnings.iter().cloned());
     problems.extend(status.snapshot_error.iter().map(|why| format!("snapshots fail: {why}")));
     problems
+}
+
+/// A wrong path looks like a first start, so only the operator can tell them apart.
+pub(crate) fn report_empty_start(config: &Config) {
+    let path = std::path::absolute(&config.data).unwrap_or_else(|_| config.data.clone());
+    let is_founder = config.founders.contains(&config.node);
+    let node = config.node.0;
+    warn!(target: TARGET, node, path = %path.display(), is_founder, "started without data");
 }
 
 pub(crate) fn report_end(node: NodeId, result: &Result<(), StopError>) {

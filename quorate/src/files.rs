@@ -81,6 +81,11 @@ impl Files {
     /// Blocks.
     fn inspect(&self) {
         self.used_bytes.store(directory::used_bytes(&self.config), Ordering::Relaxed);
+
+        let is_closed = lock(&self.is_closed);
+        if !*is_closed {
+            directory::keep_reserve(&self.config);
+        }
     }
 
     fn try_store(&self, numbers: &DirectoryNumbers) -> bool {

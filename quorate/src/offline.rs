@@ -1,5 +1,6 @@
 //! The operator's changes to the directory of a node that is stopped.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
@@ -7,7 +8,7 @@ use futures::FutureExt as _;
 use quorate_consensus::raft::{HardState, Raft, Record, RestoreError};
 use quorate_consensus::{Entry as RaftEntry, Index, LogId, Membership, Payload, Term};
 use quorate_core::{
-    Instant, Output, Protocol as _, Storage as _, StorageError, Wire as _, WriteId,
+    Instant, NodeId, Output, Protocol as _, Storage as _, StorageError, Wire as _, WriteId,
 };
 use quorate_raft_store::RaftStore;
 use quorate_wal::{Damage, Directory, OpenError, Recovery, Wal};
@@ -86,7 +87,8 @@ pub fn found_alone(config: &Config) -> Result<(), StartError> {
 ///
 /// A missing end of the log and a corrupt last record are accepted, even if they were acknowledged.
 /// For a state on disk, this call leaves a note, and the next start checks the store and makes the
-/// change. Keep the other directories until that start has succeeded.
+/// change. Keep the other directories until that start has succeeded. A store also suffices without
+/// its log, but it lacks the writes since its last commit, which is usually some seconds old.
 ///
 /// # Errors
 ///
@@ -109,8 +111,14 @@ pub fn found_alone(config: &Config) -> Result<(), StartError> {
 /// }
 /// ```
 pub fn recover_alone(config: &Config) -> Result<(), StartError> {
+    directory::check_owner(config)?;
+    if directory::has_store(config)? && !directory::has_log(config)? {
+        let _lock = directory::lock(config)?;
+        return directory::begin_recovery(config);
+    }
+
     let storage = open_for_recovery(config)?;
-    let records = recovery_records(config, &storage, LogId::default())?;
+    let records = recovery_records(config, &storage, None)?;
     if directory::has_store(config)? {
         // The store may be ahead of the log, and only the program of the node can open it.
         directory::begin_recovery(config)?;
@@ -137,7 +145,7 @@ pub(crate) fn finish_recovery(
 
 pub(crate) fn open_for_recovery(config: &Config) -> Result<RaftStore<Directory>, StartError> {
     directory::check_owner(config)?;
-    if !directory::has_log(config)? {
+    if !directory::has_log(config)? && !directory::has_store(config)? {
         return Err(StartError::NoData { path: config.data.clone() });
     }
     // A corrupt last record is cut off, although it may have been acknowledged.
@@ -152,11 +160,18 @@ pub(crate) fn open_for_recovery(config: &Config) -> Result<RaftStore<Directory>,
     }
 }
 
-/// Returns the records after which this node is alone. Its store, if any, ends with `stored`.
+/// The last commit of a store.
+pub(crate) struct StoredState {
+    pub(crate) last: LogId,
+    pub(crate) identity: Identity,
+    pub(crate) members: BTreeSet<NodeId>,
+}
+
+/// Returns the records after which this node is alone. The log may be empty if there is a `store`.
 pub(crate) fn recovery_records(
     config: &Config,
     storage: &RaftStore<Directory>,
-    stored: LogId,
+    store: Option<&StoredState>,
 ) -> Result<Vec<Record>, StartError> {
     let mut hard_state = HardState::default();
     let records = storage.replay().inspect(|record| {
@@ -165,14 +180,23 @@ pub(crate) fn recovery_records(
         }
     });
     let restored = restore(config, records, 0, Instant::default())?;
-    if hard_state.is_log_lost || !restored.raft.membership().contains(config.node) {
-        return Err(StartError::NoData { path: config.data.clone() });
-    }
-    let former = restored.identity.clone().unwrap_or_else(|| Identity::computed(config.identity()));
+    let is_member = !hard_state.is_log_lost && restored.raft.membership().contains(config.node);
+    let former = match store {
+        Some(store) if !restored.has_entries() => store.identity.clone(),
+        _ if !is_member => return Err(StartError::NoData { path: config.data.clone() }),
+        _ => restored.identity.clone().unwrap_or_else(|| Identity::computed(config.identity())),
+    };
     let identity = former.successor(random(), config.cluster);
+
+    let mut records = Vec::new();
+    if !is_member {
+        // The log is new, or a crash has interrupted this recovery.
+        records.push(Label::of(identity.clone()).into_record(config.node));
+    }
+    let stored = store.map(|store| store.last).unwrap_or_default();
     let term = Term(hard_state.term.max(stored.term).0 + 1);
-    let mut records =
-        vec![Record::HardState(HardState { term, vote: Some(config.node), ..hard_state })];
+    records.push(Record::HardState(HardState { term, vote: Some(config.node), ..hard_state }));
+
     let raft = &restored.raft;
     let mut last = raft.status().last_index;
     if !restored.reaches(stored) {
@@ -183,7 +207,10 @@ pub(crate) fn recovery_records(
         records.extend(snapshot_records(config.node, stored, header.freeze(), Bytes::new()));
         last = stored.index;
     }
-    records.push(Record::Entries(recovery_entries(raft, identity, term, last)));
+
+    let mut members: BTreeSet<NodeId> = raft.membership().nodes().chain([config.node]).collect();
+    members.extend(store.into_iter().flat_map(|store| &store.members));
+    records.push(Record::Entries(recovery_entries(config.node, members, identity, term, last)));
     Ok(records)
 }
 
@@ -274,26 +301,31 @@ fn is_command(entry: &RaftEntry) -> bool {
     )
 }
 
-/// Returns the entries after which the node of `raft` is alone, in a cluster with `identity`.
-fn recovery_entries(raft: &Raft, identity: Identity, term: Term, last: Index) -> Vec<RaftEntry> {
+/// Returns the entries after which only `own` remains of the `members`, with the new `identity`.
+fn recovery_entries(
+    own: NodeId,
+    members: BTreeSet<NodeId>,
+    identity: Identity,
+    term: Term,
+    last: Index,
+) -> Vec<RaftEntry> {
     let data = |entry: Entry| {
         let mut data = BytesMut::new();
         entry.encode(&mut data);
         Payload::Data(data.freeze())
     };
-    let status = raft.status();
     let micros = u64::try_from(time_since_1970().as_micros()).unwrap_or(u64::MAX);
     let mut payloads = vec![
         data(Entry::Restored { identity, micros }),
-        Payload::Membership(Arc::new(Membership::of([status.id]))),
+        Payload::Membership(Arc::new(Membership::of([own]))),
     ];
     // The desired members must match. Otherwise, the node would try to add the members that are
     // gone, or to remove itself.
     let generation = random().into();
-    for (node, number) in raft.membership().nodes().zip(1..) {
+    for (node, number) in members.into_iter().zip(1..) {
         let request = Request { group: Group::Node, sender: generation, number };
         let key = Key { request, oldest: number };
-        let member = Member::new(node, node == status.id, String::new());
+        let member = Member::new(node, node == own, String::new());
         payloads.push(data(Entry::Member(key, member)));
     }
     let indexes = (last.0 + 1..).map(Index);

@@ -39,6 +39,7 @@ impl<P: Protocol<Message: Wire>, A: Application<P>> Runner<P, A> {
         timer: impl Timer,
     ) -> Result<(), StopError> {
         let Self { host, end, dropped, progress, .. } = self;
+        let _waiting = progress.full_disk.get().map(|disk| disk.allow_waiting());
         let keep_marking = async {
             loop {
                 timer.sleep_until(timer.now() + MARK_INTERVAL).await;

@@ -27,6 +27,7 @@ use crate::entry::Member;
 use crate::machine::Machine;
 use crate::meter::Kind;
 use crate::node::{AnyNode, Node};
+use crate::status::Status;
 use backups::Backups;
 use queries::Queries;
 
@@ -54,8 +55,9 @@ impl Service {
         }
     }
 
-    pub(crate) fn refused_calls(&self) -> u64 {
-        self.door.refused_calls()
+    pub(crate) fn measure(&self, status: &mut Status) {
+        status.refused_calls = self.door.refused_calls();
+        status.warnings.extend(self.backups.warning());
     }
 }
 

@@ -90,7 +90,7 @@ impl Config {
         config.client_address = file.take("client_address", Value::text)?;
         file.set("trusts_network", &mut config.trusts_network, Value::flag)?;
         config.http_address = file.take("http_address", Value::text)?;
-        config.cluster = file.take("cluster", Value::number)?;
+        config.cluster = file.take("cluster", Value::cluster_name)?;
         file.set("request_timeout", &mut config.request_timeout, Value::duration)?;
         file.set("max_requests", &mut config.max_requests, Value::count)?;
         if let Some(shortest) = file.take("election_timeout", Value::duration)? {

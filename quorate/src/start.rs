@@ -142,6 +142,9 @@ async fn launch(config: Config, prepare: Prepare) -> Result<Owner, StartError> {
     let Parts { owner, runner, ended } =
         AnyNode::assemble(&config, relay, state, Some(Box::new(environment)))?;
     checked.publish(&config, &runner.progress);
+    if let Some(Closing(store)) = &store {
+        runner.progress.full_disk.get_or_init(|| Arc::clone(&store.full_disk));
+    }
     closing::register(owner.presence(), owner.node.ending());
     served.get_or_init(|| Arc::clone(&owner.node));
     let upkeep = keep_up(Arc::clone(&owner.node), contacts, numbers, Arc::clone(&files), network);
@@ -276,7 +279,7 @@ fn open_log(config: &Config) -> Result<(Log, Wal), StartError> {
         directory::note_lost_log(config)?;
     }
 
-    let room = Room::new(directory::room_bytes(config));
+    let room = Room::of(config);
     let (storage, recovered) = RaftStore::open_marked(&config.data, room.log_config())
         .map_err(|source| StartError::Open { path: config.data.clone(), source })?;
     if is_new {
@@ -323,7 +326,7 @@ fn read_log(
 #[must_use]
 #[doc(hidden)]
 pub fn fitted_log_config(config: &Config) -> quorate_wal::Config {
-    Room::new(directory::room_bytes(config)).log_config()
+    Room::of(config).log_config()
 }
 
 pub(crate) fn log_config() -> quorate_wal::Config {

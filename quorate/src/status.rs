@@ -78,6 +78,10 @@ pub struct Status {
     pub refused_calls: u64,
     /// When the certificate of this node expires. `None` without TLS.
     pub certificate_expires_at: Option<SystemTime>,
+    /// When this node began with an empty directory. A recent time at all nodes means that they
+    /// have founded a new cluster, for example on a wrong path. `None` if it is not on record.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub created_at: Option<SystemTime>,
     /// The ranges of a node of `quorate-shards`. Its `raft`, `membership`, `followers` and
     /// `applied` are those of the directory.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -135,6 +139,7 @@ pub fn blank_status(raft: raft::Status) -> Status {
         http_address: None,
         refused_calls: 0,
         certificate_expires_at: None,
+        created_at: None,
         shards: None,
     }
 }

@@ -3,6 +3,7 @@
 use std::io;
 use std::ops::{ControlFlow, Range};
 use std::path::Path;
+use std::sync::Arc;
 
 use bytes::Bytes;
 
@@ -26,7 +27,17 @@ pub trait Store: Send + 'static {
     /// Applies `changes` in their order, and returns when they are durable. After an error or a
     /// crash, the store has all of them or none.
     fn commit(&mut self, changes: &[Change]) -> io::Result<()>;
+
+    /// Receives the pause for a store that can repeat a write. This call precedes `open`.
+    #[doc(hidden)]
+    fn on_full_disk(&mut self, pause: FullDiskPause) {
+        drop(pause);
+    }
 }
+
+/// Blocks after a write that has found no room, and returns whether to repeat that write.
+#[doc(hidden)]
+pub type FullDiskPause = Arc<dyn Fn() -> bool + Send + Sync>;
 
 /// One state of a [`Store`]. It may be kept for hours, and is read during commits.
 #[expect(clippy::missing_errors_doc, reason = "the contract of `Store` holds")]

@@ -1,9 +1,11 @@
 //! Lets redb use a file of a `Disk`, and turns its errors into those of `std::io`.
 
+use std::io::ErrorKind;
 use std::ops::Range;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::{fmt, io};
 
+use quorate::store::FullDiskPause;
 use quorate_core::File;
 use redb::{BackendError, StorageBackend};
 
@@ -13,19 +15,33 @@ use crate::head::{HEAD_BYTES, Head, START};
 pub(crate) struct Backend<F> {
     file: F,
     head: Mutex<Head>,
+    /// Without it, a full disk fails the write.
+    pause: Option<FullDiskPause>,
 }
 
 impl<F: File> Backend<F> {
     pub(crate) const fn create(file: F) -> Self {
-        Self { file, head: Mutex::new(Head::EMPTY) }
+        Self { file, head: Mutex::new(Head::EMPTY), pause: None }
     }
 
-    pub(crate) fn open(file: F) -> io::Result<Self> {
+    pub(crate) fn open(file: F, pause: Option<FullDiskPause>) -> io::Result<Self> {
         // redb would take a file without pages for a new database.
         if file.len()? <= START {
             return Err(corrupt(CUT_OFF));
         }
-        Ok(Self { head: Mutex::new(Head::load(&file)?), file })
+        Ok(Self { head: Mutex::new(Head::load(&file)?), file, pause })
+    }
+
+    /// Repeats `write` while the disk is full. After a failed write, redb would accept no other.
+    fn with_room(&self, write: impl Fn() -> io::Result<()>) -> io::Result<()> {
+        loop {
+            let Err(error) = write() else { return Ok(()) };
+            let is_full = matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded);
+            let Some(pause) = self.pause.as_ref().filter(|_| is_full) else { return Err(error) };
+            if !pause() {
+                return Err(error);
+            }
+        }
     }
 
     fn head(&self) -> MutexGuard<'_, Head> {
@@ -47,7 +63,7 @@ impl<F: File + 'static> StorageBackend for Backend<F> {
     }
 
     fn set_len(&self, len: u64) -> Result<(), BackendError> {
-        Ok(self.file.set_len(START + len)?)
+        Ok(self.with_room(|| self.file.set_len(START + len))?)
     }
 
     fn sync_data(&self) -> Result<(), BackendError> {
@@ -60,7 +76,7 @@ impl<F: File + 'static> StorageBackend for Backend<F> {
         if let Some(part) = within_head(offset, data.len()) {
             self.head().bytes[part.clone()].copy_from_slice(&data[..part.len()]);
         }
-        Ok(self.file.write_all_at(START + offset, data)?)
+        Ok(self.with_room(|| self.file.write_all_at(START + offset, data))?)
     }
 }
 
@@ -97,7 +113,7 @@ pub(crate) fn to_io(error: impl Into<redb::Error>) -> io::Error {
 }
 
 pub(crate) fn corrupt(reason: impl fmt::Display) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, reason.to_string())
+    io::Error::new(ErrorKind::InvalidData, reason.to_string())
 }
 
 const CUT_OFF: &str = "the file is cut off";

@@ -1,12 +1,13 @@
 //! Opens the database, and commits to it.
 
 use std::path::Path;
-use std::{fmt, io};
+use std::{fmt, fs, io};
 
-use quorate::store::{Change, Store, View};
+use quorate::store::{Change, FullDiskPause, Store, View};
 use quorate_core::{Disk, File};
 use quorate_wal::Directory;
-use redb::{Database, ReadableDatabase as _, TableDefinition};
+use quorate_wal::data_dir::DataDir;
+use redb::{CompactionMode, Database, ReadableDatabase as _, TableDefinition};
 
 use crate::backend::{Backend, to_io};
 use crate::view::{Snapshot, checksum};
@@ -31,33 +32,61 @@ use crate::view::{Snapshot, checksum};
 /// ```
 #[must_use]
 pub struct Redb {
-    /// Opens the database for a directory, with a cache of so many bytes.
+    /// Opens the database for a directory.
     open: Box<Open>,
-    cache_bytes: usize,
+    settings: Settings,
     database: Option<Database>,
 }
 
-type Open = dyn Fn(&Path, usize) -> io::Result<Database> + Send;
+struct Settings {
+    cache_bytes: usize,
+    pause: Option<FullDiskPause>,
+}
+
+type Open = dyn Fn(&Path, &Settings) -> io::Result<Database> + Send;
 
 impl Redb {
     /// Returns a store in the directory of its node.
     pub fn new() -> Self {
-        Self::with_open(Box::new(|path, cache_bytes| open(&Directory::new(path)?, cache_bytes)))
+        Self::with_open(Box::new(open_in_directory))
     }
 
     /// Returns a store on `disk` instead, such as a simulated one. No other node may use that disk.
     pub fn on(disk: impl Disk<File: 'static> + 'static) -> Self {
-        Self::with_open(Box::new(move |_, cache_bytes| open(&disk, cache_bytes)))
+        Self::with_open(Box::new(move |_, settings| open(&disk, settings)))
     }
 
     /// Sets the memory for pages. The cache of the operating system serves in addition. An
     /// allocator may keep as much for each thread that has read the whole state. Default: 32 MiB.
-    pub fn with_cache_bytes(self, cache_bytes: usize) -> Self {
-        Self { cache_bytes, ..self }
+    pub fn with_cache_bytes(mut self, cache_bytes: usize) -> Self {
+        self.settings.cache_bytes = cache_bytes;
+        self
+    }
+
+    /// Gives the free pages of the store in `directory` back to the file system, and returns by how
+    /// many bytes its file has shrunk. The command `quorate-redb compact` does the same.
+    ///
+    /// The node must be stopped. The file is compacted in place, and a crash loses nothing.
+    ///
+    /// # Errors
+    ///
+    /// If the node runs, if `directory` has no store, or if the store is corrupt.
+    pub fn compact(directory: impl AsRef<Path>) -> io::Result<u64> {
+        let path = directory.as_ref();
+        let bytes_before = file_bytes(path).map_err(|error| {
+            let remedy = "pass the `data` of a node whose state is on disk";
+            io::Error::new(error.kind(), format!("cannot find {FILE}: {error}; {remedy}"))
+        })?;
+        let files = DataDir::create(path)?;
+        let _lock = files.lock_log()?;
+
+        files.use_reserve();
+        compact(&Directory::new(path)?)?;
+        Ok(bytes_before.saturating_sub(file_bytes(path)?))
     }
 
     fn with_open(open: Box<Open>) -> Self {
-        Self { open, cache_bytes: 32 << 20, database: None }
+        Self { open, settings: DEFAULTS, database: None }
     }
 
     fn database(&self) -> io::Result<&Database> {
@@ -68,7 +97,7 @@ impl Redb {
 impl Store for Redb {
     fn open(&mut self, directory: &Path) -> io::Result<()> {
         self.database = None;
-        self.database = Some((self.open)(directory, self.cache_bytes)?);
+        self.database = Some((self.open)(directory, &self.settings)?);
         Ok(())
     }
 
@@ -80,6 +109,10 @@ impl Store for Redb {
     fn commit(&mut self, changes: &[Change]) -> io::Result<()> {
         commit(self.database()?, changes).map_err(to_io)
     }
+
+    fn on_full_disk(&mut self, pause: FullDiskPause) {
+        self.settings.pause = Some(pause);
+    }
 }
 
 impl Default for Redb {
@@ -90,11 +123,33 @@ impl Default for Redb {
 
 impl fmt::Debug for Redb {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Redb").field("cache_bytes", &self.cache_bytes).finish_non_exhaustive()
+        f.debug_struct("Redb")
+            .field("cache_bytes", &self.settings.cache_bytes)
+            .finish_non_exhaustive()
     }
 }
 
-fn open(disk: &impl Disk<File: 'static>, cache_bytes: usize) -> io::Result<Database> {
+fn open_in_directory(path: &Path, settings: &Settings) -> io::Result<Database> {
+    let disk = Directory::new(path)?;
+    let scarce_bytes = (file_bytes(path).unwrap_or(0) / 2).min(SCARCE_BYTES_MAX);
+    if DataDir::create(path)?.free_bytes().is_some_and(|free_bytes| free_bytes < scarce_bytes) {
+        // The log cannot use the free pages of the store. A failure leaves the store as it was.
+        _ = compact(&disk);
+    }
+    open(&disk, settings)
+}
+
+fn compact(disk: &impl Disk<File: 'static>) -> io::Result<()> {
+    let mut database = open(disk, &DEFAULTS)?;
+    database.compact(CompactionMode::Maximum).map_err(to_io)?;
+    database.close().map_err(to_io)
+}
+
+fn file_bytes(directory: &Path) -> io::Result<u64> {
+    Ok(fs::metadata(directory.join(FILE))?.len())
+}
+
+fn open(disk: &impl Disk<File: 'static>, settings: &Settings) -> io::Result<Database> {
     let file = match disk.open(FILE) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
             create(disk)?;
@@ -104,7 +159,7 @@ fn open(disk: &impl Disk<File: 'static>, cache_bytes: usize) -> io::Result<Datab
     };
     // An earlier process may have been killed after its rename, too.
     disk.sync_dir()?;
-    database_in(Backend::open(file)?, cache_bytes)
+    database_in(Backend::open(file, settings.pause.clone())?, settings.cache_bytes)
 }
 
 /// A crash must leave no half-made database, so the file gets its name last.
@@ -144,3 +199,8 @@ const TABLE: TableDefinition<'_, &[u8], &[u8]> = TableDefinition::new("quorate")
 
 const FILE: &str = "state.db";
 const NEW_FILE: &str = "state.new";
+
+const DEFAULTS: Settings = Settings { cache_bytes: 32 << 20, pause: None };
+
+/// With more free space, a start does not compact the store, which reads all of it.
+const SCARCE_BYTES_MAX: u64 = 32 << 20;

@@ -6,6 +6,7 @@ mod copies;
 mod lockstep;
 mod nodes;
 mod repairs;
+mod room;
 mod simulation;
 mod site;
 mod spy;

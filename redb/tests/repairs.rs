@@ -42,11 +42,12 @@ fn copy_directory(from: &Path, to: &Path) {
 }
 
 #[tokio::test]
-async fn a_full_store_stops_its_node_and_loses_nothing() {
+async fn a_full_store_that_cannot_wait_stops_its_node_and_loses_nothing() {
     let site = Site::new();
     let disk = Disk::new();
     found_alone(&site.config(1)).unwrap();
-    let node = ListNode::start_on(site.config(1), Redb::on(disk.clone())).await.unwrap();
+    let store = Spy::new(Redb::on(disk.clone()), &Arc::default());
+    let node = ListNode::start_on(site.config(1), store).await.unwrap();
     disk.set_capacity(disk.used_bytes() + (2 << 20));
     assert_eq!(node.write(Add(4 << 20)).await, Ok(1));
     let error = soon(node.stopped()).await.unwrap_err();
@@ -111,6 +112,31 @@ async fn a_store_and_a_log_that_do_not_belong_together_are_refused() {
     assert_eq!(fs::read_dir(site.path(1)).unwrap().count(), 2);
     fs::remove_file(site.path("1/STORE")).unwrap();
     assert!(refusal(&site).await.starts_with("its log is missing"));
+}
+
+#[tokio::test]
+async fn a_store_without_its_log_is_recovered_as_a_cluster_of_one() {
+    let site = Site::new();
+    let first = site.found().await;
+    let second = site.join(&first, 2).await;
+    first.write(Add(1)).await.unwrap();
+    flush(&first).await;
+    fs::remove_file(site.path("1/00000000000000000001.wal")).unwrap();
+    assert!(recover_alone(&site.config(1)).is_err(), "the node still runs");
+    second.stop().await;
+    first.stop().await;
+
+    assert!(refusal(&site).await.contains("`quorate recover` continues from the store"));
+    recover_alone(&site.config(1)).unwrap();
+    for expected_length in [2, 3] {
+        let node = site.start(1).await;
+        assert_eq!(node.write(Add(1)).await, Ok(expected_length));
+        assert!(node.status().await.unwrap().membership.nodes().eq([NodeId(1)]));
+        node.stop().await;
+    }
+
+    let first = site.start(1).await;
+    assert_eq!(site.join(&first, 3).await.read(length).await, Ok(3));
 }
 
 #[tokio::test]

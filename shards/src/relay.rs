@@ -6,6 +6,7 @@
 //! | `asking`, `routes` | passing requests to leaders, until they have an outcome |
 //! | `serving` | proposing the writes and confirming the reads of all nodes |
 //! | `replicas`, `orders`, `copies` | the cores, their markers, splits and moves, and their data |
+//! | `forks` | stopping before a committed entry is discarded |
 //! | `steering` | the decisions of the directory's leader |
 //! | `peers`, `status` | the other nodes, and the view of an operator |
 //!
@@ -13,6 +14,7 @@
 
 mod asking;
 mod copies;
+mod forks;
 mod joining;
 mod orders;
 mod output;
@@ -253,6 +255,9 @@ impl Protocol for Relay {
         match message.body {
             Body::Groups { mut message } => {
                 message.retain(|number, to, message| {
+                    if self.check_fork(from, to, message) {
+                        return false;
+                    }
                     self.admit(ReplicaId { node, number }, to, message)
                 });
                 self.groups.handle_message(now, from, message);

@@ -1,5 +1,7 @@
 //! Runs sharded nodes under all faults, while ranges split, move and sleep.
 
+#[path = "../../quorate/tests/simulation/claims.rs"]
+mod claims;
 mod cluster;
 mod counter;
 #[path = "../../quorate/tests/simulation/hurry.rs"]
@@ -81,6 +83,24 @@ fn shards_on_redb_keep_their_laws() {
 }
 
 #[test]
+fn old_copies_lose_no_write_that_has_a_witness() {
+    guarded_suite("old_copies_lose_no_write_that_has_a_witness")
+        .adjust(|plan| {
+            hurry::hurry(plan);
+            plan.max_down = 1;
+            plan.add_restores();
+        })
+        .must_see(["old copy refused", "old copy repaired", "fork"])
+        .run();
+}
+
+/// The world fails a run in which a node with an intact disk is refused.
+#[test]
+fn crashes_and_partitions_need_no_rebuild() {
+    guarded_suite("crashes_and_partitions_need_no_rebuild").run();
+}
+
+#[test]
 #[ignore = "campaign"]
 fn fifty_nodes_replace_a_lost_folder_and_spread_over_zones() {
     let mut plan = Plan::calm(50).with_clients(4);
@@ -121,6 +141,15 @@ fn suite(name: &'static str, cluster: Cluster) -> Suite<Cluster> {
         .law(Replicas::default())
         .converges(Duration::from_secs(90), is_at_rest)
         .judge(Linearizable::by_key(Counter))
+}
+
+fn guarded_suite(name: &'static str) -> Suite<Cluster> {
+    suite(name, Cluster { has_claims: true, ..Cluster::of(Layout::ordered()) })
+        .nodes(3..=4)
+        .clients(2)
+        .time(Duration::from_secs(8))
+        .faults(Faults::all().without(Family::Reconfigure))
+        .seeds(campaign::seeds(12))
 }
 
 /// A node with a rotten disk may never start again. The simulator allows that after the wipe of

@@ -59,6 +59,14 @@ impl Pieces {
         Self { head: head.freeze(), head_checksum, content }
     }
 
+    /// Returns the size of the state, if these pieces keep a view of a store.
+    pub(crate) const fn view_bytes(&self) -> Option<u64> {
+        match self.content {
+            Content::Streamed { bytes, .. } => Some(bytes),
+            Content::Whole(_) | Content::Spooled(_) => None,
+        }
+    }
+
     /// Like [`piece`](Self::piece), without blocking the runtime.
     pub(crate) async fn fetch(self, number: u64) -> Result<Option<Bytes>, BackupError> {
         match self.content {

@@ -18,7 +18,7 @@ use crate::store::{Change, Store};
 /// Like those of [`Data`], its methods unwind if the store fails. Dropping it closes the store.
 pub struct Buffered {
     pub data: Data,
-    store: Arc<OwnedStore>,
+    pub(crate) store: Arc<OwnedStore>,
     running: Option<Running>,
     has_threads: bool,
 }

@@ -19,6 +19,7 @@ use crate::backup::Blocks;
 use crate::header::{Header, Label};
 use crate::keeper::{Current, Job, Kept};
 use crate::machine::erased::AnyState;
+use crate::offline::StoredState;
 use crate::relay::StoreFacts;
 use crate::replicated::Replicated;
 use crate::store::Order;
@@ -100,6 +101,14 @@ impl Opened {
             skipped: self.root.as_ref().map(|root| root.skipped).unwrap_or_default(),
             identity: self.root.as_ref().map(|root| root.header.label.identity.clone()),
         }
+    }
+
+    /// Returns `None` if no state was ever committed.
+    pub(crate) fn stored_state(&self) -> Option<StoredState> {
+        let Root { last, header, .. } = self.root.as_ref()?;
+        let present = header.members.values().filter(|member| member.is_added);
+        let members = present.map(|member| member.node).collect();
+        Some(StoredState { last: *last, identity: header.label.identity.clone(), members })
     }
 
     pub(crate) fn into_state(self, erase: Erase) -> Job<Kept> {

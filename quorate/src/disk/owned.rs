@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
+use super::FullDisk;
 use crate::error::{StartError, StopError};
 use crate::store::{Change, Order, Store, View, Visit};
 use crate::work::message_of;
@@ -22,6 +23,7 @@ pub(crate) struct OwnedStore {
     /// `None` once it is closed.
     store: Mutex<Option<Box<dyn Store>>>,
     failure: OnceLock<Failure>,
+    pub(crate) full_disk: Arc<FullDisk>,
 }
 
 /// A view whose failures count as those of its store.
@@ -39,8 +41,16 @@ pub(super) struct Base {
 pub(crate) struct Failure(Arc<io::Error>);
 
 impl OwnedStore {
-    pub(crate) fn new(store: impl Store) -> Arc<Self> {
-        Arc::new(Self { store: Mutex::new(Some(Box::new(store))), failure: OnceLock::new() })
+    pub(crate) fn new(mut store: impl Store) -> Arc<Self> {
+        let full_disk = Arc::<FullDisk>::default();
+        let waiting = Arc::clone(&full_disk);
+        store.on_full_disk(Arc::new(move || waiting.pause()));
+
+        Arc::new(Self {
+            store: Mutex::new(Some(Box::new(store))),
+            failure: OnceLock::new(),
+            full_disk,
+        })
     }
 
     /// Waits for a running commit, and drops the store. Scans on other threads then end.
@@ -54,7 +64,9 @@ impl OwnedStore {
     }
 
     pub(super) fn commit(self: &Arc<Self>, changes: &[Change]) -> Result<Base, Failure> {
-        self.view_after(|store| store.commit(changes))
+        let committed = self.view_after(|store| store.commit(changes));
+        self.full_disk.end_commit();
+        committed
     }
 
     pub(super) fn check(&self) -> Result<(), Failure> {

@@ -124,7 +124,7 @@ impl AnyNode {
         let status = self.inspect(|relay, dispatcher| dispatcher.status(relay)).await;
         let mut status = status.ok_or(ReadError::Stopped)?;
         status.command_error.clone_from(&self.command_error());
-        status.refused_calls = self.service.refused_calls();
+        self.service.measure(&mut status);
         Ok(status)
     }
 
@@ -148,7 +148,7 @@ impl AnyNode {
         self.id
     }
 
-    pub(crate) fn progress(&self) -> &Progress {
+    pub(crate) fn progress(&self) -> &Arc<Progress> {
         &self.progress
     }
 

@@ -12,7 +12,7 @@ use quorate_core::{NodeId, Protocol, Storage, Wire};
 use quorate_transport::{Application, Host, Tokio};
 use tokio::task::spawn_blocking;
 
-use super::{Backend, Front};
+use super::{Backend, Buffered, Front};
 use crate::backlog::Backlogs;
 use crate::dispatcher::Progress;
 use crate::files::Files;
@@ -168,6 +168,11 @@ impl Surroundings {
     /// An empty address ends the dials.
     pub fn set_address(&self, node: NodeId, address: &str) {
         self.sockets.set_address(node, address);
+    }
+
+    /// Lets the commits of `buffered` wait for room while the node runs.
+    pub fn watch_store(&self, buffered: &Buffered) {
+        self.progress.full_disk.get_or_init(|| Arc::clone(&buffered.store.full_disk));
     }
 
     pub fn end_doubt(&self) {

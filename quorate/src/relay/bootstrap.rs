@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use quorate_consensus::raft::Raft;
-use quorate_consensus::{Membership, Term};
+use quorate_consensus::{Index, Membership, Term};
 use quorate_core::NodeId;
 
 use super::Relay;
@@ -137,6 +137,33 @@ impl Relay {
              `found_alone`"
         };
         Some(text.to_owned())
+    }
+
+    /// Returns a warning if so many voters have lost their logs that no leader can refill them.
+    pub(super) fn lost_majority_warning(&self) -> Option<String> {
+        let status = self.raft.status();
+        let has_waited = self.now >= self.leader_seen_at + 2 * self.config.election_timeout.end;
+        if status.leader.is_some() || status.last_index == Index::ZERO || !has_waited {
+            return None;
+        }
+
+        let mut without_log = Vec::new();
+        let voters = &self.raft.membership().voters;
+        for &node in voters.iter().filter(|node| **node != status.id) {
+            // While a voter is silent, the others may only be waiting for its answer.
+            let peer = self.peer(node).filter(|_| !self.is_silent(node))?;
+            if peer.reply.details.as_ref().is_some_and(|details| !details.can_vote) {
+                without_log.push(node.to_string());
+            }
+        }
+        if without_log.is_empty() || 2 * without_log.len() < voters.len() {
+            return None;
+        }
+        Some(format!(
+            "{} lack their logs, so no leader can be elected: bring their directories back, or \
+             stop all nodes, and run `quorate recover` at the one with the newest data",
+            without_log.join(", ")
+        ))
     }
 
     /// Delays the start in an existing cluster until this directory has superseded the former ones.

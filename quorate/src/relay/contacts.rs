@@ -68,6 +68,8 @@ impl Relay {
     /// Returns the status of the node. The caller adds the figures of the disk and the network.
     #[must_use]
     pub fn status(&self) -> Status {
+        let warnings =
+            [self.bootstrap_warning(), self.lost_majority_warning(), self.copy_warning()];
         Status {
             identity: self.identity.as_ref().map(|identity| ClusterId(identity.id)),
             membership: self.raft.membership().clone(),
@@ -78,7 +80,7 @@ impl Relay {
             waits_for: self.waits_for(),
             peer_problems: self.peer_problems(),
             other_programs: self.other_programs().collect(),
-            warnings: self.bootstrap_warning().into_iter().chain(self.copy_warning()).collect(),
+            warnings: warnings.into_iter().flatten().collect(),
             is_disk_full: self.is_disk_full,
             failed_snapshots: self.saving.failures,
             snapshot_error: self.saving.error.clone(),

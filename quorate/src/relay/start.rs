@@ -309,5 +309,6 @@ pub(super) fn raft_config(config: &Config) -> raft::Config {
     raft
 }
 
-pub(crate) const NO_LOG: &str =
-    "its log is missing; bring that back, or empty the directory if other nodes have the data";
+pub(crate) const NO_LOG: &str = "its log is missing; bring that back, or empty the directory if \
+                                 other nodes have the data; otherwise `quorate recover` continues \
+                                 from the store";

@@ -1,16 +1,19 @@
 //! The backups that remote clients are fetching. Each holds an encoded state, or a view of a store.
 
 use std::collections::BTreeMap;
+use std::fs;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
 use quorate_consensus::Index;
 use tokio::sync::Semaphore;
+use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep};
 
 use crate::backup::{BackupError, Pieces};
 use crate::calls::Answer;
 use crate::client::ClientError;
+use crate::dispatcher::Progress;
 use crate::node::AnyNode;
 use crate::start::random;
 
@@ -40,10 +43,20 @@ impl Backups {
         Ok(Answer::Done)
     }
 
+    /// Returns a warning if a backup that is probably abandoned keeps a view of the store.
+    pub(super) fn warning(&self) -> Option<String> {
+        let kept = lock(&self.kept);
+        let mut views = kept.values().filter(|backup| backup.pieces.view_bytes().is_some());
+        let warning = "a client has stopped fetching its backup, so the store reuses no room: the \
+                       backup ends after 10 minutes, or sooner if the store grows";
+        views.any(|view| view.used_at.elapsed() >= ABANDONED_AFTER).then(|| warning.to_owned())
+    }
+
     fn pieces_of(&self, backup: u64) -> Result<Pieces, ClientError> {
         let mut kept = lock(&self.kept);
         let Some(found) = kept.get_mut(&backup) else {
-            let reason = "the node has restarted, or has dropped the idle backup";
+            let reason = "the node has restarted, or has dropped the idle backup, which held room \
+                          on its disk: repeat it, with a destination that does not stall";
             return Err(ClientError::Refused { reason: reason.to_owned() });
         };
         found.used_at = Instant::now();
@@ -84,8 +97,14 @@ impl AnyNode {
             other => ClientError::Refused { reason: other.to_string() },
         })?;
         let backup = random();
+        let view_bytes = pieces.view_bytes();
         lock(&backups.kept).insert(backup, KeptBackup { pieces, used_at: Instant::now() });
         tokio::spawn(expire(Arc::downgrade(&backups.kept), backup));
+        if let Some(bytes) = view_bytes {
+            let progress = Arc::downgrade(self.progress());
+            let max_growth = bytes.max(GROWTH_BYTES_MIN);
+            tokio::spawn(limit_growth(Arc::downgrade(&backups.kept), backup, progress, max_growth));
+        }
         Ok(Answer::Backup { backup })
     }
 }
@@ -103,9 +122,46 @@ async fn expire(kept: Weak<Kept>, backup: u64) {
     }
 }
 
+/// Frees `backup` if its client is idle while the store grows by `max_growth` or fills its disk. A
+/// store reuses no page while a view is kept, so a killed client would cost room for good.
+async fn limit_growth(kept: Weak<Kept>, backup: u64, progress: Weak<Progress>, max_growth: u64) {
+    let mut bytes_at_last_use = None;
+    loop {
+        let Some(progress) = progress.upgrade() else { return };
+        let is_full = progress.is_store_full();
+        let Ok(bytes) = spawn_blocking(move || store_bytes(&progress)).await else { return };
+
+        match kept.upgrade().and_then(|kept| lock(&kept).get(&backup).map(|it| it.used_at)) {
+            None => return,
+            Some(used_at) if used_at.elapsed() < GROWTH_INTERVAL => bytes_at_last_use = Some(bytes),
+            Some(_) if is_full => break,
+            Some(_) if bytes > *bytes_at_last_use.get_or_insert(bytes) + max_growth => break,
+            // The client is idle, but that has cost little so far.
+            Some(_) => {}
+        }
+        sleep(GROWTH_INTERVAL).await;
+    }
+
+    if let Some(kept) = kept.upgrade() {
+        lock(&kept).remove(&backup);
+    }
+}
+
+/// Returns the size of all files except the log. Blocks.
+fn store_bytes(progress: &Progress) -> u64 {
+    let Some(Ok(entries)) = progress.directory.get().map(fs::read_dir) else { return 0 };
+    let others = entries.flatten().filter(|it| it.path().extension().is_none_or(|it| it != "wal"));
+    others.filter_map(|entry| entry.metadata().ok()).map(|file| file.len()).sum()
+}
+
 fn lock(kept: &Kept) -> MutexGuard<'_, BTreeMap<u64, KeptBackup>> {
     kept.lock().unwrap_or_else(PoisonError::into_inner)
 }
+
+/// An idle backup may let its store grow by the size of the state, and by at least so much.
+const GROWTH_BYTES_MIN: u64 = 32 << 20;
+
+const GROWTH_INTERVAL: Duration = Duration::from_millis(500);
 
 const BACKUPS_MAX: usize = 2;
 

@@ -73,6 +73,14 @@ impl Value {
         }
     }
 
+    /// The hosted handles take words for this setting, so people try one here too.
+    pub(super) fn cluster_name(self) -> Converted<u64> {
+        self.number().or(Err(
+            "expected a whole number, and no word; or leave it out, because each cluster has a \
+             random identity",
+        ))
+    }
+
     pub(super) fn number(self) -> Converted<u64> {
         let number = match self {
             Self::Number(number) => Some(number),

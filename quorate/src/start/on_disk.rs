@@ -56,13 +56,12 @@ fn launch_on(config: Config, store: Closing, erase: Erase) -> Launch {
 }
 
 fn prepare(config: &Config, store: Closing, erase: Erase) -> Result<ReadLog, StartError> {
-    // Checked first, because a new log would replace the notes of the missing one.
-    if directory::has_store(config)? && !directory::has_log(config)? {
-        return Err(StartError::OtherState { path: config.data.clone(), reason: NO_LOG });
-    }
     let mut recovered = None;
     if directory::is_recovering(config)? {
         recovered = Some(recover(config, &store.0, erase)?);
+    } else if directory::has_store(config)? && !directory::has_log(config)? {
+        // Checked here, because a new log would replace the notes of the missing one.
+        return Err(StartError::OtherState { path: config.data.clone(), reason: NO_LOG });
     }
 
     let parts = StoreParts { store, erase, recovered };
@@ -106,9 +105,12 @@ fn recover(
 ) -> Result<disk::Opened, StartError> {
     let storage = offline::open_for_recovery(config)?;
     let state = open_store(config, store, erase)?;
-    let facts = state.facts();
-    restore(config, storage.replay(), 0, Instant::default())?.check_store(config, &facts)?;
-    let records = offline::recovery_records(config, &storage, facts.last)?;
+    let restored = restore(config, storage.replay(), 0, Instant::default())?;
+    if restored.has_entries() {
+        restored.check_store(config, &state.facts())?;
+    }
+
+    let records = offline::recovery_records(config, &storage, state.stored_state().as_ref())?;
     offline::finish_recovery(config, &storage, records)?;
     Ok(state)
 }

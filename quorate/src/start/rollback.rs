@@ -68,6 +68,11 @@ impl Checked {
         let warnings = rebuild.into_iter().chain(DataDir::path_warning(&config.data));
         progress.start_warnings.get_or_init(|| warnings.collect());
         progress.run.get_or_init(|| Arc::clone(self.upkeep.run()));
+
+        #[cfg(feature = "tracing")]
+        if self.is_new {
+            crate::events::report_empty_start(config);
+        }
     }
 }
 

@@ -42,7 +42,12 @@ pub(crate) async fn start<S: Machine>(
     let setup = Setup::new(config, layout, millis)?;
     let mut shell = Shell::open(&setup.config).await?;
     let own_setup = setup.clone();
-    let read = |log| read_log(own_setup, store, log);
+    let surroundings = Arc::clone(&shell.surroundings);
+    let read = move |log| {
+        let store = Buffered::open(store, &own_setup.config.data, true)?;
+        surroundings.watch_store(&store);
+        read_log(own_setup, store, log)
+    };
     let Opened { relay, state, log, torn_bytes } =
         match shell.open_directory(&setup.config, open_log, read).await {
             Ok(opened) => opened,
@@ -108,12 +113,11 @@ fn open_log(config: &Config) -> Result<(Log, Wal), StartError> {
 
 fn read_log<S: Machine>(
     mut setup: Setup,
-    store: impl Store,
+    store: Buffered,
     Log { storage: log, torn_bytes }: Log,
 ) -> Result<Opened<S>, StartError> {
     setup.config.program = Some(parts::program::<S>(&setup.config));
     let has_lost_log = parts::has_lost_log(&setup.config)?;
-    let store = Buffered::open(store, &setup.config.data, true)?;
 
     let (mut relay, state) = Relay::start(setup, store, &log, parts::random(), Tokio.now())?;
     if has_lost_log {

@@ -12,8 +12,9 @@ use quorate_raft_store::GroupStore;
 use quorate_redb::Redb;
 use quorate_shards::Layout;
 use quorate_shards::simulated::{Core, Delivery, Limits, Message, Options};
-use quorate_sim::{Boot, Disk, Done, Invoked, Node, OpId, Refused, System, ready};
+use quorate_sim::{Boot, Disk, Done, Invoked, Node, OpId, Refused, Remedy, System, ready};
 
+use super::claims;
 use super::counter::{Counter, Operation};
 use super::memory::Memory;
 
@@ -22,6 +23,8 @@ pub(super) struct Cluster {
     /// The other nodes are added while the clients work.
     pub(super) founders: usize,
     pub(super) has_redb: bool,
+    /// Whether the nodes exchange claims about their directories.
+    pub(super) has_claims: bool,
     /// Changes the options that the seed has chosen.
     pub(super) tune: fn(&mut Options),
 }
@@ -41,7 +44,7 @@ pub(super) struct Log {
 
 impl Cluster {
     pub(super) fn of(layout: Layout) -> Self {
-        Self { layout, founders: 3, has_redb: false, tune: |_| {} }
+        Self { layout, founders: 3, has_redb: false, has_claims: false, tune: |_| {} }
     }
 
     fn options(&self, boot: &Boot<'_, Core<OnDisk<Counter>>>) -> Options {
@@ -99,11 +102,20 @@ impl System for Cluster {
             open()
         });
         let (store, _) = opened.map_err(Refused::new)?;
+        if self.has_claims {
+            let run = claims::guard(boot, boot.disk(), vec![store.wal().clone()], Remedy::Rebuild)?;
+            run.stand_back_after_forks("choose a history");
+        }
+
         let options = self.options(boot);
         let core = if self.has_redb {
             Core::start(options, Redb::on(boot.disk()), &store, boot.now())
         } else {
-            Core::start(options, Memory::of(boot.id(), store.wal().state()), &store, boot.now())
+            let mut memory = Memory::of(boot.id(), store.wal().state());
+            if self.has_claims {
+                memory.follow(boot.disk());
+            }
+            Core::start(options, memory, &store, boot.now())
         };
         let core = core.map_err(|error| Refused(format!("{error:?}")))?;
         core.serve::<Counter>();

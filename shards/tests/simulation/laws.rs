@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use quorate::StopError;
 use quorate_consensus::groups::ReplicaId;
 use quorate_shards::simulated::Delivery;
-use quorate_sim::{Law, Node, Nodes, World};
+use quorate_sim::{Bytes, Law, Node, NodeId, Nodes, World};
 
 use super::cluster::Cluster;
 use super::counter::{KEYS, TAG};
@@ -20,6 +20,10 @@ pub(super) struct Replicas {
     commits: BTreeMap<u32, u64>,
     /// The child and the index of the last split of each range.
     splits: BTreeMap<u32, (u32, u64)>,
+    /// The folder of each node at its last start.
+    booted: BTreeMap<NodeId, Bytes>,
+    /// The folders that were restored from a snapshot.
+    old_copies: BTreeSet<Bytes>,
     seen: BTreeSet<&'static str>,
 }
 
@@ -28,7 +32,19 @@ impl Law<Cluster> for Replicas {
         "replicas"
     }
 
+    fn booted(&mut self, node: &Node<Cluster>) {
+        self.booted.insert(node.id, node.storage.store.wal().state());
+    }
+
+    fn restored(&mut self, node: NodeId) {
+        self.old_copies.extend(self.booted.get(&node).cloned());
+    }
+
     fn delivered(&mut self, node: &Node<Cluster>, _: &Delivery) -> Result<(), String> {
+        if self.old_copies.contains(&node.storage.store.wal().state()) {
+            // It has no session, and starts the replicas that it had at the time of the copy.
+            return Ok(());
+        }
         let groups = node.core.groups();
         let folders = self.folders.entry(node.core.cluster()).or_default();
         for (id, _) in groups.iter() {

@@ -10,8 +10,13 @@ use bytes::Bytes;
 use imbl::OrdMap;
 use quorate::NodeId;
 use quorate::store::{Change, Order, Store, View, Visit};
+use quorate_sim::Disk;
 
-pub(super) struct Memory(NodeId);
+pub(super) struct Memory {
+    node: NodeId,
+    /// Has the number of the last commit, if the store follows a disk.
+    disk: Option<Disk>,
+}
 
 #[derive(Clone, Default)]
 struct Content {
@@ -22,11 +27,14 @@ struct Content {
 thread_local! {
     /// A thread runs one world at a time.
     static STORES: RefCell<BTreeMap<NodeId, Content>> = RefCell::default();
+    /// The content after each commit of the stores that follow a disk.
+    static COMMITS: RefCell<BTreeMap<NodeId, Vec<Content>>> = RefCell::default();
 }
 
 impl Memory {
     pub(super) fn clear(node: NodeId) {
         STORES.with_borrow_mut(|stores| stores.remove(&node));
+        COMMITS.with_borrow_mut(|commits| commits.remove(&node));
     }
 
     /// Returns the store of `node`, which is empty if the node has another folder than before.
@@ -36,7 +44,17 @@ impl Memory {
                 stores.insert(node, Content { folder, pairs: OrdMap::new() });
             }
         });
-        Self(node)
+        Self { node, disk: None }
+    }
+
+    /// Makes the store go back in time whenever `disk` does.
+    pub(super) fn follow(&mut self, disk: Disk) {
+        let number = disk.content(COMMIT).map(|it| usize::from_le_bytes(it.try_into().unwrap()));
+        let pairs = number.map(|at| COMMITS.with_borrow(|all| all[&self.node][at].pairs.clone()));
+        STORES.with_borrow_mut(|stores| {
+            stores.get_mut(&self.node).unwrap().pairs = pairs.unwrap_or_default();
+        });
+        self.disk = Some(disk);
     }
 
     /// Returns the number of committed values of `node` that begin with `prefix`.
@@ -53,12 +71,12 @@ impl Store for Memory {
     }
 
     fn view(&self) -> io::Result<Box<dyn View>> {
-        Ok(Box::new(STORES.with_borrow(|stores| stores[&self.0].clone())))
+        Ok(Box::new(STORES.with_borrow(|stores| stores[&self.node].clone())))
     }
 
     fn commit(&mut self, changes: &[Change]) -> io::Result<()> {
         STORES.with_borrow_mut(|stores| {
-            let pairs = &mut stores.get_mut(&self.0).unwrap().pairs;
+            let pairs = &mut stores.get_mut(&self.node).unwrap().pairs;
             for Change { key, value } in changes.iter().cloned() {
                 match value {
                     Some(value) => pairs.insert(key, value),
@@ -66,6 +84,14 @@ impl Store for Memory {
                 };
             }
         });
+
+        if let Some(disk) = &self.disk {
+            COMMITS.with_borrow_mut(|all| {
+                let commits = all.entry(self.node).or_default();
+                disk.install(COMMIT, &commits.len().to_le_bytes());
+                commits.push(STORES.with_borrow(|stores| stores[&self.node].clone()));
+            });
+        }
         Ok(())
     }
 }
@@ -85,3 +111,5 @@ impl View for Content {
         Ok(())
     }
 }
+
+const COMMIT: &str = "COMMIT";
