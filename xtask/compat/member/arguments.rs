@@ -30,6 +30,13 @@ pub(crate) struct Arguments {
     /// Calls `recover_alone` before the start.
     #[arg(long)]
     pub(crate) recover: bool,
+    /// Calls `restore` with this file before the start.
+    #[cfg(not(feature = "only-0-1-0"))]
+    #[arg(long)]
+    pub(crate) restore: Option<String>,
+    /// Turns `creates_directory` off.
+    #[arg(long)]
+    pub(crate) needs_directory: bool,
 }
 
 impl Arguments {
@@ -45,6 +52,10 @@ impl Arguments {
     pub(crate) fn raft_config(&self) -> quorate::Config {
         let mut config = quorate::Config::new(self.node(), &self.data, self.peers());
         config.founders = self.founders.iter().copied().map(NodeId).collect();
+        #[cfg(feature = "unreleased")]
+        if self.needs_directory {
+            config.creates_directory = false;
+        }
         config
     }
 }

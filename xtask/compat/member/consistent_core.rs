@@ -74,7 +74,7 @@ impl Adapter for Keys {
                 lock.unlock().await?;
                 Ok(String::new())
             }
-            _ => raft::answer!(self.core.node(), words),
+            _ => raft::answer_with_backups!(self.core.node(), words),
         }
     }
 }

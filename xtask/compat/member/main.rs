@@ -45,6 +45,11 @@ async fn run(arguments: &Arguments) -> Result {
     if arguments.recover {
         quorate::recover_alone(&arguments.raft_config())?;
     }
+    #[cfg(not(feature = "only-0-1-0"))]
+    if let Some(backup) = &arguments.restore {
+        quorate::restore(&arguments.raft_config(), std::fs::File::open(backup)?)?;
+    }
+
     match arguments.entry_point.as_str() {
         "node" => serve::<node::InMemory>(arguments).await,
         "consistent-core" => serve::<consistent_core::Keys>(arguments).await,

@@ -37,5 +37,6 @@ pub(crate) async fn run(arguments: &Arguments) -> Result {
 fn host_config(arguments: &Arguments) -> Config {
     let mut config = Config::new(arguments.node(), &arguments.data, arguments.peers());
     config.accept_lost_records = arguments.accept_lost_records;
+    config.creates_directory = !arguments.needs_directory;
     config
 }

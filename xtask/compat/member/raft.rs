@@ -26,6 +26,21 @@ macro_rules! answer {
 }
 pub(crate) use answer;
 
+/// Like `answer`, for a `Node`, which also takes `backup FILE`.
+macro_rules! answer_with_backups {
+    ($node:expr, $words:expr) => {
+        match *$words {
+            #[cfg(not(feature = "only-0-1-0"))]
+            ["backup", ref path @ ..] => {
+                $node.backup().await?.save(path.join(" ")).await?;
+                Ok(String::new())
+            }
+            _ => $crate::raft::answer!($node, $words),
+        }
+    };
+}
+pub(crate) use answer_with_backups;
+
 /// Returns some of the fields of `kv status`.
 pub(crate) fn describe(status: &Status) -> String {
     let status = json!({

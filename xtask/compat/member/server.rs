@@ -7,14 +7,17 @@
 //! |---|---|
 //! | `put KEY VALUE`, `delete KEY`, `fill` | none |
 //! | `contents` | an object in JSON |
+//! | `use-up-handles` | the report once writes lack a file handle |
 //! | any other | see [`Adapter::answer`] |
 
+use std::fs::File;
 use std::rc::Rc;
+use std::time::Duration;
 
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::{TcpListener, TcpStream};
 
-use crate::adapter::{Adapter, Result};
+use crate::adapter::{Adapter, Result, write_filler};
 use crate::arguments::Arguments;
 
 /// Starts the entry point, and answers requests until the process is killed.
@@ -45,7 +48,34 @@ async fn answer(adapter: &impl Adapter, words: &[&str]) -> Result<String> {
         ["delete", key] => adapter.write(key, None).await?,
         ["fill"] => adapter.fill().await?,
         ["contents"] => return Ok(serde_json::to_string(&adapter.contents().await?)?),
+        ["use-up-handles"] => return write_without_handles(adapter).await,
         _ => return adapter.answer(words).await,
     }
     Ok(String::new())
 }
+
+/// Holds all file handles of the process, and writes until the report names them. One request does
+/// all of this, because no further connection can be accepted meanwhile.
+async fn write_without_handles(adapter: &impl Adapter) -> Result<String> {
+    let file = File::open(std::env::current_exe()?)?;
+    let mut held = Vec::new();
+    let mut failures = 0;
+    for _ in 0..WRITES_MAX {
+        held.extend(std::iter::from_fn(|| file.try_clone().ok()));
+        let write = write_filler(adapter, 200_000);
+        if !matches!(tokio::time::timeout(Duration::from_secs(1), write).await, Ok(Ok(()))) {
+            failures += 1;
+            tokio::time::sleep(Duration::from_millis(300)).await;
+        }
+
+        let report = adapter.answer(&["report"]).await?;
+        if report.contains("file handles") || failures > FAILURES_MAX {
+            return Ok(report);
+        }
+    }
+    Err("no write has needed a file handle".into())
+}
+
+/// So many writes fill a small disk, and thereby several segments.
+const WRITES_MAX: usize = 150;
+const FAILURES_MAX: usize = 10;

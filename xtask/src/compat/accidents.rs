@@ -4,6 +4,7 @@
 //! case then follows that remedy. An entry point joins the table by a line in [`DEFENSES`].
 
 mod damage;
+mod mix_ups;
 mod old_copies;
 mod room;
 mod trial;
@@ -47,16 +48,23 @@ const DEFENSES: [(&str, Defense); 10] = [
     ("replicated", Defense::Merge),
 ];
 
-const ACCIDENTS: [Accident; 15] = [
+const ACCIDENTS: &[Accident] = &[
     Accident { name: "kills", applies_to: all, run: damage::kills },
     Accident { name: "emptied", applies_to: all, run: damage::emptied },
+    Accident { name: "emptied-two", applies_to: has_no_roles, run: damage::emptied_two },
     Accident { name: "wrong-path", applies_to: all, run: damage::wrong_path },
     Accident { name: "foreign", applies_to: all, run: damage::foreign },
+    Accident { name: "wrong-paths", applies_to: all, run: mix_ups::wrong_paths },
+    Accident { name: "other-cluster", applies_to: all, run: mix_ups::other_cluster },
+    Accident { name: "restore", applies_to: has_backups, run: mix_ups::restore },
+    Accident { name: "deleted-directory", applies_to: all, run: damage::deleted_directory },
     Accident { name: "deleted-logs", applies_to: all, run: damage::deleted_logs },
     Accident { name: "cut-log", applies_to: all, run: damage::cut_log },
     Accident { name: "corrupt-record", applies_to: has_replicas, run: damage::corrupt_record },
     Accident { name: "wrong-clock", applies_to: dates_directories, run: damage::wrong_clock },
-    Accident { name: "small-disks", applies_to: forgets_old_values, run: room::small_disks },
+    Accident { name: "small-disks", applies_to: all, run: room::small_disks },
+    Accident { name: "no-handles", applies_to: all, run: room::no_handles },
+    Accident { name: "frees-room", applies_to: has_long_log, run: room::frees_room },
     Accident { name: "full-disk", applies_to: all, run: room::full_disk },
     Accident { name: "old-copy", applies_to: all, run: old_copies::beside_running_peers },
     Accident { name: "old-majority", applies_to: has_quorums, run: old_copies::in_a_majority },
@@ -67,7 +75,7 @@ const ACCIDENTS: [Accident; 15] = [
 
 pub(super) fn check(builder: &Builder<'_>, report: &Report<'_>) -> Result<(), String> {
     let today = builder.today()?;
-    for accident in &ACCIDENTS {
+    for accident in ACCIDENTS {
         report.run_clusters(builder, &cases(report, accident), |case, cluster| {
             let defense = defense_of(case.entry_point.name).ok_or("it has no defense")?;
             let program = Program { entry_point: case.entry_point, build: &today };
@@ -111,9 +119,18 @@ fn makes_claims(_: &str, defense: Defense) -> bool {
     defense != Defense::Merge
 }
 
-/// The other programs keep the overwritten values, so their state outgrows any disk.
-fn forgets_old_values(entry_point: &str, _: Defense) -> bool {
-    !["node-on-redb", "consistent-core", "work-queue", "replica"].contains(&entry_point)
+/// A `Replica` has cases of its own.
+fn has_no_roles(entry_point: &str, _: Defense) -> bool {
+    entry_point != "replica"
+}
+
+fn has_backups(entry_point: &str, _: Defense) -> bool {
+    ["node", "node-on-redb", "consistent-core", "work-queue"].contains(&entry_point)
+}
+
+/// The other logs keep little that a start could free.
+fn has_long_log(entry_point: &str, defense: Defense) -> bool {
+    has_backups(entry_point, defense) || entry_point == "shards"
 }
 
 fn dates_directories(entry_point: &str, _: Defense) -> bool {

@@ -33,7 +33,7 @@ impl Builder<'_> {
         let names = ["kv", "member", "linearizable"];
         let mut cargo = shell::cargo(self.root);
         // With `--workspace`, the libraries have the features of `cargo test --workspace`.
-        cargo.args(["build", "--quiet", "--workspace", "--features", "quorate-compat/programs"]);
+        cargo.args(["build", "--quiet", "--workspace", "--features", "quorate-compat/unreleased"]);
         for name in names {
             cargo.args(["--example", name]);
         }

@@ -27,7 +27,7 @@ impl Adapter for OnRedb {
     }
 
     async fn answer(&self, words: &[&str]) -> Result<String> {
-        raft::answer!(self.0, words)
+        raft::answer_with_backups!(self.0, words)
     }
 }
 

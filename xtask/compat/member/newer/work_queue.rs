@@ -59,7 +59,7 @@ impl Adapter for Queues {
 
     async fn answer(&self, words: &[&str]) -> Result<String> {
         let node = self.0.node().ok_or("this process is no member")?;
-        raft::answer!(node, words)
+        raft::answer_with_backups!(node, words)
     }
 }
 

@@ -5,6 +5,7 @@ use std::io::{Seek as _, SeekFrom, Write as _};
 
 use super::Defense;
 use super::trial::{Trial, segments_in, value_of};
+use crate::compat::entry_point::Kind;
 use crate::compat::files;
 
 /// Crashes are no accident: no node may be refused or rebuilt after them.
@@ -34,6 +35,62 @@ pub(super) fn emptied(trial: &mut Trial<'_, '_>) -> Result<String, String> {
 
     trial.expect_report(1, &["accept_lost_records"])?;
     accept_loss_of_only_copy(trial)
+}
+
+/// Only n1 keeps its directory.
+pub(super) fn emptied_two(trial: &mut Trial<'_, '_>) -> Result<String, String> {
+    trial.kill_all_when_idle();
+    trial.start_nodes(&[1])?;
+    trial.restart_empty(2)?;
+    trial.restart_empty(3)?;
+
+    match (trial.program.entry_point.kind, trial.defense) {
+        (Kind::Raft, _) => {
+            trial.expect_report(1, &["quorate recover"])?;
+            trial.cluster.kill_all();
+            trial.restart_with(1, "--recover")?;
+        }
+        (Kind::Shards, _) => {
+            trial.expect_report(1, &["has lost most of its disks"])?;
+            return Ok("the cause is named; `Shards` has no recovery".to_owned());
+        }
+        (_, Defense::Refuse) => {
+            trial.expect_report(1, &["accept_lost_records"])?;
+            trial.restart_with(2, "--accept-lost-records")?;
+            return accept_loss_of_only_copy(trial);
+        }
+        (_, Defense::Rebuild) => {
+            for node in 1..=3 {
+                trial.expect_report(node, &["a majority of the voters has empty directories"])?;
+            }
+            trial.restart_with(2, "--accept-lost-records")?;
+            trial.restart_with(3, "--accept-lost-records")?;
+        }
+        // These copy from the survivor without an operator.
+        (_, Defense::Refill | Defense::Merge) => {}
+    }
+
+    trial.put("last")?;
+    trial.expect_all_writes()?;
+    Ok("the cluster continues from the intact directory".to_owned())
+}
+
+/// The whole directory of n3 is deleted while it runs.
+pub(super) fn deleted_directory(trial: &mut Trial<'_, '_>) -> Result<String, String> {
+    // The node may create a file meanwhile.
+    trial.cluster.retry(|| files::remove_directory(&trial.cluster.data(3)))?;
+    trial.expect_report(3, &["acknowledges no writes"])?;
+    if trial.defense == Defense::Refuse {
+        if trial.try_put(1, "doomed") {
+            return Err("n3 has voted for a transaction without its log".to_owned());
+        }
+        return accept_loss_of_only_copy(trial);
+    }
+
+    trial.restart_empty(3)?;
+    trial.put("last")?;
+    trial.expect_all_writes()?;
+    Ok("the node reports it, and the peers rebuild it".to_owned())
 }
 
 /// n3 runs for a while without its volume, which is then mounted again.
@@ -97,6 +154,8 @@ pub(super) fn deleted_logs(trial: &mut Trial<'_, '_>) -> Result<String, String> 
     if trial.try_put(1, "doomed") {
         return Err("a write to deleted logs was acknowledged".to_owned());
     }
+    let has_backups = trial.program.entry_point.kind == Kind::Raft;
+    let backup = has_backups.then(|| trial.take_backup()).transpose()?;
 
     trial.cluster.kill_all();
     trial.start_nodes(&[1, 2, 3])?;
@@ -104,6 +163,18 @@ pub(super) fn deleted_logs(trial: &mut Trial<'_, '_>) -> Result<String, String> 
         let refusals =
             ["has lost its log", "log is missing", "do not belong together", "may have lost"];
         trial.expect_report(node, &refusals)?;
+    }
+
+    trial.cluster.kill_all();
+    if trial.program.entry_point.name == "node-on-redb" {
+        trial.restart_with(2, "--recover")?;
+        trial.expect_all_writes()?;
+        trial.cluster.kill_all();
+    }
+    if let Some(backup) = backup {
+        files::remove_directory(&trial.cluster.data(1))?;
+        trial.restart_with(1, &format!("--restore={backup}"))?;
+        trial.expect_all_writes()?;
     }
     Ok("the nodes acknowledge no write, and found no empty cluster".to_owned())
 }

@@ -76,16 +76,35 @@ pub(super) fn unwitnessed(trial: &mut Trial<'_, '_>) -> Result<String, String> {
     trial.put("forked")?;
     trial.start_nodes(&[1])?;
     trial.expect_report(3, &["acknowledged writes may be missing"])?;
-    if trial.program.entry_point.kind != Kind::Raft {
+    if ["replica", "store"].contains(&trial.program.entry_point.name) {
         return Ok("the loss is reported once the witness returns".to_owned());
     }
 
     // The witness must keep its history, however long it meets the other one.
+    trial.expect_report(1, &["two histories"])?;
     trial.kill_all_when_idle();
-    trial.restart_with(1, "--recover")?;
-    trial.acknowledged = first_history;
+    match trial.program.entry_point.kind {
+        Kind::Raft => {
+            trial.restart_with(1, "--recover")?;
+            trial.acknowledged = first_history;
+        }
+        Kind::Shards => {
+            delete_histories(trial)?;
+            trial.start_nodes(&[2, 3])?;
+            trial.restart_empty(1)?;
+            trial.acknowledged.remove("late");
+        }
+        _ => {
+            files::remove_directory(&trial.cluster.data(2))?;
+            files::remove_directory(&trial.cluster.data(3))?;
+            for node in 1..=3 {
+                trial.restart_with(node, "--accept-lost-records")?;
+            }
+            trial.acknowledged = first_history;
+        }
+    }
     trial.expect_all_writes()?;
-    Ok("the loss is reported once the witness returns, which keeps its writes".to_owned())
+    Ok("the witness reports both histories, and the chosen one continues".to_owned())
 }
 
 /// All nodes are restored, from snapshots of different moments. That of n3 is the newest.
@@ -114,9 +133,7 @@ pub(super) fn everywhere(trial: &mut Trial<'_, '_>) -> Result<String, String> {
         Kind::Shards => {
             trial.expect_report(1, &["delete the file HISTORY"])?;
             trial.cluster.kill_all();
-            for path in [1, 2, 3].map(|node| trial.cluster.data(node).join("HISTORY")) {
-                fs::remove_file(&path).map_err(|error| files::describe(&path, &error))?;
-            }
+            delete_histories(trial)?;
             trial.start_nodes(&[1, 2, 3])?;
             trial.acknowledged = in_all_snapshots;
         }
@@ -163,6 +180,13 @@ fn repair(trial: &mut Trial<'_, '_>, node: u64) -> Result<(), String> {
         Defense::Merge => {}
     }
     trial.expect_all_writes()
+}
+
+fn delete_histories(trial: &Trial<'_, '_>) -> Result<(), String> {
+    for path in [1, 2, 3].map(|node| trial.cluster.data(node).join("HISTORY")) {
+        fs::remove_file(&path).map_err(|error| files::describe(&path, &error))?;
+    }
+    Ok(())
 }
 
 const OLD_COPY: &str = "is an old copy or a clone";

@@ -106,6 +106,13 @@ impl<'a, 'b> Trial<'a, 'b> {
         files::copy(&self.snapshot(node), &self.cluster.data(node))
     }
 
+    /// Saves a backup at some running node, and returns its path.
+    pub(super) fn take_backup(&self) -> Result<String, String> {
+        let path = self.cluster.directory.join("backup").display().to_string();
+        self.cluster.insist(&["backup", &path])?;
+        Ok(path)
+    }
+
     pub(super) fn snapshot(&self, node: u64) -> PathBuf {
         self.cluster.directory.join(format!("snapshot-of-n{node}"))
     }

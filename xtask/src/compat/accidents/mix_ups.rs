@@ -1,0 +1,80 @@
+//! Second clusters: on wrong paths, from another deployment, or from a restore.
+
+use super::Defense;
+use super::trial::Trial;
+use crate::compat::files;
+
+/// All nodes start without their volumes, and have `creates_directory` turned off.
+pub(super) fn wrong_paths(trial: &mut Trial<'_, '_>) -> Result<String, String> {
+    unmount_all(trial)?;
+    for node in 1..=3 {
+        trial.restart_with(node, "--needs-directory")?;
+        trial.expect_report(node, &["creates_directory"])?;
+    }
+
+    for node in 1..=3 {
+        trial.restore_snapshot(node)?;
+        trial.restart_with(node, "--needs-directory")?;
+    }
+    trial.put("last")?;
+    trial.expect_all_writes()?;
+    Ok("the starts are refused, and the right paths work".to_owned())
+}
+
+/// n3 gets the directory of n3 of a later deployment, which has the same settings.
+pub(super) fn other_cluster(trial: &mut Trial<'_, '_>) -> Result<String, String> {
+    unmount_all(trial)?;
+    let own_writes = std::mem::take(&mut trial.acknowledged);
+    trial.start_nodes(&[1, 2, 3])?;
+    trial.put("foreign")?;
+    trial.expect_all_writes()?;
+    trial.kill_all_when_idle();
+
+    trial.acknowledged = own_writes;
+    trial.restore_snapshot(1)?;
+    trial.restore_snapshot(2)?;
+    trial.start_nodes(&[1, 2, 3])?;
+    for node in [1, 2] {
+        trial.expect_report(node, &["from different clusters", "OtherCluster"])?;
+    }
+    if trial.defense != Defense::Refuse {
+        trial.cluster.retry(|| trial.cluster.request(1, &["put", "beside", "it"]))?;
+    }
+
+    trial.cluster.kill(3);
+    trial.restore_snapshot(3)?;
+    trial.start_nodes(&[3])?;
+    trial.put("last")?;
+    trial.expect_all_writes()?;
+    if trial.cluster.insist(&["contents"])?.contains("foreign") {
+        return Err("the foreign data have spread".to_owned());
+    }
+    Ok("the peers refuse the directory, and the right one works".to_owned())
+}
+
+/// n3 loses its disk, and is restored from a backup while the other nodes work.
+pub(super) fn restore(trial: &mut Trial<'_, '_>) -> Result<String, String> {
+    let backup = trial.take_backup()?;
+    trial.put("late")?;
+    trial.cluster.kill(3);
+    files::remove_directory(&trial.cluster.data(3))?;
+    trial.put("without-n3")?;
+
+    trial.restart_with(3, &format!("--restore={backup}"))?;
+    trial.expect_report(3, &["stopped: "])?;
+
+    trial.restart_empty(3)?;
+    trial.put("last")?;
+    trial.expect_all_writes()?;
+    Ok("the restored node yields, and the majority keeps its writes".to_owned())
+}
+
+/// Stops all nodes, and leaves their directories only as snapshots.
+fn unmount_all(trial: &mut Trial<'_, '_>) -> Result<(), String> {
+    trial.kill_all_when_idle();
+    for node in 1..=3 {
+        trial.take_snapshot_when_stopped(node)?;
+        files::remove_directory(&trial.cluster.data(node))?;
+    }
+    Ok(())
+}
