@@ -273,8 +273,8 @@ pub enum StopError {
     /// The disk failed. Replace it, or start the node again.
     #[error("the storage of the node has failed")]
     Storage(#[source] Arc<StorageError>),
-    /// The store of a state on disk has failed, or its disk is full. No answer has depended on the
-    /// failure, and the log has all entries that the store lacks.
+    /// The store of a state on disk has failed, or cannot wait for room. No answer has depended on
+    /// the failure, and the log has all entries that the store lacks.
     #[error("the store has failed: {}", store_remedy(.0))]
     Store(#[source] Arc<io::Error>),
     /// A newer program, or one with another state, has written an entry or a snapshot that this one
@@ -379,10 +379,14 @@ pub enum StopError {
 
 const fn remedy(error: &OpenError) -> &'static str {
     match error {
-        OpenError::Corrupt(_)
-        | OpenError::MissingSegment { .. }
-        | OpenError::SyncedRecordsLost { .. } => {
-            " (it has lost records: if other nodes have the data, empty the directory)"
+        OpenError::Corrupt(_) | OpenError::MissingSegment { .. } => {
+            " (it has lost records: if other nodes have the data, empty the directory; otherwise \
+             run `quorate recover` on the output of `quorate-wal repair DIR --out NEW`, or, for a \
+             state on disk, after moving the files *.wal away)"
+        }
+        OpenError::SyncedRecordsLost { .. } => {
+            " (it has lost records: if other nodes have the data, empty the directory; otherwise \
+             `quorate recover` accepts the loss)"
         }
         OpenError::Locked { .. } => " (a node runs there: stop it first)",
         _ => "",

@@ -6,6 +6,7 @@ use std::time::Duration;
 use quorate::quorate_core::Disk as _;
 use quorate::{Node, NodeId, StartError, recover_alone};
 use quorate_sim::Disk;
+use quorate_wal::{Directory, Wal};
 
 use crate::scripts::Cluster;
 use crate::site::{Site, Words, files, until, words, write};
@@ -43,7 +44,7 @@ async fn a_write_survives_corruption_after_a_clean_stop() {
 async fn recover_alone_accepts_the_loss_of_the_last_record_only() {
     for (corrupt, is_last) in [(CUT, true), (FLIP, true), (FLIP, false)] {
         let site = Site::new();
-        let config = site.config_among(1, &[1]);
+        let mut config = site.config_among(1, &[1]);
         let node = Node::<Words>::start(config.clone()).await.expect("the port is free");
         write(&node, "kept").await;
         until_checked(&node).await;
@@ -56,10 +57,18 @@ async fn recover_alone_accepts_the_loss_of_the_last_record_only() {
         let refused = Node::<Words>::start(config.clone()).await.expect_err("a record is lost");
         assert!(refused.to_string().contains("it has lost records"), "{refused}");
         assert_eq!(recover_alone(&config).is_ok(), is_last);
-        if is_last {
-            let node = Node::<Words>::start(config).await.expect("the mark is reset");
-            assert_eq!(words(&node).await, "kept");
+
+        if !is_last {
+            assert!(refused.to_string().contains("quorate-wal repair"), "{refused}");
+            let damaged = Directory::new(&config.data).expect("it exists");
+            config.data = site.path("repaired");
+            let (copy, _) = Wal::open(&config.data, Default::default()).expect("there is room");
+            assert_eq!(quorate_wal::copy(&damaged, &copy).expect("it is read").lost().count(), 1);
+            copy.close().expect("there is room");
+            recover_alone(&config).expect("the copy is intact");
         }
+        let node = Node::<Words>::start(config).await.expect("the mark is reset");
+        assert_eq!(words(&node).await, "kept");
     }
 }
 

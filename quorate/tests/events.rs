@@ -76,6 +76,23 @@ async fn changes_of_roles_members_and_problems_are_logged() {
 }
 
 #[tokio::test]
+async fn a_start_without_data_is_logged_with_its_path_and_the_status_keeps_its_time() {
+    let (log, _guard) = Log::begin();
+    let site = Site::new();
+    let mut times = Vec::new();
+    for _ in 0..2 {
+        let node = start::<Words>(site.config_among(1, &[1])).await;
+        write(&node, "tea").await;
+        times.push(node.status().await.expect("it runs").created_at.expect("it began empty"));
+        node.stop().await;
+    }
+
+    assert_eq!(times[0], times[1]);
+    log.expect(&["WARN", "started without data", &site.path(1).display().to_string()]).await;
+    assert_eq!(log.text().matches("started without data").count(), 1);
+}
+
+#[tokio::test]
 async fn a_call_continues_the_trace_of_its_client_and_no_line_has_a_command() {
     let (log, _guard) = Log::begin();
     let site = Site::new();

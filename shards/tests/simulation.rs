@@ -4,6 +4,7 @@
 mod claims;
 mod cluster;
 mod counter;
+mod forks;
 #[path = "../../quorate/tests/simulation/hurry.rs"]
 mod hurry;
 mod laws;

@@ -99,6 +99,7 @@ fn a_mistake_is_reported_with_its_file_its_line_and_its_key() {
         ("check_interval = \"99999y\"", "node.toml:1: `check_interval`: expected a time"),
         ("max_requests = -1", "node.toml:1: `max_requests`: expected a whole number above 0"),
         ("lease_reads = \"secret\"", "node.toml:1: `lease_reads`: expected true or false"),
+        ("cluster = \"secret\"", "node.toml:1: `cluster`: expected a whole number, and no word"),
         ("founders = 1", "node.toml:1: `founders`: expected a list"),
         ("tls = \"secret\"", "node.toml:1: `tls`: the key is unknown"),
         ("\n\nlisten = secret", "node.toml:3: "),

@@ -214,7 +214,8 @@ impl Shared {
         let is_alone = !self.peers.read().values().any(|peer| peer.is_connected());
         witness.note_fork(node, is_alone);
         if !had_rollback && witness.rollback().is_some() {
-            self.end_sessions();
+            // No session is open, but an exchange may have just passed.
+            self.round.fetch_add(1, Ordering::SeqCst);
         }
     }
 
