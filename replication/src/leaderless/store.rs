@@ -109,11 +109,13 @@ impl Store {
         let local = Local::restore(config, records, now)?;
         let config = &local.config;
         let epoch = local.identity.epochs[&config.id];
+
         let mut random = SplitMix64::new(seed);
         // Makes most repeated seeds harmless.
         for number in [config.id.0, epoch, local.table.sum(Range::WHOLE), now.as_nanos()] {
             random = SplitMix64::new(random.next_u64() ^ number);
         }
+
         let others = config.replicas.iter().filter(|id| **id != config.id);
         let peers = others.map(|id| Peer::new(*id, Link::new(config, random.next_u64(), now)));
         let mut store = Self {
@@ -131,6 +133,7 @@ impl Store {
             last_compared: 0,
             local,
         };
+
         store.end_refill_if_copied();
         store.local.compact();
         Ok(store)
@@ -288,6 +291,7 @@ impl Protocol for Store {
             peer.release(write);
         }
         self.finish_synced();
+
         // Begin at any peer, so that a busy one does not take all the room on a slow disk.
         let count = self.peers.len();
         let first = usize::from(self.random.next_u64().to_le_bytes()[0]);
@@ -316,6 +320,7 @@ impl Protocol for Store {
         if self.poll_timeout().is_none_or(|deadline| deadline > now) {
             return;
         }
+
         self.expire_requests();
         if self.exchange_at <= now {
             self.exchange_at = now + self.local.config.exchange_interval;

@@ -27,6 +27,7 @@ impl Store {
         if peer.session.stage != Stage::New {
             return Err(Invalid);
         }
+
         // In later sessions, the peer may know epochs of this run.
         let is_of_former_run = !peer.has_named_epoch;
         peer.has_named_epoch = true;
@@ -37,6 +38,7 @@ impl Store {
             self.become_outdated();
             return Ok(());
         }
+
         self.peers[index].session.stage = Stage::Verified;
         self.raise_epoch_if_due();
         self.announce_epoch(index);
@@ -60,6 +62,7 @@ impl Store {
             peer.session.stage = Stage::Complete;
             peer.session.requests = self.requests.ids();
         }
+
         if former == Stage::Verified {
             peer.session.stage = peer.session.stage.max(Stage::Refilling);
             if !self.local.is_complete() && !peer.is_copied {

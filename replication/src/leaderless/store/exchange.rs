@@ -75,6 +75,7 @@ impl Peer {
             self.send_after(local, supply.write, done);
             return true;
         };
+
         for slot in local.table.at(position) {
             if supply.lacking.contains(&slot.item.digest) {
                 supply.lacking.retain(|digest| *digest != slot.item.digest);
@@ -85,6 +86,7 @@ impl Peer {
                 self.send_after(local, slot.write, Body::Item(item));
             }
         }
+
         self.hints.remove(&position);
         supply.next = position.checked_add(1);
         self.session.supplies.push_front(supply);
@@ -169,6 +171,7 @@ impl Store {
             if sum == their_sum {
                 continue;
             }
+
             let mut items = table.range(range.positions()).map(|item| item.digest);
             let digests = items.by_ref().take(DIGESTS_MAX).collect();
             // A refill takes small ranges, so that fast peers supply more of them than slow ones.
@@ -180,6 +183,7 @@ impl Store {
                 Body::Want { range, digests }
             });
         }
+
         if walk.asked.is_empty() {
             peer.session.walk = None;
             peer.is_copied = true;

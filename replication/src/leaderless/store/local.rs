@@ -50,6 +50,7 @@ impl Local {
             compacted_write: FORMER_RUN,
             compacted_end: 0,
         };
+
         let mut parts = BytesMut::new();
         for record in records {
             local.replay(record, &mut parts)?;
@@ -57,6 +58,7 @@ impl Local {
         local.log.checkpoint(FORMER_RUN);
         local.log.handle_persisted(FORMER_RUN);
         local.compacted_end = local.log.end;
+
         if local.identity_offset.is_none() || local.config.has_lost_records {
             local.identity.condition = Condition::Refilling;
             local.write_identity();
@@ -92,6 +94,7 @@ impl Local {
         if !self.outputs.is_durable(self.compacted_write) {
             return;
         }
+
         let quota = STEP_BYTES + 2 * (self.log.end - self.compacted_end);
         let end = self.log.end + quota.min(self.config.max_pending_bytes as u64 / 2);
         while self.log.end < end
@@ -188,6 +191,7 @@ fn persist(outputs: &mut Outputs<OutputOf<Store>>, item: &Item) -> WriteId {
     if item.bytes().len() <= RECORD_BYTES {
         return outputs.persist(Record(Change::Item(item.clone())));
     }
+
     let mut rest = item.bytes().clone();
     loop {
         let offset = (item.bytes().len() - rest.len()) as u64;

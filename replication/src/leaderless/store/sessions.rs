@@ -15,6 +15,7 @@ impl Store {
             Ok(None) => {}
             Err(Invalid) => self.local.stats.ignored_messages += 1,
         }
+
         if peer.link.session() != former {
             self.change_session(index);
         }
@@ -50,6 +51,7 @@ impl Store {
                 break;
             }
         }
+
         while let Some(message) = peer.link.poll_message(self.local.now) {
             self.local.outputs.send(peer.id, message);
         }

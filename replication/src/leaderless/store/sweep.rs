@@ -45,6 +45,7 @@ impl Store {
         if !self.is_remover() || !are_all_complete || !is_idle || self.local.is_disk_full {
             return;
         }
+
         let age = self.local.config.tombstone_age;
         let candidates = self.local.table.tombstones.range((start, Bound::Unbounded));
         let old =

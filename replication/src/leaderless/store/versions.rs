@@ -70,6 +70,7 @@ impl Local {
         let update = |siblings: &mut Siblings, seen| {
             siblings.update(seen, value.clone(), writer).map_err(|_| Refused::ForeignContext)
         };
+
         let counter = siblings.context().get(&writer);
         if seen.get(&writer) > counter.max(floor) {
             return Err(Refused::ForeignContext);
@@ -77,6 +78,7 @@ impl Local {
         if counter >= floor {
             return update(siblings, seen).map(drop);
         }
+
         // Suppose that the key was dropped at the counter 5, and an old context has brought 2 back.
         // A context with 4 would replace the version 3, so the new one must be above the floor.
         let mut raised_seen = seen.clone();
@@ -84,6 +86,7 @@ impl Local {
         let mut raised = siblings.clone();
         update(&mut raised, &raised_seen)?;
         update(siblings, seen)?;
+
         // The floor would replace an own sibling. That sibling is above all dropped versions of
         // this key, so the next counter is safe too.
         let keeps_own_sibling = siblings.values().count() > raised.values().count();
@@ -103,12 +106,14 @@ impl Store {
         if slot.item == theirs {
             return slot.clone();
         }
+
         let mut merged = slot.item.siblings();
         let their_siblings = theirs.siblings();
         merged.sync(&their_siblings);
         if merged == their_siblings {
             return self.store(theirs);
         }
+
         let mut reversed = their_siblings;
         reversed.sync(&merged);
         let key = theirs.shared_key();
