@@ -15,6 +15,7 @@ mod history_file;
 mod inspection;
 mod reserve;
 mod run;
+mod salvage;
 mod set_aside;
 mod upkeep;
 
@@ -31,6 +32,7 @@ use crate::recovery::LOCK;
 use crate::sync_mark::{DOUBT, MARK};
 
 pub use self::run::{OnRollback, Run, RunConfig};
+pub use self::salvage::Salvaged;
 pub use self::upkeep::{ScopedUpkeep, Upkeep};
 
 /// The directory of one node.

@@ -13,6 +13,7 @@ use std::ops::Range;
 use thiserror::Error;
 
 pub use self::copy::copy;
+pub(crate) use self::salvage::DamagedLog;
 pub use self::salvage::salvage;
 use crate::error::{Damage, WriteError};
 use crate::index::Index;

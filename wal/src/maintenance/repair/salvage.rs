@@ -1,8 +1,9 @@
 //! Copying all readable records, including those after a missing one.
 
 use std::io;
+use std::ops::Range;
 
-use quorate_core::Disk;
+use quorate_core::{Bytes, Disk};
 
 use super::copy::Copying;
 use super::{Copied, CopyError};
@@ -12,6 +13,7 @@ use crate::index::Index;
 use crate::log::Wal;
 use crate::log::batch::Batch;
 use crate::reading::records::{Next, WINDOW_BYTES};
+use crate::recovery::Recovered;
 
 /// Copies all records that [`Recovery::Salvage`] can read from the log on `from` into `to`, which
 /// must be a new log. Records keep their indexes. `from` is not changed and not locked, so no
@@ -53,39 +55,23 @@ pub fn salvage<D: Disk, E: Disk>(from: &D, to: &Wal<E>) -> Result<Copied, CopyEr
     if to.next_index() != Index(1) {
         return Err(CopyError::NotEmpty(to.next_index()));
     }
-    let config = Config { recovery: Recovery::Salvage, ..Config::default() };
-    let unreadable = |error| CopyError::Read(io::Error::new(io::ErrorKind::InvalidData, error));
-    let (log, recovered) = Wal::open_on(ReadOnlyDisk(from), config).map_err(unreadable)?;
-    let start = recovered.range.start;
-    let end = recovered.range.end;
+    let damaged = DamagedLog::open(from)?;
+    let Range { start, end } = damaged.recovered.range;
+
     let mut copying = Copying::new(to, None);
-    copying.write(Batch::new().truncate_prefix(start).set_state(log.state()))?;
-    let mut next = start;
-    let mut window = None;
-    let mut gaps = Vec::new();
-    while next < end {
-        match log.read_from(next, end, &mut window, WINDOW_BYTES) {
-            Ok(Next::Record(index, record)) => {
-                copying.fill_gap(index)?;
-                copying.write(Batch::new().append(record))?;
-                next = index.plus(1);
-            }
-            // A compaction removed the remaining records.
-            Ok(Next::None { .. }) => {
-                copying.fill_gap(end)?;
-                break;
-            }
-            Err(ReadError::Io(source)) => return Err(CopyError::Read(source)),
-            Err(_) => {
-                let lost = recovered.lost.iter().find(|lost| lost.indexes.contains(&next));
-                let behind = lost.map_or_else(|| next.plus(1), |lost| lost.indexes.end);
-                gaps.push(next..behind);
-                (next, window) = (behind, None);
-            }
-        }
+    copying.write(Batch::new().truncate_prefix(start).set_state(damaged.log.state()))?;
+    let mut gaps = damaged.read(|index, record| {
+        copying.fill_gap(index)?;
+        copying.write(Batch::new().append(record))
+    })?;
+    if start < end && gaps.last().is_none_or(|gap| gap.end < end) {
+        // A compaction may have removed the last records.
+        copying.fill_gap(end)?;
     }
     to.sync().map_err(CopyError::Write)?;
     copying.remove_fillers()?;
+
+    let recovered = damaged.recovered;
     let range = to.first_index()..to.next_index();
     // Missing records at the end are not a gap.
     gaps.retain(|gap| gap.end <= range.end);
@@ -93,6 +79,55 @@ pub fn salvage<D: Disk, E: Disk>(from: &D, to: &Wal<E>) -> Result<Copied, CopyEr
     let damaged = recovered.damaged.iter().copied().chain(lost).collect();
     let doubtful = recovered.doubtful;
     Ok(Copied { range, found_first: start, found_end: end, damaged, doubtful, gaps })
+}
+
+/// A log that is read in spite of its damage. Its files are neither changed nor locked.
+pub(crate) struct DamagedLog<'a, D: Disk> {
+    log: Wal<ReadOnlyDisk<'a, D>>,
+    pub(crate) recovered: Recovered,
+}
+
+impl<'a, D: Disk> DamagedLog<'a, D> {
+    pub(crate) fn open(disk: &'a D) -> Result<Self, CopyError> {
+        let config = Config { recovery: Recovery::Salvage, ..Config::default() };
+        let unreadable = |error| CopyError::Read(io::Error::new(io::ErrorKind::InvalidData, error));
+        let (log, recovered) = Wal::open_on(ReadOnlyDisk(disk), config).map_err(unreadable)?;
+        Ok(Self { log, recovered })
+    }
+
+    pub(crate) fn log_id(&self) -> u64 {
+        self.log.log_id()
+    }
+
+    /// Passes each readable record to `keep`, and returns the indexes of the unreadable ones.
+    pub(crate) fn read(
+        &self,
+        mut keep: impl FnMut(Index, Bytes) -> Result<(), CopyError>,
+    ) -> Result<Vec<Range<Index>>, CopyError> {
+        let Range { start: mut next, end } = self.recovered.range;
+        let mut window = None;
+        let mut gaps = Vec::new();
+
+        while next < end {
+            match self.log.read_from(next, end, &mut window, WINDOW_BYTES) {
+                Ok(Next::Record(index, record)) => {
+                    keep(index, record)?;
+                    next = index.plus(1);
+                }
+                // A compaction removed the remaining records.
+                Ok(Next::None { .. }) => break,
+                Err(ReadError::Io(source)) => return Err(CopyError::Read(source)),
+                Err(_) => {
+                    let lost = self.recovered.lost.iter().find(|lost| lost.indexes.contains(&next));
+                    let gap_end = lost.map_or_else(|| next.plus(1), |lost| lost.indexes.end);
+                    gaps.push(next..gap_end);
+                    next = gap_end;
+                    window = None;
+                }
+            }
+        }
+        Ok(gaps)
+    }
 }
 
 impl<E: Disk> Copying<'_, E> {

@@ -1,0 +1,188 @@
+//! Replaces the damaged log of a `RecordStore` by its readable records. Nothing is deleted.
+//!
+//! The name of one subdirectory is the step that a start continues after a crash:
+//!
+//! ```text
+//! salvage.tmp   gets the new log in new/, and the file LOST; the damaged log is unchanged
+//! salvage.out   the damaged files move into it
+//! salvage.in    the files of new/ take their place
+//! damaged-N     has the damaged files, and LOST
+//! ```
+
+use std::error::Error;
+use std::fmt;
+use std::fs;
+use std::io;
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+
+use quorate_core::Disk as _;
+
+use super::{Contents, DataDir, not_found_as_none};
+use crate::config::{Config, Durability, Preallocate};
+use crate::disk::Directory;
+use crate::error::{OpenError, ReadError};
+use crate::format::name::Name;
+use crate::index::Index;
+use crate::log::Wal;
+use crate::maintenance::repair::{CopyError, DamagedLog};
+use crate::recovery::{LOCK, Recovered};
+use crate::sync_mark::{DOUBT, MARK};
+
+/// The result of a salvage. Its `Display` is the warning for the operator.
+#[derive(Clone, Debug, Eq, PartialEq)]
+pub struct Salvaged {
+    /// The subdirectory with the damaged files.
+    place: PathBuf,
+    /// The first line of its file `LOST`.
+    summary: String,
+}
+
+impl DataDir {
+    /// Returns whether `error`, or one of its causes, is damage that a salvage gets past.
+    #[must_use]
+    pub fn is_salvageable(error: &(dyn Error + 'static)) -> bool {
+        let fails_opening = matches!(
+            error.downcast_ref(),
+            Some(OpenError::Corrupt(_) | OpenError::MissingSegment { .. })
+        );
+        let fails_replay = matches!(error.downcast_ref(), Some(ReadError::Corrupt(_)));
+        fails_opening || fails_replay || error.source().is_some_and(Self::is_salvageable)
+    }
+
+    /// Replaces a damaged log by one with its readable records, which get new indexes. Returns
+    /// `None` if at most its tail is bad. Reads the whole log, and needs room for a copy.
+    ///
+    /// The new log is in doubt, so each start needs consent until the core has written to it. Call
+    /// [`resume_salvage`](Self::resume_salvage) first.
+    pub fn salvage(&self, config: &Config) -> io::Result<Option<Salvaged>> {
+        if self.contents()? != Contents::Log {
+            return Ok(None);
+        }
+        let _lock = self.lock(LOCK)?;
+        let log = DamagedLog::open(&self.disk).map_err(io::Error::other)?;
+        if log.recovered.damaged.is_empty() && log.recovered.lost.is_empty() {
+            return Ok(None);
+        }
+
+        let copying = self.path().join(COPYING);
+        not_found_as_none(fs::remove_dir_all(&copying))?;
+        if let Err(error) = copy_readable(&log, &copying, config) {
+            // The disk may be full, and other logs need the space.
+            _ = fs::remove_dir_all(&copying);
+            return Err(error);
+        }
+        drop(log);
+
+        self.rename_step(COPYING, &self.path().join(MOVING_OUT))?;
+        self.swap_logs().map(Some)
+    }
+
+    /// Finishes a salvage that a crash has interrupted. Each start calls it before it looks at the
+    /// log, because half of a log could pass for a whole one.
+    pub fn resume_salvage(&self) -> io::Result<Option<Salvaged>> {
+        let is_at = |step| self.path().join(step).try_exists();
+        if !is_at(MOVING_OUT)? && !is_at(MOVING_IN)? {
+            return Ok(None);
+        }
+        let _lock = self.lock(LOCK)?;
+        self.swap_logs().map(Some)
+    }
+
+    fn swap_logs(&self) -> io::Result<Salvaged> {
+        // Both logs have the same file names, so the two moves are separate steps.
+        let moving_out = self.path().join(MOVING_OUT);
+        let moving_in = self.path().join(MOVING_IN);
+        if moving_out.try_exists()? {
+            move_log(self.path(), &moving_out)?;
+            self.rename_step(MOVING_OUT, &moving_in)?;
+        }
+
+        let new = moving_in.join(NEW);
+        if new.try_exists()? {
+            move_log(&new, self.path())?;
+            fs::remove_dir_all(new)?;
+        }
+
+        let report = fs::read_to_string(moving_in.join(REPORT))?;
+        let mut places = (1..).map(|number: u64| self.path().join(format!("damaged-{number}")));
+        let place = places.find(|place| !place.exists()).unwrap_or_default();
+        self.rename_step(MOVING_IN, &place)?;
+        Ok(Salvaged { place, summary: report.lines().next().unwrap_or_default().to_owned() })
+    }
+
+    fn rename_step(&self, step: &str, to: &Path) -> io::Result<()> {
+        fs::rename(self.path().join(step), to)?;
+        self.disk.sync_dir()
+    }
+}
+
+impl fmt::Display for Salvaged {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(
+            f,
+            "the log was damaged ({}): {} has its files, and lists the losses in {REPORT}",
+            self.summary,
+            self.place.display()
+        )
+    }
+}
+
+fn copy_readable(log: &DamagedLog<'_, Directory>, to: &Path, config: &Config) -> io::Result<()> {
+    let place = DataDir::create(to)?;
+    let new = DataDir::create(&to.join(NEW))?;
+    let config = Config {
+        // With the same id, the file `HISTORY` stays valid, and keeps the claims of the peers.
+        seed: Some(log.log_id()),
+        durability: Durability::Never,
+        preallocate: Preallocate::None,
+        ..config.clone()
+    };
+    let (copy, _) = Wal::open(new.path(), config).map_err(io::Error::other)?;
+
+    let gaps = log.read(|_, record| {
+        copy.append(record).and_then(|ack| ack.wait()).map_err(CopyError::Write)?;
+        Ok(())
+    });
+    let gaps = gaps.map_err(io::Error::other)?;
+    copy.close().map_err(io::Error::other)?;
+
+    new.replace(DOUBT, &[])?;
+    place.replace(REPORT, report(&log.recovered, &gaps).as_bytes())
+}
+
+fn report(recovered: &Recovered, gaps: &[Range<Index>]) -> String {
+    let count = |range: &Range<Index>| range.end.0 - range.start.0;
+    let lost: u64 = gaps.iter().map(count).sum();
+    let tail = if recovered.cut.is_some() { ", and a bad tail" } else { "" };
+    let mut text = format!("lost {lost} of {} records{tail}\n", count(&recovered.range));
+    for gap in gaps {
+        text += &format!("lost: records {} to {}\n", gap.start.0, gap.end.0 - 1);
+    }
+
+    let mut causes = recovered.damaged.clone();
+    causes.extend(recovered.lost.iter().map(|lost| lost.damage));
+    causes.extend(recovered.cut.iter().map(|cut| cut.damage));
+    causes.dedup();
+    for damage in causes {
+        text += &format!("damage: {damage}\n");
+    }
+    text
+}
+
+fn move_log(from: &Path, to: &Path) -> io::Result<()> {
+    let source = Directory::existing(from)?;
+    for name in source.list()? {
+        if Name::parse(&name).is_some() || name == MARK || name == DOUBT {
+            fs::rename(from.join(&name), to.join(&name))?;
+        }
+    }
+    Directory::existing(to)?.sync_dir()?;
+    source.sync_dir()
+}
+
+const COPYING: &str = "salvage.tmp";
+const MOVING_OUT: &str = "salvage.out";
+const MOVING_IN: &str = "salvage.in";
+const NEW: &str = "new";
+const REPORT: &str = "LOST";
