@@ -34,7 +34,7 @@ pub struct Config {
     /// The number of requests in progress. Further callers wait for their turn. More requests share
     /// a sync, and need more memory. Default: 1,024.
     pub max_requests: usize,
-    /// Starts on an old copy of the directory, or on a log whose end is corrupt or missing,
+    /// Starts on an old copy of the directory, or on a log with corrupt or missing records,
     /// although the node may then have forgotten what it has acknowledged. Set it for one start, if
     /// the peers cannot refill an emptied directory.
     ///
@@ -48,6 +48,10 @@ pub struct Config {
     /// The remedy for a node that stands back after a fork. `None` if the core handles forks.
     #[doc(hidden)]
     pub fork_remedy: Option<&'static str>,
+    /// For a core that repairs an old copy itself. A rebuild then keeps the log, and appends the
+    /// record for the peer that has seen a later state.
+    #[doc(hidden)]
+    pub rollback_records: BTreeMap<NodeId, Vec<u8>>,
     /// The files for mutual TLS. Without them, anyone who reaches the port can act as a peer.
     /// Default: none.
     #[cfg(feature = "tls")]
@@ -72,6 +76,7 @@ impl Config {
             accept_lost_records: false,
             on_rollback: OnRollback::Ignore,
             fork_remedy: None,
+            rollback_records: BTreeMap::new(),
             #[cfg(feature = "tls")]
             tls: None,
         }

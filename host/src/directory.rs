@@ -1,11 +1,12 @@
 //! The owner and the logs of a directory.
 
+use std::cell::Cell;
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use quorate_core::{Storage as _, Wire};
-use quorate_wal::data_dir::{Contents, DataDir, RunConfig, Upkeep};
+use quorate_core::{Storage as _, StorageError, Wire};
+use quorate_wal::data_dir::{Contents, DataDir, RunConfig, Salvaged, Upkeep};
 use quorate_wal::{Directory, DirectoryLock, IoThread, OpenError, RecordStore, Wal};
 
 use crate::environment::{random, wall_millis};
@@ -16,6 +17,8 @@ pub(crate) struct OwnDirectory {
     files: DataDir,
     /// Whether this start has made the node its owner.
     pub(crate) is_new: bool,
+    /// Whether the log tells its core that it is an old copy, so that the claims may be voided.
+    has_noted_rollback: Cell<bool>,
     _lock: DirectoryLock,
 }
 
@@ -53,7 +56,7 @@ impl OwnDirectory {
             files.set_owner(&owner).map_err(failed(config))?;
         }
         files.resume_set_aside(is_data).map_err(failed(config))?;
-        Ok(Self { files, is_new, _lock: lock })
+        Ok(Self { files, is_new, has_noted_rollback: Cell::new(false), _lock: lock })
     }
 
     /// Opens the storage with `open`, and begins a run on its logs.
@@ -63,6 +66,8 @@ impl OwnDirectory {
         environment: &Environment,
         open: &mut impl FnMut(&Config, &Environment) -> Result<Opened<S>, StartError>,
     ) -> Result<(Opened<S>, Upkeep), StartError> {
+        report_salvage(environment, self.files.resume_salvage().map_err(failed(config))?);
+
         // Opening the storage would begin a new log.
         if self.has_lost_log().map_err(failed(config))? {
             accept_loss(config, environment)?;
@@ -72,7 +77,7 @@ impl OwnDirectory {
         let settings = RunConfig {
             on_rollback: config.on_rollback,
             last_resort: "start this node once with `accept_lost_records`",
-            accepts_loss: config.accept_lost_records,
+            accepts_loss: config.accept_lost_records || self.has_noted_rollback.get(),
             run_id: random(),
             wall_millis: wall_millis(),
         };
@@ -89,12 +94,22 @@ impl OwnDirectory {
         Ok((opened, upkeep))
     }
 
-    /// Leaves only the owner in the directory. The storage must be closed.
+    /// Leaves only the owner in the directory, unless the core repairs an old copy itself. The
+    /// storage must be closed.
     pub(crate) fn set_aside(
         &self,
         config: &Config,
         environment: &Environment,
     ) -> Result<(), StartError> {
+        if let Some(witness) = environment.rollback_witness()
+            && let Some(record) = config.rollback_records.get(&witness)
+        {
+            // The record is durable before the history forgets the finding.
+            append_to_log(&config.data, record).map_err(failed(config))?;
+            self.has_noted_rollback.set(true);
+            return Ok(());
+        }
+
         let place = self.files.set_aside(is_data).map_err(failed(config))?;
         environment.set_warning("rebuild", Some(DataDir::rebuild_warning(&place)));
         Ok(())
@@ -114,22 +129,33 @@ impl OwnDirectory {
     }
 }
 
+impl<S> Opened<S> {
+    pub(crate) fn replay_error(&self, config: &Config, error: StorageError) -> StartError {
+        // Only `open_log` starts a thread, and only its logs are salvaged.
+        match self {
+            Self { _io_thread: Some(_), .. } => unreadable(config, error.into()),
+            Self { _io_thread: None, .. } => failed(config)(error),
+        }
+    }
+}
+
 /// Opens the log, and starts the thread that writes it.
 pub(crate) fn open_log<R: Wire>(
     config: &Config,
     environment: &Environment,
 ) -> Result<Opened<RecordStore<R>>, StartError> {
     let directory = || Directory::new(&config.data).map_err(failed(config));
-    let has_log = DataDir::new(directory()?).contents().map_err(failed(config))? == Contents::Log;
+    let files = DataDir::new(directory()?);
+    let has_log = files.contents().map_err(failed(config))? == Contents::Log;
     // With this file, the peers would take a new log for the former one.
     if !has_log && config.data.join(pins::FILE).try_exists().map_err(failed(config))? {
         accept_loss(config, environment)?;
     }
 
-    let mut settings = quorate_wal::Config::default();
-    // No record is read after the replay.
-    settings.tail_cache_bytes = 0;
-    settings.segment_bytes = SEGMENT_BYTES;
+    let settings = log_settings();
+    if config.accept_lost_records {
+        report_salvage(environment, files.salvage(&settings).map_err(failed(config))?);
+    }
     let storage = match RecordStore::open_marked(directory()?, settings.clone()) {
         Ok((store, _)) if !store.is_in_doubt() => store,
         damaged @ (Ok(_) | Err(OpenError::SyncedRecordsLost { .. })) => {
@@ -138,7 +164,7 @@ pub(crate) fn open_log<R: Wire>(
             accept_loss(config, environment)?;
             RecordStore::open_ignoring_mark(directory()?, settings).map_err(failed(config))?.0
         }
-        Err(error) => return Err(failed(config)(error)),
+        Err(error) => return Err(unreadable(config, error.into())),
     };
 
     let io_thread = storage.wal().spawn_io_thread().map_err(StartError::Thread)?;
@@ -157,6 +183,33 @@ pub(crate) fn accept_loss(config: &Config, environment: &Environment) -> Result<
 
 pub(crate) fn failed<E: Into<BoxError>>(config: &Config) -> impl FnOnce(E) -> StartError {
     |error| StartError::Open { path: config.data.clone(), source: error.into() }
+}
+
+fn log_settings() -> quorate_wal::Config {
+    let mut settings = quorate_wal::Config::default();
+    // No record is read after the replay.
+    settings.tail_cache_bytes = 0;
+    settings.segment_bytes = SEGMENT_BYTES;
+    settings
+}
+
+fn append_to_log(path: &Path, record: &[u8]) -> Result<(), BoxError> {
+    let (log, _) = Wal::open(path, log_settings())?;
+    log.append(record.to_vec())?.wait()?;
+    Ok(log.close()?)
+}
+
+fn report_salvage(environment: &Environment, salvaged: Option<Salvaged>) {
+    if let Some(salvaged) = salvaged {
+        environment.set_warning("salvage", Some(salvaged.to_string()));
+    }
+}
+
+fn unreadable(config: &Config, source: BoxError) -> StartError {
+    if DataDir::is_salvageable(&*source) {
+        return StartError::Damaged { path: config.data.clone(), source };
+    }
+    failed(config)(source)
 }
 
 /// Returns `true` for a directory of `owner`, and `false` for one that is free.

@@ -133,6 +133,13 @@ impl Environment {
         self.run().filter(|run| run.rollback().is_some())?.impairment()
     }
 
+    /// Returns the peer that has found that the directory has gone back.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn rollback_witness(&self) -> Option<NodeId> {
+        Some(self.run()?.rollback()?.peer)
+    }
+
     /// Returns why this node can acknowledge no write, unless its disk is full.
     #[doc(hidden)]
     #[must_use]

@@ -78,6 +78,17 @@ pub enum StartError {
         /// The directory.
         path: PathBuf,
     },
+    /// A record before the end of the log is corrupt or missing. The directory is unchanged.
+    #[error(
+        "the log in {path} is damaged: empty the directory if the peers have its data, or start \
+         once with `accept_lost_records`, which keeps the readable records and lists the others"
+    )]
+    Damaged {
+        /// The directory.
+        path: PathBuf,
+        /// The first damage.
+        source: BoxError,
+    },
     /// The directory, the log or a certificate cannot be used.
     #[error("cannot open {path}")]
     Open {
@@ -139,7 +150,8 @@ pub enum StopError {
     #[error("the node has panicked: see the message of the panic")]
     Panicked,
     /// The directory is an old copy, and the other nodes work without this one. The next start
-    /// moves its files into a subdirectory, and the peers rebuild the node.
+    /// moves its files into a subdirectory, and the peers rebuild the node. A `Store` keeps its
+    /// files, and copies what they lack.
     #[error("the data directory is an old copy: start the node again, and its peers rebuild it")]
     WentBack,
 }

@@ -76,8 +76,7 @@ impl<O, B> Launch<O, B> {
             environment: environment.clone(),
         };
         let path = &config.data;
-        let unreadable =
-            |error: StorageError| StartError::Open { path: path.clone(), source: error.into() };
+        let unreadable = |error| opened.replay_error(&config, error);
         let (core, application) =
             build(boot, &mut storage.replay().map(|it| it.map_err(unreadable)))?;
         let observed = Observed { application, environment: environment.clone() };

@@ -7,6 +7,7 @@ mod full_disk;
 mod notes;
 mod peers;
 mod requests;
+mod salvage;
 mod site;
 #[cfg(feature = "tls")]
 mod tls;
