@@ -7,6 +7,7 @@ mod participant;
 mod promises;
 mod record;
 mod resource;
+mod salvage;
 mod snapshots;
 mod tally;
 

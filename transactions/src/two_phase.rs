@@ -73,6 +73,8 @@ mod links;
 mod log;
 mod lost_log;
 mod participant;
+#[cfg(feature = "hosted")]
+pub(crate) mod salvage;
 mod wire;
 
 use std::collections::{BTreeMap, VecDeque};

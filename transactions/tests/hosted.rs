@@ -294,6 +294,83 @@ async fn a_coordinator_that_has_lost_records_presumes_no_abort() {
     assert_eq!(payer.in_doubt().await.unwrap().len(), 1);
 }
 
+#[tokio::test]
+async fn a_later_snapshot_makes_up_for_a_corrupt_record() {
+    let site = Site::new();
+    let mut config = node_config(&site, 1, &[1]);
+    let node = Participant::<Texts>::start(config.clone()).await.unwrap();
+    for text in ["first", "second"] {
+        node.transact([(NodeId(1), text.to_owned())]).await.unwrap();
+    }
+    node.stop().await;
+    let path = config.data.join("00000000000000000001.wal");
+    let mut log = std::fs::read(&path).unwrap();
+    let at = log.windows(5).position(|bytes| bytes == b"first").unwrap();
+    log[at] ^= 1;
+    std::fs::write(path, log).unwrap();
+
+    let refused = Participant::<Texts>::start(config.clone()).await;
+    assert!(matches!(refused, Err(StartError::Damaged { .. })), "{refused:?}");
+    for consents in [true, false] {
+        config.accept_lost_records = consents;
+        let node = Participant::<Texts>::start(config.clone()).await.unwrap();
+        node.transact([(NodeId(1), "third".to_owned())]).await.unwrap();
+        assert_eq!(node.read(|it| (it.0["first"], it.0["second"])).await, Ok((1, 1)));
+        node.stop().await;
+    }
+}
+
+#[test]
+fn a_log_without_any_one_record_lists_the_commits_that_it_lacks() {
+    let losses: usize = (1..=14).map(salvage_without_each_record).sum();
+    assert!(losses > 0);
+}
+
+/// Returns how many losses were listed for a log with so many `commits`.
+fn salvage_without_each_record(commits: u64) -> usize {
+    let now = Instant::default();
+    let mut config = Config::new(NodeId(1));
+    config.checkpoint_after = 14;
+    let run = |ledger: &mut Ledger<Texts>, log: &mut Vec<Record>| {
+        while let Some(output) = ledger.poll_output() {
+            if let Output::Persist { write, record } = output {
+                log.push(decode(encode(&record)));
+                ledger.handle_persisted(now, write);
+            }
+        }
+    };
+    let mut whole = Vec::new();
+    let mut ledger = Ledger::new(config, Vec::new(), now).unwrap();
+    for number in 1..=commits {
+        let work = quorate_codec::encode(&number.to_string()).unwrap();
+        ledger.begin(now, vec![(NodeId(1), work)]).unwrap();
+        run(&mut ledger, &mut whole);
+    }
+
+    let mut losses = 0;
+    for missing in 0..whole.len() {
+        let mut log = whole.clone();
+        let record = log.remove(missing);
+        let (mut ledger, lost) = Ledger::salvage(config, log.clone(), now).unwrap();
+        run(&mut ledger, &mut log);
+        let mut restarted = Ledger::new(config, log.clone(), now).unwrap();
+        run(&mut restarted, &mut log);
+
+        let lost: Vec<u64> = lost.into_iter().flatten().collect();
+        assert!(lost.len() <= 1, "{record}");
+        losses += lost.len();
+        let kept = (1..=commits).filter(|number| !lost.contains(number));
+        let mut expected: BTreeMap<_, _> = kept.map(|number| (number.to_string(), 1)).collect();
+        // An operator may still commit this work, so the resource must not have it.
+        for (_, work) in ledger.promised().chain(restarted.promised()) {
+            expected.remove(work);
+        }
+        assert_eq!(ledger.resource().0, expected, "{commits} commits without {record}");
+        assert_eq!(restarted.resource().0, expected, "{commits} commits without {record}");
+    }
+    losses
+}
+
 #[test]
 fn aborted_long_work_fills_neither_the_log_nor_the_memory() {
     let mut now = Instant::default();

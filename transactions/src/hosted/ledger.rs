@@ -5,6 +5,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::convert::Infallible;
 use std::fmt;
+use std::ops::RangeInclusive;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use bytes::Bytes;
@@ -13,10 +14,11 @@ use quorate_core::{Deadlines, FetchId, Instant, NodeId, Output, OutputOf, Protoc
 use quorate_host::BoxError;
 
 use super::promises::Promises;
+use super::salvage::{Salvaged, salvage};
 use super::snapshots::{self, Replayed, Snapshots};
 use super::tally::Tally;
 use super::{Record, Resource, TransactError};
-use crate::two_phase::{CommitError, Config, ConfigError, Delivery, Event, Message};
+use crate::two_phase::{self, CommitError, Config, ConfigError, Delivery, Event, Message};
 use crate::{Decision, TransactionId, TwoPhaseCommit, Vote};
 
 /// Votes and commits for a resource, and writes its snapshots into the log of the protocol.
@@ -77,7 +79,33 @@ pub enum Notice {
 impl<R: Resource> Ledger<R> {
     /// Restores the resource and the protocol from `log`.
     pub fn new(config: Config, log: Vec<Record>, now: Instant) -> Result<Self, BoxError> {
-        let Replayed { records, snapshot } = snapshots::replay(log);
+        Self::restore(config, snapshots::replay(log), Vec::new(), now)
+    }
+
+    /// Like `new`, for a log that may lack any records. Also returns the numbers of the commits
+    /// that are known to be missing in the resource.
+    pub fn salvage(
+        config: Config,
+        log: Vec<Record>,
+        now: Instant,
+    ) -> Result<(Self, Vec<RangeInclusive<u64>>), BoxError> {
+        let mut replayed = snapshots::replay(log);
+        let Salvaged { checkpoint, lost } = salvage::<R>(config.node, &mut replayed)?;
+        let mut ledger = Self::restore(config, replayed, checkpoint, now)?;
+
+        // A lost record may be a commit, which the node must not presume to be aborted.
+        ledger.command(now, TwoPhaseCommit::change_range);
+        Ok((ledger, lost))
+    }
+
+    /// `unwritten` continues the replayed records. If it has any, the snapshot is unwritten too.
+    fn restore(
+        config: Config,
+        Replayed { mut records, snapshot }: Replayed,
+        unwritten: Vec<two_phase::Record>,
+        now: Instant,
+    ) -> Result<Self, BoxError> {
+        records.extend(unwritten.iter().cloned());
         let log_bytes = records.len() * RECORD_BYTES;
         let protocol = TwoPhaseCommit::new(config, records, now)?;
         let commits = snapshot.as_ref().map_or(0, |snapshot| snapshot.commits);
@@ -85,6 +113,7 @@ impl<R: Resource> Ledger<R> {
         if !counts.contains(&commits) {
             return Err(ConfigError::Incomplete.into());
         }
+
         let version = snapshot.as_ref().map_or(R::VERSION, |snapshot| snapshot.version);
         if version != R::VERSION && commits < *counts.end() {
             return Err(format!(
@@ -102,6 +131,7 @@ impl<R: Resource> Ledger<R> {
             )
             .into());
         }
+
         let resource = match &snapshot {
             Some(snapshot) => quorate_codec::decode(&snapshot.data)
                 .map_err(|error| format!("the stored resource cannot be read: {error}"))?,
@@ -125,9 +155,10 @@ impl<R: Resource> Ledger<R> {
             outputs: VecDeque::new(),
             now,
         };
+
         // A later program may have another default, and must know the version of later commits.
-        if snapshot.is_none() || version != R::VERSION {
-            let written = ledger.write_snapshot();
+        if snapshot.is_none() || version != R::VERSION || !unwritten.is_empty() {
+            let written = ledger.write_snapshot(unwritten);
             written.map_err(|error| format!("the resource cannot be stored: {error}"))?;
         }
         ledger.take_outputs().map_err(|error| format!("stored work cannot be read: {error}"))?;
@@ -185,7 +216,7 @@ impl<R: Resource> Ledger<R> {
 
     /// Writes a snapshot, and lets the protocol drop the commits in it.
     fn checkpoint(&mut self) {
-        let error = self.write_snapshot().err().map(|error| error.to_string());
+        let error = self.write_snapshot(Vec::new()).err().map(|error| error.to_string());
         self.outputs.push_back(Output::Event(Notice::Snapshot { error: error.clone() }));
         if error.is_some() {
             self.snapshot_bytes = 2 * self.log_bytes;
@@ -326,7 +357,8 @@ impl<R: Resource> Ledger<R> {
         self.outputs.push_back(Output::Event(Notice::Problem(problem)));
     }
 
-    fn write_snapshot(&mut self) -> Result<(), EncodeError> {
+    /// The protocol has not numbered the `appended` records, so they belong to the snapshot.
+    fn write_snapshot(&mut self, appended: Vec<two_phase::Record>) -> Result<(), EncodeError> {
         let bytes = quorate_codec::encode(&self.resource)?;
         let first = WriteId(self.last_write.0 + 1);
         // Work of this length fits into a record.
@@ -337,6 +369,10 @@ impl<R: Resource> Ledger<R> {
             let commits = self.commits;
             self.persist(Record::Snapshot { version: R::VERSION, commits, part, parts, data });
         }
+        for record in appended {
+            self.persist(Record::Protocol(record));
+        }
+
         self.snapshots.push(first, self.last_write);
         self.snapshot_bytes = bytes.len();
         Ok(())

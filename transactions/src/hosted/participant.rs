@@ -12,7 +12,7 @@ use super::{
     TransactError,
 };
 use crate::two_phase::{self, CommitError, Event};
-use crate::{Decision, TransactionId, TwoPhaseCommit};
+use crate::{Decision, TransactionId};
 
 /// One node of two-phase commit, with its [`Resource`]. It also coordinates the transactions that
 /// begin here. Cheap to clone. The [front page](crate#two-phase-commit) has an example.
@@ -65,10 +65,17 @@ impl<R: Resource> Participant<R> {
                 is_disk_full: false,
                 environment: boot.environment,
             };
-            let mut ledger = Ledger::new(settings, boot.records, boot.now)?;
-            if boot.has_lost_records {
-                // A lost record may be a commit, which the node must not presume to be aborted.
-                ledger.command(boot.now, TwoPhaseCommit::change_range);
+            if !boot.has_lost_records {
+                return Ok((Ledger::new(settings, boot.records, boot.now)?, waiting));
+            }
+
+            let (ledger, lost) = Ledger::salvage(settings, boot.records, boot.now)?;
+            if !lost.is_empty() {
+                let warning = format!(
+                    "the resource lacks the commits {lost:?} of this node, counted from 1: once \
+                     `in_doubt` is empty, compare it with the other nodes, and correct it"
+                );
+                waiting.environment.set_warning("lost commits", Some(warning));
             }
             Ok((ledger, waiting))
         });

@@ -280,7 +280,8 @@ impl TwoPhaseCommit {
 }
 
 /// The phases that a restart needs: `Prepared`, `Resolved` and `Mixed`.
-const OPEN_PHASES: std::ops::Range<Phase> = Phase::Prepared..Phase::Decided(Decision::Abort);
+pub(super) const OPEN_PHASES: std::ops::Range<Phase> =
+    Phase::Prepared..Phase::Decided(Decision::Abort);
 
 /// The length of redo whose write costs about as much as one more record.
 pub(super) const RECORD_BYTES: usize = 1024;

@@ -6,6 +6,7 @@
 mod damage;
 mod mix_ups;
 mod old_copies;
+mod only_copy;
 mod room;
 mod trial;
 
@@ -21,7 +22,7 @@ use super::release::Release;
 enum Defense {
     /// The peers rebuild the node.
     Rebuild,
-    /// The node refills itself after the consent of an operator.
+    /// The node keeps its files, and copies what they lack.
     Refill,
     /// The node has the only copy, so an operator must accept the loss.
     Refuse,
@@ -61,6 +62,7 @@ const ACCIDENTS: &[Accident] = &[
     Accident { name: "deleted-logs", applies_to: all, run: damage::deleted_logs },
     Accident { name: "cut-log", applies_to: all, run: damage::cut_log },
     Accident { name: "corrupt-record", applies_to: has_replicas, run: damage::corrupt_record },
+    Accident { name: "only-copy", applies_to: has_only_copy, run: only_copy::corrupt_record },
     Accident { name: "wrong-clock", applies_to: dates_directories, run: damage::wrong_clock },
     Accident { name: "small-disks", applies_to: all, run: room::small_disks },
     Accident { name: "no-handles", applies_to: all, run: room::no_handles },
@@ -109,6 +111,10 @@ const fn all(_: &str, _: Defense) -> bool {
 
 fn has_replicas(_: &str, defense: Defense) -> bool {
     defense != Defense::Refuse
+}
+
+fn has_only_copy(_: &str, defense: Defense) -> bool {
+    defense == Defense::Refuse
 }
 
 fn has_quorums(_: &str, defense: Defense) -> bool {
