@@ -116,9 +116,16 @@ impl<V, I: Clone + Ord> DvvSet<V, I> {
         dropped
     }
 
+    /// Keeps only the [`parts`](Self::parts) that `keeps` selects, as if the other replicas had
+    /// never written.
+    #[doc(hidden)]
+    pub fn retain(&mut self, mut keeps: impl FnMut(&I, u64, &[V]) -> bool) {
+        self.entries.retain(|entry| keeps(&entry.by, entry.counter, &entry.values));
+    }
+
     /// Returns for each replica its id, its counter and its live values.
-    #[cfg(feature = "serde")]
-    pub(crate) fn parts(&self) -> impl Iterator<Item = (&I, u64, &[V])> {
+    #[doc(hidden)]
+    pub fn parts(&self) -> impl Iterator<Item = (&I, u64, &[V])> {
         self.entries.iter().map(|entry| (&entry.by, entry.counter, &entry.values[..]))
     }
 

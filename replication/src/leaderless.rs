@@ -6,6 +6,7 @@ mod body;
 mod config;
 mod error;
 mod found;
+mod identity;
 mod item;
 mod link;
 mod log;

@@ -6,6 +6,8 @@ mod deletions;
 mod disks;
 mod hosted;
 mod limits;
+mod old_copies;
+mod pruning;
 mod repairs;
 mod requests;
 mod scripts;

@@ -6,13 +6,13 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_core::Bytes;
+use quorate_core::{Bytes, BytesMut, Wire as _};
 use quorate_host::{Config, OnRollback, Running, StartError, StopError};
 use tokio::sync::watch;
 
 use self::callers::{Call, Callers, Operation};
 use crate::Copies;
-use crate::leaderless::{self, Condition, ConfigError, Context, Failed, Found, Refused};
+use crate::leaderless::{self, Condition, ConfigError, Context, Failed, Found, Record, Refused};
 
 /// One replica of a key-value store without a leader, with threads of its own. Cheap to clone. The
 /// [front page](crate) has an example.
@@ -62,8 +62,14 @@ impl Store {
         let mut own = leaderless::Config::clone(&settings);
         let (sender, condition) = watch::channel(Condition::Refilling);
 
-        // A rebuild would drop writes of which this replica has the only copy.
-        config.on_rollback = OnRollback::Refuse;
+        // An empty log would lack the writes of which this replica has the only copy.
+        for peer in config.peers.keys() {
+            let mut record = BytesMut::new();
+            Record::went_back(*peer).encode(&mut record);
+            config.rollback_records.insert(*peer, record.into());
+        }
+        config.on_rollback = OnRollback::Rebuild;
+
         let protocol = config.name_with_peers("store");
         let running = Running::start_streaming(config, &protocol, move |boot, records| {
             own.has_lost_records |= boot.config.accept_lost_records;
@@ -74,6 +80,7 @@ impl Store {
             let callers = Callers::new(own.request_timeout, boot.environment, sender);
             let mut core = leaderless::Store::new(own, records, boot.seed, boot.now)?;
             callers.check_directory(&mut core);
+            callers.report_rollback(&core);
             callers.publish(core.status().condition);
             Ok((core, callers))
         });
@@ -83,14 +90,17 @@ impl Store {
         running.spawn(|running| async move {
             loop {
                 tokio::time::sleep(CHECK_INTERVAL).await;
-                _ = running.post(|core, callers, _| callers.check_directory(core));
+                _ = running.post(|core, callers, _| {
+                    callers.check_directory(core);
+                    callers.report_rollback(core);
+                });
             }
         });
         Ok(Self { running, settings, condition })
     }
 
-    /// Waits until a replica with a new directory has copied from all its peers, however long that
-    /// takes. Other replicas are ready at once.
+    /// Waits until a replica with a new or restored directory has copied from all its peers,
+    /// however long that takes. Other replicas are ready at once.
     ///
     /// # Errors
     ///
@@ -180,6 +190,31 @@ impl Store {
             }
         });
         page.await.unwrap_or(Err(Failed::Stopped))
+    }
+
+    /// Returns the keys and values that only an old copy of the directory had. Requests do not find
+    /// them, because they may have been deleted since. Write those again that you need, and then
+    /// [discard](Self::discard_set_aside) all. The list is empty until the replica is ready.
+    ///
+    /// # Errors
+    ///
+    /// If the replica has stopped.
+    pub async fn set_aside(&self) -> Result<Vec<(Bytes, Vec<Bytes>)>, Failed> {
+        let listed = self.running.with(|core, _, _| core.set_aside().collect());
+        listed.await.map_err(|_| Failed::Stopped)
+    }
+
+    /// Drops the values that are [set aside](Self::set_aside). After a crash, they may be back.
+    ///
+    /// # Errors
+    ///
+    /// If the replica has stopped.
+    pub async fn discard_set_aside(&self) -> Result<(), Failed> {
+        let discarded = self.running.with(|core, callers, _| {
+            core.discard_set_aside();
+            callers.report_rollback(core);
+        });
+        discarded.await.map_err(|_| Failed::Stopped)
     }
 
     /// Returns the state of the replica. Does not wait behind requests.

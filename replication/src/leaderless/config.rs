@@ -49,6 +49,10 @@ pub struct Config {
     /// The size by which the log may exceed twice its live records. With a small one, a small store
     /// often writes its records again. Default: 1 MiB.
     pub log_slack_bytes: u64,
+    /// The most writers without a value that a key keeps, of about 10 bytes each. A small number
+    /// makes sweeps send the key often. It should be equal at all replicas. Default: 16.
+    #[doc(hidden)]
+    pub max_replaced_writers: u16,
     /// Set it for one start if synced records may be missing, as in a corrupt or restored log. The
     /// replica keeps its data, and [refills](super::Condition::Refilling). A value returns if its
     /// deletion is among the lost records, and its tombstone is gone elsewhere. An empty log has no
@@ -73,6 +77,7 @@ impl Config {
             max_pending_bytes: 16 << 20,
             max_hints: 100_000,
             log_slack_bytes: 1 << 20,
+            max_replaced_writers: 16,
             has_lost_records: false,
         }
     }

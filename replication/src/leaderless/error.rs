@@ -93,12 +93,15 @@ pub enum Refused {
     DiskFull,
     /// The replica was [refilling](super::Condition::Refilling) for the whole timeout.
     #[error(
-        "the replica has a new disk, and has not copied from all others yet: start them, or ask \
-         another replica"
+        "the replica has a new or restored disk, and has not copied from all others yet: start \
+         them, or ask another replica"
     )]
     Refilling,
     /// The replica is [outdated](super::Condition::Outdated).
-    #[error("the data of the replica are an old copy: start it with an empty directory")]
+    #[error(
+        "the data of the replica are an old copy: ask another replica, and start this one again \
+         while its peers run, or once with `accept_lost_records`"
+    )]
     Outdated,
 }
 

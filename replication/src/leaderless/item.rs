@@ -20,9 +20,11 @@ pub(super) struct Item {
     key_end: u32,
     /// Whether all siblings are deletions.
     pub(super) is_tombstone: bool,
+    /// The number of writers whose versions are all replaced. It saturates.
+    replaced_writers: u16,
 }
 
-/// Writers are named by the numbers of their disks.
+/// A writer is one run of one replica, and has a random number as its name.
 pub(super) type Siblings = DvvSet<Value, u64>;
 
 /// `None` is a deletion.
@@ -62,6 +64,7 @@ impl Item {
     /// A slice would keep its whole buffer in memory.
     fn copy(bytes: &[u8], key: &[u8], key_end: u32, siblings: &Siblings) -> Self {
         let position = position(key);
+        let replaced_writers = siblings.parts().filter(|(_, _, values)| values.is_empty()).count();
         Self {
             bytes: Bytes::copy_from_slice(bytes),
             position,
@@ -69,6 +72,7 @@ impl Item {
             key_start: u8::try_from(key_end as usize - key.len()).expect("a varint is short"),
             key_end,
             is_tombstone: siblings.values().all(|value| value.0.is_none()),
+            replaced_writers: u16::try_from(replaced_writers).unwrap_or(u16::MAX),
         }
     }
 
@@ -86,6 +90,11 @@ impl Item {
 
     pub(super) fn shared_key(&self) -> Bytes {
         self.bytes.slice_ref(self.key())
+    }
+
+    /// Returns whether a sweep should prune the writers. A tombstone goes as a whole.
+    pub(super) const fn needs_pruning(&self, max_replaced_writers: u16) -> bool {
+        self.replaced_writers > max_replaced_writers && !self.is_tombstone
     }
 
     pub(super) fn siblings(&self) -> Siblings {

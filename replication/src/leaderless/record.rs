@@ -1,12 +1,11 @@
 //! The records of the log, and their format.
 
-use std::collections::BTreeMap;
 use std::fmt;
 
 use bytes::{Buf as _, BufMut as _};
 use quorate_core::{Bytes, BytesMut, DecodeError, NodeId, Wire, varint};
 
-use super::Condition;
+use super::identity::{Evidence, Identity};
 use super::item::{Item, ItemId, take_flag};
 
 /// A record of a [`Store`](super::Store), of at most 2 MiB and a few bytes.
@@ -18,7 +17,13 @@ use super::item::{Item, ItemId, take_flag};
 /// 2 item       length, item
 /// 3 part       offset in the item, whether it is the last part (1), length, bytes
 /// 4 forgotten  position (8), digest (8)
+/// 5 identity   as 1, then 0, or 1 and the witness of a quarantine, the writers since the restore,
+///              count, then the id, an own epoch and the writers for each unmet peer, ascending
+/// 6 part       as 3, of an item that is set aside
+/// 7 discarded  as 4, of an item that was set aside
+/// 8 went back  id of the peer that has known a later state
 ///
+/// writers      count, names (8)
 /// item         length of the key, key, a DvvSet whose values are 0, or 1, length, bytes
 /// position     XXH3 of the key        digest  XXH3 of the item, with the position as the seed
 /// ```
@@ -33,47 +38,64 @@ pub(super) enum Change {
     Item(Item),
     /// The parts of a large item are consecutive. A replay ignores an incomplete series.
     Part {
+        area: Area,
         offset: u64,
         is_last: bool,
         bytes: Bytes,
     },
-    Forgotten(ItemId),
+    Forgotten(Area, ItemId),
+    /// The driver has found that the records before this one are an old copy.
+    WentBack {
+        witness: NodeId,
+    },
 }
 
-/// The durable state of a replica, apart from its items.
-#[derive(Clone, Debug, Eq, PartialEq)]
-pub(super) struct Identity {
-    pub(super) id: NodeId,
-    pub(super) condition: Condition,
-    /// The name of this replica in versions, drawn at the end of each refill.
-    pub(super) writer: u64,
-    /// The greatest counter of `writer` in a key that was dropped.
-    pub(super) floor: u64,
-    /// The greatest known epoch of each replica, including this one.
-    pub(super) epochs: BTreeMap<NodeId, u64>,
+/// One of the two tables of a replica.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(super) enum Area {
+    Served,
+    SetAside,
+}
+
+impl Record {
+    /// A driver appends this record to a log of which `witness` has known a later state.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn went_back(witness: NodeId) -> Self {
+        Self(Change::WentBack { witness })
+    }
 }
 
 impl Wire for Record {
     fn encode(&self, out: &mut BytesMut) {
         out.put_u8(FORMAT);
         match &self.0 {
-            Change::Identity(identity) => {
+            Change::Identity(identity) if identity.evidence == Evidence::default() => {
                 out.put_u8(1);
                 identity.encode(out);
+            }
+            Change::Identity(identity) => {
+                out.put_u8(5);
+                identity.encode(out);
+                identity.evidence.encode(out);
             }
             Change::Item(item) => {
                 out.put_u8(2);
                 item.encode(out);
             }
-            Change::Part { offset, is_last, bytes } => {
-                out.put_u8(3);
+            Change::Part { area, offset, is_last, bytes } => {
+                out.put_u8(if *area == Area::Served { 3 } else { 6 });
                 varint::put(*offset, out);
                 out.put_u8(u8::from(*is_last));
                 bytes.encode(out);
             }
-            Change::Forgotten(id) => {
-                out.put_u8(4);
+            Change::Forgotten(area, id) => {
+                out.put_u8(if *area == Area::Served { 4 } else { 7 });
                 id.encode(out);
+            }
+            Change::WentBack { witness } => {
+                out.put_u8(8);
+                varint::put(witness.0, out);
             }
         }
     }
@@ -86,68 +108,54 @@ impl Wire for Record {
         Ok(Self(match input.try_get_u8()? {
             1 => Change::Identity(Identity::decode(input)?),
             2 => Change::Item(Item::decode(input)?),
-            3 => Change::Part {
-                offset: varint::take("offset", input)?,
-                is_last: take_flag(input)?,
-                bytes: Bytes::decode(input)?,
-            },
-            4 => Change::Forgotten(ItemId::decode(input)?),
+            3 => take_part(Area::Served, input)?,
+            4 => Change::Forgotten(Area::Served, ItemId::decode(input)?),
+            5 => take_identity_with_evidence(input)?,
+            6 => take_part(Area::SetAside, input)?,
+            7 => Change::Forgotten(Area::SetAside, ItemId::decode(input)?),
+            8 => Change::WentBack { witness: NodeId(varint::take("witness", input)?) },
             found => return Err(DecodeError::UnknownKind { field: "record", found }),
         }))
-    }
-}
-
-impl Wire for Identity {
-    fn encode(&self, out: &mut BytesMut) {
-        varint::put(self.id.0, out);
-        out.put_u8(match self.condition {
-            Condition::Refilling => 0,
-            Condition::Complete => 1,
-            Condition::Outdated => 2,
-        });
-        self.writer.encode(out);
-        varint::put(self.floor, out);
-        varint::put(self.epochs.len() as u64, out);
-        for (id, epoch) in &self.epochs {
-            varint::put(id.0, out);
-            varint::put(*epoch, out);
-        }
-    }
-
-    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
-        let id = NodeId(varint::take("id", input)?);
-        let condition = match input.try_get_u8()? {
-            0 => Condition::Refilling,
-            1 => Condition::Complete,
-            2 => Condition::Outdated,
-            found => return Err(DecodeError::UnknownKind { field: "condition", found }),
-        };
-        let writer = u64::decode(input)?;
-        let floor = varint::take("floor", input)?;
-        let mut epochs = BTreeMap::new();
-        for _ in 0..varint::take_count("replicas", 2, input)? {
-            let replica = NodeId(varint::take("replica", input)?);
-            if epochs.last_key_value().is_some_and(|(last, _)| *last >= replica) {
-                return Err(DecodeError::OutOfRange { field: "replica", found: replica.0 });
-            }
-            epochs.insert(replica, varint::take("epoch", input)?);
-        }
-        Ok(Self { id, condition, writer, floor, epochs })
     }
 }
 
 impl fmt::Display for Record {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.0 {
-            Change::Identity(Identity { condition, floor, epochs, .. }) => {
+            Change::Identity(Identity { condition, floor, epochs, evidence, .. }) => {
+                let quarantine = if evidence.witness.is_some() { " quarantined" } else { "" };
                 let epochs: Vec<_> = epochs.values().map(u64::to_string).collect();
-                write!(f, "{condition} floor={floor} epochs={}", epochs.join(","))
+                write!(f, "{condition}{quarantine} floor={floor} epochs={}", epochs.join(","))
             }
             Change::Item(item) => item.fmt(f),
+            Change::Part { area: Area::SetAside, offset, bytes, .. } => {
+                write!(f, "set aside {} bytes at {offset}", bytes.len())
+            }
             Change::Part { offset, bytes, .. } => write!(f, "{} bytes at {offset}", bytes.len()),
-            Change::Forgotten(_) => f.write_str("forgotten"),
+            Change::Forgotten(Area::Served, _) => f.write_str("forgotten"),
+            Change::Forgotten(Area::SetAside, _) => f.write_str("discarded"),
+            Change::WentBack { witness } => write!(f, "went back witness={witness}"),
         }
     }
+}
+
+fn take_part(area: Area, input: &mut Bytes) -> Result<Change, DecodeError> {
+    Ok(Change::Part {
+        area,
+        offset: varint::take("offset", input)?,
+        is_last: take_flag(input)?,
+        bytes: Bytes::decode(input)?,
+    })
+}
+
+fn take_identity_with_evidence(input: &mut Bytes) -> Result<Change, DecodeError> {
+    let mut identity = Identity::decode(input)?;
+    identity.evidence = Evidence::decode(input)?;
+    // Each record has one encoding.
+    if identity.evidence == Evidence::default() {
+        return Err(DecodeError::Mismatch { field: "evidence" });
+    }
+    Ok(Change::Identity(identity))
 }
 
 const FORMAT: u8 = 1;

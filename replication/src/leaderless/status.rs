@@ -20,6 +20,8 @@ pub struct Status {
     pub keys: usize,
     /// The deleted keys. They stay while any replica or link is down.
     pub tombstones: usize,
+    /// The keys with values that are [set aside](super::Store::set_aside).
+    pub set_aside: usize,
     /// The writes that peers have yet to confirm, counted for each peer.
     pub hints: usize,
     /// The requests in progress.
@@ -32,14 +34,14 @@ pub struct Status {
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 #[non_exhaustive]
 pub enum Condition {
-    /// The disk is new, and the replica has not copied from all other replicas yet. It counts for
-    /// no quorum, and its requests wait.
+    /// The disk is new or an old copy, and the replica has not copied from all other replicas yet.
+    /// It counts for no quorum, and its requests wait.
     Refilling,
     /// The replica holds every write that it has confirmed.
     Complete,
-    /// A peer has known a later state of this disk, so the disk is an old copy. It could undo
-    /// deletions and reuse versions. The replica takes no part until it starts with an empty log,
-    /// or with [`has_lost_records`](super::Config::has_lost_records).
+    /// The disk is an old copy or a clone, and the driver has not allowed a refill. The replica
+    /// takes no part until it does, or until a start with an empty log or with
+    /// [`has_lost_records`](super::Config::has_lost_records).
     Outdated,
 }
 
@@ -61,8 +63,10 @@ pub struct Stats {
     pub tombstones_removed: u64,
     /// The segments that were lost, and sent again.
     pub resent_segments: u64,
-    /// The merges in which one version had two values, of which one is lost. Some replica has lost
-    /// synced records without noticing.
+    /// The repairs of an old copy of the disk that this replica has begun.
+    pub rollbacks: u64,
+    /// The merges in which one version had two values, of which one is lost. Some replica has gone
+    /// back with its memory or its seed, or runs release 0.1.1.
     pub reused_versions: u64,
     /// The messages that were invalid, or came from a node with other replicas.
     pub ignored_messages: u64,
@@ -70,14 +74,18 @@ pub struct Stats {
 
 impl fmt::Display for Status {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { condition, awaited, absent, keys, tombstones, hints, requests, bytes } = self;
+        let Self { condition, awaited, absent, keys, tombstones, hints, requests, bytes, .. } =
+            self;
         match condition {
             Condition::Refilling => write!(f, "refilling, waits for {}", list(awaited))?,
             Condition::Complete => f.write_str("complete")?,
-            Condition::Outdated => f.write_str("outdated, needs an empty directory")?,
+            Condition::Outdated => f.write_str("outdated, takes no part")?,
         }
         if *condition == Condition::Complete && !absent.is_empty() {
             write!(f, ", gets no answers from {}", list(absent))?;
+        }
+        if self.set_aside > 0 {
+            write!(f, ", has set aside {} keys of an old copy", self.set_aside)?;
         }
         write!(f, "; keys={keys} tombstones={tombstones} hints={hints} requests={requests}")?;
         write!(f, " bytes={bytes}")

@@ -1,13 +1,16 @@
 //! The core of one replica: its commands, and the events of its driver.
 //!
 //! `requests` has quorums and read repair, `peer` hints, `exchange` anti-entropy, `sweep` the
-//! removal of tombstones, and `epochs` new and old disks. `sessions` connects them to the links.
-//! `versions` changes items, and `local` writes them.
+//! removal of tombstones, and `pruning` that of writers. `epochs` notices new and old disks, and
+//! `quarantine` cleans old ones. `sessions` connects them to the links. `versions` changes items,
+//! and `local` writes them.
 
 mod epochs;
 mod exchange;
 mod local;
 mod peer;
+mod pruning;
+mod quarantine;
 mod requests;
 mod sessions;
 mod sweep;
@@ -23,12 +26,15 @@ use quorate_core::{
 use self::epochs::OwnEpoch;
 use self::local::Local;
 use self::peer::Peer;
+use self::pruning::Pruned;
+use self::quarantine::Quarantine;
 use self::requests::Requests;
 use self::sweep::Sweep;
 use self::versions::Write;
 use super::item::{self, Value};
 use super::link::Link;
 use super::range::Range;
+use super::record::Area;
 use super::{
     Condition, Config, ConfigError, Context, Failed, Found, Message, Record, Refused, Stats, Status,
 };
@@ -46,6 +52,7 @@ use crate::Copies;
 ///
 /// - No message or reply has a version that is not durable on this replica.
 /// - A reply has only versions that the requested number of complete replicas cover durably.
+/// - No two runs make the same version, even from the same disk.
 /// - A key is dropped only when no disk and no open session has one of its deleted values.
 ///
 /// # Examples
@@ -82,6 +89,8 @@ pub struct Store {
     peers: Vec<Peer>,
     requests: Requests,
     sweep: Sweep,
+    pruned: Pruned,
+    quarantine: Quarantine,
     epoch: OwnEpoch,
     random: SplitMix64,
     exchange_at: Instant,
@@ -94,7 +103,7 @@ impl Store {
     /// [refills](Condition::Refilling).
     ///
     /// Pass a new random `seed` at each start. With a repeated one, a late message for the former
-    /// run may be taken for a new one.
+    /// run may be taken for a new one, and an old copy of the log may reuse versions.
     ///
     /// # Errors
     ///
@@ -122,11 +131,13 @@ impl Store {
             peers: peers.collect(),
             requests: Requests::default(),
             sweep: Sweep::default(),
+            pruned: Pruned::default(),
+            quarantine: Quarantine::default(),
             epoch: OwnEpoch {
-                at_start: epoch,
                 write: local.log.last_write(),
                 is_due: true,
                 has_changes: false,
+                has_later_changes: false,
             },
             random,
             exchange_at: now + config.exchange_interval,
@@ -134,6 +145,11 @@ impl Store {
             local,
         };
 
+        // The disk may be an old copy that lacks the last versions of the former name.
+        store.rename_writer();
+        if store.local.is_quarantined() && !store.is_outdated() {
+            store.begin_quarantine();
+        }
         store.end_refill_if_copied();
         store.local.compact();
         Ok(store)
@@ -203,6 +219,25 @@ impl Store {
         self.request(key, Some(Write { value: Value(value), seen: Some(seen) }), copies)
     }
 
+    /// Drops the values that are [set aside](Self::set_aside). After a crash, they may be back.
+    pub fn discard_set_aside(&mut self) {
+        if self.local.is_complete() {
+            let ids: Vec<_> = self.local.set_aside.range(..).map(item::Item::id).collect();
+            for id in ids {
+                self.local.forget(Area::SetAside, id);
+            }
+        }
+    }
+
+    /// Returns the keys and values that only an old copy of this disk had. Requests do not find
+    /// them, because they may have been deleted since. Write those again that you need.
+    ///
+    /// The list is empty unless the replica is [complete](Condition::Complete).
+    pub fn set_aside(&self) -> impl Iterator<Item = (Bytes, Vec<Bytes>)> {
+        let items = self.local.set_aside.range(..).filter(|_| self.local.is_complete());
+        items.map(|item| (item.shared_key(), Found::of(Some(item)).values))
+    }
+
     /// Returns the own copy of `key`, durable or not.
     ///
     /// A [`replace`](Self::replace) in the same command of the driver changes it without a sibling
@@ -241,6 +276,7 @@ impl Store {
             absent: self.peers.iter().filter(|it| it.is_absent()).map(|it| it.id).collect(),
             keys: table.items - table.tombstones.len(),
             tombstones: table.tombstones.len(),
+            set_aside: if self.local.is_complete() { self.local.set_aside.items } else { 0 },
             hints: self.peers.iter().map(Peer::unconfirmed_writes).sum(),
             requests: self.requests.len(),
             bytes: table.bytes,
@@ -324,7 +360,8 @@ impl Protocol for Store {
         self.expire_requests();
         if self.exchange_at <= now {
             self.exchange_at = now + self.local.config.exchange_interval;
-            self.epoch.is_due = true;
+            self.end_interval();
+            self.pruned.end_interval();
             self.begin_exchange();
             self.begin_sweep(Bound::Unbounded);
         }

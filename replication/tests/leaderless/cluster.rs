@@ -102,6 +102,12 @@ impl Cluster {
         *self.node(id) = Node::default();
     }
 
+    /// Stops a node, and gives it the disk that it has in `backup`.
+    pub(super) fn restore(&mut self, id: u64, backup: &Self) {
+        self.node(id).log.clone_from(&backup.nodes[&id].log);
+        self.crash(id);
+    }
+
     pub(super) fn separate(&mut self, one: u64, other: u64) {
         self.cut.extend([(one, other), (other, one)]);
     }

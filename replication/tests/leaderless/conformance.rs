@@ -39,6 +39,20 @@ fn the_conditions_of_a_replica_keep_their_meaning() {
     }
 }
 
+#[test]
+fn the_records_of_a_repair_keep_their_meaning() {
+    let identity = "0105 01 00 0700000000000000 02 02 0103 0204";
+    let evidence = "01 02 01 0800000000000000 01 02 03 01 0900000000000000";
+    for (hex, text) in [
+        (&*format!("{identity} {evidence}"), "refilling quarantined floor=2 epochs=3,4"),
+        ("0106 09 01 03 656e64", "set aside 3 bytes at 9"),
+        ("0107 38f49376b5936afa 931439dc29263879", "discarded"),
+        ("0108 02", "went back witness=n2"),
+    ] {
+        assert_eq!(reread::<Record>(hex).to_string(), text);
+    }
+}
+
 fn read<T: Display + Wire>(lines: &str) -> Vec<T> {
     let read_line = |line: &str| {
         let (hex, text) = line.split_once(' ').unwrap();

@@ -113,12 +113,15 @@ fn a_replica_that_misses_the_removal_neither_keeps_its_tombstone_nor_deletes_a_n
     cluster.run(9);
     assert_eq!(cluster.tombstones(), [0, 0, 2]);
     cluster.start(3);
-    cluster.start(1);
-    cluster.put(1, "0", "blue", One).unwrap();
-    cluster.heal();
-    cluster.run(60);
-    assert_eq!(cluster.copies("0"), ["blue"; 3]);
-    assert_eq!(cluster.tombstones(), [0; 3]);
+    let mut restarted = cluster.clone();
+    restarted.start(1);
+    for mut cluster in [cluster, restarted] {
+        cluster.put(1, "0", "blue", One).unwrap();
+        cluster.heal();
+        cluster.run(60);
+        assert_eq!(cluster.copies("0"), ["blue"; 3]);
+        assert_eq!(cluster.tombstones(), [0; 3]);
+    }
 }
 
 #[test]
@@ -128,14 +131,16 @@ fn a_context_from_before_a_removal_replaces_no_new_value() {
     cluster.delete(2, "k", All).unwrap();
     cluster.run(10);
     assert_eq!(cluster.tombstones(), [0; 3]);
-    cluster.start(1);
+    let mut restarted = cluster.clone();
+    restarted.start(1);
     // The key comes back with no version of n1, or with a low one.
     for first in [&Context::default(), &seen[1]] {
-        let mut cluster = cluster.clone();
-        cluster.replace(2, "a", first, All).unwrap();
-        cluster.put(1, "k", "b", All).unwrap();
-        cluster.replace(3, "c", &seen[4], All).unwrap();
-        assert_eq!(cluster.copies("k"), ["b c"; 3]);
+        for mut cluster in [cluster.clone(), restarted.clone()] {
+            cluster.replace(2, "a", first, All).unwrap();
+            cluster.put(1, "k", "b", All).unwrap();
+            cluster.replace(3, "c", &seen[4], All).unwrap();
+            assert_eq!(cluster.copies("k"), ["b c"; 3]);
+        }
     }
 }
 

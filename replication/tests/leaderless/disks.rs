@@ -1,7 +1,7 @@
 //! Empty, old, foreign and full disks, and the compaction of the log.
 
 use quorate_replication::Copies::{All, One, Quorum};
-use quorate_replication::leaderless::{Condition, Config, Context, Failed, Refused, Store};
+use quorate_replication::leaderless::{Condition, Config, Context, Failed, Record, Refused, Store};
 use quorate_replication::{Instant, NodeId, Protocol as _};
 
 use super::cluster::{Cluster, bytes, encode, text};
@@ -60,48 +60,6 @@ fn a_lost_disk_does_not_go_on_under_its_old_name_even_with_its_old_seed() {
 }
 
 #[test]
-fn an_old_copy_of_a_disk_takes_no_part_until_it_is_emptied() {
-    let mut cluster = Cluster::new(3);
-    cluster.put(1, "k", "red", All).unwrap();
-    let backup = cluster.node(3).clone();
-    cluster.start(3);
-    cluster.delete(1, "k", All).unwrap();
-    cluster.run(10);
-    // The copy is also noticed after its successor was replaced.
-    for _ in 0..2 {
-        cluster.without(3, |it| it.node(3).log.clone_from(&backup.log));
-        cluster.run(30);
-        cluster.isolate(3);
-        cluster.start(3);
-        assert_eq!(cluster.get(3, "k", One), Err(Refused::Outdated.into()));
-        cluster.wipe(3);
-        cluster.start(3);
-        cluster.heal();
-        cluster.start(3);
-        assert_eq!(text(&cluster.get(3, "k", All).unwrap()), "");
-    }
-}
-
-#[test]
-fn a_copy_from_just_before_a_deletion_is_noticed_although_it_writes_in_isolation() {
-    for id in [1, 2] {
-        let mut cluster = Cluster::new(2);
-        cluster.put(1, "k", "red", All).unwrap();
-        let backup = cluster.node(id).clone();
-        cluster.delete(1, "k", All).unwrap();
-        cluster.run(10);
-        *cluster.node(id) = backup;
-        cluster.isolate(id);
-        for _ in 0..5 {
-            cluster.start(id);
-            cluster.put(id, "other", "v", One).unwrap();
-        }
-        cluster.cut.clear();
-        assert_eq!(cluster.get(id, "k", All), Err(Refused::Outdated.into()));
-    }
-}
-
-#[test]
 fn a_replica_that_admits_lost_records_refills_and_keeps_its_data() {
     let mut cluster = Cluster::new(2);
     cluster.put(2, "k", "a", All).unwrap();
@@ -109,9 +67,6 @@ fn a_replica_that_admits_lost_records_refills_and_keeps_its_data() {
     cluster.start(2);
     cluster.put(2, "other", "b", All).unwrap();
     *cluster.node(2) = backup;
-    cluster.start(2);
-    assert_eq!(cluster.store(2).status().condition, Condition::Outdated);
-    assert!(cluster.store(1).status().to_string().starts_with("complete, gets no answers from n2"));
     cluster.config.has_lost_records = true;
     cluster.start(2);
     assert_eq!(text(&cluster.get(2, "other", One).unwrap()), "b");
@@ -122,11 +77,20 @@ fn a_replica_that_admits_lost_records_refills_and_keeps_its_data() {
 fn replicas_become_equal_and_report_it_if_a_version_has_two_values() {
     let mut cluster = Cluster::new(2);
     cluster.put(2, "k", "a", All).unwrap();
-    let within_the_epoch = cluster.node(2).clone();
-    cluster.put(2, "k", "b", All).unwrap();
-    *cluster.node(2) = within_the_epoch;
-    cluster.start(2);
+    cluster.isolate(2);
+    let backup = cluster.clone();
+    // Only the same seed, time and disk give two runs the same name.
+    cluster.start_with(2, 77, backup.now);
+    cluster.put(2, "k", "b", One).unwrap();
+    let is_item = |it: &&(_, Record)| it.1.to_string() == "k=[b]";
+    let item = cluster.node(2).log.iter().find(is_item).unwrap().clone();
+    cluster.node(1).log.push_back(item);
+    cluster.start(1);
+
+    cluster.restore(2, &backup);
+    cluster.start_with(2, 77, backup.now);
     cluster.put(2, "k", "c", One).unwrap();
+    cluster.heal();
     cluster.run(10);
     assert_eq!(cluster.copies("k")[0], cluster.copies("k")[1]);
     assert!(cluster.store(1).stats().reused_versions > 0);
@@ -171,7 +135,10 @@ fn a_full_disk_refuses_writes_and_bounds_the_records_of_peers() {
 #[test]
 fn the_log_stays_small_and_keeps_every_live_record() {
     for writes_in_a_run in [3, 1000] {
-        let mut cluster = Cluster::with(1, |config| config.log_slack_bytes = 1000);
+        let mut cluster = Cluster::with(1, |config| {
+            config.log_slack_bytes = 1000;
+            config.max_replaced_writers = 0;
+        });
         cluster.fill(1, 50, "cold");
         for write in 0..300 {
             cluster.put(1, "k", &format!("{write:1000}"), One).unwrap();
@@ -179,11 +146,13 @@ fn the_log_stays_small_and_keeps_every_live_record() {
             assert!(log.map(|(_, record)| encode(record).len()).sum::<usize>() < 9000);
             if write % writes_in_a_run == 0 {
                 cluster.start(1);
+                cluster.run(10);
             }
         }
+        cluster.run(10);
         let seen = cluster.get(1, "k", One).unwrap().seen;
         // The version, a count, one name with its counter, and the checksum.
-        assert_eq!(encode(&seen).len(), 1 + 1 + (8 + 2) + 8, "the replica has kept its name");
+        assert!(encode(&seen).len() <= 1 + 1 + (8 + 2) + 8, "the former names are pruned");
         cluster.start(1);
         assert_eq!(cluster.store(1).status().keys, 51);
     }

@@ -11,6 +11,7 @@ use quorate_replication::Copies::{All, One, Quorum};
 use quorate_replication::hosted::{Config, StartError, Store};
 use quorate_replication::leaderless::{Failed, Refused};
 
+use super::cluster::text;
 use crate::hosted::node_config;
 
 #[tokio::test]
@@ -65,22 +66,63 @@ async fn a_new_replica_names_the_peers_for_which_it_waits() {
 }
 
 #[tokio::test]
-async fn a_restored_directory_serves_only_if_its_losses_are_accepted() {
+async fn a_restored_directory_is_refilled_and_sets_deleted_values_aside() {
     let site = Site::new();
     let mut config = node_config(&site, 3, &[1, 2, 3]);
     let backup = node_config(&site, 4, &[]).data;
-    start_three(&site).await[0].put("k", "old", All).await.unwrap();
+    for key in ["k", "deleted"] {
+        start_three(&site).await[0].put(key, "old", All).await.unwrap();
+    }
     copy(&config.data, &backup);
     let mut stores = start_three(&site).await;
     stores[2].put("k", "new", All).await.unwrap();
+    stores[2].delete("deleted", All).await.unwrap();
+    for store in &stores {
+        until(async || store.status().await.unwrap().store.tombstones == 0).await;
+    }
     stores.truncate(2);
 
+    // On a busy machine, the peers may allow the refill only at a later start.
     config.data = backup;
-    let restored = start(config.clone()).await;
-    until(async || restored.ready().await == Err(Refused::Outdated.into())).await;
-    drop(restored);
-    config.accept_lost_records = true;
-    assert_eq!(start(config).await.get("k", One).await.unwrap().values, ["new"]);
+    until(async || start(config.clone()).await.status().await.unwrap().stats.rollbacks > 0).await;
+    let restored = start(config).await;
+    assert_eq!(restored.get("k", One).await.unwrap().values, ["new"]);
+    assert_eq!(restored.get("deleted", All).await.unwrap().value(), None);
+
+    assert_eq!(restored.set_aside().await.unwrap(), [("deleted".into(), vec!["old".into()])]);
+    let warns = async || restored.status().await.unwrap().to_string().contains("discard_set_aside");
+    until(warns).await;
+    restored.discard_set_aside().await.unwrap();
+    assert!(!warns().await);
+}
+
+#[tokio::test]
+async fn two_restored_directories_keep_their_writes_as_siblings() {
+    let site = Site::new();
+    let mut configs = [1, 2].map(|id| node_config(&site, id, &[1, 2, 3]));
+    start_three(&site).await[0].put("k", "old", All).await.unwrap();
+    for config in &mut configs {
+        let backup = config.data.with_extension("backup");
+        copy(&config.data, &backup);
+        config.data = backup;
+    }
+    start_three(&site).await[0].put("k", "lost", All).await.unwrap();
+
+    let restored = join_all(configs.clone().map(start)).await;
+    for key in ["k", "added"] {
+        restored[0].put(key, "new", Quorum).await.unwrap();
+    }
+    let witness = start(node_config(&site, 3, &[1, 2, 3])).await;
+    for store in restored {
+        until(async || store.ready().await == Err(Refused::Outdated.into())).await;
+    }
+
+    for config in &mut configs {
+        config.accept_lost_records = true;
+    }
+    let _restored = join_all(configs.map(start)).await;
+    assert_eq!(text(&witness.get("k", All).await.unwrap()), "lost new");
+    assert_eq!(text(&witness.get("added", All).await.unwrap()), "new");
 }
 
 #[tokio::test]
@@ -107,6 +149,8 @@ async fn start(config: Config) -> Store {
     let store = Store::start_with(config, |settings| {
         settings.request_timeout = Duration::from_secs(30);
         settings.max_requests = 3;
+        settings.exchange_interval = Duration::from_millis(200);
+        settings.tombstone_age = Duration::ZERO;
     });
     store.await.unwrap()
 }

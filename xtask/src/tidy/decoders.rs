@@ -95,6 +95,7 @@ const TARGETS: &[(&str, &str)] = &[
     ("replication/src/hosted/combined.rs", "replication_primary"),
     ("replication/src/leaderless/body/wire.rs", "replication_leaderless"),
     ("replication/src/leaderless/found.rs", "replication_leaderless"),
+    ("replication/src/leaderless/identity.rs", "replication_leaderless"),
     ("replication/src/leaderless/item.rs", "replication_leaderless"),
     ("replication/src/leaderless/message.rs", "replication_leaderless"),
     ("replication/src/leaderless/range.rs", "replication_leaderless"),

@@ -62,9 +62,26 @@ impl Callers {
 
     /// Passes a finding of the host to the core, whose own epochs notice only older copies.
     pub(super) fn check_directory(&self, core: &mut Store) {
-        if self.environment.rollback().is_some() {
-            core.become_outdated();
+        if let Some(witness) = self.environment.rollback_witness() {
+            core.become_outdated(witness);
         }
+    }
+
+    pub(super) fn report_rollback(&self, core: &Store) {
+        if core.stats().rollbacks > 0 {
+            let warning = "the data directory was an old copy, so this replica is refilled from \
+                           its peers: reads may have missed writes before that";
+            self.environment.set_warning("rollback", Some(warning.to_owned()));
+        }
+
+        let keys = core.status().set_aside;
+        let warning = (keys > 0).then(|| {
+            format!(
+                "{keys} keys of an old copy have values that no peer has: look at `set_aside`, and \
+                 call `discard_set_aside`"
+            )
+        });
+        self.environment.set_warning("set aside", warning);
     }
 
     pub(super) fn publish(&self, condition: Condition) {

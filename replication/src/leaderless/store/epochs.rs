@@ -12,13 +12,14 @@ use crate::leaderless::link::Invalid;
 
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub(super) struct OwnEpoch {
-    pub(super) at_start: u64,
     /// The write that makes the present epoch durable.
     pub(super) write: WriteId,
     /// Whether the next change of an item raises it.
     pub(super) is_due: bool,
     /// Whether such a change has happened.
     pub(super) has_changes: bool,
+    /// Whether an item has changed since the epoch was raised.
+    pub(super) has_later_changes: bool,
 }
 
 impl Store {
@@ -28,15 +29,22 @@ impl Store {
             return Err(Invalid);
         }
 
-        // In later sessions, the peer may know epochs of this run.
-        let is_of_former_run = !peer.has_named_epoch;
-        peer.has_named_epoch = true;
-        if !self.local.is_complete() {
-            // A new disk continues the epochs of the lost one.
-            self.note_epoch(self.local.config.id, epoch);
-        } else if is_of_former_run && epoch > self.epoch.at_start {
-            self.become_outdated();
+        // Epochs that an old copy has reached without this peer must not hide those that it lacks.
+        let id = peer.id;
+        let own = self.epoch_of(self.local.config.id);
+        let identity = &mut self.local.identity;
+        let explicable = identity.evidence.unmet.get(&id).map_or(own, |unmet| unmet.epoch);
+        if epoch > explicable {
+            self.go_back(index);
             return Ok(());
+        }
+
+        // Other entries need no write, because the next start would make them again.
+        let unmet = identity.evidence.unmet.remove(&id);
+        if unmet.is_some_and(|unmet| unmet.epoch != own || !unmet.writers.is_empty()) {
+            // A new disk continues the epochs of the lost one.
+            identity.epochs.insert(identity.id, own.max(epoch));
+            self.epoch.write = self.local.write_identity();
         }
 
         self.peers[index].session.stage = Stage::Verified;
@@ -45,13 +53,29 @@ impl Store {
         Ok(())
     }
 
-    /// Ends all work, because the disk is an old copy.
-    pub(crate) fn become_outdated(&mut self) {
+    /// Ends all work, because `witness` has shown that the disk is an old copy or a clone.
+    #[doc(hidden)]
+    pub fn become_outdated(&mut self, witness: NodeId) {
         if !self.is_outdated() {
+            self.local.identity.go_back(witness);
             self.set_condition(Condition::Outdated);
             self.local.write_identity();
-            self.abandon_requests();
+            self.interrupt_requests();
         }
+    }
+
+    /// Leaves all quorums, because the peer `witness` has known a later state of this disk.
+    fn go_back(&mut self, witness: usize) {
+        if self.local.is_complete() {
+            self.set_condition(Condition::Refilling);
+        }
+        self.local.identity.go_back(self.peers[witness].id);
+        self.local.write_identity();
+
+        // A peer counts this replica for as long as their session lasts.
+        self.close_sessions();
+        self.interrupt_requests();
+        self.begin_quarantine();
     }
 
     pub(super) fn handle_epoch(&mut self, index: usize, epoch: u64, is_complete: bool) {
@@ -65,11 +89,12 @@ impl Store {
 
         if former == Stage::Verified {
             peer.session.stage = peer.session.stage.max(Stage::Refilling);
-            if !self.local.is_complete() && !peer.is_copied {
+            if !self.local.is_complete() && !self.local.is_quarantined() && !peer.is_copied {
                 peer.begin_walk(&self.local);
             }
             self.flush(index);
         }
+        self.continue_quarantine();
     }
 
     /// An acknowledged write may be left on any single peer, so a refill needs all of them.
@@ -78,16 +103,27 @@ impl Store {
         if !is_refilling || !self.peers.iter().all(|peer| peer.is_copied) {
             return;
         }
+        self.discard_refilled();
+        self.local.identity.evidence.new_writers.clear();
         self.rename_writer();
         self.set_condition(Condition::Complete);
         self.raise_epoch();
         self.begin_waiting();
     }
 
+    /// Ends an exchange interval. A copy from before its last change is noticed from now on.
+    pub(super) fn end_interval(&mut self) {
+        // On a full disk, new sessions would wait for the epoch.
+        if !self.local.is_disk_full {
+            self.epoch.has_changes |= self.epoch.has_later_changes;
+            self.raise_epoch_if_due();
+        }
+        self.epoch.is_due = true;
+    }
+
     pub(super) fn raise_epoch_if_due(&mut self) {
-        // Without a peer, an old copy could catch up with the epoch that it has lost.
-        let is_verified = || self.peers.iter().any(|peer| peer.has_named_epoch);
-        if self.epoch.has_changes && self.local.is_complete() && is_verified() {
+        let has_met_peer = self.local.identity.evidence.unmet.len() < self.peers.len();
+        if self.epoch.has_changes && self.local.is_complete() && has_met_peer {
             self.epoch.is_due = false;
             self.raise_epoch();
         }
@@ -104,6 +140,7 @@ impl Store {
 
     pub(super) fn raise_epoch(&mut self) {
         self.epoch.has_changes = false;
+        self.epoch.has_later_changes = false;
         let id = self.local.config.id;
         let epoch = self.epoch_of(id).saturating_add(1);
         self.local.identity.epochs.insert(id, epoch);
@@ -142,7 +179,7 @@ impl Store {
         self.local.outputs.event(condition);
     }
 
-    /// Returns a name that no former disk has used, even if the caller has repeated its seed.
+    /// Returns a name that no key has, even if the caller has repeated its seed.
     fn draw_writer(&mut self) -> u64 {
         let mut used = BTreeSet::new();
         for item in self.local.table.range(..) {

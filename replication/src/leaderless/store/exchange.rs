@@ -104,6 +104,9 @@ impl Peer {
 impl Store {
     /// Begins an exchange with the next peer that has none. A refilling peer runs its own.
     pub(super) fn begin_exchange(&mut self) {
+        if self.local.is_quarantined() {
+            return;
+        }
         for _ in 0..self.peers.len() {
             self.last_compared = (self.last_compared + 1) % self.peers.len();
             let peer = &mut self.peers[self.last_compared];
@@ -132,6 +135,9 @@ impl Store {
     }
 
     pub(super) fn handle_item(&mut self, index: usize, item: Item) {
+        self.clear_suspects(index, &item);
+        self.peers[index].note_prunable(&self.local, &item);
+
         let theirs = item.id();
         self.local.stats.exchanged_keys += 1;
         let merged = self.merge(item);
@@ -194,4 +200,4 @@ impl Store {
 }
 
 /// The ranges in one round trip. Their sums and digests, up to 16 KiB, do not wait for room.
-const ASKED_MAX: usize = 32;
+pub(super) const ASKED_MAX: usize = 32;

@@ -1,11 +1,14 @@
 //! The own copy: keeps the table, the identity and the log in step.
 
+use std::collections::BTreeSet;
+
 use quorate_core::{BytesMut, Instant, OutputOf, Outputs, WriteId};
 
 use super::Store;
+use crate::leaderless::identity::{Evidence, Identity};
 use crate::leaderless::item::{Item, ItemId};
 use crate::leaderless::log::{Live, Log};
-use crate::leaderless::record::{Change, Identity};
+use crate::leaderless::record::{Area, Change};
 use crate::leaderless::table::{Slot, Table};
 use crate::leaderless::{Condition, Config, ConfigError, Record, Stats};
 
@@ -16,10 +19,15 @@ pub(super) struct Local {
     pub(super) outputs: Outputs<OutputOf<Store>>,
     pub(super) stats: Stats,
     pub(super) table: Table,
+    /// The values of an old copy that the peers lack. No request or peer reads them.
+    pub(super) set_aside: Table,
+    /// The items of `table` that have too many writers.
+    pub(super) prunable: BTreeSet<ItemId>,
     pub(super) log: Log,
     pub(super) identity: Identity,
     pub(super) is_disk_full: bool,
     identity_offset: Option<u64>,
+    identity_bytes: usize,
     /// The last write and the end of the log after the last step of compaction.
     compacted_write: WriteId,
     compacted_end: u64,
@@ -38,15 +46,19 @@ impl Local {
                 writer: 0,
                 floor: 0,
                 epochs: config.replicas.iter().map(|id| (*id, 0)).collect(),
+                evidence: Evidence::default(),
             },
             config,
             now,
             outputs: Outputs::default(),
             stats: Stats::default(),
             table: Table::new(),
+            set_aside: Table::new(),
+            prunable: BTreeSet::new(),
             log: Log::default(),
             is_disk_full: false,
             identity_offset: None,
+            identity_bytes: 0,
             compacted_write: FORMER_RUN,
             compacted_end: 0,
         };
@@ -59,8 +71,9 @@ impl Local {
         local.log.handle_persisted(FORMER_RUN);
         local.compacted_end = local.log.end;
 
+        local.identity.begin_run();
         if local.identity_offset.is_none() || local.config.has_lost_records {
-            local.identity.condition = Condition::Refilling;
+            local.identity.begin_refill();
             local.write_identity();
         }
         Ok(local)
@@ -73,19 +86,18 @@ impl Local {
         write
     }
 
-    pub(super) fn write_item(&mut self, item: Item) -> Slot {
+    pub(super) fn write_item(&mut self, area: Area, item: Item) -> Slot {
         let first = self.next_write();
-        let write = persist(&mut self.outputs, &item);
-        let slot = self.place_item(item, first, write);
+        let write = persist(&mut self.outputs, area, &item);
+        let slot = self.place_item(area, item, first, write);
         self.log.checkpoint(write);
         slot
     }
 
-    pub(super) fn forget(&mut self, id: ItemId) {
-        self.remove(id);
-        let write = self.outputs.persist(Record(Change::Forgotten(id)));
+    pub(super) fn forget(&mut self, area: Area, id: ItemId) {
+        self.remove(area, id);
+        let write = self.outputs.persist(Record(Change::Forgotten(area, id)));
         self.log.checkpoint(write);
-        self.stats.tombstones_removed += 1;
     }
 
     /// Writes some of the oldest live records again: for each sync, twice the bytes that it has
@@ -113,6 +125,17 @@ impl Local {
         self.identity.condition == Condition::Complete
     }
 
+    pub(super) const fn is_quarantined(&self) -> bool {
+        self.identity.evidence.witness.is_some()
+    }
+
+    const fn table_of(&mut self, area: Area) -> &mut Table {
+        match area {
+            Area::Served => &mut self.table,
+            Area::SetAside => &mut self.set_aside,
+        }
+    }
+
     fn replay(&mut self, record: Record, parts: &mut BytesMut) -> Result<(), ConfigError> {
         match record.0 {
             Change::Identity(identity) => {
@@ -124,9 +147,9 @@ impl Local {
                 self.place_identity(FORMER_RUN);
             }
             Change::Item(item) => {
-                self.place_item(item, FORMER_RUN, FORMER_RUN);
+                self.place_item(Area::Served, item, FORMER_RUN, FORMER_RUN);
             }
-            Change::Part { offset, is_last, bytes } => {
+            Change::Part { area, offset, is_last, bytes } => {
                 if offset == 0 {
                     parts.clear();
                 }
@@ -138,33 +161,47 @@ impl Local {
                 if is_last {
                     let item = Item::parse(&parts.split().freeze());
                     let item = item.map_err(|_| ConfigError::Corrupt)?;
-                    self.place_item(item, FORMER_RUN, FORMER_RUN);
+                    self.place_item(area, item, FORMER_RUN, FORMER_RUN);
                 }
             }
-            Change::Forgotten(id) => self.remove(id),
+            Change::Forgotten(area, id) => self.remove(area, id),
+            Change::WentBack { witness } => self.identity.go_back(witness),
         }
         Ok(())
     }
 
     fn place_identity(&mut self, write: WriteId) {
         if let Some(offset) = self.identity_offset {
-            self.log.retire(offset, IDENTITY_BYTES);
+            self.log.retire(offset, self.identity_bytes);
         }
-        self.identity_offset = Some(self.log.add(Live { position: 0, write }, IDENTITY_BYTES));
+        self.identity_bytes = self.identity.size();
+        self.identity_offset = Some(self.log.add(Live { position: 0, write }, self.identity_bytes));
     }
 
-    fn place_item(&mut self, item: Item, first: WriteId, last: WriteId) -> Slot {
+    fn place_item(&mut self, area: Area, item: Item, first: WriteId, last: WriteId) -> Slot {
         let live = Live { position: item.position, write: first };
         let slot = Slot { offset: self.log.add(live, item.bytes().len()), item, write: last };
-        if let Some(former) = self.table.insert(self.now, slot.clone()) {
-            self.log.retire(former.offset, former.item.bytes().len());
+        let now = self.now;
+        if let Some(former) = self.table_of(area).insert(now, slot.clone()) {
+            self.retire(area, &former);
+        }
+
+        if area == Area::Served && slot.item.needs_pruning(self.config.max_replaced_writers) {
+            self.prunable.insert(slot.item.id());
         }
         slot
     }
 
-    fn remove(&mut self, id: ItemId) {
-        if let Some(slot) = self.table.remove(id) {
-            self.log.retire(slot.offset, slot.item.bytes().len());
+    fn retire(&mut self, area: Area, slot: &Slot) {
+        self.log.retire(slot.offset, slot.item.bytes().len());
+        if area == Area::Served {
+            self.prunable.remove(&slot.item.id());
+        }
+    }
+
+    fn remove(&mut self, area: Area, id: ItemId) {
+        if let Some(slot) = self.table_of(area).remove(id) {
+            self.retire(area, &slot);
         }
         self.log.skip(size_of::<ItemId>());
     }
@@ -172,11 +209,16 @@ impl Local {
     /// The slot keeps its `write`, so that readers do not wait for the copy.
     fn rewrite_item(&mut self, position: u64, offset: u64) -> WriteId {
         let live = Live { position, write: self.next_write() };
-        let slot = self.table.logged_at(position, offset).expect("a live record has its slot");
+        let (area, slot) = match self.table.logged_at(position, offset) {
+            None => (Area::SetAside, self.set_aside.logged_at(position, offset)),
+            served => (Area::Served, served),
+        };
+        let slot = slot.expect("a live record has its slot");
+
         let length = slot.item.bytes().len();
         self.log.retire(offset, length);
         slot.offset = self.log.add(live, length);
-        let write = persist(&mut self.outputs, &slot.item);
+        let write = persist(&mut self.outputs, area, &slot.item);
         self.log.checkpoint(write);
         write
     }
@@ -187,8 +229,8 @@ impl Local {
 }
 
 /// Returns the last write of the item.
-fn persist(outputs: &mut Outputs<OutputOf<Store>>, item: &Item) -> WriteId {
-    if item.bytes().len() <= RECORD_BYTES {
+fn persist(outputs: &mut Outputs<OutputOf<Store>>, area: Area, item: &Item) -> WriteId {
+    if area == Area::Served && item.bytes().len() <= RECORD_BYTES {
         return outputs.persist(Record(Change::Item(item.clone())));
     }
 
@@ -197,7 +239,7 @@ fn persist(outputs: &mut Outputs<OutputOf<Store>>, item: &Item) -> WriteId {
         let offset = (item.bytes().len() - rest.len()) as u64;
         let bytes = rest.split_to(rest.len().min(RECORD_BYTES));
         let is_last = rest.is_empty();
-        let write = outputs.persist(Record(Change::Part { offset, is_last, bytes }));
+        let write = outputs.persist(Record(Change::Part { area, offset, is_last, bytes }));
         if is_last {
             return write;
         }
@@ -209,9 +251,6 @@ const FORMER_RUN: WriteId = WriteId(0);
 
 /// Far below the limits of storages, and above an item with one value.
 const RECORD_BYTES: usize = 2 << 20;
-
-/// The usual size with a few replicas.
-const IDENTITY_BYTES: usize = 32;
 
 /// The compaction for each sync of an idle store. Requests wait behind these bytes.
 const STEP_BYTES: u64 = 64 << 10;

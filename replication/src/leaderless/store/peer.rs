@@ -6,9 +6,11 @@ use quorate_core::{Bytes, NodeId, RequestId, WriteId};
 
 use super::exchange::{Supply, Walk};
 use super::local::Local;
+use super::pruning::Replaced;
 use crate::leaderless::body::Body;
 use crate::leaderless::item::{self, Item};
 use crate::leaderless::link::Link;
+use crate::leaderless::range::Range;
 use crate::leaderless::table::{Slot, digest};
 
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -20,8 +22,6 @@ pub(super) struct Peer {
     pub(super) hints: BTreeSet<u64>,
     /// Hints are sent in a circle, so that busy keys do not starve the others.
     next_hint: u64,
-    /// Whether the peer has named an epoch of this replica in this run.
-    pub(super) has_named_epoch: bool,
     /// Whether an exchange with the peer has ended in this run.
     pub(super) is_copied: bool,
 }
@@ -36,6 +36,10 @@ pub(super) struct Session {
     pub(super) gets: VecDeque<Get>,
     pub(super) supplies: VecDeque<Supply>,
     pub(super) walk: Option<Walk>,
+    /// The ranges that a quarantine has asked for.
+    pub(super) wanted: BTreeSet<Range>,
+    /// The last items with too many writers that the peer has sent. A `Forget` may name them.
+    pub(super) prunable: VecDeque<Replaced>,
     /// The `Get`s and `Put`s that the peer has not answered, by their numbers.
     questions: BTreeMap<u64, Question>,
     /// The numbers of those that are writes, and of the hints among the writes.
@@ -98,7 +102,6 @@ impl Peer {
             session: Session::default(),
             hints: BTreeSet::new(),
             next_hint: 0,
-            has_named_epoch: false,
             is_copied: false,
         }
     }
@@ -144,7 +147,7 @@ impl Peer {
 
     /// Sends the next wanted item, or the next hint. Returns `false` if neither can be sent.
     pub(super) fn repair(&mut self, local: &mut Local) -> bool {
-        if self.session.stage < Stage::Refilling {
+        if self.session.stage < Stage::Refilling || local.is_quarantined() {
             return false;
         }
         // Hints wait, because a wanted range would carry their items a second time.
@@ -210,8 +213,11 @@ impl Peer {
         Some(question)
     }
 
-    /// Returns `false` if no `Get` waits.
+    /// Returns `false` if no `Get` can be answered.
     pub(super) fn answer_get(&mut self, local: &Local) -> bool {
+        if local.is_quarantined() {
+            return false;
+        }
         let Some(get) = self.session.gets.pop_front() else { return false };
         let slot = local.table.get(item::position(&get.key), &get.key);
         let differing = slot.filter(|slot| slot.item.digest != get.digest);

@@ -225,15 +225,21 @@ impl Store {
         }
     }
 
-    /// Ends all requests of a replica that has become outdated.
-    pub(super) fn abandon_requests(&mut self) {
+    /// Ends the requests that have relied on an old copy. Those without a result begin again after
+    /// the refill, if there is one.
+    pub(super) fn interrupt_requests(&mut self) {
         for id in self.requests.ids() {
-            let request = self.requests.take(id).expect("the request is open");
-            let failed = match request.phase {
-                Phase::Spreading { .. } => self.timeout(&request),
-                _ => Refused::Outdated.into(),
-            };
-            self.finish(&request, Err(failed));
+            let mut request = self.requests.take(id).expect("the request is open");
+            match request.phase {
+                Phase::Spreading { .. } => self.finish(&request, Err(self.timeout(&request))),
+                _ if self.is_outdated() => self.finish(&request, Err(Refused::Outdated.into())),
+                Phase::Agreed => self.finish(&request, Err(Refused::Refilling.into())),
+                Phase::Waiting | Phase::Reading { .. } => {
+                    request.phase = Phase::Waiting;
+                    request.holders = PeerSet::default();
+                    self.requests.insert(request);
+                }
+            }
         }
     }
 
@@ -320,7 +326,7 @@ impl Store {
         }
         let has_written = written.is_some();
         request.slot = match written {
-            Some(item) => Some(self.store(item)),
+            Some(item) => Some(self.store_own(item)),
             None => self.local.table.get(request.position, &request.key).cloned(),
         };
         request.holders = PeerSet::default();

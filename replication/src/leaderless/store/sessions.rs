@@ -62,6 +62,13 @@ impl Store {
         self.local.identity.condition == Condition::Outdated
     }
 
+    pub(super) fn close_sessions(&mut self) {
+        for index in 0..self.peers.len() {
+            self.peers[index].link.close(self.local.now);
+            self.change_session(index);
+        }
+    }
+
     fn change_session(&mut self, index: usize) {
         let epoch = self.epoch_of(self.peers[index].id);
         let peer = &mut self.peers[index];
@@ -70,6 +77,7 @@ impl Store {
             peer.send(Body::Known { epoch });
         }
         self.interrupt_sweep(index);
+        self.interrupt_quarantine(index);
     }
 
     fn read_bodies(&mut self, index: usize) -> Result<(), Invalid> {
@@ -82,16 +90,18 @@ impl Store {
             }
             for body in bodies {
                 self.handle_body(index, body)?;
+                if self.peers[index].link.session().is_none() {
+                    // The body has ended its session.
+                    return Ok(());
+                }
             }
         }
         Ok(())
     }
 
     fn handle_body(&mut self, index: usize, body: Body) -> Result<(), Invalid> {
-        let is_outdated = self.is_outdated();
         let peer = &mut self.peers[index];
         match body {
-            _ if is_outdated => {}
             Body::Known { epoch } => self.handle_known(index, epoch)?,
             _ if peer.session.stage == Stage::New => return Err(Invalid),
             Body::Epoch { epoch, is_complete } => self.handle_epoch(index, epoch, is_complete),
@@ -101,6 +111,7 @@ impl Store {
             }
             Body::Got { number, digest, item } => self.handle_got(index, number, digest, item)?,
             Body::Put { number, item } => {
+                self.clear_suspects(index, &item);
                 let merged = self.merge(item);
                 self.peers[index].send_after(&self.local, merged.write, Body::Stored { number });
             }
@@ -110,6 +121,9 @@ impl Store {
             Body::Sums { range, sums } => self.handle_sums(index, range, &sums)?,
             Body::Want { range, digests } => peer.handle_want(range, digests),
             Body::Item(item) => self.handle_item(index, item),
+            Body::Done { range, .. } if self.local.is_quarantined() => {
+                self.handle_supplied(index, range)?;
+            }
             Body::Done { range, lacking } => self.handle_done(index, range, &lacking)?,
 
             Body::Check { number, tombstones } => self.handle_check(index, number, tombstones)?,

@@ -1,10 +1,12 @@
-//! Removes tombstones that every replica holds. The manual of the module has the argument.
+//! Removes tombstones that every replica holds, and writers that every replica has replaced. The
+//! manual of the module has the argument.
 
 use std::collections::BTreeSet;
 use std::ops::Bound;
 
 use super::Store;
 use super::peer::{Peer, PeerSet, Stage};
+use super::pruning::Replaced;
 use crate::leaderless::body::{Body, TOMBSTONES_MAX};
 use crate::leaderless::item::ItemId;
 use crate::leaderless::link::Invalid;
@@ -32,6 +34,8 @@ enum Step {
 #[derive(Clone, Debug, Eq, PartialEq)]
 struct Batch {
     tombstones: BTreeSet<ItemId>,
+    /// A batch has either these or tombstones.
+    replaced: Vec<Replaced>,
     /// The next batch begins after this one, even if some replica lacks it.
     last: ItemId,
 }
@@ -39,10 +43,7 @@ struct Batch {
 impl Store {
     /// Checks the next old tombstones from `start` on, if this replica is the remover.
     pub(super) fn begin_sweep(&mut self, start: Bound<ItemId>) {
-        let are_all_complete = self.local.is_complete()
-            && self.peers.iter().all(|peer| peer.session.stage == Stage::Complete);
-        let is_idle = self.sweep.step == Step::Idle;
-        if !self.is_remover() || !are_all_complete || !is_idle || self.local.is_disk_full {
+        if !self.may_sweep() {
             return;
         }
 
@@ -52,16 +53,53 @@ impl Store {
             candidates.filter(|(_, at)| self.local.now.saturating_duration_since(**at) >= age);
         let limit = self.peers.iter().map(batch_size).min().unwrap_or(usize::MAX);
         let tombstones: Vec<_> = old.map(|(id, _)| *id).take(limit).collect();
-        let Some(last) = tombstones.last().copied() else { return };
+        let Some(last) = tombstones.last().copied() else {
+            return self.begin_pruning(Bound::Unbounded);
+        };
 
-        // A copy of this disk from before the deletions must count as outdated.
+        // A copy of this disk from before the deletions must be noticed.
         self.raise_epoch();
         self.enter(Step::Checking(Batch {
             tombstones: tombstones.iter().copied().collect(),
+            replaced: Vec::new(),
             last,
         }));
         for peer in &mut self.peers {
             peer.send(Body::Check { number: self.sweep.number, tombstones: tombstones.clone() });
+        }
+        self.continue_sweep();
+    }
+
+    /// Sends the next items with too many writers from `start` on, and checks their arrival.
+    fn begin_pruning(&mut self, start: Bound<ItemId>) {
+        if !self.may_sweep() {
+            return;
+        }
+
+        // The items are sent, and not named, because a busy key is never equal at all replicas.
+        let mut replaced = Vec::new();
+        for id in self.local.prunable.range((start, Bound::Unbounded)) {
+            let slot = self.local.table.find(*id).expect("a prunable item is in the table");
+            for peer in &mut self.peers {
+                peer.send_after(&self.local, slot.write, Body::Item(slot.item.clone()));
+            }
+            replaced.push(Replaced::of(&slot.item));
+
+            let has_room =
+                |peer: &Peer| peer.has_room_for_repairs() && replaced.len() < batch_size(peer);
+            if !self.peers.iter().all(has_room) {
+                break;
+            }
+        }
+        let Some(last) = replaced.last().map(|it| it.id) else { return };
+
+        // A copy of this disk that still has the replaced values must be noticed.
+        self.raise_epoch();
+        self.enter(Step::Checking(Batch { tombstones: BTreeSet::new(), replaced, last }));
+        for peer in &mut self.peers {
+            // The check must not overtake an item that waits for the disk.
+            let check = Body::Check { number: self.sweep.number, tombstones: Vec::new() };
+            peer.send_after(&self.local, self.epoch.write, check);
         }
         self.continue_sweep();
     }
@@ -100,6 +138,11 @@ impl Store {
 
     pub(super) fn handle_forget(&mut self, index: usize, ids: Vec<ItemId>) -> Result<(), Invalid> {
         self.require_remover(index)?;
+        for replaced in std::mem::take(&mut self.peers[index].session.prunable) {
+            if ids.contains(&replaced.id) {
+                self.prune(replaced);
+            }
+        }
         for id in ids {
             self.drop_tombstone(id);
         }
@@ -138,14 +181,31 @@ impl Store {
         }
     }
 
-    fn forget(&mut self, batch: Batch) {
+    fn forget(&mut self, Batch { tombstones, replaced, last }: Batch) {
+        // Replicas of release 0.1.1 ignore the ids of items that have a value.
+        let ids = tombstones.iter().copied().chain(replaced.iter().map(|it| it.id));
         for peer in &mut self.peers {
-            peer.send(Body::Forget { tombstones: batch.tombstones.iter().copied().collect() });
+            peer.send(Body::Forget { tombstones: ids.clone().collect() });
         }
-        for id in batch.tombstones {
-            self.drop_tombstone(id);
+
+        if replaced.is_empty() {
+            for id in tombstones {
+                self.drop_tombstone(id);
+            }
+            self.begin_sweep(Bound::Excluded(last));
+        } else {
+            for writers in replaced {
+                self.prune(writers);
+            }
+            self.begin_pruning(Bound::Excluded(last));
         }
-        self.begin_sweep(Bound::Excluded(batch.last));
+    }
+
+    fn may_sweep(&self) -> bool {
+        let are_all_complete = self.local.is_complete()
+            && self.peers.iter().all(|peer| peer.session.stage == Stage::Complete);
+        let is_idle = self.sweep.step == Step::Idle;
+        self.is_remover() && are_all_complete && is_idle && !self.local.is_disk_full
     }
 
     fn enter(&mut self, step: Step) {

@@ -7,6 +7,7 @@ use super::Store;
 use super::local::Local;
 use crate::leaderless::Refused;
 use crate::leaderless::item::{Item, ItemId, Siblings, Value};
+use crate::leaderless::record::Area;
 use crate::leaderless::table::{Slot, size};
 
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -41,6 +42,7 @@ impl Local {
             return Err(Refused::ForeignContext);
         }
         let former_count = siblings.values().count();
+        let former_value_bytes = value_bytes(&siblings);
         self.add_version(&mut siblings, seen, &write.value)?;
         let count = siblings.values().count();
         let max_siblings = self.config.max_siblings;
@@ -51,8 +53,9 @@ impl Local {
         let item = Item::new(key, &siblings);
         let bytes = self.table.bytes + size(&item) - former.map_or(0, size);
         let max_store_bytes = self.config.max_store_bytes;
-        // The version of a deletion may take more room than the deleted value.
-        if bytes > max_store_bytes.max(self.table.bytes) && !is_deletion {
+        // A deletion, or the name of a new run, may take more room than the write frees.
+        let adds_data = count > former_count || value_bytes(&siblings) > former_value_bytes;
+        if bytes > max_store_bytes.max(self.table.bytes) && adds_data && !is_deletion {
             return Err(Refused::StoreFull { bytes, max_store_bytes });
         }
         Ok(Some(item))
@@ -100,6 +103,7 @@ impl Local {
 impl Store {
     /// Merges the item of a peer into the own copy, and returns the result.
     pub(super) fn merge(&mut self, theirs: Item) -> Slot {
+        let theirs = self.pruned.strip(theirs);
         let Some(slot) = self.local.table.get(theirs.position, theirs.key()) else {
             return self.store(theirs);
         };
@@ -126,10 +130,20 @@ impl Store {
         if item == slot.item { slot.clone() } else { self.store(item) }
     }
 
+    /// Stores an item that has a new version of this replica.
+    pub(super) fn store_own(&mut self, item: Item) -> Slot {
+        // This happens at most once in a run, and shares the sync of the item.
+        if self.local.identity.note_write() {
+            self.local.write_identity();
+        }
+        self.store(self.pruned.strip(item))
+    }
+
     pub(super) fn store(&mut self, item: Item) -> Slot {
         self.epoch.has_changes |= self.epoch.is_due;
         self.raise_epoch_if_due();
-        self.local.write_item(item)
+        self.epoch.has_later_changes = true;
+        self.local.write_item(Area::Served, item)
     }
 
     /// Drops a tombstone, unless its key has changed.
@@ -137,7 +151,14 @@ impl Store {
         let Some(slot) = self.local.table.find(id).filter(|it| it.item.is_tombstone) else {
             return;
         };
-        let counter = slot.item.siblings().context().get(&self.local.identity.writer);
+        self.raise_floor(&slot.item.siblings().context());
+        self.local.forget(Area::Served, id);
+        self.local.stats.tombstones_removed += 1;
+    }
+
+    /// Keeps new versions above the `dropped` ones, which contexts and peers may still have.
+    pub(super) fn raise_floor(&mut self, dropped: &VersionVector<u64>) {
+        let counter = dropped.get(&self.local.identity.writer);
         if counter > FLOOR_MAX {
             self.rename_writer();
             self.local.write_identity();
@@ -145,11 +166,14 @@ impl Store {
             self.local.identity.floor = counter;
             self.local.write_identity();
         }
-        self.local.forget(id);
     }
 }
 
-/// A key has one writer for each disk that has ever written it. Contexts may add no more.
+fn value_bytes(siblings: &Siblings) -> usize {
+    siblings.values().filter_map(|value| value.0.as_ref()).map(Bytes::len).sum()
+}
+
+/// Contexts may add no writers to a key that has so many.
 const WRITERS_MAX: usize = 1024;
 
 /// Only a forged context has a greater counter. As the floor, it would use up those of all keys.

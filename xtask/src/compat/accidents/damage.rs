@@ -103,12 +103,19 @@ pub(super) fn wrong_path(trial: &mut Trial<'_, '_>) -> Result<String, String> {
         trial.put("on-the-wrong-path")?;
         trial.expect_all_writes()?;
     }
+    if trial.defense == Defense::Refill {
+        // A store shows its contents before its peers count it. After this write, they do.
+        trial.cluster.retry(|| trial.cluster.request(3, &["put", "counted", "yes"]))?;
+    }
 
     trial.cluster.kill(3);
     trial.restore_snapshot(3)?;
     trial.start_nodes(&[3])?;
     let mut seen = "the right directory works again";
-    if matches!(trial.defense, Defense::Rebuild | Defense::Refill) {
+    if trial.defense == Defense::Refill {
+        trial.expect_rebuild(3)?;
+        seen = "the former directory is refilled";
+    } else if trial.defense == Defense::Rebuild {
         // The wrong directory has taken part, so the right one lacks its votes and writes.
         trial.expect_report(3, &["an empty one", "empty directory", "empty the directory"])?;
         trial.restart_empty(3)?;

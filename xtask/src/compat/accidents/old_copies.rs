@@ -172,8 +172,8 @@ pub(super) fn clone(trial: &mut Trial<'_, '_>) -> Result<String, String> {
 /// Follows the remedy for the old copy at `node`, and checks that all nodes have all writes.
 fn repair(trial: &mut Trial<'_, '_>, node: u64) -> Result<(), String> {
     match trial.defense {
-        Defense::Rebuild => trial.expect_rebuild(node)?,
-        Defense::Refill | Defense::Refuse => {
+        Defense::Rebuild | Defense::Refill => trial.expect_rebuild(node)?,
+        Defense::Refuse => {
             trial.expect_report(node, &["accept_lost_records"])?;
             trial.restart_with(node, "--accept-lost-records")?;
         }

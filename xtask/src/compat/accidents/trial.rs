@@ -142,7 +142,7 @@ impl<'a, 'b> Trial<'a, 'b> {
         if report.contains(text) { Err(format!("n{node} reports: {report}")) } else { Ok(()) }
     }
 
-    /// Waits until `node` has set its files aside. Restarts it if it asks for that, as a supervisor
+    /// Waits until `node` has begun its repair. Restarts it if it asks for that, as a supervisor
     /// does.
     pub(super) fn expect_rebuild(&mut self, node: u64) -> Result<(), String> {
         wait::until(TIMEOUT_SECONDS, || {
@@ -151,10 +151,13 @@ impl<'a, 'b> Trial<'a, 'b> {
                 self.cluster.kill(node);
                 self.start_nodes(&[node])?;
             }
-            if report.contains("is rebuilt from its peers") { Ok(()) } else { Err(report) }
+            let texts = ["is rebuilt from its peers", "is refilled from its peers"];
+            if texts.iter().any(|text| report.contains(text)) { Ok(()) } else { Err(report) }
         })?;
 
-        if segments_in(&self.cluster.data(node).join("set-aside-1")).is_empty() {
+        if self.defense == Defense::Rebuild
+            && segments_in(&self.cluster.data(node).join("set-aside-1")).is_empty()
+        {
             return Err(format!("n{node} has not kept its old log"));
         }
         Ok(())
