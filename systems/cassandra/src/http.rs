@@ -53,6 +53,9 @@ impl Probes for Probed {
     async fn readiness(&self) -> Result<String, String> {
         let Self(node) = self;
         node.check_readiness().await?;
+        if let Some(warning) = node.warning() {
+            return Ok(format!("ok, but {warning}"));
+        }
         let down = node.ring.nodes().find(|id| !node.is_up(*id));
         Ok(down.map_or_else(|| "ok".to_owned(), |id| format!("ok, but {id} is down")))
     }
@@ -78,6 +81,7 @@ fn register_node(registry: &mut Registry, node: &Node) {
         |name, help, value: usize| registry.register(name, help, ConstGauge::new(value as u64));
     gauge("nodes_up", "Nodes that are up, with this one", node.live_peers().len() + 1);
     gauge("disk_full", "Whether a log has no room", node.has_full_disk(node.id).into());
+    gauge("log_damaged", "Whether a log is corrupt or deleted", node.warning().is_some().into());
     gauge("buffered_bytes", "Requests and responses in memory", node.buffers.bytes());
 
     let counters = *node.counters.lock();

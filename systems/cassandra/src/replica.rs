@@ -2,6 +2,7 @@
 
 mod lifecycle;
 mod log;
+mod set_aside;
 mod writes;
 
 use std::sync::Arc;

@@ -1,6 +1,8 @@
 //! Emptied, full, failing, corrupt and outdated disks.
 
 use std::fs;
+use std::ops::Range;
+use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 
 use mini_cassandra::client::Query;
@@ -92,7 +94,7 @@ async fn a_log_that_has_lost_its_end_needs_the_operator() {
 }
 
 #[tokio::test]
-async fn an_old_copy_of_a_store_is_refused_and_can_be_refilled() {
+async fn an_old_copy_of_a_store_is_reported_and_refilled() {
     let mut cassandra = Cassandra::start(2, &[]).await;
     let store = cassandra.cluster.directory(2).join("rows-1-2");
     assert!(cassandra.cluster.stop(2));
@@ -104,11 +106,126 @@ async fn an_old_copy_of_a_store_is_refused_and_can_be_refilled() {
     cassandra.cluster.kill(2);
     restore(older);
     cassandra.restart(2);
-    assert!(cassandra.run(2, &Query::new(ONE, "USE ks")).await.is_err());
     cassandra.wait_for_report(2, "rows-1-2: the directory is an old copy").await;
-    fs::remove_dir_all(store).unwrap();
+    cassandra.wait_until_whole().await;
+    assert!(cassandra.cluster.stop(2));
+    cassandra.run_only(&[2]).await;
+    assert_eq!(cassandra.rows(2, ONE, COUNT).await, ["1"]);
+}
+
+#[tokio::test]
+async fn writes_at_a_node_with_a_recent_snapshot_are_not_lost() {
+    let mut cassandra = Cassandra::start(3, &[]).await;
+    let store = cassandra.cluster.directory(1).join("rows-1-2-3");
+    cassandra.rows(1, ALL, &update(0..20, "first")).await;
+    cassandra.cluster.suspend(1);
+    let snapshot = copy(&store);
+    cassandra.cluster.resume(1);
+    for value in ["second", "third"] {
+        cassandra.rows(1, ALL, &update(0..20, value)).await;
+    }
+
+    cassandra.cluster.kill(1);
+    replace(&store, snapshot);
+    cassandra.restart(1);
+    cassandra.wait_for_rows(1, ALL, &update(0..20, "new"), &[]).await;
+    for id in 1..=3 {
+        cassandra.wait_for_rows(id, ALL, VALUES, &["new"; 20]).await;
+    }
+}
+
+#[tokio::test]
+async fn two_restored_nodes_keep_their_writes_when_the_third_returns() {
+    let mut cassandra = Cassandra::start(3, &[]).await;
+    cassandra.rows(1, ALL, &update(0..30, "first")).await;
+    cassandra.run_only(&[]).await;
+    let stores = [1, 2].map(|id| cassandra.cluster.directory(id).join("rows-1-2-3"));
+    let snapshots = stores.each_ref().map(|store| copy(store));
+    cassandra.run_only(&[1, 2, 3]).await;
+    for value in ["second", "third"] {
+        cassandra.rows(1, ALL, &update(0..30, value)).await;
+    }
+
+    cassandra.run_only(&[]).await;
+    for (store, snapshot) in stores.iter().zip(snapshots) {
+        replace(store, snapshot);
+    }
+    cassandra.run_only(&[1, 2]).await;
+    cassandra.rows(1, QUORUM, &update(0..60, "new")).await;
+
+    cassandra.restart(3);
+    for id in [1, 2] {
+        cassandra.wait_for_report(id, "rows-1-2-3: the directory is an old copy").await;
+    }
+    for id in 1..=3 {
+        cassandra.wait_for_rows(id, ALL, VALUES, &["new"; 60]).await;
+    }
+}
+
+#[tokio::test]
+async fn a_row_that_only_an_old_copy_has_moves_into_a_file() {
+    let mut cassandra = Cassandra::start(2, &[]).await;
+    let store = cassandra.cluster.directory(2).join("rows-1-2");
+    cassandra.rows(2, ALL, &insert(1, 1, "kept")).await;
+    cassandra.cluster.kill(1);
+    cassandra.rows(2, ONE, &insert(2, 1, "unreplicated")).await;
+    assert!(cassandra.cluster.stop(2));
+    let snapshot = copy(&store);
+    fs::remove_dir_all(&store).unwrap();
+    cassandra.run_only(&[1, 2]).await;
+    cassandra.run_only(&[1, 2]).await;
+    cassandra.rows(2, ALL, &insert(3, 1, "kept")).await;
+
+    cassandra.cluster.kill(2);
+    replace(&store, snapshot);
     cassandra.restart(2);
-    cassandra.wait_for_rows(2, ALL, COUNT, &["1"]).await;
+    cassandra.wait_for_report(2, "set-aside-1.txt has 1 partitions").await;
+    assert_like(fs::read_to_string(store.join("set-aside-1.txt")).unwrap(), "unreplicated");
+    cassandra.wait_for_rows(2, ALL, VALUES, &["kept"; 2]).await;
+}
+
+#[tokio::test]
+async fn a_damaged_only_copy_keeps_its_readable_rows() {
+    let mut cassandra = Cassandra::start(1, &[]).await;
+    let store = cassandra.cluster.directory(1).join("rows-1");
+    cassandra.rows(1, ONE, &update(0..9, "kept")).await;
+    cassandra.rows(1, ONE, &update(9..10, "rotten")).await;
+    cassandra.rows(1, ONE, &update(10..100, "kept")).await;
+    assert!(cassandra.cluster.stop(1));
+    flip_bit(&store, "rotten");
+    assert_like(cassandra.cluster.start(1, &[]).unwrap_err(), "rows-1 .. --accept-lost-records");
+
+    cassandra.cluster.start(1, &["--accept-lost-records"]).unwrap();
+    cassandra.wait_for_report(1, "the log was damaged (lost 1 of").await;
+    cassandra.wait_for_rows(1, ONE, VALUES, &["kept"; 99]).await;
+    assert_like(fs::read_to_string(store.join("damaged-1/LOST")).unwrap(), "lost: .. checksum");
+
+    assert!(cassandra.cluster.stop(1));
+    cassandra.restart(1);
+    cassandra.wait_for_rows(1, ONE, COUNT, &["99"]).await;
+}
+
+#[tokio::test]
+async fn a_store_without_its_segment_confirms_no_write_and_serves_reads() {
+    let cassandra = Cassandra::with_timeout(1, "2000", &[]).await;
+    cassandra.wait_for_rows(1, ONE, &insert(1, 1, "a"), &[]).await;
+    fs::remove_file(cassandra.cluster.directory(1).join("rows-1").join(SEGMENT)).unwrap();
+
+    cassandra.wait_for_metric(1, "log_damaged", 1).await;
+    assert_like(cassandra.get(1, "/readyz").await, "503 .. rows-1 .. save the state first");
+    cassandra.wait_for_rows(1, ONE, VALUES, &["a"]).await;
+    assert!(cassandra.run(1, &Query::new(ONE, insert(2, 1, "doomed"))).await.is_err());
+}
+
+#[tokio::test]
+async fn a_running_node_finds_a_corrupt_record() {
+    let cassandra = Cassandra::start(1, &[]).await;
+    cassandra.rows(1, ONE, &insert(1, 1, "rotten")).await;
+    cassandra.rows(1, ONE, &insert(2, 1, "")).await;
+    flip_bit(&cassandra.cluster.directory(1).join("rows-1"), "rotten");
+
+    cassandra.wait_for_report(1, "rows-1: the log is corrupt").await;
+    assert_like(cassandra.get(1, "/readyz").await, "200 .. the log is corrupt");
 }
 
 #[tokio::test]
@@ -145,3 +262,24 @@ fn restore(files: Vec<(PathBuf, Vec<u8>)>) {
         fs::write(path, bytes).unwrap();
     }
 }
+
+fn replace(directory: &Path, files: Vec<(PathBuf, Vec<u8>)>) {
+    fs::remove_dir_all(directory).unwrap();
+    fs::create_dir(directory).unwrap();
+    restore(files);
+}
+
+fn update(partitions: Range<u32>, value: &str) -> String {
+    let keys: Vec<_> = partitions.map(|key| key.to_string()).collect();
+    format!("UPDATE ks.t SET v = '{value}' WHERE k IN ({}) AND c = 0", keys.join(","))
+}
+
+fn flip_bit(store: &Path, value: &str) {
+    let bytes = fs::read(store.join(SEGMENT)).unwrap();
+    let at = bytes.windows(value.len()).position(|it| it == value.as_bytes()).unwrap();
+    let file = fs::File::options().write(true).open(store.join(SEGMENT)).unwrap();
+    file.write_all_at(&[bytes[at] ^ 1], at as u64).unwrap();
+}
+
+const VALUES: &str = "SELECT v FROM ks.t";
+const SEGMENT: &str = "00000000000000000001.wal";

@@ -119,9 +119,11 @@ impl Node {
         let mut card = self.card.lock();
         let former = card.clone();
         card.has_full_disk = self.has_full_disk(self.id);
-        card.refilling.retain(|store| !self.replicas[store].is_complete());
+        // A complete store refills again if it turns out to be an old copy.
+        let refilling = self.replicas.iter().filter(|(_, replica)| !replica.is_complete());
+        card.refilling = refilling.map(|(store, _)| *store).collect();
         if *card != former {
-            self.gossip.set_metadata(pack(&*card)).expect("the card has not grown");
+            self.gossip.set_metadata(pack(&*card)).expect("a new node has a larger card");
         }
         card.clone()
     }

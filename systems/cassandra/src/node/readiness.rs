@@ -57,7 +57,7 @@ impl Node {
         let mut reported = None;
         loop {
             sleep(SETTLING_MAX).await;
-            let problem = self.problem();
+            let problem = self.problem().or_else(|| self.warning());
             if problem != reported {
                 self.report(problem.as_deref().unwrap_or("all stores are ready"));
                 reported = problem;
@@ -65,7 +65,19 @@ impl Node {
         }
     }
 
+    /// Returns a problem of a log, even if the node still serves all requests.
+    pub(crate) fn warning(&self) -> Option<String> {
+        self.replicas.values().find_map(|replica| {
+            Some(format!("{}: {}", replica.name, replica.log.checks.warnings().first()?))
+        })
+    }
+
     fn problem(&self) -> Option<String> {
+        for replica in self.replicas.values() {
+            if let Some(impairment) = replica.log.checks.impairment() {
+                return Some(format!("{}: {impairment}", replica.name));
+            }
+        }
         if self.has_full_disk(self.id) {
             return Some("the disk is full".to_owned());
         }
@@ -76,7 +88,7 @@ impl Node {
             self.replicas.values().flat_map(|replica| replica.status().awaited).collect();
         Some(match awaited.iter().find(|id| !self.links().tcp.is_connected(**id)) {
             Some(id) => format!(
-                "a new directory must copy from all nodes, and {id} is not connected: \
+                "a new or restored directory must copy from all nodes, and {id} is not connected: \
                  start it with the same --peers and --cluster-name"
             ),
             None => "copying data from the other nodes".to_owned(),

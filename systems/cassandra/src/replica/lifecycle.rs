@@ -7,7 +7,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use quorate_core::{NodeId, Storage as _, Timer as _, Transport};
 use quorate_replication::leaderless::{Condition, Config, Store};
-use quorate_systems::{Failure, with_causes};
+use quorate_systems::{Failure, report, with_causes};
 use quorate_transport::{Host, Tokio, drive};
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep};
@@ -55,14 +55,18 @@ impl Opened {
         Ok(Self { replica: Arc::new(replica), host })
     }
 
-    /// Ends if the disk fails, or turns out to be an old copy.
+    /// Ends if the disk fails, or if release 0.1.1 has marked the log as an old copy.
     pub(crate) async fn run(self, channel: impl Transport) -> Result<(), Failure> {
         let Self { replica, host } = self;
-        let marking = async {
+        let upkeep = async {
             loop {
                 sleep(UPKEEP_INTERVAL).await;
                 replica.save_mark().await;
-                // Writes to the open files would still succeed, and be lost.
+                let checked = Arc::clone(&replica);
+                _ = spawn_blocking(move || checked.log.checks.inspect()).await;
+                replica.export_set_aside().await;
+
+                // The node cannot continue without a place for its log.
                 if matches!(replica.log.path.try_exists(), Ok(false)) {
                     return Failure::from("the directory has been removed");
                 }
@@ -71,7 +75,7 @@ impl Opened {
         let outcome = tokio::select! {
             ended = drive(host, channel, &replica.log, Tokio) => ended.map_err(Failure::from),
             failure = replica.follow_status() => Err(failure),
-            failure = marking => Err(failure),
+            failure = upkeep => Err(failure),
         };
         outcome.map_err(|failure| located(&replica.log.path, &failure))
     }
@@ -92,8 +96,16 @@ impl Replica {
 
     async fn follow_status(&self) -> Failure {
         let started_at = Instant::now();
+        let mut rollbacks = 0;
         loop {
-            if let Ok(status) = self.inspect(Store::status).await {
+            if let Ok((status, stats)) = self.measure().await {
+                if stats.rollbacks > rollbacks {
+                    rollbacks = stats.rollbacks;
+                    report(format_args!(
+                        "{}: the directory is an old copy, so the other replicas refill it",
+                        self.log.path.display()
+                    ));
+                }
                 if status.condition == Condition::Outdated {
                     return format!("the directory is an old copy: {REMEDY}").into();
                 }

@@ -6,12 +6,13 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use futures::FutureExt as _;
-use quorate_core::{Disk as _, Storage, StorageError, WriteId};
+use quorate_core::{Storage, StorageError, WriteId};
 use quorate_replication::leaderless::Record;
+use quorate_replication::quorate_wal::data_dir::{Contents, DataDir, OnRollback, Run, RunConfig};
 use quorate_replication::quorate_wal::{
     Config, Directory, IoThread, OpenError, Preallocate, RecordStore,
 };
-use quorate_systems::{Failure, Guarded, with_causes};
+use quorate_systems::{Failure, Guarded, report, with_causes};
 
 use crate::arguments::Options;
 
@@ -19,6 +20,8 @@ use crate::arguments::Options;
 pub(crate) struct Log {
     pub(super) path: PathBuf,
     records: RecordStore<Record, Guarded<Directory>>,
+    /// Finds deleted and corrupt segments.
+    pub(crate) checks: Run<Guarded<Directory>>,
     is_full: AtomicBool,
     _writer: IoThread<Guarded<Directory>>,
 }
@@ -27,18 +30,29 @@ impl Log {
     /// Fails if acknowledged writes may be missing, because quorums would count on them.
     pub(super) fn open(data: &Path, name: &str, options: &Options) -> Result<Self, Failure> {
         let path = data.join(name);
-        let disk = Guarded::new(Directory::new(&path)?, data, options.faults);
+        let files = DataDir::create(&path)?;
+        let disk = || Directory::new(&path).map(|it| Guarded::new(it, data, options.faults));
         let mut config = Config::default();
         config.segment_bytes = SEGMENT_BYTES;
         config.preallocate = Preallocate::ZeroAhead { step: PREALLOCATED_BYTES };
         // No record is read after the replay.
         config.tail_cache_bytes = 0;
+
+        let mut salvaged = files.resume_salvage()?;
+        if salvaged.is_none() && options.accept_lost_records {
+            salvaged = files.salvage(&config)?;
+        }
+        if let Some(salvaged) = salvaged {
+            report(salvaged);
+        }
+
         let records = if options.accept_lost_records {
-            RecordStore::open_ignoring_mark(disk, config).map_err(explain)?.0
-        } else if has_only_mark(&disk.list()?) {
+            RecordStore::open_ignoring_mark(disk()?, config).map_err(explain)?.0
+        } else if files.contents()? == Contents::LostLog {
+            // Opening it would begin a new log.
             return Err(format!("the files of the log are missing: {REMEDY}").into());
         } else {
-            match RecordStore::open_marked(disk, config) {
+            match RecordStore::open_marked(disk()?, config) {
                 Ok((records, _)) if !records.is_in_doubt() => records,
                 Ok(_) | Err(OpenError::SyncedRecordsLost { .. }) => {
                     return Err(format!("the log may have lost its end: {REMEDY}").into());
@@ -46,12 +60,20 @@ impl Log {
                 Err(error) => return Err(explain(error)),
             }
         };
+
+        // The checks take a directory without an owner for a deleted one.
+        if files.owner()?.is_none() {
+            // A full disk must not fail the start.
+            _ = files.set_owner(name);
+        }
+        let checks = Run::open(DataDir::new(disk()?), vec![records.wal().clone()], WITHOUT_CLAIMS)?;
         let _writer = records.wal().spawn_io_thread()?;
-        Ok(Self { path, records, is_full: AtomicBool::new(false), _writer })
+        Ok(Self { path, records, checks, is_full: AtomicBool::new(false), _writer })
     }
 
+    /// Returns whether the log refuses writes, so that other replicas should take the requests.
     pub(crate) fn is_full(&self) -> bool {
-        self.is_full.load(Ordering::Relaxed)
+        self.is_full.load(Ordering::Relaxed) || self.checks.is_stalled()
     }
 
     /// Notes the length of the log beside it, and blocks. After a failure, the former mark stays.
@@ -87,11 +109,6 @@ impl Storage<Record> for &Log {
     }
 }
 
-/// Opening such a directory would begin a new log.
-fn has_only_mark(files: &[String]) -> bool {
-    files.iter().any(|name| name == "MARK") && !files.iter().any(|name| name.ends_with(".wal"))
-}
-
 fn explain(error: OpenError) -> Failure {
     match error {
         OpenError::Corrupt(_)
@@ -101,13 +118,26 @@ fn explain(error: OpenError) -> Failure {
     }
 }
 
-pub(super) fn corrupt(error: &dyn Error) -> Failure {
-    let remedy = "move the directory away, so that other replicas refill it, or restore a copy";
+pub(super) fn corrupt(error: &(dyn Error + 'static)) -> Failure {
+    let mut remedy =
+        "move the directory away, so that other replicas refill it, or restore a copy".to_owned();
+    if DataDir::is_salvageable(error) {
+        remedy += "; to keep the readable rows of an only copy, pass --accept-lost-records";
+    }
     format!("{}: {remedy}", with_causes(error)).into()
 }
 
 pub(super) const REMEDY: &str = "move it away, so that other replicas refill it; \
     to keep the writes that only this copy has, pass --accept-lost-records";
+
+/// A claim has no room for all logs of a node. Each store notices an old copy by its epochs.
+const WITHOUT_CLAIMS: RunConfig = RunConfig {
+    on_rollback: OnRollback::Ignore,
+    last_resort: REMEDY,
+    accepts_loss: false,
+    run_id: 0,
+    wall_millis: 0,
+};
 
 /// Space is freed in whole segments, and a node has many logs.
 const SEGMENT_BYTES: u32 = 8 << 20;
