@@ -1,6 +1,9 @@
 //! Stores with their real files, in simulated worlds.
 
+#[path = "../../../quorate/tests/simulation/claims.rs"]
+mod claims;
 mod laws;
+mod restores;
 mod scaled;
 mod slow_links;
 mod system;
@@ -28,6 +31,30 @@ fn no_deleted_value_returns_with_emptied_disks_and_messages_that_are_days_late()
         .faults(Faults::all().with(Family::Wipe))
         .adjust(wipe_only_one_node)
         .must_see(["Forget", "refilled", "days late"])
+        .run();
+}
+
+#[test]
+fn old_copies_lose_no_write_that_has_a_witness() {
+    suite("old_copies_lose_no_write_that_has_a_witness", Scenario::Claims)
+        .adjust(Plan::add_restores)
+        .must_see(["old copy refused", "old copy repaired"])
+        .run();
+}
+
+#[test]
+fn old_copies_without_claims_reuse_no_version_and_keep_their_writes() {
+    suite("old_copies_without_claims_reuse_no_version_and_keep_their_writes", Scenario::Seconds)
+        .adjust(Plan::add_restores)
+        .must_see(["quarantine", "set aside"])
+        .run();
+}
+
+/// The world and the ledger fail a run in which an intact disk is taken for an old copy.
+#[test]
+fn crashes_and_partitions_refuse_no_replica() {
+    suite("crashes_and_partitions_refuse_no_replica", Scenario::Claims)
+        .must_see(["crash", "power cut", "partition"])
         .run();
 }
 

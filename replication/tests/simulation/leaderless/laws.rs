@@ -9,6 +9,7 @@ use quorate_replication::Copies;
 use quorate_replication::leaderless::{Condition, Found, Message};
 use quorate_sim::{Law, Node, Nodes, World};
 
+use super::restores::Restores;
 use super::scaled::Printed;
 use super::system::{KEYS, Operation, Stores, Verb, name};
 
@@ -28,6 +29,7 @@ pub(super) struct Ledger {
     /// The time that has passed for n3, over all its runs.
     elapsed: Duration,
     seen: BTreeSet<&'static str>,
+    restores: Restores,
 }
 
 #[derive(Clone, Default)]
@@ -41,6 +43,8 @@ struct Key {
     /// The open `put`s and `delete`s with their nodes. They may replace any value.
     overwrites: BTreeMap<u64, NodeId>,
     replies: Vec<Found>,
+    /// The context after each write, which has its new version.
+    versions: BTreeMap<Bytes, u64>,
 }
 
 /// The own copy of one node since its start.
@@ -51,6 +55,9 @@ struct Run {
     /// The size of the store at the last comparison of `values`.
     bytes: u64,
     now: Instant,
+    has_met_all: bool,
+    /// Whether a request has begun before that.
+    is_early: bool,
 }
 
 #[derive(Clone)]
@@ -71,6 +78,12 @@ pub(super) struct Begun {
 impl Ledger {
     pub(super) fn begin(&mut self, node: NodeId, operation: Operation, former: &Found) -> Begun {
         self.step += 1;
+        let run = self.runs.entry(node).or_default();
+        run.is_early |= !run.has_met_all;
+        if run.is_early {
+            self.restores.early.insert(operation.tag, node);
+        }
+
         let key = &mut self.keys[operation.key];
         let is_alone = key.overwrites.is_empty();
         let replaced = match operation.verb {
@@ -119,12 +132,25 @@ impl Ledger {
         if matches!(verb, Verb::Put | Verb::Replace) && !values.contains(&tag) {
             return Err(format!("the reply lacks its own value {tag}"));
         }
+        if matches!(verb, Verb::Put | Verb::Replace) {
+            if let Some(other) = key.versions.insert(found.seen.to_bytes(), tag) {
+                return Err(format!("{other} and {tag} have the same version"));
+            }
+            let count = match copies {
+                Copies::Number(count) => count,
+                Copies::Quorum => self.runs.len() / 2 + 1,
+                Copies::All => self.runs.len(),
+                _ => 1,
+            };
+            self.restores.note_acknowledged(tag, begun.step, count);
+        }
+
         if !matches!(copies, Copies::Quorum | Copies::All) {
             return Ok(());
         }
         let mut gone = begun.replaced.clone();
         if verb == Verb::Get {
-            key.check_read(begun.step, &begun.confirmed, &values)?;
+            key.check_read(begun.step, &begun.confirmed, &values, &self.restores)?;
             gone = &begun.confirmed - &values;
         }
         for tag in gone {
@@ -142,11 +168,16 @@ impl Key {
         step: u64,
         confirmed: &BTreeSet<u64>,
         values: &BTreeSet<u64>,
+        restores: &Restores,
     ) -> Result<(), String> {
+        if restores.has_broken_quorums {
+            return Ok(());
+        }
         if let Some(lost) = confirmed.difference(values).find(|it| self.untouched.contains(it)) {
             return Err(format!("{values:?} lacks {lost}, which no write has replaced"));
         }
-        match values.iter().find(|tag| self.gone.get(tag).is_some_and(|gone| *gone < step)) {
+        let mut judged = values.iter().filter(|tag| !restores.may_return(**tag));
+        match judged.find(|tag| self.gone.get(tag).is_some_and(|gone| *gone < step)) {
             Some(tag) => Err(format!("{tag} was replaced, deleted or refused, and is found")),
             None => Ok(()),
         }
@@ -176,13 +207,31 @@ impl Law<Stores> for SharedLedger {
         node.application.ledger.get_or_init(|| Arc::clone(&self.0));
         let mut ledger = self.lock();
         ledger.runs.insert(node.id, Run::default());
+        if node.core.store.stats().rollbacks > 0 {
+            ledger.restores.unaware.remove(&node.id);
+        }
         for key in &mut ledger.keys {
             key.overwrites.retain(|_, at| *at != node.id);
         }
     }
 
+    fn restored(&mut self, node: NodeId) {
+        let ledger = &mut *self.lock();
+        ledger.restores.note_restore(node, ledger.step);
+    }
+
+    fn survives_forks(&self) -> bool {
+        true
+    }
+
     fn sent(&mut self, node: &Node<Stores>, to: NodeId, message: &Message) -> Result<(), String> {
         let mut ledger = self.lock();
+        // With claims, the world fails a run in which an old copy gets a session with a witness.
+        let restores = &mut ledger.restores;
+        if !restores.has_broken_quorums && restores.unaware.contains(&node.id) {
+            restores.has_broken_quorums = message.to_string().contains("Known");
+        }
+
         ledger.sent += 1;
         if ledger.sent.is_multiple_of(7) {
             let text = message.to_string();
@@ -223,21 +272,35 @@ impl Law<Stores> for SharedLedger {
             return Err(format!("correct peers cause {stats:?}"));
         }
         let ledger = &mut *self.lock();
+        let status = store.status();
+        if stats.rollbacks > 0 {
+            if !ledger.restores.victims.contains(&node.id) {
+                return Err("a good disk counts as an old copy".to_owned());
+            }
+            ledger.seen.insert("quarantine");
+        }
+        if status.set_aside > 0 {
+            ledger.seen.insert("set aside");
+        }
+
         let run = ledger.runs.entry(node.id).or_default();
+        run.has_met_all |= status.absent.is_empty();
         let now = node.core.time(node.now());
         if node.id == NodeId(3) {
             ledger.elapsed += now.saturating_duration_since(run.now);
         }
         run.now = now;
-        let bytes = store.status().bytes;
-        if bytes == run.bytes {
+        let bytes = status.bytes;
+        // A repair sets values aside, and may then copy them from another peer.
+        let is_repaired = stats.rollbacks > 0 && status.condition != Condition::Complete;
+        if bytes == run.bytes || is_repaired {
             return Ok(());
         }
         run.bytes = bytes;
         let values: BTreeSet<_> = store.iter(None).flat_map(|(_, found)| tags(&found)).collect();
         run.dropped.extend(run.values.difference(&values));
         run.values = values;
-        match run.values.intersection(&run.dropped).next() {
+        match run.values.intersection(&run.dropped).find(|tag| !ledger.restores.may_return(**tag)) {
             Some(tag) => Err(format!("{tag} has returned to {}", node.id)),
             None => Ok(()),
         }
@@ -263,7 +326,13 @@ pub(super) fn converged(world: &World<Stores>) -> Result<(), String> {
             if found != store(NodeId(1))?.peek(&name(index)) {
                 return Err(format!("k{index} differs between n1 and {id}"));
             }
-            key.check_read(u64::MAX, &key.confirmed, &tags(&found))?;
+            let values = tags(&found);
+            key.check_read(u64::MAX, &key.confirmed, &values, &ledger.restores)?;
+
+            let mut missing = key.untouched.difference(&values);
+            if let Some(tag) = missing.find(|tag| ledger.restores.must_survive(**tag)) {
+                return Err(format!("k{index} lacks {tag}, of which a copy has survived"));
+            }
         }
     }
     Ok(())

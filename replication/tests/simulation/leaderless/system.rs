@@ -6,14 +6,17 @@ use std::fmt;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use quorate_core::witness::Witness as _;
 use quorate_core::{
-    Bytes, BytesMut, Instant, Protocol as _, RequestId, SplitMix64, Storage as _, Wire as _,
+    Bytes, BytesMut, Instant, NodeId, Protocol as _, RequestId, SplitMix64, Storage as _, Wire as _,
 };
 use quorate_replication::Copies;
 use quorate_replication::leaderless::{self, Config, Found, Message, Record, Store};
-use quorate_sim::{Boot, Disk, Done, Invoked, Node, OpId, Refused, System};
-use quorate_wal::{Preallocate, RecordStore};
+use quorate_sim::{Boot, Disk, Done, Invoked, Node, OpId, Refused, Remedy, System};
+use quorate_wal::data_dir::{DataDir, OnRollback, Run, RunConfig};
+use quorate_wal::{Preallocate, RecordStore, Wal};
 
+use super::claims;
 use super::laws::{Begun, Ledger};
 use super::scaled::{Printed, Scaled};
 
@@ -25,6 +28,8 @@ pub(super) struct Stores {
 pub(super) enum Scenario {
     /// Short times, and tombstones that go at once.
     Seconds,
+    /// The same, and the nodes exchange claims about their disks, as hosted stores do.
+    Claims,
     /// For the stores, each second of the world lasts six hours. Tombstones stay for one.
     Days,
     Defaults,
@@ -67,14 +72,15 @@ impl Stores {
         let mut config = Config::new(boot.id(), boot.ids().iter().copied());
         match self.scenario {
             Scenario::Defaults => return config,
-            Scenario::Seconds => config.tombstone_age = Duration::ZERO,
+            Scenario::Seconds | Scenario::Claims => config.tombstone_age = Duration::ZERO,
             Scenario::Days => {}
         }
         let beat = Duration::from_millis((100 + boot.tuning_number() % 200) * self.speed());
         config.exchange_interval = beat;
         config.request_timeout = beat * 3;
         config.log_slack_bytes = 2 << 10;
-        if boot.tuning_number().is_multiple_of(2) && self.scenario == Scenario::Seconds {
+        config.max_replaced_writers = if boot.tuning_number() % 3 == 1 { 16 } else { 1 };
+        if boot.tuning_number().is_multiple_of(2) && self.scenario != Scenario::Days {
             // Replicas stay stale, so that only the quorums keep the laws.
             config.exchange_interval = beat * 20;
             config.max_hints = 0;
@@ -103,7 +109,14 @@ impl System for Stores {
         files.segment_bytes = 8 << 10;
         files.preallocate = Preallocate::None;
         files.seed = Some(boot.seed());
+        if boot.accepts_loss() {
+            note_rollback(boot.disk(), files.clone())?;
+        }
         let (storage, _) = RecordStore::open_inline(boot.disk(), files).map_err(Refused::new)?;
+        if self.scenario == Scenario::Claims {
+            claims::guard(boot, boot.disk(), vec![storage.wal().clone()], Remedy::AcceptLoss)?;
+        }
+
         let records: Vec<_> = storage.replay().collect::<Result<_, _>>().map_err(Refused::new)?;
         let store = Store::new(self.config(boot), records, boot.seed(), Instant::default());
         let store = store.map_err(Refused::new)?;
@@ -172,6 +185,28 @@ impl fmt::Display for Operation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{:?} k{} {} copies={}", self.verb, self.key, self.tag, self.copies)
     }
+}
+
+/// Tells the core of the finding in the history, as the host does before it voids the claims.
+fn note_rollback(disk: Disk, files: quorate_wal::Config) -> Result<(), Refused> {
+    // The operator makes room for the record.
+    disk.clear_capacity();
+    let (log, _) = Wal::open_on(disk.clone(), files).map_err(Refused::new)?;
+    let config = RunConfig {
+        on_rollback: OnRollback::Refuse,
+        last_resort: "",
+        accepts_loss: false,
+        run_id: 0,
+        wall_millis: 0,
+    };
+    let run = Run::open(DataDir::new(disk), vec![log.clone()], config).map_err(Refused::new)?;
+
+    // The host has the finding in memory. Here, a full disk may have kept it out of the file.
+    let witness = run.rollback().map_or(NodeId(0), |rollback| rollback.peer);
+    let mut record = BytesMut::new();
+    Record::went_back(witness).encode(&mut record);
+    log.append(record.freeze()).and_then(|ack| ack.wait()).map_err(Refused::new)?;
+    log.close().map_err(Refused::new)
 }
 
 pub(super) fn name(key: usize) -> Bytes {
