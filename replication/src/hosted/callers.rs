@@ -93,6 +93,7 @@ impl Callers {
                 }
                 Err(error) => error,
             };
+
             let is_temporary = match (error, core.replica.status().role) {
                 (_, Role::Removed | Role::Foreign) => false,
                 // During a transfer, the successor would still send the caller back.

@@ -208,6 +208,7 @@ impl Replica {
         self.wait_for(|view| view.roles.clone()).await?;
         // A replica that has just started has not heard a working primary yet.
         _ = self.wait_up_to(self.config.primary_timeout, |view| view.log.primary).await;
+
         let id = self.config.id;
         let begun = self.command(move |core, _, now| {
             let status = core.replica.status();
@@ -226,6 +227,7 @@ impl Replica {
             Err(RequestError::refused(reason))
         });
         begun.await??;
+
         self.wait_for(move |view| view.log.primary.filter(|primary| *primary == id)).await?;
         Ok(())
     }
@@ -249,6 +251,7 @@ impl Replica {
         if let Some(node) = replicas.difference(&peers).next() {
             return Err(RequestError::refused(format!("{node} is not among the peers")));
         }
+
         let mut roles = self.wait_for(|view| view.roles.clone()).await?;
         // The known roles may be old, so even an equal set is proposed.
         loop {
@@ -257,6 +260,7 @@ impl Replica {
                 let reason = format!("{primary} is the primary: call `transfer` there first");
                 return Err(RequestError::refused(reason));
             }
+
             let proposed = roles.with_replicas(replicas.clone());
             let needed = self.config.min_in_sync.min(replicas.len()).min(roles.in_sync.len());
             if proposed.in_sync.len() < needed {
@@ -264,6 +268,7 @@ impl Replica {
                               the old ones once those are in sync";
                 return Err(RequestError::refused(reason));
             }
+
             self.running.post(|core, callers, _| {
                 callers.proposal.send_replace(proposed.clone());
                 core.propose(proposed);

@@ -46,6 +46,7 @@ impl Stores {
             }
             opened => opened?,
         };
+
         let mut stores = Self::new(LogStore::open(path.join("log"), log_config)?, register);
         stores.register_thread = Some(stores.register.wal().spawn_io_thread()?);
         Ok(stores)

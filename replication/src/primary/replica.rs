@@ -117,6 +117,7 @@ impl Replica {
         for record in records {
             outline.apply(&record)?;
         }
+
         let last = outline.last().index;
         if applied > last {
             return Err(RestoreError::AppliedAhead { applied, last });
@@ -290,6 +291,8 @@ impl Replica {
             State::Removed if !is_listed => return,
             _ => {}
         }
+
+        // Only the run that has proposed a generation leads in it.
         self.state = match proposal {
             Some(proposal) if proposal.roles.has_primary_of(&local.roles) => {
                 let silent = (proposal.reason == Reason::Failover).then_some(former.primary);
@@ -299,6 +302,7 @@ impl Replica {
             _ if local.is_foreign() => State::Foreign,
             _ => State::Following(Following::new(local)),
         };
+
         let generation = local.roles.generation;
         self.local.outputs.event(Event::RoleChanged { role: self.role(), generation });
     }
@@ -309,6 +313,7 @@ impl Replica {
         if from == self.local.config.id {
             return Err(Unused::Invalid);
         }
+
         if let Body::Roles(roles) = body {
             if roles.version > own_version {
                 self.adopt(*roles);
@@ -321,11 +326,13 @@ impl Replica {
             // A peer with newer roles answers with them.
             self.local.send_roles(from);
         }
+
         // Replication continues while the in-sync set changes, but a failover needs equal roles.
         let needs_version = matches!(body, Body::Ask { .. } | Body::Yield { .. });
         if generation != self.local.roles.generation || (needs_version && version != own_version) {
             return Err(Unused::Late);
         }
+
         match (&mut self.state, body) {
             (State::Leading(_), Body::Ask { number }) => {
                 let last = Last { hears_primary: true, ..self.local.last_answer() };
@@ -351,6 +358,7 @@ impl Replica {
             State::Following(following) => following.advance(local),
             _ => local.deliver_committed(),
         }
+
         local.deliver_proposal();
         local.log.evict(replicated.min(local.delivered), local.config.max_cache_bytes);
     }
@@ -409,6 +417,7 @@ impl Protocol for Replica {
         // While this process was paused, the silence of its peers proved nothing.
         let pause = local.now.saturating_duration_since(self.next_tick);
         self.next_tick = local.now + local.config.heartbeat_interval;
+
         local.reader.allow_retry();
         match &mut self.state {
             State::Leading(leading) => leading.tick(local, pause),

@@ -30,6 +30,7 @@ impl<D: Disk> Files<D> {
         config.state_bytes_max = 16 << 20;
         config.batch_bytes_max = 64 << 20;
         config.backlog_bytes_max = 64 << 20;
+
         let (wal, recovered, is_in_doubt) = Wal::open_doubting(disk, config)?;
         let mut header = Header::load(wal.state(), recovered.range)?;
         if is_in_doubt && header.outline.is_complete() {
@@ -42,6 +43,7 @@ impl<D: Disk> Files<D> {
     pub(super) fn write(&self, records: &mut VecDeque<Record>) -> Result<(), StorageError> {
         drop_before_reset(records);
         self.compact_early(records)?;
+
         while let Some(record) = records.front() {
             match record {
                 Record::Entries(_) => {
@@ -78,6 +80,7 @@ impl<D: Disk> Files<D> {
         if range.start < header.outline.first() {
             return Ok(Answer::Gone);
         }
+
         let end = range.end.min(header.outline.last().index.next());
         let start = range.start.min(end);
         let mut records = self.wal.records(header.record_of(start)..header.record_of(end));
@@ -92,6 +95,7 @@ impl<D: Disk> Files<D> {
                 Some(Err(error)) => return Err(StorageError::failed(error)),
                 _ => return Err(StorageError::failed(format!("entry {index} is missing"))),
             };
+
             let weight = data.len() + OVERHEAD_BYTES;
             bytes += weight;
             if bytes <= max_bytes || entries.is_empty() {
@@ -183,11 +187,14 @@ impl<D: Disk> Files<D> {
                 break;
             }
         }
+
+        // Within a generation, the end of the `Wal` gives the last index.
         let last = header.outline.last();
         if last.generation != former.generation {
             batch = batch.set_state(header.to_bytes());
         }
         self.commit(batch, header)?;
+
         records.drain(..whole_records);
         if let Some(Record::Entries(rest)) = records.front_mut() {
             *rest = rest.within(last.index.next()..Index(u64::MAX));
@@ -200,6 +207,7 @@ impl<D: Disk> Files<D> {
         let _guard = self.truncation.write();
         let mut header = self.header.lock().clone();
         header.outline.apply(record).map_err(StorageError::failed)?;
+
         let batch = match record {
             Record::Cut { last } => Batch::new().truncate_suffix(header.record_of(last.next())),
             Record::Reset { boundary } => {

@@ -97,11 +97,13 @@ impl Following {
         if self.session.is_none() || is_overdue {
             self.open(local);
         }
+
         // The primary may have died before it could announce roles in which this is a candidate.
         if !is_candidate(local) && !local.is_recent(self.heard_at.max(self.roles_read_at)) {
             self.roles_read_at = local.now;
             local.reread_roles();
         }
+
         if let Some(survey) = &mut self.survey {
             survey.tick(local, pause);
         } else if self.is_primary_gone || !local.is_recent(self.heard_at) {
@@ -112,6 +114,8 @@ impl Following {
     pub(super) fn advance(&mut self, local: &mut Local) {
         self.pull(local);
         local.deliver_committed();
+
+        // A restarted primary need not wait for a timeout.
         if self.survey.is_none() && local.roles.primary == local.config.id {
             self.begin_survey(local);
         }
@@ -119,6 +123,7 @@ impl Following {
         if !is_candidate(local) {
             return self.end_survey(local);
         }
+
         if let Some(rescuer) = survey.finds_rescuer(local)
             && local.proposal.is_none()
         {
@@ -127,6 +132,7 @@ impl Following {
             roles.in_sync.insert(rescuer);
             local.propose(roles, Reason::InSyncSet);
         }
+
         let should_lead = if local.roles.generation != Generation(0) {
             survey.finds_no_rival(local)
         } else if survey.finds_new_log(local) {
@@ -152,9 +158,11 @@ impl Following {
         if let Body::Opened { number, session, last } = body {
             return self.handle_opened(number, session, last);
         }
+
         let session = self.session.as_mut().ok_or(Unused::Late)?;
         match body {
             Body::Push(push) => return session.handle_push(local, push),
+            // The primary cannot reach the authority.
             Body::Relay(roles) if roles.has_primary_of(&local.roles) => {
                 if roles.version > local.roles.version {
                     local.outputs.deliver(Delivery::Propose(*roles));
@@ -167,6 +175,7 @@ impl Following {
             {
                 return Err(Unused::Late);
             }
+            // The primary lacks the end of this log.
             Body::Back { received, to } if to < received => {
                 match local.log.outline.floor(to) {
                     Some(kept) => local.cut(kept.index),
@@ -174,11 +183,13 @@ impl Following {
                     None => local.reset(Position::default()),
                 }
             }
+            // The primary has compacted the entries that this log needs next.
             Body::First { received, boundary }
                 if boundary > received && boundary.generation <= local.roles.generation =>
             {
                 local.reset(boundary);
             }
+            // The primary hands its role over, to a backup with its whole log.
             Body::Yield { last } => {
                 let is_in_sync = local.roles.in_sync.contains(&local.config.id);
                 if last != local.last() || !is_in_sync || !local.log.outline.is_complete() {
@@ -188,6 +199,7 @@ impl Following {
             }
             _ => return Err(Unused::Invalid),
         }
+
         session.partial = Vec::new();
         Ok(())
     }
@@ -219,6 +231,7 @@ impl Following {
         if !local.outputs.is_durable(session.awaited_write) && !is_urgent {
             return;
         }
+
         let report = Report {
             last_push: session.last_push,
             received: local.last(),
@@ -258,12 +271,14 @@ impl OpenSession {
         if !local.log.outline.holds(push.previous) {
             return Ok(());
         }
+
         let entries = match push.payload {
             _ if push.previous != local.last() || !has_room(local) => None,
             Payload::Empty => None,
             Payload::Entries(entries) => Some(entries),
             Payload::Part(part) => self.add_part(push.previous.index.next(), &part),
         };
+
         // The log is known to equal that of the primary up to here.
         let mut matched = push.previous.index;
         if let Some(entries) = entries {
@@ -280,6 +295,7 @@ impl OpenSession {
             // A primary that appends has given up its transfer.
             local.withdraw(Reason::Transfer);
         }
+
         local.commit_index = local.commit_index.max(push.commit_index.min(matched));
         if matched >= self.complete_at {
             local.write_complete();

@@ -35,6 +35,7 @@ impl Leading {
     pub(super) fn new(local: &mut Local, silent: Option<NodeId>) -> Self {
         local.write_identity();
         local.write_complete();
+
         let mut leading = Self::default();
         if let Some(node) = silent.filter(|node| *node != local.config.id) {
             let max_lag = local.config.max_lag;
@@ -131,11 +132,13 @@ impl Leading {
             self.staged_bytes = 0;
             local.write(Record::Entries(self.staged.drain(..).collect()));
         }
+
         self.commit(local);
         self.propose_in_sync_set(local);
         for session in self.backups.iter_mut().filter_map(|backup| backup.session.as_mut()) {
             session.advance(local);
         }
+
         local.deliver_committed();
         self.settle_appends(local);
         self.advance_transfer(local);
@@ -159,6 +162,7 @@ impl Leading {
         let replicas = local.roles.replicas.len();
         let in_sync = local.roles.in_sync.len();
         let unsynced_bytes = local.log.unsynced_bytes + self.staged_bytes;
+
         if bytes > config.max_entry_bytes {
             Err(AppendError::TooLarge { bytes, max: config.max_entry_bytes })
         } else if !(1..=replicas).contains(&needed) {
@@ -196,6 +200,7 @@ impl Leading {
         if local.proposal.is_some() || !self.backups.iter().any(is_misplaced) {
             return;
         }
+
         let members = self.backups.iter().filter(|backup| backup.should_be_in_sync(local));
         let mut roles = local.roles.next_version();
         roles.in_sync = members.map(|backup| backup.node).chain([local.config.id]).collect();
@@ -215,10 +220,13 @@ impl Leading {
         let has_bad_disk = local.is_disk_full || stalled_at.is_some_and(|at| at <= local.now);
         let last = local.last();
         let mut successors = self.backups.iter().filter(|it| it.can_take_over(local));
+
         if has_bad_disk && self.transfer.is_none() {
             let best = successors.clone().min_by_key(|it| last.index.0 - it.durable().0);
             self.transfer = best.map(|it| Transfer::new(local, it.node));
         }
+
+        // A planned transfer lets the waiting appends end first.
         if let Some(transfer) = &mut self.transfer
             && transfer.is_yield_due
             && (has_bad_disk || self.appends.count == 0)

@@ -145,6 +145,7 @@ impl Local {
             self.delivered = boundary;
             self.outputs.deliver(Delivery::Reset { first: boundary.next() });
         }
+
         while self.delivered < last {
             let range = self.delivered.next()..last.next();
             let max_bytes = self.config.max_push_bytes;
@@ -160,11 +161,13 @@ impl Local {
 
     /// Proposes the next generation, with this replica as its primary.
     pub(super) fn claim(&mut self, reason: Reason) {
+        // Only a take-over replaces an open proposal.
         if let Some(open) = &self.proposal
             && (reason != Reason::TakeOver || open.reason == Reason::TakeOver)
         {
             return;
         }
+
         let mut roles = self.roles.next_version();
         // A foreign log may have greater generations than the roles.
         roles.generation = Generation(roles.generation.max(self.last().generation).0 + 1);
@@ -203,6 +206,7 @@ impl Local {
         if self.proposal.as_ref().is_some_and(|it| it.made_at + timeout <= self.now) {
             self.withdraw(Reason::TakeOver);
         }
+
         if let Some(proposal) = &mut self.proposal
             && proposal.due_at <= self.now
         {
