@@ -8,4 +8,5 @@ pub(crate) mod presence;
 pub(crate) mod repair;
 pub(crate) mod restore;
 pub(crate) mod retention;
+pub(crate) mod scrub;
 pub(crate) mod verify;

@@ -3,7 +3,7 @@
 use quorate_core::Disk;
 
 use super::{DataDir, OWNER, not_found_as_none};
-use crate::error::{Damage, ReadError, WriteError};
+use crate::error::{Damage, WriteError};
 use crate::log::Wal;
 
 /// The progress of the checks. They take one step a second.
@@ -24,12 +24,8 @@ pub(super) struct Findings {
 struct LogProgress {
     /// The number of failed writes at the last step.
     drops: u64,
-    /// The sequence of the segment that is verified next.
-    next_sequence: u64,
-    /// The steps until then.
+    /// The steps until the next segment is verified.
     pause: u64,
-    /// The first corruption that was found.
-    damage: Option<Damage>,
 }
 
 impl Inspection {
@@ -89,22 +85,12 @@ impl LogProgress {
         if self.pause > 0 {
             self.pause -= 1;
         } else {
-            let step = log.verify_segment(self.next_sequence);
-            self.pause = step.bytes / SCRUB_BYTES_PER_STEP;
-            self.next_sequence = step.next_sequence.unwrap_or(0);
-            if step.next_sequence.is_none() {
+            self.pause = log.scrub() / SCRUB_BYTES_PER_STEP;
+            if log.shared().state.lock().scrub.next_sequence == 0 {
                 self.pause = self.pause.max(STEPS_BETWEEN_PASSES);
             }
-            // Other errors, such as a lack of file handles, say nothing about the bytes.
-            if let Err(ReadError::Corrupt(damage)) = step.outcome {
-                self.damage.get_or_insert(damage);
-            }
         }
-
-        // A snapshot may have replaced the segment.
-        let segments = &log.shared().state.lock().segments;
-        self.damage = self.damage.filter(|damage| segments.has(damage.name()));
-        self.damage
+        log.damages().first().copied()
     }
 }
 

@@ -23,6 +23,7 @@ use crate::log::tip::Tip;
 use crate::log::watchers::Watchers;
 use crate::maintenance::hold::Limits;
 use crate::maintenance::presence::missing_error;
+use crate::maintenance::scrub::Scrub;
 use crate::reading::tail::Visible;
 use crate::sync::Ordering;
 
@@ -55,6 +56,7 @@ pub(crate) struct State<D: Disk> {
     pub(crate) poison: Option<WriteError>,
     /// A segment that was deleted while the log is open.
     pub(crate) missing: Option<Name>,
+    pub(crate) scrub: Scrub,
     pub(crate) is_closed: bool,
     /// Whether only the [`EntryLog`](crate::EntryLog) of this log may change it.
     pub(crate) is_owned: bool,
@@ -146,6 +148,7 @@ impl<D: Disk> State<D> {
             backlog_bytes: 0,
             poison: None,
             missing: None,
+            scrub: Scrub::default(),
             is_closed: false,
             is_owned: false,
             dropped: Vec::new(),
