@@ -2,6 +2,8 @@
 //!
 #![doc = include_str!("primary/manual.md")]
 
+mod claim;
+mod commit;
 mod config;
 mod delivery;
 mod entries;
@@ -17,12 +19,13 @@ mod replica;
 mod roles;
 mod status;
 
+pub use commit::Fork;
 pub use config::Config;
 pub use delivery::{Delivery, Event};
 pub use entries::{Entries, Entry};
 pub use error::{AppendError, RestoreError, TransferError, Unfinished};
 #[cfg(feature = "wal")]
-pub use log_store::{LogStore, OpenError};
+pub use log_store::{LogStore, OpenError, Problem};
 pub use message::Message;
 pub use position::{Index, Position};
 pub use record::{Answer, Query, Record};

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
-use quorate_core::{Output, Storage as _};
+use quorate_core::{Disk as _, Output, Storage as _};
 use quorate_replication::primary::{
     Answer, AppendError, Config, Delivery, Index, LogStore, Message, Replica, Role, Roles, Status,
     Unfinished,
@@ -100,6 +100,7 @@ impl Cluster {
         let records = store.replay().map(Result::unwrap);
         let mut replica =
             Replica::new(self.config, records, Index(0), self.starts, self.now).unwrap();
+        store.protect(&mut replica);
         replica.assign(self.now, self.roles.clone());
         self.nodes.insert(id, Node { replica, store, has_unsynced: false, deliveries: Vec::new() });
         self.settle();
@@ -188,6 +189,19 @@ impl Cluster {
         self.nodes[&id].replica.status()
     }
 
+    pub(crate) fn store(&self, id: u64) -> &LogStore<Disk> {
+        &self.nodes[&id].store
+    }
+
+    /// Returns a copy of the present files of a node.
+    pub(crate) fn snapshot(&self, id: u64) -> Disk {
+        let copy = Disk::new();
+        for name in self.disks[&id].list().unwrap() {
+            copy.install(&name, &self.disks[&id].content(&name).unwrap());
+        }
+        copy
+    }
+
     pub(crate) fn running(&self) -> impl Iterator<Item = u64> {
         self.nodes.keys().copied()
     }
@@ -263,5 +277,6 @@ impl Cluster {
                 Output::Event(_) => {}
             }
         }
+        node.store.protect(&mut node.replica);
     }
 }

@@ -57,6 +57,34 @@ fn the_flags_of_messages_keep_their_meaning() {
 }
 
 #[test]
+fn the_messages_of_a_mending_keep_their_meaning() {
+    let cases = [
+        ("01 0302 0c 0209 04", "Need 9@2 offset=4"),
+        ("01 0302 0d 0209 07 04 02 6162", "Copy 9@2 bytes 4..6 of 7"),
+    ];
+    for (hex, text) in cases {
+        assert_eq!(reread::<Message>(hex).to_string(), text);
+    }
+}
+
+#[test]
+fn the_file_with_the_commit_has_the_documented_bytes() {
+    let mut cluster = Cluster::new(1);
+    for _ in 0..3 {
+        cluster.append(1, "a", Copies::One);
+    }
+    cluster.start(1);
+
+    let slot = from_hex(
+        "434f4d4d49540001 0200000000000000 0100000000000000 0300000000000000 0200000000000000 \
+         80b0da1d6f81edd3",
+    );
+    let file = cluster.disks[&1].content("COMMIT").unwrap();
+    assert_eq!(file[..48], slot[..]);
+    assert_eq!(file[4096..4105], b"COMMIT\0\x01\x01"[..]);
+}
+
+#[test]
 fn the_packets_of_a_hosted_replica_keep_their_meaning() {
     let of_register = format!("01 01010000 {} 0102000000000000", "00".repeat(33));
     let cases = [

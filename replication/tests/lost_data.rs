@@ -1,9 +1,7 @@
 //! Empty, corrupt, old and foreign disks, and take-overs.
 
-use quorate_core::Disk as _;
 use quorate_replication::primary::{Delivery, Index, Role, Roles};
 use quorate_replication::{Copies, NodeId};
-use quorate_sim::Disk;
 
 use crate::cluster::{Authority, Cluster};
 use crate::log_store::corrupt;
@@ -99,10 +97,7 @@ fn the_emptied_last_replica_in_sync_begins_no_new_log() {
 #[test]
 fn a_primary_with_an_older_copy_of_its_disk_cuts_no_log() {
     let mut cluster = with_entry(2);
-    let copy = Disk::new();
-    for name in cluster.disks[&1].list().unwrap() {
-        copy.install(&name, &cluster.disks[&1].content(&name).unwrap());
-    }
+    let copy = cluster.snapshot(1);
     cluster.append(1, "second", Copies::All);
     cluster.disks.insert(1, copy);
     cluster.start(1);
@@ -228,7 +223,7 @@ fn a_compaction_hides_no_divergence_after_a_take_over() {
     assert!(cluster.deliveries(1).ends_with(&expected));
 }
 
-fn with_entry(count: u64) -> Cluster {
+pub(crate) fn with_entry(count: u64) -> Cluster {
     let mut cluster = Cluster::new(count);
     cluster.append(1, "first", Copies::All);
     cluster

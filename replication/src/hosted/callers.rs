@@ -10,10 +10,11 @@ use super::combined::Combined;
 use super::status::View;
 use super::{AppendError, Appended};
 use crate::Copies;
-use crate::primary::{self, Delivery, Index, Role, Roles, Status};
+use crate::primary::{self, Delivery, Index, LogStore, Role, Roles, Status};
 
 pub(super) struct Callers {
     config: primary::Config,
+    store: LogStore,
     pub(super) environment: Environment,
     pub(super) view: watch::Sender<View>,
     /// The newest proposal, for an authority of the user.
@@ -36,11 +37,13 @@ impl Callers {
     pub(super) fn new(
         config: primary::Config,
         environment: Environment,
+        store: LogStore,
         log: Status,
         first_roles: Roles,
     ) -> Self {
         Self {
             config,
+            store,
             environment,
             view: watch::Sender::new(View { log, roles: None }),
             proposal: watch::Sender::new(first_roles),
@@ -57,12 +60,13 @@ impl Callers {
 
     /// Ends overdue appends, and updates the warnings.
     pub(super) fn tick(&mut self, core: &mut Combined, now: Instant) {
+        self.store.protect(&mut core.replica);
         self.submit_queued(core, now);
         self.environment.set_leader(self.view.borrow().primary());
 
         let warning = match core.unreadable {
             Some(error) => Some(format!("the roles cannot be read, upgrade this node: {error}")),
-            None => self.view.borrow().problem(self.config.min_in_sync).map(str::to_owned),
+            None => self.view.borrow().problem(self.config.min_in_sync).map(String::from),
         };
         self.environment.set_warning(TOPIC, warning);
 
@@ -95,7 +99,7 @@ impl Callers {
             };
 
             let is_temporary = match (error, core.replica.status().role) {
-                (_, Role::Removed | Role::Foreign) => false,
+                (_, Role::Removed | Role::Foreign | Role::Forked) => false,
                 // During a transfer, the successor would still send the caller back.
                 (primary::AppendError::NotPrimary { primary }, role) => {
                     primary.is_none() || role == Role::Primary
@@ -129,6 +133,7 @@ impl Application<Combined> for Callers {
     }
 
     fn event_to(&mut self, core: &mut Combined, now: Instant, log: Status) {
+        self.store.protect(&mut core.replica);
         self.view.send_modify(|view| {
             view.log = log;
             if view.roles.as_ref() != core.replica.roles() {

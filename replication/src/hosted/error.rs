@@ -4,7 +4,7 @@ use quorate_core::{Certainty, NodeId, StorageError};
 use quorate_host::RequestError;
 use thiserror::Error;
 
-use crate::primary::{self, Index, Unfinished};
+use crate::primary::{self, Fork, Index, Unfinished};
 
 /// Why an append has failed. [`Certainty::is_definite`] tells whether the log is unchanged.
 #[derive(Clone, Debug, Eq, Error, PartialEq)]
@@ -35,13 +35,14 @@ pub enum ReadError {
     #[error("this node is no replica of the log: read at another one")]
     NotAReplica,
     /// The entry is corrupt, or the disk has failed.
-    #[error(
-        "the entry is unreadable: read at another replica, and empty the directory of this one"
-    )]
+    #[error("the entry is unreadable: read at another replica, and see the status of this one")]
     Storage(#[source] StorageError),
     /// The replica has stopped. Its method `stopped` returns the reason.
     #[error("the replica has stopped: start it again")]
     Stopped,
+    /// The replica is [forked](primary::Role::Forked), and its history ends before the entry.
+    #[error("{0}: read at another replica, and see the status of this one")]
+    Forked(Fork),
 }
 
 impl AppendError {

@@ -5,7 +5,7 @@ use std::fmt::{self, Display};
 use std::time::Duration;
 
 use futures::FutureExt as _;
-use quorate_core::{Bytes, Instant, NodeId, Storage as _};
+use quorate_core::{Bytes, Instant, NodeId};
 use quorate_host::{Config, RequestError, Running, StartError, StopError};
 use tokio::sync::{oneshot, watch};
 
@@ -16,7 +16,7 @@ use super::start::{Authority, start};
 use super::status::View;
 use super::{AppendError, ReadError, ReplicaConfig, ReplicaStatus};
 use crate::Copies;
-use crate::primary::{self, Answer, Entries, Index, LogStore, Query, Role, Roles};
+use crate::primary::{self, Answer, Entries, Index, LogStore, Role, Roles};
 
 /// One replica of a log, with threads of its own. Cheap to clone. The [front page](crate) has an
 /// example.
@@ -133,8 +133,7 @@ impl Replica {
             } else if first < status.first {
                 return Err(ReadError::Compacted { first: status.first });
             } else if first < end {
-                let query = Query::Entries { range: first..end, max_bytes: READ_BYTES };
-                let answer = self.log.fetch(query).await;
+                let answer = self.log.read_async(first..end, READ_BYTES).await;
                 let is_running = view.has_changed().is_ok();
                 match answer {
                     // A take-over may have replaced the entries by uncommitted ones meanwhile.
@@ -147,6 +146,8 @@ impl Replica {
                     Err(error) if is_running => return Err(ReadError::Storage(error)),
                     _ => {}
                 }
+            } else if let Some(fork) = status.fork {
+                return Err(ReadError::Forked(fork));
             }
             view.changed().await.map_err(|_| ReadError::Stopped)?;
         }
@@ -202,12 +203,13 @@ impl Replica {
     ///
     /// # Errors
     ///
-    /// [`RequestError::Refused`] if this replica hears a primary, is removed, or would replace
+    /// [`RequestError::Refused`] if this replica follows a primary, is removed, or would replace
     /// another log. `Unknown` if it does not lead within `append_timeout`.
     pub async fn take_over(&self) -> Result<(), RequestError> {
         self.wait_for(|view| view.roles.clone()).await?;
         // A replica that has just started has not heard a working primary yet.
-        _ = self.wait_up_to(self.config.primary_timeout, |view| view.log.primary).await;
+        let heard = |view: &View| view.log.primary.or(view.log.fork.map(|fork| fork.primary));
+        _ = self.wait_up_to(self.config.primary_timeout, heard).await;
 
         let id = self.config.id;
         let begun = self.command(move |core, _, now| {
@@ -217,7 +219,7 @@ impl Replica {
                 (Role::Removed, _) => "this node is no replica of the log".to_owned(),
                 (Role::Backup, Some(primary)) => format!("{primary} leads: call `transfer` there"),
                 (Role::Foreign, _) if status.generation.0 > 0 && !is_named => {
-                    "the roles belong to another log: correct or empty the directory".to_owned()
+                    "the roles belong to another log: correct or move the directory".to_owned()
                 }
                 _ => {
                     core.replica.take_over(now);

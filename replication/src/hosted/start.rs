@@ -1,15 +1,22 @@
 //! Opens the stores of a hosted replica, and builds its core.
 
+use std::fs;
+use std::path::Path;
 use std::sync::mpsc;
+use std::time::Duration;
 
 use quorate_consensus::{Majority, paxos};
-use quorate_host::{Boot, BoxError, Config, OnRollback, Running, StartError};
+use quorate_host::{Boot, BoxError, Config, Environment, OnRollback, Running, StartError};
+use quorate_wal::data_dir::DataDir;
+use tokio::sync::watch;
+use tokio::task::spawn_blocking;
 
 use super::Replica;
 use super::callers::Callers;
 use super::combined::{Combined, Write};
+use super::status::View;
 use super::stores::Stores;
-use crate::primary::{self, Index, LogStore, Roles};
+use crate::primary::{self, Index, LogStore, Problem, Roles};
 
 /// The settings that [`Replica::start_with`] lets its caller change.
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -17,7 +24,8 @@ use crate::primary::{self, Index, LogStore, Roles};
 pub struct ReplicaConfig {
     /// The times and limits of the protocol.
     pub replica: primary::Config,
-    /// The settings of the files, such as `segment_bytes`. Default: [`LogStore::config`].
+    /// The settings of the files, such as `segment_bytes`. Default: [`LogStore::config`], with
+    /// shorter segments on a disk below 256 MiB.
     pub log: quorate_wal::Config,
 }
 
@@ -28,13 +36,22 @@ pub(super) enum Authority {
     External,
 }
 
+/// The parts that the thread of the node passes to the handle.
+struct Parts {
+    log: LogStore,
+    view: watch::Receiver<View>,
+    environment: Environment,
+}
+
 pub(super) async fn start(
     mut config: Config,
     tune: impl FnOnce(&mut ReplicaConfig),
     authority: Authority,
 ) -> Result<Replica, StartError> {
-    let mut tuned =
-        ReplicaConfig { replica: primary::Config::new(config.node), log: LogStore::config() };
+    let mut tuned = ReplicaConfig {
+        replica: primary::Config::new(config.node),
+        log: fitted_log_config(&config.data),
+    };
     tune(&mut tuned);
     let settings = primary::Config { id: config.node, ..tuned.replica };
     settings
@@ -48,20 +65,23 @@ pub(super) async fn start(
     config.on_rollback = OnRollback::Rebuild;
     let accepts_loss = config.accept_lost_records;
     let (log_sender, log) = mpsc::channel();
-    let (view_sender, view) = mpsc::channel();
+    let (parts_sender, parts) = mpsc::channel();
     let running = Running::start_on_logs(
         config,
         &protocol,
         move |path| {
             let stores = Stores::open(path, tuned.log.clone(), accepts_loss)?;
-            // The caller may have dropped its future.
             _ = log_sender.send(stores.log.clone());
             let logs = stores.logs();
             Ok((stores, logs))
         },
         move |boot| {
-            let (core, callers) = build(boot, settings, authority)?;
-            _ = view_sender.send(callers.view.subscribe());
+            // A rebuild opens the stores twice.
+            let log: LogStore = log.try_iter().last().expect("the stores are opened first");
+            let (core, callers) = build(boot, settings, authority, log.clone())?;
+            let view = callers.view.subscribe();
+            // The caller may have dropped its future.
+            _ = parts_sender.send(Parts { log, view, environment: callers.environment.clone() });
             Ok((core, callers))
         },
     )
@@ -74,16 +94,47 @@ pub(super) async fn start(
         }
     });
 
-    // A rebuild opens the stores twice.
-    let log = log.try_iter().last().expect("a started node has opened its stores");
-    let view = view.try_recv().expect("a started node has built its core");
+    let Parts { log, view, environment } = parts.try_recv().expect("a started node has a core");
+    running.spawn(|_| inspect(log.clone(), environment));
     Ok(Replica { running, log, view, config: settings })
+}
+
+/// Turns the problems of the log into a warning. The host scrubs the log.
+async fn inspect(log: LogStore, environment: Environment) {
+    loop {
+        let log = log.clone();
+        let Ok(mut problems) = spawn_blocking(move || log.inspect()).await else { return };
+
+        // The host reports these itself.
+        problems.retain(|it| !matches!(it, Problem::Deleted { .. } | Problem::Damaged(_)));
+        let texts: Vec<_> = problems.iter().take(PROBLEMS_MAX).map(Problem::to_string).collect();
+        environment.set_warning("log", (!texts.is_empty()).then(|| texts.join("; ")));
+        tokio::time::sleep(INSPECT_INTERVAL).await;
+    }
+}
+
+/// Returns the default settings of the log, with segments that fit a small disk.
+fn fitted_log_config(data: &Path) -> quorate_wal::Config {
+    let mut config = LogStore::config();
+
+    // The directory may not exist yet, and a start that fails must not create it.
+    let path = std::path::absolute(data.join("log")).unwrap_or_default();
+    let nearest = path.ancestors().find_map(|place| DataDir::find(place).ok().flatten());
+    let Some(free_bytes) = nearest.and_then(|it| it.free_bytes()) else { return config };
+
+    let files = fs::read_dir(&path).into_iter().flatten().flatten();
+    let used_bytes: u64 = files.filter_map(|file| file.metadata().ok()).map(|it| it.len()).sum();
+    let fitting_bytes = free_bytes.saturating_add(used_bytes) / SEGMENTS_PER_DISK;
+    let fitting_bytes = u32::try_from(fitting_bytes).unwrap_or(u32::MAX);
+    config.segment_bytes = fitting_bytes.clamp(SEGMENT_BYTES_MIN, config.segment_bytes);
+    config
 }
 
 fn build(
     boot: Boot<Write>,
     settings: primary::Config,
     authority: Authority,
+    log: LogStore,
 ) -> Result<(Combined, Callers), BoxError> {
     boot.reject_former_directories()?;
     let Boot { config, records, seed, now, environment, .. } = boot;
@@ -95,7 +146,8 @@ fn build(
             last = position.index;
         }
     }
-    let replica = primary::Replica::new(settings, of_replica, last, seed, now)?;
+    let mut replica = primary::Replica::new(settings, of_replica, last, seed, now)?;
+    log.protect(&mut replica);
 
     let nodes = || config.peers.keys().copied();
     let mut register = None;
@@ -105,6 +157,15 @@ fn build(
         register = Some(paxos::Register::new(settings, voters, of_register, seed, now)?);
     }
     let first_roles = Roles::new(nodes().min().unwrap_or(config.node), nodes());
-    let callers = Callers::new(settings, environment, replica.status(), first_roles.clone());
+    let callers = Callers::new(settings, environment, log, replica.status(), first_roles.clone());
     Ok((Combined::new(replica, register, first_roles, now), callers))
 }
+
+const INSPECT_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The status is one line.
+const PROBLEMS_MAX: usize = 4;
+
+/// Space is freed in whole segments, and never in the last one.
+const SEGMENTS_PER_DISK: u64 = 16;
+const SEGMENT_BYTES_MIN: u32 = 256 << 10;

@@ -1,5 +1,6 @@
 //! The state of a hosted replica, for its operator.
 
+use std::borrow::Cow;
 use std::fmt;
 
 use quorate_core::NodeId;
@@ -35,7 +36,18 @@ impl View {
     }
 
     /// Returns why the log does not work at this replica.
-    pub(super) fn problem(&self, min_in_sync: usize) -> Option<&'static str> {
+    pub(super) fn problem(&self, min_in_sync: usize) -> Option<Cow<'static, str>> {
+        let Some(fork) = self.log.fork else {
+            return self.problem_of_roles(min_in_sync).map(Cow::from);
+        };
+        Some(Cow::from(format!(
+            "{fork}. This replica takes no part, and keeps its files. To continue with its \
+             history, call `take_over` here; the others save the entries that they cut. To continue \
+             with the other one, move this directory to a safe place, and start on a new one"
+        )))
+    }
+
+    fn problem_of_roles(&self, min_in_sync: usize) -> Option<&'static str> {
         let Some(roles) = &self.roles else {
             return Some(
                 "the authority has not answered yet: a register needs a majority of the nodes, \
@@ -44,8 +56,8 @@ impl View {
         };
         match self.log.role {
             Role::Foreign => Some(
-                "the directory `log` does not belong to these roles: correct or empty it, or call \
-                 `take_over` if the authority has lost its data",
+                "the directory `log` does not belong to these roles: correct it or move it away, \
+                 or call `take_over` if the authority has lost its data",
             ),
             Role::Removed => None,
             _ if roles.generation.0 == 0 => {
@@ -55,7 +67,7 @@ impl View {
                 "no primary is known: a failover needs the authority and a complete replica in \
                  sync; if either is lost for good, see \"Operating a log\" in the README",
             ),
-            _ if roles.in_sync.len() < min_in_sync => {
+            _ if roles.in_sync.len() < min_in_sync || self.log.held_backups > 0 => {
                 Some("fewer than `min_in_sync` replicas are in sync, so `Copies::All` is refused")
             }
             _ => None,

@@ -19,6 +19,14 @@ pub struct Config {
     /// the loss of one disk can lose such an append. Default: 2.
     #[doc(alias = "min.insync.replicas")]
     pub min_in_sync: usize,
+    /// Whether commits wait while fewer than `min_in_sync` replicas keep up. The last backups then
+    /// stay in the in-sync set although they lag, and lead without an operator if the primary loses
+    /// its disk. In return, readers see no new entries meanwhile. Default: `false`.
+    ///
+    /// A new primary still commits the entries that it has inherited, because readers may have
+    /// seen them. If it must drop a silent backup for that, this backup cannot lead.
+    #[doc(alias = "eligible leader replicas")]
+    pub holds_commits: bool,
     /// The time between heartbeats, and before a lost message is repeated. Default: 1 s.
     pub heartbeat_interval: Duration,
     /// The silence of the primary after which a failover begins. At least three heartbeat
@@ -57,6 +65,7 @@ impl Config {
         Self {
             id,
             min_in_sync: 2,
+            holds_commits: false,
             heartbeat_interval: Duration::from_secs(1),
             primary_timeout: Duration::from_secs(5),
             max_lag: Duration::from_secs(10),

@@ -1,13 +1,18 @@
 //! The storage of a replica in files.
 
+mod commit_file;
+mod commits;
 mod files;
+mod flaws;
 mod header;
+mod problem;
 mod worker;
 
 use std::collections::VecDeque;
 use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::{fmt, io};
 
 use parking_lot::Mutex;
@@ -16,10 +21,11 @@ use quorate_wal::{Config, Directory, Preallocate};
 use thiserror::Error;
 
 use self::files::Files;
+pub use self::problem::Problem;
 use self::worker::Worker;
-use super::{Answer, Index, Query, Record};
+use super::{Answer, Index, Query, Record, Replica};
 
-/// The [`Storage`] of a [`Replica`](super::Replica), in a write-ahead log. Clones are handles of
+/// The [`Storage`] of a [`Replica`], in a write-ahead log. Clones are handles of
 /// the same store, so that readers can keep one beside the driver.
 ///
 /// One thread writes, syncs and fetches. Opening reads the last segment, and the ends of the
@@ -35,6 +41,17 @@ use super::{Answer, Index, Query, Record};
 /// A u64 is little-endian, and the difference wraps. The ends of the `Wal` override the boundary
 /// and the last index, so appends and compactions need not rewrite the state.
 ///
+/// A [protected](Self::protect) store has two further kinds of files. `COMMIT` has a slot at the
+/// offsets 0 and 4096, of which the valid one with the greater sequence counts:
+///
+/// ```text
+/// "COMMIT" | u8 0 | u8 format, 1 | u64 sequence | u64 generation | u64 index of the commit |
+/// u64 last generation whose primary had that entry | u64 XXH3 of the bytes before
+/// ```
+///
+/// `cut-FIRST-to-LAST.entries` has the entries that a take-over has cut. Each one is a line
+/// `INDEX@GENERATION LENGTH`, its data and a line feed, or only a line `INDEX corrupt`.
+///
 /// # Examples
 ///
 /// ```
@@ -45,7 +62,9 @@ use super::{Answer, Index, Query, Record};
 /// let directory = tempfile::tempdir()?;
 /// let store = LogStore::open(directory.path(), LogStore::config())?;
 /// let records: Vec<_> = store.replay().collect::<Result<_, _>>()?;
-/// let replica = Replica::new(Config::new(NodeId(1)), records, Index(0), 42, Instant::default())?;
+/// let config = Config::new(NodeId(1));
+/// let mut replica = Replica::new(config, records, Index(0), 42, Instant::default())?;
+/// store.protect(&mut replica);
 /// // Pass both to `quorate_transport::drive`.
 /// assert_eq!(replica.status().first, store.range().start);
 /// # Ok::<(), Box<dyn std::error::Error>>(())
@@ -77,6 +96,9 @@ struct Shared<D: Disk> {
     appended: Mutex<Appended>,
     /// The records that a sync has taken, but not written. Locked during the sync.
     unwritten: Mutex<VecDeque<Record>>,
+    is_protected: AtomicBool,
+    /// Whether the thread was asked to write the commit. Further commits need not wake it.
+    is_flush_due: AtomicBool,
 }
 
 #[derive(Default)]
@@ -121,7 +143,9 @@ impl<D: Disk + 'static> LogStore<D> {
     pub fn open_on(disk: D, config: Config) -> Result<Self, OpenError> {
         let store = Self::open_inline(disk, config)?;
         let shared = Arc::clone(&store.shared);
-        let worker = Worker::start(move || shared.files.close()).map_err(OpenError::Thread)?;
+        let flushed = Arc::clone(&store.shared);
+        let worker = Worker::start(move || flushed.flush_commit(), move || shared.files.close())
+            .map_err(OpenError::Thread)?;
         Ok(Self { worker: Some(Arc::new(worker)), ..store })
     }
 
@@ -133,8 +157,70 @@ impl<D: Disk + 'static> LogStore<D> {
     /// See [`OpenError`].
     pub fn open_inline(disk: D, config: Config) -> Result<Self, OpenError> {
         let files = Files::open(disk, config)?;
-        let shared = Shared { files, appended: Mutex::default(), unwritten: Mutex::default() };
+        let shared = Shared {
+            files,
+            appended: Mutex::default(),
+            unwritten: Mutex::default(),
+            is_protected: AtomicBool::new(false),
+            is_flush_due: AtomicBool::new(false),
+        };
         Ok(Self { shared: Arc::new(shared), worker: None })
+    }
+
+    /// Protects the committed entries of `replica` against accidents of disks. Call it before the
+    /// first [`assign`](Replica::assign), after each delivery, and about once a second. It does not
+    /// block. Also call [`inspect`](Self::inspect).
+    ///
+    /// - The store remembers the commit index. After a restart, the replica still refuses to cut
+    ///   committed entries, and a missing end of the log is noticed. A killed process may forget
+    ///   the commits of 20 ms, and a power failure those since the last inspection.
+    /// - Committed entries that a take-over cuts are saved in a file.
+    /// - A corrupt entry no longer ends the driver. The replica asks its peers for a copy.
+    pub fn protect(&self, replica: &mut Replica) {
+        let files = &self.shared.files;
+        self.shared.is_protected.store(true, Ordering::Relaxed);
+        if replica.roles().is_none() {
+            return replica.restore_commit(*files.commit_file.noted.lock());
+        }
+        files.flaws.lock().exchange(replica);
+
+        let Some(commit) = replica.durable_commit() else { return };
+        if !files.note_commit(commit) {
+            return;
+        }
+        let Some(worker) = &self.worker else {
+            self.shared.flush_commit();
+            return;
+        };
+        let was_due = self.shared.is_flush_due.swap(true, Ordering::SeqCst);
+        if !was_due {
+            worker.request_flush();
+        }
+    }
+
+    /// Checks that the files exist, mends the entries whose copies have arrived, and syncs the
+    /// commit index. Returns all present problems. Call it about once a second. It blocks.
+    #[must_use]
+    pub fn inspect(&self) -> Vec<Problem> {
+        let files = &self.shared.files;
+        if let Some(file) = files.wal.find_deleted() {
+            return vec![Problem::Deleted { file }];
+        }
+        [files.inspect_commits(), files.inspect_flaws()].concat()
+    }
+
+    /// Verifies the next segment, so that corruption is found while a good copy exists. Blocks.
+    /// Returns the length of the segment, by which the caller limits the rate.
+    #[must_use]
+    pub fn scrub(&self) -> u64 {
+        self.shared.files.wal.scrub()
+    }
+
+    /// Makes an entry with [`Problem::NoCopy`] read as empty until the next opening, so that
+    /// deliveries and refills pass it. **Refilled backups store the empty entry**: use this only if
+    /// the application never appends one, and reports it as a loss.
+    pub fn give_up(&self, index: Index) {
+        self.shared.files.flaws.lock().give_up(index);
     }
 
     /// Answers a [`Query::Entries`] on the calling thread, without waiting for a sync. The entries
@@ -178,6 +264,16 @@ impl<D: Disk + 'static> LogStore<D> {
         &self.shared.files.wal
     }
 
+    /// Like [`read`](Self::read), on the thread of the store.
+    #[cfg(feature = "hosted")]
+    pub(crate) async fn read_async(
+        &self,
+        range: Range<Index>,
+        max_bytes: usize,
+    ) -> Result<Answer, StorageError> {
+        self.run(move |shared| shared.files.read(range, max_bytes)).await
+    }
+
     async fn run<T: Send + 'static>(
         &self,
         job: impl FnOnce(&Shared<D>) -> Result<T, StorageError> + Send + 'static,
@@ -190,6 +286,21 @@ impl<D: Disk + 'static> LogStore<D> {
 }
 
 impl<D: Disk> Shared<D> {
+    fn flush_commit(&self) -> bool {
+        self.is_flush_due.store(false, Ordering::SeqCst);
+        self.files.commit_file.try_write(self.files.wal.disk())
+    }
+
+    fn fetch(&self, query: Query) -> Result<Answer, StorageError> {
+        let Query::Entries { range, max_bytes } = query;
+        // An error ends the driver. Without inspections, nothing else would report the corruption.
+        if self.is_protected.load(Ordering::Relaxed) {
+            self.files.read_or_skip(range, max_bytes)
+        } else {
+            self.files.read(range, max_bytes)
+        }
+    }
+
     fn sync(&self) -> Result<WriteId, StorageError> {
         let mut unwritten = self.unwritten.lock();
         let mut appended = self.appended.lock();
@@ -234,8 +345,7 @@ impl<D: Disk + 'static> Storage<Record> for LogStore<D> {
     }
 
     async fn fetch(&self, query: Query) -> Result<Answer, StorageError> {
-        let Query::Entries { range, max_bytes } = query;
-        self.run(move |shared| shared.files.read(range, max_bytes)).await
+        self.run(move |shared| shared.fetch(query)).await
     }
 
     /// Does nothing: a replica frees space by [`Record::Compact`].

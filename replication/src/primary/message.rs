@@ -31,7 +31,11 @@ use super::{Entries, Index, Position, Roles};
 ///  9 Last    number | position | u8 0 incomplete, 1 in doubt, 2 complete | u8 hears the primary
 /// 10 Yield   position
 /// 11 Relay   roles
+/// 12 Need    position | offset
+/// 13 Copy    position | length of the entry, or 0 without a copy | offset | length | data
 /// ```
+///
+/// The last two mend a corrupt entry. Replicas of 0.1.1 drop them as undecodable.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Message {
     pub(super) version: u64,
@@ -52,6 +56,8 @@ pub(super) enum Body {
     Last { number: u64, last: Last },
     Yield { last: Position },
     Relay(Box<Roles>),
+    Need { position: Position, offset: usize },
+    Copy { index: Index, part: Box<Part> },
 }
 
 /// The state of a backup, as a pull reports it.
@@ -85,7 +91,7 @@ pub(super) enum Payload {
     Part(Box<Part>),
 }
 
-/// A piece of the entry after [`Push::previous`].
+/// A piece of an entry. In a push, that is the one after [`Push::previous`].
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub(super) struct Part {
     pub(super) generation: Generation,
@@ -120,6 +126,12 @@ impl fmt::Display for Message {
                 if last.hears_primary { f.write_str(", hears the primary") } else { Ok(()) }
             }
             Body::Relay(roles) => write!(f, "Relay {roles}"),
+            Body::Need { position, offset } => write!(f, "Need {position} offset={offset}"),
+            Body::Copy { index, part } => {
+                let Part { generation, entry_bytes, offset, data } = &**part;
+                let end = offset + data.len();
+                write!(f, "Copy {index}@{generation} bytes {offset}..{end} of {entry_bytes}")
+            }
             Body::Yield { last } => write!(f, "Yield last={last}"),
         }
     }

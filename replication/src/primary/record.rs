@@ -46,7 +46,8 @@ pub enum Query {
 #[derive(Clone, Debug, Eq, PartialEq)]
 #[expect(clippy::exhaustive_enums, reason = "a reader must handle every kind")]
 pub enum Answer {
-    /// The entries. There are none if the log ends before the range.
+    /// The entries. There are none if the log ends before the range, or if the first one awaits
+    /// its mending.
     Entries(Entries),
     /// The first entry of the range is compacted.
     Gone,

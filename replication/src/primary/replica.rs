@@ -2,12 +2,13 @@
 //!
 //! `local.rs` has the state that outlasts a role. `leading.rs` is the primary, with `progress.rs`
 //! and `session.rs` for each backup, and `appends.rs` for the callers. `following.rs` is the
-//! backup, and `survey.rs` decides about a failover.
+//! backup, and `survey.rs` decides about a failover. `mending.rs` finds copies of corrupt entries.
 
 mod appends;
 mod following;
 mod leading;
 mod local;
+mod mending;
 mod progress;
 mod reader;
 mod session;
@@ -18,11 +19,14 @@ use quorate_core::{Bytes, FetchId, Instant, NodeId, OutputOf, Protocol, WriteId}
 use self::following::Following;
 use self::leading::Leading;
 use self::local::{Local, Reason};
+use self::mending::Mending;
+#[cfg(feature = "wal")]
+use super::commit::Commit;
 use super::message::{Body, Last};
 use super::outline::Outline;
 use super::{
-    Answer, AppendError, Config, Delivery, Event, Index, Message, Query, Record, RestoreError,
-    Role, Roles, Stats, Status, TransferError,
+    Answer, AppendError, Config, Delivery, Event, Fork, Index, Message, Query, Record,
+    RestoreError, Role, Roles, Stats, Status, TransferError,
 };
 use crate::Copies;
 
@@ -37,6 +41,7 @@ use crate::Copies;
 /// - An entry is committed only when it is durable on every replica that the authority may list as
 ///   in sync.
 /// - A backup cuts only entries that the primary of its generation lacks.
+/// - A replica discards an entry that it knows to be committed only after a take-over.
 /// - Each accepted append has exactly one outcome, unless the replica is restarted.
 ///
 /// # Examples
@@ -73,6 +78,7 @@ use crate::Copies;
 pub struct Replica {
     local: Local,
     state: State,
+    pub(super) mending: Mending,
     next_tick: Instant,
     /// Whether an input awaits `advance`. Inputs between two polls share records and messages.
     has_changed: bool,
@@ -85,6 +91,7 @@ enum State {
     Following(Following),
     Removed,
     Foreign,
+    Forked(Fork),
 }
 
 /// Why a message had no effect.
@@ -125,6 +132,7 @@ impl Replica {
         Ok(Self {
             local: Local::new(config, outline, applied, seed, now),
             state: State::Unassigned,
+            mending: Mending::default(),
             next_tick: now + config.heartbeat_interval,
             has_changed: true,
         })
@@ -169,7 +177,10 @@ impl Replica {
     #[doc(alias = "retention")]
     pub fn compact(&mut self, now: Instant, first: Index) {
         self.observe(now);
-        self.local.compact(first);
+        // A forked replica may have the only copy of its entries.
+        if !matches!(self.state, State::Forked(_)) {
+            self.local.compact(first);
+        }
     }
 
     /// Makes the backup `to` the primary, without a loss. Naming the primary has no effect.
@@ -194,14 +205,18 @@ impl Replica {
     /// are lost, even acknowledged ones.** Use it when no replica in sync will return with its
     /// data, and choose the one with the greatest [`Status::last`].
     ///
-    /// Only a backup or a foreign replica proposes. After the latter, all other replicas with a
-    /// log are foreign until they are emptied. The proposal is repeated until the roles change, a
-    /// primary is heard, or [`Config::append_timeout`] has passed. An incomplete replica needs
-    /// another call if the authority accepts later, or if the replica crashes before it leads.
+    /// The roles record the take-over, so replicas that return later also cut their logs. A
+    /// protected `LogStore` first saves the committed entries among those in a file.
+    ///
+    /// Only a backup, a forked or a foreign replica proposes. After a foreign one, all other
+    /// replicas with a log are foreign until they get new directories. The proposal is repeated
+    /// until the roles change, a backup hears a primary, or [`Config::append_timeout`] has passed.
+    /// An incomplete replica needs another call if the authority accepts later, or if the replica
+    /// crashes before it leads.
     #[doc(alias = "unclean leader election")]
     pub fn take_over(&mut self, now: Instant) {
         self.observe(now);
-        if matches!(self.state, State::Following(_) | State::Foreign) {
+        if matches!(self.state, State::Following(_) | State::Foreign | State::Forked(_)) {
             self.local.claim(Reason::TakeOver);
         }
     }
@@ -228,6 +243,14 @@ impl Replica {
             durable: local.log.durable,
             commit_index: local.commit_index,
             is_complete: local.is_durably_complete(),
+            fork: match self.state {
+                State::Forked(fork) => Some(fork),
+                _ => None,
+            },
+            held_backups: match &self.state {
+                State::Leading(leading) => leading.held_backups,
+                _ => 0,
+            },
         }
     }
 
@@ -248,6 +271,24 @@ impl Replica {
         self.local.overdue_proposal().is_some()
     }
 
+    /// Takes the commit that a former run has stored, if the log has that entry.
+    #[cfg(feature = "wal")]
+    pub(super) fn restore_commit(&mut self, commit: Commit) {
+        let local = &mut self.local;
+        local.confirmed_in = local.confirmed_in.max(commit.confirmed_in);
+        if local.log.outline.holds(commit.position) {
+            local.restored_commit = commit.position.index;
+        }
+    }
+
+    /// Returns the last durable entry that is known to be committed.
+    #[cfg(feature = "wal")]
+    pub(super) fn durable_commit(&self) -> Option<Commit> {
+        let local = &self.local;
+        let position = local.log.outline.position(local.known_commit().min(local.log.durable))?;
+        Some(Commit { position, confirmed_in: local.confirmed_in })
+    }
+
     const fn role(&self) -> Role {
         match self.state {
             State::Unassigned => Role::Unassigned,
@@ -255,6 +296,7 @@ impl Replica {
             State::Following(_) => Role::Backup,
             State::Removed => Role::Removed,
             State::Foreign => Role::Foreign,
+            State::Forked(_) => Role::Forked,
         }
     }
 
@@ -288,6 +330,13 @@ impl Replica {
             State::Leading(leading) if has_same_primary => return leading.handle_roles(local),
             State::Leading(leading) => leading.depose(local),
             State::Following(_) | State::Foreign if has_same_primary && is_listed => return,
+            State::Forked(_) if has_same_primary && is_listed => {
+                // The primary drops this replica from the in-sync set, which ends no take-over.
+                if proposal.is_some() {
+                    local.claim(Reason::TakeOver);
+                }
+                return;
+            }
             State::Removed if !is_listed => return,
             _ => {}
         }
@@ -334,15 +383,42 @@ impl Replica {
         }
 
         match (&mut self.state, body) {
+            (State::Leading(_) | State::Following(_), Body::Need { position, offset }) => {
+                if !self.local.roles.replicas.contains(&from) {
+                    return Err(Unused::Late);
+                }
+                self.mending.handle_need(from, position, offset);
+                Ok(())
+            }
+            (State::Leading(_) | State::Following(_), Body::Copy { index, part }) => {
+                self.mending.handle_copy(&mut self.local, from, index, &part)
+            }
             (State::Leading(_), Body::Ask { number }) => {
                 let last = Last { hears_primary: true, ..self.local.last_answer() };
                 self.local.send(from, Body::Last { number, last });
                 Ok(())
             }
             (State::Leading(leading), body) => leading.receive(&mut self.local, from, body),
-            (State::Following(following), body) => following.receive(&mut self.local, from, body),
+            (State::Following(following), body) => {
+                following.receive(&mut self.local, from, body)?;
+                if let Some(fork) = following.fork {
+                    self.stop_at(fork);
+                }
+                Ok(())
+            }
             _ => Err(Unused::Late),
         }
+    }
+
+    /// Takes no further part in this generation.
+    fn stop_at(&mut self, fork: Fork) {
+        self.state = State::Forked(fork);
+        self.local.proposal = None;
+        // Readers can rescue the entries that the primary lacks.
+        self.local.commit_index = fork.committed.index;
+
+        let generation = fork.generation;
+        self.local.outputs.event(Event::RoleChanged { role: Role::Forked, generation });
     }
 
     /// Draws the consequences of all inputs since the last call.
@@ -359,6 +435,7 @@ impl Replica {
             _ => local.deliver_committed(),
         }
 
+        self.mending.advance(local);
         local.deliver_proposal();
         local.log.evict(replicated.min(local.delivered), local.config.max_cache_bytes);
     }
@@ -394,6 +471,7 @@ impl Protocol for Replica {
     fn handle_fetched(&mut self, now: Instant, fetch: FetchId, answer: Answer) {
         self.observe(now);
         self.local.reader.handle_fetched(&self.local.log, fetch, &answer);
+        self.mending.handle_fetched(&self.local, fetch, &answer);
         if let State::Leading(leading) = &mut self.state {
             leading.handle_fetched(&self.local, fetch, &answer);
         }
@@ -422,8 +500,9 @@ impl Protocol for Replica {
         match &mut self.state {
             State::Leading(leading) => leading.tick(local, pause),
             State::Following(following) => following.tick(local, pause),
-            _ => {}
+            _ => return,
         }
+        self.mending.tick(local);
     }
 
     #[inline]

@@ -20,7 +20,8 @@ use super::position::COUNTER_MAX;
 /// ```
 ///
 /// A u64 is little-endian, and all other numbers are varints. A set is its size and its ascending
-/// ids.
+/// ids. From its highest bit on, a claim has `0xc1a1`, 12 bits with the number of generations since
+/// the last take-over, and 36 random bits. The claims of 0.1.1 are wholly random.
 ///
 /// # Examples
 ///
@@ -52,7 +53,7 @@ pub struct Roles {
     /// A random number from the first primary, which each replica stores. 0 in generation 0.
     pub(super) log_id: u64,
     /// A random number from the proposal of this generation. Without it, a restarted primary could
-    /// take a late proposal of its former run for its own.
+    /// take a late proposal of its former run for its own. It also records the last take-over.
     pub(super) claim: u64,
 }
 

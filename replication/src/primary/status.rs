@@ -5,7 +5,7 @@ use std::fmt;
 use quorate_clocks::Generation;
 use quorate_core::NodeId;
 
-use super::{Index, Position};
+use super::{Fork, Index, Position};
 
 /// The state of a replica. It may be ahead of the outputs that were polled.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -23,12 +23,17 @@ pub struct Status {
     pub last: Position,
     /// The last index that is durable here.
     pub durable: Index,
-    /// The last index of this log that is known to be committed. It is not stored: a restarted
-    /// replica or a new primary learns it from the in-sync set.
+    /// The last index of this log that is known to be committed. A restarted replica or a new
+    /// primary learns it from the in-sync set.
     #[doc(alias = "high-water mark")]
     pub commit_index: Index,
     /// Whether the replica has copied the log since its disk was new or corrupt.
     pub is_complete: bool,
+    /// Both histories, if the role is [`Role::Forked`].
+    pub fork: Option<Fork>,
+    /// At the primary, the number of lagging backups that stay in the in-sync set because of
+    /// [`holds_commits`](super::Config::holds_commits). Commits wait unless it is 0.
+    pub held_backups: usize,
 }
 
 /// The part that a replica plays.
@@ -44,9 +49,15 @@ pub enum Role {
     /// The roles do not list the replica.
     Removed,
     /// The stored log does not belong to the roles: the directory is that of another log, or the
-    /// authority has lost data. The replica changes nothing. Correct or empty the directory, or
+    /// authority has lost data. The replica changes nothing. Correct or move the directory, or
     /// continue with this log by [`take_over`](super::Replica::take_over).
     Foreign,
+    /// The primary lacks entries that this replica knows to be committed, for example because it
+    /// runs on an old copy of its disk. The replica changes nothing and confirms nothing.
+    ///
+    /// To continue with its history, call [`take_over`](super::Replica::take_over) here. To
+    /// continue with that of the primary, move the directory away, and start on a new one.
+    Forked,
 }
 
 /// The numbers of inputs that a replica has not used.
@@ -69,6 +80,7 @@ impl fmt::Display for Role {
             Self::Backup => "backup",
             Self::Removed => "removed",
             Self::Foreign => "foreign",
+            Self::Forked => "forked",
         })
     }
 }

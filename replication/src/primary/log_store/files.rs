@@ -8,17 +8,23 @@ use quorate_core::{Disk, StorageError};
 use quorate_wal::{Batch, Config, Durability, ReadError, Wal, WriteError};
 
 use super::OpenError;
+use super::commit_file::CommitFile;
+use super::commits::LostEnd;
+use super::flaws::Flaws;
 use super::header::Header;
 use crate::primary::entries::OVERHEAD_BYTES;
 use crate::primary::outline::Completeness;
-use crate::primary::{Answer, Entry, Index, Record};
+use crate::primary::{Answer, Entries, Entry, Index, Record};
 
 pub(super) struct Files<D: Disk> {
     pub(super) wal: Wal<D>,
     /// Describes the durable records.
-    header: Mutex<Header>,
+    pub(super) header: Mutex<Header>,
     /// Excludes readers during a cut or a reset, after which an index may name other data.
-    truncation: RwLock<()>,
+    pub(super) truncation: RwLock<()>,
+    pub(super) commit_file: CommitFile<D>,
+    pub(super) lost_end: Mutex<Option<LostEnd>>,
+    pub(super) flaws: Mutex<Flaws>,
 }
 
 impl<D: Disk> Files<D> {
@@ -36,11 +42,33 @@ impl<D: Disk> Files<D> {
         if is_in_doubt && header.outline.is_complete() {
             header.outline.completeness = Completeness::InDoubt;
         }
-        Ok(Self { wal, header: Mutex::new(header), truncation: RwLock::new(()) })
+
+        let commit_file = CommitFile::open(wal.disk())
+            .map_err(|source| quorate_wal::OpenError::Io { doing: "read COMMIT", source })?;
+        let mut files = Self {
+            wal,
+            header: Mutex::new(header),
+            truncation: RwLock::new(()),
+            commit_file,
+            lost_end: Mutex::default(),
+            flaws: Mutex::default(),
+        };
+        files.check_end();
+        Ok(files)
     }
 
     /// Makes `records` durable, and removes them. After an error, the unwritten ones remain.
     pub(super) fn write(&self, records: &mut VecDeque<Record>) -> Result<(), StorageError> {
+        if records.is_empty() {
+            return Ok(());
+        }
+        self.store_lost_end()?;
+        if let Some(kept) = self.find_cut_commits(records) {
+            // The saved entries may need the room.
+            self.compact_early(records)?;
+            self.save_cut_entries(kept)?;
+        }
+
         drop_before_reset(records);
         self.compact_early(records)?;
 
@@ -65,7 +93,16 @@ impl<D: Disk> Files<D> {
         self.wal.roll().map_err(storage_error)
     }
 
+    pub(super) fn rewrite_header(&self) -> Result<(), StorageError> {
+        let header = self.header.lock().clone();
+        self.commit(Batch::new().set_state(header.to_bytes()), header)
+    }
+
     pub(super) fn close(&self) {
+        // An older commit stays valid. After the close, another process may own the directory.
+        _ = self.commit_file.save(self.wal.disk());
+        self.commit_file.set_frozen(true);
+
         // Every reported write is durable. After a failure, the next opening only takes longer.
         _ = self.wal.clone().close();
     }
@@ -74,6 +111,24 @@ impl<D: Disk> Files<D> {
         &self,
         range: Range<Index>,
         max_bytes: usize,
+    ) -> Result<Answer, StorageError> {
+        self.read_with(range, max_bytes, |error| Err(StorageError::failed(error)))
+    }
+
+    /// Like `read`, but returns no entries if the first one is corrupt.
+    pub(super) fn read_or_skip(
+        &self,
+        range: Range<Index>,
+        max_bytes: usize,
+    ) -> Result<Answer, StorageError> {
+        self.read_with(range, max_bytes, |_| Ok(Answer::Entries(Entries::default())))
+    }
+
+    fn read_with(
+        &self,
+        range: Range<Index>,
+        max_bytes: usize,
+        if_corrupt: fn(ReadError) -> Result<Answer, StorageError>,
     ) -> Result<Answer, StorageError> {
         let _guard = self.truncation.read();
         let header = self.header.lock().clone();
@@ -87,11 +142,18 @@ impl<D: Disk> Files<D> {
         let mut entries = Vec::new();
         let mut bytes = 0;
         for index in (start.0..end.0).map(Index) {
+            let position = header.outline.position(index).expect("the index is in the range");
             let data = match records.next() {
                 Some(Ok((found, data))) if found == header.record_of(index) => data,
                 // The read that begins at this entry gets the error.
                 _ if !entries.is_empty() => break,
                 Some(Err(ReadError::Compacted { .. })) => return Ok(Answer::Gone),
+                Some(Err(error @ ReadError::Corrupt(_))) => {
+                    match self.flaws.lock().note(position) {
+                        Some(replacement) => replacement,
+                        None => return if_corrupt(error),
+                    }
+                }
                 Some(Err(error)) => return Err(StorageError::failed(error)),
                 _ => return Err(StorageError::failed(format!("entry {index} is missing"))),
             };
@@ -99,7 +161,6 @@ impl<D: Disk> Files<D> {
             let weight = data.len() + OVERHEAD_BYTES;
             bytes += weight;
             if bytes <= max_bytes || entries.is_empty() {
-                let position = header.outline.position(index).expect("the index is in the range");
                 entries.push(Entry { index, generation: position.generation, data });
             }
             // The next entry is probably as long, and would be read in vain.

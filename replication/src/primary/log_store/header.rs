@@ -35,6 +35,10 @@ impl Header {
         RecordIndex(index.0.wrapping_add(self.shift))
     }
 
+    pub(super) const fn entry_of(&self, record: RecordIndex) -> Index {
+        Index(record.0.wrapping_sub(self.shift))
+    }
+
     pub(super) fn to_bytes(&self) -> Bytes {
         let mut out = BytesMut::new();
         self.encode(&mut out);

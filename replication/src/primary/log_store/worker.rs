@@ -1,8 +1,9 @@
 //! The thread that does the blocking work of a store.
 
 use std::io;
-use std::sync::mpsc::{self, Sender};
+use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender};
 use std::thread::{self, JoinHandle};
+use std::time::{Duration, Instant};
 
 use futures::channel::oneshot;
 use parking_lot::Mutex;
@@ -14,17 +15,19 @@ pub(super) struct Worker {
 
 enum Job {
     Run(Box<dyn FnOnce() + Send>),
+    Flush,
     Stop,
 }
 
 impl Worker {
-    /// Starts a thread whose last act is `finish`.
-    pub(super) fn start(finish: impl FnOnce() + Send + 'static) -> io::Result<Self> {
+    /// Starts a thread whose last act is `finish`. `flush` returns `false` to be called again.
+    pub(super) fn start(
+        flush: impl Fn() -> bool + Send + 'static,
+        finish: impl FnOnce() + Send + 'static,
+    ) -> io::Result<Self> {
         let (jobs, queue) = mpsc::channel();
         let thread = thread::Builder::new().name("quorate-log".to_owned()).spawn(move || {
-            while let Ok(Job::Run(job)) = queue.recv() {
-                job();
-            }
+            work(&queue, flush);
             finish();
         })?;
         Ok(Self { jobs, thread: Mutex::new(Some(thread)) })
@@ -40,6 +43,12 @@ impl Worker {
         let job = move || _ = sender.send(job());
         self.jobs.send(Job::Run(Box::new(job))).ok()?;
         result.await.ok()
+    }
+
+    /// Makes the thread flush: at once after a quiet time, and else at the end of the interval.
+    pub(super) fn request_flush(&self) {
+        // A thread that has ended has saved everything.
+        _ = self.jobs.send(Job::Flush);
     }
 
     /// Ends the thread after the queued jobs, and waits for that.
@@ -60,3 +69,29 @@ impl Drop for Worker {
         self.stop();
     }
 }
+
+#[expect(clippy::disallowed_methods, reason = "this thread runs in real time")]
+fn work(queue: &Receiver<Job>, flush: impl Fn() -> bool) {
+    let mut needs_flush = false;
+    let mut next_flush_at = Instant::now();
+    loop {
+        let job = if needs_flush {
+            queue.recv_timeout(next_flush_at.saturating_duration_since(Instant::now()))
+        } else {
+            queue.recv().map_err(RecvTimeoutError::from)
+        };
+        match job {
+            Ok(Job::Run(job)) => job(),
+            Ok(Job::Flush) | Err(RecvTimeoutError::Timeout) => needs_flush = true,
+            Ok(Job::Stop) | Err(RecvTimeoutError::Disconnected) => return,
+        }
+
+        if needs_flush && Instant::now() >= next_flush_at {
+            needs_flush = !flush();
+            next_flush_at = Instant::now() + FLUSH_INTERVAL;
+        }
+    }
+}
+
+/// A killed process may forget that the entries of this time were committed.
+const FLUSH_INTERVAL: Duration = Duration::from_millis(20);

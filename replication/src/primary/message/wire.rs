@@ -68,6 +68,16 @@ impl Wire for Message {
                 out.put_u8(11);
                 roles.encode(out);
             }
+            Body::Need { position, offset } => {
+                out.put_u8(12);
+                position.encode(out);
+                varint::put(*offset as u64, out);
+            }
+            Body::Copy { index, part } => {
+                out.put_u8(13);
+                Position { generation: part.generation, index: *index }.encode(out);
+                put_part(part, out);
+            }
         }
     }
 
@@ -101,6 +111,14 @@ impl Wire for Message {
             9 => Body::Last { number: varint::take("number", input)?, last: Last::decode(input)? },
             10 => Body::Yield { last: Position::decode(input)? },
             11 => Body::Relay(Box::new(Roles::decode(input)?)),
+            12 => Body::Need {
+                position: Position::decode(input)?,
+                offset: take_up_to(ENTRY_BYTES_MAX, "offset", input)?,
+            },
+            13 => {
+                let Position { generation, index } = Position::decode(input)?;
+                Body::Copy { index, part: take_part(generation, input)? }
+            }
             found => return Err(DecodeError::UnknownKind { field: "kind", found }),
         };
         Ok(Self { version, generation, body })
@@ -182,11 +200,15 @@ fn put_push(push: &Push, out: &mut BytesMut) {
         Payload::Part(part) => {
             out.put_u8(2);
             varint::put(part.generation.0 - push.previous.generation.0, out);
-            varint::put(part.entry_bytes as u64, out);
-            varint::put(part.offset as u64, out);
-            part.data.encode(out);
+            put_part(part, out);
         }
     }
+}
+
+fn put_part(part: &Part, out: &mut BytesMut) {
+    varint::put(part.entry_bytes as u64, out);
+    varint::put(part.offset as u64, out);
+    part.data.encode(out);
 }
 
 /// Reads a push of the primary of the generation `newest`.
@@ -200,14 +222,18 @@ fn take_push(newest: Generation, input: &mut Bytes) -> Result<Push, DecodeError>
         1 => Payload::Entries(take_entries(previous, newest, input)?),
         2 => {
             let generation = take_generation(previous.generation, newest, input)?;
-            let entry_bytes = take_up_to(ENTRY_BYTES_MAX, "length of the entry", input)?;
-            let offset = take_up_to(entry_bytes, "offset", input)?;
-            let data = take_data(entry_bytes - offset, input)?;
-            Payload::Part(Box::new(Part { generation, entry_bytes, offset, data }))
+            Payload::Part(take_part(generation, input)?)
         }
         found => return Err(DecodeError::UnknownKind { field: "payload", found }),
     };
     Ok(Push { session, number, previous, commit_index, payload })
+}
+
+fn take_part(generation: Generation, input: &mut Bytes) -> Result<Box<Part>, DecodeError> {
+    let entry_bytes = take_up_to(ENTRY_BYTES_MAX, "length of the entry", input)?;
+    let offset = take_up_to(entry_bytes, "offset", input)?;
+    let data = take_data(entry_bytes - offset, input)?;
+    Ok(Box::new(Part { generation, entry_bytes, offset, data }))
 }
 
 fn take_entries(

@@ -39,9 +39,13 @@ impl Appends {
 
     /// Ends the appends that have their copies, or cannot get them. `backups_with` counts the
     /// backups in sync on which an index is durable.
-    pub(super) fn settle(&mut self, local: &mut Local, backups_with: impl Fn(Index) -> usize) {
+    pub(super) fn settle(
+        &mut self,
+        local: &mut Local,
+        in_sync: usize,
+        backups_with: impl Fn(Index) -> usize,
+    ) {
         self.end_while(local, |local, copies, Waiting { index, .. }| {
-            let in_sync = local.roles.in_sync.len();
             let needed = needed_copies(local, copies);
             if in_sync < needed {
                 return Some(Err(Unfinished::TooFewInSync { in_sync, needed }));

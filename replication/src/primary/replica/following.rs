@@ -9,7 +9,7 @@ use super::Unused;
 use super::local::{Local, Reason};
 use super::survey::Survey;
 use crate::primary::message::{Body, Last, Part, Payload, Push, Report};
-use crate::primary::{Delivery, Entries, Entry, Index, Position, Record};
+use crate::primary::{Delivery, Entries, Entry, Fork, Index, Position, Record};
 
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Following {
@@ -22,6 +22,8 @@ pub(super) struct Following {
     is_primary_gone: bool,
     survey: Option<Survey>,
     roles_read_at: Instant,
+    /// Set if the primary lacks committed entries, which ends this role.
+    pub(super) fork: Option<Fork>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -50,6 +52,7 @@ impl Following {
             is_primary_gone: local.roles.primary == local.config.id,
             survey: None,
             roles_read_at: local.now,
+            fork: None,
         };
         following.open(local);
         following
@@ -177,7 +180,12 @@ impl Following {
             }
             // The primary lacks the end of this log.
             Body::Back { received, to } if to < received => {
-                match local.log.outline.floor(to) {
+                let kept = local.log.outline.floor(to);
+                let first_missing =
+                    kept.map_or(local.log.outline.boundary.index, |it| it.index.next());
+                self.fork = session.find_fork(local, first_missing);
+                match kept {
+                    _ if self.fork.is_some() => {}
                     Some(kept) => local.cut(kept.index),
                     // After a take-over, even compacted entries may be unknown to the primary.
                     None => local.reset(Position::default()),
@@ -187,7 +195,11 @@ impl Following {
             Body::First { received, boundary }
                 if boundary > received && boundary.generation <= local.roles.generation =>
             {
-                local.reset(boundary);
+                // If this log reaches the index of the boundary, it has another entry there.
+                self.fork = session.find_fork(local, boundary.index);
+                if self.fork.is_none() {
+                    local.reset(boundary);
+                }
             }
             // The primary hands its role over, to a backup with its whole log.
             Body::Yield { last } => {
@@ -296,11 +308,28 @@ impl OpenSession {
             local.withdraw(Reason::Transfer);
         }
 
+        if matched >= local.known_commit() {
+            local.confirmed_in = local.roles.generation;
+        }
         local.commit_index = local.commit_index.max(push.commit_index.min(matched));
         if matched >= self.complete_at {
             local.write_complete();
         }
         Ok(())
+    }
+
+    /// Returns both histories if the entries from `first_missing` on must not be discarded.
+    fn find_fork(&self, local: &Local, first_missing: Index) -> Option<Fork> {
+        if local.may_discard(first_missing) {
+            return None;
+        }
+        Some(Fork {
+            committed: local.log.outline.position(local.known_commit())?,
+            first_missing,
+            primary: local.roles.primary,
+            generation: local.roles.generation,
+            primary_last: self.complete_at,
+        })
     }
 
     /// Returns the entry once it is whole.

@@ -1,5 +1,6 @@
 //! The primary: it orders appends, commits them, and proposes the in-sync set.
 
+use std::cmp::Reverse;
 use std::time::Duration;
 
 use quorate_core::{Bytes, FetchId, Instant, NodeId};
@@ -21,6 +22,10 @@ pub(super) struct Leading {
     staged_bytes: usize,
     appends: Appends,
     transfer: Option<Transfer>,
+    /// The end of the log at the start of this generation.
+    inherited: Index,
+    /// The number of lagging backups that stay in the in-sync set, so that commits wait.
+    pub(super) held_backups: usize,
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -35,8 +40,13 @@ impl Leading {
     pub(super) fn new(local: &mut Local, silent: Option<NodeId>) -> Self {
         local.write_identity();
         local.write_complete();
+        local.confirmed_in = local.roles.generation;
+        if local.config.holds_commits {
+            // Otherwise each restart would drop a silent backup, to commit these entries again.
+            local.commit_index = local.known_commit();
+        }
 
-        let mut leading = Self::default();
+        let mut leading = Self { inherited: local.last().index, ..Self::default() };
         if let Some(node) = silent.filter(|node| *node != local.config.id) {
             let max_lag = local.config.max_lag;
             let grace = max_lag.saturating_sub(local.config.primary_timeout).max(max_lag / 3);
@@ -160,7 +170,7 @@ impl Leading {
         let config = &local.config;
         let needed = needed_copies(local, copies);
         let replicas = local.roles.replicas.len();
-        let in_sync = local.roles.in_sync.len();
+        let in_sync = self.working_replicas(local);
         let unsynced_bytes = local.log.unsynced_bytes + self.staged_bytes;
 
         if bytes > config.max_entry_bytes {
@@ -184,6 +194,11 @@ impl Leading {
 
     fn commit(&self, local: &mut Local) {
         let mut index = local.log.durable;
+        if local.roles.in_sync.len() < commit_copies(local) {
+            // Readers may have seen the inherited entries, so only later ones wait.
+            index = index.min(self.inherited);
+        }
+
         for backup in &self.backups {
             // The authority may hold either set, and each member of its set may take over.
             let is_proposed =
@@ -195,20 +210,45 @@ impl Leading {
         local.commit_index = local.commit_index.max(index);
     }
 
-    fn propose_in_sync_set(&self, local: &mut Local) {
-        let is_misplaced = |backup: &Progress| backup.should_be_in_sync(local) != backup.is_in_sync;
+    fn propose_in_sync_set(&mut self, local: &mut Local) {
+        let held = self.choose_held(local);
+        self.held_backups = held.len();
+
+        let belongs = |it: &Progress| it.should_be_in_sync(local) || held.contains(&it.node);
+        let is_misplaced = |backup: &Progress| belongs(backup) != backup.is_in_sync;
         if local.proposal.is_some() || !self.backups.iter().any(is_misplaced) {
             return;
         }
 
-        let members = self.backups.iter().filter(|backup| backup.should_be_in_sync(local));
+        let members = self.backups.iter().filter(|backup| belongs(backup));
         let mut roles = local.roles.next_version();
         roles.in_sync = members.map(|backup| backup.node).chain([local.config.id]).collect();
         local.propose(roles, Reason::InSyncSet);
     }
 
+    /// Returns the lagging backups without which the in-sync set would be too small. Commits wait
+    /// for them, so they keep every committed entry, and may lead.
+    fn choose_held(&self, local: &Local) -> Vec<NodeId> {
+        // Readers must not wait for entries that they may have seen before.
+        if !local.config.holds_commits || local.commit_index < self.inherited {
+            return Vec::new();
+        }
+        let working = 1 + self.backups.iter().filter(|it| it.should_be_in_sync(local)).count();
+        let missing = commit_copies(local).saturating_sub(working);
+
+        let mut lagging: Vec<_> = self.backups.iter().filter(|it| it.can_be_held(local)).collect();
+        lagging.sort_by_key(|backup| Reverse(backup.durable()));
+        lagging.iter().take(missing).map(|backup| backup.node).collect()
+    }
+
+    /// Returns the number of replicas in sync that can confirm a new entry.
+    fn working_replicas(&self, local: &Local) -> usize {
+        local.roles.in_sync.len().saturating_sub(self.held_backups).max(1)
+    }
+
     fn settle_appends(&mut self, local: &mut Local) {
-        self.appends.settle(local, |index| {
+        let in_sync = self.working_replicas(local);
+        self.appends.settle(local, in_sync, |index| {
             let holders = self.backups.iter().filter(|backup| backup.durable() >= index);
             holders.filter(|backup| backup.is_in_sync).count()
         });
@@ -245,5 +285,14 @@ impl Leading {
 impl Transfer {
     fn new(local: &Local, to: NodeId) -> Self {
         Self { to, ends_at: local.now + local.config.primary_timeout, is_yield_due: true }
+    }
+}
+
+/// Returns the size of the smallest in-sync set that commits new entries.
+fn commit_copies(local: &Local) -> usize {
+    if local.config.holds_commits {
+        local.config.min_in_sync.min(local.roles.replicas.len())
+    } else {
+        1
     }
 }

@@ -21,6 +21,11 @@ pub(super) struct Local {
     complete_write: WriteId,
     pub(super) is_disk_full: bool,
     pub(super) commit_index: Index,
+    /// The commit index of a former run. It only forbids cuts, because a take-over may have
+    /// replaced these entries since.
+    pub(super) restored_commit: Index,
+    /// The last generation whose primary had all committed entries of this log.
+    pub(super) confirmed_in: Generation,
     pub(super) delivered: Index,
     /// Reads the entries for deliveries.
     pub(super) reader: Reader,
@@ -65,6 +70,8 @@ impl Local {
             roles: Roles::new(config.id, []),
             proposal: None,
             commit_index: outline.boundary.index,
+            restored_commit: Index(0),
+            confirmed_in: outline.last().generation,
             log: Log::new(outline),
             complete_write: WriteId(0),
             is_disk_full: false,
@@ -117,6 +124,7 @@ impl Local {
         self.write(Record::Cut { last });
         self.reader = Reader::Idle;
         self.commit_index = self.commit_index.min(last);
+        self.restored_commit = self.restored_commit.min(last);
         self.rewind(last);
     }
 
@@ -124,6 +132,7 @@ impl Local {
         self.write(Record::Reset { boundary });
         self.reader = Reader::Idle;
         self.commit_index = boundary.index;
+        self.restored_commit = Index(0);
         // The delivered entries diverge from those of the primary, at an unknown index.
         if self.delivered >= boundary.index {
             self.rewind(Index(0));
@@ -172,7 +181,12 @@ impl Local {
         // A foreign log may have greater generations than the roles.
         roles.generation = Generation(roles.generation.max(self.last().generation).0 + 1);
         roles.primary = self.config.id;
-        roles.claim = self.random.next_u64();
+        let last_take_over = match reason {
+            Reason::TakeOver => roles.generation,
+            _ => self.roles.last_take_over(),
+        };
+        roles.set_claim(self.random.next_u64(), last_take_over);
+
         if roles.log_id == 0 || self.is_foreign() {
             roles.log_id = self.random.next_u64().max(1);
         }
@@ -221,6 +235,16 @@ impl Local {
 
     pub(super) fn last(&self) -> Position {
         self.log.outline.last()
+    }
+
+    pub(super) fn known_commit(&self) -> Index {
+        self.commit_index.max(self.restored_commit)
+    }
+
+    /// Returns whether the primary may make this replica discard the entries from `first` on.
+    pub(super) fn may_discard(&self, first: Index) -> bool {
+        let is_overridden = self.roles.last_take_over() > self.confirmed_in;
+        first > self.known_commit() || is_overridden
     }
 
     pub(super) fn last_answer(&self) -> Last {

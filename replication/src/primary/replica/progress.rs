@@ -124,6 +124,12 @@ impl Progress {
         !self.is_overdue && !blocks_commits
     }
 
+    /// Returns whether the backup is about to leave the in-sync set, with all committed entries.
+    pub(super) fn can_be_held(&self, local: &Local) -> bool {
+        let lacks_commits = self.report().is_some_and(|it| it.received.index < local.commit_index);
+        self.is_in_sync && !self.should_be_in_sync(local) && !lacks_commits
+    }
+
     pub(super) fn can_take_over(&self, local: &Local) -> bool {
         self.is_in_sync
             && self.session.as_ref().is_some_and(|session| local.is_recent(session.heard_at))

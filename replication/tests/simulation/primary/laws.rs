@@ -197,6 +197,7 @@ impl Law<Replicas> for Ledger {
         let status = replica.status();
         ensure!(replica.stats().invalid == 0, "a correct message counts as invalid");
         ensure!(status.role != Role::Foreign, "a replica counts as foreign");
+        ensure!(status.fork.is_none(), "a replica has stopped: {:?}", status.fork);
         self.note_roles(changed);
         self.proposals.retain(|roles| roles.version > self.newest.version);
         if status.role == Role::Primary {

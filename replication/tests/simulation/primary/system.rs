@@ -10,7 +10,7 @@ use quorate_core::{BytesMut, NodeId, SplitMix64, Storage as _, Wire as _};
 use quorate_replication::Copies;
 use quorate_replication::hosted::simulated::{Combined, Packet, Stores, Write};
 use quorate_replication::primary::{
-    AppendError, Config, Delivery, Entry, Index, LogStore, Replica, Roles,
+    AppendError, Config, Delivery, Entry, Index, LogStore, Problem, Replica, Roles,
 };
 use quorate_sim::{Badge, Boot, Done, Invoked, Node, OpId, Refused, System};
 use quorate_wal::{Preallocate, RecordStore, Recovery};
@@ -40,6 +40,7 @@ pub(super) enum Operation {
 pub(super) struct Clients {
     pub(super) open: BTreeMap<Index, OpenAppend>,
     pub(super) delivered: Index,
+    pub(super) problems: Vec<Problem>,
 }
 
 pub(super) struct OpenAppend {
@@ -62,6 +63,7 @@ impl Replicas {
         config.primary_timeout = beat * 4;
         config.max_lag = beat * 8;
         config.append_timeout = beat * 20;
+        config.holds_commits = boot.tuning_number().is_multiple_of(3);
         if let Some(mut random) = boot.tuning() {
             let mut either = |small, large| if random.below(2) == 0 { small } else { large };
             config.max_push_bytes = either(1 << 10, 4 << 10);
@@ -88,8 +90,10 @@ impl Replicas {
 
         let (of_replica, of_register) =
             Write::split(stores.replay().collect::<Result<Vec<_>, _>>()?);
-        let replica =
+        let mut replica =
             Replica::new(self.config(boot), of_replica, Index(0), boot.seed(), boot.now())?;
+        stores.log.protect(&mut replica);
+
         let nodes = boot.ids().iter().copied();
         let voters = Majority::new(nodes.clone())?;
         let config = paxos::Config::new(boot.id());
@@ -159,6 +163,7 @@ impl System for Replicas {
 
     fn deliver(&self, node: &mut Node<Self>, delivery: Delivery, done: &mut Done<Index>) {
         let now = node.now();
+        node.storage.log.protect(&mut node.core.replica);
         let clients = &mut node.application;
         match delivery {
             // The tests of slow links append without clients.
@@ -170,6 +175,10 @@ impl System for Replicas {
             Delivery::Committed(entries) => {
                 let last = entries.last().unwrap().index;
                 clients.delivered = last;
+                if last.0.is_multiple_of(16) {
+                    // Syncs the commit, as the upkeep of a node does now and then.
+                    clients.problems = node.storage.log.inspect();
+                }
                 if last.0.is_multiple_of(50 + node.id.0) && self.scenario != Scenario::Defaults {
                     node.core.replica.compact(now, Index(last.0 + 2 - last.0 % 7));
                 }

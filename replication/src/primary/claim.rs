@@ -1,0 +1,58 @@
+//! The number by which a replica claims a generation. It also records the last take-over.
+//!
+//! Replicas and authorities of 0.1.1 store this number and pass it on, but would drop or refuse a
+//! further field of the roles. [`Roles`] documents the bits.
+
+use quorate_clocks::Generation;
+
+use super::Roles;
+
+impl Roles {
+    /// Sets the claim of this generation.
+    pub(super) fn set_claim(&mut self, random: u64, last_take_over: Generation) {
+        let age = self.generation.0.saturating_sub(last_take_over.0).min(AGE_MAX);
+        self.claim = TAG << TAG_SHIFT | age << AGE_SHIFT | random >> (u64::BITS - AGE_SHIFT);
+    }
+
+    /// Returns the last generation that may have begun with a take-over, or 0.
+    pub(super) const fn last_take_over(&self) -> Generation {
+        // A primary of 0.1.1 does not tell how it came to lead.
+        if self.claim >> TAG_SHIFT != TAG {
+            return self.generation;
+        }
+        match self.claim >> AGE_SHIFT & AGE_MAX {
+            // A replica that has missed so many generations stops, and discards nothing.
+            AGE_MAX => Generation(0),
+            age => Generation(self.generation.0.saturating_sub(age)),
+        }
+    }
+}
+
+/// One in 65,536 claims of 0.1.1 has these bits by chance. A replica may then stop, although it
+/// could save and cut its entries.
+const TAG: u64 = 0xc1a1;
+const TAG_SHIFT: u32 = 48;
+
+const AGE_MAX: u64 = 0xfff;
+const AGE_SHIFT: u32 = 36;
+
+#[cfg(test)]
+mod tests {
+    use quorate_core::NodeId;
+
+    use super::*;
+
+    #[test]
+    fn claims_keep_their_bits() {
+        let mut roles = Roles { generation: Generation(5000), ..Roles::new(NodeId(1), []) };
+        for (take_over, claim, found) in [
+            (5000, 0xc1a1_0001_2345_6789, 5000),
+            (4998, 0xc1a1_0021_2345_6789, 4998),
+            (7, 0xc1a1_fff1_2345_6789, 0),
+        ] {
+            roles.set_claim(0x1234_5678_9abc_def0, Generation(take_over));
+            assert_eq!(roles.claim, claim);
+            assert_eq!(roles.last_take_over(), Generation(found));
+        }
+    }
+}
