@@ -38,8 +38,8 @@ pub(crate) struct Options {
     #[arg(long, value_name = "MS", default_value_t = 2000)]
     #[arg(value_parser = value_parser!(u64).range(200..=600_000))]
     failure_timeout_ms: u64,
-    /// Lets this broker lead these partitions if they find no leader after this start. Messages
-    /// that it lacks are LOST.
+    /// Lets this broker lead these partitions if they find no leader after this start, or one with
+    /// another history. Messages that it lacks are LOST, and only saved in files of the others.
     #[arg(long, value_name = "TOPIC[:PARTITION],..", value_delimiter = ',')]
     #[arg(value_parser = parse_selection)]
     pub(crate) take_over: Vec<Selection>,

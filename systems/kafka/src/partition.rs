@@ -7,6 +7,7 @@
 //! ```
 
 mod entry;
+mod inspection;
 mod lifecycle;
 mod producers;
 mod reader;
@@ -17,6 +18,7 @@ mod view;
 
 use std::sync::Arc;
 
+use parking_lot::Mutex;
 use quorate_replication::primary::{LogStore, Replica, Roles};
 use quorate_replication::quorate_wal::Directory;
 use quorate_replication::{Copies, Generation, Instant, NodeId};
@@ -24,6 +26,8 @@ use quorate_systems::Guarded;
 use quorate_transport::Handle;
 use tokio::sync::{Semaphore, oneshot, watch};
 
+use self::inspection::Findings;
+pub(crate) use self::inspection::inspect_all;
 pub(crate) use self::lifecycle::keep_running;
 use self::reader::Reader;
 use self::sequencer::{Producer, Sequencer};
@@ -41,6 +45,7 @@ pub(crate) struct Partition {
     roles: watch::Receiver<Roles>,
     /// Keeps a stalled partition from taking all room of the broker.
     appending_bytes: Arc<Semaphore>,
+    findings: Mutex<Findings>,
 }
 
 type Store = LogStore<Guarded<Directory>>;
@@ -94,7 +99,7 @@ impl Partition {
     /// in-sync set alone still lists a replica that has just lost its disk.
     pub(crate) async fn is_fully_replicated(&self) -> bool {
         let status = self.call(|replica, _, _| replica.status()).await;
-        status.is_some_and(|status| status.is_complete && status.primary.is_some())
+        status.is_some_and(|it| it.is_complete && it.primary.is_some() && it.held_backups == 0)
             && self.roles().in_sync.len() == self.log.replicas.len()
     }
 

@@ -1,12 +1,15 @@
 //! Full, failing, corrupt, emptied and outdated disks.
 
 use std::fs;
+use std::ops::Range;
+use std::os::unix::fs::FileExt as _;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use mini_kafka::client::requests;
 use quorate_systems::DiskFault;
 
-use crate::kit::{Kafka, QUICK, TOPIC, children, outcome, produce};
+use crate::kit::{Kafka, QUICK, TOPIC, children, eventually, outcome, produce};
 
 #[tokio::test]
 async fn a_full_disk_moves_its_partitions_and_loses_nothing() {
@@ -103,7 +106,7 @@ async fn a_broker_on_an_old_copy_of_its_directory_names_the_remedy() {
     let directory = kafka.cluster.directory(3);
     let copy = directory.with_extension("copy");
     kafka.cluster.kill(3);
-    assert!(Command::new("cp").arg("-R").args([&directory, &copy]).status().unwrap().success());
+    copy_directory(&directory, &copy);
     kafka.restart(3);
     kafka.create(&[3, 1], &[]).await;
     kafka.produce(0, &["a"]).await;
@@ -138,3 +141,165 @@ async fn an_only_replica_that_has_lost_its_log_waits_for_the_operator() {
     assert_eq!(kafka.produce(0, &["new"]).await, 0);
     assert_eq!(kafka.read(0).await, ["new"]);
 }
+
+#[tokio::test]
+async fn an_intact_replica_keeps_the_messages_that_a_restored_leader_lacks() {
+    let mut kafka = Kafka::three(&[1, 2], &[]).await;
+    produce_each(&kafka, 0..100).await;
+    // Only the partition goes back, so the catalog notices nothing.
+    let log = kafka.logs(2).remove(0);
+    let copy = kafka.cluster.directory(2).with_extension("copy");
+    copy_directory(&log, &copy);
+    produce_each(&kafka, 100..200).await;
+
+    kill_all_after_commit(&mut kafka, 1, 200).await;
+    fs::remove_dir_all(&log).unwrap();
+    fs::rename(copy, log).unwrap();
+    kafka.restart(2);
+    kafka.restart(3);
+    assert_eq!(kafka.read(0).await.len(), 100);
+    kafka.restart(1);
+    kafka.wait_for_report(1, "the log has two histories").await;
+    kafka.wait_for_report(1, "once with --take-over orders:0").await;
+
+    kafka.cluster.start(1, &[QUICK, &["--take-over", "orders:0"]].concat()).unwrap();
+    kafka.wait_for_report(1, "taking over").await;
+    kafka.wait_for_leader(1).await;
+    produce_each(&kafka, 200..201).await;
+    expect_messages(&kafka, 0..201).await;
+}
+
+#[tokio::test]
+async fn a_replica_without_its_last_segment_waits_for_the_intact_one() {
+    let mut kafka = Kafka::three(&[1, 2], SHORT_SEGMENTS).await;
+    produce_each(&kafka, 0..300).await;
+    kill_all_after_commit(&mut kafka, 2, 300).await;
+    fs::remove_file(segments(&kafka, 2).last().unwrap()).unwrap();
+
+    kafka.restart(2);
+    kafka.restart(3);
+    kafka.wait_for_report(2, "the end of the log is missing").await;
+    kafka.wait_for_report(2, "no leader: start one").await;
+    kafka.restart(1);
+    produce_each(&kafka, 300..301).await;
+    expect_messages(&kafka, 0..301).await;
+}
+
+#[tokio::test]
+async fn the_replica_that_has_left_last_leads_after_the_leader_has_lost_its_disk() {
+    let mut kafka = Kafka::three(&[1, 2], &[]).await;
+    produce_each(&kafka, 0..100).await;
+    kafka.cluster.kill(2);
+    kafka.wait_for_in_sync(&[1]).await;
+    kafka.until(&produce(100, &["unacknowledged"]), |it| outcome(it) == Err(19)).await;
+    expect_messages(&kafka, 0..100).await;
+
+    kafka.wipe(1);
+    kafka.restart(1);
+    kafka.restart(2);
+    produce_each(&kafka, 100..101).await;
+    expect_messages(&kafka, 0..101).await;
+}
+
+#[tokio::test]
+async fn a_corrupt_batch_is_mended_while_a_good_copy_exists() {
+    let mut kafka = Kafka::three(&[1, 2], SHORT_SEGMENTS).await;
+    produce_each(&kafka, 0..1200).await;
+    corrupt_message(&kafka, 2, 150);
+    kafka.restart(2);
+    kafka.wait_for_report(2, "a corrupt batch was mended").await;
+    kafka.wait_for_report(2, "the problem has ended").await;
+
+    kafka.wipe(1);
+    kafka.restart(1);
+    produce_each(&kafka, 1200..1201).await;
+    expect_messages(&kafka, 0..1201).await;
+}
+
+#[tokio::test]
+async fn a_batch_without_a_good_copy_stops_no_other_one() {
+    let mut kafka = Kafka::three(&[1, 2], SHORT_SEGMENTS).await;
+    // The binary search for an offset begins at the corrupt batch.
+    produce_each(&kafka, 0..300).await;
+    kafka.wipe(1);
+    corrupt_message(&kafka, 2, 150);
+    kafka.restart(2);
+    kafka.restart(1);
+    produce_each(&kafka, 300..301).await;
+
+    // The refilled replica shows the loss in the same way.
+    for leader in [2, 1] {
+        kafka.wait_for_report(leader, "must continue at offset 151").await;
+        let before = kafka.fetch(&requests::fetch(TOPIC, 0, 149)).await;
+        assert_eq!(requests::decode(before.records).unwrap(), [(149, message(149))]);
+        assert_eq!(kafka.fetch(&requests::fetch(TOPIC, 0, 150)).await.error_code, 56);
+        expect_messages(&kafka, 151..301).await;
+        kafka.wait_for_leader(1).await;
+    }
+}
+
+#[tokio::test]
+async fn a_replica_with_a_deleted_segment_acknowledges_nothing() {
+    let mut kafka = Kafka::three(&[1, 2], &[]).await;
+    produce_each(&kafka, 0..1).await;
+    fs::remove_file(&segments(&kafka, 2)[0]).unwrap();
+    kafka.wait_for_report(2, "was deleted or replaced").await;
+    assert!(matches!(kafka.try_produce(&produce(1, &[&message(1)])).await, Err(7 | 19 | 20)));
+
+    kafka.cluster.kill(2);
+    fs::rename(&kafka.logs(2)[0], kafka.cluster.directory(2).with_extension("moved")).unwrap();
+    kafka.restart(2);
+    produce_each(&kafka, 1..2).await;
+    expect_messages(&kafka, 0..2).await;
+}
+
+fn message(number: i32) -> String {
+    format!("message {number}:{}", "x".repeat(10_000))
+}
+
+async fn produce_each(kafka: &Kafka, numbers: Range<i32>) {
+    for number in numbers {
+        assert_eq!(kafka.produce(number, &[&message(number)]).await, i64::from(number));
+    }
+}
+
+async fn expect_messages(kafka: &Kafka, numbers: Range<i32>) {
+    let found = kafka.read(numbers.start.into()).await;
+    assert_eq!(found.len(), numbers.len());
+    assert!(found.into_iter().eq(numbers.map(message)));
+}
+
+/// Kills all brokers, once `id` has noted that the entry `index` is committed.
+async fn kill_all_after_commit(kafka: &mut Kafka, id: u64, index: u64) {
+    let file = kafka.logs(id)[0].join("COMMIT");
+    let is_noted = |slot: &[u8]| u64::from_le_bytes(slot[24..32].try_into().unwrap()) >= index;
+    eventually(async || fs::read(&file).ok().filter(|it| it.chunks(4096).any(is_noted))).await;
+
+    for id in 1..=3 {
+        kafka.cluster.kill(id);
+    }
+}
+
+fn corrupt_message(kafka: &Kafka, id: u64, number: i32) {
+    let text = format!("message {number}:");
+    for segment in segments(kafka, id) {
+        let bytes = fs::read(&segment).unwrap();
+        if let Some(at) = bytes.windows(text.len()).position(|it| it == text.as_bytes()) {
+            let file = fs::File::options().write(true).open(segment).unwrap();
+            return file.write_all_at(&[bytes[at] ^ 1], at as u64).unwrap();
+        }
+    }
+    panic!("no segment has the message");
+}
+
+fn segments(kafka: &Kafka, id: u64) -> Vec<PathBuf> {
+    let mut files = children(&kafka.logs(id)[0]);
+    files.retain(|file| file.extension().is_some_and(|it| it == "wal"));
+    files
+}
+
+fn copy_directory(from: &Path, to: &Path) {
+    assert!(Command::new("cp").arg("-R").args([from, to]).status().unwrap().success());
+}
+
+const SHORT_SEGMENTS: &[(&str, &str)] = &[("segment.bytes", "1048576")];

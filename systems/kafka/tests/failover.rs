@@ -23,8 +23,11 @@ async fn consumers_see_nothing_above_the_high_water_mark() {
 async fn a_new_leader_never_reports_a_lower_high_water_mark() {
     let mut kafka = Kafka::three(&[1, 2], &[]).await;
     kafka.produce(0, &["a", "b", "c"]).await;
-    // The restarted leader can commit nothing until its dead backup has left the in-sync set.
+    // Without its stored commit index, the restarted leader can commit nothing until its dead
+    // backup has left the in-sync set.
     kafka.cluster.kill(2);
+    kafka.cluster.kill(1);
+    std::fs::write(kafka.logs(1)[0].join("COMMIT"), "").unwrap();
     kafka.restart(1);
     assert_eq!(kafka.offset_at(LATEST).await, 3);
     assert_eq!(kafka.try_produce(&produce(3, &["d"])).await, Err(19));
@@ -71,7 +74,8 @@ async fn a_broker_hands_its_leaders_over_before_it_stops() {
 
 #[tokio::test]
 async fn only_the_operator_lets_a_replica_lead_that_is_out_of_sync() {
-    let mut kafka = Kafka::three(&[1, 2], &[]).await;
+    // With this setting, the leader commits alone.
+    let mut kafka = Kafka::three(&[1, 2], &[("min.insync.replicas", "1")]).await;
     kafka.produce(0, &["kept"]).await;
     kafka.cluster.kill(2);
     kafka.wait_for_in_sync(&[1]).await;
@@ -91,4 +95,5 @@ async fn only_the_operator_lets_a_replica_lead_that_is_out_of_sync() {
     kafka.wait_for_leader(1).await;
     assert_eq!(kafka.produce(2, &["newer"]).await, 2);
     assert_eq!(kafka.read(0).await, ["kept", "new", "newer"]);
+    kafka.wait_for_report(1, "committed entries were cut").await;
 }

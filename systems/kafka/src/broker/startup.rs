@@ -27,7 +27,7 @@ use crate::catalog::{Addresses, Catalog, Endpoint, Topology, TopologyChange};
 use crate::clock::wall_millis;
 use crate::coordinator::Coordinator;
 use crate::http::Probed;
-use crate::wire;
+use crate::{partition, wire};
 
 /// A broker whose node runs, and whose ports are open.
 pub(crate) struct Starting {
@@ -196,6 +196,7 @@ impl Starting {
         let replication = Endpoint { host: self.peer_host.clone(), port }.to_string();
         let addresses = Addresses { clients: self.endpoint.clone(), replication };
         self.tasks.spawn(tick(Arc::clone(broker)));
+        self.tasks.spawn(partition::inspect_all(Arc::clone(broker)));
         self.tasks.spawn(follow_topology(Arc::clone(broker)));
         self.tasks.spawn(stay_registered(Arc::clone(broker), addresses.clone()));
         self.tasks.spawn(controller::run(Arc::clone(broker)));

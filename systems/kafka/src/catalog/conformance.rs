@@ -40,6 +40,14 @@ fn commands_keep_their_bytes() {
 }
 
 #[test]
+fn the_settings_of_a_topic_that_holds_commits_keep_their_bytes() {
+    check::<Settings>(
+        b"\x86\xafretention_bytes\x01\xb0retention_millis\x02\xadsegment_bytes\
+          \x03\xabmin_in_sync\x04\xafmax_batch_bytes\x05\xadholds_commits\xc3",
+    );
+}
+
+#[test]
 fn answers_keep_their_bytes() {
     let answers: [&[u8]; 3] = [
         b"\x81\xa2Ok\xa4Done",

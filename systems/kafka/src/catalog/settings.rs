@@ -17,6 +17,9 @@ pub(crate) struct Settings {
     pub(crate) segment_bytes: u32,
     pub(crate) min_in_sync: usize,
     pub(crate) max_batch_bytes: usize,
+    /// Whether the high-water mark waits for `min_in_sync` copies. Topics of 0.1.1 lack the field.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) holds_commits: bool,
 }
 
 impl Settings {
@@ -27,6 +30,7 @@ impl Settings {
             segment_bytes: 16 << 20,
             min_in_sync: replicas.min(2),
             max_batch_bytes: BATCH_BYTES_MAX,
+            holds_commits: true,
         }
     }
 

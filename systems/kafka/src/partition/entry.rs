@@ -7,6 +7,8 @@
 //!
 //! Numbers are big-endian, and describe the log up to and including the entry. The first four never
 //! fall, so a binary search in the log replaces all index files.
+//!
+//! An entry without any data stands for one whose only copy was corrupt.
 
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use quorate_replication::primary::Index;

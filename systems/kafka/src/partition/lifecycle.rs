@@ -5,6 +5,7 @@ use std::future::pending;
 use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use quorate::quorate_core::Storage as _;
 use quorate_replication::primary::{Config, Index, LogStore, Replica, Roles};
 use quorate_replication::quorate_wal::Directory;
@@ -45,7 +46,9 @@ pub(crate) async fn keep_running(broker: Arc<Broker>, mut log: Arc<Log>) {
     loop {
         let outcome = run(&broker, Arc::clone(&log), &mut past).await;
         let directory = broker.directory_of(id);
-        let describe = |it: Failure| format!("{}: {}", directory.display(), with_causes(&*it));
+        let describe = |it: Failure| {
+            format!("{}: {}; {}", directory.display(), with_causes(&*it), upkeep::REFILL)
+        };
         let problem = outcome.err().map(describe);
         if let Some(text) = problem.as_ref().filter(|_| problem != reported) {
             broker.report(format_args!("{log}: offline: {text}"));
@@ -82,7 +85,7 @@ async fn run(broker: &Arc<Broker>, log: Arc<Log>, past: &mut Past) -> Result<(),
         tokio::spawn(drive(host, broker.network.open(ChannelId(id.0)), store.clone(), Tokio));
     broker.partitions.write().insert(id, Arc::clone(&partition));
     broker.note_problem(id, past.failure.clone());
-    partition.reader.inherit_failure(past.failure.clone());
+    partition.reader.set_failure(past.failure.clone());
 
     let outcome: Result<(), Failure> = tokio::select! {
         ended = &mut driver => ended.map_err(Failure::from).and_then(|result| Ok(result?)),
@@ -160,6 +163,7 @@ fn open(broker: &Broker, log: Arc<Log>) -> Result<Opened, Failure> {
     let records: Vec<_> = reader.store.replay().collect::<Result<_, _>>()?;
     let config = replica_config(broker, &log);
     let mut replica = Replica::new(config, records, view.committed.index, random(), Tokio.now())?;
+    reader.store.protect(&mut replica);
     replica.assign(Tokio.now(), log.roles.clone());
 
     let (halt_sender, halt) = mpsc::channel(1);
@@ -175,7 +179,9 @@ fn open(broker: &Broker, log: Arc<Log>) -> Result<Opened, Failure> {
     let proposal = links.proposal.subscribe();
     let (host, handle) = Host::new(replica, Sequencer::new(links), COMMANDS_MAX);
     let appending_bytes = Arc::new(Semaphore::new(APPENDING_BYTES_MAX));
-    let partition = Arc::new(Partition { log, reader, handle, view, roles, appending_bytes });
+    let findings = Mutex::default();
+    let partition =
+        Arc::new(Partition { log, reader, handle, view, roles, appending_bytes, findings });
     Ok(Opened { partition, host, proposal, halt })
 }
 
@@ -184,8 +190,11 @@ fn first_view(reader: &Reader, log: &Log) -> Result<View, Error> {
     let mut first = None;
     let mut resume_at = stored.start;
     if !stored.is_empty() {
-        first = Some(reader.mark(stored.start)?);
-        resume_at = resume_at.max(reader.mark(Index(stored.end.0 - 1))?.resume_at);
+        first = Some(reader.start_at(stored.start, 0)?);
+        // A refill may have been interrupted just after a lost entry.
+        if let Some(last) = reader.first_readable(Index(stored.end.0 - 1)..stored.end)? {
+            resume_at = resume_at.max(last.resume_at);
+        }
     }
     Ok(View {
         leadership: Err(Error::NotLeaderOrFollower),
@@ -201,6 +210,7 @@ fn replica_config(broker: &Broker, log: &Log) -> Config {
     let timeout = broker.options.failure_timeout();
     let mut config = Config::new(broker.id);
     config.min_in_sync = log.settings.min_in_sync;
+    config.holds_commits = log.settings.holds_commits;
     config.heartbeat_interval = HEARTBEAT_INTERVAL_MAX.min(timeout / 4);
     config.primary_timeout = timeout;
     config.max_lag = timeout * 2;

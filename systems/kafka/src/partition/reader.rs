@@ -1,6 +1,6 @@
 //! Finds and reads committed entries. Reads block, so they run on threads of their own.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{ControlFlow, Range};
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -22,6 +22,8 @@ pub(crate) struct Reader {
     /// The cause of the last failed read.
     failure: Mutex<Option<String>>,
     has_new_failure: AtomicBool,
+    /// The known entries that are empty, because their only copy was corrupt.
+    lost: Mutex<BTreeSet<Index>>,
 }
 
 pub(crate) struct Found {
@@ -36,6 +38,7 @@ impl Reader {
             indexes: Mutex::default(),
             failure: Mutex::default(),
             has_new_failure: AtomicBool::new(false),
+            lost: Mutex::default(),
         }
     }
 
@@ -53,7 +56,7 @@ impl Reader {
         let mut bytes = 0;
         let mut last = None;
         'reading: while found.batches.is_empty() && !unread.is_empty() {
-            for Entry { mark, content } in self.entries(unread.clone(), max_bytes)? {
+            for Entry { mark, content } in self.entries_for(offset, unread.clone(), max_bytes)? {
                 if let Content::Batch(batch) = content {
                     bytes += batch.bytes().len();
                     if bytes > max_bytes && !(needs_one && found.batches.is_empty()) {
@@ -102,7 +105,8 @@ impl Reader {
         Ok(ControlFlow::Continue(next))
     }
 
-    /// Returns the first index from which `is_reached` holds, or the end of `range`.
+    /// Returns the first index from which `is_reached` holds, or the end of `range`. An unreadable
+    /// entry counts like the next readable one.
     pub(super) fn search(
         &self,
         mut range: Range<Index>,
@@ -110,10 +114,9 @@ impl Reader {
     ) -> Result<Index> {
         while !range.is_empty() {
             let middle = Index(range.start.0.midpoint(range.end.0));
-            if is_reached(&self.mark(middle)?) {
-                range.end = middle;
-            } else {
-                range.start = middle.next();
+            match self.first_readable(middle..range.end)? {
+                Some(mark) if !is_reached(&mark) => range.start = mark.index.next(),
+                _ => range.end = middle,
             }
         }
         Ok(range.start)
@@ -121,6 +124,38 @@ impl Reader {
 
     pub(super) fn mark(&self, index: Index) -> Result<Mark> {
         Ok(self.entries(index..index.next(), 0)?[0].mark)
+    }
+
+    /// Returns the first entry of `range` that is neither corrupt nor lost.
+    pub(super) fn first_readable(&self, range: Range<Index>) -> Result<Option<Mark>> {
+        for index in range.start.0..range.end.0 {
+            match self.mark(Index(index)) {
+                Err(Error::KafkaStorageError) if index - range.start.0 < SKIPPED_MAX => {}
+                found => return found.map(Some),
+            }
+        }
+        Ok(None)
+    }
+
+    /// Returns the mark of a log that begins at `index`. For an unreadable entry, it has the lower
+    /// bound `offset`, and otherwise the numbers of the next readable one.
+    pub(super) fn start_at(&self, index: Index, offset: i64) -> Result<Mark> {
+        match self.first_readable(index..self.store.range().end)? {
+            Some(mark) if mark.index == index => Ok(mark),
+            next => Ok(Mark { index, offset, ..next.unwrap_or_default() }),
+        }
+    }
+
+    pub(super) fn note_lost(&self, index: Index) {
+        self.lost.lock().insert(index);
+    }
+
+    /// Returns the lost entries that retention has not removed yet.
+    pub(super) fn lost(&self) -> BTreeSet<Index> {
+        let stored = self.store.range();
+        let mut lost = self.lost.lock();
+        lost.retain(|index| stored.contains(index));
+        lost.clone()
     }
 
     /// Notes where the entry after the committed one at `mark` begins.
@@ -132,7 +167,7 @@ impl Reader {
         indexes.insert(mark.end_offset, mark.index.next());
     }
 
-    pub(super) fn inherit_failure(&self, cause: Option<String>) {
+    pub(super) fn set_failure(&self, cause: Option<String>) {
         *self.failure.lock() = cause;
     }
 
@@ -164,6 +199,24 @@ impl Reader {
         self.search(range, |mark| mark.end_offset > offset)
     }
 
+    /// Like `entries`, but passes unreadable ones that end at `offset` or earlier.
+    fn entries_for(
+        &self,
+        offset: i64,
+        range: Range<Index>,
+        max_bytes: usize,
+    ) -> Result<Vec<Entry>> {
+        let read = self.entries(range.clone(), max_bytes);
+        if !matches!(read, Err(Error::KafkaStorageError)) {
+            return read;
+        }
+        match self.first_readable(range.clone())? {
+            Some(next) if next.offset <= offset => self.entries(next.index..range.end, max_bytes),
+            // A consumer must not skip messages without noticing.
+            _ => read,
+        }
+    }
+
     /// Returns at least one entry.
     fn entries(&self, range: Range<Index>, max_bytes: usize) -> Result<Vec<Entry>> {
         let entries = match self.store.read(range, max_bytes) {
@@ -173,7 +226,13 @@ impl Reader {
             Ok(Answer::Gone) => return Err(Error::OffsetOutOfRange),
             Err(error) => return Err(self.fail(with_causes(&error))),
         };
-        let decoded = entries.iter().map(|entry| {
+        if entries[0].data.is_empty() {
+            // No other replica could serve this entry, so the leader stays.
+            self.note_lost(entries[0].index);
+            return Err(Error::KafkaStorageError);
+        }
+
+        let decoded = entries.iter().take_while(|entry| !entry.data.is_empty()).map(|entry| {
             Entry::decode(entry.index, entry.data.clone())
                 .ok_or_else(|| self.fail(format!("entry {} has an unknown format", entry.index)))
         });
@@ -198,3 +257,6 @@ const SCAN_BYTES: usize = 256 << 10;
 
 /// Entries share a buffer of 256 KiB. Fewer bytes are copied, so that they do not keep it.
 const SHARED_BYTES_MIN: usize = 128 << 10;
+
+/// So many unreadable entries in a row suggest a failing disk.
+const SKIPPED_MAX: u64 = 256;

@@ -61,7 +61,9 @@ async fn remove_batches(broker: &Broker, partition: &Partition, view: View) {
     }
     let reader = Arc::clone(&partition.reader);
     let searching = broker.offload(move || {
-        reader.mark(reader.search(first.index..view.checkpoint.index, |mark| limits.keep(mark))?)
+        let kept = reader.search(first.index..view.checkpoint.index, |mark| limits.keep(mark))?;
+        // An unreadable entry may be mended yet, so it stays as long as the next readable one.
+        reader.start_at(kept, first.offset)
     });
     // The reader keeps the cause of a failure for the upkeep.
     let Ok(Ok(first)) = searching.await else { return };

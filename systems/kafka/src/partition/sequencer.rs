@@ -132,6 +132,14 @@ impl Sequencer {
 
     fn apply(&mut self, entries: &Entries) -> Result<(), Halt> {
         for stored in entries.iter() {
+            if stored.data.is_empty() {
+                // The entry is lost. A later one has its end offset.
+                self.links.reader.note_lost(stored.index);
+                self.view.committed.index = stored.index;
+                self.view.first.get_or_insert(self.view.committed);
+                continue;
+            }
+
             let unreadable = || Halt::Unreadable(stored.index);
             let Entry { mark, content } =
                 Entry::decode(stored.index, stored.data.clone()).ok_or_else(unreadable)?;
@@ -149,7 +157,10 @@ impl Sequencer {
             }
             self.view.committed = mark;
         }
-        self.links.reader.remember(&self.view.committed);
+
+        if entries.last().is_some_and(|last| !last.data.is_empty()) {
+            self.links.reader.remember(&self.view.committed);
+        }
         Ok(())
     }
 
@@ -231,6 +242,9 @@ impl Application<Replica> for Sequencer {
     }
 
     fn deliver_to(&mut self, replica: &mut Replica, _: Instant, delivery: Delivery) {
+        if matches!(delivery, Delivery::Committed(_)) {
+            self.links.reader.store.protect(replica);
+        }
         self.deliver(delivery);
         self.advance(replica);
     }

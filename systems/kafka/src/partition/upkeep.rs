@@ -1,6 +1,7 @@
 //! The periodic work for a replica: retention, the preferred leader, and reports to the operator.
 
 use std::convert::Infallible;
+use std::sync::Arc;
 use std::time::Duration;
 
 use quorate::quorate_core::exponential_backoff;
@@ -8,6 +9,7 @@ use quorate_replication::primary::{Role, Status};
 use tokio::time::Instant;
 
 use super::Partition;
+use super::inspection::Findings;
 use super::retention::Retention;
 use crate::broker::Broker;
 
@@ -21,6 +23,7 @@ struct Upkeep<'a> {
     /// Each attempt interrupts producers, so attempts that do not last become rare.
     returns: u32,
     problem: Option<String>,
+    findings: Findings,
 }
 
 /// `may_take_over` is cleared once the partition has a leader.
@@ -37,26 +40,41 @@ pub(super) async fn run(
         standing_in_since: now,
         returns: 0,
         problem: None,
+        findings: Findings::default(),
     };
     let mut retention = Retention::default();
+    let mut had_leader = false;
     loop {
         broker.next_tick().await;
-        let asking = partition.call(|replica, it, _| (replica.status(), it.is_disk_full));
+        let reader = Arc::clone(&partition.reader);
+        let asking = partition.call(move |replica, sequencer, _| {
+            reader.store.protect(replica);
+            (replica.status(), sequencer.is_disk_full)
+        });
         let Some((status, is_disk_full)) = asking.await else { continue };
+
         if status.primary.is_some() {
             upkeep.led_at = Instant::now();
-            *may_take_over = false;
+            // A replica follows its leader for a round trip before it finds another history.
+            if had_leader {
+                *may_take_over = false;
+            }
         }
+        had_leader = status.primary.is_some();
         // Without a majority, not even a replica in sync can become the leader.
         if broker.node.summary().leader.is_none() {
             upkeep.led_at = Instant::now();
         }
-        if *may_take_over && upkeep.is_leaderless() && status.role == Role::Backup {
+
+        let can_take_over = matches!(status.role, Role::Backup | Role::Forked);
+        if *may_take_over && upkeep.is_leaderless() && can_take_over {
             broker.report(format_args!("{}: taking over", partition.log));
             partition.call(|replica, _, now| replica.take_over(now)).await;
             upkeep.led_at = Instant::now();
         }
+
         upkeep.report_problem(&status, is_disk_full);
+        upkeep.take_findings().await;
         upkeep.move_leader(&status).await;
         retention.tick(broker, partition).await;
     }
@@ -88,8 +106,26 @@ impl Upkeep<'_> {
         }
     }
 
+    async fn take_findings(&mut self) {
+        let findings = self.partition.findings.lock().clone();
+        if findings.mended > self.findings.mended {
+            let log = &self.partition.log;
+            self.broker.report(format_args!("{log}: a corrupt batch was mended: check the disk"));
+        }
+        if findings.mended > self.findings.mended || findings.given_up > self.findings.given_up {
+            // The next failed read reports any other cause again.
+            self.partition.reader.set_failure(None);
+        }
+
+        if findings.needs_checkpoint {
+            self.partition.call(|replica, sequencer, now| sequencer.checkpoint(replica, now)).await;
+        }
+        self.findings = findings;
+    }
+
     fn report_problem(&mut self, status: &Status, is_disk_full: bool) {
-        let problem = self.find_problem(status, is_disk_full);
+        let problems = [self.find_problem(status, is_disk_full), self.find_problem_of_files()];
+        let problem = problems.into_iter().flatten().reduce(|first, next| first + "; " + &next);
         if problem != self.problem {
             let text = problem.as_deref().unwrap_or("the problem has ended");
             self.broker.report(format_args!("{}: {text}", self.partition.log));
@@ -98,14 +134,29 @@ impl Upkeep<'_> {
         }
     }
 
+    fn find_problem_of_files(&self) -> Option<String> {
+        let directory = || self.broker.directory_of(self.partition.log.id).display().to_string();
+        if !self.findings.problems.is_empty() {
+            return Some(format!("{}: {}", directory(), self.findings.problems.join("; ")));
+        }
+        let cause = self.partition.reader.failure()?;
+        Some(format!("cannot read or write {} reliably ({cause}): {REFILL}", directory()))
+    }
+
     fn find_problem(&self, status: &Status, is_disk_full: bool) -> Option<String> {
         let log = &self.partition.log;
         let directory = || self.broker.directory_of(log.id).display().to_string();
-        if let Some(cause) = self.partition.reader.failure() {
-            Some(format!("cannot read or write {} reliably ({cause}): {REFILL}", directory()))
+        if let Some(fork) = status.fork {
+            Some(format!(
+                "{fork}. This replica takes no part, and keeps its files. To continue with its \
+                 messages, restart this broker once with --take-over {log}; the others save the \
+                 batches that they cut. To continue without them, stop it, and move {} to a safe \
+                 place",
+                directory()
+            ))
         } else if status.role == Role::Foreign {
             Some(format!("{} has another log: stop the broker, and move it away", directory()))
-        } else if is_disk_full {
+        } else if is_disk_full && !self.findings.has_deleted_file {
             Some("the disk is full".to_owned())
         } else if self.is_leaderless() && status.generation.0 > 0 {
             let in_sync: Vec<u64> = self.partition.roles().in_sync.iter().map(|id| id.0).collect();
@@ -126,4 +177,5 @@ impl Upkeep<'_> {
 
 const RETURN_PAUSE_MAX: Duration = Duration::from_secs(300);
 
-const REFILL: &str = "if another replica is in sync, stop the broker and remove this directory";
+pub(super) const REFILL: &str =
+    "if this lasts and another replica is in sync, stop the broker and move this directory away";
