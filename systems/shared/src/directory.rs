@@ -11,8 +11,8 @@ use std::net::{Ipv4Addr, TcpListener};
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::Path;
 
-use rustix::fs::{FlockOperation, flock};
-use rustix::io::Errno;
+use quorate_wal::DirectoryLock;
+use quorate_wal::data_dir::{Contents, DataDir};
 
 use crate::Failure;
 
@@ -21,7 +21,7 @@ use crate::Failure;
 /// # Errors
 ///
 /// If the directory has other data, or is in use.
-pub fn claim(directory: &Path, owner: &str) -> Result<File, Failure> {
+pub fn claim(directory: &Path, owner: &str) -> Result<DirectoryLock, Failure> {
     let name = directory.display();
     let found = read_or_create(directory, "SYSTEM", || {
         if has_foreign_data(directory)? {
@@ -35,9 +35,9 @@ pub fn claim(directory: &Path, owner: &str) -> Result<File, Failure> {
     if found != owner {
         return Err(format!("{name} has the data of {found}, but this process runs {owner}").into());
     }
-    let lock = File::open(directory.join("SYSTEM"))?;
-    flock(&lock, FlockOperation::NonBlockingLockExclusive).map_err(|error| match error {
-        Errno::WOULDBLOCK => format!("cannot lock {name}: if a node runs there, stop it first"),
+
+    let lock = DataDir::create(directory)?.lock("SYSTEM").map_err(|error| match error.kind() {
+        ErrorKind::WouldBlock => format!("cannot lock {name}: if a node runs there, stop it first"),
         _ => format!("cannot lock {name}: {error}"),
     })?;
     Ok(lock)
@@ -73,6 +73,8 @@ pub fn read_or_create(
         // Logs may have secrets, such as the passwords of sessions.
         DirBuilder::new().recursive(true).mode(0o700).create(directory)?;
         let text = content()?;
+
+        // `DataDir::replace` would let two processes that start together lock different files.
         let mut file = tempfile::NamedTempFile::new_in(directory)?;
         file.write_all(text.as_bytes())?;
         file.as_file().sync_all()?;
@@ -90,11 +92,16 @@ pub fn read_or_create(
 
 /// Returns whether `directory` has a log or a folder. Other files, such as certificates, may stay.
 fn has_foreign_data(directory: &Path) -> io::Result<bool> {
+    let files = DataDir::create(directory)?;
+    if files.owner()?.is_some() || files.contents()? != Contents::NoLog {
+        return Ok(true);
+    }
+
     for entry in fs::read_dir(directory)? {
         let entry = entry?;
         let name = entry.file_name().to_string_lossy().into_owned();
         let is_of_volume = name == "lost+found" || name.starts_with('.');
-        if name == "NODE" || name.ends_with(".wal") || (entry.path().is_dir() && !is_of_volume) {
+        if entry.path().is_dir() && !is_of_volume {
             return Ok(true);
         }
     }
@@ -103,7 +110,20 @@ fn has_foreign_data(directory: &Path) -> io::Result<bool> {
 
 #[cfg(test)]
 mod tests {
+    use rustix::fs::{FlockOperation, flock};
+
     use super::*;
+
+    #[test]
+    fn the_lock_of_0_1_1_keeps_a_node_out() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path();
+        drop(claim(path, "the shop").unwrap());
+
+        let released = File::open(path.join("SYSTEM")).unwrap();
+        flock(&released, FlockOperation::NonBlockingLockExclusive).unwrap();
+        assert!(claim(path, "the shop").unwrap_err().to_string().contains("stop it first"));
+    }
 
     #[test]
     fn the_files_keep_their_format() {

@@ -1,7 +1,6 @@
 //! Turns the arguments into the ports and directories of the nodes in this process.
 
 use std::collections::BTreeMap;
-use std::fs::File;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, ToSocketAddrs as _};
 use std::path::Path;
 
@@ -39,7 +38,7 @@ pub enum Spread {
 pub struct Layout {
     /// The nodes, in the order of their ids.
     pub sites: Vec<Site>,
-    lock: Option<File>,
+    lock: Option<quorate_wal::DirectoryLock>,
     temporary: Option<TempDir>,
     reserved: Option<Ports>,
 }

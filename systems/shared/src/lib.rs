@@ -27,4 +27,5 @@ pub use listener::{accept, accept_probes, bind};
 pub use probes::{LIVE_WITHIN, Probes, serve_probes};
 pub use program::{Failure, Interrupt, report, run, run_on, say, with_causes};
 pub use quorate_harness::Ports;
+pub use quorate_wal::DirectoryLock;
 pub use readiness::report_readiness;

@@ -10,7 +10,7 @@ mod state;
 mod watch;
 mod wiring;
 
-use std::fs::{self, File};
+use std::fs;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -43,7 +43,7 @@ pub(crate) struct Console {
     _tasks: JoinSet<()>,
     shop: Arc<Shop>,
     logs: PathBuf,
-    _lock: File,
+    _lock: quorate_systems::DirectoryLock,
     _temporary: Option<TempDir>,
 }
 
