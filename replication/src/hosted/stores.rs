@@ -51,10 +51,6 @@ impl Stores {
         stores.register_thread = Some(stores.register.wal().spawn_io_thread()?);
         Ok(stores)
     }
-
-    pub(super) fn logs(&self) -> Vec<Wal> {
-        vec![self.register.wal().clone(), self.log.wal().clone()]
-    }
 }
 
 impl<D: Disk> Stores<D> {
@@ -62,6 +58,12 @@ impl<D: Disk> Stores<D> {
     #[must_use]
     pub fn new(log: LogStore<D>, register: RecordStore<paxos::Record, D>) -> Self {
         Self { log, register, counts: Mutex::default(), register_thread: None }
+    }
+
+    /// Returns the log of the register, and that of the entries.
+    #[must_use]
+    pub fn logs(&self) -> Vec<Wal<D>> {
+        vec![self.register.wal().clone(), self.log.wal().clone()]
     }
 
     async fn sync_register(&self, counts: Counts) -> Result<(), StorageError> {

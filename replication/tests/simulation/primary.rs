@@ -1,6 +1,7 @@
 //! Replicas with their register and their real files, in simulated worlds.
 
 mod laws;
+mod old_copies;
 mod slow_links;
 mod subdirectory;
 mod system;
@@ -53,6 +54,13 @@ fn logs_converge_after_any_take_over() {
 }
 
 fn suite(name: &'static str, scenario: Scenario) -> Suite<Replicas> {
+    suite_without_laws(name, scenario)
+        .law(Ledger::new(scenario))
+        .impaired(laws::is_impaired)
+        .converges(WITHIN, laws::converged)
+}
+
+fn suite_without_laws(name: &'static str, scenario: Scenario) -> Suite<Replicas> {
     Suite::new(name, Replicas { scenario })
         .nodes(3..=5)
         .clients(3)
@@ -62,14 +70,13 @@ fn suite(name: &'static str, scenario: Scenario) -> Suite<Replicas> {
             let copies = KINDS[usize::try_from(draw.kind(4)).unwrap()];
             match draw.below(40) {
                 // Without the only disk in sync, a log rightly takes no appends.
-                0 if scenario == Scenario::LostDisks => Operation::Status,
+                0 if matches!(scenario, Scenario::LostDisks | Scenario::OldCopies) => {
+                    Operation::Status
+                }
                 1 => Operation::Append { tag, copies, bytes: 2_500 },
                 _ => Operation::Append { tag, copies, bytes: 8 },
             }
         })
-        .law(Ledger::new(scenario))
-        .impaired(laws::is_impaired)
-        .converges(WITHIN, laws::converged)
 }
 
 /// `min_in_sync` is 2, so a log survives the loss of one disk.

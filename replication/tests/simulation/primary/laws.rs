@@ -31,6 +31,9 @@ pub(super) struct Ledger {
     newest: Roles,
     /// The proposals that the register may hold instead of `newest`.
     proposals: Vec<Roles>,
+    /// The nodes whose disks may be lost, and those among them that run on an old copy.
+    victims: BTreeSet<NodeId>,
+    old_copies: BTreeSet<NodeId>,
     seen: BTreeSet<&'static str>,
 }
 
@@ -64,6 +67,8 @@ impl Ledger {
             has_full_disk: BTreeMap::new(),
             newest: Roles::new(NodeId(1), []),
             proposals: Vec::new(),
+            victims: (scenario == Scenario::LostDisks).then_some(VICTIM).into_iter().collect(),
+            old_copies: BTreeSet::new(),
             seen: BTreeSet::new(),
         }
     }
@@ -128,7 +133,9 @@ impl Ledger {
         let Some(&last) = self.committed.values().next_back() else { return Ok(()) };
         for node in nodes.iter().filter(|node| self.newest.in_sync.contains(&node.id)) {
             let status = node.core.replica.status();
-            if status.is_complete {
+            if self.old_copies.contains(&node.id) {
+                ensure!(status.role == Role::Unassigned, "the old copy of {} takes part", node.id);
+            } else if status.is_complete {
                 let has_all = status.last >= last && last.index < node.storage.log.range().end;
                 ensure!(has_all, "{} is in sync without the committed {last}: {status}", node.id);
             } else {
@@ -147,6 +154,14 @@ impl Law<Replicas> for Ledger {
     fn booted(&mut self, node: &Node<Replicas>) {
         self.commit_indexes.remove(&node.id);
         self.last_delivered.remove(&node.id);
+        if !node.core.replica.status().is_complete {
+            self.old_copies.remove(&node.id);
+        }
+    }
+
+    fn restored(&mut self, node: NodeId) {
+        self.victims.insert(node);
+        self.old_copies.insert(node);
     }
 
     fn sent(&mut self, node: &Node<Replicas>, _: NodeId, packet: &Packet) -> Result<(), String> {
@@ -245,7 +260,7 @@ pub(super) fn converged(world: &World<Replicas>) -> Result<(), String> {
     let status_of = |id| world.node(id).map(|node| node.core.replica.status());
     let mut with_all = ledger.acknowledged.iter().filter(|(copies, _)| *copies == Copies::All);
     let is_incomplete = |id: &NodeId| status_of(*id).is_some_and(|it| !it.is_complete);
-    let has_lost_disk = ledger.scenario == Scenario::LostDisks && roles.in_sync.contains(&VICTIM);
+    let has_lost_disk = !ledger.victims.is_disjoint(&roles.in_sync);
     if has_lost_disk && roles.version > 0 && roles.in_sync.iter().all(is_incomplete) {
         // The log waits for a take-over, which loses no such append at the right replica.
         let best = world.nodes().iter().map(|node| node.core.replica.status().last).max().unwrap();

@@ -10,12 +10,14 @@ use quorate_core::{BytesMut, NodeId, SplitMix64, Storage as _, Wire as _};
 use quorate_replication::Copies;
 use quorate_replication::hosted::simulated::{Combined, Packet, Stores, Write};
 use quorate_replication::primary::{
-    AppendError, Config, Delivery, Entry, Index, LogStore, Problem, Replica, Roles,
+    AppendError, Config, Delivery, Entry, Index, LogStore, Position, Problem, Replica, Roles,
 };
-use quorate_sim::{Badge, Boot, Done, Invoked, Node, OpId, Refused, System};
+use quorate_sim::{Badge, Boot, Done, Invoked, Node, OpId, Refused, Remedy, System};
 use quorate_wal::{Preallocate, RecordStore, Recovery};
 
+use super::old_copies::copy_or_restore_log;
 use super::subdirectory::Subdirectory;
+use crate::simulation::claims;
 
 pub(super) struct Replicas {
     pub(super) scenario: Scenario,
@@ -26,6 +28,12 @@ pub(super) enum Scenario {
     Failovers,
     LostDisks,
     TakeOvers,
+    /// Nodes exchange claims about their directories, as hosted replicas do.
+    Claims,
+    /// The same, and disks are restored from snapshots.
+    OldCopies,
+    /// Without claims, as in a broker, the log of one node goes back. An operator resolves forks.
+    OldLogs,
     /// Default settings, and no retention.
     Defaults,
 }
@@ -40,7 +48,9 @@ pub(super) enum Operation {
 pub(super) struct Clients {
     pub(super) open: BTreeMap<Index, OpenAppend>,
     pub(super) delivered: Index,
-    pub(super) problems: Vec<Problem>,
+    /// The last entry that was delivered before an inspection, which syncs the commit.
+    pub(super) inspected: Position,
+    pub(super) has_taken_over: bool,
 }
 
 pub(super) struct OpenAppend {
@@ -113,6 +123,10 @@ impl System for Replicas {
     type Return = Index;
 
     fn boot(&self, boot: &Boot<'_, Combined>) -> Result<Started, Refused> {
+        if self.scenario == Scenario::OldLogs && boot.id() == VICTIM {
+            copy_or_restore_log(&boot.disk(), boot.seed());
+        }
+
         let is_victim = self.scenario == Scenario::LostDisks && boot.id() == VICTIM;
         let mut started = self.start(boot, is_victim);
         if started.as_ref().is_err_and(|error| error.to_string().contains("in doubt")) {
@@ -126,7 +140,18 @@ impl System for Replicas {
             boot.disk().fail_no_more();
             started = self.start(boot, is_victim);
         }
-        started.map_err(Refused::new)
+        if started.is_err() && self.scenario == Scenario::OldCopies {
+            // The operator frees room for a rebuild.
+            boot.disk().clear_capacity();
+            started = self.start(boot, is_victim);
+        }
+        let (core, stores) = started.map_err(Refused::new)?;
+
+        if matches!(self.scenario, Scenario::Claims | Scenario::OldCopies) {
+            let directory = Subdirectory { disk: boot.disk(), prefix: "node-" };
+            claims::guard(boot, directory, stores.logs(), Remedy::Rebuild)?;
+        }
+        Ok((core, stores))
     }
 
     fn invoke(
@@ -143,6 +168,11 @@ impl System for Replicas {
             // The operator repeats a take-over that was interrupted.
             node.core.replica.take_over(now);
         }
+        if self.scenario == Scenario::OldLogs && status.fork.is_some() {
+            node.core.replica.take_over(now);
+            node.application.has_taken_over = true;
+        }
+
         let Operation::Append { tag, copies, bytes } = *operation else {
             done.ok(id, status.commit_index);
             return Invoked::Started;
@@ -175,9 +205,12 @@ impl System for Replicas {
             Delivery::Committed(entries) => {
                 let last = entries.last().unwrap().index;
                 clients.delivered = last;
-                if last.0.is_multiple_of(16) {
-                    // Syncs the commit, as the upkeep of a node does now and then.
-                    clients.problems = node.storage.log.inspect();
+                if last.0.is_multiple_of(8) {
+                    let problems = node.storage.log.inspect();
+                    let is_intact = matches!(self.scenario, Scenario::Failovers | Scenario::Claims);
+                    let is_harmless = |it: &Problem| matches!(it, Problem::Unsaved { .. });
+                    assert!(!is_intact || problems.iter().all(is_harmless), "{problems:?}");
+                    clients.inspected = entries.last().unwrap().position();
                 }
                 if last.0.is_multiple_of(50 + node.id.0) && self.scenario != Scenario::Defaults {
                     node.core.replica.compact(now, Index(last.0 + 2 - last.0 % 7));
