@@ -115,6 +115,24 @@ fn a_replica_without_its_last_segment_does_not_lead() {
 }
 
 #[test]
+fn a_refill_up_to_the_noted_commit_hides_no_lost_end() {
+    let mut cluster = Cluster::with(2, |config| config.max_push_bytes = 1024);
+    cluster.append(1, "first", Copies::All);
+    cluster.store(2).roll().unwrap();
+    cluster.append(1, &"x".repeat(900), Copies::All);
+    cluster.dropped_text = Some("commit=3");
+    cluster.append(1, &"x".repeat(900), Copies::All);
+    delete_last_segment(&mut cluster, 2);
+
+    cluster.dropped_text = Some("entries=3@1");
+    for _ in 0..2 {
+        cluster.start(2);
+        assert_eq!(cluster.status(2).durable, Index(2));
+        assert!(!cluster.status(2).is_complete);
+    }
+}
+
+#[test]
 fn a_take_over_accepts_a_lost_end_for_good() {
     let mut cluster = Cluster::new(1);
     cluster.append(1, "first", Copies::One);
@@ -158,8 +176,11 @@ fn lose_last_segment(cluster: &mut Cluster, id: u64) {
     cluster.store(id).roll().unwrap();
     cluster.append(1, "late", Copies::One);
     cluster.crash(1);
-    cluster.crash(id);
+    delete_last_segment(cluster, id);
+}
 
+fn delete_last_segment(cluster: &mut Cluster, id: u64) {
+    cluster.crash(id);
     let disk = &cluster.disks[&id];
     let names = disk.list().unwrap();
     disk.remove(names.iter().rfind(|name| name.contains(".wal")).unwrap()).unwrap();

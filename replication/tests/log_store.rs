@@ -131,6 +131,23 @@ fn no_record_is_accepted_after_a_failed_sync() {
 }
 
 #[test]
+fn a_last_segment_opens_for_mending_if_only_the_data_of_entries_are_corrupt() {
+    let disk = Disk::new();
+    let mut writer = Writer::open(&disk);
+    writer.write(Record::Identity { log_id: u64::from_le_bytes(*b"a log id") }).unwrap();
+    for index in 1..=3 {
+        writer.write(entries(index..index + 1, 1, 100)).unwrap();
+    }
+    drop(writer);
+    let open = || LogStore::open_for_mending(|| Ok(disk.clone()), LogStore::config());
+
+    corrupt(&disk, &[7; 100]);
+    assert_eq!(open().unwrap().range(), Index(1)..Index(4));
+    corrupt(&disk, b"a log id");
+    assert!(matches!(open(), Err(OpenError::Log(quorate_wal::OpenError::Corrupt(_)))));
+}
+
+#[test]
 fn another_kind_of_log_is_refused() {
     let disk = Disk::new();
     Wal::open_on(disk.clone(), LogStore::config()).unwrap().0.close().unwrap();

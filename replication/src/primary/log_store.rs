@@ -17,7 +17,7 @@ use std::{fmt, io};
 
 use parking_lot::Mutex;
 use quorate_core::{DecodeError, Disk, Storage, StorageError, WriteId};
-use quorate_wal::{Config, Directory, Preallocate};
+use quorate_wal::{Config, Directory, Preallocate, Recovery, Why};
 use thiserror::Error;
 
 use self::files::Files;
@@ -79,8 +79,8 @@ pub struct LogStore<D: Disk = Directory> {
 #[derive(Debug, Error)]
 #[non_exhaustive]
 pub enum OpenError {
-    /// The files are in use, corrupt or unreadable. If other replicas are in sync, they refill an
-    /// emptied directory.
+    /// The files are in use, corrupt or unreadable. If other replicas are in sync, they refill a
+    /// new directory.
     #[error(transparent)]
     Log(#[from] quorate_wal::OpenError),
     /// The files are a write-ahead log with other content.
@@ -147,6 +147,37 @@ impl<D: Disk + 'static> LogStore<D> {
         let worker = Worker::start(move || flushed.flush_commit(), move || shared.files.close())
             .map_err(OpenError::Thread)?;
         Ok(Self { worker: Some(Arc::new(worker)), ..store })
+    }
+
+    /// Like [`open_on`](Self::open_on), for a store that will be [protected](Self::protect). It
+    /// also opens if the data of entries in its last segment are corrupt, so that they can be
+    /// mended. For that, it calls `disk` again, and reads the whole log.
+    ///
+    /// # Errors
+    ///
+    /// See [`OpenError`].
+    pub fn open_for_mending(
+        disk: impl Fn() -> io::Result<D>,
+        mut config: Config,
+    ) -> Result<Self, OpenError> {
+        let failed = |source| quorate_wal::OpenError::Io { doing: "open the directory", source };
+        let open = |config| Self::open_on(disk().map_err(failed)?, config);
+        let wants_refusal = config.recovery == Recovery::Strict || config.verify_sealed;
+        let damage = match open(config.clone()) {
+            Err(OpenError::Log(quorate_wal::OpenError::Corrupt(damage)))
+                if matches!(damage.why, Why::Payload | Why::Padding) && !wants_refusal =>
+            {
+                damage
+            }
+            opened => return opened,
+        };
+
+        // With any other corruption, a salvage is read-only, and changes nothing.
+        config.recovery = Recovery::Salvage;
+        match open(config) {
+            Ok(store) if !store.shared.files.is_read_only => Ok(store),
+            _ => Err(quorate_wal::OpenError::Corrupt(damage).into()),
+        }
     }
 
     /// Opens the store without a thread, for simulations. Syncs and fetches block their caller, and

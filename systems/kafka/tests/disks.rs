@@ -239,6 +239,25 @@ async fn a_batch_without_a_good_copy_stops_no_other_one() {
 }
 
 #[tokio::test]
+async fn an_only_replica_continues_with_corrupt_batches_in_its_last_segment() {
+    let mut kafka = Kafka::start(1, QUICK);
+    kafka.create(&[1], &[]).await;
+    produce_each(&kafka, 0..5).await;
+    kafka.cluster.kill(1);
+    for number in [0, 2] {
+        corrupt_message(&kafka, 1, number);
+    }
+
+    kafka.restart(1);
+    produce_each(&kafka, 5..6).await;
+    for lost in [0, 2] {
+        kafka.wait_for_report(1, &format!("must continue at offset {}", lost + 1)).await;
+        assert_eq!(kafka.fetch(&requests::fetch(TOPIC, 0, lost)).await.error_code, 56);
+    }
+    expect_messages(&kafka, 3..6).await;
+}
+
+#[tokio::test]
 async fn a_replica_with_a_deleted_segment_acknowledges_nothing() {
     let mut kafka = Kafka::three(&[1, 2], &[]).await;
     produce_each(&kafka, 0..1).await;

@@ -1,18 +1,12 @@
-//! Verifying an open log one segment at a time, and mending a record from a copy. No part of the
-//! API.
+//! Verifying an open log one segment at a time. No part of the API.
 
-use std::io;
-
-use quorate_core::{Disk, File as _};
+use quorate_core::Disk;
 
 use crate::error::{Damage, ReadError};
-use crate::format::frame::{HEAD_BYTES, Kind};
-use crate::format::header::Header;
-use crate::format::{crc, padded, to_usize};
 use crate::index::Index;
 use crate::log::Wal;
+use crate::maintenance::restore::RestoreError;
 use crate::maintenance::verify::VerifiedSegment;
-use crate::reading::source::Source;
 
 /// The progress and the findings of the verification.
 #[derive(Debug, Default)]
@@ -48,41 +42,15 @@ impl<D: Disk> Wal<D> {
         self.check_presence().map(|name| name.to_string())
     }
 
-    /// Overwrites the corrupt record `index` with `copy`, durably. Returns `false` if the
-    /// corruption is not in the payload, and fails if `copy` has another checksum than the record.
-    pub fn mend(&self, index: Index, copy: &[u8]) -> io::Result<bool> {
-        // The file of a removed segment may be reused for new records.
-        let no_removal = self.shared().removing.lock();
-        self.check_open().map_err(io::Error::other)?;
-        let damage = match self.read(index) {
-            Err(ReadError::Corrupt(damage)) => damage,
-            Err(error) => return Err(io::Error::other(error)),
-            Ok(_) => return Ok(true),
-        };
-
-        let file = self.shared().disk.open(&damage.file())?;
-        let mut source = Source::peek(&file)?;
-        let Ok(Ok(header)) = Header::read(&mut source, damage.merged)? else { return Ok(false) };
-        let head = match source.head(damage.offset, header.salt())? {
-            Ok(head) if head.kind == Kind::Data && head.index == index.0 => head,
-            _ => return Ok(false),
-        };
-        let is_same_record = to_usize(head.payload_bytes) == copy.len()
-            && head.payload_crc == crc(header.salt(), copy);
-        if !is_same_record {
-            return Err(io::Error::new(io::ErrorKind::InvalidData, "the copy is another record"));
-        }
-
-        // Only corrupt bytes change, so a crash during this write makes nothing worse.
-        let mut payload = copy.to_vec();
-        payload.resize(padded(copy.len()), 0);
-        file.write_all_at(damage.offset + HEAD_BYTES as u64, &payload)?;
-        file.sync_data()?;
-        drop(no_removal);
+    /// Like [`restore`](Self::restore), and brings the findings up to date.
+    pub fn mend(&self, index: Index, copy: &[u8]) -> Result<(), RestoreError> {
+        self.restore(index, copy)?;
 
         // This corruption may have hidden a later one.
-        self.scrub_segment(damage.segment);
-        Ok(true)
+        if let Some(damage) = self.damages().iter().find(|damage| damage.index == Some(index)) {
+            self.scrub_segment(damage.segment);
+        }
+        Ok(())
     }
 
     /// Returns the directory of the log, for small files that its lock also protects.

@@ -18,6 +18,7 @@ use crate::primary::{Answer, Entries, Entry, Index, Record};
 
 pub(super) struct Files<D: Disk> {
     pub(super) wal: Wal<D>,
+    pub(super) is_read_only: bool,
     /// Describes the durable records.
     pub(super) header: Mutex<Header>,
     /// Excludes readers during a cut or a reset, after which an index may name other data.
@@ -47,6 +48,7 @@ impl<D: Disk> Files<D> {
             .map_err(|source| quorate_wal::OpenError::Io { doing: "read COMMIT", source })?;
         let mut files = Self {
             wal,
+            is_read_only: recovered.read_only.is_some(),
             header: Mutex::new(header),
             truncation: RwLock::new(()),
             commit_file,

@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use std::ops::Bound;
 
 use quorate_core::{Bytes, Disk};
+use quorate_wal::RestoreError;
 
 use super::Problem;
 use super::files::Files;
@@ -143,12 +144,13 @@ impl<D: Disk> Files<D> {
         let outcome = self.wal.mend(record, &copy);
         let mut flaws = self.flaws.lock();
         let next = match outcome {
-            Ok(true) => {
+            Ok(()) => {
                 flaws.entries.remove(&position);
                 flaws.mended += 1;
                 return;
             }
-            Ok(false) => Flaw::InMemory(copy),
+            Err(RestoreError::NoPlace(_)) => Flaw::InMemory(copy),
+            // The copy has another checksum, or the disk has failed.
             Err(_) => Flaw::Wanted,
         };
         flaws.entries.insert(position, next);

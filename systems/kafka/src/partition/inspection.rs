@@ -71,6 +71,7 @@ fn inspect(partition: &Partition) -> Findings {
         match problem {
             Problem::NoCopy { index } if index.next() == reader.store.range().end => {
                 findings.needs_checkpoint = true;
+                findings.problems.push(describe_loss(partition, index));
             }
             // Refills pass the entry, so producers can continue. Its consumers get an error.
             Problem::NoCopy { index } | Problem::GivenUp { index } => {

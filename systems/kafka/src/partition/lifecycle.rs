@@ -155,9 +155,11 @@ async fn propose_roles(
 fn open(broker: &Broker, log: Arc<Log>) -> Result<Opened, Failure> {
     let mut files = LogStore::config();
     files.segment_bytes = log.settings.segment_bytes;
-    let directory = Directory::new(broker.directory_of(log.id))?;
-    let disk = Guarded::new(directory, &broker.data, broker.options.disk_faults);
-    let reader = Arc::new(Reader::new(LogStore::open_on(disk, files)?));
+    let disk = || {
+        let directory = Directory::new(broker.directory_of(log.id))?;
+        Ok(Guarded::new(directory, &broker.data, broker.options.disk_faults))
+    };
+    let reader = Arc::new(Reader::new(LogStore::open_for_mending(disk, files)?));
     let view = first_view(&reader, &log).map_err(|_| reader.failure().unwrap_or_default())?;
 
     let records: Vec<_> = reader.store.replay().collect::<Result<_, _>>()?;
