@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use quorate::{Node, StateMachine};
-use quorate_harness::Site;
 use quorate_harness::wait_async::{ends, until};
+use quorate_harness::{Mount, Site};
 use quorate_host::Config;
 use quorate_replication::hosted::{
     ReadError, Replica, ReplicaConfig, RequestError, StartError, Store,
@@ -158,6 +158,51 @@ async fn the_last_directory_restores_the_log_as_the_readme_says() {
     assert_eq!(replicas[2].status().log.role, Role::Foreign);
     replicas[2].take_over().await.unwrap();
     assert_eq!(read(&replicas[0], index).await, "a");
+}
+
+#[tokio::test]
+async fn a_recovery_continues_from_the_last_directory_and_replaces_no_working_log() {
+    let site = Site::new();
+    let recover = async || Replica::recover(node_config(&site, 3, &[1, 2, 3]), quick).await;
+    assert!(matches!(recover().await, Err(StartError::NoData { .. })));
+
+    let mut replicas = start_three(&site).await;
+    read(&replicas[2], append(&replicas, "a".into()).await).await;
+    replicas.pop().unwrap().stop().await;
+    let missed = replicas[0].append("missed".into(), Copies::Quorum).await.unwrap().index;
+    replicas.push(recover().await.unwrap());
+    assert_eq!(read(&replicas[2], missed).await, "missed");
+
+    drop(replicas);
+    site.empty(1);
+    site.empty(2);
+    let replicas = [start(&site, 1).await, start(&site, 2).await, recover().await.unwrap()];
+    assert_eq!(read(&replicas[0], missed).await, "missed");
+}
+
+#[tokio::test]
+#[ignore = "campaign"]
+async fn a_log_that_is_compacted_runs_on_disks_of_32_mib() {
+    let site = Site::new();
+    let mut disks = Vec::new();
+    for id in 1..=3 {
+        fs::create_dir_all(site.directory(id)).unwrap();
+        let Some(disk) = Mount::new(&site.directory(id), 32) else { return };
+        disks.push(disk);
+    }
+
+    // The log keeps 20 MB, which do not fit beside a dead segment of 16 MiB.
+    let data = Bytes::from(vec![7; 200_000]);
+    for _ in 0..2 {
+        let replicas = start_three(&site).await;
+        for _ in 0..300 {
+            let last = append(&replicas, data.clone()).await;
+            for replica in &replicas {
+                assert_eq!(read(replica, last).await, data);
+                replica.compact(Index(last.0.saturating_sub(100))).await.unwrap();
+            }
+        }
+    }
 }
 
 #[tokio::test]

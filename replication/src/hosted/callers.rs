@@ -22,6 +22,8 @@ pub(super) struct Callers {
     /// The appends that wait for a primary or for room, in the order of their calls.
     queued: VecDeque<Queued>,
     appended: BTreeMap<Index, AppendCaller>,
+    /// Whether the operator has chosen this log to continue under an empty register.
+    pub(super) is_recovering: bool,
 }
 
 pub(super) struct Queued {
@@ -49,6 +51,7 @@ impl Callers {
             proposal: watch::Sender::new(first_roles),
             queued: VecDeque::new(),
             appended: BTreeMap::new(),
+            is_recovering: false,
         }
     }
 
@@ -77,8 +80,14 @@ impl Callers {
         let overdue = core.replica.has_overdue_proposal().then(|| OVERDUE_PROPOSAL.to_owned());
         self.environment.set_warning("proposal", overdue);
 
+        // Roles of a later generation belong to a log that works, which must not be replaced.
+        let status = core.replica.status();
+        if self.is_recovering && status.role == Role::Foreign && status.generation.0 == 0 {
+            core.replica.take_over(now);
+        }
+
         // No primary tells a witness about changes.
-        if core.replica.status().role == Role::Removed {
+        if status.role == Role::Removed {
             core.reread_register();
         }
     }

@@ -68,6 +68,28 @@ impl Replica {
         start(config, tune, Authority::Register).await
     }
 
+    /// Like [`start_with`](Self::start_with), and continues from this directory after most others
+    /// are lost. **Entries that it lacks are lost.** It keeps all entries, and only moves its
+    /// register into `set-aside-roles-1`.
+    ///
+    /// 1. Stop all nodes. Keep the directory with the greatest `status().log.last`, and move the
+    ///    others away.
+    /// 2. Start that node once with this call, and all others as usual.
+    ///
+    /// The replica leads once all peers run, and refills them. If the peers still have the roles,
+    /// it only copies those, and replaces nothing.
+    ///
+    /// # Errors
+    ///
+    /// See [`StartError`]. It is `NoData` for a directory without a node.
+    pub async fn recover(
+        mut config: Config,
+        tune: impl FnOnce(&mut ReplicaConfig),
+    ) -> Result<Self, StartError> {
+        config.creates_directory = false;
+        start(config, tune, Authority::NewRegister).await
+    }
+
     /// Like [`start_with`](Self::start_with), with the roles in a `quorate::Node` or another
     /// linearizable store. The [front page](crate#roles-in-a-node) has an example.
     ///

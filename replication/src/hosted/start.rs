@@ -33,6 +33,8 @@ pub struct ReplicaConfig {
 #[derive(Clone, Copy, Eq, PartialEq)]
 pub(super) enum Authority {
     Register,
+    /// A register that replaces the stored one, whose other voters are lost.
+    NewRegister,
     External,
 }
 
@@ -58,7 +60,7 @@ pub(super) async fn start(
         .check()
         .map_err(|it| StartError::Invalid { key: "replica", reason: it.to_string() })?;
     let protocol = match authority {
-        Authority::Register => config.name_with_peers("replica"),
+        Authority::Register | Authority::NewRegister => config.name_with_peers("replica"),
         Authority::External => "replica-with-authority".to_owned(),
     };
 
@@ -70,6 +72,9 @@ pub(super) async fn start(
         config,
         &protocol,
         move |path| {
+            if authority == Authority::NewRegister {
+                Stores::set_register_aside(path)?;
+            }
             let stores = Stores::open(path, tuned.log.clone(), accepts_loss)?;
             _ = log_sender.send(stores.log.clone());
             let logs = stores.logs();
@@ -151,13 +156,15 @@ fn build(
 
     let nodes = || config.peers.keys().copied();
     let mut register = None;
-    if authority == Authority::Register {
+    if authority != Authority::External {
         let voters = Majority::new(nodes())?;
         let settings = paxos::Config::new(config.node);
         register = Some(paxos::Register::new(settings, voters, of_register, seed, now)?);
     }
     let first_roles = Roles::new(nodes().min().unwrap_or(config.node), nodes());
-    let callers = Callers::new(settings, environment, log, replica.status(), first_roles.clone());
+    let mut callers =
+        Callers::new(settings, environment, log, replica.status(), first_roles.clone());
+    callers.is_recovering = authority == Authority::NewRegister;
     Ok((Combined::new(replica, register, first_roles, now), callers))
 }
 

@@ -51,7 +51,8 @@ impl View {
         let Some(roles) = &self.roles else {
             return Some(
                 "the authority has not answered yet: a register needs a majority of the nodes, \
-                 and all of them for a new directory; if most directories are lost, see the README",
+                 and all of them for a new directory; if most directories are lost, start the \
+                 node with the best one by `Replica::recover`",
             );
         };
         match self.log.role {

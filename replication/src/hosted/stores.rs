@@ -1,6 +1,7 @@
 //! The log and the records of the register, as one storage.
 
 use std::path::Path;
+use std::{fs, io};
 
 use futures::future::{OptionFuture, join};
 use parking_lot::Mutex;
@@ -47,9 +48,21 @@ impl Stores {
             opened => opened?,
         };
 
-        let mut stores = Self::new(LogStore::open(path.join("log"), log_config)?, register);
+        let log = LogStore::open_for_mending(|| Directory::new(path.join("log")), log_config)?;
+        let mut stores = Self::new(log, register);
         stores.register_thread = Some(stores.register.wal().spawn_io_thread()?);
         Ok(stores)
+    }
+
+    /// Makes the next opening begin an empty register. Nothing is deleted.
+    pub(super) fn set_register_aside(path: &Path) -> io::Result<()> {
+        let mut places = (1..u64::MAX).map(|number| path.join(format!("set-aside-roles-{number}")));
+        let place = places.find(|place| !place.exists()).unwrap_or_default();
+        match fs::rename(path.join("roles"), place) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+            // Creating the new directory makes this durable.
+            renamed => renamed,
+        }
     }
 }
 
