@@ -42,7 +42,7 @@ async fn run(arguments: &Arguments) -> Result {
         std::process::exit(0);
     })?;
 
-    if arguments.recover {
+    if arguments.recover && arguments.entry_point != "replica" {
         quorate::recover_alone(&arguments.raft_config())?;
     }
     #[cfg(not(feature = "only-0-1-0"))]

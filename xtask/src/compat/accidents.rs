@@ -7,6 +7,7 @@ mod damage;
 mod mix_ups;
 mod old_copies;
 mod only_copy;
+mod replica;
 mod room;
 mod trial;
 
@@ -61,8 +62,8 @@ const ACCIDENTS: &[Accident] = &[
     Accident { name: "deleted-directory", applies_to: all, run: damage::deleted_directory },
     Accident { name: "deleted-logs", applies_to: all, run: damage::deleted_logs },
     Accident { name: "cut-log", applies_to: all, run: damage::cut_log },
-    Accident { name: "corrupt-record", applies_to: has_replicas, run: damage::corrupt_record },
     Accident { name: "only-copy", applies_to: has_only_copy, run: only_copy::corrupt_record },
+    Accident { name: "corrupt-record", applies_to: mends_nothing, run: damage::corrupt_record },
     Accident { name: "wrong-clock", applies_to: dates_directories, run: damage::wrong_clock },
     Accident { name: "small-disks", applies_to: all, run: room::small_disks },
     Accident { name: "no-handles", applies_to: all, run: room::no_handles },
@@ -73,6 +74,11 @@ const ACCIDENTS: &[Accident] = &[
     Accident { name: "old-unwitnessed", applies_to: has_quorums, run: old_copies::unwitnessed },
     Accident { name: "old-everywhere", applies_to: has_quorums, run: old_copies::everywhere },
     Accident { name: "clone", applies_to: makes_claims, run: old_copies::clone },
+    Accident { name: "forked-log", applies_to: replica::only, run: replica::forked_log },
+    Accident { name: "last-segment", applies_to: replica::only, run: replica::last_segment },
+    Accident { name: "corrupt-entry", applies_to: replica::only, run: replica::corrupt_entry },
+    Accident { name: "last-directory", applies_to: replica::only, run: replica::last_directory },
+    Accident { name: "deleted-roles", applies_to: replica::only, run: replica::deleted_roles },
 ];
 
 pub(super) fn check(builder: &Builder<'_>, report: &Report<'_>) -> Result<(), String> {
@@ -115,6 +121,11 @@ fn has_replicas(_: &str, defense: Defense) -> bool {
 
 fn has_only_copy(_: &str, defense: Defense) -> bool {
     defense == Defense::Refuse
+}
+
+/// A replica mends a corrupt record before an operator could act.
+fn mends_nothing(entry_point: &str, defense: Defense) -> bool {
+    has_replicas(entry_point, defense) && entry_point != "replica"
 }
 
 fn has_quorums(_: &str, defense: Defense) -> bool {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use quorate_replication::Copies;
-use quorate_replication::hosted::{Index, Replica};
+use quorate_replication::hosted::{Index, Replica, ReplicaConfig};
 
 use crate::adapter::{Adapter, Contents, FILLER_BYTES, FILLER_KEY, Result, report, write_filler};
 use crate::arguments::Arguments;
@@ -23,12 +23,20 @@ struct Latest {
 
 impl Adapter for Log {
     async fn start(arguments: &Arguments) -> Result<Self> {
-        let replica = Replica::start_with(super::host_config(arguments), |config| {
+        let tune = |config: &mut ReplicaConfig| {
             // Below the defaults, so that segments are freed and failovers end sooner.
             config.log.segment_bytes = 1 << 20;
             config.replica.max_lag = Duration::from_secs(3);
-        });
-        Ok(Self { replica: replica.await?, node: arguments.node() })
+        };
+
+        let config = super::host_config(arguments);
+        #[cfg(feature = "unreleased")]
+        if arguments.recover {
+            let replica = Replica::recover(config, tune).await?;
+            return Ok(Self { replica, node: arguments.node() });
+        }
+        let replica = Replica::start_with(config, tune).await?;
+        Ok(Self { replica, node: arguments.node() })
     }
 
     async fn write(&self, key: &str, value: Option<&str>) -> Result {
@@ -69,6 +77,10 @@ impl Adapter for Log {
     }
 
     async fn answer(&self, words: &[&str]) -> Result<String> {
+        if words == ["take-over"] {
+            self.replica.take_over().await?;
+            return Ok(String::new());
+        }
         report(words, self.replica.stopped(), async { Ok(self.replica.status()) }).await
     }
 }
