@@ -65,6 +65,12 @@ pub(super) async fn start(
     };
 
     config.on_rollback = OnRollback::Rebuild;
+    if authority != Authority::External {
+        // An old copy also takes the register back. Both histories may then use one generation, so
+        // their positions do not show the fork.
+        config.fork_remedy = Some(FORK_REMEDY);
+    }
+
     let accepts_loss = config.accept_lost_records;
     let (log_sender, log) = mpsc::channel();
     let (parts_sender, parts) = mpsc::channel();
@@ -167,6 +173,9 @@ fn build(
     callers.is_recovering = authority == Authority::NewRegister;
     Ok((Combined::new(replica, register, first_roles, now), callers))
 }
+
+const FORK_REMEDY: &str = "move all directories away but the one whose log is to continue, and \
+                           start its node once with `Replica::recover`";
 
 const INSPECT_INTERVAL: Duration = Duration::from_secs(1);
 

@@ -75,6 +75,7 @@ const ACCIDENTS: &[Accident] = &[
     Accident { name: "old-everywhere", applies_to: has_quorums, run: old_copies::everywhere },
     Accident { name: "clone", applies_to: makes_claims, run: old_copies::clone },
     Accident { name: "forked-log", applies_to: replica::only, run: replica::forked_log },
+    Accident { name: "forked-roles", applies_to: replica::only, run: replica::forked_roles },
     Accident { name: "last-segment", applies_to: replica::only, run: replica::last_segment },
     Accident { name: "corrupt-entry", applies_to: replica::only, run: replica::corrupt_entry },
     Accident { name: "last-directory", applies_to: replica::only, run: replica::last_directory },

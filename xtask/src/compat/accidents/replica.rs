@@ -28,12 +28,15 @@ pub(super) fn forked_log(trial: &mut Trial<'_, '_>) -> Result<String, String> {
     trial.put("forked")?;
     trial.expect_all_writes()?;
 
-    trial.start_nodes(&[1])?;
+    // Without n3, only the logs show the fork.
+    trial.kill_all_when_idle();
+    trial.start_nodes(&[2, 1])?;
     trial.expect_report(1, &["the log has two histories"])?;
     trial.expect_report(1, &["call `take_over` here"])?;
     trial.cluster.retry(|| trial.cluster.request(1, &["take-over"]))?;
 
     // n3 returns after the take-over.
+    trial.start_nodes(&[3])?;
     trial.expect_report(3, &["accept_lost_records"])?;
     trial.restart_with(3, "--accept-lost-records")?;
     trial.acknowledged = first_history;
@@ -43,6 +46,31 @@ pub(super) fn forked_log(trial: &mut Trial<'_, '_>) -> Result<String, String> {
         trial.expect_report(node, &["they are saved in the file cut-"])?;
     }
     Ok("the intact replica stops, and its take-over saves the other history".to_owned())
+}
+
+/// Both histories begin a new generation after the copy, so their entries have equal positions.
+pub(super) fn forked_roles(trial: &mut Trial<'_, '_>) -> Result<String, String> {
+    trial.kill_all_when_idle();
+    trial.take_snapshot_when_stopped(3)?;
+    trial.start_nodes(&[1, 3])?;
+    trial.put("late")?;
+    trial.kill_all_when_idle();
+    let first_history = trial.acknowledged.clone();
+
+    trial.restore_snapshot(3)?;
+    trial.start_nodes(&[2, 3])?;
+    trial.put("forked")?;
+    trial.start_nodes(&[1])?;
+    trial.expect_report(1, &["start its node once with `Replica::recover`"])?;
+
+    trial.kill_all_when_idle();
+    trial.restart_empty(2)?;
+    trial.restart_empty(3)?;
+    trial.restart_with(1, "--recover")?;
+    trial.acknowledged = first_history;
+    trial.put("last")?;
+    trial.expect_all_writes()?;
+    Ok("the witness reports both histories, and the chosen one continues".to_owned())
 }
 
 /// n3 loses its last segment, and starts before the only other replica that has those entries.
