@@ -102,8 +102,9 @@ async fn the_directory_of_another_log_with_newer_roles_changes_nothing() {
     replicas.pop();
     let mut config = node_config(&site, 3, &[1, 2, 3]);
     config.data = node_config(&other, 3, &[]).data;
-    // Without this file, the peers take the directory for a new one, and admit it.
+    // Without these files, the peers take the directory for a new one, and admit it.
     fs::remove_file(config.data.join("PEERS")).unwrap();
+    fs::remove_file(config.data.join("HISTORY")).unwrap();
     let wrong = Replica::start_with(config, quick).await.unwrap();
     until(async || replicas[0].status().to_string().contains("n3 has another log")).await;
     append(&replicas, "later".into()).await;

@@ -42,8 +42,8 @@ impl View {
         };
         Some(Cow::from(format!(
             "{fork}. This replica takes no part, and keeps its files. To continue with its \
-             history, call `take_over` here; the others save the entries that they cut. To continue \
-             with the other one, move this directory to a safe place, and start on a new one"
+             history, call `take_over` here; the others save the entries that they cut. To \
+             continue with the other one, move this directory to a safe place, and start again"
         )))
     }
 
