@@ -230,7 +230,7 @@ impl Replica {
     pub async fn take_over(&self) -> Result<(), RequestError> {
         self.wait_for(|view| view.roles.clone()).await?;
         // A replica that has just started has not heard a working primary yet.
-        let heard = |view: &View| view.log.primary.or(view.log.fork.map(|fork| fork.primary));
+        let heard = |view: &View| view.log.primary.or_else(|| Some(view.log.fork?.primary));
         _ = self.wait_up_to(self.config.primary_timeout, heard).await;
 
         let id = self.config.id;
