@@ -40,6 +40,9 @@ pub trait Witness: Debug + Send + Sync {
     /// this node `is_alone`, it may have the only copy of the first history, and stands back too.
     fn note_fork(&self, peer: NodeId, is_alone: bool);
 
+    /// Lets this node take part again after `note_fork`, because a majority has the first history.
+    fn rule_out_fork(&self);
+
     /// Notes that messages of the protocol may pass between this node and a peer.
     fn note_session(&self);
 

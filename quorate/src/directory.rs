@@ -407,8 +407,8 @@ const SHARDED_LAST_RESORT: &str =
 
 const FORK_REMEDY: &str = "run `quorate recover` at the node whose history is to continue";
 
-const SHARDED_FORK_REMEDY: &str = "move this directory away, and delete the file HISTORY at the \
-                                   other nodes, whose history continues";
+const SHARDED_FORK_REMEDY: &str = "move this directory to a safe place, and delete the file \
+                                   HISTORY at the other nodes, whose history continues";
 
 /// The most entries in the file `SKIP`. All of them must fit into one message to a peer.
 const SKIPS_MAX: usize = 256;

@@ -104,12 +104,7 @@ impl Progress {
 
         // The core takes each log that refuses writes for a full disk.
         status.is_disk_full &= !run.is_stalled();
-        status.is_disk_full |= self.is_store_full();
-    }
-
-    /// Returns whether a commit of the store waits for room.
-    pub(crate) fn is_store_full(&self) -> bool {
-        self.full_disk.get().is_some_and(|disk| disk.is_full())
+        status.is_disk_full |= self.full_disk.get().is_some_and(|disk| disk.is_full());
     }
 
     fn set_leader(&self, leader: Option<NodeId>) {

@@ -387,7 +387,7 @@ impl<S: System> World<S> {
             Event::Fetched { node, epoch, fetch, query } if self.is_current(node, epoch) => {
                 self.fetched(node, fetch, query)
             }
-            Event::Upkeep { node, epoch } if self.is_current(node, epoch) => self.keep_up(node),
+            Event::Upkeep { node, epoch } if self.is_current(node, epoch) => self.run_upkeep(node),
             Event::Synced { .. } | Event::Fetched { .. } | Event::Upkeep { .. } => Ok(()),
             Event::Restart { node, epoch } => self.restart_if_due(node, epoch),
             Event::Fault { index } => self.begin_fault(index),

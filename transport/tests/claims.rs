@@ -101,6 +101,25 @@ async fn a_fork_stops_only_a_witness_that_is_alone() {
 }
 
 #[tokio::test]
+async fn witnesses_of_a_fork_continue_only_as_a_majority() {
+    for nodes in [3, 4] {
+        let [first, second] = [1, 2].map(|id| Node::new(id, 5));
+        let absent: Vec<Node> = (3..=nodes).map(|id| Node::new(id, 5)).collect();
+        for (witness, other) in [(&first, &second), (&second, &first)] {
+            witness.state.note_fork(NodeId(3), true);
+            for peer in absent.iter().chain([other]) {
+                witness.dial(peer);
+            }
+        }
+
+        let [first, second] = [first.run(), second.run()];
+        let is_connected = || first.tcp.is_connected(second.id);
+        until(async || is_connected() || first.tcp.stats().dials > 20).await;
+        assert_eq!(is_connected(), nodes == 3);
+    }
+}
+
+#[tokio::test]
 async fn a_starting_node_reaches_no_gate() {
     let peer = Node::new(1, 0).run();
     let mut starting = Node::new(2, 5);
@@ -163,6 +182,10 @@ impl Witness for State {
         if is_alone {
             *self.rollback.lock() = Some(Rollback { peer, kind: RollbackKind::PeerForked });
         }
+    }
+
+    fn rule_out_fork(&self) {
+        *self.rollback.lock() = None;
     }
 
     fn note_session(&self) {}

@@ -47,8 +47,8 @@ impl Backups {
     pub(super) fn warning(&self) -> Option<String> {
         let kept = lock(&self.kept);
         let mut views = kept.values().filter(|backup| backup.pieces.view_bytes().is_some());
-        let warning = "a client has stopped fetching its backup, so the store reuses no room: the \
-                       backup ends after 10 minutes, or sooner if the store grows";
+        let warning = "a client has stopped fetching its backup, so the store cannot reuse disk \
+                       space: the backup ends after 10 minutes, or sooner if the store grows";
         views.any(|view| view.used_at.elapsed() >= ABANDONED_AFTER).then(|| warning.to_owned())
     }
 
@@ -122,19 +122,17 @@ async fn expire(kept: Weak<Kept>, backup: u64) {
     }
 }
 
-/// Frees `backup` if its client is idle while the store grows by `max_growth` or fills its disk. A
-/// store reuses no page while a view is kept, so a killed client would cost room for good.
+/// Frees `backup` if its client is idle while the store grows by `max_growth`. A store reuses no
+/// page while a view is kept, and its file rarely shrinks, so a dead client would waste disk space.
 async fn limit_growth(kept: Weak<Kept>, backup: u64, progress: Weak<Progress>, max_growth: u64) {
     let mut bytes_at_last_use = None;
     loop {
         let Some(progress) = progress.upgrade() else { return };
-        let is_full = progress.is_store_full();
         let Ok(bytes) = spawn_blocking(move || store_bytes(&progress)).await else { return };
 
         match kept.upgrade().and_then(|kept| lock(&kept).get(&backup).map(|it| it.used_at)) {
             None => return,
             Some(used_at) if used_at.elapsed() < GROWTH_INTERVAL => bytes_at_last_use = Some(bytes),
-            Some(_) if is_full => break,
             Some(_) if bytes > *bytes_at_last_use.get_or_insert(bytes) + max_growth => break,
             // The client is idle, but that has cost little so far.
             Some(_) => {}

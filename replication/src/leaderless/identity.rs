@@ -30,7 +30,7 @@ pub(super) struct Evidence {
     /// The peer that has known a later state of this disk, for as long as the disk may have values
     /// that were deleted since.
     pub(super) witness: Option<NodeId>,
-    /// The own names since the disk went back. Empty once the refill has ended.
+    /// The writers that this replica has used since the restore. Empty once the refill has ended.
     pub(super) new_writers: Vec<u64>,
 }
 
@@ -74,7 +74,7 @@ impl Identity {
         self.begin_refill();
     }
 
-    /// Notes that the present name makes a version. Returns whether the identity has changed.
+    /// Records for each unmet peer that the present writer was used. Returns whether that is new.
     pub(super) fn note_write(&mut self) -> bool {
         let mut has_changed = false;
         for unmet in self.evidence.unmet.values_mut() {
@@ -180,7 +180,7 @@ fn add_writer(writers: &mut Vec<u64>, writer: u64) {
 /// The peer may know epochs of a lost disk, so none of them shows an old copy.
 const ANY_EPOCH: u64 = u64::MAX;
 
-/// An old copy that writes in more runs before it is noticed treats the first ones as old.
+/// The most writers in a list. The values of dropped ones count as written before the restore.
 const WRITERS_MAX: usize = 256;
 
 /// The size with a few replicas.

@@ -12,14 +12,14 @@ use super::{Duty, Relay};
 
 impl Relay {
     /// Stops this node if `message` shows that the log of `leader` lacks a committed entry of the
-    /// replica `number`. Returns whether it does.
+    /// replica `number`. Returns whether the node stops.
     pub(super) fn check_fork(
         &mut self,
         leader: NodeId,
         number: u32,
         message: &raft::Message,
     ) -> bool {
-        let Some(entry) = self.commit_that_binds(number, message) else { return false };
+        let Some(entry) = self.required_commit(number, message) else { return false };
         let has_forked = leader_lacks(message, entry);
         if has_forked {
             self.duties.push_back(Duty::Stop(StopError::Forked { entry, leader }));
@@ -28,7 +28,7 @@ impl Relay {
     }
 
     /// Returns a committed entry that the sender of `message` must have if it leads.
-    fn commit_that_binds(&self, number: u32, message: &raft::Message) -> Option<LogId> {
+    fn required_commit(&self, number: u32, message: &raft::Message) -> Option<LogId> {
         let raft = self.raft(number)?;
         let status = raft.status();
         if message.term < status.term {

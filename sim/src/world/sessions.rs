@@ -66,8 +66,8 @@ impl<S: System> World<S> {
     pub(super) fn start_guard(&mut self, node: usize, guard: Guard) -> Result<(), Broken> {
         // With a new timeline, the node knows of its loss, and its protocol must cope with it.
         let timeline = guard.witness.claim().map(|claim| claim.timeline);
-        let copied = self.restores.old_copies.get(&node).map(|it| it.copied.timeline);
-        if timeline > copied {
+        let timeline_of_copy = self.restores.old_copies.get(&node).map(|it| it.copied.timeline);
+        if timeline > timeline_of_copy {
             self.restores.old_copies.remove(&node);
             self.sites[node].accepts_loss = false;
         }
@@ -82,7 +82,7 @@ impl<S: System> World<S> {
         Ok(())
     }
 
-    pub(super) fn keep_up(&mut self, node: usize) -> Result<(), Broken> {
+    pub(super) fn run_upkeep(&mut self, node: usize) -> Result<(), Broken> {
         let Some(guard) = &self.sites[node].guard else { return Ok(()) };
         let remedy = guard.remedy;
         if (guard.upkeep)() {
@@ -128,7 +128,8 @@ impl<S: System> World<S> {
         }
     }
 
-    /// Passes on the claim in front of the message `id`. Returns whether its session is still open.
+    /// Delivers the claim that precedes the message `id`. Returns whether the message may be
+    /// delivered, which needs the session in which it was sent. A node needs none with itself.
     pub(super) fn pass_session(&mut self, from: usize, to: usize, id: u64) -> bool {
         let Some(direction) = self.sessions.open.get(&(from, to)) else { return from == to };
         let Some(claim) = direction.claims.get(&id).copied() else { return false };

@@ -12,7 +12,7 @@
 
 mod message;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -43,6 +43,8 @@ pub(super) struct Claims {
     evidence: Evidence,
     /// The last recall of each peer that knows the directory of this node.
     reports: BTreeMap<NodeId, Report>,
+    /// The peers that have answered `KeepsFirstHistory`.
+    with_first_history: BTreeSet<NodeId>,
 }
 
 /// How this node can tell that its cluster works.
@@ -166,6 +168,9 @@ impl Shared {
         if theirs == Answer::Forked && handshake.is_dialed {
             self.note_fork(&*witness, node);
         }
+        if own == Answer::KeepsFirstHistory {
+            self.count_first_history(&*witness, node, theirs);
+        }
         own.own_outcome()?;
 
         match theirs {
@@ -216,6 +221,23 @@ impl Shared {
         if !had_rollback && witness.rollback().is_some() {
             // No session is open, but an exchange may have just passed.
             self.round.fetch_add(1, Ordering::SeqCst);
+        }
+    }
+
+    /// Lets this node take part again once a majority stands back as it does. Each of these nodes
+    /// refuses the old copy, so that copy has had no quorum for a second history.
+    fn count_first_history(&self, witness: &dyn Witness, node: NodeId, theirs: Answer) {
+        let peers: Vec<NodeId> = self.peers.read().keys().copied().collect();
+        let mut claims = self.claims.lock();
+        if theirs == Answer::KeepsFirstHistory && peers.contains(&node) {
+            claims.with_first_history.insert(node);
+        }
+
+        // A node that is starting knows only the peers in its settings.
+        let is_majority = 2 * (claims.with_first_history.len() + 1) > peers.len() + 1;
+        if is_majority && !claims.is_starting {
+            claims.with_first_history.clear();
+            witness.rule_out_fork();
         }
     }
 

@@ -1,7 +1,8 @@
 //! The file `RESERVE`, whose only purpose is to hold space for a start on a full disk.
 //!
 //! A node must write before it can delete: a log shrinks only after a snapshot, and a torn tail is
-//! cut only after a note. A start on a full disk deletes the reserve, and so has room for both.
+//! truncated only after that is recorded on disk. A start on a full disk deletes the reserve, and
+//! so has room for both.
 
 use std::fs;
 use std::io;
@@ -20,15 +21,20 @@ impl DataDir {
         }
     }
 
-    /// Lets the reserve grow with the files beside it, while the disk has ample room. Blocks.
+    /// Grows the reserve toward a quarter of the size of the other files, but only up to an eighth
+    /// of the free space. Blocks.
     pub fn keep_reserve(&self) {
         let held_bytes = self.reserve_bytes();
         let share = self.used_bytes().saturating_sub(held_bytes) / 4;
-        // Powers of two, so that the file seldom changes.
-        let wanted_bytes = 1 << share.clamp(RESERVE_BYTES_MIN, RESERVE_BYTES_MAX).ilog2();
+        let affordable_bytes = self.free_bytes().unwrap_or(0) / 8;
+        if affordable_bytes < RESERVE_BYTES_MIN {
+            return;
+        }
 
-        let has_room = self.free_bytes().is_some_and(|free_bytes| free_bytes > 8 * wanted_bytes);
-        if has_room && held_bytes < wanted_bytes {
+        // Powers of two, so that the file seldom changes.
+        let bytes = share.clamp(RESERVE_BYTES_MIN, RESERVE_BYTES_MAX).min(affordable_bytes);
+        let wanted_bytes = 1 << bytes.ilog2();
+        if held_bytes < wanted_bytes {
             // The next call tries again.
             _ = self.grow_reserve(held_bytes, wanted_bytes);
         }
@@ -55,7 +61,7 @@ impl DataDir {
             return file.set_len(wanted_bytes);
         }
 
-        // The file system reserves no space without data.
+        // This file system cannot preallocate, so write filler bytes.
         let block = [0xa5; 4096];
         for offset in (held_bytes..wanted_bytes).step_by(block.len()) {
             file.write_all_at(offset, &block)?;

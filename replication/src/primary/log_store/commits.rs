@@ -1,4 +1,4 @@
-//! Keeps committed entries from vanishing in silence: by a lost end of the log, or by a cut.
+//! Detects a log that has lost committed entries, and saves committed entries before a truncation.
 
 use std::collections::VecDeque;
 use std::io;
@@ -34,7 +34,7 @@ impl<D: Disk> Files<D> {
         if outline.completeness != Completeness::InDoubt {
             outline.completeness = Completeness::Incomplete;
         }
-        // An end of another generation may have been replaced before the commit.
+        // The last entry is known to be committed only if it has the generation of the lost commit.
         let last = outline.last();
         noted.position = if last.generation == committed.generation && last < committed {
             last
@@ -42,7 +42,7 @@ impl<D: Disk> Files<D> {
             outline.boundary
         };
 
-        // The file is the only evidence until the header is written.
+        // Keep the old commit: it is the only evidence of the loss until the header is written.
         self.commit_file.set_frozen(true);
         *self.lost_end.get_mut() = Some(LostEnd { committed, last, is_stored: false });
     }
@@ -86,7 +86,7 @@ impl<D: Disk> Files<D> {
         let first = kept.next().max(outline.first());
         let last = outline.last();
 
-        // The commit may be old, so the entries after it are saved too.
+        // The stored commit may lag, so save all entries up to the end of the log.
         if first <= last.index {
             // A crash may have left this file.
             _ = disk.remove(UNFINISHED);

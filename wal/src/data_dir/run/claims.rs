@@ -7,9 +7,9 @@ use super::{OnRollback, Run, positions_of};
 use crate::data_dir::history_file::{CLAIMS_MAX, Memory};
 
 impl<D: Disk> Run<D> {
-    /// Makes this node stand back if it returns to a cluster that has continued with an old copy.
-    /// Its protocol could otherwise overwrite the only copy of acknowledged writes. `remedy` ends
-    /// the warning.
+    /// Stops this node from voting and acknowledging if it returns to a cluster that has continued
+    /// with an old copy. Its protocol could otherwise overwrite the only copy of acknowledged
+    /// writes. `remedy` ends the warning.
     pub fn stand_back_after_forks(&self, remedy: &'static str) {
         self.fork_remedy.get_or_init(|| remedy);
     }
@@ -29,7 +29,8 @@ impl<D: Disk> Run<D> {
                 return format!(
                     "{peer} has run with an old copy of its directory, so the cluster may have two \
                      histories. This node takes no part, because it may have the only copy of \
-                     acknowledged writes. Stop all nodes, and copy their directories. Then {remedy}"
+                     acknowledged writes. If that lasts while all nodes run, stop them, and copy \
+                     their directories. Then {remedy}"
                 );
             }
         };
@@ -60,7 +61,8 @@ impl<D: Disk> Witness for Run<D> {
         let claims = &mut state.notes.claims;
         claims.retain(|former| former.peer != peer || former.claim.directory != claim.directory);
 
-        // The peer may have started on a wrong path, so its former directory stays known.
+        // Keep several directories for each peer: it may have started on a wrong path, and return
+        // to the right one.
         let mut of_peer = (0..claims.len()).rev().filter(|at| claims[*at].peer == peer);
         if let Some(oldest) = of_peer.nth(DIRECTORIES_MAX - 1) {
             claims.remove(oldest);
@@ -106,12 +108,18 @@ impl<D: Disk> Witness for Run<D> {
         let newest = state.notes.claims.iter_mut().rfind(|memory| memory.peer == peer);
         let Some(memory) = newest.filter(|memory| !memory.is_fork_settled) else { return };
 
-        // A node that works with other nodes has their history. It must not stop now, and neither
-        // after its next restart, when it is alone for a moment.
+        // A node with open sessions shares the history of its peers, so it continues. Store that
+        // decision, because the node is briefly alone after each restart.
         memory.is_fork_settled = true;
         if is_alone && self.fork_remedy.get().is_some() {
             state.notes.rollback.get_or_insert(Rollback { peer, kind: RollbackKind::PeerForked });
         }
+        self.mark_dirty(&mut state);
+    }
+
+    fn rule_out_fork(&self) {
+        let mut state = self.state.lock();
+        state.notes.rollback.take_if(|rollback| rollback.kind == RollbackKind::PeerForked);
         self.mark_dirty(&mut state);
     }
 
