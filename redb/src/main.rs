@@ -30,4 +30,4 @@ fn main() -> ExitCode {
 }
 
 const USAGE: &str = "usage: quorate-redb compact DIRECTORY\n\n\
-                     Gives the free pages of the store back to the file system. Stop its node first.";
+                     Gives the free pages of the store back to the file system. Stop its node.";
