@@ -24,6 +24,7 @@ pub struct Fork {
 }
 
 /// The last entry of a log that is known to be committed.
+#[cfg(feature = "wal")]
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub(super) struct Commit {
     pub(super) position: Position,

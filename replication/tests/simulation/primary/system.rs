@@ -206,7 +206,13 @@ impl System for Replicas {
                 let last = entries.last().unwrap().index;
                 clients.delivered = last;
                 if last.0.is_multiple_of(8) {
-                    let problems = node.storage.log.inspect();
+                    let mut problems = node.storage.log.inspect();
+                    // A misread looks like a replaced file until the next inspection. A real node
+                    // makes that by its clock, but this one only after further deliveries.
+                    while matches!(problems[..], [Problem::Deleted { .. }]) {
+                        problems = node.storage.log.inspect();
+                    }
+
                     let is_intact = matches!(self.scenario, Scenario::Failovers | Scenario::Claims);
                     let is_harmless = |it: &Problem| matches!(it, Problem::Unsaved { .. });
                     assert!(!is_intact || problems.iter().all(is_harmless), "{problems:?}");

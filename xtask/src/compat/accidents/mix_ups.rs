@@ -38,7 +38,8 @@ pub(super) fn other_cluster(trial: &mut Trial<'_, '_>) -> Result<String, String>
         trial.expect_report(node, &["from different clusters", "OtherCluster"])?;
     }
     if trial.defense != Defense::Refuse {
-        trial.cluster.retry(|| trial.cluster.request(1, &["put", "beside", "it"]))?;
+        let put_at = |node| trial.cluster.request(node, &["put", "beside", "it"]);
+        trial.cluster.retry(|| put_at(1).or_else(|_| put_at(2)))?;
     }
 
     trial.cluster.kill(3);
