@@ -46,6 +46,11 @@ pub(crate) enum End {
     #[error("it may have acknowledged writes that this node lacks, and its status has the remedy")]
     PeerKeepsFirstHistory,
     #[error(
+        "another process is connected with the id and the data of this node: if that lasts, this \
+         one is a clone, so stop it"
+    )]
+    MayBeClone,
+    #[error(
         "the two data directories are from different clusters: correct the address, or start the \
          node that most peers refuse on its own directory or an empty one"
     )]

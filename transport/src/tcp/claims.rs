@@ -61,6 +61,8 @@ enum Evidence {
 struct Report {
     /// Until when the peer counts as connected to a process with the id of this node.
     is_connected_until: Option<Instant>,
+    /// Whether that process is another run of this directory.
+    has_other_run: bool,
     /// Until when the peer vouches that this process has the address of the member, and that the
     /// cluster works without this node.
     vouches_until: Option<Instant>,
@@ -156,6 +158,7 @@ impl Shared {
         let verdict = self.check_recall(&*witness, &theirs, handshake, runtime.now());
 
         let own = match self.own_answer(&*witness, handshake) {
+            Answer::Ready if self.may_be_clone(runtime.now()) => Answer::MayBeClone,
             // This peer has seen nothing that the copy lacks, so it has no first history to keep.
             Answer::Forked if verdict != Verdict::FallsShort => Answer::WentBack,
             answer => answer,
@@ -174,8 +177,13 @@ impl Shared {
         own.own_outcome()?;
 
         match theirs {
-            Answer::Ready => Ok(Some(witness)),
-            Answer::Starting => Err(End::Starting),
+            Answer::Ready => {
+                if let Some(report) = self.claims.lock().reports.get_mut(&node) {
+                    report.has_other_run = false;
+                }
+                Ok(Some(witness))
+            }
+            Answer::Starting | Answer::MayBeClone => Err(End::Starting),
             Answer::KeepsFirstHistory => Err(End::PeerKeepsFirstHistory),
             Answer::WentBack | Answer::Forked => {
                 // The caller may be a clone. Dial the member, to see which process has its address.
@@ -258,12 +266,19 @@ impl Shared {
             self.end_sessions();
         }
 
+        // Without a claim, this run is still starting, or cannot tell the runs apart.
+        let own_claim = witness.claim();
         let mut claims = self.claims.lock();
+        let has_other_run = match own_claim {
+            Some(own) => recall.claims.iter().all(|claim| claim.run_id != own.run_id),
+            None => claims.is_starting,
+        };
         if claims.reports.len() >= REPORTS_MAX {
             return verdict;
         }
         let report = claims.reports.entry(node).or_default();
         report.is_connected_until = recall.is_connected.then_some(now + REPORT_LIFETIME);
+        report.has_other_run = has_other_run;
         if !recall.works_without {
             report.vouches_until = None;
         } else if !handshake.is_dialed {
@@ -283,6 +298,20 @@ impl Shared {
             None if is_outdated || self.claims.lock().is_starting => Answer::Starting,
             None => Answer::Ready,
         }
+    }
+
+    /// Returns whether a peer is connected to another run of this directory. The copy of an idle
+    /// node passes every check, and would evict its original. After a real restart, the connection
+    /// of the former run ends soon.
+    fn may_be_clone(&self, now: Instant) -> bool {
+        let reports = self.claims.lock().reports.clone();
+        let peers = self.peers.read();
+        reports.iter().any(|(node, report)| {
+            // The peer may have reported a session of this run, before its first claim arrived.
+            let has_session = peers.get(node).is_some_and(|peer| peer.is_connected());
+            let is_recent = report.is_connected_until.is_some_and(|until| now < until);
+            report.has_other_run && is_recent && !has_session
+        })
     }
 
     /// Ends the established connections, and those whose exchange has just passed.
@@ -325,6 +354,7 @@ impl Answer {
         match self {
             Self::Ready => Ok(()),
             Self::Starting => Err(End::Starting),
+            Self::MayBeClone => Err(End::MayBeClone),
             Self::WentBack | Self::Forked | Self::KeepsFirstHistory => Err(End::WentBack),
         }
     }

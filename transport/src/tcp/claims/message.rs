@@ -3,7 +3,8 @@
 //! ```text
 //! recall   u8 1 | u8 flags: 1 is connected, 2 works without | u8 count | claim, ..
 //!          | u8 count | u64 known directory, ..
-//! answer   u8 2 | u8 0 ready, 1 starting, 2 went back, 3 has forked, 4 keeps the first history
+//! answer   u8 2 | u8 0 ready, 1 starting, 2 went back, 3 has forked, 4 keeps the first history,
+//!          5 may be a clone
 //! claim    u8 3 | claim
 //! ```
 //!
@@ -44,6 +45,8 @@ pub(in crate::tcp) enum Answer {
     Forked,
     /// The sender stands back, because a third node has forked.
     KeepsFirstHistory,
+    /// The sender waits until no peer is connected to another run of its directory.
+    MayBeClone,
 }
 
 impl Recall {
@@ -100,6 +103,7 @@ impl Wire for Message {
                     Answer::WentBack => 2,
                     Answer::Forked => 3,
                     Answer::KeepsFirstHistory => 4,
+                    Answer::MayBeClone => 5,
                 });
             }
             Self::Claim(claim) => {
@@ -129,6 +133,7 @@ impl Wire for Message {
                 2 => Ok(Self::Answer(Answer::WentBack)),
                 3 => Ok(Self::Answer(Answer::Forked)),
                 4 => Ok(Self::Answer(Answer::KeepsFirstHistory)),
+                5 => Ok(Self::Answer(Answer::MayBeClone)),
                 found => Err(DecodeError::UnknownKind { field: "answer", found }),
             },
             CLAIM => Claim::decode(input).map(Self::Claim),
@@ -196,6 +201,7 @@ mod tests {
             (Message::Answer(Answer::WentBack), vec![2, 2]),
             (Message::Answer(Answer::Forked), vec![2, 3]),
             (Message::Answer(Answer::KeepsFirstHistory), vec![2, 4]),
+            (Message::Answer(Answer::MayBeClone), vec![2, 5]),
             (Message::Claim(claim), [&[3], &numbers[..]].concat()),
         ];
         let read = |body: &[u8]| Message::from_frame(Frame::Claims(Bytes::copy_from_slice(body)));
