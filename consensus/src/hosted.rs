@@ -99,6 +99,9 @@ impl<T: Serialize + DeserializeOwned + Send> Register<T> {
                 core.accept_lost_quorum();
             }
             let environment = boot.environment;
+            if environment.is_accepted_copy() {
+                core.repeat_bootstrap();
+            }
             Ok((core, Waiting { callers: BTreeMap::new(), is_disk_full: false, environment }))
         });
 
@@ -129,7 +132,7 @@ impl<T: Serialize + DeserializeOwned + Send> Register<T> {
     /// successful read at this node shows whether the write has happened. If the node has restarted
     /// meanwhile, only a write or a compare-and-set settles that.
     pub async fn write(&self, value: T) -> Result<Version, RequestError> {
-        let value = bytes_of(&value)?;
+        let value = self.prepare_write(&value)?;
         Ok(self.request(|core, now| core.write(now, value)).await?.state.version)
     }
 
@@ -143,7 +146,7 @@ impl<T: Serialize + DeserializeOwned + Send> Register<T> {
         expected: Version,
         value: T,
     ) -> Result<Version, CompareError> {
-        let value = bytes_of(&value)?;
+        let value = self.prepare_write(&value)?;
         let answer = self.request(move |core, now| core.compare_and_set(now, expected, value));
         let Answer { state, differs } = answer.await?;
         if differs {
@@ -161,7 +164,7 @@ impl<T: Serialize + DeserializeOwned + Send> Register<T> {
     /// As for [`write`](Self::write). Repeating the call is always safe.
     #[doc(alias = "propose")]
     pub async fn set_if_empty(&self, value: T) -> Result<T, RequestError> {
-        let value = bytes_of(&value)?;
+        let value = self.prepare_write(&value)?;
         let answer = self.request(|core, now| core.compare_and_set(now, Version(0), value)).await?;
         value_of(&answer.state)
     }
@@ -185,6 +188,14 @@ impl<T: Serialize + DeserializeOwned + Send> Register<T> {
     /// [`StopError`] if it has failed.
     pub async fn stopped(&self) -> Result<(), StopError> {
         self.running.stopped().await
+    }
+
+    fn prepare_write(&self, value: &T) -> Result<Bytes, RequestError> {
+        // A write to a deleted log never ends. It would block the reads that rescue the value.
+        if let Some(impairment) = self.running.impairment() {
+            return Err(RequestError::refused(impairment));
+        }
+        quorate_codec::encode(value).map_err(RequestError::refused)
     }
 
     async fn request(
@@ -217,8 +228,8 @@ impl<T: Serialize + DeserializeOwned + Send> Register<T> {
             } else if core.has_lost_quorum() {
                 "too few voters have their records"
             } else if !core.is_voter() {
-                "this node has a new directory, so it needs all voters, and most of them with \
-                 their records"
+                "this node has a new directory, or a restored one, so it needs all voters, and \
+                 most of them with their records"
             } else if has_majority {
                 "a majority is connected, but has not answered in time: check the links and disks, \
                  or raise the timeout"
@@ -284,10 +295,6 @@ impl Application<paxos::Register> for Waiting {
     fn storage_full(&mut self, is_full: bool) {
         self.is_disk_full = is_full;
     }
-}
-
-fn bytes_of<T: Serialize + DeserializeOwned>(value: &T) -> Result<Bytes, RequestError> {
-    quorate_codec::encode(value).map_err(RequestError::refused)
 }
 
 fn value_of<T: Serialize + DeserializeOwned + Send>(state: &State) -> Result<T, RequestError> {

@@ -140,6 +140,13 @@ impl Environment {
         Some(self.run()?.rollback()?.peer)
     }
 
+    /// Returns whether this start continues with a directory that is known to be an old copy.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_accepted_copy(&self) -> bool {
+        self.run().is_some_and(|run| run.is_accepted_copy())
+    }
+
     /// Returns why this node can acknowledge no write, unless its disk is full.
     #[doc(hidden)]
     #[must_use]

@@ -40,6 +40,23 @@ async fn a_damaged_log_keeps_its_readable_records_and_lists_the_others() {
     }
 }
 
+/// The last segment may have the only note that earlier ones were removed.
+#[tokio::test]
+async fn a_missing_last_segment_is_named_and_listed_although_the_first_is_gone_too() {
+    let site = Site::new();
+    let config = with_three_segments(&site).await;
+    for number in [1, 3] {
+        fs::remove_file(segment(&config.data, number)).unwrap();
+    }
+    let refused = start(config.clone()).await.unwrap_err();
+    assert!(format!("{refused:?}").contains("sequence: 3"), "{refused:?}");
+
+    let node = start(consenting(&config)).await.unwrap();
+    assert!(node.status().warnings.concat().contains("at least the newest 2"));
+    let lost = fs::read_to_string(config.data.join("damaged-1/LOST")).unwrap();
+    assert!(lost.contains("records 5 to 6"), "{lost}");
+}
+
 #[tokio::test]
 async fn an_interrupted_salvage_continues_and_still_needs_consent() {
     for undone in 0.. {

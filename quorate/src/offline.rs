@@ -86,6 +86,8 @@ pub fn found_alone(config: &Config) -> Result<(), StartError> {
 /// of the recovery by [`after_restore`](crate::StateMachine::after_restore).
 ///
 /// A missing end of the log and a corrupt last record are accepted, even if they were acknowledged.
+/// If the newest snapshot was in that end, the state may go back to the one before.
+///
 /// For a state on disk, this call leaves a note, and the next start checks the store and makes the
 /// change. Keep the other directories until that start has succeeded. A store also suffices without
 /// its log, but it lacks the writes since its last commit, which is usually some seconds old.
@@ -174,7 +176,8 @@ pub(crate) fn recovery_records(
     store: Option<&StoredState>,
 ) -> Result<Vec<Record>, StartError> {
     let mut hard_state = HardState::default();
-    let records = storage.replay().inspect(|record| {
+    let cut = cut_after_snapshot(config, storage);
+    let records = storage.replay().chain(cut.clone().map(Ok)).inspect(|record| {
         if let Ok(Record::HardState(state)) = record {
             hard_state = *state;
         }
@@ -188,7 +191,7 @@ pub(crate) fn recovery_records(
     };
     let identity = former.successor(random(), config.cluster);
 
-    let mut records = Vec::new();
+    let mut records = Vec::from_iter(cut);
     if !is_member {
         // The log is new, or a crash has interrupted this recovery.
         records.push(Label::of(identity.clone()).into_record(config.node));
@@ -280,6 +283,25 @@ pub fn skip_entry(config: &Config, index: Index) -> Result<(), StartError> {
     directory::write_skips(config, &skips)?;
     // No records: this only closes the log.
     append(&storage, Vec::new())
+}
+
+/// Returns a record that ends the log at its snapshot, if the entries after that are missing. A
+/// later snapshot has freed them, and was then lost with the end of the log.
+fn cut_after_snapshot(config: &Config, storage: &RaftStore<Directory>) -> Option<Record> {
+    let mut snapshot = None;
+    let records = storage.replay().inspect(|record| {
+        if let Ok(Record::SnapshotChunk { meta, last: true, .. }) = record {
+            snapshot = Some(meta.last);
+        }
+    });
+    let restored = restore(config, records, 0, Instant::default());
+    let Err(StartError::Restore(RestoreError::Gap { expected, .. })) = restored else {
+        return None;
+    };
+
+    let last = snapshot.filter(|last| last.index > Index::ZERO && last.index.next() == expected)?;
+    let blank = RaftEntry { index: expected, term: last.term, payload: Payload::Blank };
+    Some(Record::Entries(vec![blank]))
 }
 
 /// Returns whether `damage` is the only one, and no intact record follows it.

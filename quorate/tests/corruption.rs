@@ -3,8 +3,11 @@
 use std::fs;
 use std::time::Duration;
 
-use quorate::quorate_core::Disk as _;
+use quorate::quorate_consensus::raft::Record;
+use quorate::quorate_consensus::{Entry, Payload};
+use quorate::quorate_core::{BytesMut, Disk as _, Storage as _, Wire as _};
 use quorate::{Node, NodeId, StartError, recover_alone};
+use quorate_raft_store::RaftStore;
 use quorate_sim::Disk;
 use quorate_wal::{Directory, Wal};
 
@@ -70,6 +73,40 @@ async fn recover_alone_accepts_the_loss_of_the_last_record_only() {
         let node = Node::<Words>::start(config).await.expect("the mark is reset");
         assert_eq!(words(&node).await, "kept");
     }
+}
+
+/// A lost snapshot has freed the entry after the one that is left.
+#[tokio::test]
+async fn recover_alone_continues_from_a_snapshot_whose_next_entry_is_lost() {
+    let site = Site::new();
+    let mut config = site.config_among(1, &[1]);
+    let node = Node::<Words>::start(config.clone()).await.expect("the port is free");
+    write(&node, "kept").await;
+    let last = node.backup().await.unwrap().save(site.path("backup")).await.unwrap().last;
+    node.stop().await;
+    site.empty(1);
+    quorate::restore(&config, fs::File::open(site.path("backup")).unwrap()).unwrap();
+
+    let open = |path| RaftStore::open(path, Default::default()).expect("there is room").0;
+    let mut records: Vec<_> = open(config.data.clone()).replay().map(Result::unwrap).collect();
+    // The label has left with the front of the log.
+    records.remove(0);
+    let later = Entry { index: last.index.next().next(), term: last.term, payload: Payload::Blank };
+    *records.last_mut().unwrap() = Record::Entries(vec![later]);
+
+    config.data = site.path("damaged");
+    let (log, _) = Wal::open(&config.data, Default::default()).expect("there is room");
+    for record in records {
+        let mut bytes = BytesMut::new();
+        record.encode(&mut bytes);
+        log.append(bytes.freeze()).unwrap().wait().unwrap();
+    }
+    log.close().unwrap();
+
+    let refused = Node::<Words>::start(config.clone()).await.expect_err("an entry is lost");
+    assert!(refused.to_string().starts_with("expected entry"), "{refused}");
+    recover_alone(&config).expect("the snapshot is whole");
+    assert_eq!(words(&Node::<Words>::start(config).await.unwrap()).await, "kept");
 }
 
 /// Waits for the third entry of a sole node: its blank entry, a write, and its first check.

@@ -180,7 +180,7 @@ fn read_files<D: Disk>(
     strict.verify_sealed |= is_salvage;
     let looked = survey(disk, &strict, &names[oldest..]);
     let looked = looked.and_then(|found| {
-        check_complete(config, &found, names[oldest].first)?;
+        check_complete(disk, config, &found, names[oldest].first)?;
         Ok(found)
     });
     let error = match looked {
@@ -249,7 +249,7 @@ pub(crate) fn examine<D: Disk>(disk: &D, config: &Config) -> Result<Option<Exami
     let chosen = choose(disk, &names)?;
     let Some(oldest) = oldest_of(&chosen.names) else { return Ok(None) };
     let mut found = survey(disk, config, &chosen.names[oldest..])?;
-    check_complete(config, &found, chosen.names[oldest].first)?;
+    check_complete(disk, config, &found, chosen.names[oldest].first)?;
     found.damaged.extend(chosen.damaged);
     let log_id = found.segments.active.header.log_id;
     find_leftovers(disk, &chosen.names[..oldest], log_id, &mut found.damaged)?;
@@ -322,7 +322,12 @@ fn random_id() -> u64 {
     RandomState::new().build_hasher().finish()
 }
 
-fn check_complete<F>(config: &Config, found: &Found<F>, oldest: u64) -> Result<(), OpenError> {
+fn check_complete<D: Disk>(
+    disk: &D,
+    config: &Config,
+    found: &Found<D::File>,
+    oldest: u64,
+) -> Result<(), OpenError> {
     let segments = &found.segments;
     let content = &found.segments.active.content;
     let start =
@@ -330,9 +335,15 @@ fn check_complete<F>(config: &Config, found: &Found<F>, oldest: u64) -> Result<(
     if content.first_index < start {
         // A segment is removed only after the new low-water mark is durable. If the tail is damaged
         // and the mark is missing, it was in the tail.
-        return Err(found
-            .torn
-            .map_or(OpenError::MissingSegment { sequence: oldest - 1 }, OpenError::Corrupt));
+        if let Some(damage) = found.torn {
+            return Err(OpenError::Corrupt(damage));
+        }
+        // The same holds for a deleted last segment. The removed ones only seem to be missing.
+        let last = &segments.active.header;
+        let marked_end = sync_mark::marked_end(disk, last.log_id);
+        let lacks_end = marked_end.is_some_and(|end| end.0 > content.next_index);
+        let sequence = if lacks_end { last.sequence.saturating_add(1) } else { oldest - 1 };
+        return Err(OpenError::MissingSegment { sequence });
     }
     if !segments.is_complete() {
         let name = segments.active.header.name();

@@ -40,6 +40,18 @@ impl<Q: Quorum> Register<Q> {
         self.lost_disks.is_accepted = true;
     }
 
+    /// Keeps a node with an old copy of its records from voting until it has the newest proposal of
+    /// all voters. A majority of old copies would otherwise overwrite the one disk that has it.
+    #[doc(hidden)]
+    pub fn repeat_bootstrap(&mut self) {
+        if self.acceptor.is_voter() {
+            self.acceptor.stage = Stage::Founded;
+            self.persist_acceptor();
+            self.phase = Phase::Idle;
+            self.advance();
+        }
+    }
+
     /// Returns whether so many voters were last seen without records that they wait for each other.
     #[doc(hidden)]
     #[must_use]

@@ -165,7 +165,11 @@ fn build(
     if authority != Authority::External {
         let voters = Majority::new(nodes())?;
         let settings = paxos::Config::new(config.node);
-        register = Some(paxos::Register::new(settings, voters, of_register, seed, now)?);
+        let mut roles = paxos::Register::new(settings, voters, of_register, seed, now)?;
+        if environment.is_accepted_copy() {
+            roles.repeat_bootstrap();
+        }
+        register = Some(roles);
     }
     let first_roles = Roles::new(nodes().min().unwrap_or(config.node), nodes());
     let mut callers =

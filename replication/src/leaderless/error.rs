@@ -89,7 +89,9 @@ pub enum Refused {
     #[error("the replica has too much unfinished work: try again later")]
     Full,
     /// The disk is full. Writes, and reads of keys that have changed since, need room.
-    #[error("the disk is full: free some space, or ask another replica")]
+    #[error(
+        "the disk is full, or the log cannot be written: see the status, or ask another replica"
+    )]
     DiskFull,
     /// The replica was [refilling](super::Condition::Refilling) for the whole timeout.
     #[error(

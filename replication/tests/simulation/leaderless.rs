@@ -1,7 +1,5 @@
 //! Stores with their real files, in simulated worlds.
 
-#[path = "../../../quorate/tests/simulation/claims.rs"]
-mod claims;
 mod laws;
 mod restores;
 mod scaled;

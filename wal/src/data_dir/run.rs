@@ -30,6 +30,7 @@ pub struct Run<D: Disk = Directory> {
     history: History,
     has_lost_records: bool,
     is_new: bool,
+    is_accepted_copy: bool,
     fork_remedy: OnceLock<&'static str>,
     /// Never locked during I/O, because the task of the sockets takes this lock.
     pub(super) state: Mutex<State<D>>,
@@ -124,6 +125,8 @@ impl<D: Disk> Run<D> {
         let stored = Stored::read(&directory)?;
         let mut notes = stored.valid_notes(id, config.accepts_loss);
         let Stored { runs, notes: saved, sequence } = stored;
+        let is_accepted_copy =
+            config.accepts_loss && saved.directory == id && saved.rollback.is_some();
 
         // A log with the file `DOUBT` has cut a corrupt last record, which a claim may cover. The
         // protocol recovers that record, so the claims are voided, unless a rollback is known.
@@ -169,6 +172,7 @@ impl<D: Disk> Run<D> {
             history,
             has_lost_records,
             is_new,
+            is_accepted_copy,
             fork_remedy: OnceLock::new(),
             state: Mutex::new(state),
             changed: Condvar::new(),
@@ -221,6 +225,11 @@ impl<D: Disk> Run<D> {
     /// Returns whether a log ends before a position that the directory itself has noted.
     pub const fn has_lost_records(&self) -> bool {
         self.has_lost_records
+    }
+
+    /// Returns whether an earlier run has found a rollback, whose loss this run accepts.
+    pub const fn is_accepted_copy(&self) -> bool {
+        self.is_accepted_copy
     }
 
     /// Returns whether this is the first run, and has begun with empty logs.

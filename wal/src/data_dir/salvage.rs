@@ -27,7 +27,7 @@ use crate::index::Index;
 use crate::log::Wal;
 use crate::maintenance::repair::{CopyError, DamagedLog};
 use crate::recovery::{LOCK, Recovered};
-use crate::sync_mark::{DOUBT, MARK};
+use crate::sync_mark::{DOUBT, MARK, marked_end};
 
 /// The result of a salvage. Its `Display` is the warning for the operator.
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -67,7 +67,8 @@ impl DataDir {
 
         let copying = self.path().join(COPYING);
         not_found_as_none(fs::remove_dir_all(&copying))?;
-        if let Err(error) = copy_readable(&log, &copying, config) {
+        let synced_end = marked_end(&self.disk, log.log_id());
+        if let Err(error) = copy_readable(&log, synced_end, &copying, config) {
             // The disk may be full, and other logs need the space.
             _ = fs::remove_dir_all(&copying);
             return Err(error);
@@ -128,7 +129,12 @@ impl fmt::Display for Salvaged {
     }
 }
 
-fn copy_readable(log: &DamagedLog<'_, Directory>, to: &Path, config: &Config) -> io::Result<()> {
+fn copy_readable(
+    log: &DamagedLog<'_, Directory>,
+    synced_end: Option<Index>,
+    to: &Path,
+    config: &Config,
+) -> io::Result<()> {
     let place = DataDir::create(to)?;
     let new = DataDir::create(&to.join(NEW))?;
     let config = Config {
@@ -148,15 +154,21 @@ fn copy_readable(log: &DamagedLog<'_, Directory>, to: &Path, config: &Config) ->
     copy.close().map_err(io::Error::other)?;
 
     new.replace(DOUBT, &[])?;
-    place.replace(REPORT, report(&log.recovered, &gaps).as_bytes())
+    place.replace(REPORT, report(&log.recovered, &gaps, synced_end).as_bytes())
 }
 
-fn report(recovered: &Recovered, gaps: &[Range<Index>]) -> String {
+fn report(recovered: &Recovered, gaps: &[Range<Index>], synced_end: Option<Index>) -> String {
     let count = |range: &Range<Index>| range.end.0 - range.start.0;
     let lost: u64 = gaps.iter().map(count).sum();
-    let tail = if recovered.cut.is_some() { ", and a bad tail" } else { "" };
+    let lost_end = synced_end.map(|end| recovered.range.end..end).filter(|it| !it.is_empty());
+    let tail = match (&lost_end, &recovered.cut) {
+        (Some(newest), _) => format!(", and at least the newest {}", count(newest)),
+        (None, Some(_)) => ", and a bad tail".to_owned(),
+        (None, None) => String::new(),
+    };
+
     let mut text = format!("lost {lost} of {} records{tail}\n", count(&recovered.range));
-    for gap in gaps {
+    for gap in gaps.iter().chain(&lost_end) {
         text += &format!("lost: records {} to {}\n", gap.start.0, gap.end.0 - 1);
     }
 

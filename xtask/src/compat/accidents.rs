@@ -74,6 +74,7 @@ const ACCIDENTS: &[Accident] = &[
     Accident { name: "old-unwitnessed", applies_to: has_quorums, run: old_copies::unwitnessed },
     Accident { name: "old-everywhere", applies_to: has_quorums, run: old_copies::everywhere },
     Accident { name: "clone", applies_to: makes_claims, run: old_copies::clone },
+    Accident { name: "idle-clone", applies_to: all, run: old_copies::idle_clone },
     Accident { name: "forked-log", applies_to: replica::only, run: replica::forked_log },
     Accident { name: "forked-roles", applies_to: replica::only, run: replica::forked_roles },
     Accident { name: "last-segment", applies_to: replica::only, run: replica::last_segment },

@@ -55,6 +55,13 @@ impl Callers {
     pub(super) fn call(&mut self, core: &mut Store, call: Call) {
         self.check_directory(core);
 
+        // A write to a deleted log never ends. It would block the reads that rescue its key.
+        let is_write = !matches!(call.operation, Operation::Get);
+        let environment = &self.environment;
+        if is_write && environment.impairment().is_some() && environment.rollback().is_none() {
+            return call.caller.answer(Ok(Err(Refused::DiskFull.into())));
+        }
+
         let now = call.called_at;
         self.queue.push_back(call);
         self.begin_queued(core, now);

@@ -16,9 +16,9 @@ use quorate_sim::{Boot, Disk, Done, Invoked, Node, OpId, Refused, Remedy, System
 use quorate_wal::data_dir::{DataDir, OnRollback, Run, RunConfig};
 use quorate_wal::{Preallocate, RecordStore, Wal};
 
-use super::claims;
 use super::laws::{Begun, Ledger};
 use super::scaled::{Printed, Scaled};
+use crate::simulation::claims;
 
 pub(super) struct Stores {
     pub(super) scenario: Scenario,

@@ -161,6 +161,11 @@ pub(super) fn deleted_logs(trial: &mut Trial<'_, '_>) -> Result<String, String> 
     if trial.try_put(1, "doomed") {
         return Err("a write to deleted logs was acknowledged".to_owned());
     }
+    if ["register", "store"].contains(&trial.program.entry_point.name) {
+        // These have no backups, so reads must rescue their values, also after an attempted write.
+        trial.try_put(1, "first");
+        trial.cluster.retry(|| trial.cluster.request(1, &["contents"]))?;
+    }
     let has_backups = trial.program.entry_point.kind == Kind::Raft;
     let backup = has_backups.then(|| trial.take_backup()).transpose()?;
 

@@ -6,7 +6,7 @@ use quorate_harness::wait;
 
 use super::Defense;
 use super::damage::accept_loss_of_only_copy;
-use super::trial::Trial;
+use super::trial::{IDLE_TIME, Trial};
 use crate::compat::cluster::CLONE;
 use crate::compat::entry_point::Kind;
 use crate::compat::files;
@@ -137,6 +137,17 @@ pub(super) fn everywhere(trial: &mut Trial<'_, '_>) -> Result<String, String> {
             trial.start_nodes(&[1, 2, 3])?;
             trial.acknowledged = in_all_snapshots;
         }
+        _ if trial.program.entry_point.name == "register" => {
+            // The two old copies are a majority, and must wait for the newest value.
+            trial.kill_all_when_idle();
+            trial.restart_with(1, "--accept-lost-records")?;
+            trial.restart_with(2, "--accept-lost-records")?;
+            trial.expect_report(1, &["reaches 1 of 2"])?;
+            if trial.try_put(1, "hasty") {
+                return Err("the old copies have overwritten the newest value".to_owned());
+            }
+            trial.start_nodes(&[3])?;
+        }
         _ => {
             trial.expect_report(1, &["accept_lost_records"])?;
             trial.restart_with(1, "--accept-lost-records")?;
@@ -165,6 +176,21 @@ pub(super) fn clone(trial: &mut Trial<'_, '_>) -> Result<String, String> {
         trial.cluster.kill(2);
     }
     trial.put("third")?;
+    trial.expect_no_report(3, OLD_COPY)?;
+    Ok("the clone is refused, and its original keeps working".to_owned())
+}
+
+/// Like `clone`, but n3 has written nothing since the copy, so no claim tells the two apart.
+pub(super) fn idle_clone(trial: &mut Trial<'_, '_>) -> Result<String, String> {
+    wait::pause(IDLE_TIME);
+    trial.take_snapshot(3)?;
+    files::copy(&trial.snapshot(3), &trial.cluster.data(CLONE))?;
+    trial.cluster.start_clone(3, trial.program)?;
+    trial.expect_report(CLONE, &["a clone"])?;
+    trial.cluster.kill(CLONE);
+
+    trial.put("second")?;
+    trial.expect_all_writes()?;
     trial.expect_no_report(3, OLD_COPY)?;
     Ok("the clone is refused, and its original keeps working".to_owned())
 }

@@ -183,4 +183,4 @@ pub(super) fn value_of(key: &str) -> String {
 }
 
 /// Three times the interval of the upkeep, which has no signal.
-const IDLE_TIME: Duration = Duration::from_secs(3);
+pub(super) const IDLE_TIME: Duration = Duration::from_secs(3);
