@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use quorate::StopError;
 use quorate_shards::Layout;
+use quorate_shards::simulated::Options;
 use quorate_sim::FaultKind;
 
 use super::cluster::Cluster;
@@ -11,7 +12,10 @@ use super::scene::{RANGE, Scene, id};
 
 #[test]
 fn a_node_stops_before_it_discards_a_committed_entry() {
-    let mut scene = Scene::new(Cluster { has_claims: true, ..Cluster::of(Layout::ordered()) }, 3);
+    // A leader that has compacted its log sends a copy, which cannot show the fork.
+    let tune = |options: &mut Options| options.limits.trailing_entries = 1000;
+    let cluster = Cluster { has_claims: true, tune, ..Cluster::of(Layout::ordered()) };
+    let mut scene = Scene::new(cluster, 3);
     scene.elect(RANGE, 1);
     scene.write(1, b"a").unwrap();
     scene.run_for(500);
