@@ -94,6 +94,7 @@ fn end_thread<D: Disk>(run: &Run<D>) {
 #[expect(clippy::disallowed_methods, reason = "this thread runs in real time")]
 fn keep_up<D: Disk>(run: &Run<D>, mut each_second: impl FnMut()) {
     let mut inspect_at = Instant::now() + INSPECT_INTERVAL;
+    let mut pause = WRITE_PAUSE_MIN;
     loop {
         if !wait(run, inspect_at, |state| state.is_dirty) {
             return;
@@ -108,9 +109,12 @@ fn keep_up<D: Disk>(run: &Run<D>, mut each_second: impl FnMut()) {
             inspect_at = Instant::now() + INSPECT_INTERVAL;
         }
 
-        if !wait(run, Instant::now() + WRITE_INTERVAL, |_| false) {
+        if !wait(run, inspect_at.min(Instant::now() + pause), |_| false) {
             return;
         }
+        // Under constant load, frequent writes of the notes would slow the syncs of the log down.
+        let is_busy = run.state.lock().is_dirty;
+        pause = if is_busy { INSPECT_INTERVAL.min(2 * pause) } else { WRITE_PAUSE_MIN };
     }
 }
 
@@ -124,6 +128,6 @@ fn wait<D: Disk>(run: &Run<D>, deadline: Instant, is_due: impl Fn(&State<D>) -> 
 /// A power failure may take the claims that peers have made within this time.
 const INSPECT_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The shortest time between two writes of the notes. A killed process may forget the claims that
-/// peers have made within it.
-const WRITE_INTERVAL: Duration = Duration::from_millis(20);
+/// The pause after a write of the notes, which doubles while they keep changing. A killed process
+/// may forget the claims that peers have made within it.
+const WRITE_PAUSE_MIN: Duration = Duration::from_millis(20);
