@@ -104,7 +104,7 @@ pub(crate) fn begin<D: Disk>(
     Ok(Some(SyncMark::new(Files { next_index: Some(NO_RECORDS), has_doubt: false }, marking)))
 }
 
-/// Returns the index before which `MARK` shows all records of this log as synced, if it can be read.
+/// Returns the index before which a readable `MARK` shows all records of this log as synced.
 pub(crate) fn marked_end<D: Disk>(disk: &D, log_id: u64) -> Option<Index> {
     let mark = read(disk).ok().flatten()?;
     (mark.log_id == log_id).then_some(mark.next_index)
