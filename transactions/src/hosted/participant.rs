@@ -170,7 +170,7 @@ impl<R: Resource> Participant<R> {
     }
 
     /// Decides a transaction whose coordinator is gone for good. This can break atomicity: see
-    /// [`TwoPhaseCommit::resolve`]. The decision is durable and
+    /// [`TwoPhaseCommit::resolve`](crate::TwoPhaseCommit::resolve). The decision is durable and
     /// applied once the transaction has left [`in_doubt`](Self::in_doubt).
     ///
     /// # Errors
@@ -184,7 +184,7 @@ impl<R: Resource> Participant<R> {
     }
 
     /// Ends an incident after its resolution or repair: see
-    /// [`TwoPhaseCommit::forget`]. Call it at the participant first,
+    /// [`TwoPhaseCommit::forget`](crate::TwoPhaseCommit::forget). Call it at the participant first,
     /// and then at the coordinator.
     ///
     /// # Errors
