@@ -204,7 +204,7 @@ impl<D: Disk + 'static> LogStore<D> {
     ///
     /// - The store remembers the commit index. After a restart, the replica still refuses to cut
     ///   committed entries, and a missing end of the log is noticed. A killed process may forget
-    ///   the commits of 20 ms, and a power failure those since the last inspection.
+    ///   the commits of a second, and a power failure those since the last inspection.
     /// - Committed entries that a take-over cuts are saved in a file.
     /// - A corrupt entry no longer ends the driver. The replica asks its peers for a copy.
     pub fn protect(&self, replica: &mut Replica) {

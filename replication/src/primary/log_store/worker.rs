@@ -45,7 +45,7 @@ impl Worker {
         result.await.ok()
     }
 
-    /// Makes the thread flush: at once after a quiet time, and else at the end of the interval.
+    /// Makes the thread flush: at once after a quiet time, and else at the end of its pause.
     pub(super) fn request_flush(&self) {
         // A thread that has ended has saved everything.
         _ = self.jobs.send(Job::Flush);
@@ -74,7 +74,9 @@ impl Drop for Worker {
 fn work(queue: &Receiver<Job>, flush: impl Fn() -> bool) {
     let mut needs_flush = false;
     let mut next_flush_at = Instant::now();
+    let mut pause = FLUSH_PAUSE_MIN;
     loop {
+        let was_postponed = needs_flush;
         let job = if needs_flush {
             queue.recv_timeout(next_flush_at.saturating_duration_since(Instant::now()))
         } else {
@@ -88,10 +90,13 @@ fn work(queue: &Receiver<Job>, flush: impl Fn() -> bool) {
 
         if needs_flush && Instant::now() >= next_flush_at {
             needs_flush = !flush();
-            next_flush_at = Instant::now() + FLUSH_INTERVAL;
+            // Under constant load, frequent flushes would slow the syncs of the log down.
+            pause = if was_postponed { FLUSH_PAUSE_MAX.min(2 * pause) } else { FLUSH_PAUSE_MIN };
+            next_flush_at = Instant::now() + pause;
         }
     }
 }
 
 /// A killed process may forget that the entries of this time were committed.
-const FLUSH_INTERVAL: Duration = Duration::from_millis(20);
+const FLUSH_PAUSE_MAX: Duration = Duration::from_secs(1);
+const FLUSH_PAUSE_MIN: Duration = Duration::from_millis(20);
