@@ -1,6 +1,5 @@
 //! Opens the stores of a hosted replica, and builds its core.
 
-use std::fs;
 use std::path::Path;
 use std::sync::mpsc;
 use std::time::Duration;
@@ -133,8 +132,7 @@ fn fitted_log_config(data: &Path) -> quorate_wal::Config {
     let nearest = path.ancestors().find_map(|place| DataDir::find(place).ok().flatten());
     let Some(free_bytes) = nearest.and_then(|it| it.free_bytes()) else { return config };
 
-    let files = fs::read_dir(&path).into_iter().flatten().flatten();
-    let used_bytes: u64 = files.filter_map(|file| file.metadata().ok()).map(|it| it.len()).sum();
+    let used_bytes = DataDir::find(&path).ok().flatten().map_or(0, |it| it.used_bytes());
     let fitting_bytes = free_bytes.saturating_add(used_bytes) / SEGMENTS_PER_DISK;
     let fitting_bytes = u32::try_from(fitting_bytes).unwrap_or(u32::MAX);
     config.segment_bytes = fitting_bytes.clamp(SEGMENT_BYTES_MIN, config.segment_bytes);

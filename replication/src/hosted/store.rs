@@ -4,7 +4,6 @@ mod callers;
 
 use std::fmt;
 use std::sync::Arc;
-use std::time::Duration;
 
 use quorate_core::{Bytes, BytesMut, Wire as _};
 use quorate_host::{Config, OnRollback, Running, StartError, StopError};
@@ -87,14 +86,9 @@ impl Store {
         let running = running.await?;
 
         // The peer that remembers a later state of the directory may return at any time.
-        running.spawn(|running| async move {
-            loop {
-                tokio::time::sleep(CHECK_INTERVAL).await;
-                _ = running.post(|core, callers, _| {
-                    callers.check_directory(core);
-                    callers.report_rollback(core);
-                });
-            }
+        running.each_second(|core, callers| {
+            callers.check_directory(core);
+            callers.report_rollback(core);
         });
         Ok(Self { running, settings, condition })
     }
@@ -293,5 +287,3 @@ fn settings(
     }
     Ok(settings)
 }
-
-const CHECK_INTERVAL: Duration = Duration::from_millis(500);
