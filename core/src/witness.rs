@@ -36,9 +36,16 @@ pub trait Witness: Debug + Send + Sync {
     /// Returns the id of the own directory, and those of all remembered ones.
     fn known_directories(&self) -> Vec<u64>;
 
-    /// Notes that `peer` has taken part with a copy that is older than the remembered claim. If
-    /// this node `is_alone`, it may have the only copy of the first history, and stands back too.
-    fn note_fork(&self, peer: NodeId, is_alone: bool);
+    /// Returns the first remembered claim of each recent run in which a peer has written.
+    fn first_claims(&self) -> Vec<Claim>;
+
+    /// Returns a peer that has taken part with an old copy, if the `first_claims` of another node
+    /// show that, and this node has yet to decide whether it stands back.
+    fn find_fork(&self, first_claims: &[Claim]) -> Option<NodeId>;
+
+    /// Notes that `peer` has taken part with a copy that is older than the remembered claim. Unless
+    /// this node has sessions with a majority, it stands back too, to keep the first history.
+    fn note_fork(&self, peer: NodeId, has_majority: bool);
 
     /// Lets this node take part again after `note_fork`, because a majority has the first history.
     fn rule_out_fork(&self);
@@ -84,7 +91,7 @@ pub enum Verdict {
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 #[expect(clippy::exhaustive_structs, reason = "a further field needs a new format")]
 pub struct Rollback {
-    /// The node at whose connection it was found.
+    /// The node that has seen a later state. For `PeerForked`, the node with the old copy.
     pub peer: NodeId,
     /// Which of the two directories has gone back, and with what consequence.
     pub kind: RollbackKind,
@@ -99,7 +106,7 @@ pub enum RollbackKind {
     /// The own directory is an old copy, and has written records in contact with other nodes. The
     /// cluster may have two histories.
     Forked,
-    /// The peer reports `Forked`. The own directory is intact, and has the first history.
+    /// The peer has forked. The own directory is intact, and has the first history.
     PeerForked,
 }
 

@@ -101,12 +101,34 @@ async fn a_fork_stops_only_a_witness_that_is_alone() {
 }
 
 #[tokio::test]
+async fn a_minority_stands_back_once_a_dialed_peer_reports_the_fork_of_a_third_node() {
+    let [witness, companion, reporter] = [1, 2, 3].map(|id| Node::new(id, 5).run());
+    let absent_copy = Node::new(4, 5);
+    reporter.state.first_claims.lock().push(claim_at(4, 5));
+    witness.dial(&absent_copy);
+    witness.dial(&companion);
+    until(async || witness.tcp.is_connected(companion.id)).await;
+
+    // A caller gets no session, but stops no node: it may belong to a cloned cluster.
+    reporter.dial(&witness);
+    until(async || reporter.tcp.stats().dials > 2 || reporter.tcp.stats().sessions > 0).await;
+    assert_eq!(reporter.tcp.stats().sessions, 0);
+    assert_eq!(witness.state.rollback(), None);
+
+    witness.dial(&reporter);
+    until(async || !witness.tcp.is_connected(companion.id)).await;
+    let expected = Rollback { peer: absent_copy.id, kind: RollbackKind::PeerForked };
+    assert_eq!(witness.state.rollback(), Some(expected));
+    assert_eq!(reporter.tcp.stats().sessions, 0);
+}
+
+#[tokio::test]
 async fn witnesses_of_a_fork_continue_only_as_a_majority() {
     for nodes in [3, 4] {
         let [first, second] = [1, 2].map(|id| Node::new(id, 5));
         let absent: Vec<Node> = (3..=nodes).map(|id| Node::new(id, 5)).collect();
         for (witness, other) in [(&first, &second), (&second, &first)] {
-            witness.state.note_fork(NodeId(3), true);
+            witness.state.note_fork(NodeId(3), false);
             for peer in absent.iter().chain([other]) {
                 witness.dial(peer);
             }
@@ -148,6 +170,8 @@ struct State {
     directory: u64,
     position: AtomicU64,
     remembered: Mutex<BTreeMap<NodeId, Claim>>,
+    /// Each of these shows a fork to the peer.
+    first_claims: Mutex<Vec<Claim>>,
     rollback: Mutex<Option<Rollback>>,
     admissions: AtomicU64,
     failure: Mutex<String>,
@@ -178,8 +202,16 @@ impl Witness for State {
         vec![self.directory]
     }
 
-    fn note_fork(&self, peer: NodeId, is_alone: bool) {
-        if is_alone {
+    fn first_claims(&self) -> Vec<Claim> {
+        self.first_claims.lock().clone()
+    }
+
+    fn find_fork(&self, first_claims: &[Claim]) -> Option<NodeId> {
+        first_claims.first().map(|claim| NodeId(claim.directory))
+    }
+
+    fn note_fork(&self, peer: NodeId, has_majority: bool) {
+        if !has_majority {
             *self.rollback.lock() = Some(Rollback { peer, kind: RollbackKind::PeerForked });
         }
     }

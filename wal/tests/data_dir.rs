@@ -152,10 +152,10 @@ fn a_witness_stands_back_after_a_fork_unless_it_has_continued_or_was_chosen() {
     node.run.remember(PEER, Claim::default());
     node.run.save().unwrap();
 
-    let stands_back = |disk: &Disk, config, is_alone| {
+    let stands_back = |disk: &Disk, config, is_alone: bool| {
         let node = Node::start_with(disk, config);
         node.run.stand_back_after_forks("choose a history");
-        node.run.note_fork(PEER, is_alone);
+        node.run.note_fork(PEER, !is_alone);
         node.run.save().unwrap();
         node.run.impairment().is_some_and(|warning| warning.ends_with("choose a history"))
     };
@@ -165,6 +165,43 @@ fn a_witness_stands_back_after_a_fork_unless_it_has_continued_or_was_chosen() {
     assert!(!stands_back(&continued, run_config(2), false));
     assert!(!stands_back(&continued, run_config(3), true));
     assert!(!stands_back(&chosen, RunConfig { accepts_loss: true, ..run_config(2) }, true));
+}
+
+#[test]
+fn a_witness_finds_a_fork_in_the_memory_of_another_node() {
+    let claim =
+        |run, run_id, position| Claim { run, run_id, positions: [position, 0], ..Claim::default() };
+    let restarted_after = |claims: &[Claim]| {
+        let disk = Disk::new();
+        let node = Node::start(&disk, 1);
+        for claim in claims {
+            node.run.remember(PEER, *claim);
+        }
+        node.run.save().unwrap();
+
+        let node = Node::start(&copy_of(&disk), 2);
+        node.run.stand_back_after_forks("choose a history");
+        node
+    };
+    let witness = restarted_after(&[claim(2, 20, 3), claim(2, 20, 5), claim(3, 30, 9)]);
+    let consent = Claim { timeline: 1, ..claim(5, 50, 12) };
+
+    for (case, seen, is_fork) in [
+        ("the same run", vec![claim(3, 30, 5), claim(3, 30, 12)], false),
+        ("a restart", vec![claim(4, 40, 9), claim(4, 40, 12)], false),
+        ("a clock that was ahead", vec![claim(1, 99, 1), claim(1, 99, 2)], false),
+        ("a copy that writes nothing", vec![claim(4, 40, 8), claim(4, 40, 8)], false),
+        ("a copy that passes the position", vec![claim(4, 40, 8), claim(4, 40, 12)], true),
+        ("a copy that restarts", vec![claim(4, 40, 8), claim(4, 40, 12), claim(5, 50, 12)], true),
+        ("a copy of the last run but one", vec![claim(3, 40, 10), claim(3, 40, 12)], true),
+        ("an even older copy", vec![claim(2, 40, 1), claim(2, 40, 12)], true),
+        ("an accepted loss", vec![claim(4, 40, 8), claim(4, 40, 12), consent], false),
+    ] {
+        let other = restarted_after(&seen);
+        let found = witness.run.find_fork(&other.run.first_claims());
+        assert_eq!(found, is_fork.then_some(PEER), "{case}");
+        assert_eq!(other.run.find_fork(&witness.run.first_claims()), None, "{case}");
+    }
 }
 
 #[test]

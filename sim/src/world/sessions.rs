@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
+use quorate_core::NodeId;
 use quorate_core::witness::{Claim, RollbackKind, Verdict, Witness};
 
 use super::restores::RESTORE_NANOS;
@@ -168,9 +169,11 @@ impl<S: System> World<S> {
         for claim in other.recall(id) {
             let falls_short = own.check(peer_id, claim) == Verdict::FallsShort;
             if falls_short && own.rollback().is_some_and(|it| it.kind == RollbackKind::Forked) {
-                let is_alone = !self.sessions.open.keys().any(|(from, _)| *from == peer);
-                other.note_fork(id, is_alone);
+                self.note_fork(peer, id);
             }
+        }
+        if let Some(forked) = own.find_fork(&other.first_claims()) {
+            self.note_fork(node, forked);
         }
 
         if !self.is_refused(node) {
@@ -197,6 +200,16 @@ impl<S: System> World<S> {
             self.note(Kind::Fault, node, || TraceEvent::Note(format!("is refused by {peer_id}")));
         }
         Ok(())
+    }
+
+    /// Tells `node` that the node `forked` has taken part with an old copy.
+    fn note_fork(&mut self, node: usize, forked: NodeId) {
+        let Some(witness) = self.witness(node) else { return };
+        let sessions = self.sessions.open.keys().filter(|(from, _)| *from == node).count();
+        witness.note_fork(forked, 2 * (sessions + 1) > self.sites.len());
+        if self.is_refused(node) {
+            self.end_sessions(node);
+        }
     }
 
     fn follow_remedy(&mut self, node: usize, remedy: Remedy) {

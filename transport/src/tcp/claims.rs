@@ -4,8 +4,8 @@
 //! clone is refused before its connection can replace that of the original node.
 //!
 //! ```text
-//! both send Recall    what they remember of the other side
-//! both check it       against their own directories
+//! both send Recall    what they remember of the other side, and of third nodes
+//! both check it       against their own directories, and their own memories
 //! both send Answer    unless both are Ready, the connection ends
 //! session             a Claim precedes the next message whenever the synced position has changed
 //! ```
@@ -157,7 +157,16 @@ impl Shared {
         }
         let verdict = self.check_recall(&*witness, &theirs, handshake, runtime.now());
 
+        // The peer may have continued with an old copy that this node does not reach.
+        let forked = witness.find_fork(&theirs.first_claims);
+        match forked {
+            Some(forked) if handshake.is_dialed => self.note_fork(&*witness, forked),
+            Some(_) => self.dial_back(node),
+            None => {}
+        }
+
         let own = match self.own_answer(&*witness, handshake) {
+            Answer::Ready if forked.is_some() && !handshake.is_dialed => Answer::Starting,
             Answer::Ready if self.may_be_clone(runtime.now()) => Answer::MayBeClone,
             // This peer has seen nothing that the copy lacks, so it has no first history to keep.
             Answer::Forked if verdict != Verdict::FallsShort => Answer::WentBack,
@@ -186,30 +195,35 @@ impl Shared {
             Answer::Starting | Answer::MayBeClone => Err(End::Starting),
             Answer::KeepsFirstHistory => Err(End::PeerKeepsFirstHistory),
             Answer::WentBack | Answer::Forked => {
-                // The caller may be a clone. Dial the member, to see which process has its address.
-                let member = self.peers.read().get(&node).cloned();
-                if let Some(member) = member
-                    && !handshake.is_dialed
-                    && !member.is_connected()
-                {
-                    member.dial_if_idle();
+                if !handshake.is_dialed {
+                    self.dial_back(node);
                 }
                 Err(End::PeerWentBack)
             }
         }
     }
 
-    fn recall(&self, witness: &dyn Witness, node: NodeId) -> Recall {
+    /// Dials `node`, to see which process has its address. A caller with its id may be a clone.
+    fn dial_back(&self, node: NodeId) {
+        let member = self.peers.read().get(&node).cloned();
+        if let Some(member) = member.filter(|member| !member.is_connected()) {
+            member.dial_if_idle();
+        }
+    }
+
+    /// Returns whether this node and its connected peers other than `node` are a majority.
+    fn has_majority_without(&self, node: NodeId) -> bool {
         let peers = self.peers.read();
-        let is_connected = peers.get(&node).is_some_and(|peer| peer.is_connected());
-        let connected_others =
-            peers.values().filter(|peer| peer.node != node && peer.is_connected()).count();
-        let nodes = peers.len() + 1;
-        drop(peers);
+        let connected = peers.values().filter(|peer| peer.node != node && peer.is_connected());
+        2 * (connected.count() + 1) > peers.len() + 1
+    }
+
+    fn recall(&self, witness: &dyn Witness, node: NodeId) -> Recall {
+        let is_connected = self.peers.read().get(&node).is_some_and(|peer| peer.is_connected());
 
         let evidence = self.claims.lock().evidence;
         let has_working_cluster = match evidence {
-            Evidence::Connections => 2 * (connected_others + 1) > nodes,
+            Evidence::Connections => self.has_majority_without(node),
             Evidence::Leader(leader) => leader.is_some_and(|leader| leader != node),
         };
         let works_without = has_working_cluster && witness.rollback().is_none();
@@ -219,16 +233,20 @@ impl Shared {
             directories = witness.known_directories();
             directories.truncate(u8::MAX.into());
         }
-        Recall { claims: witness.recall(node), is_connected, works_without, directories }
+        Recall {
+            claims: witness.recall(node),
+            is_connected,
+            works_without,
+            directories,
+            first_claims: witness.first_claims(),
+        }
     }
 
     fn note_fork(&self, witness: &dyn Witness, node: NodeId) {
         let had_rollback = witness.rollback().is_some();
-        let is_alone = !self.peers.read().values().any(|peer| peer.is_connected());
-        witness.note_fork(node, is_alone);
+        witness.note_fork(node, self.has_majority_without(node));
         if !had_rollback && witness.rollback().is_some() {
-            // No session is open, but an exchange may have just passed.
-            self.round.fetch_add(1, Ordering::SeqCst);
+            self.end_sessions();
         }
     }
 

@@ -108,6 +108,27 @@ impl History {
     }
 }
 
+/// Returns whether the claim `later` comes from a copy that lacks the state in `earlier`. Unlike
+/// [`History::confirms`], this needs only the two claims. It may miss a copy, but never accuses an
+/// intact directory.
+pub(super) fn is_from_old_copy(later: Claim, earlier: Claim) -> bool {
+    if later.directory != earlier.directory || later.timeline != earlier.timeline {
+        return false;
+    }
+    // The ids begin with the time. It only decides which of two histories counts as the first.
+    if later.run_id <= earlier.run_id {
+        return false;
+    }
+
+    match later.run.cmp(&earlier.run) {
+        Ordering::Greater => !reaches(later.positions, earlier.positions),
+        // Two runs have the same number.
+        Ordering::Equal => true,
+        // The clock may have been set back.
+        Ordering::Less => false,
+    }
+}
+
 /// Returns the id of a run, which has the time of its start above some random bits.
 pub(super) const fn run_id(wall_millis: u64, random: u64) -> u64 {
     (wall_millis << RANDOM_BITS) | (random % (1 << RANDOM_BITS))

@@ -5,8 +5,8 @@
 //! ```text
 //! offset   bytes  content
 //!      0   65536  1,024 slots of 64 bytes; the run n is in the slot n % 1024
-//!  65536   16384  notes with an even sequence
-//!  81920   16384  notes with an odd sequence
+//!  65536   20480  notes with an even sequence
+//!  86016   20480  notes with an odd sequence
 //!
 //! slot    "QRTRUN1\n" | claim at the start of the run | u32 0 | u32 crc
 //! notes   "QRTNOT1\n" | u32 length of the rest before the crc | u64 sequence | u64 directory
@@ -14,7 +14,7 @@
 //!         | u8 rollback: 0 none, 1 found, 2 found after taking part, 3 the same at a peer
 //!         | u64 its peer | u64 greatest timeline of peers | u64 commit index | u64 commit term
 //!         | u64 last active run | u64 creation of the logs in ms since 1970, or 0
-//!         | u16 count | memory, .. | u32 crc
+//!         | u16 count | memory, .. | u8 count | first claim, .. | u32 crc
 //! memory  u64 peer | claim | u8 1 if a fork of that peer is settled
 //! ```
 //!
@@ -68,6 +68,8 @@ pub(super) struct Notes {
     pub(super) created_millis: u64,
     /// The claims of peers, the most recent one last.
     pub(super) claims: Vec<Memory>,
+    /// The first received claim of each run in which a peer has written, the most recent one last.
+    pub(super) first_claims: Vec<Claim>,
 }
 
 /// The last claim of one directory of a peer.
@@ -226,6 +228,12 @@ impl Wire for Notes {
             claim.encode(out);
             out.put_u8((*is_fork_settled).into());
         }
+
+        let count = self.first_claims.len();
+        out.put_u8(u8::try_from(count).expect("there are at most `FIRST_CLAIMS_MAX`"));
+        for claim in &self.first_claims {
+            claim.encode(out);
+        }
     }
 
     fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
@@ -251,12 +259,16 @@ impl Wire for Notes {
             active_run: input.try_get_u64_le()?,
             created_millis: input.try_get_u64_le()?,
             claims: Vec::new(),
+            first_claims: Vec::new(),
         };
 
         for _ in 0..usize::from(input.try_get_u16_le()?).min(CLAIMS_MAX) {
             let peer = NodeId(input.try_get_u64_le()?);
             let claim = Claim::decode(input)?;
             notes.claims.push(Memory { peer, claim, is_fork_settled: input.try_get_u8()? != 0 });
+        }
+        for _ in 0..usize::from(input.try_get_u8()?).min(FIRST_CLAIMS_MAX) {
+            notes.first_claims.push(Claim::decode(input)?);
         }
         Ok(notes)
     }
@@ -266,13 +278,14 @@ pub(super) const HISTORY: &str = "HISTORY";
 
 /// So many claims fit into the notes.
 pub(super) const CLAIMS_MAX: usize = 280;
+pub(super) const FIRST_CLAIMS_MAX: usize = 64;
 
 const SLOT_MAGIC: &[u8] = b"QRTRUN1\n";
 const NOTES_MAGIC: &[u8] = b"QRTNOT1\n";
 const CRC_BYTES: usize = 4;
 const SLOT_BYTES: usize = 64;
 const SLOTS_BYTES: usize = 64 << 10;
-const NOTES_BYTES: usize = 16 << 10;
+const NOTES_BYTES: usize = 20 << 10;
 const FILE_BYTES: usize = SLOTS_BYTES + 2 * NOTES_BYTES;
 
 #[cfg(test)]
@@ -302,9 +315,10 @@ mod tests {
             active_run: 15,
             created_millis: 16,
             claims: vec![MEMORY],
+            first_claims: vec![CLAIM],
         };
         let parts = [
-            &b"QRTNOT1\n\x94\0\0\0"[..],
+            &b"QRTNOT1\n\xc5\0\0\0"[..],
             &[7, 8, 9, 20, 21].map(u64::to_le_bytes).concat(),
             &[2],
             &[10, 11, 12, 13, 15, 16].map(u64::to_le_bytes).concat(),
@@ -312,6 +326,8 @@ mod tests {
             &14_u64.to_le_bytes(),
             &claim,
             &[1],
+            &[1],
+            &claim,
         ];
         let stored = with_crc(parts.concat());
         assert_eq!(encode_notes(7, &notes), stored);
@@ -320,7 +336,11 @@ mod tests {
 
     #[test]
     fn the_most_claims_fit_and_no_flipped_bit_is_read() {
-        let full = Notes { claims: vec![MEMORY; CLAIMS_MAX], ..Notes::default() };
+        let full = Notes {
+            claims: vec![MEMORY; CLAIMS_MAX],
+            first_claims: vec![CLAIM; FIRST_CLAIMS_MAX],
+            ..Notes::default()
+        };
         assert!(encode_notes(1, &full).len() <= NOTES_BYTES);
         assert_eq!(SLOTS_BYTES as u64, RUNS_MAX * SLOT_BYTES as u64);
 

@@ -72,6 +72,7 @@ const ACCIDENTS: &[Accident] = &[
     Accident { name: "old-copy", applies_to: all, run: old_copies::beside_running_peers },
     Accident { name: "old-majority", applies_to: has_quorums, run: old_copies::in_a_majority },
     Accident { name: "old-unwitnessed", applies_to: has_quorums, run: old_copies::unwitnessed },
+    Accident { name: "old-absent", applies_to: has_one_history, run: old_copies::absent },
     Accident { name: "old-everywhere", applies_to: has_quorums, run: old_copies::everywhere },
     Accident { name: "clone", applies_to: makes_claims, run: old_copies::clone },
     Accident { name: "idle-clone", applies_to: all, run: old_copies::idle_clone },
@@ -132,6 +133,10 @@ fn mends_nothing(entry_point: &str, defense: Defense) -> bool {
 
 fn has_quorums(_: &str, defense: Defense) -> bool {
     matches!(defense, Defense::Rebuild | Defense::Refill)
+}
+
+fn has_one_history(_: &str, defense: Defense) -> bool {
+    defense == Defense::Rebuild
 }
 
 fn makes_claims(_: &str, defense: Defense) -> bool {

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! recall   u8 1 | u8 flags: 1 is connected, 2 works without | u8 count | claim, ..
-//!          | u8 count | u64 known directory, ..
+//!          | u8 count | u64 known directory, .. | u8 count | first claim of a run, ..
 //! answer   u8 2 | u8 0 ready, 1 starting, 2 went back, 3 has forked, 4 keeps the first history,
 //!          5 may be a clone
 //! claim    u8 3 | claim
@@ -33,6 +33,8 @@ pub(in crate::tcp) struct Recall {
     pub(super) works_without: bool,
     /// The directories of the cluster of the sender. Empty if the gates tell clusters apart.
     pub(super) directories: Vec<u64>,
+    /// The claims of other nodes, by which the receiver finds a fork without meeting the old copy.
+    pub(super) first_claims: Vec<Claim>,
 }
 
 /// Whether the sender can use the connection, after it has checked the recall.
@@ -80,20 +82,12 @@ impl Message {
 impl Wire for Message {
     fn encode(&self, out: &mut BytesMut) {
         match self {
-            Self::Recall(Recall { claims, is_connected, works_without, directories }) => {
-                let count = u8::try_from(claims.len()).unwrap_or(u8::MAX);
+            Self::Recall(recall) => {
                 out.put_u8(RECALL);
-                out.put_u8(u8::from(*is_connected) | u8::from(*works_without) << 1);
-                out.put_u8(count);
-                for claim in &claims[..count.into()] {
-                    claim.encode(out);
-                }
-
-                let count = u8::try_from(directories.len()).unwrap_or(u8::MAX);
-                out.put_u8(count);
-                for directory in &directories[..count.into()] {
-                    out.put_u64_le(*directory);
-                }
+                out.put_u8(u8::from(recall.is_connected) | u8::from(recall.works_without) << 1);
+                encode_list(&recall.claims, out, Claim::encode);
+                encode_list(&recall.directories, out, |directory, out| out.put_u64_le(*directory));
+                encode_list(&recall.first_claims, out, Claim::encode);
             }
             Self::Answer(answer) => {
                 out.put_u8(ANSWER);
@@ -117,15 +111,13 @@ impl Wire for Message {
         match input.try_get_u8()? {
             RECALL => {
                 let flags = input.try_get_u8()?;
-                let count = input.try_get_u8()?;
-                let claims = (0..count).map(|_| Claim::decode(input)).collect::<Result<_, _>>()?;
-                let count = input.try_get_u8()?;
-                let directories =
-                    (0..count).map(|_| input.try_get_u64_le()).collect::<Result<_, _>>()?;
-
-                let is_connected = flags & 1 != 0;
-                let works_without = flags & 2 != 0;
-                Ok(Self::Recall(Recall { claims, is_connected, works_without, directories }))
+                Ok(Self::Recall(Recall {
+                    claims: decode_list(input, Claim::decode)?,
+                    is_connected: flags & 1 != 0,
+                    works_without: flags & 2 != 0,
+                    directories: decode_list(input, |input| Ok(input.try_get_u64_le()?))?,
+                    first_claims: decode_list(input, Claim::decode)?,
+                }))
             }
             ANSWER => match input.try_get_u8()? {
                 0 => Ok(Self::Answer(Answer::Ready)),
@@ -140,6 +132,23 @@ impl Wire for Message {
             found => Err(DecodeError::UnknownKind { field: "message about claims", found }),
         }
     }
+}
+
+/// Writes at most 255 `items`, after their count.
+fn encode_list<T>(items: &[T], out: &mut BytesMut, encode: fn(&T, &mut BytesMut)) {
+    let count = u8::try_from(items.len()).unwrap_or(u8::MAX);
+    out.put_u8(count);
+    for item in &items[..count.into()] {
+        encode(item, out);
+    }
+}
+
+fn decode_list<T>(
+    input: &mut Bytes,
+    decode: fn(&mut Bytes) -> Result<T, DecodeError>,
+) -> Result<Vec<T>, DecodeError> {
+    let count = input.try_get_u8()?;
+    (0..count).map(|_| decode(input)).collect()
 }
 
 /// Checks any `bytes` as the body of a frame: a decoded message must survive its own encoding.
@@ -168,6 +177,7 @@ mod tests {
             is_connected: false,
             works_without: false,
             directories: directories.to_vec(),
+            first_claims: Vec::new(),
         };
         let member = recall(1, &[1, 2, 3]);
         for (case, other, is_foreign) in [
@@ -190,11 +200,12 @@ mod tests {
             is_connected: false,
             works_without: true,
             directories: vec![7],
+            first_claims: vec![claim],
         };
         let cases = [
             (
                 Message::Recall(recall),
-                [&[1, 2, 1], &numbers[..], &[1], &7_u64.to_le_bytes()].concat(),
+                [&[1, 2, 1], &numbers[..], &[1], &7_u64.to_le_bytes(), &[1], &numbers].concat(),
             ),
             (Message::Answer(Answer::Ready), vec![2, 0]),
             (Message::Answer(Answer::Starting), vec![2, 1]),

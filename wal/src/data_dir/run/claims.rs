@@ -4,7 +4,8 @@ use quorate_core::witness::{Claim, Rollback, RollbackKind, Verdict, Witness};
 use quorate_core::{Disk, NodeId};
 
 use super::{OnRollback, Run, positions_of};
-use crate::data_dir::history_file::{CLAIMS_MAX, Memory};
+use crate::data_dir::history::is_from_old_copy;
+use crate::data_dir::history_file::{CLAIMS_MAX, FIRST_CLAIMS_MAX, Memory, Notes};
 
 impl<D: Disk> Run<D> {
     /// Stops this node from voting and acknowledging if it returns to a cluster that has continued
@@ -58,6 +59,8 @@ impl<D: Disk> Witness for Run<D> {
     fn remember(&self, peer: NodeId, claim: Claim) {
         let mut state = self.state.lock();
         self.mark_dirty(&mut state);
+        state.notes.keep_first_claim(peer, claim);
+
         let claims = &mut state.notes.claims;
         claims.retain(|former| former.peer != peer || former.claim.directory != claim.directory);
 
@@ -103,15 +106,27 @@ impl<D: Disk> Witness for Run<D> {
         [self.history.current().directory].into_iter().chain(of_peers).collect()
     }
 
-    fn note_fork(&self, peer: NodeId, is_alone: bool) {
+    fn first_claims(&self) -> Vec<Claim> {
+        self.state.lock().notes.first_claims.clone()
+    }
+
+    fn find_fork(&self, first_claims: &[Claim]) -> Option<NodeId> {
+        // Without a remedy, the protocol handles forks itself.
+        self.fork_remedy.get()?;
+        let notes = &self.state.lock().notes;
+        let mut peers = notes.claims.iter().map(|memory| memory.peer);
+        peers.find(|peer| notes.has_unsettled_fork(*peer, first_claims))
+    }
+
+    fn note_fork(&self, peer: NodeId, has_majority: bool) {
         let mut state = self.state.lock();
         let newest = state.notes.claims.iter_mut().rfind(|memory| memory.peer == peer);
         let Some(memory) = newest.filter(|memory| !memory.is_fork_settled) else { return };
 
-        // A node with open sessions shares the history of its peers, so it continues. Store that
+        // A node in a majority shares the history of its peers, so it continues. Store that
         // decision, because the node is briefly alone after each restart.
         memory.is_fork_settled = true;
-        if is_alone && self.fork_remedy.get().is_some() {
+        if !has_majority && self.fork_remedy.get().is_some() {
             state.notes.rollback.get_or_insert(Rollback { peer, kind: RollbackKind::PeerForked });
         }
         self.mark_dirty(&mut state);
@@ -129,6 +144,44 @@ impl<D: Disk> Witness for Run<D> {
 
     fn rollback(&self) -> Option<Rollback> {
         self.state.lock().notes.rollback
+    }
+}
+
+impl Notes {
+    fn last_memory(&self, peer: NodeId) -> Option<Memory> {
+        self.claims.iter().rfind(|memory| memory.peer == peer).copied()
+    }
+
+    /// Keeps the first claim of the present run of `peer`, once `next` shows a write in that run.
+    /// Later claims of an old copy show nothing, because it soon passes the lost position.
+    fn keep_first_claim(&mut self, peer: NodeId, next: Claim) {
+        let Some(Memory { claim: last, .. }) = self.last_memory(peer) else { return };
+        let is_of_run = |it: &Claim| it.directory == next.directory && it.run_id == next.run_id;
+
+        if !is_of_run(&last) {
+            // An accepted loss voids the claims of earlier timelines.
+            self.first_claims
+                .retain(|it| it.directory != next.directory || it.timeline == next.timeline);
+        } else if last != next && !self.first_claims.iter().any(is_of_run) {
+            if self.first_claims.len() >= FIRST_CLAIMS_MAX {
+                self.first_claims.remove(0);
+            }
+            self.first_claims.push(last);
+        }
+    }
+
+    /// Returns whether one of the `reported` claims comes from an old copy of the last directory of
+    /// `peer`.
+    fn has_unsettled_fork(&self, peer: NodeId, reported: &[Claim]) -> bool {
+        let Some(Memory { claim: last, is_fork_settled: false, .. }) = self.last_memory(peer)
+        else {
+            return false;
+        };
+
+        // The copy may be several runs older than the last claim.
+        let of_former_runs = self.first_claims.iter().filter(|it| it.directory == last.directory);
+        let mut remembered = of_former_runs.chain([&last]);
+        remembered.any(|earlier| reported.iter().any(|later| is_from_old_copy(*later, *earlier)))
     }
 }
 

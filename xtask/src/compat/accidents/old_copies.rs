@@ -8,6 +8,7 @@ use super::Defense;
 use super::damage::accept_loss_of_only_copy;
 use super::trial::{IDLE_TIME, Trial};
 use crate::compat::cluster::CLONE;
+use crate::compat::contents::Contents;
 use crate::compat::entry_point::Kind;
 use crate::compat::files;
 
@@ -65,6 +66,26 @@ pub(super) fn in_a_majority(trial: &mut Trial<'_, '_>) -> Result<String, String>
 
 /// No running node has seen more than the old copy, so a second history begins.
 pub(super) fn unwitnessed(trial: &mut Trial<'_, '_>) -> Result<String, String> {
+    let first_history = fork_without_n1(trial)?;
+    trial.start_nodes(&[1])?;
+    trial.expect_report(3, &["acknowledged writes may be missing"])?;
+    if trial.defense == Defense::Refill {
+        return Ok("the loss is reported once the witness returns".to_owned());
+    }
+    choose_a_history(trial, first_history)
+}
+
+/// Like `unwitnessed`, but the old copy is down when the witness returns.
+pub(super) fn absent(trial: &mut Trial<'_, '_>) -> Result<String, String> {
+    let first_history = fork_without_n1(trial)?;
+    trial.kill_all_when_idle();
+    trial.start_nodes(&[2, 1])?;
+    trial.expect_report(1, &["n3 has run with an old copy"])?;
+    choose_a_history(trial, first_history)
+}
+
+/// Lets n2 continue with an old copy of n3. Returns the writes of the first history, which n1 has.
+fn fork_without_n1(trial: &mut Trial<'_, '_>) -> Result<Contents, String> {
     trial.cluster.kill(2);
     trial.take_snapshot_and_restart(3)?;
     trial.put("late")?;
@@ -74,12 +95,11 @@ pub(super) fn unwitnessed(trial: &mut Trial<'_, '_>) -> Result<String, String> {
     trial.restore_snapshot(3)?;
     trial.start_nodes(&[2, 3])?;
     trial.put("forked")?;
-    trial.start_nodes(&[1])?;
-    trial.expect_report(3, &["acknowledged writes may be missing"])?;
-    if ["replica", "store"].contains(&trial.program.entry_point.name) {
-        return Ok("the loss is reported once the witness returns".to_owned());
-    }
+    Ok(first_history)
+}
 
+/// Follows the remedy that n1 names after a fork.
+fn choose_a_history(trial: &mut Trial<'_, '_>, first_history: Contents) -> Result<String, String> {
     // The witness must keep its history, however long it meets the other one.
     trial.expect_report(1, &["two histories"])?;
     trial.kill_all_when_idle();
@@ -93,6 +113,12 @@ pub(super) fn unwitnessed(trial: &mut Trial<'_, '_>) -> Result<String, String> {
             trial.start_nodes(&[2, 3])?;
             trial.restart_empty(1)?;
             trial.acknowledged.remove("late");
+        }
+        _ if trial.program.entry_point.name == "replica" => {
+            trial.restart_empty(2)?;
+            trial.restart_empty(3)?;
+            trial.restart_with(1, "--recover")?;
+            trial.acknowledged = first_history;
         }
         _ => {
             files::remove_directory(&trial.cluster.data(2))?;

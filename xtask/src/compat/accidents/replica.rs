@@ -28,8 +28,9 @@ pub(super) fn forked_log(trial: &mut Trial<'_, '_>) -> Result<String, String> {
     trial.put("forked")?;
     trial.expect_all_writes()?;
 
-    // Without n3, only the logs show the fork.
+    // Without n3 and the memory that n2 has of it, only the logs show the fork.
     trial.kill_all_when_idle();
+    trial.forget_claims(2)?;
     trial.start_nodes(&[2, 1])?;
     trial.expect_report(1, &["the log has two histories"])?;
     trial.expect_report(1, &["call `take_over` here"])?;

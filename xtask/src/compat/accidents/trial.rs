@@ -106,6 +106,13 @@ impl<'a, 'b> Trial<'a, 'b> {
         files::copy(&self.snapshot(node), &self.cluster.data(node))
     }
 
+    /// Leaves the stopped `node` without claims of its peers, as if it had run 0.1.1.
+    pub(super) fn forget_claims(&self, node: u64) -> Result<(), String> {
+        let path = self.cluster.data(node).join("HISTORY");
+        let file = fs::File::options().write(true).open(&path);
+        file.and_then(|it| it.set_len(RUNS_BYTES)).map_err(|error| files::describe(&path, &error))
+    }
+
     /// Saves a backup at some running node, and returns its path.
     pub(super) fn take_backup(&self) -> Result<String, String> {
         let path = self.cluster.directory.join("backup").display().to_string();
@@ -184,3 +191,6 @@ pub(super) fn value_of(key: &str) -> String {
 
 /// Three times the interval of the upkeep, which has no signal.
 pub(super) const IDLE_TIME: Duration = Duration::from_secs(3);
+
+/// The part of the file `HISTORY` before the notes.
+const RUNS_BYTES: u64 = 64 << 10;
