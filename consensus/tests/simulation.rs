@@ -210,8 +210,8 @@ fn paxos_keeps_its_laws_with_small_write_quorums() {
 #[test]
 fn paxos_keeps_its_laws_with_old_copies() {
     paxos::with_claims("paxos_keeps_its_laws_with_old_copies")
-        .adjust(Plan::add_restores)
-        .must_see(["adopted", "old copy refused", "old copy repaired", "fork"])
+        .adjust(Plan::add_accidents)
+        .must_see(["adopted", "old copy refused", "old copy repaired", "deleted log", "fork"])
         .run();
 }
 

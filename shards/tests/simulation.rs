@@ -89,9 +89,9 @@ fn old_copies_lose_no_write_that_has_a_witness() {
         .adjust(|plan| {
             hurry::hurry(plan);
             plan.max_down = 1;
-            plan.add_restores();
+            plan.add_accidents();
         })
-        .must_see(["old copy refused", "old copy repaired", "fork"])
+        .must_see(["old copy refused", "old copy repaired", "deleted log", "fork"])
         .run();
 }
 

@@ -1,6 +1,7 @@
 //! The event loop of a simulation.
 
 mod clients;
+mod deletions;
 mod drain;
 mod faults;
 mod hand;
@@ -319,6 +320,7 @@ impl<S: System> World<S> {
             ("completed", stats.completed),
             ("old copy refused", self.sessions.refusals),
             ("old copy repaired", self.sessions.remedies),
+            ("deleted log", self.sessions.deletions.checks),
             ("fork", self.may_have_forked().into()),
         ];
         let counted = counts.into_iter().filter(|(_, count)| 0 < *count).map(|(name, _)| name);

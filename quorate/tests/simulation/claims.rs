@@ -1,7 +1,7 @@
 //! Gives a simulated node the history and the upkeep of a real directory. Several crates use this.
 //!
-//! A suite calls [`guard`] in each start, and adds old copies with `Plan::add_restores`. The world
-//! then checks the refusals, and sees "old copy refused", "old copy repaired" and "fork".
+//! A suite calls [`guard`] in each start, and adjusts its plans with `Plan::add_accidents`. It then
+//! sees "old copy refused", "old copy repaired", "deleted log" and "fork".
 
 use std::sync::Arc;
 

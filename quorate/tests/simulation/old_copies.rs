@@ -20,9 +20,9 @@ fn old_copies_lose_no_write_that_has_a_witness() {
     suite("old_copies_lose_no_write_that_has_a_witness")
         .adjust(|plan| {
             hurry(plan);
-            plan.add_restores();
+            plan.add_accidents();
         })
-        .must_see(["old copy refused", "old copy repaired", "fork"])
+        .must_see(["old copy refused", "old copy repaired", "deleted log", "fork"])
         .seeds(campaign::seeds(4 * SEEDS))
         .run();
 }

@@ -35,8 +35,8 @@ fn no_deleted_value_returns_with_emptied_disks_and_messages_that_are_days_late()
 #[test]
 fn old_copies_lose_no_write_that_has_a_witness() {
     suite("old_copies_lose_no_write_that_has_a_witness", Scenario::Claims)
-        .adjust(Plan::add_restores)
-        .must_see(["old copy refused", "old copy repaired"])
+        .adjust(Plan::add_accidents)
+        .must_see(["old copy refused", "old copy repaired", "deleted log"])
         .run();
 }
 

@@ -187,6 +187,14 @@ pub enum FaultKind {
         #[serde(with = "node")]
         node: NodeId,
     },
+    /// A cleanup job deletes the segments of a running node. When the fault ends or the node
+    /// crashes, it restarts with an empty disk. Affects only the entry points of Quorate.
+    #[doc(hidden)]
+    DeleteLog {
+        /// The node.
+        #[serde(with = "node")]
+        node: NodeId,
+    },
 }
 
 impl FaultKind {
@@ -196,7 +204,7 @@ impl FaultKind {
         match self {
             Self::Crash { .. } => Family::Crash,
             Self::CrashStorm => Family::CrashStorm,
-            Self::Wipe { .. } | Self::Restore { .. } => Family::Wipe,
+            Self::Wipe { .. } | Self::Restore { .. } | Self::DeleteLog { .. } => Family::Wipe,
             Self::Pause { .. } => Family::Pause,
             Self::Isolate { .. } => Family::Isolate,
             Self::Split { .. } => Family::Split,
@@ -231,6 +239,7 @@ impl FaultKind {
             Self::Crash { node }
             | Self::Wipe { node }
             | Self::Restore { node }
+            | Self::DeleteLog { node }
             | Self::Pause { node }
             | Self::Isolate { node }
             | Self::DiskStall { node }
@@ -261,6 +270,7 @@ impl fmt::Display for FaultKind {
         match self {
             Self::ShortWrite { .. } => f.write_str("short_write")?,
             Self::Restore { .. } => f.write_str("restore")?,
+            Self::DeleteLog { .. } => f.write_str("delete log")?,
             _ => write!(f, "{}", self.family())?,
         }
         self.nodes().iter().try_for_each(|node| write!(f, " {node}"))?;

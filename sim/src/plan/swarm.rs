@@ -106,6 +106,23 @@ impl Plan {
         self.faults.sort_by_key(|fault| fault.at);
     }
 
+    /// Deletes the log of a running node in one of five plans, and adds restores to the others.
+    #[doc(hidden)]
+    pub fn add_accidents(&mut self) {
+        if self.seed % 5 != 4 {
+            return self.add_restores();
+        }
+
+        let draw = Draw { number: mix(self.seed, Purpose::Knob as u64, RESTORES) };
+        let quarter_nanos = nanos(self.time) / 4;
+        self.faults.push(Fault {
+            at: Duration::from_nanos(quarter_nanos + draw.choose(0, quarter_nanos)),
+            lasts: Duration::from_nanos(quarter_nanos + draw.choose(1, quarter_nanos)),
+            kind: FaultKind::DeleteLog { node: NodeId(1 + draw.choose(2, self.nodes as u64)) },
+        });
+        self.faults.sort_by_key(|fault| fault.at);
+    }
+
     /// Sets the knobs of `family`.
     fn turn_on(&mut self, family: Family, draw: Draw) {
         let knobs = &mut self.knobs;

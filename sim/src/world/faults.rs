@@ -88,6 +88,7 @@ impl<S: System> World<S> {
                 self.crash_until(node, until);
                 self.wipe_node(node);
             }
+            FaultKind::DeleteLog { node } => self.begin_deletion(self.at(*node)),
             FaultKind::Pause { node } => self.pause_node(self.at(*node)),
             FaultKind::Clog { from, to } => {
                 self.links.clog(self.now, self.at(*from), self.at(*to), until);
@@ -158,6 +159,7 @@ impl<S: System> World<S> {
         match &kind {
             FaultKind::Pause { node } => self.resume_node(self.at(*node)),
             FaultKind::Restore { .. } => self.restore_disk(index),
+            FaultKind::DeleteLog { node } => self.end_deletion(self.at(*node)),
             FaultKind::Full { node } => self.sites[self.at(*node)].set_full(false),
             FaultKind::BrokenBound { node, .. } => self.sites[self.at(*node)].wall.break_bound(0),
             FaultKind::Isolate { .. }
@@ -252,6 +254,7 @@ impl<S: System> World<S> {
         self.stats.crashes += 1;
         self.stats.events += 1;
         self.note(Kind::Crash, node, || TraceEvent::Crashes);
+        self.replace_deleted_log(node);
     }
 
     /// Lets the storage of the node drop obsolete records at some of the crashes, as a driver does

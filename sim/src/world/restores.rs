@@ -18,7 +18,7 @@ pub(super) struct Restores<R> {
     waiting: BTreeMap<usize, DiskCopy<R>>,
     /// The nodes that run on an old copy, with the evidence against each.
     pub(super) old_copies: BTreeMap<usize, Evidence>,
-    /// The nodes whose disks were ever restored.
+    /// The nodes whose disks were ever restored, or whose logs were deleted.
     pub(super) victims: BTreeSet<usize>,
     /// Whether an old copy has taken part, because it met a peer that had not seen more.
     pub(super) may_have_forked: bool,
@@ -89,9 +89,14 @@ impl<S: System> World<S> {
         self.sites[node].disk.restore(&files);
         *self.sites[node].log.lock() = records;
 
-        self.restores.victims.insert(node);
         self.restores.old_copies.extend(evidence.map(|evidence| (node, evidence)));
         self.note(Kind::Fault, node, || TraceEvent::StaticNote("gets an old copy of its disk"));
+        self.note_victim(node);
+    }
+
+    /// Tells the laws that the disk of `node` has lost records by an accident.
+    pub(super) fn note_victim(&mut self, node: usize) {
+        self.restores.victims.insert(node);
         for law in &mut self.laws {
             law.restored(self.nodes.ids[node]);
         }

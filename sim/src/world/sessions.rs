@@ -13,6 +13,7 @@ use std::sync::Arc;
 use quorate_core::NodeId;
 use quorate_core::witness::{Claim, RollbackKind, Verdict, Witness};
 
+use super::deletions::Deletions;
 use super::restores::RESTORE_NANOS;
 use super::site::Event;
 use super::{Kind, World};
@@ -49,6 +50,7 @@ pub(super) struct Sessions {
     open: BTreeMap<(usize, usize), Direction>,
     pub(super) refusals: u64,
     pub(super) remedies: u64,
+    pub(super) deletions: Deletions,
 }
 
 #[derive(Default)]
@@ -84,6 +86,7 @@ impl<S: System> World<S> {
     }
 
     pub(super) fn run_upkeep(&mut self, node: usize) -> Result<(), Broken> {
+        self.check_deletion(node)?;
         let Some(guard) = &self.sites[node].guard else { return Ok(()) };
         let remedy = guard.remedy;
         if (guard.upkeep)() {

@@ -32,10 +32,10 @@ fn old_copies_book_nothing_before_their_loss_is_accepted() {
     suite("old_copies_book_nothing_before_their_loss_is_accepted", bank)
         .adjust(|plan| {
             plan.max_down = plan.nodes;
-            plan.add_restores();
+            plan.add_accidents();
         })
         .converges(Duration::from_secs(60), |_| Ok(()))
-        .must_see(["old copy refused", "old copy repaired"])
+        .must_see(["old copy refused", "old copy repaired", "deleted log"])
         .run();
 }
 

@@ -16,9 +16,9 @@ fn old_copies_lose_no_append_that_has_a_witness() {
     suite("old_copies_lose_no_append_that_has_a_witness", Scenario::OldCopies)
         // Of five nodes, the world may rebuild both copies of an entry. A host waits for a primary.
         .nodes(3..=4)
-        .adjust(Plan::add_restores)
+        .adjust(Plan::add_accidents)
         .law(KeptCommits::default())
-        .must_see(["old copy refused", "old copy repaired"])
+        .must_see(["old copy refused", "old copy repaired", "deleted log"])
         .run();
 }
 

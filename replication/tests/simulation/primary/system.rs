@@ -209,7 +209,9 @@ impl System for Replicas {
                     let mut problems = node.storage.log.inspect();
                     // A misread looks like a replaced file until the next inspection. A real node
                     // makes that by its clock, but this one only after further deliveries.
-                    while matches!(problems[..], [Problem::Deleted { .. }]) {
+                    while self.scenario != Scenario::OldCopies
+                        && matches!(problems[..], [Problem::Deleted { .. }])
+                    {
                         problems = node.storage.log.inspect();
                     }
 
