@@ -26,10 +26,11 @@ use std::path::{Path, PathBuf};
 use quorate_core::{Disk, File as _};
 
 use crate::disk::Directory;
+use crate::index::Index;
 use crate::log::create::create_temporary;
 use crate::reading::source::Source;
 use crate::recovery::LOCK;
-use crate::sync_mark::{DOUBT, MARK};
+use crate::sync_mark::{DOUBT, MARK, marked_end};
 
 pub use self::run::{OnRollback, Run, RunConfig};
 pub use self::salvage::Salvaged;
@@ -138,6 +139,11 @@ impl<D: Disk> DataDir<D> {
         } else {
             Ok(Contents::NoLog)
         }
+    }
+
+    /// Returns the index before which `MARK` shows all records of the log `log_id` as synced.
+    pub fn marked_end(&self, log_id: u64) -> Option<Index> {
+        marked_end(&self.disk, log_id)
     }
 
     /// Returns the words in the file `NODE`, separated by single spaces: `n1` for a `Node`, and

@@ -6,7 +6,10 @@ use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 
-use quorate_wal::{Config, Index, Wal};
+use bytes::Bytes;
+use futures::executor::block_on;
+use quorate_core::{Storage as _, WriteId};
+use quorate_wal::{Config, Directory, Index, RecordStore, Wal};
 
 fn tool(arguments: &[impl AsRef<OsStr>]) -> Output {
     Command::new(PROGRAM).args(arguments).output().expect("the program starts")
@@ -58,6 +61,31 @@ const PROGRAM: &str = env!("CARGO_BIN_EXE_quorate-wal");
 
 /// The offset of the second record's payload.
 const SECOND: usize = 64 + 32 + 24;
+
+#[test]
+fn a_missing_end_before_the_mark_is_listed_as_lost() {
+    let folder = tempfile::tempdir().unwrap();
+    let path = folder.path().to_str().unwrap();
+    let directory = Directory::new(path).unwrap();
+    let (store, _) = RecordStore::<Bytes>::open_marked(directory, Config::default()).unwrap();
+    let writer = store.wal().spawn_io_thread().unwrap();
+    let [with_one_record, ..] = [1, 2, 3].map(|write| {
+        store.append(WriteId(write), "tea".into()).unwrap();
+        block_on(store.sync()).unwrap();
+        fs::read(segment(folder.path(), 1)).unwrap()
+    });
+    block_on(store.save_mark()).unwrap();
+    drop(writer);
+    drop(store);
+    assert_eq!(tool(&["verify", path]).status.code(), Some(0));
+
+    fs::write(segment(folder.path(), 1), with_one_record).unwrap();
+    let out = format!("{path}/copy");
+    for output in [tool(&["verify", path]), tool(&["repair", path, "--out", &out])] {
+        assert_eq!(output.status.code(), Some(2));
+        assert!(text(&output).contains("lost records 2..4"), "{output:?}");
+    }
+}
 
 #[test]
 fn verify_says_whether_a_log_is_whole_torn_or_corrupt() {

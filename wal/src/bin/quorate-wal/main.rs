@@ -19,11 +19,15 @@ use std::error::Error;
 use std::ffi::{OsStr, OsString};
 use std::fs;
 use std::io::{self, BufRead, StdoutLock, Write};
+use std::ops::Range;
 use std::path::Path;
 use std::process::ExitCode;
 
-use quorate_wal::inspect::Verdict;
-use quorate_wal::{Config, Copied, CopyError, Directory, Instant, OpenError, Wal, copy, salvage};
+use quorate_wal::data_dir::DataDir;
+use quorate_wal::inspect::{Inspection, Verdict};
+use quorate_wal::{
+    Config, Copied, CopyError, Directory, Index, Instant, OpenError, Wal, copy, salvage,
+};
 
 use crate::shell::Shell;
 
@@ -88,13 +92,42 @@ const fn exit_code(verdict: &Verdict) -> u8 {
 }
 
 fn verify(path: &OsStr) -> Done {
-    let found = quorate_wal::inspect::log(&folder(path)?)?;
-    print(exit_code(&found.verdict), |out| {
+    let mut found = quorate_wal::inspect::log(&folder(path)?)?;
+    let synced_end = marked_end(path, &found)?;
+    if lost_end(&found.verdict, synced_end).is_some() {
+        // A running node may have moved its mark during the inspection.
+        found = quorate_wal::inspect::log(&folder(path)?)?;
+    }
+
+    let lost = lost_end(&found.verdict, synced_end);
+    print(if lost.is_some() { CORRUPT } else { exit_code(&found.verdict) }, |out| {
         for damage in found.segments.iter().flat_map(|segment| &segment.damaged) {
             writeln!(out, "damaged: {damage}")?;
         }
-        writeln!(out, "{}", found.verdict)
+        writeln!(out, "{}", found.verdict)?;
+        if let Some(Range { start, end }) = lost {
+            writeln!(out, "lost records {start}..{end}, which the file MARK shows as synced")?;
+        }
+        Ok(())
     })
+}
+
+/// Returns the end of the synced records according to the file `MARK`, or 0. The segments alone do
+/// not show that the newest one is missing.
+fn marked_end(path: &OsStr, found: &Inspection) -> Result<Index, Box<dyn Error>> {
+    let directory = DataDir::new(folder(path)?);
+    let end = found.segments.iter().find_map(|segment| directory.marked_end(segment.log_id));
+    Ok(end.unwrap_or(Index(0)))
+}
+
+/// Returns the synced records after the end of a log that opens.
+fn lost_end(verdict: &Verdict, synced_end: Index) -> Option<Range<Index>> {
+    match verdict {
+        Verdict::Whole(range) | Verdict::Torn(range, _) | Verdict::Damaged(range, _) => {
+            Some(range.end..synced_end).filter(|lost| !lost.is_empty())
+        }
+        _ => None,
+    }
 }
 
 /// Runs the shell until its input ends, or its output is closed. An open log is dropped then.
@@ -117,14 +150,19 @@ type CopyLog = fn(&Directory, &Wal) -> Result<Copied, CopyError>;
 
 fn repair(path: &OsStr, out: &Path, copy: CopyLog) -> Done {
     let from = folder(path)?;
-    let verdict = quorate_wal::inspect::log(&from)?.verdict;
+    let found = quorate_wal::inspect::log(&from)?;
+    let synced_end = marked_end(path, &found)?;
+    let verdict = found.verdict;
     if exit_code(&verdict) == OTHER {
         return Err(verdict.to_string().into());
     }
+
     check_new(out)?;
     let (to, _) = Wal::open(out, widest_config())?;
-    let copied = copy(&from, &to)?;
+    let mut copied = copy(&from, &to)?;
     to.close()?;
+    copied.found_end = copied.found_end.max(synced_end);
+
     let has_lost = copied.lost().next().is_some();
     print(if has_lost { CORRUPT } else { exit_code(&verdict) }, |out| {
         for damage in &copied.damaged {
