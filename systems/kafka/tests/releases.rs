@@ -41,16 +41,12 @@ impl Subject for Brokers {
     const PACKAGE: &str = env!("CARGO_MANIFEST_DIR");
 
     async fn create(target: Target<'_>) -> Result<(), Failure> {
-        // The items fill several segments, and never expire.
-        let settings = [("segment.bytes", "1024"), ("retention.ms", "-1")];
-        let topic = new_topic(TOPIC, &settings)
-            .with_num_partitions(1)
-            .with_replication_factor(target.all.len().try_into()?);
-        let request = CreateTopicsRequest::default().with_topics(vec![topic]);
-        match call(target.address, &request).await?.topics[0].error_code {
-            0 | TOPIC_ALREADY_EXISTS => Ok(()),
-            code => Err(format!("CreateTopics has failed with the error {code}").into()),
-        }
+        create_topic(target, TOPIC).await
+    }
+
+    /// A broker of 0.1.1 cannot read `holds_commits`.
+    async fn use_upgrade(target: Target<'_>, id: u64) -> Result<(), Failure> {
+        create_topic(target, &format!("after-{id}")).await
     }
 
     async fn write(target: Target<'_>, item: u32) -> Result<(), Failure> {
@@ -82,6 +78,19 @@ impl Subject for Brokers {
         let mut lines = messages(leader(target, &partition)?).await?;
         lines.push(format!("committed {:?}", committed_offset(target).await?));
         Ok(lines)
+    }
+}
+
+async fn create_topic(target: Target<'_>, name: &str) -> Result<(), Failure> {
+    // The items fill several segments, and never expire.
+    let settings = [("segment.bytes", "1024"), ("retention.ms", "-1")];
+    let topic = new_topic(name, &settings)
+        .with_num_partitions(1)
+        .with_replication_factor(target.all.len().try_into()?);
+    let request = CreateTopicsRequest::default().with_topics(vec![topic]);
+    match call(target.address, &request).await?.topics[0].error_code {
+        0 | TOPIC_ALREADY_EXISTS => Ok(()),
+        code => Err(format!("CreateTopics has failed with the error {code}").into()),
     }
 }
 

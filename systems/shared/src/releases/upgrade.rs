@@ -38,6 +38,7 @@ fn replace_nodes<S: Subject>(cluster: &mut Cluster, load: &Load) -> Result<(), F
 
         // Writes must pass in both directions between the new node and its peers.
         load.wait_for_writes()?;
+        insist(async || S::use_upgrade(load.nodes.target(id), id).await)?;
         insist(async || load.write::<S>(id).await)?;
         load.expect_acknowledged::<S>()?;
     }
