@@ -189,18 +189,33 @@ fn a_witness_finds_a_fork_in_the_memory_of_another_node() {
     for (case, seen, is_fork) in [
         ("the same run", vec![claim(3, 30, 5), claim(3, 30, 12)], false),
         ("a restart", vec![claim(4, 40, 9), claim(4, 40, 12)], false),
-        ("a clock that was ahead", vec![claim(1, 99, 1), claim(1, 99, 2)], false),
+        ("an earlier run", vec![claim(1, 10, 1), claim(1, 10, 2)], false),
         ("a copy that writes nothing", vec![claim(4, 40, 8), claim(4, 40, 8)], false),
         ("a copy that passes the position", vec![claim(4, 40, 8), claim(4, 40, 12)], true),
         ("a copy that restarts", vec![claim(4, 40, 8), claim(4, 40, 12), claim(5, 50, 12)], true),
         ("a copy of the last run but one", vec![claim(3, 40, 10), claim(3, 40, 12)], true),
-        ("an even older copy", vec![claim(2, 40, 1), claim(2, 40, 12)], true),
+        ("a copy from before unseen runs", vec![claim(1, 40, 1), claim(1, 40, 2)], true),
         ("an accepted loss", vec![claim(4, 40, 8), claim(4, 40, 12), consent], false),
     ] {
         let other = restarted_after(&seen);
         let found = witness.run.find_fork(&other.run.first_claims());
         assert_eq!(found, is_fork.then_some(PEER), "{case}");
         assert_eq!(other.run.find_fork(&witness.run.first_claims()), None, "{case}");
+    }
+}
+
+#[test]
+fn a_clock_that_is_set_back_shows_no_fork() {
+    let disk = Disk::new();
+    let [earlier, later] = [9000, 1000].map(|wall_millis| {
+        Node::start_with(&disk, RunConfig { wall_millis, ..run_config(1) }).claim()
+    });
+
+    let witness = Node::start(&Disk::new(), 1);
+    witness.run.stand_back_after_forks("choose a history");
+    for (remembered, reported) in [(earlier, later), (later, earlier)] {
+        witness.run.remember(PEER, remembered);
+        assert_eq!(witness.run.find_fork(&[reported]), None);
     }
 }
 

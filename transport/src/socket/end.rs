@@ -47,7 +47,7 @@ pub(crate) enum End {
     PeerKeepsFirstHistory,
     #[error(
         "another process is connected with the id and the data of this node: if that lasts, this \
-         one is a clone, so stop it"
+         one is a clone, whose writes reach no peer, so stop it"
     )]
     MayBeClone,
     #[error(

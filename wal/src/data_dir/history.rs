@@ -23,7 +23,7 @@ pub(super) type Positions = [u64; Claim::LOGS_MAX];
 ///
 /// # Invariants
 ///
-/// There is at least one run, and the numbers of the runs rise.
+/// There is at least one run, and the numbers and the ids of the runs rise.
 #[derive(Clone, Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub(super) struct History {
     runs: VecDeque<Claim>,
@@ -51,12 +51,19 @@ impl History {
             Some(lowest) => lowest.max(last.timeline.saturating_add(1)),
             None => last.timeline,
         };
+
+        // The clock may have been set back.
+        let mut id = start.run_id;
+        if id <= last.run_id {
+            id = run_id((last.run_id >> RANDOM_BITS) + 1, id);
+        }
+
         let mut runs = VecDeque::from(stored);
         runs.push_back(Claim {
             directory: start.directory,
             timeline,
             run: last.run.saturating_add(1),
-            run_id: start.run_id,
+            run_id: id,
             positions: start.positions,
         });
         Self { runs }
@@ -109,24 +116,16 @@ impl History {
 }
 
 /// Returns whether the claim `later` comes from a copy that lacks the state in `earlier`. Unlike
-/// [`History::confirms`], this needs only the two claims. It may miss a copy, but never accuses an
-/// intact directory.
+/// [`History::confirms`], this needs only the two claims. A wrong clock can hide a copy, but never
+/// makes an intact directory look like one.
 pub(super) fn is_from_old_copy(later: Claim, earlier: Claim) -> bool {
     if later.directory != earlier.directory || later.timeline != earlier.timeline {
         return false;
     }
-    // The ids begin with the time. It only decides which of two histories counts as the first.
-    if later.run_id <= earlier.run_id {
-        return false;
-    }
 
-    match later.run.cmp(&earlier.run) {
-        Ordering::Greater => !reaches(later.positions, earlier.positions),
-        // Two runs have the same number.
-        Ordering::Equal => true,
-        // The clock may have been set back.
-        Ordering::Less => false,
-    }
+    // In one history, a run with a greater id has a greater number, and continues the logs.
+    let continues = later.run > earlier.run && reaches(later.positions, earlier.positions);
+    later.run_id > earlier.run_id && !continues
 }
 
 /// Returns the id of a run, which has the time of its start above some random bits.

@@ -23,7 +23,8 @@ impl<D: Disk> Run<D> {
             RollbackKind::OldCopy => "If its newer directory is lost,",
             RollbackKind::Forked => {
                 "It has run with these files, so acknowledged writes may be missing: copy the \
-                 directories of both nodes before you choose one history. Then"
+                 directories of both nodes. If that node reports two histories, follow its remedy. \
+                 Otherwise,"
             }
             RollbackKind::PeerForked => {
                 let remedy = self.fork_remedy.get().unwrap_or(&self.config.last_resort);
@@ -177,11 +178,7 @@ impl Notes {
         else {
             return false;
         };
-
-        // The copy may be several runs older than the last claim.
-        let of_former_runs = self.first_claims.iter().filter(|it| it.directory == last.directory);
-        let mut remembered = of_former_runs.chain([&last]);
-        remembered.any(|earlier| reported.iter().any(|later| is_from_old_copy(*later, *earlier)))
+        reported.iter().any(|claim| is_from_old_copy(*claim, last))
     }
 }
 

@@ -87,7 +87,15 @@ pub(super) fn absent(trial: &mut Trial<'_, '_>) -> Result<String, String> {
 /// Lets n2 continue with an old copy of n3. Returns the writes of the first history, which n1 has.
 fn fork_without_n1(trial: &mut Trial<'_, '_>) -> Result<Contents, String> {
     trial.cluster.kill(2);
-    trial.take_snapshot_and_restart(3)?;
+    trial.take_snapshot(3)?;
+
+    // n3 has a run that no peer sees.
+    trial.cluster.kill_all();
+    trial.start_nodes(&[3])?;
+    trial.report(3)?;
+    trial.cluster.kill(3);
+
+    trial.start_nodes(&[1, 3])?;
     trial.put("late")?;
     trial.kill_all_when_idle();
     let first_history = trial.acknowledged.clone();
