@@ -149,6 +149,25 @@ fn a_deleted_value_does_not_return_beside_a_new_one() {
 }
 
 #[test]
+fn a_deleted_value_does_not_return_after_a_write_with_an_older_context() {
+    let mut cluster = Cluster::new(3);
+    let older = cluster.put(1, "k", "first", All).unwrap().seen;
+    cluster.put(1, "k", "red", All).unwrap();
+    let backup = cluster.clone();
+    cluster.delete(1, "k", All).unwrap();
+    cluster.run(10);
+    assert_eq!(cluster.tombstones(), [0; 3]);
+
+    // The key has the writer of "red" again, with the counter of "first".
+    cluster.replace(2, "blue", &older, All).unwrap();
+    cluster.restore(3, &backup);
+    cluster.start(3);
+    cluster.run(30);
+    assert_eq!(cluster.copies("k"), ["blue"; 3]);
+    assert_eq!(set_aside(&mut cluster, 3), ["k=red"]);
+}
+
+#[test]
 fn a_value_that_any_peer_has_is_not_set_aside() {
     let mut cluster = Cluster::new(3);
     cluster.without(1, |it| drop(it.put(2, "k", "red", Quorum).unwrap()));

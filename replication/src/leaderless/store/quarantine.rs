@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! quarantine   no item leaves; one complete peer, the reference, sends its items
-//! its end      old values whose writers the reference lacks are set aside
+//! its end      old values whose versions the reference lacks are set aside
 //! refill       from all peers; values that return are no longer set aside
 //! ```
 
@@ -34,6 +34,8 @@ pub(super) struct Quarantine {
 struct Suspect {
     key: Bytes,
     writer: u64,
+    /// The version of the newest value.
+    counter: u64,
 }
 
 impl Store {
@@ -46,11 +48,11 @@ impl Store {
         let mut quarantine = Quarantine::default();
         let new_writers = &self.local.identity.evidence.new_writers;
         for item in self.local.table.range(..) {
-            for (writer, _, values) in item.siblings().parts() {
+            for (writer, counter, values) in item.siblings().parts() {
                 // An old deletion is harmless, because it replaces no later version.
                 let has_value = values.iter().any(|value| value.0.is_some());
                 if has_value && !new_writers.contains(writer) {
-                    let suspect = Suspect { key: item.shared_key(), writer: *writer };
+                    let suspect = Suspect { key: item.shared_key(), writer: *writer, counter };
                     quarantine.suspects.entry(item.position).or_default().push(suspect);
                     quarantine.ranges.insert(range_of(item.position));
                 }
@@ -87,13 +89,14 @@ impl Store {
         }
     }
 
-    /// Notes the writers that the reference has. The usual merge decides about their values.
+    /// Notes the versions that the reference has. The usual merge decides about their values.
     pub(super) fn clear_suspects(&mut self, index: usize, theirs: &Item) {
         if self.quarantine.reference == Some(index)
             && let Some(suspects) = self.quarantine.suspects.get_mut(&theirs.position)
         {
+            // A lower counter proves nothing: an old context brings one back to a deleted key.
             let known = theirs.siblings().context();
-            suspects.retain(|it| it.key != theirs.key() || known.get(&it.writer) == 0);
+            suspects.retain(|it| it.key != theirs.key() || known.get(&it.writer) < it.counter);
         }
     }
 
@@ -154,7 +157,7 @@ impl Store {
         self.close_sessions();
     }
 
-    fn move_aside(&mut self, position: u64, Suspect { key, writer }: &Suspect) {
+    fn move_aside(&mut self, position: u64, Suspect { key, writer, .. }: &Suspect) {
         let Some(slot) = self.local.table.get(position, key) else { return };
         let item = slot.item.clone();
         let mut moved = item.siblings();
