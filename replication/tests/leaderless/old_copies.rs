@@ -168,6 +168,29 @@ fn a_deleted_value_does_not_return_after_a_write_with_an_older_context() {
 }
 
 #[test]
+fn a_deletion_that_returns_causes_no_reuse_of_a_version() {
+    let mut cluster = Cluster::new(3);
+    cluster.put(1, "k", "first", All).unwrap();
+    cluster.delete(1, "k", All).unwrap();
+    let backup = cluster.clone();
+    let stale = cluster.put(1, "k", "second", All).unwrap().seen;
+    cluster.delete(1, "k", All).unwrap();
+    cluster.run(10);
+    assert_eq!(cluster.tombstones(), [0; 3]);
+
+    // The first deletion returns, and stays as a sibling of "red".
+    cluster.put(2, "k", "red", All).unwrap();
+    cluster.restore(3, &backup);
+    cluster.start(3);
+    cluster.run(30);
+
+    // The version after that deletion belongs to "second".
+    cluster.replace(1, "blue", &Context::default(), All).unwrap();
+    let found = cluster.replace(2, "green", &stale, All).unwrap();
+    assert!(found.values.contains(&bytes("blue")), "{}", text(&found));
+}
+
+#[test]
 fn a_value_that_any_peer_has_is_not_set_aside() {
     let mut cluster = Cluster::new(3);
     cluster.without(1, |it| drop(it.put(2, "k", "red", Quorum).unwrap()));

@@ -90,9 +90,11 @@ impl Local {
         update(&mut raised, &raised_seen)?;
         update(siblings, seen)?;
 
-        // The floor would replace an own sibling. That sibling is above all dropped versions of
-        // this key, so the next counter is safe too.
-        let keeps_own_sibling = siblings.values().count() > raised.values().count();
+        // The floor would replace an own value. That value is above all dropped versions of this
+        // key, so the next counter is safe too. A deletion proves nothing, because an old copy of
+        // a disk may have brought it back.
+        let count_values = |it: &Siblings| it.values().filter(|value| value.0.is_some()).count();
+        let keeps_own_sibling = count_values(siblings) > count_values(&raised);
         if !keeps_own_sibling {
             *siblings = raised;
         }
