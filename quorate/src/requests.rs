@@ -93,7 +93,7 @@ pub(crate) struct Requests {
     next_sequence: u64,
 }
 
-#[derive(Clone, Debug, Default, Eq, PartialEq)]
+#[derive(Clone, Debug, Eq, PartialEq)]
 struct Sender {
     /// The greatest [`Key::oldest`] of its requests.
     oldest: u64,
@@ -201,7 +201,7 @@ impl Requests {
         self.next_sequence += 1;
         let sender = self.senders.entry((group, sender)).or_insert_with(|| {
             self.counts[group as usize] += 1;
-            Sender { oldest: key.oldest, ..Sender::default() }
+            Sender::new(key.oldest)
         });
         sender.last = sequence;
         sender.last_index = index;
@@ -300,6 +300,11 @@ impl Requests {
 }
 
 impl Sender {
+    fn new(oldest: u64) -> Self {
+        // Most senders have one request at a time. An empty queue would grow to four places.
+        Self { oldest, last: 0, last_index: Index::ZERO, applied: VecDeque::with_capacity(1) }
+    }
+
     /// Returns the position of the request, or the one where it belongs.
     fn find(&self, number: u64) -> Result<usize, usize> {
         // Requests usually arrive in order.
@@ -365,7 +370,7 @@ impl Wire for Requests {
             let id = input.try_get_u128_le()?;
             let oldest = varint::take("oldest", input)?;
             let last = varint::take("last", input)?;
-            let mut sender = Sender { oldest, last, ..Sender::default() };
+            let mut sender = Sender { last, ..Sender::new(oldest) };
             if group == Group::Remote {
                 sender.last_index = Index(varint::take("last index", input)?);
             }
