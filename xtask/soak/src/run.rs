@@ -82,6 +82,13 @@ impl Run {
 
     async fn all_phases(&mut self, length: Duration) -> Outcome<Vec<Series>> {
         self.warm_up().await?;
+        if self.cluster.site.target == Target::Shards {
+            self.fill_request_tables(CLIENT_MEMORY.min(length / 4)).await?;
+        }
+        self.upkeep = Upkeep::default();
+        self.faults.clear();
+        self.say("the logs are full, and the measurement begins");
+
         let mut meter = Meter::new(&self.cluster)?;
         tokio::select! {
             // The end of a node also fails the meter, but the rounds can tell its cause.
@@ -96,7 +103,7 @@ impl Run {
         Ok(meter.into_series())
     }
 
-    /// Writes at full speed until the logs have their lasting size. Growth is a leak from then on.
+    /// Writes at full speed until the logs have their lasting size.
     async fn warm_up(&mut self) -> Outcome<()> {
         let began = Instant::now();
         let mut others = Truncations::new(self.cluster.site.data(VETERAN));
@@ -107,9 +114,16 @@ impl Run {
             let write = async |_: &Cluster| Ok(self.load.write_ballast().await?);
             self.cluster.retry("the writes of the warm-up", write).await?;
         }
-        self.checkpoint().await?;
-        self.upkeep = Upkeep::default();
-        self.say("the logs are full, and the measurement begins");
+        self.checkpoint().await
+    }
+
+    /// Lets clients come and go at their later rate, until the ranges begin to forget them.
+    async fn fill_request_tables(&mut self, length: Duration) -> Outcome<()> {
+        let began = Instant::now();
+        let faults = Fault::round(Target::Shards).into_iter().cycle();
+        for fault in faults.take_while(|_| began.elapsed() < length) {
+            self.inject(fault).await?;
+        }
         Ok(())
     }
 
@@ -207,6 +221,9 @@ impl Run {
         println!("{} {:02}:{:02} {text}", self.cluster.site.target, seconds / 60, seconds % 60);
     }
 }
+
+/// A range remembers each client for this time, or up to twice as long. No setting shortens it.
+const CLIENT_MEMORY: Duration = Duration::from_secs(300);
 
 const WARM_UP_TRUNCATIONS: u64 = 2;
 
