@@ -73,7 +73,7 @@ async fn place(
         return Ok((StatusCode::NOT_FOUND, UNKNOWN.into()));
     };
     // book: saga
-    shop.sagas.submit(&mut tx, SagaId(id.try_into()?), "order", "").await?;
+    shop.sagas.submit_salted(&mut tx, SagaId(id.try_into()?), "order", "").await?;
     shop.database.publish(&mut tx, "orders", id.to_string(), "placed").await?;
     // book: end
     Ok((StatusCode::ACCEPTED, format!("order {id}\n")))

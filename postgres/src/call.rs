@@ -17,6 +17,8 @@ pub struct Call {
     pub(crate) is_barrier: bool,
     pub(crate) operation: Operation,
     pub(crate) fingerprint: [u8; 32],
+    /// The fingerprint of the try that a confirm or a cancel belongs to, if the caller names it.
+    pub(crate) try_fingerprint: Option<[u8; 32]>,
     pub(crate) saga: Option<SagaId>,
 }
 
@@ -41,6 +43,7 @@ impl Call {
             is_barrier: false,
             operation: Operation::Try,
             fingerprint: fingerprint(&[request.as_ref()]),
+            try_fingerprint: None,
             saga: None,
         }
     }
@@ -53,12 +56,21 @@ impl Call {
     }
 
     /// Returns the try for a step, or the cancel for its undo. If the saga is in the same schema,
-    /// the barrier does not expire while the saga is open.
+    /// the barrier does not expire while the saga is open. The cancel leaves the try of an earlier
+    /// saga with the same id and another input as it is.
     #[must_use]
     pub fn of(task: &Task) -> Self {
         let operation = if task.is_undo() { Operation::Cancel } else { Operation::Try };
         let call = Self::barrier(task.barrier_key(), operation, task.input());
         Self { saga: Some(task.saga()), ..call }
+    }
+
+    /// Names the `request` of the try that this confirm or cancel belongs to. If another request
+    /// has used the key, a cancel does nothing, and a confirm fails as
+    /// [`Mismatch`](crate::Error::Mismatch).
+    #[must_use]
+    pub fn with_try(self, request: impl AsRef<[u8]>) -> Self {
+        Self { try_fingerprint: Some(fingerprint(&[request.as_ref()])), ..self }
     }
 
     /// Returns the operation, which is `Try` for an idempotency key.

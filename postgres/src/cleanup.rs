@@ -7,7 +7,7 @@ use std::time::Duration;
 use crate::database::Shared;
 use crate::link::{Session, bigint};
 use crate::meter::Count;
-use crate::worker::new_owner;
+use crate::worker::random_number;
 use crate::{Database, Error};
 
 impl Database {
@@ -52,7 +52,7 @@ impl Database {
 
 /// Cleans after each `interval`, while the database has a handle and an open pool.
 pub(crate) async fn run(shared: Weak<Shared>, interval: Duration) {
-    let owner = new_owner();
+    let owner = random_number();
     loop {
         tokio::time::sleep(interval).await;
         let Some(database) = shared.upgrade().map(Database) else { return };

@@ -25,7 +25,8 @@ pub struct Config {
     /// How long an idempotency key is kept. A later repeat runs again. Default: 24 hours.
     pub key_retention: Duration,
     /// How long a barrier is kept after its last call. This must exceed the life of any saga that
-    /// calls the service, also of a parked one: a later undo finds nothing to undo. Default: 30
+    /// calls the service, also of a parked one: a later undo finds nothing to undo. Sagas expect
+    /// the same value at their services, so an older saga is parked after such an undo. Default: 30
     /// days.
     pub barrier_retention: Duration,
     /// How long a finished saga is kept. Never submit its id after that. Default: 7 days.

@@ -5,12 +5,14 @@ use std::sync::Arc;
 use std::{fmt, io};
 
 use parking_lot::Mutex;
+use sqlx::postgres::PgConnectOptions;
 use sqlx::{AssertSqlSafe, PgPool};
 
+use crate::error::{READ_ONLY, sqlstate};
 use crate::events::event;
 use crate::meter::Meter;
 use crate::migration::Catalog;
-use crate::{Config, Error, cleanup};
+use crate::{Config, Error, cleanup, link, pool};
 
 /// The tables of this crate in your database. It is a handle, and cheap to clone.
 ///
@@ -34,6 +36,9 @@ pub struct Database(pub(crate) Arc<Shared>);
 
 pub(crate) struct Shared {
     pool: PgPool,
+    pool_health: pool::Health,
+    /// The address for sagas and relays, if it is not that of the pool.
+    background: Option<PgConnectOptions>,
     config: Config,
     catalog: Catalog,
     meter: Meter,
@@ -45,17 +50,54 @@ impl Database {
     /// Creates or migrates the schema, and checks its version and the rights of the role. Any
     /// number of replicas may do so at once.
     ///
-    /// A task on the present tokio runtime deletes expired rows, until the last handle is dropped.
+    /// Tasks on the present tokio runtime delete expired rows and watch the pool, until the last
+    /// handle is dropped.
     ///
     /// # Errors
     ///
     /// [`Error::NoSchema`], [`Error::NewerSchema`] or [`Error::NoRight`] if the schema is unusable.
     /// [`Error::Invalid`] for a wrong setting. A failed migration changes nothing.
     pub async fn open(pool: PgPool, config: Config) -> Result<Self, Error> {
+        Self::start(pool, None, config).await
+    }
+
+    /// Opens the database with another address for the connections that keep leases.
+    ///
+    /// If `pool` leads through PgBouncer, slow steps can occupy all its server connections. Pass
+    /// the address of the server itself as `background`, or that of a second pool of PgBouncer.
+    ///
+    /// # Errors
+    ///
+    /// Those of [`open`](Self::open), and [`Error::Invalid`] if `background` leads to another
+    /// database.
+    pub async fn open_with_background(
+        pool: PgPool,
+        background: PgConnectOptions,
+        config: Config,
+    ) -> Result<Self, Error> {
+        if !link::is_same_database(&pool, &background).await? {
+            return Err(Error::Invalid("`background` must lead to the same database as `pool`"));
+        }
+        Self::start(pool, Some(background), config).await
+    }
+
+    async fn start(
+        pool: PgPool,
+        background: Option<PgConnectOptions>,
+        config: Config,
+    ) -> Result<Self, Error> {
         config.check()?;
-        let catalog = Catalog::open(&pool, &config).await?;
-        let meter = Meter::default();
-        let shared = Arc::new(Shared { pool, config, catalog, meter, problems: Mutex::default() });
+        let shared = Arc::new(Shared {
+            catalog: Catalog::open(&pool, &config).await?,
+            pool,
+            pool_health: pool::Health::default(),
+            background,
+            config,
+            meter: Meter::default(),
+            problems: Mutex::default(),
+        });
+
+        tokio::spawn(pool::watch(Arc::downgrade(&shared)));
         if let Some(interval) = shared.config.cleanup_interval {
             tokio::spawn(cleanup::run(Arc::downgrade(&shared), interval));
         }
@@ -68,8 +110,8 @@ impl Database {
         &self.0.pool
     }
 
-    /// Returns a line for each background task of this process whose last try has failed. The tasks
-    /// retry by themselves. Show the lines in a health check.
+    /// Returns a line for each background task of this process whose last try has failed, and for
+    /// an unusable pool. The tasks retry by themselves. Show the lines in a health check.
     #[doc(alias = "health")]
     #[must_use]
     pub fn problems(&self) -> Vec<String> {
@@ -78,6 +120,19 @@ impl Database {
 
     pub(crate) fn config(&self) -> &Config {
         &self.0.config
+    }
+
+    pub(crate) fn pool_health(&self) -> &pool::Health {
+        &self.0.pool_health
+    }
+
+    /// The options of a pool may change, as for a new password.
+    pub(crate) fn background_options(&self) -> PgConnectOptions {
+        self.0.background.clone().unwrap_or_else(|| (*self.pool().connect_options()).clone())
+    }
+
+    pub(crate) fn is_extended(&self) -> bool {
+        self.0.catalog.is_extended
     }
 
     pub(crate) fn meter(&self) -> &Meter {
@@ -89,6 +144,9 @@ impl Database {
     }
 
     pub(crate) fn explain(&self, error: sqlx::Error) -> Error {
+        if sqlstate(&error) == READ_ONLY {
+            self.pool_health().note_standby();
+        }
         self.0.catalog.explain(error)
     }
 

@@ -148,4 +148,7 @@ pub(crate) fn describe(error: &(dyn std::error::Error + 'static)) -> String {
     if text.is_empty() { "an error without a message".to_owned() } else { text }
 }
 
+/// The SQLSTATE of a write on a standby.
+pub(crate) const READ_ONLY: &str = "25006";
+
 const CAUSES_MAX: usize = 8;

@@ -18,7 +18,10 @@ macro_rules! in_span {
         #[cfg(feature = "tracing")]
         let future = tracing::Instrument::instrument($future, span);
         #[cfg(not(feature = "tracing"))]
-        let future = $future;
+        let future = {
+            let _ = ($(&$value,)+);
+            $future
+        };
         future
     }};
 }

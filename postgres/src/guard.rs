@@ -22,6 +22,8 @@ struct Known {
     barrier: Barrier,
     fingerprint: Option<Vec<u8>>,
     answer: Option<Bytes>,
+    /// Whether the call ends another try than the stored one.
+    is_other_try: bool,
 }
 
 impl Database {
@@ -35,6 +37,7 @@ impl Database {
     /// | `work` refuses a try | is rolled back | the refusal, also for each repeat |
     /// | `work` refuses a confirm or a cancel, or fails | is rolled back | a repeat runs again |
     /// | a cancel without a successful try | does not run | `Done` |
+    /// | a cancel of [another try](Call::with_try) | does not run | `Done` |
     /// | a first try after its cancel | does not run | `Refused` |
     /// | a confirm without a reservation, a cancel after a confirm | does not run | `Refused` |
     ///
@@ -111,7 +114,16 @@ impl Database {
         }
         check_length("key", &call.key, KEY_BYTES_MAX)?;
         let known = self.lock_key(tx, call).await.map_err(|error| self.explain(error))?;
-        let Known { mut barrier, fingerprint, answer } = known;
+        let Known { mut barrier, fingerprint, answer, is_other_try } = known;
+        if is_other_try {
+            self.meter().add(Count::CallsMismatched, 1);
+            // The own try has got `Mismatch`, and a late copy will, too. So it needs no undo.
+            return match call.operation {
+                Operation::Cancel => Ok(Entry::Answered(Answer::Done(Bytes::new()))),
+                Operation::Try | Operation::Confirm => Err(Error::Mismatch),
+            };
+        }
+
         let is_same = fingerprint.is_none_or(|first| first == call.fingerprint);
         Ok(Entry::Answered(match barrier.enter(call.operation) {
             Gate::Run => return Ok(Entry::Run(barrier)),
@@ -140,10 +152,19 @@ impl Database {
             .bind(seconds(retention))
             .fetch_one(tx)
             .await?;
+
         let state = u8::try_from(row.try_get::<i16, _>("state")?).unwrap_or(u8::MAX);
         let is_try = call.operation == Operation::Try;
         let answer: Option<Vec<u8>> = row.try_get(if is_try { "answer" } else { "end_answer" })?;
+
+        // `Call::of` gives a step and its undo the same request.
+        let are_both_tasks = call.saga.is_some() && row.try_get("is_of_task")?;
+        let own_try = call.try_fingerprint.or_else(|| are_both_tasks.then_some(call.fingerprint));
+        let stored_try: Option<&[u8]> = row.try_get("fingerprint")?;
+        let has_other_request = own_try.zip(stored_try).is_some_and(|(own, stored)| own != stored);
+
         Ok(Known {
+            is_other_try: !is_try && has_other_request,
             barrier: Barrier::try_from(state).map_err(sqlx::Error::decode)?,
             fingerprint: row.try_get(if is_try { "fingerprint" } else { "end_fingerprint" })?,
             answer: answer.map(Bytes::from),
@@ -186,7 +207,8 @@ const LOCK: &str = "
     values ($1, $2, $3::numeric, statement_timestamp() + make_interval(secs => $4))
     on conflict (key, is_barrier)
     do update set expires_at = greatest(k.expires_at, excluded.expires_at)
-    returning state, fingerprint, answer, end_fingerprint, end_answer";
+    returning state, fingerprint, answer, end_fingerprint, end_answer,
+        saga is not null as is_of_task";
 
 /// The row exists. But an `update` would read the index, and so make serializable transactions with
 /// neighboring keys conflict.

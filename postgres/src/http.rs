@@ -86,12 +86,16 @@ use crate::{Database, Error};
 pub struct IdempotencyLayer {
     database: Database,
     caller: Arc<Identify>,
+    summarize: Option<Arc<Summarize>>,
+    /// A URL without characters that JSON or a header would need escaped.
+    documentation: Arc<str>,
     requires_key: bool,
     begin: &'static str,
     idle_timeout: Duration,
 }
 
 type Identify = dyn Fn(&Parts) -> Vec<u8> + Send + Sync;
+type Summarize = dyn Fn(&Parts, &[u8]) -> Vec<u8> + Send + Sync;
 
 /// The service of an [`IdempotencyLayer`]. Both of its body types must implement `From<Bytes>`, as
 /// the body of axum does.
@@ -123,6 +127,8 @@ impl IdempotencyLayer {
         Self {
             database: database.clone(),
             caller: Arc::new(caller),
+            summarize: None,
+            documentation: problem::DRAFT.into(),
             requires_key: true,
             begin: "begin",
             idle_timeout,
@@ -132,6 +138,25 @@ impl IdempotencyLayer {
     /// Accepts requests without a key. They get a transaction, but each repeat runs again.
     pub fn with_optional_key(self) -> Self {
         Self { requires_key: false, ..self }
+    }
+
+    /// Compares requests by the result of `summarize` instead of their body. Use it if a repeat may
+    /// differ in its bytes, as in the order of JSON fields or in a multipart boundary. The method,
+    /// the path and the query are still compared.
+    ///
+    /// Turn it on for all replicas together: one without it answers 422 to the repeat of a request
+    /// that another has summarized.
+    pub fn with_fingerprint(
+        self,
+        summarize: impl Fn(&Parts, &[u8]) -> Vec<u8> + Send + Sync + 'static,
+    ) -> Self {
+        Self { summarize: Some(Arc::new(summarize)), ..self }
+    }
+
+    /// Sets the page that explains your keys. Errors about a key link to it, in `type` and in the
+    /// header `Link`. Default: the IETF draft.
+    pub fn with_documentation(self, url: &str) -> Self {
+        Self { documentation: problem::percent_encode(url).into(), ..self }
     }
 
     /// Sets the statement that begins a transaction, such as `begin isolation level serializable`.
@@ -195,18 +220,19 @@ where
         let clone = self.clone();
         let Self { layer, mut inner } = std::mem::replace(self, clone);
         let serve = async move {
+            let respond = |problem: Problem| problem.into_response(&layer.documentation);
             let (key, mut request) = match Key::read(&layer, request).await {
                 Ok(read) => read,
-                Err(problem) => return Ok(problem.into_response()),
+                Err(problem) => return Ok(respond(problem)),
             };
             let exchange = match Exchange::begin(&layer, key).await {
                 Ok(Begun::Run(exchange)) => exchange,
                 Ok(Begun::Replay(response)) => return Ok(response.map(R::from)),
-                Err(problem) => return Ok(problem.into_response()),
+                Err(problem) => return Ok(respond(problem)),
             };
             request.extensions_mut().insert(exchange.transaction());
             let response = inner.call(request).await?;
-            Ok(exchange.end(response).await.unwrap_or_else(Problem::into_response))
+            Ok(exchange.end(response).await.unwrap_or_else(respond))
         };
         serve.boxed()
     }

@@ -18,6 +18,7 @@ mod link;
 mod meter;
 mod migration;
 pub mod outbox;
+mod pool;
 pub mod saga;
 mod savepoint;
 mod worker;

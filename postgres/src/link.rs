@@ -6,13 +6,14 @@
 use std::time::Duration;
 
 use sqlx::pool::PoolConnection;
-use sqlx::postgres::{PgArguments, PgRow};
+use sqlx::postgres::{PgArguments, PgConnectOptions, PgRow};
 use sqlx::query::{Query, QueryScalar};
-use sqlx::{AssertSqlSafe, ConnectOptions as _, FromRow, PgConnection, Postgres};
+use sqlx::{AssertSqlSafe, ConnectOptions as _, FromRow, PgConnection, PgPool, Postgres, Row as _};
 
 use crate::Database;
+use crate::worker::random_number;
 
-/// The connection of a background task. It is taken out of the pool, so that a lease is renewed
+/// The connection of a background task. It is no part of the pool, so that a lease is renewed
 /// even while steps and requests occupy the whole pool.
 pub(crate) struct Link {
     database: Database,
@@ -34,7 +35,7 @@ enum Source<'a> {
 
 impl Link {
     pub(crate) async fn open(database: &Database) -> sqlx::Result<Self> {
-        let connection = database.pool().acquire().await?.detach();
+        let connection = connect(database).await?;
         Ok(Self { database: database.clone(), connection: Some(connection) })
     }
 
@@ -121,14 +122,43 @@ impl Drop for Session<'_> {
     }
 }
 
-/// Prefers the pool, which runs the `after_connect` of the user. But a lease must not wait for a
-/// busy pool, and a pool hides the reason for which it cannot connect.
-async fn reconnect(database: &Database) -> sqlx::Result<PgConnection> {
-    let patience = POOL_WAIT_MAX.min(database.config().lease / 10);
-    match tokio::time::timeout(patience, database.pool().acquire()).await {
-        Ok(Ok(connection)) => Ok(connection.detach()),
-        Ok(Err(_)) | Err(_) => database.pool().connect_options().connect().await,
+/// Connects through a copy of the user's pool, which runs its `after_connect`. A connection of the
+/// pool itself would depend on the user's runtime.
+async fn connect(database: &Database) -> sqlx::Result<PgConnection> {
+    if database.pool().is_closed() {
+        return Err(sqlx::Error::PoolClosed);
     }
+    let settings = database.pool().options().clone().min_connections(0).max_connections(1);
+    let pool = settings.connect_lazy_with(database.background_options());
+    Ok(pool.acquire().await?.detach())
+}
+
+/// A pool keeps trying, and hides the reason. A direct try finds it out meanwhile.
+async fn reconnect(database: &Database) -> sqlx::Result<PgConnection> {
+    let directly = async {
+        tokio::time::sleep(POOL_WAIT_MAX.min(database.config().lease / 10)).await;
+        database.background_options().connect().await
+    };
+    tokio::select! {
+        connection = connect(database) => connection,
+        Err(error) = directly => Err(error),
+    }
+}
+
+/// Only sessions of one database see the advisory locks of each other.
+pub(crate) async fn is_same_database(
+    pool: &PgPool,
+    other: &PgConnectOptions,
+) -> sqlx::Result<bool> {
+    let statement = format!("select pg_try_advisory_xact_lock({})", random_number());
+    let lock = || sqlx::raw_sql(AssertSqlSafe(statement.as_str()));
+    let mut other = other.connect().await?;
+
+    let mut tx = pool.begin().await?;
+    lock().execute(&mut *tx).await?;
+    let was_free: bool = lock().fetch_one(&mut other).await?.try_get(0)?;
+    tx.rollback().await?;
+    Ok(!was_free)
 }
 
 /// Returns a count or a limit as a parameter.

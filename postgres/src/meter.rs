@@ -22,6 +22,7 @@ pub(crate) enum Count {
     LostLeases,
     SentEvents,
     SendFailures,
+    PositionJumps,
     DeletedRows,
 }
 

@@ -1,9 +1,14 @@
 //! Creates the tables, and checks that a program can use them.
 
+mod additions;
+
 use sqlx::{AssertSqlSafe, PgConnection, PgPool};
 
+use self::additions::Addition;
 use crate::call::lock_number;
 use crate::error::sqlstate;
+use crate::events::event;
+use crate::pool::IS_READ_ONLY;
 use crate::{Config, Error};
 
 /// Returns the SQL of all migrations for `schema`, oldest first, for a migration tool of your own.
@@ -24,7 +29,8 @@ use crate::{Config, Error};
 /// ```
 pub fn migrations(schema: &str) -> Result<Vec<String>, Error> {
     let schema = quote(schema)?;
-    Ok(FILES.iter().map(|file| file.replace(FILE_SCHEMA, &schema)).collect())
+    let files = FILES.iter().chain([&additions::FILE]);
+    Ok(files.map(|file| file.replace(FILE_SCHEMA, &schema)).collect())
 }
 
 /// The names and the encoding of a database.
@@ -36,6 +42,8 @@ pub(crate) struct Catalog {
     database: String,
     /// Whether a column of type `text` takes every character except NUL.
     pub(crate) takes_unicode: bool,
+    /// Whether the additions to version 1 are usable.
+    pub(crate) is_extended: bool,
 }
 
 impl Catalog {
@@ -51,7 +59,8 @@ impl Catalog {
         let mut tx = pool.begin_with(AssertSqlSafe(begin)).await?;
         let names = sqlx::query_as(NAMES).persistent(false);
         let (role, database, takes_unicode) = names.fetch_one(&mut *tx).await?;
-        let catalog = Self { schema, role, database, takes_unicode };
+        let mut catalog = Self { schema, role, database, takes_unicode, is_extended: false };
+
         match catalog.prepare(&mut tx, config).await {
             Ok(()) => tx.commit().await?,
             Err(Error::Database(error)) => return Err(catalog.explain(error)),
@@ -60,8 +69,10 @@ impl Catalog {
         Ok(catalog)
     }
 
-    /// Puts the name of the schema into a statement of this crate.
+    /// Puts the name of the schema into a statement of this crate. The text after `--+` needs the
+    /// additions, and stays a comment without them.
     pub(crate) fn sql(&self, statement: &'static str) -> AssertSqlSafe<String> {
+        let statement = if self.is_extended { &statement.replace("--+", "") } else { statement };
         AssertSqlSafe(statement.replace("{schema}", &self.schema))
     }
 
@@ -75,10 +86,11 @@ impl Catalog {
         }
     }
 
-    async fn prepare(&self, tx: &mut PgConnection, config: &Config) -> Result<(), Error> {
+    async fn prepare(&mut self, tx: &mut PgConnection, config: &Config) -> Result<(), Error> {
         // `create .. if not exists` fails if it runs concurrently, so replicas take turns.
         let lock = lock_number(&[b"migration", config.schema.as_bytes()]);
         sqlx::query("select pg_advisory_xact_lock($1)").bind(lock).execute(&mut *tx).await?;
+
         let has_version: Option<bool> =
             sqlx::query_scalar(HAS_VERSION).bind(&config.schema).fetch_optional(&mut *tx).await?;
         let mut found = 0;
@@ -95,11 +107,33 @@ impl Catalog {
         for file in missing {
             self.apply(tx, file, has_version.is_some()).await?;
         }
-        let denied = sqlx::query_scalar(DENIED).bind(&self.schema).bind(TABLES);
-        match denied.fetch_optional(tx).await? {
-            Some(denied) => Err(self.no_right(denied)),
-            None => Ok(()),
+        if let Some(error) = self.missing_right(tx, TABLES).await? {
+            return Err(error);
         }
+
+        match self.extend(tx, config).await? {
+            Addition::Missing { reason } => event!(warn, "migration missing", reason = reason),
+            Addition::Usable => self.is_extended = true,
+        }
+        Ok(self.seed(tx).await?)
+    }
+
+    /// Makes the rows that a dump of only the schema lacks.
+    async fn seed(&self, tx: &mut PgConnection) -> sqlx::Result<()> {
+        let is_read_only: bool = sqlx::query_scalar(IS_READ_ONLY).fetch_one(&mut *tx).await?;
+        if !is_read_only {
+            sqlx::query(self.sql(SEED)).execute(tx).await?;
+        }
+        Ok(())
+    }
+
+    async fn missing_right(
+        &self,
+        tx: &mut PgConnection,
+        tables: &[&str],
+    ) -> sqlx::Result<Option<Error>> {
+        let denied = sqlx::query_scalar(DENIED).bind(&self.schema).bind(tables);
+        Ok(denied.fetch_optional(tx).await?.map(|denied| self.no_right(denied)))
     }
 
     async fn apply(
@@ -179,7 +213,21 @@ const HAS_VERSION: &str = "
     select exists (select from pg_class where relnamespace = n.oid and relname = 'quorate_version')
     from pg_namespace n where nspname = $1";
 
-const VERSION: &str = "select coalesce(max(version), 0) from {schema}.quorate_version";
+/// A dump of only the schema has this table, but not its row.
+const VERSION: &str = "select coalesce(max(version), 1) from {schema}.quorate_version";
+
+/// A running restore has no keys yet. `on conflict` then fails, instead of adding a second row.
+pub(crate) const SEED: &str = "
+    --+ with lineage as (
+    --+     insert into {schema}.lineage (is_only)
+    --+     select true where not exists (select from {schema}.lineage)
+    --+     on conflict (is_only) do nothing
+    --+ )
+    insert into {schema}.numbering (last_position)
+    select greatest(0,
+        (select max(position) from {schema}.events), (select max(sent) from {schema}.relays))
+    where not exists (select from {schema}.numbering)
+    on conflict (is_only) do nothing";
 
 const DENIED: &str = "
     select format('the role lacks the right %s on the table %s', privilege, name)

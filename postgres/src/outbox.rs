@@ -11,34 +11,21 @@
 //! Transactions commit in another order than they take their ids. A row therefore gets its position
 //! only after its commit. A transaction that stays open delays only its own events.
 
+mod event;
+mod lineage;
 mod relay;
+mod sender;
 mod table;
 
 use std::time::Duration;
 
-use bytes::Bytes;
 use sqlx::PgTransaction;
 
+pub use self::event::Event;
 pub use self::relay::Relay;
 use crate::config::KEY_BYTES_MAX;
 use crate::error::check_length;
 use crate::{Database, Error};
-
-/// A published event.
-#[derive(Clone, Debug, Eq, PartialEq)]
-#[non_exhaustive]
-pub struct Event {
-    /// The number of the event in its schema, from 1 and without gaps. A repeat has the same one,
-    /// so a consumer stores the greatest position of each ordered stream, and ignores others up to
-    /// that.
-    pub position: u64,
-    /// The destination, which only your function interprets.
-    pub topic: String,
-    /// The entity that the event is about.
-    pub key: Bytes,
-    /// The content.
-    pub payload: Bytes,
-}
 
 /// Settings of a [`Relay`].
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -50,7 +37,8 @@ pub struct Config {
     /// The longest pause between two queries of the sending relay. An event waits for half of it on
     /// average. Default: 20 ms.
     pub poll_interval: Duration,
-    /// The most events in a batch. Small batches limit the throughput. Default: 1,000.
+    /// The most events in a batch. Small batches limit the throughput. Batches are halved after a
+    /// failure, and double again after successes. Default: 1,000.
     pub max_batch: usize,
     /// The most bytes of payloads in a batch. A longer event is sent alone. Default: 1 MiB.
     pub max_batch_bytes: usize,

@@ -22,6 +22,7 @@ mod operator;
 mod queue;
 mod runner;
 mod status;
+mod submission;
 mod waiters;
 
 use std::fmt;
@@ -30,14 +31,12 @@ use std::sync::Arc;
 use futures::FutureExt as _;
 use quorate_transactions::saga::detached::Rules;
 pub use quorate_transactions::saga::{CommandError, Definition, Outcome, Resolution, SagaId, Task};
-use sqlx::{PgConnection, PgTransaction};
+use tokio::runtime::Handle;
 use tokio::sync::{Notify, mpsc, oneshot};
 
 pub use self::config::Config;
 use self::runner::{Message, Runner};
 pub use self::status::{State, Status};
-use crate::error::check_length;
-use crate::link::Link;
 use crate::worker::Worker;
 use crate::{Answer, BoxError, Database, Error};
 
@@ -62,6 +61,8 @@ struct Context {
     config: Config,
     rules: Arc<Rules>,
     act: attempt::Act,
+    /// The runtime of the user, on which attempts run.
+    runtime: Handle,
     /// Each running attempt and each waiting caller sends one message, which bounds the queue.
     messages: mpsc::UnboundedSender<Message>,
     /// A hint that a saga is due, or will be after the commit of its caller.
@@ -69,8 +70,8 @@ struct Context {
 }
 
 impl Sagas {
-    /// Starts a task on the present tokio runtime, which calls `act` for each attempt of a step or
-    /// an undo. Each attempt is a task of its own, and must not block its thread.
+    /// Starts a thread that keeps the leases. Each attempt of a step or an undo calls `act`, as a
+    /// task on the present tokio runtime.
     ///
     /// | `act` returns | meaning | then |
     /// |---|---|---|
@@ -94,50 +95,21 @@ impl Sagas {
         F: Future<Output = Result<Answer, BoxError>> + Send + 'static,
     {
         let rules = config.rules(database.config().max_payload_bytes)?;
-        let link = Link::open(database).await?;
         let (messages, inbox) = mpsc::unbounded_channel();
         let context = Arc::new(Context {
             database: database.clone(),
             config,
             rules,
             act: Box::new(move |task| act(task).boxed()),
+            runtime: Handle::current(),
             messages,
             has_work: Notify::new(),
         });
-        let (worker, stop) = Worker::new(database);
-        tokio::spawn(Runner::new(Arc::clone(&context), inbox, stop).run(link));
-        Ok(Self { context, worker })
-    }
 
-    /// Adds the saga `id` to `tx`, with the last definition that is called `name`. After the
-    /// commit, some replica runs it. A repeat with the same name and input changes nothing.
-    ///
-    /// Ids must be unique among all sagas of the schema, and among all sagas of this name that call
-    /// the same service. A UUID is always safe.
-    ///
-    /// # Errors
-    ///
-    /// [`Error::NoDefinition`], [`Error::TooLarge`], or [`Error::Mismatch`] if the id belongs to
-    /// another saga.
-    pub async fn submit(
-        &self,
-        tx: &mut PgTransaction<'_>,
-        id: SagaId,
-        name: &str,
-        input: impl AsRef<[u8]>,
-    ) -> Result<(), Error> {
-        let Context { database, rules, has_work, .. } = &*self.context;
-        let input = input.as_ref();
-        check_length("input", input, database.config().max_payload_bytes)?;
-        let definition = rules.newest(name).ok_or_else(|| Error::NoDefinition(name.to_owned()))?;
-        let start = Start { id: id.0.to_string(), name: database.text(name), input, definition };
-        let is_stored =
-            start.insert(database, tx).await.map_err(|error| database.explain(error))?;
-        if !is_stored {
-            return Err(Error::Mismatch);
-        }
-        has_work.notify_one();
-        Ok(())
+        let shared = Arc::clone(&context);
+        let prepare = |link, stop| async { Ok(Runner::new(shared, inbox, stop).run(link)) };
+        let worker = Worker::start(database, prepare).await?;
+        Ok(Self { context, worker })
     }
 
     /// Waits until the saga is finished or parked, on whichever replica it runs. The call holds no
@@ -168,40 +140,3 @@ impl fmt::Debug for Sagas {
         f.debug_struct("Sagas").field("config", &self.context.config).finish_non_exhaustive()
     }
 }
-
-/// The columns of a new saga.
-struct Start<'a> {
-    id: String,
-    name: String,
-    input: &'a [u8],
-    definition: u128,
-}
-
-impl Start<'_> {
-    /// Returns whether the id belongs to this saga afterwards.
-    async fn insert(&self, database: &Database, tx: &mut PgConnection) -> sqlx::Result<bool> {
-        let Self { id, name, input, definition } = self;
-        loop {
-            let insert = sqlx::query(database.sql(SUBMIT)).bind(id).bind(name).bind(input);
-            let result = insert.bind(definition.to_be_bytes()).execute(&mut *tx).await?;
-            if result.rows_affected() == 1 {
-                return Ok(true);
-            }
-            let compare = sqlx::query_scalar(database.sql(IS_SAME)).bind(id).bind(name).bind(input);
-            // No row is found if the cleanup has deleted it between the two statements.
-            if let Some(is_same) = compare.fetch_optional(&mut *tx).await? {
-                return Ok(is_same);
-            }
-        }
-    }
-}
-
-const SUBMIT: &str = "
-    with new as (
-        insert into {schema}.sagas (id, name, input) values ($1::numeric, $2, $3)
-        on conflict do nothing returning id
-    )
-    insert into {schema}.saga_queue (id, definition, bytes)
-    select id, $4, octet_length($3) from new";
-
-const IS_SAME: &str = "select name = $2 and input = $3 from {schema}.sagas where id = $1::numeric";

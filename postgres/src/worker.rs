@@ -3,14 +3,17 @@
 use std::hash::{BuildHasher as _, RandomState};
 use std::panic::AssertUnwindSafe;
 use std::time::Duration;
+use std::{io, thread};
 
-use futures::FutureExt as _;
+use futures::{FutureExt as _, future};
 use quorate_transactions::saga::Failure;
 use sqlx::PgPool;
-use tokio::sync::watch;
+use tokio::runtime;
+use tokio::sync::{oneshot, watch};
 
 use crate::error::describe;
-use crate::{BoxError, Database};
+use crate::link::Link;
+use crate::{BoxError, Database, Error};
 
 /// The handle of a background task. The task stops when the last clone is dropped.
 #[derive(Clone, Debug)]
@@ -29,9 +32,34 @@ pub(crate) struct Failed {
 }
 
 impl Worker {
-    pub(crate) fn new(database: &Database) -> (Self, Stop) {
+    /// Starts the task that `prepare` returns. It has a thread and a connection of its own, so that
+    /// it renews its leases even while the user's functions block all threads of their runtime.
+    pub(crate) async fn start<P, T>(
+        database: &Database,
+        prepare: impl FnOnce(Link, Stop) -> P + Send + 'static,
+    ) -> Result<Self, Error>
+    where
+        P: Future<Output = Result<T, Error>> + Send,
+        T: Future<Output = ()> + Send,
+    {
         let (sender, is_requested) = watch::channel(false);
-        (Self(sender), Stop { is_requested, pool: database.pool().clone() })
+        let stop = Stop { is_requested, pool: database.pool().clone() };
+        let database = database.clone();
+        let (report, started) = oneshot::channel();
+
+        let work = async move {
+            match async { prepare(Link::open(&database).await?, stop).await }.await {
+                Ok(task) => {
+                    _ = report.send(Ok(()));
+                    task.await;
+                }
+                Err(error) => _ = report.send(Err(error)),
+            }
+        };
+        spawn_thread(work).await.map_err(sqlx::Error::Io)?;
+
+        started.await.map_err(|_| Error::Stopped)??;
+        Ok(Self(sender))
     }
 
     /// Asks the task to stop, and waits for its end.
@@ -56,8 +84,32 @@ impl Stop {
     }
 }
 
-/// Returns the number by which a background task recognizes its own leases.
-pub(crate) fn new_owner() -> i64 {
+/// Runs `work` on a new thread, until it ends or the present runtime does.
+async fn spawn_thread(work: impl Future<Output = ()> + Send + 'static) -> io::Result<()> {
+    // A runtime drops its tasks at its end. No function of the user could run afterwards.
+    let (mut sentinel, runtime_ended) = oneshot::channel::<()>();
+    tokio::spawn(async move { sentinel.closed().await });
+
+    let (report, failure) = oneshot::channel();
+    let run = move || match runtime::Builder::new_current_thread().enable_all().build() {
+        Ok(runtime) => {
+            drop(report);
+            runtime.block_on(future::select(Box::pin(work), runtime_ended).map(drop));
+        }
+        Err(error) => _ = report.send(error),
+    };
+    thread::Builder::new().name("quorate-leases".to_owned()).spawn(run)?;
+    failure.await.map_or(Ok(()), Err)
+}
+
+/// Returns the time after which a call counts as blocked, because its `timeout` has not ended it.
+/// The call may first wait for a thread, which gets as much time again.
+pub(crate) const fn blocking_limit(timeout: Duration, lease: Duration) -> Duration {
+    timeout.saturating_mul(2).saturating_add(lease)
+}
+
+/// Returns a salt, or the number by which a background task recognizes its own leases.
+pub(crate) fn random_number() -> i64 {
     RandomState::new().hash_one(std::process::id()).cast_signed()
 }
 
@@ -78,7 +130,11 @@ pub(crate) async fn supervise<T>(
             }
             Err(_elapsed) => (Failure::TimedOut, format!("timed out after {timeout:?}")),
         };
-    Err(Failed { failure, text: text.chars().take(ERROR_CHARS_MAX).collect() })
+    Err(Failed { failure, text: shortened(&text) })
+}
+
+pub(crate) fn shortened(error: &str) -> String {
+    error.chars().take(ERROR_CHARS_MAX).collect()
 }
 
 /// The first pause between polls after some work. It doubles up to `poll_interval`.

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use quorate_postgres::saga::SagaId;
+use quorate_postgres::saga::{Outcome, Resolution, SagaId};
 use quorate_postgres::{Call, Config, Error, Operation};
 
-use crate::lab::{Lab, done, guard, soon};
+use crate::lab::{Lab, done, guard, refused, soon};
 use crate::script::{relay, sagas};
 
 const fn no_retention(config: &mut Config) {
@@ -94,4 +94,39 @@ async fn a_rewind_to_deleted_events_leaves_no_backlog() {
     lab.run("update quorate.relay_status set sent = 0, last_error = 'old'").await;
     let (_second, _) = relay(&database, |_| {}).await;
     lab.until("select sent, unsent, last_error from quorate.relay_status", "1|0|").await;
+}
+
+#[tokio::test]
+async fn a_saga_is_parked_after_an_undo_whose_barrier_may_have_expired() {
+    let Some(lab) = Lab::new().await else { return };
+    let airline = lab.replica(|config| config.schema = "airline".into()).await;
+    let (sagas, mut steps) = sagas(&lab.database, |_| {}).await;
+    let undone = Outcome::Undone("no".into());
+    let cases = [
+        (1, 29, &airline, undone.clone()),
+        (2, 31, &lab.database, undone.clone()),
+        (3, 31, &airline, Outcome::Parked),
+    ];
+    for (id, days, service, outcome) in cases {
+        let mut tx = lab.begin().await;
+        sagas.submit_salted(&mut tx, SagaId(id), "trip", "").await.unwrap();
+        let age = "update quorate.sagas set submitted_at = now() - make_interval(days => $1)";
+        sqlx::query(age).bind(days).execute(&mut *tx).await.unwrap();
+        tx.commit().await.unwrap();
+
+        for answer in [done("booked"), refused("no"), done("cancelled")] {
+            let attempt = steps.next().await;
+            let answer = guard(service, &Call::of(&attempt.argument), answer).await.unwrap();
+            attempt.answer(answer);
+        }
+        assert_eq!(soon(sagas.outcome(SagaId(id))).await.unwrap(), outcome);
+    }
+
+    let error = lab.show("select last_error from quorate.open_sagas").await;
+    assert!(error.contains("older than `barrier_retention`"), "{error}");
+    lab.run("update quorate.open_sagas set command = 'retry'").await;
+    steps.succeed("3 undo flight attempt=1").await;
+    assert_eq!(soon(sagas.outcome(SagaId(3))).await.unwrap(), Outcome::Parked);
+    sagas.resume(SagaId(3), Resolution::Skip).await.unwrap();
+    assert_eq!(soon(sagas.outcome(SagaId(3))).await.unwrap(), undone);
 }

@@ -73,3 +73,23 @@ async fn stored_sagas_continue_and_a_new_one_has_the_same_definition() {
                   where id = 4 and saga = 4";
     lab.until(stored, &format!(r"{definition}|\x0101000003796573")).await;
 }
+
+/// Replicas of 0.1.1 claim only the definition of the test above.
+#[tokio::test]
+async fn a_salted_saga_has_another_definition_and_keeps_its_keys() {
+    let Some(lab) = Lab::new().await else { return };
+    let (sagas, mut steps) = sagas(&lab.database, |_| {}).await;
+    let mut tx = lab.begin().await;
+    sagas.submit_salted(&mut tx, SagaId(1), "trip", "").await.unwrap();
+    let salt = r"update quorate.saga_changes set change = '\x0102030405060708' where position = -1";
+    sqlx::query(salt).execute(&mut *tx).await.unwrap();
+    tx.commit().await.unwrap();
+
+    for _ in 0..2 {
+        let flight = steps.next().await;
+        assert_eq!(flight.argument.key(), "9c3d076bd34753dc3e4dc93f9f6c4928");
+        flight.fail("down");
+    }
+    let definition = lab.show("select definition from quorate.open_sagas").await;
+    assert_eq!(definition, "ccb68504bbec063da073b5a4c2725422");
+}

@@ -212,3 +212,17 @@ async fn serializable_calls_with_different_keys_do_not_conflict() {
         tx.commit().await.unwrap();
     }
 }
+
+#[tokio::test]
+async fn a_cancel_or_a_confirm_of_another_try_has_no_effect() {
+    let Some(lab) = Lab::new().await else { return };
+    let call = async |operation, request| {
+        let call = Call::barrier("key", operation, "").with_try(request);
+        guard(&lab.database, &call, done("ran")).await
+    };
+    _ = guard(&lab.database, &Call::barrier("key", Try, "Oslo"), done("")).await.unwrap();
+    assert_eq!(call(Cancel, "Rome").await.unwrap(), done(""));
+    assert!(matches!(call(Confirm, "Rome").await, Err(Error::Mismatch)));
+    assert_eq!(call(Cancel, "Oslo").await.unwrap(), done("ran"));
+    assert_eq!(lab.effects().await, "1 -1");
+}

@@ -241,3 +241,49 @@ async fn a_deferred_constraint_is_no_reason_to_repeat() {
     assert_eq!(app.status(post("a"), 200).await, 200);
     assert_eq!(app.status(post("b"), 200).await, 500);
 }
+
+#[tokio::test]
+async fn a_replay_waits_for_the_synchronous_standby() {
+    let Some(lab) = Lab::alone(&["fsync = off"]).await else { return };
+    let mut app = App::new(layer(&lab.database));
+    let request = async || assert_eq!(app.status(post("key"), 202).await, 202);
+    let standby = lab.repeat_without_standby(request).await;
+    assert_eq!(standby.effects().await, "1");
+}
+
+#[tokio::test]
+async fn a_fingerprint_of_the_user_recognizes_a_repeat_with_other_bytes() {
+    let Some(lab) = Lab::new().await else { return };
+    App::new(layer(&lab.database)).send(post("older"), "TEA", status(201)).await;
+    let mut app = App::new(layer(&lab.database).with_fingerprint(|_, it| it.to_ascii_lowercase()));
+    app.send(post("key"), "TEA", status(201)).await;
+
+    let cases = [
+        (post("key"), "Tea", 201),
+        (post("key"), "milk", 422),
+        (post("key").uri("/other"), "TEA", 422),
+        (post("older"), "TEA", 201),
+    ];
+    for (request, body, code) in cases {
+        assert_eq!(app.send(request, body, status(200)).await.status(), code);
+    }
+}
+
+#[tokio::test]
+async fn errors_about_a_key_link_to_the_documentation() {
+    let Some(lab) = Lab::new().await else { return };
+    let mut app = App::new(layer(&lab.database).with_documentation("/docs#\"keys\">\n"));
+    let url = "/docs#%22keys%22%3E%0A";
+    assert_eq!(app.status(post("used"), 201).await, 201);
+    let _first = app.spawn(post("running"));
+    let _running = app.calls.next().await;
+
+    for (key, code) in [("", 400), ("running", 409), ("used", 422)] {
+        let response = app.send(post(key), "another", status(200)).await;
+        assert_eq!(response.status(), code);
+        let link = format!(r#"<{url}>; rel="describedby"; type="text/html""#);
+        assert_eq!(response.headers()["link"], link);
+        let body = to_bytes(response.into_body(), 1000).await.unwrap();
+        assert!(body.ends_with(format!(",\"type\":\"{url}\"}}\n").as_bytes()), "{body:?}");
+    }
+}

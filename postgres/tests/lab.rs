@@ -48,6 +48,56 @@ impl Lab {
         lab
     }
 
+    /// Opens the same database at `server`, with a pool on the present runtime.
+    pub(crate) async fn reopen(&self, server: Arc<Server>) -> Self {
+        let database = open(&server.url(&self.name), |_| {}).await.unwrap();
+        Self { database, name: self.name.clone(), server }
+    }
+
+    pub(crate) async fn standby(&self) -> Self {
+        self.reopen(self.server.standby().into()).await
+    }
+
+    /// Ends `primary`, and then starts and promotes this stopped standby.
+    pub(crate) async fn take_over_from(&self, primary: &Self) {
+        primary.server.crash();
+        self.server.resume();
+        assert_eq!(self.show("select pg_promote()").await, "t");
+    }
+
+    /// Runs `request` while a synchronous standby is down, restarts the primary during its commit,
+    /// and asserts that a repeat waits for the standby. Returns the standby after its promotion.
+    pub(crate) async fn repeat_without_standby(&self, mut request: impl AsyncFnMut()) -> Self {
+        let standby = self.standby().await;
+        standby.server.shut_down();
+        self.run("alter system set synchronous_standby_names = '*'").await;
+        self.server.shut_down();
+        self.server.resume();
+        // The setting holds only once the checkpointer runs.
+        self.run("checkpoint").await;
+
+        let waiting = "select count(*) from pg_stat_activity where wait_event = 'SyncRep'";
+        tokio::select! {
+            () = request() => panic!("the request has not waited"),
+            () = self.until(waiting, "1") => {}
+        }
+        self.server.crash();
+        self.server.resume();
+        self.run("checkpoint").await;
+
+        let mut repeat = std::pin::pin!(request());
+        tokio::select! {
+            () = &mut repeat => panic!("the repeat has not waited"),
+            () = self.until(waiting, "1") => {}
+        }
+        standby.server.resume();
+        soon(repeat).await;
+
+        standby.server.shut_down();
+        standby.take_over_from(self).await;
+        standby
+    }
+
     pub(crate) fn url(&self) -> String {
         self.server.url(&self.name)
     }

@@ -3,6 +3,8 @@
 
 mod cleanup;
 mod conformance;
+mod disasters;
+mod failover;
 mod faults;
 mod guard;
 mod http;
@@ -15,4 +17,6 @@ mod proxy;
 mod sagas;
 mod schema;
 mod script;
+mod set_aside;
+mod slow_code;
 mod takeover;

@@ -47,6 +47,12 @@ async fn metrics_and_events_show_the_work_but_no_payload() {
         let suffix = if kind == "counter" { "_total" } else { "" };
         assert!(include_str!("../README.md").contains(&format!("`{name}{suffix}`")), "{name}");
     }
+    for rest in include_str!("../../examples/orders/alerts.yml").split("quorate_postgres_").skip(1)
+    {
+        let name = rest.split([' ', ')', '{']).next().unwrap();
+        assert!(metrics.contains(&format!("\nquorate_postgres_{name} ")), "{name}");
+    }
+
     let log = std::fs::read_to_string(log.path()).unwrap();
     for line in EVENTS {
         assert!(log.contains(&format!("quorate_postgres: {line}\n")), "{line} is not in {log}");
@@ -76,6 +82,6 @@ const METRICS: &[&str] = &[
 const EVENTS: &[&str] = &[
     "attempt failed saga=7 step=\"flight\" reason=\"down\"",
     "saga parked saga=7 step=\"flight\"",
-    "problem found problem=\"relay broker: no broker\"",
-    "problem ended problem=\"relay broker: no broker\"",
+    "problem found problem=\"relay broker: event 1: no broker\"",
+    "problem ended problem=\"relay broker: event 1: no broker\"",
 ];

@@ -109,7 +109,7 @@ async fn a_replaced_relay_cannot_move_the_cursor() {
 }
 
 #[tokio::test]
-async fn a_batch_is_repeated_after_a_panic_a_timeout_and_an_error() {
+async fn a_smaller_batch_is_sent_after_a_panic_a_timeout_and_an_error() {
     let Some(lab) = Lab::new().await else { return };
     lab.publish(&["a", "b"]).await;
     let (mut batches, send) = Batches::new();
@@ -121,15 +121,16 @@ async fn a_batch_is_repeated_after_a_panic_a_timeout_and_an_error() {
     let mut config = Config::new("broker");
     config.send_timeout = Duration::from_millis(50);
     let impatient = Relay::start(&lab.database, config, send).await.unwrap();
-    batches.expect("1=a 2=b").await.until_dropped().await;
+    batches.expect("1=a").await.until_dropped().await;
     soon(impatient.stop()).await;
 
     let (_relay, mut batches) = relay(&lab.database, |_| {}).await;
-    batches.expect("1=a 2=b").await.fail("no\0broker");
-    let sending = batches.expect("1=a 2=b").await;
+    batches.expect("1=a").await.fail("no\0broker");
+    let sending = batches.expect("1=a").await;
     assert_eq!(lab.show(STATUS).await, "0|2|no\\u{0}broker");
-    assert_eq!(lab.database.problems(), ["relay broker: no\0broker"]);
+    assert_eq!(lab.database.problems(), ["relay broker: event 1: no\0broker"]);
     sending.answer(());
+    batches.accept("2=b").await;
     lab.until(STATUS, "2|0|").await;
     assert_eq!(lab.database.problems(), [""; 0]);
 }

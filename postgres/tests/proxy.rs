@@ -13,6 +13,7 @@ use crate::lab::{Lab, holds_soon};
 pub(crate) struct Proxy {
     pub(crate) url: String,
     trap: Arc<Mutex<Option<Trap>>>,
+    server_port: Arc<Mutex<u16>>,
 }
 
 #[derive(Debug)]
@@ -36,15 +37,20 @@ impl Proxy {
     pub(crate) async fn start(lab: &Lab) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = lab.url_through(listener.local_addr().unwrap().port());
-        let proxy = Self { url, trap: Arc::default() };
+        let port = Arc::new(Mutex::new(lab.server.port()));
+        let proxy = Self { url, trap: Arc::default(), server_port: Arc::clone(&port) };
         let trap = Arc::clone(&proxy.trap);
-        let port = lab.server.port();
         tokio::spawn(async move {
             while let Ok((client, _)) = listener.accept().await {
-                tokio::spawn(forward(client, port, Arc::clone(&trap)));
+                tokio::spawn(forward(client, *port.lock(), Arc::clone(&trap)));
             }
         });
         proxy
+    }
+
+    /// Leads new connections to the server of `lab`, as a name that has moved does.
+    pub(crate) fn redirect(&self, lab: &Lab) {
+        *self.server_port.lock() = lab.server.port();
     }
 
     pub(crate) fn arm(&self, after: &'static str, at: &'static str, fault: Fault) {

@@ -7,7 +7,7 @@ use quorate_harness::postgres::Pooler;
 use quorate_postgres::saga::{self, Definition, Outcome, SagaId, Sagas};
 use quorate_postgres::{Call, Config, Database, Error, migrations};
 
-use crate::lab::{Lab, done, guard, open, soon};
+use crate::lab::{Lab, done, guard, has_metric, holds_soon, open, soon};
 use crate::script::{relay, sagas, trip};
 
 /// Uses each part of the crate once.
@@ -147,4 +147,71 @@ async fn a_pooler_works_without_prepared_statements_or_says_so() {
         let opened = open(&url, |_| {}).await;
         assert!(matches!(opened, Ok(_) | Err(Error::Pooler)), "{opened:?}");
     }
+}
+
+#[tokio::test]
+async fn the_schema_of_0_1_1_works_where_it_cannot_be_migrated() {
+    let Some(lab) = Lab::new().await else { return };
+    for schema in ["manual", "denied"] {
+        lab.run(&migrations(schema).unwrap()[0]).await;
+    }
+    lab.run(
+        "create role guest login; grant usage on schema denied to guest;
+         grant select, insert, update, delete on all tables in schema denied to guest;
+         revoke execute on function pg_control_system from public",
+    )
+    .await;
+    let url = lab.url().replace("postgres@", "guest@");
+    let as_guest = async || open(&url, |config| config.schema = "denied".into()).await.unwrap();
+    let manual = lab.replica(|config| {
+        config.schema = "manual".into();
+        config.migrates = false;
+    });
+
+    for database in [manual.await, as_guest().await] {
+        exercise(&database).await;
+        assert!(has_metric(&database, "is_migrated 0").await);
+        assert!(has_metric(&database, "is_reachable 1").await);
+
+        // No table could keep the event.
+        let (_relay, mut batches) = relay(&database, |config| config.name = "new".into()).await;
+        let sending = batches.expect("1=a").await;
+        sending.set_aside(0, "refused");
+        let _repeat = batches.expect("1=a").await;
+        assert!(holds_soon(async || database.problems().concat().contains("new migration")).await);
+    }
+
+    // The new tables need the grant again. The version that 0.1.1 reads stays.
+    lab.replica(|config| config.schema = "denied".into()).await;
+    assert_eq!(lab.show("select version from denied.quorate_version").await, "1");
+    assert!(has_metric(&as_guest().await, "is_migrated 0").await);
+    lab.run("grant select, insert, update, delete on all tables in schema denied to guest").await;
+    let database = as_guest().await;
+    assert!(has_metric(&database, "is_migrated 1").await);
+    let (_relay, mut batches) = relay(&database, |config| config.name = "last".into()).await;
+    batches.accept("1=a").await;
+}
+
+#[tokio::test]
+async fn a_dump_of_only_the_schema_works() {
+    let Some(lab) = Lab::new().await else { return };
+    lab.server.restore(&lab.name, &lab.server.dump(&lab.name, &["--clean", "--schema-only"]));
+    exercise(&lab.replica(|_| {}).await).await;
+}
+
+#[tokio::test]
+async fn a_relay_sends_after_all_tables_were_truncated() {
+    let Some(lab) = Lab::new().await else { return };
+    let truncate = "truncate quorate.relays, quorate.numbering, quorate.lineage,
+                    quorate.events, quorate.outbox";
+    lab.run(truncate).await;
+    lab.publish(&["a"]).await;
+    let (_relay, mut batches) = relay(&lab.database, |_| {}).await;
+    let sending = batches.expect("1=a").await;
+
+    lab.run(truncate).await;
+    lab.publish(&["b"]).await;
+    sending.answer(());
+    let event = batches.next().await.argument.remove(0);
+    assert!(event.position > 1 && event.payload == "b", "{event:?}");
 }

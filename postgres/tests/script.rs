@@ -88,6 +88,12 @@ impl<A, R> Pending<A, R> {
     }
 }
 
+impl Pending<Vec<Event>, ()> {
+    pub(crate) fn set_aside(self, index: usize, reason: &str) {
+        _ = self.result.send(Err(self.argument[index].set_aside(reason)));
+    }
+}
+
 /// Returns the settings of the saga `trip`, with short pauses.
 pub(crate) fn trip() -> saga::Config {
     let trip = Definition::new("trip").step("flight", &[]).pivot("card", &["flight"]);

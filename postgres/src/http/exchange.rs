@@ -44,6 +44,7 @@ impl Exchange {
         if let Some(key) = &key {
             if !key.reserve(database, &mut tx).await.map_err(failed)? {
                 let stored = key.find(database, &mut tx).await.map_err(failed)?;
+                tx.commit().await.map_err(failed)?;
                 return answer_repeat(database, key, stored).map(Begun::Replay);
             }
             database.meter().add(Count::CallsRun, 1);
@@ -119,7 +120,7 @@ fn answer_repeat(
         database.meter().add(Count::CallsConcurrent, 1);
         return Err(Problem::Concurrent);
     };
-    if fingerprint != key.fingerprint {
+    if fingerprint != key.fingerprint && fingerprint != key.exact_fingerprint {
         database.meter().add(Count::CallsMismatched, 1);
         return Err(Problem::Mismatch);
     }

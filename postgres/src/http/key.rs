@@ -14,8 +14,10 @@ pub(super) struct Key {
     pub(super) value: Vec<u8>,
     /// The hash of the caller.
     pub(super) caller: [u8; 32],
-    /// The hash of the method, the path with the query, and the body.
+    /// The hash of the method, the path with the query, and the user's summary of the body.
     pub(super) fingerprint: [u8; 32],
+    /// The same with the whole body, as replicas without a summary store it.
+    pub(super) exact_fingerprint: [u8; 32],
 }
 
 impl Key {
@@ -35,12 +37,22 @@ impl Key {
             ReadError::TooLarge => Problem::RequestTooLarge,
             ReadError::Broken => Problem::BrokenRequest,
         })?;
+
         // The host is left out: only HTTP/2 has it in the URI, and each replica has another one.
         let target = parts.uri.path_and_query().map_or("", |target| target.as_str());
-        let key = value.map(|value| Self {
-            value,
-            caller: fingerprint(&[&(layer.caller)(&parts)]),
-            fingerprint: fingerprint(&[parts.method.as_str().as_bytes(), target.as_bytes(), &body]),
+        let hash = |content: &[u8]| {
+            fingerprint(&[parts.method.as_str().as_bytes(), target.as_bytes(), content])
+        };
+
+        let key = value.map(|value| {
+            let exact_fingerprint = hash(&body);
+            let summary = layer.summarize.as_ref().map(|summarize| summarize(&parts, &body));
+            Self {
+                value,
+                caller: fingerprint(&[&(layer.caller)(&parts)]),
+                fingerprint: summary.map_or(exact_fingerprint, |summary| hash(&summary)),
+                exact_fingerprint,
+            }
         });
         Ok((key, Request::from_parts(parts, body.into())))
     }

@@ -1,9 +1,10 @@
 //! The responses of the layer itself, in the format of RFC 9457.
 
+use std::fmt::Write as _;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use http::header::{CONTENT_TYPE, RETRY_AFTER};
+use http::header::{CONTENT_TYPE, LINK, RETRY_AFTER};
 use http::{HeaderValue, Response, StatusCode};
 
 use crate::Error;
@@ -22,12 +23,18 @@ pub(super) enum Problem {
 }
 
 impl Problem {
-    pub(super) fn into_response<R: From<Bytes>>(self) -> Response<R> {
+    pub(super) fn into_response<R: From<Bytes>>(self, documentation: &str) -> Response<R> {
+        let is_about_key = matches!(self, Self::InvalidKey | Self::Concurrent | Self::Mismatch);
         let (status, detail) = self.describe();
         // Both texts are constants without quotes.
         let title = status.canonical_reason().unwrap_or_default();
         let code = status.as_u16();
-        let body = format!(r#"{{"status":{code},"title":"{title}","detail":"{detail}"}}"#) + "\n";
+        let mut fields = format!(r#""status":{code},"title":"{title}","detail":"{detail}""#);
+        if is_about_key {
+            fields = format!(r#"{fields},"type":"{documentation}""#);
+        }
+        let body = format!("{{{fields}}}\n");
+
         let mut response = Response::new(Bytes::from(body).into());
         *response.status_mut() = status;
         let headers = response.headers_mut();
@@ -35,6 +42,11 @@ impl Problem {
         if matches!(status, StatusCode::CONFLICT | StatusCode::SERVICE_UNAVAILABLE) {
             headers.insert(RETRY_AFTER, HeaderValue::from_static("1"));
         }
+        if is_about_key {
+            let link = format!(r#"<{documentation}>; rel="describedby"; type="text/html""#);
+            headers.insert(LINK, link.try_into().expect("the URL has only visible ASCII"));
+        }
+
         let error = match self {
             Self::Database(error) => error,
             Self::Misuse(mistake) => Error::Invalid(mistake),
@@ -59,7 +71,8 @@ impl Problem {
             }
             Self::Mismatch => (
                 StatusCode::UNPROCESSABLE_ENTITY,
-                "the key belongs to another request: take a new one",
+                "the key belongs to another request: send a repeat unchanged, and take a new key \
+                 only for a new request",
             ),
             Self::Misuse(mistake) => (StatusCode::INTERNAL_SERVER_ERROR, mistake),
             Self::Database(error) if is_mistake(error) => {
@@ -79,3 +92,20 @@ fn is_mistake(error: &Error) -> bool {
     let Error::Database(error) = error else { return true };
     ["22", "23", "25P02", "42", "P0"].iter().any(|class| sqlstate(error).starts_with(class))
 }
+
+/// Encodes the bytes that no URL may have.
+pub(super) fn percent_encode(url: &str) -> String {
+    let mut encoded = String::new();
+    for byte in url.bytes() {
+        if byte.is_ascii_graphic() && !br#""<>\^`{|}"#.contains(&byte) {
+            encoded.push(byte.into());
+        } else {
+            // Writing to a `String` cannot fail.
+            _ = write!(encoded, "%{byte:02X}");
+        }
+    }
+    encoded
+}
+
+pub(super) const DRAFT: &str =
+    "https://datatracker.ietf.org/doc/draft-ietf-httpapi-idempotency-key-header/";

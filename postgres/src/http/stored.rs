@@ -76,9 +76,11 @@ impl Key {
     }
 }
 
+/// After a restart, a primary shows commits that its synchronous standby lacks. The lock is a
+/// write, so the commit of a replay waits for the standby.
 const FIND: &str = "
     select fingerprint, status, header_names, header_values, body
-    from {schema}.responses where key = $1 and caller = $2";
+    from {schema}.responses where key = $1 and caller = $2 for key share";
 
 /// Without the advisory lock, a concurrent repeat would wait for the row of the first request.
 const RESERVE: &str = "

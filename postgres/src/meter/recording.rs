@@ -39,6 +39,9 @@ impl Database {
         gauges.register("is_reachable", "1 if the tables could be read", is_reachable);
         let problems = ConstGauge::new(self.problems().len() as u64);
         gauges.register("problems", "Background tasks whose last try has failed", problems);
+        let is_migrated = ConstGauge::new(u64::from(self.is_extended()));
+        gauges.register("is_migrated", "1 if this replica uses all migrations", is_migrated);
+
         let mut metrics = String::new();
         // Writing to a `String` cannot fail.
         _ = text::encode_registry(&mut metrics, &self.meter().registry);
@@ -55,6 +58,7 @@ impl Database {
             ("retrying_sagas", "Open sagas whose last attempt has failed"),
             ("parked_sagas", "Open sagas that wait for an operator"),
             ("unsent_events", "Events that the slowest relay has not sent"),
+            ("set_aside_events", "Events that wait for an operator"),
         ] {
             registry.register(name, help, ConstGauge::new(row.try_get::<i64, _>(name)?));
         }
@@ -123,6 +127,7 @@ impl Default for Meter {
         meter.register("lost_leases", "Sagas and relays that were taken away", Count::LostLeases);
         meter.register("sent_events", "Events that were sent, with repeats", Count::SentEvents);
         meter.register("send_failures", "Batches that were not sent", Count::SendFailures);
+        meter.register("position_jumps", "Noticed failovers and restores", Count::PositionJumps);
         meter.register("deleted_rows", "Expired rows that were deleted", Count::DeletedRows);
         meter
     }
@@ -140,7 +145,9 @@ const GAUGES: &str = "
         count(*) filter (where last_error is not null and not is_parked) as retrying_sagas,
         count(*) filter (where is_parked) as parked_sagas,
         date_part('epoch', statement_timestamp() - min(run_at)) as saga_delay,
-        (select last_position - sent from {schema}.numbering, slowest)
+        0::bigint --+ + (select count(*) from {schema}.set_aside_events)
+            as set_aside_events,
+        (select count(*) from {schema}.events where position > (select sent from slowest))
             + (select count(*) from {schema}.outbox) as unsent_events,
         date_part('epoch', statement_timestamp() - coalesce(
             (select published_at from {schema}.events

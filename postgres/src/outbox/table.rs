@@ -3,97 +3,138 @@
 use bytes::Bytes;
 use sqlx::Row as _;
 
+use super::event::Delivery;
+use super::lineage::Lineage;
 use super::{Config, Event};
 use crate::config::seconds;
+use crate::events::event;
 use crate::link::{Link, Session, bigint};
+use crate::meter::Count;
+use crate::migration::SEED;
+use crate::worker::random_number;
 
 /// The tables of the outbox, as one relay sees them.
 pub(super) struct Table {
-    pub(super) link: Link,
+    link: Link,
+    lineage: Lineage,
     pub(super) config: Config,
     pub(super) owner: i64,
 }
 
-/// A batch that was sent: the events after the position `after`, up to and including `last`.
-#[derive(Clone, Copy)]
+/// The events after the position `after`, up to and including `last`, which need no repeat.
 pub(super) struct Receipt {
     pub(super) after: i64,
     pub(super) last: i64,
+    /// The number of those that were sent.
+    pub(super) confirmed: u64,
+    pub(super) set_aside: Vec<SetAside>,
+}
+
+pub(super) struct SetAside {
+    pub(super) position: i64,
+    pub(super) reason: String,
+}
+
+/// A batch of which no event was sent.
+pub(super) struct Failure {
+    pub(super) error: String,
+    /// The position of the event, if the batch had only one.
+    pub(super) position: Option<i64>,
 }
 
 /// The progress of a relay that has the lease.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Default)]
 pub(super) struct Cursor {
     pub(super) sent: i64,
     pub(super) numbered: i64,
+    /// The failures of the event after `sent`.
+    pub(super) failures: u64,
+    /// The position of an event that an operator wants set aside.
+    pub(super) set_aside: Option<i64>,
 }
 
 impl Table {
     /// Makes the row of this name, which keeps the cleanup from deleting its events.
-    pub(super) async fn register(&mut self) -> sqlx::Result<()> {
-        let mut tx = self.link.begin().await?;
-        tx.query(REGISTER).bind(&self.config.name).execute(tx.connection()).await?;
-        tx.commit().await
+    pub(super) async fn open(mut link: Link, config: Config) -> sqlx::Result<Self> {
+        let mut tx = link.begin().await?;
+        register(&mut tx, &config.name).await?;
+        tx.commit().await?;
+
+        let lineage = Lineage::probe(&mut link).await?;
+        Ok(Self { link, lineage, config, owner: random_number() })
     }
 
     /// Stores `receipt`, takes or renews the lease, and numbers a batch. Returns `None` if another
     /// process has the lease.
     pub(super) async fn advance(
         &mut self,
-        receipt: Option<Receipt>,
+        receipt: Option<&Receipt>,
     ) -> sqlx::Result<Option<Cursor>> {
-        let Self { link, config, owner } = self;
+        let Self { link, lineage, config, owner } = self;
         let mut tx = link.begin().await?;
+        let database = tx.database;
         confirm(&mut tx, &config.name, *owner, receipt).await?;
-        let lease = seconds(tx.database.config().lease);
-        let lead = tx.query_scalar(LEAD).bind(&config.name).bind(*owner).bind(lease);
-        let Some(sent) = lead.fetch_optional(tx.connection()).await? else {
+        let cursor = lead(&mut tx, &config.name, *owner).await?;
+        if cursor.is_none() {
             // An operator may have deleted the row of a relay that still runs.
-            tx.query(REGISTER).bind(&config.name).execute(tx.connection()).await?;
-            tx.commit().await?;
-            return Ok(None);
-        };
+            register(&mut tx, &config.name).await?;
+
+            // The holder of the lease may not know that positions are lost, or be of 0.1.1. So this
+            // relay also numbers a batch, in its first turn and after a fall.
+            let last = tx.query_scalar(LAST_POSITION).fetch_one(tx.connection()).await?;
+            if lineage.numbered.is_some_and(|numbered| numbered <= last) {
+                lineage.numbered = Some(last);
+                return tx.commit().await.map(|()| None);
+            }
+        }
+
         // The lock has its own statement, so that the next one sees the work of the last holder.
         let last: i64 = tx.query_scalar(LOCK_NUMBERING).fetch_one(tx.connection()).await?;
-        let numbered = tx
-            .query_scalar(NUMBER)
-            .bind(last)
-            .bind(bigint(config.max_batch))
-            .bind(bigint(config.max_batch_bytes))
-            .bind(seconds(tx.database.config().event_retention))
-            .fetch_one(tx.connection())
-            .await?;
+        let start = lineage.continue_after(&mut tx, last).await?;
+        let numbered = number(&mut tx, config, start).await?;
         tx.commit().await?;
-        Ok(Some(Cursor { sent, numbered }))
+
+        lineage.numbered = Some(numbered);
+        if start > last {
+            database.meter().add(Count::PositionJumps, 1);
+            event!(warn, "positions jump after a failover or a restore", from = last, to = start);
+        }
+        Ok(cursor.map(|cursor| Cursor { numbered, ..cursor }))
     }
 
     /// Returns the batch after the position `sent`. No lock is held while the payloads travel.
-    pub(super) async fn read(&mut self, sent: i64) -> sqlx::Result<Vec<Event>> {
+    pub(super) async fn read(&mut self, sent: i64, max_events: usize) -> sqlx::Result<Vec<Event>> {
         let mut tx = self.link.begin().await?;
         let rows = tx
             .query(READ)
             .bind(sent)
-            .bind(bigint(self.config.max_batch))
+            .bind(bigint(max_events))
             .bind(bigint(self.config.max_batch_bytes))
+            .bind(&self.config.name)
             .fetch_all(tx.connection())
             .await?;
         tx.commit().await?;
+
         let mut events = Vec::with_capacity(rows.len());
         for row in rows {
+            let unsigned = |column| row.try_get(column).map(i64::cast_unsigned);
             events.push(Event {
-                position: row.try_get::<i64, _>("position")?.cast_unsigned(),
+                position: unsigned("position")?,
+                // The origin can start again, but not within the same microsecond.
+                id: u128::from(unsigned("microseconds")?) << 64 | u128::from(unsigned("origin")?),
                 topic: row.try_get("topic")?,
                 key: Bytes::copy_from_slice(row.try_get("key")?),
                 payload: Bytes::copy_from_slice(row.try_get("payload")?),
+                delivery: Delivery::default(),
             });
         }
         Ok(events)
     }
 
-    /// Returns whether an event lacks a position, or has one after `numbered`. Writes nothing.
+    /// Returns whether an event lacks a position, or the last one is not `numbered`. Only reads.
     pub(super) async fn has_news(&mut self, numbered: i64) -> sqlx::Result<bool> {
         let row = self.link.peek(PEEK).await?;
-        Ok(row.try_get("has_new")? || row.try_get::<i64, _>("last_position")? > numbered)
+        Ok(row.try_get("has_new")? || row.try_get::<i64, _>("last_position")? != numbered)
     }
 
     /// Renews the lease, and returns whether this relay still had it.
@@ -106,32 +147,80 @@ impl Table {
         Ok(result.rows_affected() == 1)
     }
 
-    /// Stores `receipt` or `error`, and gives up the lease.
+    /// Stores `receipt` or `failure`, and gives up the lease.
     pub(super) async fn release(
         &mut self,
-        receipt: Option<Receipt>,
-        error: Option<&str>,
+        receipt: Option<&Receipt>,
+        failure: Option<&Failure>,
     ) -> sqlx::Result<()> {
         let mut tx = self.link.begin().await?;
         confirm(&mut tx, &self.config.name, self.owner, receipt).await?;
-        let error = error.map(|error| tx.database.text(error));
-        let release = tx.query(RELEASE).bind(&self.config.name).bind(self.owner).bind(error);
-        release.execute(tx.connection()).await?;
+        tx.query(RELEASE)
+            .bind(&self.config.name)
+            .bind(self.owner)
+            .bind(failure.map(|failure| tx.database.text(&failure.error)))
+            .bind(failure.and_then(|failure| failure.position))
+            .execute(tx.connection())
+            .await?;
         tx.commit().await
     }
+}
+
+async fn register(tx: &mut Session<'_>, name: &str) -> sqlx::Result<()> {
+    // Test suites truncate all tables while their program runs.
+    tx.query(SEED).execute(tx.connection()).await?;
+    tx.query(REGISTER).bind(name).execute(tx.connection()).await.map(drop)
 }
 
 async fn confirm(
     tx: &mut Session<'_>,
     name: &str,
     owner: i64,
-    receipt: Option<Receipt>,
+    receipt: Option<&Receipt>,
 ) -> sqlx::Result<()> {
-    if let Some(Receipt { after, last }) = receipt {
-        let confirm = tx.query(CONFIRM).bind(name).bind(owner).bind(after).bind(last);
-        confirm.execute(tx.connection()).await?;
+    let Some(Receipt { after, last, set_aside, .. }) = receipt else { return Ok(()) };
+    let confirm = tx.query(CONFIRM).bind(name).bind(owner).bind(after).bind(last);
+    let has_moved = confirm.execute(tx.connection()).await?.rows_affected() == 1;
+
+    if has_moved && !set_aside.is_empty() {
+        tx.query(SET_ASIDE)
+            .bind(name)
+            .bind(Vec::from_iter(set_aside.iter().map(|event| event.position)))
+            .bind(Vec::from_iter(set_aside.iter().map(|event| tx.database.text(&event.reason))))
+            .execute(tx.connection())
+            .await?;
     }
     Ok(())
+}
+
+/// Takes or renews the lease. The result lacks `numbered`.
+async fn lead(tx: &mut Session<'_>, name: &str, owner: i64) -> sqlx::Result<Option<Cursor>> {
+    let lead = tx.query(LEAD).bind(name).bind(owner).bind(seconds(tx.database.config().lease));
+    let Some(row) = lead.fetch_optional(tx.connection()).await? else { return Ok(None) };
+
+    let mut cursor = Cursor { sent: row.try_get("sent")?, ..Cursor::default() };
+    if tx.database.is_extended() {
+        cursor.failures = row.try_get::<i64, _>("failures")?.cast_unsigned();
+        cursor.set_aside = row.try_get("set_aside")?;
+    }
+    Ok(Some(cursor))
+}
+
+/// Gives a batch the positions after `last`, and returns the new last position.
+async fn number(tx: &mut Session<'_>, config: &Config, mut last: i64) -> sqlx::Result<i64> {
+    let retention = seconds(tx.database.config().event_retention);
+    if tx.database.is_extended() {
+        let returned = tx.query(RETURN).bind(last).bind(retention).execute(tx.connection()).await?;
+        last = last.saturating_add_unsigned(returned.rows_affected());
+    }
+
+    tx.query_scalar(NUMBER)
+        .bind(last)
+        .bind(bigint(config.max_batch))
+        .bind(bigint(config.max_batch_bytes))
+        .bind(retention)
+        .fetch_one(tx.connection())
+        .await
 }
 
 /// The condition avoids waiting for a transaction of the relay that has the lease.
@@ -145,21 +234,34 @@ const REGISTER: &str = "
 /// Does nothing if an operator has moved `sent`, or a failover has lost the positions.
 const CONFIRM: &str = "
     update {schema}.relays set sent = $4, last_error = null
+        --+ , failed_position = null, set_aside = case when set_aside > $4 then set_aside end
     where name = $1 and owner = $2 and sent = $3
         and $4 <= (select last_position from {schema}.numbering)";
 
-/// Also corrects an operator who has moved `sent` to deleted events, or beyond the end.
+const SET_ASIDE: &str = "
+    insert into {schema}.set_aside_events
+        (relay, position, reason, published_at, origin, topic, key, payload)
+    select $1, position, reason, published_at, coalesce(origin, -position), topic, key, payload
+    from unnest($2, $3) chosen (position, reason) join {schema}.events using (position)
+    on conflict do nothing";
+
+/// Moves `sent` directly before the next event, or to the end. That passes gaps, and corrects an
+/// operator who has moved it to deleted events, or beyond the end.
 const LEAD: &str = "
     update {schema}.relays
     set owner = $2, lease_until = statement_timestamp() + make_interval(secs => $3),
         last_error = case
             when sent < (select max(position) from {schema}.events) then last_error
         end,
-        sent = least(last_position, greatest(sent,
-            coalesce((select min(position) - 1 from {schema}.events), last_position)))
+        sent = least(last_position, (
+            select min(position) - 1 from {schema}.events where position > sent
+                --+ and coalesce(relay = $1, true)
+        ))
     from {schema}.numbering
     where name = $1 and (owner = $2 or owner is null or lease_until < statement_timestamp())
-    returning sent";
+    returning sent
+        --+ , set_aside, case when failed_position = sent + 1 then failures else 0 end as failures
+    ";
 
 const RENEW: &str = "
     update {schema}.relays set lease_until = statement_timestamp() + make_interval(secs => $3)
@@ -167,9 +269,29 @@ const RENEW: &str = "
 
 const RELEASE: &str = "
     update {schema}.relays set owner = null, last_error = coalesce($3, last_error)
+        --+ , failed_position = coalesce($4, failed_position), failures = case
+        --+     when $4 is null then failures when $4 = failed_position then failures + 1 else 1
+        --+ end
     where name = $1 and owner = $2";
 
+const LAST_POSITION: &str = "select last_position from {schema}.numbering";
 const LOCK_NUMBERING: &str = "select last_position from {schema}.numbering for update";
+
+/// A set-aside event returns with a new position, because consumers ignore its former one. The
+/// limit keeps the statement short, even with long payloads. Events of retired relays stay.
+const RETURN: &str = "
+    with returned as (
+        delete from {schema}.set_aside_events where ctid = any(array(
+            select ctid from {schema}.set_aside_events
+            where command is not null and relay in (select name from {schema}.relays)
+            order by position limit 16 for update skip locked))
+        returning position, published_at, topic, key, payload, origin, relay
+    )
+    insert into {schema}.events
+        (position, published_at, expires_at, topic, key, payload, origin, relay)
+    select $1 + row_number() over (order by position), published_at,
+        statement_timestamp() + make_interval(secs => $2), topic, key, payload, origin, relay
+    from returned";
 
 const NUMBER: &str = "
     with visible as (
@@ -182,22 +304,34 @@ const NUMBER: &str = "
         where id = any(array(select id from sized where number = 1 or total <= $3))
         returning *
     ), numbered as (
-        insert into {schema}.events (position, published_at, expires_at, topic, key, payload)
+        insert into {schema}.events (
+            position, published_at, expires_at, topic, key, payload --+ , origin
+        )
         select $1 + row_number() over (order by id), published_at,
-            statement_timestamp() + make_interval(secs => $4), topic, key, payload
+            statement_timestamp() + make_interval(secs => $4), topic, key, payload --+ , id
         from taken
     )
     update {schema}.numbering set last_position = $1 + (select count(*) from taken)
     returning last_position";
 
 const READ: &str = "
-    select position, topic, key, payload from (
+    select position, topic, key, payload,
+        (extract(epoch from published_at) * 1000000)::bigint as microseconds,
+        coalesce( --+ origin,
+            -position) as origin
+    from (
         select *, row_number() over w as number, sum(octet_length(payload)) over w as total
-        from (select * from {schema}.events where position > $1 order by position limit $2) next
+        from (
+            select * from {schema}.events where position > $1 --+ and coalesce(relay = $4, true)
+            order by position limit $2
+        ) next
         window w as (order by position rows unbounded preceding)
     ) sized
     where number = 1 or total <= $3 order by position";
 
 const PEEK: &str = "
-    select (select min(id) from {schema}.outbox) is not null as has_new, last_position
+    select last_position, (select min(id) from {schema}.outbox) is not null
+        --+ or exists (select from {schema}.set_aside_events
+        --+     where command is not null and relay in (select name from {schema}.relays))
+        as has_new
     from {schema}.numbering";

@@ -1,6 +1,7 @@
 //! One call of the function of the user.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
@@ -11,9 +12,10 @@ use super::Context;
 use super::runner::Message;
 use crate::error::check_length;
 use crate::events::{event, in_span};
+use crate::link::Session;
 use crate::meter::{Count, Timed};
 use crate::worker::supervise;
-use crate::{Answer, BoxError};
+use crate::{Answer, BoxError, Database, Error};
 
 pub(super) type Act =
     Box<dyn Fn(Task) -> BoxFuture<'static, Result<Answer, BoxError>> + Send + Sync>;
@@ -26,10 +28,12 @@ pub(super) struct Attempt {
     pub(super) result: Result<Bytes, Failure>,
     /// The text of an error.
     pub(super) detail: Option<String>,
+    /// Whether this is an undo whose service may have forgotten the step, and done nothing.
+    pub(super) is_doubtful: bool,
 }
 
-/// Runs `task`, and sends the result to the background task.
-pub(super) async fn run(context: Arc<Context>, task: Task, token: i64) {
+/// Runs `task`, and sends the result to the background task. `age` is that of its saga.
+pub(super) async fn run(context: Arc<Context>, task: Task, token: i64, age: Duration) {
     let began = Instant::now();
     let saga = task.saga().0;
     let acting =
@@ -44,7 +48,7 @@ pub(super) async fn run(context: Arc<Context>, task: Task, token: i64) {
         attempt = task.attempt()
     );
     let mut detail = None;
-    let (count, result) = match acting.await {
+    let (count, mut result) = match acting.await {
         Ok(Answer::Done(output)) => {
             let max_bytes = context.database.config().max_payload_bytes;
             detail = check_length("output", &output, max_bytes).err().map(|it| it.to_string());
@@ -60,6 +64,35 @@ pub(super) async fn run(context: Arc<Context>, task: Task, token: i64) {
     let meter = context.database.meter();
     meter.add(count, 1);
     meter.time(Timed::Attempt, began.elapsed());
+
+    let is_late = age + began.elapsed() > context.database.config().barrier_retention;
+    let mut is_doubtful = false;
+    if is_late && task.is_undo() && result.is_ok() {
+        match has_lasting_barrier(&context.database, &task).await {
+            Ok(has_barrier) => is_doubtful = !has_barrier,
+            Err(error) => {
+                result = Err(Failure::Unknown);
+                detail = Some(error.to_string());
+            }
+        }
+    }
+
     // The background task aborts its attempts when it ends.
-    _ = context.messages.send(Message::Ended(Attempt { task, token, result, detail }));
+    let attempt = Attempt { task, token, result, detail, is_doubtful };
+    _ = context.messages.send(Message::Ended(attempt));
 }
+
+/// Returns whether the barrier of `task` is in the own schema, which keeps it for an open saga.
+async fn has_lasting_barrier(database: &Database, task: &Task) -> Result<bool, Error> {
+    let transaction = async {
+        let mut tx = Session::pooled(database).await?;
+        let find = tx.query_scalar(HAS_BARRIER).bind(task.barrier_key().into_bytes());
+        let has_barrier = find.fetch_one(tx.connection()).await?;
+        tx.commit().await?;
+        Ok(has_barrier)
+    };
+    database.in_time(transaction).await
+}
+
+const HAS_BARRIER: &str = "
+    select exists (select from {schema}.keys where key = $1 and is_barrier and saga is not null)";

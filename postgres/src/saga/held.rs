@@ -30,13 +30,24 @@ pub(super) struct Held {
     pub(super) is_postponed: bool,
     /// Whether a write with an unknown outcome may have ended the lease.
     pub(super) may_be_released: bool,
+    /// The last time at which an attempt has begun.
+    pub(super) launched_at: Instant,
+    /// The age of the saga at `claimed_at`.
+    age: Duration,
+    claimed_at: Instant,
     /// The attempts that begin after the next write.
     counted: Vec<Task>,
     running: JoinSet<()>,
 }
 
 impl Held {
-    pub(super) fn new(saga: Saga, definition: u128, token: i64, claimed_at: Instant) -> Self {
+    pub(super) fn new(
+        saga: Saga,
+        definition: u128,
+        token: i64,
+        age: Duration,
+        claimed_at: Instant,
+    ) -> Self {
         Self {
             is_parked: saga.is_parked(),
             saga,
@@ -47,6 +58,9 @@ impl Held {
             unwritten_bytes: 0,
             is_postponed: false,
             may_be_released: false,
+            launched_at: claimed_at,
+            age,
+            claimed_at,
             counted: Vec::new(),
             running: JoinSet::new(),
         }
@@ -66,7 +80,11 @@ impl Held {
             if let Ok(bytes) | Err(Failure::Refused(bytes)) = &attempt.result {
                 self.unwritten_bytes += bytes.len();
             }
-            self.saga.complete(now, &attempt.task, attempt.result, attempt.detail);
+            if attempt.is_doubtful {
+                self.saga.park_undo(&attempt.task, DOUBTFUL);
+            } else {
+                self.saga.complete(now, &attempt.task, attempt.result, attempt.detail);
+            }
             self.write_at = self.write_at.min(now);
         }
     }
@@ -93,11 +111,15 @@ impl Held {
     }
 
     /// Begins the attempts that the last write has counted.
-    pub(super) fn launch(&mut self, context: &Arc<Context>) {
+    pub(super) fn launch(&mut self, now: Instant, context: &Arc<Context>) {
         // The set keeps each ended task until it is joined.
         while self.running.try_join_next().is_some() {}
+
+        let age = self.age + now.saturating_duration_since(self.claimed_at);
         for task in self.counted.drain(..) {
-            self.running.spawn(attempt::run(Arc::clone(context), task, self.token));
+            let attempt = attempt::run(Arc::clone(context), task, self.token, age);
+            self.running.spawn_on(attempt, &context.runtime);
+            self.launched_at = now;
         }
     }
 
@@ -112,3 +134,6 @@ impl Held {
         }
     }
 }
+
+const DOUBTFUL: &str = "the undo has answered, but the saga is older than `barrier_retention`, so \
+                        its service may have forgotten the step: check the effect, and then `skip`";

@@ -6,6 +6,7 @@ use sqlx::Row as _;
 
 use super::batch::{Batch, Lease, Update};
 use super::queue::{self, id_of};
+use super::submission::salted;
 use super::{CommandError, Context, Outcome, Resolution, SagaId, Sagas};
 use crate::Error;
 use crate::events::event;
@@ -72,7 +73,8 @@ impl Sagas {
 /// Carries out one command from the view, and returns whether there was one.
 pub(super) async fn obey_view(link: &mut Link, context: &Context) -> sqlx::Result<bool> {
     let mut tx = link.begin().await?;
-    let definitions = Vec::from_iter(context.rules.hashes().map(u128::to_be_bytes));
+    let hashes = context.rules.hashes().flat_map(|hash| [hash, salted(hash)]);
+    let definitions = Vec::from_iter(hashes.map(u128::to_be_bytes));
     let Some(row) =
         tx.query(NEXT_COMMAND).bind(definitions).fetch_optional(tx.connection()).await?
     else {

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_core::Instant;
@@ -10,6 +11,7 @@ use sqlx::Row as _;
 use sqlx::postgres::PgRow;
 
 use super::SagaId;
+use super::submission::salted;
 use crate::config::seconds;
 use crate::link::{Session, bigint};
 
@@ -33,6 +35,8 @@ pub(super) struct Loaded {
     pub(super) owner: Option<i64>,
     pub(super) token: i64,
     pub(super) definition: u128,
+    /// The time since it was submitted.
+    pub(super) age: Duration,
     pub(super) saga: Result<Saga, RestoreError>,
 }
 
@@ -55,6 +59,7 @@ pub(super) async fn claim(
         .bind(Vec::from_iter(rooms.iter().map(|room| bigint(room.sagas.min(BATCH_SAGAS_MAX)))))
         .bind(owner)
         .bind(seconds(tx.database.config().lease))
+        .bind(Vec::from_iter(rooms.iter().map(|room| salted(room.definition).to_be_bytes())))
         .fetch_all(tx.connection())
         .await?;
     let mut claims = Vec::new();
@@ -79,7 +84,11 @@ pub(super) async fn load(
     let mut sagas = BTreeMap::new();
     for row in tx.query(LOAD).bind(decimals(ids)).fetch_all(tx.connection()).await? {
         let id = id_of(&row)?;
-        let definition = u128::from_be_bytes(row.try_get("definition")?);
+        // A damaged salt counts as none, so the definition is unknown, and the saga is parked.
+        let salt = row.try_get("salt").ok().map(u64::from_be_bytes);
+        let column = u128::from_be_bytes(row.try_get("definition")?);
+        let definition = if salt.is_some() { salted(column) } else { column };
+
         let changes: Vec<Vec<u8>> = row.try_get("changes")?;
         let is_complete: bool = row.try_get("is_complete")?;
         let saga = match row.try_get::<Option<Vec<u8>>, _>("input")? {
@@ -91,14 +100,20 @@ pub(super) async fn load(
                     changes: changes.into_iter().map(Bytes::from).collect(),
                     attempts: Bytes::copy_from_slice(row.try_get("encoded_attempts")?),
                 };
-                Saga::decode(rules, stored, now)
+                Saga::decode(rules, stored, now).map(|saga| saga.with_salt(salt))
             }
             _ => Err(RestoreError::Contradictory),
         };
-        sagas.insert(
-            id,
-            Loaded { owner: row.try_get("owner")?, token: row.try_get("token")?, definition, saga },
-        );
+
+        let age: Option<f64> = row.try_get("age")?;
+        let loaded = Loaded {
+            owner: row.try_get("owner")?,
+            token: row.try_get("token")?,
+            definition,
+            age: Duration::try_from_secs_f64(age.unwrap_or_default()).unwrap_or_default(),
+            saga,
+        };
+        sagas.insert(id, loaded);
     }
     Ok(sagas)
 }
@@ -192,21 +207,28 @@ const CLAIM: &str = "
     update {schema}.saga_queue
     set owner = $4, token = token + 1, run_at = statement_timestamp() + make_interval(secs => $5)
     where id = any(array(
-        select due.id from unnest($1, $2, $3) room (definition, is_suspect, sagas), lateral (
-            select id from {schema}.saga_queue
-            where definition = room.definition and is_suspect = room.is_suspect
-                and run_at <= statement_timestamp()
-            order by run_at limit room.sagas for no key update skip locked
+        select due.id from unnest($1, $6, $2, $3) room (plain, salted, is_suspect, sagas), lateral (
+            select id from (values (room.plain), (room.salted)) kind (definition), lateral (
+                select id, run_at from {schema}.saga_queue
+                where definition = kind.definition and is_suspect = room.is_suspect
+                    and run_at <= statement_timestamp()
+                order by run_at limit room.sagas for no key update skip locked
+            ) of_kind
+            order by of_kind.run_at limit room.sagas
         ) due))
     returning id::text, token, bytes";
 
 const LOAD: &str = "
-    select id::text, owner, token, definition, encoded_attempts,
-        (select input from {schema}.sagas s where s.id = q.id),
+    select id::text, owner, token, definition, encoded_attempts, input, age, salt,
         coalesce(c.changes, '{}') as changes,
         c.count = change_count and coalesce(c.last + 1, 0) = change_count as is_complete
-    from {schema}.saga_queue q, lateral (
-        select array_agg(change order by position) as changes, count(*), max(position) as last
+    from {schema}.saga_queue q left join lateral (
+        select input, date_part('epoch', statement_timestamp() - submitted_at) as age
+        from {schema}.sagas where id = q.id limit 1
+    ) s on true, lateral (
+        select (array_agg(change) filter (where position < 0))[1] as salt,
+            array_agg(change order by position) filter (where position >= 0) as changes,
+            count(*) filter (where position >= 0), max(position) as last
         from {schema}.saga_changes where saga = q.id
     ) c
     where id = any($1::numeric[])";

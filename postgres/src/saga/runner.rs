@@ -11,7 +11,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_core::{Instant, exponential_backoff};
+use quorate_transactions::saga::Failure;
 use tokio::sync::mpsc;
+use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 
 use super::attempt::Attempt;
@@ -23,7 +25,7 @@ use crate::Error;
 use crate::events::event;
 use crate::link::{Link, Session};
 use crate::meter::Count;
-use crate::worker::{ERROR_PAUSE_MIN, POLL_PAUSE_MIN, Stop, new_owner};
+use crate::worker::{ERROR_PAUSE_MIN, POLL_PAUSE_MIN, Stop, blocking_limit, random_number};
 
 pub(super) enum Message {
     Ended(Attempt),
@@ -51,6 +53,10 @@ pub(super) struct Runner {
     claim_pause: Duration,
     next_command: Instant,
     waiters: Waiters,
+    /// Whether the last attempt has ended without an answer.
+    is_failing: bool,
+    /// An empty task that was spawned after an attempt had blocked. Its end shows a free thread.
+    probe: Option<JoinHandle<()>>,
     is_stopping: bool,
     /// Last, so that `stop` returns only after the other fields are dropped.
     stop: Stop,
@@ -64,7 +70,7 @@ impl Runner {
     ) -> Self {
         Self {
             inbox,
-            owner: new_owner(),
+            owner: random_number(),
             origin: tokio::time::Instant::now(),
             lease: context.database.config().lease,
             definitions: BTreeSet::from_iter(context.rules.hashes()).into_iter().collect(),
@@ -75,6 +81,8 @@ impl Runner {
             claim_pause: POLL_PAUSE_MIN,
             next_command: Instant::default(),
             waiters: Waiters::default(),
+            is_failing: false,
+            probe: None,
             is_stopping: false,
             stop,
             context,
@@ -98,7 +106,10 @@ impl Runner {
                 failures = failures.saturating_add(1);
                 self.postpone_large_writes();
             } else {
-                database.end_problem(self.owner);
+                match self.obstacle() {
+                    Some(obstacle) => database.note_problem(self.owner, "sagas", obstacle),
+                    None => database.end_problem(self.owner),
+                }
                 failures = 0;
                 self.await_work().await;
             }
@@ -118,6 +129,7 @@ impl Runner {
         for id in Vec::from_iter(expired.map(|(id, _)| *id)) {
             self.lose(id, "the lease has expired");
         }
+        self.give_up_blocked(now);
         if now >= self.claimed_at + self.lease {
             self.claims.clear();
         }
@@ -128,10 +140,22 @@ impl Runner {
         }
     }
 
+    /// Leaves the sagas to other replicas whose attempts no timeout can end.
+    fn give_up_blocked(&mut self, now: Instant) {
+        let limit = blocking_limit(self.context.config.attempt_timeout, self.lease);
+        let is_blocked = |held: &Held| now.saturating_duration_since(held.launched_at) > limit;
+        let blocked = self.held.iter().filter(|(_, held)| is_blocked(held));
+        for id in Vec::from_iter(blocked.map(|(id, _)| *id)) {
+            self.lose(id, "an attempt blocks its thread, or waits for one");
+            self.probe = Some(self.context.runtime.spawn(async {}));
+        }
+    }
+
     fn handle(&mut self, message: Message) {
         let now = self.now();
         match message {
             Message::Ended(attempt) => {
+                self.is_failing = !matches!(attempt.result, Ok(_) | Err(Failure::Refused(_)));
                 if let Some(held) = self.held.get_mut(&attempt.task.saga()) {
                     held.complete(now, attempt);
                 }
@@ -195,7 +219,7 @@ impl Runner {
             }
             match row.saga {
                 Ok(saga) => {
-                    let held = Held::new(saga, row.definition, row.token, self.claimed_at);
+                    let held = Held::new(saga, row.definition, row.token, row.age, self.claimed_at);
                     self.held.insert(claim.id, held);
                 }
                 Err(error) => {
@@ -258,7 +282,18 @@ impl Runner {
 
     fn may_claim(&self) -> bool {
         let runs_sagas = self.context.config.max_running > 0 && !self.definitions.is_empty();
-        runs_sagas && !self.is_stopping && self.claims.is_empty()
+        runs_sagas && !self.is_stopping && self.claims.is_empty() && self.obstacle().is_none()
+    }
+
+    /// Returns why further sagas would only use up their attempts in this replica.
+    fn obstacle(&self) -> Option<&'static str> {
+        if self.probe.as_ref().is_some_and(|probe| !probe.is_finished()) {
+            return Some("none is claimed while all threads are blocked: use `spawn_blocking`");
+        }
+        // Steps that succeed do not need the pool.
+        let lacks_connections =
+            self.is_failing && self.context.database.pool_health().is_exhausted();
+        lacks_connections.then_some("none is claimed until the pool has a free connection")
     }
 
     fn has_stopped(&self) -> bool {

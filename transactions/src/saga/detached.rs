@@ -30,6 +30,7 @@ use super::{CommandError, Config, ConfigError, Failure, Outcome, Resolution, Sag
 pub struct Saga {
     rules: Arc<Rules>,
     id: SagaId,
+    salt: Option<u64>,
     instance: Instance,
     attempts: BTreeMap<usize, Attempts>,
 }
@@ -90,6 +91,12 @@ impl Rules {
 }
 
 impl Saga {
+    /// Mixes `salt` into the keys of all tasks. The driver stores it with the saga.
+    #[must_use]
+    pub fn with_salt(self, salt: Option<u64>) -> Self {
+        Self { salt, ..self }
+    }
+
     /// Begins the attempts that are due. Afterwards, none is due at `now`.
     pub fn advance(&mut self, now: Instant) -> Vec<Task> {
         let mut tasks = Vec::new();
@@ -132,6 +139,15 @@ impl Saga {
         {
             let text = detail.unwrap_or_else(|| failure.to_string());
             attempts.last_error = text.chars().take(ERROR_CHARS_MAX).collect();
+        }
+    }
+
+    /// Parks the undo of `task` instead of completing it, unless that attempt has ended already.
+    pub fn park_undo(&mut self, task: &Task, reason: &str) {
+        if task.is_undo && self.instance.is_running(task) {
+            let attempts = Attempts { last_error: reason.to_owned(), ..Attempts::default() };
+            self.attempts.insert(task.index, attempts);
+            self.end_step(task.index, End::Parked);
         }
     }
 
@@ -269,7 +285,7 @@ impl Saga {
         match self.instance.launch(self.id, index) {
             Launch::Run(task) => {
                 attempts.unanswered = crashes.saturating_add(1);
-                return Some(task);
+                return Some(Task { salt: self.salt, ..task });
             }
             Launch::End(end) => self.end_step(index, end),
             Launch::Nothing => {}

@@ -198,6 +198,7 @@ impl Instance {
             attempt: self.steps[index].attempts,
             input: self.input.clone(),
             outputs,
+            salt: None,
         }
     }
 

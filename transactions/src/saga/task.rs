@@ -27,6 +27,8 @@ pub struct Task {
     pub(super) input: Bytes,
     /// The positions and the outputs of steps, in ascending order.
     pub(super) outputs: Vec<(usize, Bytes)>,
+    /// A random part of the keys, for a saga whose id may be used again.
+    pub(super) salt: Option<u64>,
 }
 
 /// Why an attempt has not succeeded. An undo is repeated after both.
@@ -153,7 +155,10 @@ impl Task {
     fn key_of(&self, step: &str, is_undo: bool) -> String {
         let name = self.definition().as_bytes();
         let parts = [name, &self.id.0.to_le_bytes(), step.as_bytes(), &[is_undo.into()]];
-        format!("{:032x}", hash(&parts))
+        let plain = hash(&parts);
+        let key =
+            self.salt.map_or(plain, |salt| hash(&[&plain.to_le_bytes(), &salt.to_le_bytes()]));
+        format!("{key:032x}")
     }
 }
 

@@ -131,7 +131,7 @@ impl Runner {
             self.claim_soon();
         } else if now < held.renewed_at + self.lease {
             // The condition fails if the process was suspended during the commit.
-            held.launch(&self.context);
+            held.launch(now, &self.context);
         }
     }
 

@@ -81,7 +81,8 @@ impl Saga {
             }
             instance.apply(change).map_err(|_| RestoreError::Contradictory)?;
         }
-        let mut saga = Self { rules: Arc::clone(rules), id, instance, attempts: BTreeMap::new() };
+        let mut saga =
+            Self { rules: Arc::clone(rules), id, salt: None, instance, attempts: BTreeMap::new() };
         for (index, step) in saga.instance.steps.iter().enumerate() {
             if step.is_active || step.is_parked {
                 saga.attempts.insert(index, Attempts::default());

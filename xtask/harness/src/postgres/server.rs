@@ -1,7 +1,8 @@
 //! A PostgreSQL server.
 
 use std::fs;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::sync::Mutex;
 
 use super::daemon::{Daemon, Home, find};
@@ -41,15 +42,41 @@ impl Server {
             "--encoding=UTF8",
             "data",
         ]);
-        let output = command.output().expect("initdb starts");
-        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-        let port = free_port();
-        let settings = format!("port = {port}\n{SETTINGS}\n{}\n", settings.join("\n"));
-        fs::write(home.path().join("data/postgresql.auto.conf"), settings)
-            .expect("the file exists");
-        let server = Self { daemon: Mutex::new(None), home, initdb, port };
-        server.resume();
-        Some(server)
+        succeed(&mut command);
+        Some(Self::launch(home, initdb, settings))
+    }
+
+    /// Starts an asynchronous standby of this server. The setting `synchronous_standby_names = '*'`
+    /// of this server makes it synchronous, and `select pg_promote()` promotes it.
+    #[must_use]
+    pub fn standby(&self) -> Self {
+        let home = Home::new();
+        let url = self.url("postgres");
+        let mut command = home.command(&self.program("pg_basebackup"));
+        command.args(["--no-sync", "--checkpoint=fast", "--write-recovery-conf", "--pgdata=data"]);
+        succeed(command.args(["--dbname", &url]));
+
+        let primary = format!("primary_conninfo = '{url}'");
+        Self::launch(home, self.initdb.clone(), &["fsync = off", &primary])
+    }
+
+    /// Writes `database` to a file with `pg_dump` and these `options`, and returns its path. The
+    /// next dump of that database replaces the file.
+    #[must_use]
+    pub fn dump(&self, database: &str, options: &[&str]) -> PathBuf {
+        let file = self.home.path().join(format!("{database}.sql"));
+        let mut command = self.home.command(&self.program("pg_dump"));
+        succeed(
+            command.arg("--no-sync").args(options).arg("-f").arg(&file).arg(self.url(database)),
+        );
+        file
+    }
+
+    /// Runs the statements of a `dump` in `database`.
+    pub fn restore(&self, database: &str, dump: &Path) {
+        let mut command = self.home.command(&self.program("psql"));
+        command.args(["--no-psqlrc", "--set=ON_ERROR_STOP=1", "-f"]).arg(dump);
+        succeed(command.arg(self.url(database)));
     }
 
     /// Ends the server without a checkpoint, so that its next start recovers from the log.
@@ -66,7 +93,8 @@ impl Server {
 
     /// Starts the stopped server again, on the same port.
     pub fn resume(&self) {
-        let ready = "ready to accept connections";
+        // A standby accepts "read-only connections".
+        let ready = "ready to accept";
         self.replace(Some(self.home.spawn(
             &self.program("postgres"),
             &["-D", "data"],
@@ -93,9 +121,25 @@ impl Server {
         self.initdb.with_file_name(name)
     }
 
+    fn launch(home: Home, initdb: PathBuf, settings: &[&str]) -> Self {
+        let port = free_port();
+        let settings = format!("port = {port}\n{SETTINGS}\n{}\n", settings.join("\n"));
+        fs::write(home.path().join("data/postgresql.auto.conf"), settings)
+            .expect("the file exists");
+
+        let server = Self { daemon: Mutex::new(None), home, initdb, port };
+        server.resume();
+        server
+    }
+
     fn replace(&self, daemon: Option<Daemon>) -> Option<Daemon> {
         std::mem::replace(&mut self.daemon.lock().expect("no panic holds the lock"), daemon)
     }
+}
+
+fn succeed(command: &mut Command) {
+    let output = command.output().expect("the program is installed with the server");
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
 }
 
 const SETTINGS: &str = "

@@ -1,0 +1,109 @@
+//! Calls the user's function on the user's runtime, and learns how much of a batch has arrived.
+
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use futures::FutureExt as _;
+use futures::future::BoxFuture;
+use tokio::runtime::Handle;
+use tokio::sync::Mutex;
+use tokio::task::JoinSet;
+use tokio::time::timeout;
+
+use super::event::Verdict;
+use super::table::{Receipt, SetAside};
+use super::{Config, Event};
+use crate::BoxError;
+use crate::events::in_span;
+use crate::worker::{blocking_limit, supervise};
+
+pub(super) struct Sender {
+    /// The lock keeps a new call from overlapping a blocked one, which cannot be aborted.
+    function: Arc<Mutex<Function>>,
+    runtime: Handle,
+    config: Config,
+    lease: Duration,
+}
+
+type Function = dyn FnMut(Vec<Event>) -> BoxFuture<'static, Result<(), BoxError>> + Send;
+
+/// The positions of a batch, each with the place for its verdict.
+pub(super) struct Verdicts(Vec<(i64, Arc<OnceLock<Verdict>>)>);
+
+impl Sender {
+    pub(super) fn new<F>(
+        config: Config,
+        lease: Duration,
+        mut send: impl FnMut(Vec<Event>) -> F + Send + 'static,
+    ) -> Self
+    where
+        F: Future<Output = Result<(), BoxError>> + Send + 'static,
+    {
+        let function = Arc::new(Mutex::new(move |events| send(events).boxed()));
+        Self { function, runtime: Handle::current(), config, lease }
+    }
+
+    /// Returns the text of a failure. Dropping the future aborts the call.
+    pub(super) async fn send(&self, events: Vec<Event>) -> Result<(), String> {
+        let count = events.len();
+        let function = Arc::clone(&self.function);
+        let sending = supervise(self.config.send_timeout, async move {
+            let mut function = function.lock().await;
+            function(events).await
+        });
+        let sending = in_span!(sending, "send", relay = self.config.name, events = count);
+
+        // A `JoinSet` aborts its task when it is dropped.
+        let mut task = JoinSet::new();
+        task.spawn_on(sending, &self.runtime);
+        let limit = blocking_limit(self.config.send_timeout, self.lease);
+        match timeout(limit, task.join_next()).await {
+            Ok(Some(Ok(result))) => result.map_err(|failed| failed.text),
+            Ok(_) => Err("the runtime of this replica has ended".to_owned()),
+            Err(_) => Err(BLOCKED.to_owned()),
+        }
+    }
+
+    /// Returns whether the task of an aborted call still exists.
+    pub(super) fn is_blocked(&self) -> bool {
+        Arc::strong_count(&self.function) > 1
+    }
+}
+
+impl Verdicts {
+    pub(super) fn of(events: &[Event]) -> Self {
+        let entry = |it: &Event| (it.position.cast_signed(), Arc::clone(&it.delivery.verdict));
+        Self(events.iter().map(entry).collect())
+    }
+
+    /// Confirms the events that have no verdict.
+    pub(super) fn confirm_rest(&self) {
+        for (_, verdict) in &self.0 {
+            verdict.get_or_init(|| Verdict::Confirmed);
+        }
+    }
+
+    pub(super) fn is_first_set_aside(&self) -> bool {
+        let first = self.0.first().and_then(|(_, verdict)| verdict.get());
+        matches!(first, Some(Verdict::SetAside { .. }))
+    }
+
+    /// Returns the receipt for the leading events that are confirmed or set aside, if there is one.
+    pub(super) fn receipt(&self, after: i64, may_set_aside: bool) -> Option<Receipt> {
+        let mut receipt = Receipt { after, last: after, confirmed: 0, set_aside: Vec::new() };
+        for (position, verdict) in &self.0 {
+            match verdict.get() {
+                Some(Verdict::Confirmed) => receipt.confirmed += 1,
+                Some(Verdict::SetAside { reason }) if may_set_aside => {
+                    let event = SetAside { position: *position, reason: reason.clone() };
+                    receipt.set_aside.push(event);
+                }
+                Some(Verdict::SetAside { .. }) | None => break,
+            }
+            receipt.last = *position;
+        }
+        (receipt.last > after).then_some(receipt)
+    }
+}
+
+pub(super) const BLOCKED: &str = "a call blocks its thread, or waits for one: use `spawn_blocking`";

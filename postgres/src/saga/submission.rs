@@ -1,0 +1,127 @@
+//! Adds sagas to a transaction of the user.
+
+use sqlx::{PgConnection, PgTransaction};
+
+use super::{Context, SagaId, Sagas};
+use crate::error::check_length;
+use crate::worker::random_number;
+use crate::{Database, Error};
+
+struct Submission<'a> {
+    id: SagaId,
+    name: &'a str,
+    input: &'a [u8],
+    salt: Option<i64>,
+}
+
+impl Sagas {
+    /// Adds the saga `id` to `tx`, with the last definition that is called `name`. After the
+    /// commit, some replica runs it. A repeat with the same name and input changes nothing.
+    ///
+    /// The [keys](super::Task::key) of its steps include a random number. So `id` may come from a
+    /// sequence, even if a restore makes it repeat. Replicas of 0.1.1 do not run the saga, and
+    /// their commands for it fail.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::NoDefinition`], [`Error::TooLarge`], or [`Error::Mismatch`] if the id belongs to
+    /// another saga of the schema.
+    pub async fn submit_salted(
+        &self,
+        tx: &mut PgTransaction<'_>,
+        id: SagaId,
+        name: &str,
+        input: impl AsRef<[u8]>,
+    ) -> Result<(), Error> {
+        let salt = Some(random_number());
+        self.add(tx, Submission { id, name, input: input.as_ref(), salt }).await
+    }
+
+    /// Does the same as [`submit_salted`](Self::submit_salted), but the keys of the steps depend
+    /// only on `id` and `name`. If a restore loses the saga and its client repeats it, the services
+    /// recognize its steps.
+    ///
+    /// **The id must never mean another saga, even after a restore.** A UUID of the client is safe,
+    /// and a number from a sequence is not.
+    ///
+    /// # Errors
+    ///
+    /// Those of `submit_salted`.
+    pub async fn submit(
+        &self,
+        tx: &mut PgTransaction<'_>,
+        id: SagaId,
+        name: &str,
+        input: impl AsRef<[u8]>,
+    ) -> Result<(), Error> {
+        self.add(tx, Submission { id, name, input: input.as_ref(), salt: None }).await
+    }
+
+    async fn add(&self, tx: &mut PgConnection, saga: Submission<'_>) -> Result<(), Error> {
+        let Context { database, rules, has_work, .. } = &*self.context;
+        check_length("input", saga.input, database.config().max_payload_bytes)?;
+        let hash = rules.newest(saga.name).ok_or_else(|| Error::NoDefinition(saga.name.into()))?;
+        let definition = if saga.salt.is_some() { salted(hash) } else { hash };
+
+        let inserted = saga.insert(database, tx, definition).await;
+        let is_stored = inserted.map_err(|error| database.explain(error))?;
+        if !is_stored {
+            return Err(Error::Mismatch);
+        }
+        has_work.notify_one();
+        Ok(())
+    }
+}
+
+impl Submission<'_> {
+    /// Returns whether the id belongs to this saga afterwards.
+    async fn insert(
+        &self,
+        database: &Database,
+        tx: &mut PgConnection,
+        definition: u128,
+    ) -> sqlx::Result<bool> {
+        let id = self.id.0.to_string();
+        let name = database.text(self.name);
+        loop {
+            let result = sqlx::query(database.sql(SUBMIT))
+                .bind(&id)
+                .bind(&name)
+                .bind(self.input)
+                .bind(definition.to_be_bytes())
+                .bind(self.salt.map(i64::to_be_bytes))
+                .execute(&mut *tx)
+                .await?;
+            if result.rows_affected() == 1 {
+                return Ok(true);
+            }
+
+            // No row is found if the cleanup has deleted it between the two statements.
+            let compare = sqlx::query_scalar(database.sql(IS_SAME)).bind(&id).bind(&name);
+            if let Some(is_same) = compare.bind(self.input).fetch_optional(&mut *tx).await? {
+                return Ok(is_same);
+            }
+        }
+    }
+}
+
+/// Converts between the hash of a definition and its stored form for salted sagas, in both
+/// directions. Replicas of 0.1.1 would ignore the salt, so they must not recognize the definition.
+pub(super) const fn salted(definition: u128) -> u128 {
+    !definition
+}
+
+/// The salt is in `saga_changes` at position -1, because adding a column would lock a busy table.
+const SUBMIT: &str = "
+    with new as (
+        insert into {schema}.sagas (id, name, input) values ($1::numeric, $2, $3)
+        on conflict do nothing returning id
+    ), salt as (
+        insert into {schema}.saga_changes select id, -1, $5 from new where $5 is not null
+    )
+    insert into {schema}.saga_queue (id, definition, bytes)
+    select id, $4, octet_length($3) from new";
+
+/// `for key share` writes WAL, so the commit of a repeat also waits for a synchronous standby.
+const IS_SAME: &str = "
+    select name = $2 and input = $3 from {schema}.sagas where id = $1::numeric for key share";

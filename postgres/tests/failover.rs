@@ -1,0 +1,198 @@
+//! Real standbys and dumps: databases that go back in time.
+
+use std::sync::Arc;
+
+use quorate_postgres::outbox::Event;
+use quorate_postgres::saga::{Outcome, SagaId, Sagas, Task};
+use quorate_postgres::{Call, Database};
+
+use crate::lab::{Lab, done, guard, has_metric, holds_soon, open, soon};
+use crate::proxy::Proxy;
+use crate::script::{relay, sagas, trip};
+
+/// Publishes `count` events, and returns the first batch of a relay that knows nothing of the past.
+async fn deliver(lab: &Lab, count: usize) -> Vec<Event> {
+    lab.publish(&vec!["a"; count]).await;
+    let (relay, mut batches) = relay(&lab.database, |_| {}).await;
+    let sending = batches.next().await;
+    let events = sending.argument.clone();
+    sending.answer(());
+    soon(relay.stop()).await;
+    events
+}
+
+/// Asserts that a consumer that has seen `lost` takes all of `new`, and finds no gap within them.
+fn assert_follows(new: &[Event], lost: &[Event]) {
+    let greatest = lost.last().unwrap().position;
+    assert!(new[0].position > greatest, "{} after {greatest}", new[0].position);
+    assert!(new.windows(2).all(|pair| pair[1].position == pair[0].position + 1));
+    assert!(new.iter().all(|new| lost.iter().all(|lost| lost.id != new.id)));
+}
+
+#[tokio::test]
+async fn positions_jump_after_a_failover_to_an_asynchronous_standby() {
+    let Some(lab) = Lab::alone(&["fsync = off"]).await else { return };
+    deliver(&lab, 5).await;
+    let standby = lab.standby().await;
+    standby.server.shut_down();
+    let lost = deliver(&lab, 20).await;
+    standby.take_over_from(&lab).await;
+
+    let new = deliver(&standby, 30).await;
+    assert_eq!(new.len(), 30);
+    assert_follows(&new, &lost);
+    assert_eq!(deliver(&standby, 1).await[0].position, new[29].position + 1);
+    assert!(has_metric(&standby.database, "position_jumps_total 1").await);
+}
+
+#[tokio::test]
+async fn positions_jump_after_each_restore_of_a_dump() {
+    let Some(lab) = Lab::new().await else { return };
+    deliver(&lab, 5).await;
+    let dump = lab.server.dump(&lab.name, &["--clean"]);
+    let mut lost = deliver(&lab, 20).await;
+    for _ in 0..2 {
+        lab.server.restore(&lab.name, &dump);
+        let new = deliver(&lab, 30).await;
+        assert_follows(&new, &lost);
+        lost = new;
+    }
+
+    // The gap is no backlog.
+    lab.run("update quorate.relay_status set sent = 4").await;
+    assert_eq!(lab.show("select unsent from quorate.relay_status").await, "31");
+    assert!(has_metric(&lab.database, "unsent_events 31").await);
+}
+
+#[tokio::test]
+async fn an_event_that_is_numbered_again_keeps_its_id() {
+    let Some(lab) = Lab::new().await else { return };
+    lab.publish(&["a"]).await;
+    let dump = lab.server.dump(&lab.name, &["--clean"]);
+    let first = deliver(&lab, 0).await.remove(0);
+    lab.server.restore(&lab.name, &dump);
+    let second = deliver(&lab, 0).await.remove(0);
+    assert!(second.position > first.position);
+    assert_eq!(second.id, first.id);
+}
+
+#[tokio::test]
+async fn crashes_and_maintenance_leave_no_gap() {
+    let Some(lab) = Lab::alone(&["fsync = off"]).await else { return };
+    deliver(&lab, 1).await;
+    lab.server.crash();
+    lab.server.resume();
+    lab.run("vacuum freeze quorate.lineage").await;
+    lab.run("vacuum full quorate.lineage").await;
+    assert_eq!(deliver(&lab, 1).await[0].position, 2);
+}
+
+/// A snapshot of the disk keeps the timeline and the ids of transactions.
+#[tokio::test]
+async fn a_running_relay_notices_that_the_numbering_has_fallen() {
+    let Some(lab) = Lab::new().await else { return };
+    lab.publish(&["a", "b"]).await;
+    let (_relay, mut batches) = relay(&lab.database, |_| {}).await;
+    let sending = batches.expect("1=a 2=b").await;
+    lab.run("delete from quorate.events; update quorate.numbering set last_position = 0").await;
+    lab.publish(&["c"]).await;
+    sending.answer(());
+    assert!(batches.next().await.argument[0].position > 2);
+}
+
+#[tokio::test]
+async fn a_relay_without_the_lease_records_the_server_and_notices_a_fall() {
+    let Some(lab) = Lab::new().await else { return };
+    // A replica of 0.1.1 has the lease.
+    lab.run("insert into quorate.relays values ('broker', 9, 0, 'infinity')").await;
+    lab.run("update quorate.numbering set last_position = 9").await;
+    let (_relay, _batches) = relay(&lab.database, |_| {}).await;
+    lab.until("select count(server) from quorate.lineage", "1").await;
+
+    lab.run("update quorate.numbering set last_position = 5").await;
+    lab.until("select last_position > 9 from quorate.numbering", "t").await;
+}
+
+/// Runs the saga 1, whose flight is guarded at `airline`.
+async fn book(lab: &Lab, airline: &Database, input: &str, is_salted: bool) -> Outcome {
+    let airline = airline.clone();
+    let act = move |task: Task| {
+        let airline = airline.clone();
+        async move {
+            match task.step() {
+                "flight" => Ok(guard(&airline, &Call::of(&task), done("")).await?),
+                _ => Ok(done("paid")),
+            }
+        }
+    };
+    let mut config = trip();
+    config.step_attempts = 2;
+    let sagas = Sagas::start(&lab.database, config, act).await.unwrap();
+
+    // The second submission is a repeat.
+    for _ in 0..2 {
+        let mut tx = lab.begin().await;
+        if is_salted {
+            sagas.submit_salted(&mut tx, SagaId(1), "trip", input).await.unwrap();
+        } else {
+            sagas.submit(&mut tx, SagaId(1), "trip", input).await.unwrap();
+        }
+        tx.commit().await.unwrap();
+    }
+
+    let outcome = soon(sagas.outcome(SagaId(1))).await.unwrap();
+    soon(sagas.stop()).await;
+    outcome
+}
+
+#[tokio::test]
+async fn a_saga_whose_id_returns_after_a_restore_leaves_the_earlier_one_alone() {
+    let Some(lab) = Lab::new().await else { return };
+    let dump = lab.server.dump(&lab.name, &["--clean"]);
+    let airline = Lab::on(Arc::clone(&lab.server), "").await;
+    let cases = [
+        // Whether it is salted, its input, whether it is done, and all effects afterwards.
+        (true, "Oslo", true, "1"),
+        (true, "Oslo", true, "1 1"),
+        (true, "Rome", true, "1 1 1"),
+        (false, "Oslo", true, "1 1 1 1"),
+        (false, "Oslo", true, "1 1 1 1"),
+        (false, "Rome", false, "1 1 1 1"),
+    ];
+    for (is_salted, input, is_done, effects) in cases {
+        let outcome = book(&lab, &airline.database, input, is_salted).await;
+        assert_eq!(matches!(outcome, Outcome::Done(_)), is_done, "{outcome}");
+        assert_eq!(airline.effects().await, effects);
+        lab.server.restore(&lab.name, &dump);
+    }
+}
+
+#[tokio::test]
+async fn a_repeated_submission_waits_for_the_synchronous_standby() {
+    let Some(lab) = Lab::alone(&["fsync = off"]).await else { return };
+    let (sagas, _) = sagas(&lab.database, |config| config.max_running = 0).await;
+    let standby = lab.repeat_without_standby(async || lab.submit(&sagas, [1]).await).await;
+    assert_eq!(standby.show("select id from quorate.open_sagas").await, "1");
+}
+
+#[tokio::test]
+async fn connections_to_a_standby_are_reported_and_closed() {
+    let Some(lab) = Lab::alone(&["fsync = off"]).await else { return };
+    let standby = lab.standby().await;
+    let proxy = Proxy::start(&standby).await;
+    let database = open(&proxy.url, |config| config.cleanup_interval = None).await.unwrap();
+    let call = Call::new("key", "");
+    assert!(guard(&database, &call, done("")).await.is_err());
+    assert!(holds_soon(async || database.problems().concat().contains("read-only server")).await);
+
+    let stale = futures::future::try_join_all((0..9).map(|_| database.pool().acquire())).await;
+    proxy.redirect(&lab);
+    drop(stale.unwrap());
+    let mut successes = 0;
+    let has_healed = async || {
+        let is_good = guard(&database, &call, done("")).await.is_ok();
+        successes = if is_good { successes + 1 } else { 0 };
+        successes >= 20 && database.problems().is_empty()
+    };
+    assert!(holds_soon(has_healed).await);
+}
