@@ -2,9 +2,20 @@
 groups:
   - name: quorate
     rules:
+      # The first two rules name the job, because stopped nodes export nothing. Repeat them for each
+      # cluster.
+      - alert: QuorateClusterDown
+        expr: >-
+          absent(quorate_has_leader{job="poll"} == 1)
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "no node of the job poll reports a leader"
+          description: All nodes are down or without a leader, or Prometheus has no target.
+
       - alert: QuorateNodeDown
         expr: >-
-          up == 0 and on (job, instance) max_over_time(quorate_term[1d])
+          up{job="poll"} == 0
         for: 1m
         labels: {severity: warning}
         annotations:

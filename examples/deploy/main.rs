@@ -9,7 +9,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::Parser;
-use quorate::{Client, ClientConfig, Config, Node, Query, StateMachine, StopError};
+use quorate::{Client, ClientConfig, Config, Node, Query, StartError, StateMachine, StopError};
 use serde::{Deserialize, Serialize};
 
 /// The state that every node holds: how many votes each name has.
@@ -56,7 +56,30 @@ async fn main() -> ExitCode {
     let Err(error) = run(Command::parse()).await else { return ExitCode::SUCCESS };
     let causes = std::iter::successors(Some(&*error), |error| (*error).source());
     _ = writeln!(stderr(), "{}", causes.map(ToString::to_string).collect::<Vec<_>>().join(": "));
-    ExitCode::FAILURE
+    if needs_operator(&*error) { ExitCode::from(NEEDS_OPERATOR) } else { ExitCode::FAILURE }
+}
+
+/// Returns whether each further start would end in the same way.
+fn needs_operator(error: &(dyn Error + 'static)) -> bool {
+    use StartError::{HalfRestored, NotAPeer, OtherCluster, OtherNode};
+    use StopError::{Diverged, Forked, Replaced, Superseded, Unreadable, Yielded};
+
+    let cannot_start = matches!(
+        error.downcast_ref(),
+        Some(HalfRestored { .. } | NotAPeer { .. } | OtherCluster { .. } | OtherNode { .. })
+    );
+    let cannot_continue = matches!(
+        error.downcast_ref(),
+        Some(
+            Diverged { .. }
+                | Forked { .. }
+                | Replaced
+                | Superseded
+                | Unreadable { .. }
+                | Yielded { .. }
+        )
+    );
+    cannot_start || cannot_continue
 }
 
 async fn run(command: Command) -> Result<(), Box<dyn Error>> {
@@ -96,3 +119,6 @@ async fn terminated() -> std::io::Result<()> {
     std::future::pending::<()>().await;
     Ok(())
 }
+
+/// The exit code after which `poll.service` does not restart the node.
+const NEEDS_OPERATOR: u8 = 78;

@@ -100,6 +100,9 @@ spec:
             - {name: peers, containerPort: 7100}
             - {name: clients, containerPort: 7200}
             - {name: http, containerPort: 7300}
+          # Kubernetes first evicts pods that exceed their request. Raise it with the state.
+          resources:
+            requests: {cpu: 250m, memory: 512Mi}
           livenessProbe:
             httpGet: {path: /livez, port: http}
             timeoutSeconds: 6

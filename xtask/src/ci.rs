@@ -137,8 +137,11 @@ impl Step {
 
         // Property tests draw the same cases each time, so that a merge does not fail by chance.
         command.env("PROPTEST_RNG_SEED", "20");
-        // Elsewhere, a test whose server or browser is missing is skipped.
-        command.env("REQUIRE_POSTGRES", "1").env("REQUIRE_BROWSER", "1");
+        // Elsewhere, a test whose outside program is missing is skipped.
+        command
+            .env("REQUIRE_POSTGRES", "1")
+            .env("REQUIRE_BROWSER", "1")
+            .env("REQUIRE_PROMTOOL", "1");
         // Examples that read their input must not wait for a terminal.
         command.stdin(Stdio::null());
         command

@@ -6,7 +6,9 @@
 mod load;
 mod site;
 
-use std::fs;
+use std::io::Write as _;
+use std::process::Command;
+use std::{env, fs, io};
 
 use load::Load;
 use site::{NODES, Site};
@@ -106,4 +108,37 @@ fn the_settings_beside_the_example_are_valid() {
     let path = |name: &str| format!("{}/{name}", env!("CARGO_MANIFEST_DIR"));
     assert!(quorate::Config::from_file(path("node.toml")).unwrap().tls.is_some());
     assert!(quorate::ClientConfig::from_file(path("client.toml")).unwrap().tls.is_some());
+}
+
+#[test]
+fn the_alert_rules_fire_for_stopped_nodes_and_for_waiting_work() {
+    let cases = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/alerts.yml");
+    match Command::new("promtool").args(["test", "rules", cases]).status() {
+        Ok(status) => assert!(status.success()),
+        Err(error) => {
+            let reason = format!("promtool is missing ({error}): install the package prometheus");
+            assert!(env::var_os("REQUIRE_PROMTOOL").is_none(), "{reason}");
+            // The test harness would hide the output of `eprintln`.
+            _ = writeln!(io::stderr(), "skipped the alert rules: {reason}");
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_unit_restarts_a_node_unless_it_needs_an_operator() {
+    let site = Site::new(None);
+    let is_restarted = || {
+        let code = site.exit_code("node n2.toml");
+        assert_ne!(code, 0);
+        !include_str!("../poll.service").contains(&format!("RestartPreventExitStatus={code}\n"))
+    };
+
+    // The directory cannot be made, as on a full disk.
+    fs::write(site.path("data2"), "").unwrap();
+    assert!(is_restarted());
+
+    site.quorate("found --config n1.toml").await;
+    fs::remove_file(site.path("data2")).unwrap();
+    fs::rename(site.path("data1"), site.path("data2")).unwrap();
+    assert!(!is_restarted());
 }

@@ -123,6 +123,11 @@ impl Site {
         self.try_poll(arguments).await.unwrap_or_else(|| panic!("poll {arguments} has failed"))
     }
 
+    pub(crate) fn exit_code(&self, arguments: &str) -> i32 {
+        let mut command = self.command(Path::new(POLL), arguments, 0);
+        Process::spawn(&mut command).unwrap().wait_within(120).unwrap().code().unwrap()
+    }
+
     pub(crate) async fn try_poll(&self, arguments: &str) -> Option<String> {
         self.run(Path::new(POLL), arguments).await
     }

@@ -1,0 +1,79 @@
+# The input of `promtool test rules`.
+rule_files: [../alerts.yml, ../../orders/alerts.yml]
+
+tests:
+  - name: stopped nodes stay critical
+    interval: 1m
+    input_series:
+      - series: 'up{job="poll",instance="n1"}'
+        values: 1x10 0x1600
+      - series: 'quorate_has_leader{job="poll",instance="n1"}'
+        values: 1x10 stale
+      - series: 'quorate_postgres_is_reachable{job="orders",instance="a"}'
+        values: 1x1610
+    promql_expr_test:
+      - expr: count by (alertname, severity) (ALERTS{alertstate="firing"})
+        eval_time: 10m
+        exp_samples: []
+      - expr: count by (alertname, severity) (ALERTS{alertstate="firing"})
+        eval_time: 15m
+        exp_samples:
+          - {labels: '{alertname="QuorateClusterDown",severity="critical"}', value: 1}
+          - {labels: '{alertname="QuorateNodeDown",severity="warning"}', value: 1}
+      - expr: count by (alertname, severity) (ALERTS{alertstate="firing"})
+        eval_time: 26h
+        exp_samples:
+          - {labels: '{alertname="QuorateClusterDown",severity="critical"}', value: 1}
+          - {labels: '{alertname="QuorateNodeDown",severity="warning"}', value: 1}
+
+  - name: vanished targets are critical
+    interval: 1m
+    input_series:
+      - series: 'up{job="poll",instance="n1"}'
+        values: 1x10 stale
+      - series: 'quorate_has_leader{job="poll",instance="n1"}'
+        values: 1x10 stale
+      - series: 'quorate_postgres_is_reachable{job="orders",instance="a"}'
+        values: 1x10 stale
+    promql_expr_test:
+      - expr: count by (alertname, severity) (ALERTS{alertstate="firing"})
+        eval_time: 15m
+        exp_samples:
+          - {labels: '{alertname="QuorateClusterDown",severity="critical"}', value: 1}
+          - {labels: '{alertname="QuorateDatabaseDown",severity="critical"}', value: 1}
+
+  - name: work that waits in PostgreSQL is reported
+    interval: 1m
+    input_series:
+      - series: 'quorate_has_leader{job="poll",instance="n1"}'
+        values: 1x90
+      - series: 'quorate_postgres_is_reachable{job="orders",instance="a"}'
+        values: 1x90
+      - series: 'quorate_postgres_is_migrated{job="orders",instance="a"}'
+        values: 1x40 0x50
+      - series: 'quorate_postgres_event_delay_seconds{job="orders",instance="a"}'
+        values: 0x40 0+60x50
+      - series: 'quorate_postgres_saga_delay_seconds{job="orders",instance="a"}'
+        values: 0x40 0+60x50
+      - series: 'quorate_postgres_set_aside_events{job="orders",instance="a"}'
+        values: 0x40 1x50
+      - series: 'quorate_postgres_parked_sagas{job="orders",instance="a"}'
+        values: 0x40 1x50
+      - series: 'quorate_postgres_retrying_sagas{job="orders",instance="a"}'
+        values: 0x40 1x50
+      - series: 'quorate_postgres_problems{job="orders",instance="a"}'
+        values: 0x40 1x50
+    promql_expr_test:
+      - expr: count by (alertname, severity) (ALERTS{alertstate="firing"})
+        eval_time: 40m
+        exp_samples: []
+      - expr: count by (alertname, severity) (ALERTS{alertstate="firing"})
+        eval_time: 80m
+        exp_samples:
+          - {labels: '{alertname="QuorateEventsWait",severity="critical"}', value: 1}
+          - {labels: '{alertname="QuorateSagasWait",severity="critical"}', value: 1}
+          - {labels: '{alertname="QuorateEventsSetAside",severity="warning"}', value: 1}
+          - {labels: '{alertname="QuorateSagasParked",severity="warning"}', value: 1}
+          - {labels: '{alertname="QuorateSagasRetry",severity="warning"}', value: 1}
+          - {labels: '{alertname="QuorateReplicaProblem",severity="warning"}', value: 1}
+          - {labels: '{alertname="QuorateMigrationMissing",severity="warning"}', value: 1}
