@@ -64,10 +64,6 @@ fn before_a_merge() -> Vec<Step> {
         Step::new("xtask compat stored"),
         Step::new(format!("clippy {SYSTEMS} --all-targets -- -D warnings")),
         Step::new(format!("test {SYSTEMS}")),
-        Step::new("check --manifest-path fuzz/Cargo.toml")
-            .with("RUSTFLAGS", "--cfg fuzzing")
-            .ahead(),
-        Step::new("xtask platforms").ahead(),
         Step::new("build --release --example kv").ahead(),
         Step::new("run --release --example kv -- --json --writes 2000"),
     ]
@@ -78,6 +74,10 @@ fn before_a_release(metadata: &Metadata) -> Vec<Step> {
         // The default members turn on no feature of `quorate`.
         Step::new("clippy --tests -- -D warnings"),
         Step::new("xtask test --all"),
+        Step::new("check --manifest-path fuzz/Cargo.toml")
+            .with("RUSTFLAGS", "--cfg fuzzing")
+            .ahead(),
+        Step::new("xtask platforms").ahead(),
         Step::new("test -p quorate-sim --test zoo"),
         Step::new("test -p quorate-postgres --test main all_faults -- --include-ignored")
             .with("SAGAS", "10000"),
