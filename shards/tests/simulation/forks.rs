@@ -33,19 +33,25 @@ fn with_claims_a_node_gets_no_message_of_the_second_history() {
 
 /// Starts n1 beside a second history. Returns the committed entry that only n1 has.
 fn return_to_a_fork(has_claims: bool) -> (Scene, LogId) {
-    // A leader that has compacted its log sends a copy, which cannot show the fork.
-    let tune = |options: &mut Options| options.limits.trailing_entries = 1000;
-    let cluster = Cluster { has_claims, tune, ..Cluster::of(Layout::ordered()) };
+    let tune = |options: &mut Options| {
+        // A leader that has compacted its log sends a copy, which cannot show the fork.
+        options.limits.trailing_entries = 1000;
+        // Without a marker, only the store knows of the commit after a restart.
+        options.limits.marker_bytes = 1 << 20;
+    };
+    let cluster = Cluster { has_claims, has_redb: true, tune, ..Cluster::of(Layout::ordered()) };
     let mut scene = Scene::new(cluster, 3);
     scene.elect(RANGE, 1);
     scene.write(1, b"a").unwrap();
     scene.run_for(500);
 
-    // Only n1 keeps the second write.
+    // Only n1 keeps these writes. In the claims, the first records of the copy would hide one.
     scene.crash(2);
     scene.world.after(Duration::ZERO, Duration::from_secs(3), FaultKind::Restore { node: id(3) });
     scene.run_for(1);
-    assert_eq!(scene.write(1, b"a"), Ok(2));
+    for count in 2..=6 {
+        assert_eq!(scene.write(1, b"a"), Ok(count));
+    }
     let status = scene.raft(1, RANGE).unwrap().status();
     scene.run_for(2000);
     scene.crash(1);
