@@ -16,7 +16,7 @@ pub use crate::directory::{check_sharded, has_lost_log, write_sharded};
 pub use crate::disk::{Buffered, Export, horizon_of, take_field};
 pub use crate::machine::KeyError;
 pub use crate::program::program;
-pub use crate::relay::{CopyMessage, Fetch, Piece, PieceRequest, leader_lacks};
+pub use crate::relay::{CopyMessage, Fetch, Piece, PieceRequest, has_entries, leader_lacks};
 pub use crate::service::admit_command;
 pub use crate::start::{fitted_log_config, random, time_since_1970};
 pub use crate::status::blank_status;

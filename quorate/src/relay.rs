@@ -79,6 +79,7 @@ pub(crate) use message::TrialResult;
 pub use output::{Delivery, Event};
 pub(crate) use probes::PROBES_IN_TIMEOUT;
 pub(crate) use rivals::Rival;
+pub use saving::has_entries;
 pub use start::{Limits, Notes};
 pub(crate) use start::{NO_LOG, Setup, restore};
 pub use unwritten::Unwritten;
@@ -428,12 +429,15 @@ impl Protocol for Relay {
                     self.leader_seen_at = self.now;
                 }
                 let has_forked = self.check_fork(from, &message);
-                if !has_forked && self.admits(from, &message) {
+                // The leader repeats dropped entries, as it does lost ones.
+                let is_held = has_entries(&message) && self.must_hold_entries();
+                if !has_forked && !is_held && self.admits(from, &message) {
                     self.raft.handle_message(now, from, message);
                 }
             }
             Body::Copy(message) => self.handle_copy_message(from, message),
-            // A follower forwards its requests.
+            // A follower forwards its requests, and repeats those that are dropped.
+            Body::Requests(_) if self.must_hold_entries() => {}
             Body::Requests(entries) => self.handle_requests(entries),
             // A writer with another program needs to know whether this one reads its command.
             Body::Trial { request, command } => {

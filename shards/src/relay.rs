@@ -31,6 +31,7 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use bytes::Bytes;
+use quorate::parts::has_entries;
 use quorate_consensus::groups::{self, Groups, OfReplica, ReplicaId};
 use quorate_consensus::raft::{self, Raft};
 use quorate_core::{FetchId, Instant, NodeId, Output, OutputOf, Protocol, SplitMix64, WriteId};
@@ -254,8 +255,10 @@ impl Protocol for Relay {
         self.note_peer(node, &message);
         match message.body {
             Body::Groups { mut message } => {
+                // Leaders repeat dropped entries, as they do lost ones.
+                let is_behind = self.work_bytes > self.setup.limits.commit_bytes;
                 message.retain(|number, to, message| {
-                    if self.check_fork(from, to, message) {
+                    if self.check_fork(from, to, message) || (is_behind && has_entries(message)) {
                         return false;
                     }
                     self.admit(ReplicaId { node, number }, to, message)

@@ -58,6 +58,8 @@ pub(crate) struct State<S: Machine> {
     /// The replicas that have changed since the last commit.
     changed: BTreeSet<u32>,
     is_commit_due: bool,
+    /// The size of the entries that were applied since the last commit began.
+    applied_bytes: usize,
     /// The reports that wait for the next commit.
     uncommitted: Vec<Report>,
     /// The reports that wait for the running commit.
@@ -90,6 +92,7 @@ impl<S: Machine> State<S> {
             tables: BTreeMap::new(),
             changed: BTreeSet::new(),
             is_commit_due: false,
+            applied_bytes: 0,
             uncommitted: Vec::new(),
             committing: None,
             exports: BTreeMap::new(),
@@ -185,6 +188,7 @@ impl<S: Machine> State<S> {
             Work::Adopt(identity) => self.adopt(identity),
             Work::Apply { number, entries, is_leader } => {
                 for entry in entries {
+                    self.applied_bytes += entry.cost_bytes();
                     self.apply(number, entry, is_leader)?;
                     self.make_room();
                 }
@@ -204,11 +208,13 @@ impl<S: Machine> State<S> {
 
     /// Waits for the disk if the buffer fills faster than the last one is committed.
     fn make_room(&mut self) {
-        if self.store.cost() > self.setup.limits.buffer_bytes {
+        let limits = self.setup.limits;
+        // Writes to one key lengthen the log, but not the buffer.
+        if self.store.cost() > limits.buffer_bytes || self.applied_bytes > limits.commit_bytes {
             self.end_commit();
             self.begin_commit();
         } else {
-            self.store.pace(self.setup.limits.buffer_bytes);
+            self.store.pace(limits.buffer_bytes);
         }
     }
 
@@ -224,6 +230,7 @@ impl<S: Machine> State<S> {
             self.check_size(number);
         }
         self.is_commit_due = false;
+        self.applied_bytes = 0;
         self.store.begin_commit();
         self.committing = Some(reports);
     }

@@ -321,6 +321,10 @@ impl Relay {
             return false;
         }
 
+        if self.must_hold_entries() && !self.is_disk_full {
+            return false;
+        }
+
         let status = self.raft.status();
         match status.leader {
             Some(leader) if leader == status.id => self.propose_requests(status.commit_index),

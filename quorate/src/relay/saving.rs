@@ -13,7 +13,7 @@
 
 use std::collections::VecDeque;
 
-use quorate_consensus::raft::SnapshotError;
+use quorate_consensus::raft::{self, SnapshotError};
 use quorate_consensus::{Entry, Index};
 use quorate_core::{Instant, SplitMix64};
 
@@ -32,6 +32,11 @@ pub(super) struct Saving {
     due_bytes: usize,
     /// The longest part of a state on disk that a follower has copied since the last snapshot.
     pub(super) copied_bytes: usize,
+    /// The size of the delivered entries that no snapshot covers. Unlike `log_bytes`, it includes
+    /// those that arrived while the last snapshot was encoded.
+    unsaved_bytes: usize,
+    /// The part of `unsaved_bytes` that the snapshot being encoded covers.
+    encoded_bytes: usize,
     /// Set if the entries up to this one must leave the log as soon as possible.
     forced_compaction: Option<Index>,
     stage: Stage,
@@ -79,6 +84,8 @@ impl Saving {
             log_bytes: 0,
             due_bytes: 0,
             copied_bytes: 0,
+            unsaved_bytes: 0,
+            encoded_bytes: 0,
             forced_compaction: None,
             stage: Stage::Idle,
             form: Form::default(),
@@ -99,6 +106,7 @@ impl Saving {
         let Some(last) = entries.last() else { return };
         let bytes = entries.iter().map(Entry::cost_bytes).sum::<usize>();
         self.log_bytes += bytes;
+        self.unsaved_bytes += bytes;
         self.newest.push_back(Batch { last_index: last.index, bytes });
         self.newest_bytes += bytes;
         while let Some(&oldest) = self.newest.front()
@@ -112,6 +120,7 @@ impl Saving {
 
     /// Notes that a snapshot of `bytes` was delivered.
     pub(super) fn note_snapshot(&mut self, bytes: u64) {
+        self.unsaved_bytes = 0;
         self.plan_next(usize::try_from(bytes).unwrap_or(usize::MAX));
     }
 
@@ -127,6 +136,8 @@ impl Saving {
         self.failures += 1;
         self.error = Some(error);
         self.forced_compaction = None;
+        // A state that cannot be encoded must not hold the writes up.
+        self.unsaved_bytes = 0;
         self.plan_next(self.due_bytes);
     }
 
@@ -174,6 +185,8 @@ impl Relay {
 
     fn begin_writing(&mut self, at: Index, snapshot: Unwritten) {
         self.saving.error = None;
+        self.saving.unsaved_bytes =
+            self.saving.unsaved_bytes.saturating_sub(self.saving.encoded_bytes);
         if self.raft.begin_snapshot(at).is_err() {
             // A leader has sent a newer snapshot.
             return;
@@ -197,6 +210,15 @@ impl Relay {
         self.saving.note_failure(error);
     }
 
+    /// Returns whether new entries must wait for a snapshot. On a small disk, they could otherwise
+    /// take the room that the snapshot needs, and the log would stay full.
+    pub(super) fn must_hold_entries(&self) -> bool {
+        // The commit of a store takes room too, and is short.
+        let is_committing = self.copies.is_some() && self.saving.stage == Stage::Encoding;
+        let max_bytes = self.limits.max_postponed_bytes / if is_committing { 2 } else { 1 };
+        self.saving.unsaved_bytes >= max_bytes && self.delivered > self.raft.status().snapshot_index
+    }
+
     /// Asks the state for a snapshot if one is due.
     pub(super) fn check_snapshot(&mut self) {
         if self.is_disk_full {
@@ -204,7 +226,8 @@ impl Relay {
             self.request_refill(usize::MAX);
         }
         let Saving { log_bytes, due_bytes, forced_compaction, .. } = self.saving;
-        let is_due = log_bytes >= due_bytes || forced_compaction.is_some();
+        let is_urgent = forced_compaction.is_some() || self.must_hold_entries();
+        let is_due = log_bytes >= due_bytes || is_urgent;
         if self.saving.stage != Stage::Idle || !is_due {
             return;
         }
@@ -217,7 +240,7 @@ impl Relay {
         }
         // While a state on disk is copied, the log may also grow by twice the size of the copy.
         let excess_bytes = log_bytes.saturating_sub(self.saving.copied_bytes.saturating_mul(2));
-        let may_wait = forced_compaction.is_none()
+        let may_wait = !is_urgent
             && excess_bytes < due_bytes.saturating_mul(POSTPONED_LOGS)
             && log_bytes < self.limits.max_postponed_bytes;
         if self.delivered <= snapshot_index || (may_wait && self.should_postpone_snapshot()) {
@@ -227,6 +250,7 @@ impl Relay {
         let label = Label { identity, addresses: self.members.addresses.clone() };
         let encoding = Encoding { label, form: self.saving.form, prefixes: self.prefixes() };
         self.saving.stage = Stage::Encoding;
+        self.saving.encoded_bytes = self.saving.unsaved_bytes;
         self.saving.compact_to = self.saving.last_droppable;
         self.deliver(Delivery::SnapshotDue { at: self.delivered, encoding });
     }
@@ -282,6 +306,12 @@ impl Relay {
             || self.other_programs().next().is_some()
             || self.other_members().any(is_unknown)
     }
+}
+
+/// Returns whether `message` would lengthen the log of its receiver.
+#[must_use]
+pub const fn has_entries(message: &raft::Message) -> bool {
+    matches!(&message.body, raft::Body::Append { entries, .. } if !entries.is_empty())
 }
 
 /// A postponed snapshot is made when the log is so many times as long as usual.

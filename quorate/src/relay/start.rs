@@ -66,7 +66,7 @@ pub struct Limits {
     pub min_log_bytes: usize,
     /// The size of the entries that stay in the log for lagging followers.
     pub kept_bytes: usize,
-    /// No snapshot is postponed once the log has this size.
+    /// Once the log has this size, no snapshot is postponed, and new entries wait for one.
     pub max_postponed_bytes: usize,
     /// The size of one piece of a snapshot. It delays the writes after it by some milliseconds.
     pub piece_bytes: usize,

@@ -242,7 +242,7 @@ pub(super) fn draw_limits(mut random: SplitMix64) -> Limits {
         piece_bytes: pick([10, 100, 256 << 10]),
         message_bytes: pick([1, 200, 1 << 20]),
         sent_bytes: pick([1, 200, 4 << 20]),
-        ..Limits::default()
+        max_postponed_bytes: pick([20_000, usize::MAX, usize::MAX]),
     }
 }
 

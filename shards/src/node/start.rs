@@ -117,6 +117,12 @@ fn read_log<S: Machine>(
     Log { storage: log, torn_bytes }: Log,
 ) -> Result<Opened<S>, StartError> {
     setup.config.program = Some(parts::program::<S>(&setup.config));
+    let segment_bytes = parts::fitted_log_config(&setup.config).segment_bytes;
+    if segment_bytes < quorate_wal::Config::default().segment_bytes {
+        // Three such amounts may lack a marker. The log keeps two segments without copying them.
+        setup.limits.commit_bytes = segment_bytes as usize / 2;
+        setup.limits.work_bytes = setup.limits.commit_bytes;
+    }
     let has_lost_log = parts::has_lost_log(&setup.config)?;
 
     let (mut relay, state) = Relay::start(setup, store, &log, parts::random(), Tokio.now())?;

@@ -32,13 +32,16 @@ pub(crate) struct Setup {
     pub(crate) start_millis: u64,
 }
 
-/// The limits that only simulations change.
+/// The limits that only simulations and small disks change.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
     /// The cost of the changes in one commit.
     pub buffer_bytes: usize,
     /// The size of the work that waits for the state.
     pub work_bytes: usize,
+    /// The size of the entries in one commit. Followers take no further ones while as much waits
+    /// for the state. Only a commit frees the log, so a small disk needs this limit.
+    pub commit_bytes: usize,
     /// The longest piece of a copy.
     pub piece_bytes: usize,
     /// The entries that a log keeps before its marker, until the shared log is full.
@@ -54,6 +57,7 @@ impl Default for Limits {
         Self {
             buffer_bytes: 64 << 20,
             work_bytes: 32 << 20,
+            commit_bytes: usize::MAX,
             piece_bytes: 1 << 20,
             trailing_entries: 100_000,
             marker_bytes: 4 << 10,

@@ -67,6 +67,7 @@ impl Cluster {
             trailing_entries: pick([0, 3, 1000]) as u64,
             memory_millis: pick([200, 3000, 300_000]) as u64,
             marker_bytes: pick([0, 0, 2000]),
+            commit_bytes: pick([usize::MAX, usize::MAX, 4000]),
         };
         let mut options = Options {
             config,
