@@ -68,7 +68,7 @@ impl Database {
     ///
     /// # Errors
     ///
-    /// Those of [`open`](Self::open), and [`Error::Invalid`] if `background` leads to another
+    /// The errors of [`open`](Self::open), and [`Error::Invalid`] if `background` leads to another
     /// database.
     pub async fn open_with_background(
         pool: PgPool,

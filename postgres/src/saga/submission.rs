@@ -46,7 +46,7 @@ impl Sagas {
     ///
     /// # Errors
     ///
-    /// Those of `submit_salted`.
+    /// The errors of `submit_salted`.
     pub async fn submit(
         &self,
         tx: &mut PgTransaction<'_>,
