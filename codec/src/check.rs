@@ -10,6 +10,7 @@ use crate::limits::{RELEASED_LEVELS, UNLIMITED};
 use crate::loss::{self, Conversions};
 use crate::outline::Outline;
 use crate::reader::{Reader, error_at};
+use crate::somes::{NilNumber, encode_list};
 use crate::stack::on_large_stack;
 
 /// A value that was written.
@@ -17,7 +18,9 @@ use crate::stack::on_large_stack;
 pub(crate) struct Written<'a> {
     /// The MessagePack, without a prefix.
     pub(crate) data: &'a [u8],
-    pub(crate) encoded: Encoded,
+    pub(crate) encoded: &'a Encoded,
+    /// The list that will be stored with the data.
+    pub(crate) somes: &'a [NilNumber],
     pub(crate) form: Form,
     pub(crate) prefixes: Prefixes,
 }
@@ -40,10 +43,13 @@ impl Written<'_> {
             return Err(Cause::NeedsPrefix.into());
         }
         let reader = Reader { is_shallow: is_for_first_release, ..Reader::of(self.form) };
-        let reading = reader.read::<T>(self.data)?;
+        let reading = reader.read_with_somes::<T>(self.data, self.somes)?;
         let value = &reading.value;
         if is_for_first_release && let Some(position) = reading.ignored_field() {
             return Err(error_at(value, self.data, position, Cause::UnknownField).into());
+        }
+        if !has_somes(value, self.somes) {
+            return Err(Cause::Changed.into());
         }
         let fingerprint = encoder::hash(value, UNLIMITED, None)?;
         let may_lose = reading.has_buffer || reading.ignored_field().is_some();
@@ -74,6 +80,28 @@ impl Written<'_> {
         }
         on_large_stack(|| self.read_back::<T>())?
     }
+}
+
+/// Returns whether `value`, which was read with the list `somes`, has that many of them. It may
+/// have more if its `deserialize_with` adds a `Some` by itself.
+pub(crate) fn has_somes<T: Serialize>(value: &T, somes: &[NilNumber]) -> bool {
+    somes.is_empty() || encoder::count_somes(value) == Some(somes.len())
+}
+
+/// Returns the result of `read_back`, and the stored form of the list with which it has run. That
+/// list is empty unless it is allowed, and the value reads back with it.
+pub(crate) fn choose_somes(
+    encoded: &Encoded,
+    prefixes: Prefixes,
+    read_back: impl Fn(&[NilNumber]) -> Result<ReadBack, EncodeError>,
+) -> (Result<ReadBack, EncodeError>, Vec<u8>) {
+    if prefixes == Prefixes::WithSomes
+        && !encoded.somes.is_empty()
+        && let result @ Ok(ReadBack { difference: None, .. }) = read_back(&encoded.somes)
+    {
+        return (result, encode_list(&encoded.somes));
+    }
+    (read_back(&[]), Vec::new())
 }
 
 /// Returns whether a value needs a prefix, or the field that keeps it from being stored. Calls

@@ -9,6 +9,7 @@ use crate::error::{Cause, DecodeError};
 use crate::form::{Form, Prefixes};
 use crate::loss::{self, Conversions};
 use crate::reader::{Reader, Reading, error_at};
+use crate::somes::{self, NilNumber};
 use crate::strict::BufferedBytes;
 
 /// Decodes a command, or lets `migrate` read its MessagePack.
@@ -69,9 +70,9 @@ pub fn decode_request<T: Serialize + DeserializeOwned>(
 #[doc(hidden)]
 #[must_use]
 pub fn decode_answer<T: Serialize + DeserializeOwned>(bytes: &[u8]) -> Option<T> {
-    let stored = Stored { form: None, data: bytes };
-    let value = stored.read(Reader::default()).ok()?.value;
-    stored.check_unchanged(&value, Reader::default()).ok()?;
+    let stored = Stored::split(bytes).ok()?;
+    let value = stored.read(stored.reader()).ok()?.value;
+    stored.check_unchanged(&value, stored.reader()).ok()?;
     Some(value)
 }
 
@@ -124,13 +125,15 @@ pub fn decode_state<T: Serialize + DeserializeOwned>(
 struct Stored<'a> {
     /// The form that the prefix names, if there is one.
     form: Option<Form>,
+    somes: &'a [NilNumber],
     data: &'a [u8],
 }
 
 impl<'a> Stored<'a> {
     fn split(bytes: &'a [u8]) -> Result<Self, DecodeError> {
-        let (form, data) = Form::split(bytes)?;
-        Ok(Self { form, data })
+        let (somes, rest) = somes::split(bytes);
+        let (form, data) = Form::split(rest)?;
+        Ok(Self { form, somes, data })
     }
 
     fn reader(self) -> Reader {
@@ -143,7 +146,7 @@ impl<'a> Stored<'a> {
         self,
         reader: Reader,
     ) -> Result<Reading<T>, DecodeError> {
-        let reading = reader.read::<T>(self.data)?;
+        let reading = reader.read_with_somes::<T>(self.data, self.somes)?;
         if self.form.is_some() {
             if reading.has_buffer || reading.unknown_field.is_some() {
                 loss::check(&reading.value, self.data, reader, Conversions::after(&reading))?;
@@ -185,8 +188,8 @@ impl<'a> Stored<'a> {
 
     /// Returns the encoding of `value`, if it lacks an empty field of the stored data.
     fn echo<T: Serialize + DeserializeOwned>(self, value: &T) -> Option<Bytes> {
-        let echo = encode_command(value, Prefixes::Allowed).ok()?;
-        let (_, again) = Form::split(&echo).ok()?;
+        let echo = encode_command(value, Prefixes::of_echo(self.somes)).ok()?;
+        let again = Stored::split(&echo).ok()?.data;
         loss::lacks_empty_field(again, self.data).then_some(echo)
     }
 

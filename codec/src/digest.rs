@@ -4,7 +4,7 @@
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(crate) struct Digest {
     pub(crate) hash: u64,
-    /// Whether the part is written as nil. `Some` around such a part is read back as `None`.
+    /// Whether the part is written as nil. `Some` around such a part has the digest of `None`.
     pub(crate) is_nil: bool,
 }
 

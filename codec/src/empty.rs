@@ -3,12 +3,24 @@
 use std::fmt;
 
 use serde::Deserialize as _;
-use serde::de::{Deserializer, Error, IgnoredAny, MapAccess, SeqAccess, Visitor};
+use serde::de::{DeserializeSeed, Deserializer, Error, IgnoredAny, MapAccess, SeqAccess, Visitor};
+
+use crate::somes::Somes;
 
 /// Returns whether a value is nil, false, zero, or a text or collection without elements.
-pub(crate) struct IsEmpty;
+/// Counts the nils that it skips.
+#[derive(Clone, Copy)]
+pub(crate) struct IsEmpty<'a, 'list>(pub(crate) &'a Somes<'list>);
 
-impl<'de> Visitor<'de> for IsEmpty {
+impl<'de> DeserializeSeed<'de> for IsEmpty<'_, '_> {
+    type Value = bool;
+
+    fn deserialize<D: Deserializer<'de>>(self, value: D) -> Result<bool, D::Error> {
+        value.deserialize_ignored_any(self)
+    }
+}
+
+impl<'de> Visitor<'de> for IsEmpty<'_, '_> {
     type Value = bool;
 
     fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -16,7 +28,7 @@ impl<'de> Visitor<'de> for IsEmpty {
     }
 
     fn visit_unit<E: Error>(self) -> Result<bool, E> {
-        Ok(true)
+        Ok(self.0.pass_nil::<E>().is_none())
     }
 
     fn visit_bool<E: Error>(self, value: bool) -> Result<bool, E> {
@@ -51,7 +63,7 @@ impl<'de> Visitor<'de> for IsEmpty {
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<bool, A::Error> {
         let mut is_empty = true;
-        while items.next_element::<IgnoredAny>()?.is_some() {
+        while items.next_element_seed(self)?.is_some() {
             is_empty = false;
         }
         Ok(is_empty)
@@ -59,7 +71,7 @@ impl<'de> Visitor<'de> for IsEmpty {
 
     fn visit_map<A: MapAccess<'de>>(self, mut entries: A) -> Result<bool, A::Error> {
         let mut is_empty = true;
-        while entries.next_entry::<IgnoredAny, IgnoredAny>()?.is_some() {
+        while entries.next_entry_seed(self, self)?.is_some() {
             is_empty = false;
         }
         Ok(is_empty)

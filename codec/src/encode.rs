@@ -6,10 +6,10 @@ use bytes::{Bytes, BytesMut};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::check::{ReadBack, Written, needs_prefix_or_error};
+use crate::check::{ReadBack, Written, choose_somes, needs_prefix_or_error};
 use crate::encoder::{self, Limits};
 use crate::error::{Cause, EncodeError};
-use crate::form::{Form, NEVER_USED, Prefixes};
+use crate::form::{Form, Prefixes};
 use crate::limits::UNLIMITED;
 use crate::outline::Outline;
 use crate::output;
@@ -45,31 +45,41 @@ fn write_command<T: Serialize + DeserializeOwned>(
     out: &mut BytesMut,
 ) -> Result<(), EncodeError> {
     let encoded = encoder::write(value, form, COMMAND, out, None)?;
-    let written = Written { data: out, encoded, form, prefixes };
-    let needs_prefix = needs_prefix_or_error(written.read_back_on_small_stack::<T>(), || {
-        Outline::of(value, COMMAND)
-    })?;
+    let (read_back, list) = choose_somes(&encoded, prefixes, |somes| {
+        Written { data: out, encoded: &encoded, somes, form, prefixes }
+            .read_back_on_small_stack::<T>()
+    });
+    let needs_prefix = needs_prefix_or_error(read_back, || Outline::of(value, COMMAND))?;
     if needs_prefix {
         output::insert(out, 0, &form.prefix());
+    }
+    if !list.is_empty() {
+        output::insert(out, 0, &list);
     }
     Ok(())
 }
 
-/// Encodes an answer for the replicated table of requests.
+/// Encodes an answer for the table of requests. Returns `None` if it reads back from no form.
 ///
-/// The table must have the same size on nodes of all releases. So the form is always the first one,
-/// and an answer that does not read back is replaced by unreadable bytes of the same length.
+/// Snapshots carry the table to nodes of older releases, which take an answer with a prefix for a
+/// lost one. So an answer has a prefix only if it would change without one.
 #[doc(hidden)]
 pub fn encode_answer<T: Serialize + DeserializeOwned>(value: &T) -> Option<Bytes> {
-    with_buffer(|buffer| {
+    let mut has_somes = false;
+    let plain = with_buffer(|buffer| {
         let form = Form::default();
         let encoded = encoder::write(value, form, UNLIMITED, buffer, None).ok()?;
-        let written = Written { data: buffer, encoded, form, prefixes: Prefixes::Forbidden };
-        if !matches!(written.read_back::<T>(), Ok(ReadBack { difference: None, .. })) {
-            buffer.fill(NEVER_USED);
-        }
-        Some(Bytes::copy_from_slice(buffer))
-    })
+        has_somes = !encoded.somes.is_empty();
+
+        let prefixes = Prefixes::Forbidden;
+        let written = Written { data: buffer, encoded: &encoded, somes: &[], form, prefixes };
+        let reads_back = matches!(written.read_back::<T>(), Ok(ReadBack { difference: None, .. }));
+        reads_back.then(|| Bytes::copy_from_slice(buffer))
+    });
+    if plain.is_some() && !has_somes {
+        return plain;
+    }
+    encode_command(value, Prefixes::WithSomes).ok().or(plain)
 }
 
 /// Lends an empty buffer, because the length of a value is unknown before it is encoded.

@@ -11,8 +11,10 @@ use crate::compound::Compound;
 use crate::digest::{Digest, Kind, float_bits, hash_bytes, pair};
 use crate::error::{Cause, EncodeError, Hazard};
 use crate::form::Form;
+use crate::limits::UNLIMITED;
 use crate::outline::Outline;
 use crate::output::{FALSE, FLOAT_32, FLOAT_64, Header, NIL, Output, TRUE};
+use crate::somes::NilNumber;
 use crate::spill::Spill;
 use crate::spool::{BLOCK_BYTES, Spool};
 
@@ -25,6 +27,8 @@ pub(crate) struct Encoder<'a> {
     levels: usize,
     deepest: usize,
     stack_start: usize,
+    next_nil: u32,
+    somes: Vec<NilNumber>,
 }
 
 /// How deep a value may be.
@@ -37,10 +41,12 @@ pub(crate) struct Limits {
 }
 
 /// The result of encoding a value.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Encoded {
     pub(crate) fingerprint: u64,
     pub(crate) levels: usize,
+    /// The list of `somes.rs`. The fingerprint does not cover it.
+    pub(crate) somes: Vec<NilNumber>,
 }
 
 /// Appends `value` to `out`, without a prefix, and fills `outline`.
@@ -84,7 +90,7 @@ fn write_to<'a, T: Serialize>(
         value.serialize(&mut encoder)?.hash
     };
     encoder.out.flush();
-    Ok(Encoded { fingerprint, levels: encoder.deepest })
+    Ok(Encoded { fingerprint, levels: encoder.deepest, somes: encoder.somes })
 }
 
 /// Returns the fingerprint of `value`, and fills `outline`.
@@ -97,10 +103,26 @@ pub(crate) fn hash<T: Serialize>(
     Ok(value.serialize(&mut encoder)?.hash)
 }
 
+/// Returns how many `Some`s in `value` surround a nil.
+pub(crate) fn count_somes<T: Serialize>(value: &T) -> Option<usize> {
+    let encoded = write_to(value, Form::Arrays, UNLIMITED, Output::default(), None).ok()?;
+    Some(encoded.somes.len())
+}
+
 impl<'a> Encoder<'a> {
     fn new(out: Output<'a>, form: Form, limits: Limits) -> Self {
         let stack_start = stack_position();
-        Self { out, outline: None, form, limits, levels: 0, deepest: 0, stack_start }
+        Self {
+            out,
+            outline: None,
+            form,
+            limits,
+            levels: 0,
+            deepest: 0,
+            stack_start,
+            next_nil: 0,
+            somes: Vec::new(),
+        }
     }
 
     /// Begins a level.
@@ -147,6 +169,12 @@ impl<'a> Encoder<'a> {
             return Err(Cause::OutOfStack.into());
         }
         Ok(())
+    }
+
+    #[inline]
+    fn nil(&mut self) {
+        self.out.raw(&[NIL]);
+        self.next_nil = self.next_nil.wrapping_add(1);
     }
 
     fn note(&self, hazard: Hazard) {
@@ -300,19 +328,23 @@ impl<'e, 'a> Serializer for &'e mut Encoder<'a> {
 
     #[inline]
     fn serialize_none(self) -> Result<Digest, EncodeError> {
-        self.out.raw(&[NIL]);
+        self.nil();
         Ok(Digest::NONE)
     }
 
     fn serialize_some<T: ?Sized + Serialize>(self, value: &T) -> Result<Digest, EncodeError> {
         self.check_stack()?;
-        let content = value.serialize(self)?;
+        let nil = self.next_nil;
+        let content = value.serialize(&mut *self)?;
+        if content.is_nil {
+            self.somes.push(nil.to_le_bytes());
+        }
         Ok(if content.is_nil { Digest::NONE } else { Digest::new(Kind::Some, content.hash) })
     }
 
     #[inline]
     fn serialize_unit(self) -> Result<Digest, EncodeError> {
-        self.out.raw(&[NIL]);
+        self.nil();
         Ok(Digest::UNIT)
     }
 

@@ -1,6 +1,7 @@
 //! The forms in which a value can be written, and the prefix that names them.
 
 use crate::error::{Cause, DecodeError, Path};
+use crate::somes::NilNumber;
 
 /// Whether a value may begin with a prefix.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -10,6 +11,8 @@ pub enum Prefixes {
     /// Nodes of the first release, which know no prefix, must be able to read the value.
     Forbidden,
     Allowed,
+    /// The value may also have the list of `somes.rs`, which release 0.1.1 cannot read.
+    WithSomes,
 }
 
 /// A way to map serde's data model to MessagePack. Writers try the forms in this order.
@@ -30,12 +33,19 @@ pub enum Form {
     ReadableArrays = 3,
 }
 
+impl Prefixes {
+    /// Returns the rule for the echo of a value with `somes`. Without any, its writer may be old.
+    pub(crate) const fn of_echo(somes: &[NilNumber]) -> Self {
+        if somes.is_empty() { Self::Allowed } else { Self::WithSomes }
+    }
+}
+
 impl Form {
     /// Returns the form to try if a value does not read back from this one.
     #[must_use]
     pub fn next(self, prefixes: Prefixes) -> Option<Self> {
         let next = *FORMS.get(self as usize + 1)?;
-        (prefixes == Prefixes::Allowed || !next.is_human_readable()).then_some(next)
+        (prefixes != Prefixes::Forbidden || !next.is_human_readable()).then_some(next)
     }
 
     pub(crate) const fn is_human_readable(self) -> bool {

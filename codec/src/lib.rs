@@ -20,6 +20,7 @@ mod parts;
 mod reader;
 mod remote;
 mod shape;
+mod somes;
 mod spill;
 mod spool;
 mod stack;

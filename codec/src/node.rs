@@ -13,9 +13,10 @@ pub use crate::form::{Form, Prefixes};
 pub use crate::limits::STACK_BYTES;
 use crate::limits::UNLIMITED;
 pub use crate::remote::{decode_reply, with_stack_for};
+pub use crate::somes::somes_bytes;
 pub use crate::spool::Spool;
 pub use crate::state::{decode_spooled_state, encode_state};
-use crate::{encoder, form};
+use crate::{encoder, form, somes};
 
 /// Returns a hash of the calls that `value` makes to a serializer, which is equal on all platforms.
 ///
@@ -39,10 +40,14 @@ pub fn encode_for_members<T: Serialize + DeserializeOwned>(
     command: &T,
     are_all_upgraded: bool,
 ) -> Result<Bytes, EncodeError> {
+    let newest = encode_command(command, Prefixes::WithSomes);
     if !are_all_upgraded && let Ok(encoded) = encode_command(command, Prefixes::Forbidden) {
-        return Ok(encoded);
+        // The node drops the list if a member turns out to be old.
+        let newest = newest.unwrap_or_default();
+        let list = &newest[..somes_bytes(&newest)];
+        return Ok([list, &encoded].concat().into());
     }
-    encode_command(command, Prefixes::Allowed)
+    newest
 }
 
 /// Returns a command as this program would write it, unless that is `bytes` again or a migration
@@ -50,7 +55,8 @@ pub fn encode_for_members<T: Serialize + DeserializeOwned>(
 #[must_use]
 pub fn echo<T: Serialize + DeserializeOwned>(bytes: &[u8]) -> Option<Bytes> {
     let command: T = decode_command(bytes, |_| None).ok()?;
-    encode_command(&command, Prefixes::Allowed).ok().filter(|echo| echo != bytes)
+    let (somes, _) = somes::split(bytes);
+    encode_command(&command, Prefixes::of_echo(somes)).ok().filter(|echo| echo != bytes)
 }
 
 /// Returns whether another program has taken `command` for another value of this program.
@@ -59,7 +65,10 @@ pub fn echo<T: Serialize + DeserializeOwned>(bytes: &[u8]) -> Option<Bytes> {
 /// and only the writer can tell this from `None`.
 #[must_use]
 pub fn differs_from_echo<T: Serialize + DeserializeOwned>(command: &[u8], echo: &[u8]) -> bool {
-    let read = |bytes: &[u8]| fingerprint(&decode_command::<T>(bytes, |_| None).ok()?);
+    let read = |bytes: &[u8]| {
+        let value = decode_command::<T>(bytes, |_| None).ok()?;
+        fingerprint(&value).zip(encoder::count_somes(&value))
+    };
     // An echo with fields that only the other program knows cannot be compared.
     let Some(echoed) = read(echo) else { return false };
     let Some(written) = read(command) else { return false };
@@ -69,4 +78,22 @@ pub fn differs_from_echo<T: Serialize + DeserializeOwned>(command: &[u8], echo: 
 #[must_use]
 pub fn has_prefix(bytes: &[u8]) -> bool {
     bytes.first() == Some(&form::NEVER_USED)
+}
+
+/// Returns whether `head`, the first bytes of a value, begins with the list of `somes.rs`.
+#[must_use]
+pub fn has_somes(head: &[u8]) -> bool {
+    head.starts_with(&[form::NEVER_USED, somes::LIST])
+}
+
+/// Returns whether `finding` is that of release 0.1.1 for a value with such a list.
+#[must_use]
+pub fn is_refusal_of_somes(finding: &str) -> bool {
+    finding.contains(&format!("has the unknown form {}", somes::LIST))
+}
+
+/// Returns whether release 0.1.1 has stored `answer` in place of one that did not read back.
+#[must_use]
+pub fn is_placeholder(answer: &[u8]) -> bool {
+    answer.iter().all(|byte| *byte == form::NEVER_USED)
 }

@@ -12,6 +12,7 @@ use crate::form::Form;
 use crate::limits::UNLIMITED;
 use crate::outline::Outline;
 use crate::parts;
+use crate::somes::{NilNumber, Somes};
 use crate::spool::SpoolReader;
 use crate::strict::{BufferedBytes, Seen, Strict};
 
@@ -57,6 +58,27 @@ impl Reader {
 
     /// Reads all of `data`, which has no prefix.
     pub(crate) fn read<T: DeserializeOwned>(self, data: &[u8]) -> Result<Reading<T>, DecodeError> {
+        self.read_once(data, &[])
+    }
+
+    /// Like `read`, with the list of `somes.rs`. A type that has lost an `Option` since does not
+    /// fit the list, and is read without it.
+    pub(crate) fn read_with_somes<T: DeserializeOwned>(
+        self,
+        data: &[u8],
+        somes: &[NilNumber],
+    ) -> Result<Reading<T>, DecodeError> {
+        match self.read_once(data, somes) {
+            Err(_) if !somes.is_empty() => self.read(data),
+            result => result,
+        }
+    }
+
+    fn read_once<T: DeserializeOwned>(
+        self,
+        data: &[u8],
+        somes: &[NilNumber],
+    ) -> Result<Reading<T>, DecodeError> {
         let mut deserializer = Deserializer::from_read_ref(data);
         if !self.is_shallow {
             deserializer.set_max_depth(usize::MAX);
@@ -64,6 +86,7 @@ impl Reader {
         let seen = Seen {
             is_human_readable: self.form.is_human_readable(),
             buffered_bytes: self.buffered_bytes,
+            somes: Somes::new(somes),
             ..Seen::default()
         };
         let value = T::deserialize(Strict::new(&mut deserializer, &seen)).map_err(|error| {
@@ -88,12 +111,20 @@ impl Reader {
 
     /// Reads all of `data`, which has no prefix. Returns `None` after any failure. A type that
     /// borrows texts while it is read fails here, and may still be readable from a slice.
-    pub(crate) fn stream<T: DeserializeOwned>(self, data: SpoolReader<'_>) -> Option<Streamed<T>> {
+    pub(crate) fn stream<T: DeserializeOwned>(
+        self,
+        data: SpoolReader<'_>,
+        somes: &[NilNumber],
+    ) -> Option<Streamed<T>> {
         let mut deserializer = Deserializer::new(data);
         if !self.is_shallow {
             deserializer.set_max_depth(usize::MAX);
         }
-        let seen = Seen { is_human_readable: self.form.is_human_readable(), ..Seen::default() };
+        let seen = Seen {
+            is_human_readable: self.form.is_human_readable(),
+            somes: Somes::new(somes),
+            ..Seen::default()
+        };
         // A type that cannot borrow may also panic, or continue with a default.
         let read = AssertUnwindSafe(|| T::deserialize(Strict::new(&mut deserializer, &seen)));
         let value = catch_unwind(read).ok()?.ok()?;

@@ -5,9 +5,9 @@ use serde::de::DeserializeOwned;
 use crate::check::INLINE_LEVELS_MAX;
 use crate::error::{Cause, DecodeError, Path};
 use crate::form::Form;
-use crate::parts;
 use crate::reader::Reader;
 use crate::stack::on_large_stack;
+use crate::{parts, somes};
 
 /// Runs `read`, which decodes `bytes`. A deep value gets a thread with a large stack, and one that
 /// is deeper than any command is refused.
@@ -16,7 +16,7 @@ pub fn with_stack_for<T: Send>(
     bytes: &[u8],
     read: impl FnOnce() -> Result<T, DecodeError> + Send,
 ) -> Result<T, DecodeError> {
-    let (_, data) = Form::split(bytes)?;
+    let (_, data) = Form::split(somes::split(bytes).1)?;
     let depth = parts::depth(data, DEPTH_MAX + 1);
     if depth <= INLINE_LEVELS_MAX {
         return read();
@@ -32,8 +32,9 @@ pub fn with_stack_for<T: Send>(
 #[doc(hidden)]
 pub fn decode_reply<T: DeserializeOwned + Send>(bytes: &[u8]) -> Result<T, DecodeError> {
     with_stack_for(bytes, || {
-        let (form, data) = Form::split(bytes)?;
-        Ok(Reader::of(form.unwrap_or_default()).read(data)?.value)
+        let (somes, rest) = somes::split(bytes);
+        let (form, data) = Form::split(rest)?;
+        Ok(Reader::of(form.unwrap_or_default()).read_with_somes(data, somes)?.value)
     })
 }
 

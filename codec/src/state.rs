@@ -7,7 +7,7 @@
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::check::{Written, needs_prefix_or_error};
+use crate::check::{ReadBack, Written, choose_somes, has_somes, needs_prefix_or_error};
 use crate::decode::decode_state;
 use crate::encoder::{self, Encoded, Limits};
 use crate::error::{Cause, DecodeError, EncodeError, Path};
@@ -16,6 +16,7 @@ use crate::limits::{RELEASED_LEVELS, UNLIMITED};
 use crate::outline::Outline;
 use crate::reader::Reader;
 use crate::shape::Shape;
+use crate::somes::{self, NilNumber};
 use crate::spool::Spool;
 
 /// Returns `out` with a state in `form` appended, if the state reads back. After an error, the
@@ -31,7 +32,7 @@ pub fn encode_state<T: Serialize + DeserializeOwned>(
 ) -> Result<Spool, EncodeError> {
     let max_levels = match prefixes {
         Prefixes::Forbidden => RELEASED_LEVELS,
-        Prefixes::Allowed => STATE_LEVELS_MAX,
+        Prefixes::Allowed | Prefixes::WithSomes => STATE_LEVELS_MAX,
     };
     let limits = Limits { max_levels, ..UNLIMITED };
     let start = out.bytes();
@@ -39,18 +40,19 @@ pub fn encode_state<T: Serialize + DeserializeOwned>(
     let mut outline = Outline::new();
     let encoded = encoder::write_spooled(&value, form, limits, &mut out, Some(&mut outline))?;
     drop(value);
-    let spooled = Spooled { spool: &out, start };
-    let needs_prefix = match spooled.read_back::<T>(encoded, form, prefixes) {
-        Some(needs_prefix) => needs_prefix,
-        None => {
-            let data = out.read_at(start, usize::MAX).map_err(Cause::from)?;
-            let written = Written { data: &data, encoded, form, prefixes };
-            needs_prefix_or_error(written.read_back::<T>(), || outline)?
+
+    let (read_back, mut head) = choose_somes(&encoded, prefixes, |somes| {
+        let spooled = Spooled { spool: &out, start, somes };
+        if let Some(needs_prefix) = spooled.read_back::<T>(&encoded, form, prefixes) {
+            return Ok(ReadBack { needs_prefix, difference: None });
         }
-    };
-    if needs_prefix {
-        out.fill(prefix, &form.prefix());
+        let data = out.read_at(start, usize::MAX).map_err(Cause::from)?;
+        Written { data: &data, encoded: &encoded, somes, form, prefixes }.read_back::<T>()
+    });
+    if needs_prefix_or_error(read_back, || outline)? {
+        head.extend(form.prefix());
     }
+    out.fill(prefix, &head);
     Ok(out)
 }
 
@@ -64,8 +66,12 @@ pub fn decode_spooled_state<T: Serialize + DeserializeOwned>(
     let read = |max_bytes| {
         spool.read_at(start, max_bytes).map_err(|it| DecodeError::new(Path::default(), it.into()))
     };
-    let (prefix, _) = Form::split(&read(PREFIX_BYTES)?)?;
-    let data = Spooled { spool: &spool, start: start + prefix.map_or(0, |_| PREFIX_BYTES) };
+    let list_bytes = somes::claimed_bytes(&read(somes::HEAD_BYTES)?).unwrap_or(0);
+    let head = read(list_bytes.saturating_add(PREFIX_BYTES))?;
+    let (somes, rest) = somes::split(&head);
+    let (prefix, rest) = Form::split(rest)?;
+
+    let data = Spooled { spool: &spool, start: start + head.len() - rest.len(), somes };
     if let Some(value) = data.read_unchanged(prefix) {
         return Ok(value);
     }
@@ -79,24 +85,28 @@ pub fn decode_spooled_state<T: Serialize + DeserializeOwned>(
 struct Spooled<'a> {
     spool: &'a Spool,
     start: usize,
+    somes: &'a [NilNumber],
 }
 
 impl Spooled<'_> {
     /// Returns whether the data needs a prefix, or `None` unless it certainly reads back.
     fn read_back<T: Serialize + DeserializeOwned>(
         self,
-        encoded: Encoded,
+        encoded: &Encoded,
         form: Form,
         prefixes: Prefixes,
     ) -> Option<bool> {
         let is_for_first_release = prefixes == Prefixes::Forbidden;
         let reader = Reader { is_shallow: is_for_first_release, ..Reader::of(form) };
-        let reading = reader.stream::<T>(self.spool.reader(self.start))?;
+        let reading = reader.stream::<T>(self.spool.reader(self.start), self.somes)?;
         let has_ignored_field = reading.has_unknown_field || reading.has_empty_field;
         if is_for_first_release && (has_ignored_field || form.is_human_readable()) {
             return None;
         }
         if encoder::hash(&reading.value, UNLIMITED, None).ok()? != encoded.fingerprint {
+            return None;
+        }
+        if !has_somes(&reading.value, self.somes) {
             return None;
         }
         let may_lose = reading.has_buffer || has_ignored_field;
@@ -107,7 +117,7 @@ impl Spooled<'_> {
     /// Returns the value, if it certainly has all parts of the data and needs no migration.
     fn read_unchanged<T: Serialize + DeserializeOwned>(self, prefix: Option<Form>) -> Option<T> {
         let form = prefix.unwrap_or_default();
-        let reading = Reader::of(form).stream::<T>(self.spool.reader(self.start))?;
+        let reading = Reader::of(form).stream::<T>(self.spool.reader(self.start), self.somes)?;
         if reading.has_empty_field || (reading.has_unknown_field && prefix.is_none()) {
             return None;
         }
@@ -119,7 +129,8 @@ impl Spooled<'_> {
         let has_same_shape = |form| {
             let mut again = self.spool.sibling();
             let written = encoder::write_spooled(&reading.value, form, UNLIMITED, &mut again, None);
-            written.is_ok() && Spooled { spool: &again, start: 0 }.shape() == Some(stored)
+            written.is_ok()
+                && Spooled { spool: &again, start: 0, somes: &[] }.shape() == Some(stored)
         };
         // Data without a prefix has one of two forms.
         let is_whole = has_same_shape(form) || (prefix.is_none() && has_same_shape(Form::Arrays));
@@ -127,7 +138,7 @@ impl Spooled<'_> {
     }
 
     fn shape(self) -> Option<Shape> {
-        Some(Reader::default().stream(self.spool.reader(self.start))?.value)
+        Some(Reader::default().stream(self.spool.reader(self.start), &[])?.value)
     }
 }
 

@@ -13,12 +13,14 @@ use serde::de::{
 };
 
 use crate::empty::IsEmpty;
+use crate::somes::Somes;
 
 /// The settings of one reading, and its observations.
 #[derive(Debug, Default)]
 pub(crate) struct Seen<'de> {
     pub(crate) is_human_readable: bool,
     pub(crate) buffered_bytes: BufferedBytes,
+    pub(crate) somes: Somes<'de>,
     /// The last text. Before an ignored value, this is the name of its field.
     pub(crate) text: Cell<&'de str>,
     /// The name of the field or variant whose value comes next. Keys of maps are not names.
@@ -94,12 +96,20 @@ impl<'de, D: Deserializer<'de>> Deserializer<'de> for Strict<'_, 'de, D> {
         deserialize_f32() deserialize_f64() deserialize_string() deserialize_bytes()
         deserialize_byte_buf() deserialize_option() deserialize_unit() deserialize_seq()
         deserialize_map()
-        deserialize_unit_struct(name: &'static str)
         deserialize_newtype_struct(name: &'static str)
         deserialize_tuple(len: usize)
         deserialize_tuple_struct(name: &'static str, len: usize)
         deserialize_struct(name: &'static str, fields: &'static [&'static str])
         deserialize_enum(name: &'static str, variants: &'static [&'static str])
+    }
+
+    /// A unit struct is an empty array, and must not count as a nil.
+    fn deserialize_unit_struct<V: Visitor<'de>>(
+        self,
+        name: &'static str,
+        visitor: V,
+    ) -> Result<V::Value, D::Error> {
+        self.inner.deserialize_unit_struct(name, visitor)
     }
 
     fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, D::Error> {
@@ -119,7 +129,7 @@ impl<'de, D: Deserializer<'de>> Deserializer<'de> for Strict<'_, 'de, D> {
     }
 
     fn deserialize_ignored_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, D::Error> {
-        let is_empty = self.inner.deserialize_ignored_any(IsEmpty)?;
+        let is_empty = IsEmpty(&self.seen.somes).deserialize(self.inner)?;
         let first = if is_empty { &self.seen.empty_field } else { &self.seen.unknown_field };
         if first.get().is_none() {
             first.set(Some(self.seen.text.get()));
@@ -186,11 +196,17 @@ impl<'de, V: Visitor<'de>> Visitor<'de> for Strict<'_, 'de, V> {
     }
 
     fn visit_none<E: Error>(self) -> Result<V::Value, E> {
-        self.inner.visit_none()
+        match self.seen.somes.pass_nil() {
+            Some(content) => self.inner.visit_some(content),
+            None => self.inner.visit_none(),
+        }
     }
 
     fn visit_unit<E: Error>(self) -> Result<V::Value, E> {
-        self.inner.visit_unit()
+        match self.seen.somes.pass_nil() {
+            Some(content) => self.inner.visit_some(content),
+            None => self.inner.visit_unit(),
+        }
     }
 
     fn visit_some<D: Deserializer<'de>>(self, value: D) -> Result<V::Value, D::Error> {

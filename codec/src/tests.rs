@@ -5,6 +5,7 @@ mod conformance;
 mod depth;
 mod refusals;
 mod released;
+mod somes;
 mod streams;
 mod upgrades;
 

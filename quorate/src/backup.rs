@@ -24,7 +24,7 @@ use crate::ClusterId;
 pub(crate) use blocks::Blocks;
 pub use error::BackupError;
 pub(crate) use format::{Content, Pieces};
-pub use restore::{force_restore, restore, verify_backup};
+pub use restore::{force_restore, restore, restore_after, verify_backup};
 pub(crate) use restore::{restored_records, snapshot_records};
 
 /// A backup that is being taken, from [`Node::backup`](crate::Node::backup) or

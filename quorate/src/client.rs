@@ -157,9 +157,10 @@ impl<S: Machine> Client<S> {
     /// # Errors
     ///
     /// [`ClientError`], at the latest after [`ClientConfig::timeout`].
-    pub async fn write(&self, command: S::Command) -> Result<S::Answer, ClientError> {
+    pub async fn write(&self, mut command: S::Command) -> Result<S::Answer, ClientError> {
+        S::fill_ids(&mut command, crate::start::random);
         let send = |command| self.writer.write(command, self.trace.as_ref());
-        decode_answer(&settle_echoes::<S::Command, _, _>(encode_request(&command)?, send).await?)
+        decode_answer(&settle_echoes::<S::Command, _, _>(encode_with_somes(&command)?, send).await?)
     }
 
     /// Runs `query` on a state that contains every write that was acknowledged before this call.
@@ -168,7 +169,7 @@ impl<S: Machine> Client<S> {
     ///
     /// [`ClientError`], at the latest after [`ClientConfig::timeout`].
     pub async fn read<Q: Query<S>>(&self, query: Q) -> Result<Q::Answer, ClientError> {
-        let query = encode_request(&query)?;
+        let query = encode_with_somes(&query)?;
         let Answer::Value { index, value } = self.ask::<Q>(query, Mode::Linearizable).await? else {
             return Err(unexpected_answer());
         };
@@ -186,7 +187,7 @@ impl<S: Machine> Client<S> {
         max_age: Duration,
         query: Q,
     ) -> Result<Q::Answer, ClientError> {
-        match self.ask::<Q>(encode_request(&query)?, Mode::Stale { max_age }).await? {
+        match self.ask::<Q>(encode_with_somes(&query)?, Mode::Stale { max_age }).await? {
             Answer::Value { value, .. } => decode_answer(&value),
             _ => Err(unexpected_answer()),
         }
@@ -204,7 +205,7 @@ impl<S: Machine> Client<S> {
     pub async fn wait_for<Q: Query<S>>(&self, query: Q) -> Result<Q::Answer, ClientError> {
         // The node must reply within the limit of an attempt, also after a wait for a leader.
         let within = self.links.first_limit() / 2;
-        let query = encode_request(&query)?;
+        let query = encode_with_somes(&query)?;
         loop {
             match self.ask::<Q>(query.clone(), Mode::WhenReady { within }).await? {
                 Answer::Value { value, .. } => return decode_answer(&value),
@@ -268,7 +269,22 @@ pub async fn read_bytes<S>(
 /// Encodes a command or a query, and checks that it reads back.
 #[doc(hidden)]
 pub fn encode_request<T: Serialize + DeserializeOwned>(value: &T) -> Result<Bytes, ClientError> {
-    let encoded = codec::encode_command(value, Prefixes::Allowed)
+    encode_within_limit(value, Prefixes::Allowed)
+}
+
+/// Also keeps values such as `Some(None)`, unless that makes the request too large.
+fn encode_with_somes<T: Serialize + DeserializeOwned>(value: &T) -> Result<Bytes, ClientError> {
+    match encode_within_limit(value, Prefixes::WithSomes) {
+        Err(ClientError::TooLarge { .. }) => encode_request(value),
+        result => result,
+    }
+}
+
+fn encode_within_limit<T: Serialize + DeserializeOwned>(
+    value: &T,
+    prefixes: Prefixes,
+) -> Result<Bytes, ClientError> {
+    let encoded = codec::encode_command(value, prefixes)
         .map_err(|error| ClientError::Unreadable { reason: error.to_string() })?;
     if encoded.len() > COMMAND_BYTES_MAX {
         return Err(ClientError::TooLarge { bytes: encoded.len(), max: COMMAND_BYTES_MAX });

@@ -57,7 +57,7 @@ pub fn assert_deterministic<S: StateMachine>(commands: impl IntoIterator<Item = 
         let fail = |what: &str, why: &dyn std::error::Error| -> ! {
             panic!("command {number}: {what}: {why}")
         };
-        let written = codec::encode_command(&command, Prefixes::Allowed)
+        let written = codec::encode_command(&command, Prefixes::WithSomes)
             .unwrap_or_else(|error| fail("the command cannot be written and read back", &error));
         let request = Request { group: Group::Node, sender: 0, number };
         let key = Key { request, oldest: number };

@@ -14,8 +14,8 @@ pub struct Health {
     /// Whether a linearizable read has succeeded. A node that is still loading is not ready. Nor is
     /// one whose log was deleted, or whose directory is an old copy.
     pub is_ready: bool,
-    /// Why the node is not ready. A node that is ready has one too if its disk is full, if its
-    /// directory is damaged, or if a peer belongs to another cluster.
+    /// Why the node is not ready. A node that is ready has one too if its disk is full, if writes
+    /// are stalled, if its directory is damaged, or if a peer belongs to another cluster.
     pub reason: Option<String>,
 }
 

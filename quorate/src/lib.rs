@@ -23,6 +23,8 @@ mod events;
 mod files;
 mod follow;
 mod gate;
+#[doc(hidden)]
+pub mod gauge;
 mod header;
 mod health;
 #[cfg(feature = "http")]

@@ -119,6 +119,13 @@ pub trait StateMachine: Clone + Default + Serialize + DeserializeOwned + Send + 
         false
     }
 
+    /// Puts random ids into a command, at its writer. Ids from the state would repeat in a cluster
+    /// that is founded again. For `quorate-coordination`, and no part of the API.
+    #[doc(hidden)]
+    fn draw_random_ids(command: &mut Self::Command, random: impl FnMut() -> u64) {
+        _ = (command, random);
+    }
+
     /// Reads a command that serde cannot read, or of which it would ignore a part. The node stops
     /// if this returns `None`, which is the default.
     #[must_use]

@@ -12,15 +12,18 @@ mod write;
 use std::fmt;
 use std::marker::PhantomData;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use quorate_consensus::Term;
 
 use crate::ClusterId;
 use crate::error::{ReadError, StopError};
+use crate::gauge::Gauge;
 use crate::machine::Machine;
 use crate::status::{Status, Summary};
 
 pub(crate) use any::{AnyNode, Ending, Owner, Parts};
+pub(crate) use health::problem_in;
 
 /// A node that replicates the state `S`. Cheap to clone.
 ///
@@ -176,6 +179,19 @@ impl<S: Machine> Node<S> {
             term: Term(progress.term.load(Ordering::Relaxed)),
             open_requests: self.any().open_requests(),
         }
+    }
+
+    /// Returns for how long the cluster could commit since this node has started, or `None` if the
+    /// node has stopped. For `quorate-coordination`, and no part of the API.
+    #[doc(hidden)]
+    pub async fn working_time(&self) -> Option<Duration> {
+        self.any().inspect(|relay, _| relay.working_time()).await
+    }
+
+    /// Replaces the metrics of the state. A scrape never waits for the state, which may hang.
+    #[doc(hidden)]
+    pub fn set_gauges(&self, gauges: Vec<Gauge>) {
+        *self.any().gauges() = gauges;
     }
 
     /// Stops the node: hands leadership over, waits for open requests for at most an election

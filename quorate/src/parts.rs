@@ -1,4 +1,4 @@
-//! The code that `quorate-shards` shares with `Node`. No part of the API.
+//! The code that our other crates share with `Node`. No part of the API.
 
 mod front;
 mod shell;
@@ -11,6 +11,7 @@ use quorate_core::NodeId;
 use crate::calls::refusal;
 use crate::{ClientError, Config, PeerProblem, Reason};
 
+pub use crate::backup::restore_after;
 pub use crate::client::{decode_answer, encode_request, read_bytes, settle_echoes, write_bytes};
 pub use crate::directory::{check_sharded, has_lost_log, write_sharded};
 pub use crate::disk::{Buffered, Export, horizon_of, take_field};

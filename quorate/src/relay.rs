@@ -12,7 +12,8 @@
 //! | `forks` | refusing a leader that lacks an entry which this node knows to be committed |
 //! | `open`, `content`, `lane`, `vetting`, `reads` | requests, their windows and conditions |
 //! | `members`, `transfer` | adding and removing nodes, and moving the leadership |
-//! | `version` | the first use of forms that older nodes cannot read |
+//! | `working` | the time in which the cluster can commit |
+//! | `version`, `somes` | the first use of forms that older nodes cannot read |
 //! | `saving`, `unwritten`, `copies` | snapshots, and the commits and copies of a state on disk |
 //! | `checks`, `skips` | comparing states, and skipping a command that panics |
 
@@ -34,12 +35,14 @@ mod reads;
 mod rivals;
 mod saving;
 mod skips;
+mod somes;
 mod start;
 mod stored;
 mod transfer;
 mod unwritten;
 mod version;
 mod vetting;
+mod working;
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -67,6 +70,7 @@ use saving::Saving;
 use skips::Skips;
 use stored::Stored;
 use transfer::Transfer;
+use working::Working;
 
 pub(crate) use contacts::Contact;
 pub(crate) use content::Content;
@@ -83,6 +87,7 @@ pub use saving::has_entries;
 pub use start::{Limits, Notes};
 pub(crate) use start::{NO_LOG, Setup, restore};
 pub use unwritten::Unwritten;
+pub(crate) use working::STALL_WARNING;
 
 /// The protocol of a node.
 #[derive(Clone, Debug)]
@@ -114,6 +119,7 @@ pub struct Relay {
     copies: Option<Copies>,
     checks: Checks,
     skips: Skips,
+    working: Working,
     transfers: Vec<Transfer>,
     leader: Option<NodeId>,
     /// When this node last knew a leader.
@@ -180,6 +186,11 @@ impl Relay {
     pub(crate) const fn handle_progress(&mut self, applied: Index) {
         self.applied = applied;
         self.is_progress_requested = false;
+    }
+
+    /// Returns a number that differs between all starts of all nodes.
+    pub(crate) fn seed(&self) -> u64 {
+        crate::codec::hash_bytes(&self.generation.to_le_bytes())
     }
 
     /// Returns Raft, or `None` during the bootstrap of an empty node.
@@ -264,6 +275,7 @@ impl Relay {
         self.check_members();
         self.check_transfers();
         self.check_stop();
+        self.check_working();
         self.check_probes();
         self.review_peers();
         self.check_snapshot();
@@ -414,10 +426,20 @@ impl Protocol for Relay {
         if cluster != 0 {
             self.note_caller(from, cluster);
         }
+        let is_foreign = cluster != 0 && self.identity.is_some() && cluster != self.cluster();
         match body {
             // Probes and replies pass between clusters, so that the status can name the other one.
             Body::Probe { number } => self.handle_probe(from, number),
             Body::ProbeReply(reply) => self.handle_probe_reply(from, cluster, *reply),
+            // A writer with another program needs to know whether this one reads its command. A
+            // trial changes nothing, so a member that is still empty takes part too.
+            Body::Trial { .. } | Body::TrialReply { .. } if is_foreign => {
+                self.foreign_messages += 1
+            }
+            Body::Trial { request, command } => {
+                self.deliver(Delivery::Trial { writer: from, request, command });
+            }
+            Body::TrialReply { request, result } => self.handle_trial_result(from, request, result),
             // A node without an identity cannot check where a message is from.
             _ if self.identity.is_none() => {}
             // The message is from another cluster.
@@ -439,11 +461,6 @@ impl Protocol for Relay {
             // A follower forwards its requests, and repeats those that are dropped.
             Body::Requests(_) if self.must_hold_entries() => {}
             Body::Requests(entries) => self.handle_requests(entries),
-            // A writer with another program needs to know whether this one reads its command.
-            Body::Trial { request, command } => {
-                self.deliver(Delivery::Trial { writer: from, request, command });
-            }
-            Body::TrialReply { request, result } => self.handle_trial_result(from, request, result),
             // A caller at another node wants another leader.
             Body::Transfer { term, to } => self.handle_transfer(term, to),
         }

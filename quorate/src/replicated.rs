@@ -35,6 +35,9 @@ pub(crate) struct Replicated {
     pub(crate) members: BTreeMap<NodeId, Member>,
     /// Whether the state may have parts that older nodes cannot read.
     is_version_2: bool,
+    /// Whether a command or a snapshot has had a value such as `Some(None)`. Snapshots must then
+    /// keep such values, even if an old member appears.
+    has_somes: bool,
     /// The last entry that was skipped. Only a store keeps it.
     pub(crate) skipped: Index,
 }
@@ -97,6 +100,7 @@ impl Replicated {
             requests: Requests::default(),
             members: BTreeMap::new(),
             is_version_2: false,
+            has_somes: false,
             skipped: Index::ZERO,
         }
     }
@@ -108,7 +112,7 @@ impl Replicated {
     ) -> Self {
         let Header { members, max_clients, is_version_2, .. } = header;
         requests.max_clients = max_clients;
-        Self { state, requests, members, is_version_2, skipped: Index::ZERO }
+        Self { state, requests, members, is_version_2, has_somes: false, skipped: Index::ZERO }
     }
 
     /// Applies the data of the entry `index`, and shows its commands to the `followers`.
@@ -271,15 +275,11 @@ impl Replicated {
             let key = batch.key_of(write);
             answers.push(match self.requests.look_up_remote(key, write.stamp, index) {
                 Known::New => {
-                    let (answer, stored) = self.apply_command(index, &write.command, followers)?;
+                    let (_, stored) = self.apply_command(index, &write.command, followers)?;
                     self.requests.store_remote(key, stored.clone(), index);
-                    match stored {
-                        Some(stored) if !codec::has_prefix(&stored) => Some(stored),
-                        // The table has only one form. Another one may read back.
-                        _ => answer.encode_in_any_form(),
-                    }
+                    stored
                 }
-                Known::Applied(answer) => answer.filter(|it| !codec::has_prefix(it)),
+                Known::Applied(answer) => answer.filter(|it| !codec::is_placeholder(it)),
                 Known::TooOld => None,
             });
         }
@@ -303,6 +303,7 @@ impl Replicated {
         followers: &mut Followers,
     ) -> Result<(Box<dyn AnyAnswer>, Option<Bytes>), Unreadable> {
         let answer = self.state.apply(command)?;
+        self.has_somes |= codec::has_somes(command);
         let stored = answer.encode();
         if !followers.is_empty() {
             let answer_bytes = stored.as_ref().map_or(0, Bytes::len);
@@ -331,6 +332,7 @@ impl Replicated {
         mut out: Spool,
     ) -> Result<Spool, EncodeError> {
         let Encoding { label, form, prefixes } = encoding;
+        let prefixes = if self.has_somes { Prefixes::WithSomes } else { prefixes };
         let mut tables = BytesMut::new();
         self.encode_tables(label, &mut tables);
         out.push(&tables);
@@ -349,14 +351,15 @@ impl Replicated {
             drop(snapshot);
             return S::migrate_state(&bytes).map(Self::in_memory).ok_or(Unreadable::Foreign);
         };
+        let has_somes = codec::has_somes(&snapshot.read_at(state_offset, FIRST_READ_BYTES)?);
         let state = codec::decode_spooled_state(snapshot, state_offset, S::migrate_state)?;
-        Ok(Self::from_parts(erased::state::<S>(state), header, requests))
+        Ok(Self { has_somes, ..Self::from_parts(erased::state::<S>(state), header, requests) })
     }
 
     /// Encodes a snapshot in the first form that reads back. For tests.
     pub(crate) fn encode_in_any_form<S: StateMachine>(&self) -> Result<Bytes, EncodeError> {
         let label = Label::of(Identity::draw(1, None));
-        let mut encoding = Encoding { label, form: Form::default(), prefixes: Prefixes::Allowed };
+        let mut encoding = Encoding { label, form: Form::default(), prefixes: Prefixes::WithSomes };
         loop {
             match self.duplicate::<S>().encode::<S>(encoding.clone(), Spool::default()) {
                 Ok(spool) => return Ok(spool.read_at(0, usize::MAX).expect("it has no file")),

@@ -9,7 +9,7 @@ mod writes;
 
 use std::net::SocketAddr;
 
-use bytes::BytesMut;
+use bytes::{Bytes, BytesMut};
 use futures::future::BoxFuture;
 use quorate_consensus::Index;
 use quorate_consensus::raft::ReadPolicy;
@@ -97,7 +97,10 @@ impl AnyNode {
     async fn check_and_perform(&self, request: rpc::Request) -> rpc::Response {
         let identity = self.progress().identity.get().map(|identity| identity.id);
         let admit = |batch: &_| admit(self.machine(), batch, self.id(), self.max_command_bytes());
-        let result = match self.service().door.check(&request, identity, admit) {
+        let call = self.service().door.check(&request, identity, admit);
+        // A piece of a backup may begin like a list of the codec.
+        let has_values = !matches!(call, Ok(Call { operation: Operation::BackupPiece { .. }, .. }));
+        let result = match call {
             Ok(call) => {
                 #[cfg(feature = "tracing")]
                 let span = crate::events::call_span(self.id(), &request, &call.operation);
@@ -110,7 +113,9 @@ impl AnyNode {
         };
         let progress = self.progress();
         let cluster = progress.identity.get().map_or(0, |identity| identity.id);
-        response(&Reply { node: self.id(), cluster, leader: progress.leader(), result })
+        let mut reply = Reply { node: self.id(), cluster, leader: progress.leader(), result };
+        let lists = if has_values { reply.take_lists() } else { Bytes::new() };
+        response_with(&reply, &lists)
     }
 
     async fn perform(&self, call: Call, client: SocketAddr) -> Result<Answer, ClientError> {
@@ -179,8 +184,13 @@ impl AnyNode {
 }
 
 pub(crate) fn response(reply: &Reply) -> rpc::Response {
+    response_with(reply, &[])
+}
+
+fn response_with(reply: &Reply, lists: &[u8]) -> rpc::Response {
     let mut body = BytesMut::new();
     reply.encode(&mut body);
+    body.extend_from_slice(lists);
     rpc::Response { status: REPLY_STATUS, body: body.freeze() }
 }
 
@@ -189,7 +199,7 @@ pub(crate) fn value_of<T: Serialize + DeserializeOwned>(
     index: Index,
     answer: &T,
 ) -> Result<Answer, ClientError> {
-    let value = codec::encode_command(answer, Prefixes::Allowed).map_err(|error| {
+    let value = codec::encode_command(answer, Prefixes::WithSomes).map_err(|error| {
         ClientError::Refused { reason: format!("the answer cannot be written: {error}") }
     })?;
     if value.len() > ANSWER_BYTES_MAX {

@@ -11,6 +11,11 @@ use crate::machine::erased::downcast;
 use crate::replicated::Replicated;
 
 /// Encodes `value` as a command is encoded, and checks that it reads back.
+pub fn encode_command<T: Serialize + DeserializeOwned>(value: &T) -> Result<Bytes, String> {
+    codec::encode_command(value, Prefixes::WithSomes).map_err(|error| error.to_string())
+}
+
+/// Like [`encode_command`], for readers that may run release 0.1.1. `Some(None)` becomes `None`.
 pub fn encode_value<T: Serialize + DeserializeOwned>(value: &T) -> Result<Bytes, String> {
     codec::encode_command(value, Prefixes::Allowed).map_err(|error| error.to_string())
 }

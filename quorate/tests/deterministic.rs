@@ -68,8 +68,7 @@ state!(Nested { last: Option<Option<u64>> }, |it, command| {
 });
 
 #[test]
-#[should_panic(expected = "command 3: the answers of two nodes differ")]
-fn an_option_in_an_option_is_found() {
+fn an_option_in_an_option_outlasts_a_snapshot() {
     #[derive(Clone, Default, Deserialize, Serialize)]
     struct Wrapper(Nested);
 

@@ -373,3 +373,20 @@ async fn write_fatal(node: &Node<Dividing>) -> Index {
         other => panic!("{other:?}"),
     }
 }
+
+#[tokio::test]
+async fn a_member_that_joins_takes_part_in_trials() {
+    let site = Site::new();
+    let first = site.start::<Sale>(1).await;
+    let _second = site.start::<Sale>(2).await;
+    for _ in 0..3 {
+        let third = site.start::<Shop>(3).await;
+        assert_eq!(third.read(|sum| sum.0).await, Ok(0));
+        let discounted = DiscountedOrder::Buy { price: 100, discount: 30 };
+        assert_refuses(first.write(discounted).await, "discount");
+
+        until_voter(&third).await;
+        third.stop().await;
+        site.empty(3);
+    }
+}

@@ -2,9 +2,10 @@
 
 use std::net::IpAddr;
 
-use quorate::{Node, StateMachine, WriteError};
+use quorate::{Node, NodeId, Query, RequestKey, StateMachine, WriteError};
 use serde::{Deserialize, Serialize};
 
+use crate::lockstep::Cluster;
 use crate::site::{Site, start, until};
 
 #[derive(Clone, Default, Deserialize, Serialize)]
@@ -126,6 +127,83 @@ async fn a_command_that_is_too_deep_is_refused_with_the_reason() {
     let error = node.status().await.expect("the node runs").command_error;
     assert!(error.as_ref().is_some_and(|error| error.contains("Not")), "{error:?}");
     assert_eq!(node.write(nested(200)).await, Ok(1));
+}
+
+#[derive(Clone, Default, Deserialize, Serialize)]
+struct Packets;
+
+impl StateMachine for Packets {
+    type Command = Buffered;
+    type Answer = Buffered;
+
+    fn apply(&mut self, packet: Buffered) -> Buffered {
+        packet
+    }
+}
+
+#[tokio::test]
+async fn a_repeat_gets_an_answer_that_needs_another_form() {
+    let site = Site::new();
+    let node = start::<Packets>(site.config_among(1, &[1])).await;
+    let key = RequestKey { client: 7, number: 1 };
+    let packet = Buffered::Packet { data: vec![1, 200], from: [10, 0, 0, 7].into() };
+    assert_eq!(node.write_once(key, packet.clone()).await.as_ref(), Ok(&packet));
+    assert_eq!(node.write_once(key, Buffered::Nothing).await, Ok(packet));
+}
+
+/// The commands so far.
+#[derive(Clone, Default, Deserialize, Serialize)]
+struct Flags(Vec<Option<()>>);
+
+impl StateMachine for Flags {
+    type Command = Option<()>;
+    type Answer = Option<()>;
+
+    fn apply(&mut self, flag: Option<()>) -> Option<()> {
+        self.0.push(flag);
+        flag
+    }
+}
+
+#[derive(Deserialize, Serialize)]
+struct EqualTo(Option<()>);
+
+impl Query<Flags> for EqualTo {
+    const NAME: &str = "equal-to";
+    type Answer = Vec<Option<()>>;
+
+    fn run(self, flags: &Flags) -> Self::Answer {
+        flags.0.iter().copied().filter(|flag| *flag == self.0).collect()
+    }
+}
+
+#[tokio::test]
+async fn nodes_and_clients_keep_a_some_around_nil() {
+    let site = Site::new();
+    let mut config = site.config_among(1, &[1]);
+    config.client_address = Some(site.client_address(1));
+    let node = start::<Flags>(config).await;
+    node.serve::<EqualTo>();
+    assert_eq!(node.write(Some(())).await, Ok(Some(())));
+
+    let client = site.client::<Flags>(&[1]);
+    assert_eq!(tokio::join!(client.write(None), client.write(Some(()))), (Ok(None), Ok(Some(()))));
+    assert_eq!(client.read(EqualTo(Some(()))).await, Ok(vec![Some(()); 2]));
+    quorate::assert_deterministic::<Flags>([Some(()), None]);
+}
+
+#[test]
+fn a_some_around_nil_is_written_only_once_all_members_read_it() {
+    let mut cluster = Cluster::<Flags>::of(&[1, 2, 3]);
+    for old in [Some(NodeId(3)), None] {
+        cluster.in_version_2 = old;
+        cluster.run();
+        cluster.write(1, &Some(()));
+        cluster.run();
+    }
+    for id in 1..=3 {
+        assert_eq!(cluster.state(id).0, [None, Some(())]);
+    }
 }
 
 /// Writes enough for a snapshot.

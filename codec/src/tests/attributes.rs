@@ -181,9 +181,10 @@ fn assert_stored<T: Value>(value: &T, needs: Needs) {
         }
     }
     let answer = encode_answer(value).unwrap();
-    assert_eq!(answer.len(), released_bytes(value).len());
+    assert_eq!(answer == released_bytes(value), needs == Needs::Nothing);
+    assert_eq!(decode_answer::<T>(&answer).as_ref(), Some(value));
+
     let expected = (needs == Needs::Nothing).then_some(value);
-    assert_eq!(decode_answer::<T>(&answer).as_ref(), expected);
     // An answer that the first release has stored is never handed out as another value.
     assert_eq!(decode_answer::<T>(&released_bytes(value)).as_ref(), expected);
 }

@@ -20,7 +20,10 @@ use crate::entry::Entry;
 use crate::error::StartError;
 use crate::header::{Header, Label};
 use crate::identity::Identity;
+use crate::machine::Machine;
+use crate::requests::{Group, Key, Request};
 use crate::start::{random, time_since_1970};
+use crate::values::encode_command;
 use crate::{directory, offline};
 
 /// Reads all of a backup, and checks that it is whole. Needs about 1 MiB of memory. Does not check
@@ -82,7 +85,7 @@ pub fn verify_backup(source: impl Read) -> Result<BackupInfo, BackupError> {
 /// }
 /// ```
 pub fn restore(config: &Config, source: impl Read) -> Result<BackupInfo, BackupError> {
-    restore_with(config, source, |former| former.tentative_successor(random(), None))
+    restore_with(config, source, None, |former| former.tentative_successor(random(), None))
 }
 
 /// Like [`restore`], but each former member that reaches this node ends with
@@ -92,12 +95,24 @@ pub fn restore(config: &Config, source: impl Read) -> Result<BackupInfo, BackupE
 ///
 /// As for `restore`.
 pub fn force_restore(config: &Config, source: impl Read) -> Result<BackupInfo, BackupError> {
-    restore_with(config, source, |former| former.successor(random(), None))
+    restore_with(config, source, None, |former| former.successor(random(), None))
+}
+
+/// Like [`restore`], and the state applies `command` just before `after_restore`.
+#[doc(hidden)]
+pub fn restore_after<S: Machine>(
+    config: &Config,
+    source: impl Read,
+    command: &S::Command,
+) -> Result<BackupInfo, BackupError> {
+    let command = encode_command(command).map_err(|reason| BackupError::Unreadable { reason })?;
+    restore_with(config, source, Some(command), |former| former.tentative_successor(random(), None))
 }
 
 fn restore_with(
     config: &Config,
     source: impl Read,
+    command: Option<Bytes>,
     succeed: fn(&Identity) -> Identity,
 ) -> Result<BackupInfo, BackupError> {
     check_empty(config)?;
@@ -106,7 +121,13 @@ fn restore_with(
         copy = Some(keep(config, copy.take(), piece)?);
         Ok(())
     };
-    let (info, records) = restored_records(config, source, time_since_1970, succeed, keep_piece)?;
+    let (info, mut records) =
+        restored_records(config, source, time_since_1970, succeed, keep_piece)?;
+    if let Some(command) = command
+        && let Some(Record::Entries(entries)) = records.last_mut()
+    {
+        prepend(command, entries);
+    }
 
     // A pipe may have taken long, and a node may have run meanwhile.
     check_empty(config)?;
@@ -125,6 +146,19 @@ fn restore_with(
     offline::append(&storage, records).map_err(unfinished)?;
     directory::end_restore(config).map_err(unfinished)?;
     Ok(info)
+}
+
+/// Puts an entry with `command` before the `entries` of a restore.
+fn prepend(command: Bytes, entries: &mut Vec<RaftEntry>) {
+    let request = Request { group: Group::Node, sender: random().into(), number: 1 };
+    let mut data = BytesMut::new();
+    Entry::Write(Key { request, oldest: 1 }, command).encode(&mut data);
+    let first = RaftEntry { payload: Payload::Data(data.freeze()), ..entries[0] };
+
+    for entry in entries.iter_mut() {
+        entry.index = entry.index.next();
+    }
+    entries.insert(0, first);
 }
 
 /// Reads a backup, and returns the log of its restore. `clock` returns the time since 1970, and

@@ -20,7 +20,7 @@ use crate::work::LOOKS_EMPTY;
 /// Passes `request`, which is an encoded `T`, to `send`, and then each echo with the same value.
 #[doc(hidden)]
 pub async fn settle_echoes<T, A, F>(
-    request: Bytes,
+    mut request: Bytes,
     send: impl Fn(Bytes) -> F,
 ) -> Result<A, ClientError>
 where
@@ -32,6 +32,11 @@ where
     loop {
         let (node, echo) = match send(form).await {
             Err(ClientError::Echo { node, echo }) => (node, echo),
+            Err(error) if codec::has_somes(&request) && is_due_to_somes(&error) => {
+                request = request.slice(codec::somes_bytes(&request)..);
+                form = request.clone();
+                continue;
+            }
             result => return result,
         };
         echoes += 1;
@@ -41,6 +46,16 @@ where
             return Err(ClientError::NotUpgraded { node, reason: LOOKS_EMPTY.to_owned() });
         }
         form = echo;
+    }
+}
+
+/// Returns whether the node may accept the request with `None` for values such as `Some(None)`, as
+/// release 0.1.1 sends it.
+fn is_due_to_somes(error: &ClientError) -> bool {
+    match error {
+        ClientError::NotUpgraded { reason, .. } => codec::is_refusal_of_somes(reason),
+        ClientError::TooLarge { .. } => true,
+        _ => false,
     }
 }
 

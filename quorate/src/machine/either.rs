@@ -47,6 +47,9 @@ pub trait Machine:
     fn is_version_2(command: &Self::Command) -> bool;
 
     #[doc(hidden)]
+    fn fill_ids(_: &mut Self::Command, _: impl FnMut() -> u64) {}
+
+    #[doc(hidden)]
     fn migrated(bytes: &[u8]) -> Option<Self::Command>;
 
     /// Fails if no result that was computed from `state` may be used.
@@ -96,6 +99,10 @@ impl<S: StateMachine> Machine for S {
 
     fn migrated(bytes: &[u8]) -> Option<Self::Command> {
         S::migrate_command(bytes)
+    }
+
+    fn fill_ids(command: &mut Self::Command, random: impl FnMut() -> u64) {
+        S::draw_random_ids(command, random);
     }
 
     fn check_store(_: &S) -> Result<(), StopError> {

@@ -12,7 +12,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::Machine;
-use crate::codec::{self, DecodeError, Prefixes};
+use crate::codec::{self, DecodeError};
 use crate::config::Config;
 use crate::error::StopError;
 use crate::program::program;
@@ -64,9 +64,6 @@ pub(crate) trait AnyState: Send {
 pub(crate) trait AnyAnswer: Any + Send {
     /// Returns the bytes for the table of requests, or `None` if encoding fails.
     fn encode(&self) -> Option<Bytes>;
-
-    /// Like `encode`, but also tries the forms that the table of requests does not accept.
-    fn encode_in_any_form(&self) -> Option<Bytes>;
 
     fn duplicate(&self) -> Box<dyn AnyAnswer>;
 }
@@ -167,10 +164,6 @@ impl<S: Machine> AnyState for TypedState<S> {
 impl<A: Clone + Serialize + DeserializeOwned + Send + 'static> AnyAnswer for A {
     fn encode(&self) -> Option<Bytes> {
         codec::encode_answer(self)
-    }
-
-    fn encode_in_any_form(&self) -> Option<Bytes> {
-        codec::encode_command(self, Prefixes::Allowed).ok()
     }
 
     fn duplicate(&self) -> Box<dyn AnyAnswer> {

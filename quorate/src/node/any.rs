@@ -6,13 +6,14 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use futures::FutureExt as _;
 use futures::channel::oneshot;
 use futures::future::{BoxFuture, Shared};
-use quorate_core::{Certainty, Instant, NodeId};
+use quorate_core::{Certainty, Instant, NodeId, SplitMix64};
 use quorate_transport::{Handle, Host};
 
 use crate::closing::Presence;
 use crate::config::Config;
 use crate::dispatcher::{Dispatcher, Environment, Progress};
 use crate::error::{ReadError, StartError, StopError, WriteError};
+use crate::gauge::Gauge;
 use crate::keeper::InitialState;
 use crate::machine::erased::AnyMachine;
 use crate::meter::{Kind, Outcome, Stopwatch, Timed};
@@ -39,6 +40,8 @@ pub(crate) struct AnyNode {
     /// Whether addresses are those of TCP. Other transports have their own.
     pub(super) uses_tcp: bool,
     command_error: Mutex<Option<String>>,
+    random: Mutex<SplitMix64>,
+    gauges: Mutex<Vec<Gauge>>,
     service: Service,
 }
 
@@ -74,6 +77,7 @@ impl AnyNode {
         let (alive, dropped) = oneshot::channel();
         let (ended, result) = oneshot::channel();
         let progress = Arc::new(Progress::default());
+        let random = Mutex::new(SplitMix64::new(relay.seed()));
         let uses_tcp = environment.is_some();
         // The number of commands is limited by that of open requests.
         let (mut host, handle) = match environment {
@@ -114,6 +118,8 @@ impl AnyNode {
             max_command_bytes: config.allowed_command_bytes(),
             uses_tcp,
             command_error: Mutex::default(),
+            random,
+            gauges: Mutex::default(),
             service: Service::new(config),
         });
         let owner = Owner { node, alive: Arc::new(alive) };
@@ -199,6 +205,14 @@ impl AnyNode {
 
     pub(super) fn command_error(&self) -> MutexGuard<'_, Option<String>> {
         self.command_error.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn random(&self) -> u64 {
+        self.random.lock().unwrap_or_else(PoisonError::into_inner).next_u64()
+    }
+
+    pub(super) fn gauges(&self) -> MutexGuard<'_, Vec<Gauge>> {
+        self.gauges.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Opens a request, and waits for its result.

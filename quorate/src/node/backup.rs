@@ -64,7 +64,7 @@ impl AnyNode {
         loop {
             let (caller, encoded) = oneshot::channel();
             let label = Label::of(identity.clone());
-            let encoding = Encoding { label, form, prefixes: Prefixes::Allowed };
+            let encoding = Encoding { label, form, prefixes: Prefixes::WithSomes };
             let last = self.view(ReadPolicy::Lease, patience, move |view| {
                 let encode = view.keeper.backup(view.current, encoding);
                 view.work.push(Work::Backup { encode, caller });
@@ -79,7 +79,7 @@ impl AnyNode {
                     return Ok(Pieces::new(&info, snapshot));
                 }
                 Err(reason) => {
-                    let next = form.next(Prefixes::Allowed);
+                    let next = form.next(Prefixes::WithSomes);
                     form = next.ok_or(BackupError::Unreadable { reason })?;
                 }
             }

@@ -8,7 +8,7 @@ use tokio::time::timeout;
 use super::{AnyNode, Node};
 use crate::health::{Health, LIVE_WITHIN};
 use crate::machine::Machine;
-use crate::relay::COPY_WARNING;
+use crate::relay::{COPY_WARNING, STALL_WARNING};
 use crate::status::{PeerProblem, Reason, Status};
 
 impl<S: Machine> Node<S> {
@@ -63,13 +63,14 @@ impl AnyNode {
 }
 
 /// Returns a problem that a read may not notice, and that explains its failure best.
-fn problem_in(status: &Status) -> Option<String> {
+pub(crate) fn problem_in(status: &Status) -> Option<String> {
     if status.is_disk_full {
         return Some("the disk is full".to_owned());
     }
     let is_foreign = |problem: &&PeerProblem| matches!(problem.reason, Reason::OtherCluster { .. });
     let foreign = status.peer_problems.iter().find(is_foreign).map(ToString::to_string);
-    let is_grave = |warning: &&String| warning.starts_with(COPY_WARNING);
+    let is_grave =
+        |warning: &&String| warning.starts_with(COPY_WARNING) || warning.starts_with(STALL_WARNING);
     foreign.or_else(|| status.warnings.iter().find(is_grave).cloned())
 }
 

@@ -45,9 +45,19 @@ impl<S: Machine> Node<S> {
 impl AnyNode {
     pub(crate) async fn registry(&self) -> Result<Registry, ReadError> {
         let status = self.status().await?;
-        Ok(registry_of(&status, self.open_requests(), &self.progress().meter))
+        let mut registry = registry_of(&status, self.open_requests(), &self.progress().meter);
+        for gauge in self.gauges().iter() {
+            let family = ByLabel::default();
+            for (value, figure) in &gauge.series {
+                family.get_or_create(&[(gauge.label, value.clone())]).set(*figure);
+            }
+            registry.register(gauge.name, gauge.help, family);
+        }
+        Ok(registry)
     }
 }
+
+type ByLabel = Family<[(&'static str, String); 1], Gauge<u64, AtomicU64>>;
 
 pub(crate) fn registry_of(status: &Status, open: usize, meter: &Meter) -> Registry {
     let mut registry = Registry::with_prefix("quorate");
@@ -136,16 +146,14 @@ fn register_counters(registry: &mut Registry, status: &Status) {
 
 /// Only members get a series, so that strangers cannot add any.
 fn register_peers(registry: &mut Registry, status: &Status) {
-    type ByPeer = Family<[(&'static str, String); 1], Gauge<u64, AtomicU64>>;
-
-    let problems = ByPeer::default();
+    let problems = ByLabel::default();
     for node in status.membership.nodes().filter(|node| *node != status.raft.id) {
         let has_problem = status.peer_problems.iter().any(|problem| problem.node == node);
         problems.get_or_create(&[("peer", node.to_string())]).set(has_problem.into());
     }
     registry.register("peer_has_problem", "Whether a member is silent or refused", problems);
 
-    let lags = ByPeer::default();
+    let lags = ByLabel::default();
     // A leader still calls a removed node for a while.
     for follower in status.followers.iter().filter(|it| status.membership.contains(it.node)) {
         let lag = status.raft.last_index.0.saturating_sub(follower.match_index.0);

@@ -48,7 +48,7 @@ impl<S: Machine> Node<S> {
     /// }
     /// ```
     pub async fn write(&self, command: S::Command) -> Result<S::Answer, WriteError> {
-        let write = self.encode(&command);
+        let write = self.encode(command);
         self.any().write(None, write).await.map(|answer| downcast(answer))
     }
 
@@ -95,7 +95,7 @@ impl<S: Machine> Node<S> {
         key: RequestKey,
         command: S::Command,
     ) -> Result<S::Answer, WriteError> {
-        let write = self.encode(&command);
+        let write = self.encode(command);
         self.any().write(Some(key), write).await.map(|answer| downcast(answer))
     }
 
@@ -127,10 +127,11 @@ impl<S: Machine> Node<S> {
     }
 
     /// Encodes a command, and checks that it reads back.
-    fn encode(&self, command: &S::Command) -> Result<Encoded, WriteError> {
-        let needs_version_2 = S::is_version_2(command);
+    fn encode(&self, mut command: S::Command) -> Result<Encoded, WriteError> {
+        S::fill_ids(&mut command, || self.any().random());
+        let needs_version_2 = S::is_version_2(&command);
         let is_upgraded = self.any().progress().is_upgraded.load(Ordering::Relaxed);
-        let command = self.any().check_command(codec::encode_for_members(command, is_upgraded))?;
+        let command = self.any().check_command(codec::encode_for_members(&command, is_upgraded))?;
         Ok(Encoded { command, needs_version_2 })
     }
 }
@@ -183,7 +184,7 @@ impl AnyNode {
     }
 
     fn check_command(&self, encoded: Result<Bytes, EncodeError>) -> Result<Bytes, WriteError> {
-        let encoded = match encoded {
+        let mut encoded = match encoded {
             Ok(encoded) => encoded,
             Err(error) => {
                 *self.command_error() = Some(error.to_string());
@@ -191,6 +192,10 @@ impl AnyNode {
             }
         };
         let max = self.max_command_bytes();
+        if encoded.len() > max {
+            // Release 0.1.1 has accepted the command, if it fits without its list.
+            encoded = encoded.slice(codec::somes_bytes(&encoded)..);
+        }
         if encoded.len() > max {
             return Err(WriteError::TooLarge { bytes: encoded.len(), max });
         }

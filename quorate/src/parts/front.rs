@@ -81,7 +81,12 @@ impl<B: Backend> Front<B> {
         let impairment = progress.impairment().filter(|_| is_live);
         let reason = impairment.or_else(|| reason.map(str::to_owned));
         let is_ready = reason.is_none();
-        Health { is_live, is_ready, reason: reason.or_else(|| progress.directory_problem()) }
+
+        // A driver that hangs returns no status.
+        let status = if is_ready { timeout(LIVE_WITHIN, self.status()).await.ok() } else { None };
+        let problem = status.and_then(Result::ok).as_ref().and_then(crate::node::problem_in);
+        let reason = reason.or(problem).or_else(|| progress.directory_problem());
+        Health { is_live, is_ready, reason }
     }
 
     #[cfg(feature = "metrics")]

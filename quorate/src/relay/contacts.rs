@@ -68,8 +68,12 @@ impl Relay {
     /// Returns the status of the node. The caller adds the figures of the disk and the network.
     #[must_use]
     pub fn status(&self) -> Status {
-        let warnings =
-            [self.bootstrap_warning(), self.lost_majority_warning(), self.copy_warning()];
+        let warnings = [
+            self.bootstrap_warning(),
+            self.lost_majority_warning(),
+            self.copy_warning(),
+            self.stall_warning(),
+        ];
         Status {
             identity: self.identity.as_ref().map(|identity| ClusterId(identity.id)),
             membership: self.raft.membership().clone(),

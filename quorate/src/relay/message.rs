@@ -14,6 +14,7 @@
 //! 134  transfer        u64 term | u8 0 for any voter, or u8 1 and u64 node
 //! 135  raft            varint number of the directory of the sender, above 0 | as for kind 1
 //! 136  copy            as in `copies/message.rs`
+//! 137  probe reply     as kind 131, from a node that knows version 3
 //!
 //! member    as in an entry; 1 = votes, 0 = does not vote
 //! details   credentials | u64 last term | u64 program | u8 can vote | u64 applied | check
@@ -24,7 +25,7 @@
 //! request   u8 1 if of a client | u128 sender | u64 number
 //! ```
 //!
-//! Kinds above 130 belong to version 2. Older nodes drop them, and only a transfer is sent to them.
+//! Kinds 131 to 136 belong to version 2. Older nodes drop them, and get only a transfer.
 //! The cluster is 0 if the sender is empty. Integers are little-endian.
 
 #[cfg(test)]
@@ -108,6 +109,9 @@ pub(super) struct ProbeReply {
 /// The part of a probe reply that version 2 of the formats adds.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Details {
+    /// Whether both nodes know version 3: they read values such as `Some(None)`, and answer trials
+    /// while they are empty. The kind of the message carries this.
+    pub(super) is_version_3: bool,
     pub(super) credentials: Credentials,
     /// The term of the last entry.
     pub(super) last_term: Term,
@@ -158,7 +162,11 @@ impl Wire for Message {
                 out.put_u64_le(*number);
             }
             Body::ProbeReply(reply) => {
-                out.put_u8(if reply.details.is_some() { DETAILED_REPLY } else { PROBE_REPLY });
+                out.put_u8(match reply.details {
+                    Some(Details { is_version_3: true, .. }) => VERSION_3_REPLY,
+                    Some(_) => DETAILED_REPLY,
+                    None => PROBE_REPLY,
+                });
                 reply.encode(out);
             }
             Body::Trial { request, command } => {
@@ -200,9 +208,10 @@ impl Wire for Message {
             }
             PROBE => Body::Probe { number: input.try_get_u64_le()? },
             PROBE_REPLY => Body::ProbeReply(Box::new(ProbeReply::decode_without_details(input)?)),
-            DETAILED_REPLY => {
+            kind @ (DETAILED_REPLY | VERSION_3_REPLY) => {
                 let mut reply = ProbeReply::decode_without_details(input)?;
-                reply.details = Some(Details::decode(input)?);
+                let is_version_3 = kind == VERSION_3_REPLY;
+                reply.details = Some(Details { is_version_3, ..Details::decode(input)? });
                 Body::ProbeReply(Box::new(reply))
             }
             TRIAL => {
@@ -271,6 +280,7 @@ impl Wire for Details {
 
     fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
         let mut details = Self {
+            is_version_3: false,
             credentials: Credentials::decode(input)?,
             last_term: Term(input.try_get_u64_le()?),
             program: input.try_get_u64_le()?,
@@ -412,3 +422,4 @@ const TRIAL_REPLY: u8 = 133;
 const TRANSFER: u8 = 134;
 const NUMBERED_RAFT: u8 = 135;
 const COPY: u8 = 136;
+const VERSION_3_REPLY: u8 = 137;

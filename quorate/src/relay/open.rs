@@ -418,7 +418,12 @@ impl Relay {
         let is_leader = self.is_leader();
         while let Some((request, open)) = self.open.next(self.limits.sent_bytes, is_leader) {
             let is_approved = open.is_approved;
-            let content = open.content.clone();
+            let mut content = open.content.clone();
+            // The request stays queued while the version of a member is unknown.
+            if content.has_somes() && !self.do_all_read_somes()? {
+                content.drop_somes();
+                self.open.all.get_mut(&request)?.content = content.clone();
+            }
             if is_approved || !self.needs_vetting(&content, are_all_trusted) {
                 return Some((request, self.open.entry(request, &content)));
             }

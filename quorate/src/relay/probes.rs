@@ -6,8 +6,8 @@
 //! The numbers of probes rise from a random value in each generation. A node therefore recognizes
 //! replies to its earlier generations, and notices that a peer has restarted.
 //!
-//! The highest bit of the number asks for a reply in version 2 of the formats. Older nodes never
-//! set it, so each side gets a reply that it can read.
+//! The highest bit of the number asks for a reply in version 2 of the formats, and the next bit
+//! for version 3. Older nodes never set them, so each side gets a reply that it can read.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -72,8 +72,8 @@ struct HeldReply {
 
 impl Probes {
     pub(super) const fn new(random: u64, now: Instant) -> Self {
-        // The second bit is clear, so that the number never overflows.
-        let number = WANTS_DETAILS | (random >> 2);
+        // The third bit is clear, so that the number never overflows.
+        let number = WANTS_DETAILS | WANTS_VERSION_3 | (random >> 3);
         Self {
             first_number: number,
             number,
@@ -132,6 +132,10 @@ impl Peer {
     pub(super) fn last(&self) -> LogId {
         let term = self.reply.details.as_ref().map_or(self.reply.term, |it| it.last_term);
         LogId { term, index: self.reply.last_index }
+    }
+
+    pub(super) fn is_version_3(&self) -> bool {
+        self.reply.details.as_ref().is_some_and(|details| details.is_version_3)
     }
 
     /// Returns the hash of the program, or `None` for an older node.
@@ -362,6 +366,7 @@ impl Relay {
         };
         let status = self.raft.status();
         let details = (number & WANTS_DETAILS != 0).then(|| Details {
+            is_version_3: number & WANTS_VERSION_3 != 0,
             credentials: self.credentials(),
             last_term: self.raft.term_at(status.last_index).unwrap_or(status.term),
             program: self.program,
@@ -389,6 +394,8 @@ impl Relay {
 
 /// The bit of a probe's number that asks for the details of version 2.
 const WANTS_DETAILS: u64 = 1 << 63;
+
+const WANTS_VERSION_3: u64 = 1 << 62;
 
 /// Two numbers that differ by more are from different generations.
 const PROBES_IN_GENERATION_MAX: u64 = 1 << 32;

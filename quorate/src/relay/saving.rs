@@ -287,8 +287,14 @@ impl Relay {
         }
     }
 
-    const fn prefixes(&self) -> Prefixes {
-        if self.is_upgraded { Prefixes::Allowed } else { Prefixes::Forbidden }
+    fn prefixes(&self) -> Prefixes {
+        if !self.is_upgraded {
+            Prefixes::Forbidden
+        } else if self.do_all_read_somes() == Some(true) {
+            Prefixes::WithSomes
+        } else {
+            Prefixes::Allowed
+        }
     }
 
     fn should_postpone_snapshot(&self) -> bool {

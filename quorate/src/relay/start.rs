@@ -18,6 +18,7 @@ use super::reads::Reads;
 use super::saving::Saving;
 use super::skips::Skips;
 use super::stored::Stored;
+use super::working::Working;
 use super::{Event, Relay, Stopping};
 use crate::config::Config;
 use crate::directory_numbers::DirectoryNumbers;
@@ -208,6 +209,7 @@ impl Relay {
             is_progress_requested: false,
             is_state_busy: false,
             is_upgraded: false,
+            working: Working::new(now),
             is_disk_full: false,
             stopping: Stopping::No,
             tick_at: now,

@@ -54,7 +54,10 @@ enum Reader {
     Different,
     /// Its program will be known soon.
     Unknown,
-    /// It is silent or empty, and its last known program is not trusted.
+    /// It has another program, and was empty at its last reply. It runs release 0.1.1, which
+    /// answers no trial until it has joined.
+    Empty,
+    /// It is silent, and its last known program is not trusted.
     Absent,
 }
 
@@ -228,7 +231,12 @@ impl Relay {
                 || vetting.accepted.contains(&node)
                 || self.reader(node) == Reader::Trusted
         };
-        let is_awaited = |node: &NodeId| !accepts(*node) && self.reader(*node) != Reader::Absent;
+        let is_excused = |node| match self.reader(node) {
+            // The member may have joined since an earlier reply.
+            Reader::Empty => self.peer_after(node, vetting.after_probe).is_some(),
+            reader => reader == Reader::Absent,
+        };
+        let is_awaited = |node: &NodeId| !accepts(*node) && !is_excused(*node);
         let awaited: Vec<NodeId> = self.other_members().filter(is_awaited).collect();
         if awaited.is_empty() && self.is_majority(accepts) {
             return Verdict::Pass;
@@ -271,7 +279,7 @@ impl Relay {
             return Reader::Absent;
         }
         match peer {
-            Some(peer) if peer.identity.is_none() => Reader::Absent,
+            Some(peer) if peer.identity.is_none() && !peer.is_version_3() => Reader::Empty,
             Some(_) => Reader::Different,
             None => Reader::Unknown,
         }

@@ -36,7 +36,7 @@ impl<S: Machine> Application<S> {
             let identity = progress.identity.get().cloned().ok_or(ReadError::NoLeader)?;
             let cluster = identity.id;
             let label = Label::of(identity);
-            let encoding = Encoding { label, form: Form::default(), prefixes: Prefixes::Allowed };
+            let encoding = Encoding { label, form: Form::default(), prefixes: Prefixes::WithSomes };
             let snapshot = view.keeper.backup(view.current, encoding)(Spool::default())
                 .expect("the state reads back");
             let bytes = snapshot.file_bytes();

@@ -33,6 +33,7 @@ fn messages_keep_their_bytes() {
 #[test]
 fn the_details_of_a_probe_reply_keep_their_bytes() {
     let empty = Details {
+        is_version_3: false,
         credentials: Credentials::Empty { name: None },
         last_term: Term(2),
         program: 13,

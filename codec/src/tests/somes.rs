@@ -1,0 +1,110 @@
+//! `Some` around a value that is written as nil.
+
+use serde_json::Value::{self as Json, Null};
+
+use super::*;
+use crate::node::Prefixes::WithSomes;
+
+type Nested = Option<Option<u8>>;
+
+values! {
+    struct Marker;
+
+    struct Wrapped(Option<u8>);
+
+    struct Patch {
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        value: Option<Json>,
+    }
+
+    #[serde(tag = "type")]
+    enum Tagged {
+        Set { absent: Nested, cleared: Nested, json: Option<Json>, unit: Option<()> },
+    }
+
+    struct Doubled {
+        #[serde(deserialize_with = "always_some")]
+        value: Option<Option<Json>>,
+    }
+
+    struct Old {
+        last: Nested,
+    }
+
+    struct New<T> {
+        #[serde(default)]
+        added: T,
+        last: Nested,
+    }
+}
+
+fn always_some<'de, D: serde::Deserializer<'de>, T: Deserialize<'de>>(
+    value: D,
+) -> Result<Option<T>, D::Error> {
+    T::deserialize(value).map(Some)
+}
+
+#[track_caller]
+fn assert_kept<T: Value + Send>(value: &T) {
+    for is_upgraded in [false, true] {
+        let command = encode_for_members(value, is_upgraded).unwrap();
+        assert_eq!(&decode_command::<T>(&command, no_migration).unwrap(), value);
+        assert_eq!(&decode_reply::<T>(&command).unwrap(), value);
+        assert_eq!(try_command::<T>(&command, no_migration).unwrap(), None);
+    }
+    let state = snapshot(value, WithSomes).unwrap();
+    assert_eq!(&decode_state::<T>(&state, no_migration).unwrap(), value);
+    assert_eq!(decode_answer::<T>(&encode_answer(value).unwrap()).as_ref(), Some(value));
+}
+
+#[test]
+fn commands_states_and_answers_keep_each_some() {
+    assert_kept(&(Some(Null), Some(()), Some(None::<u8>)));
+    assert_kept(&vec![None, Some(None), Some(Some(None)), Some(Some(Some(())))]);
+    assert_kept(&(Marker, (), Null, None::<()>, Some(Wrapped(None)), None::<()>));
+    assert_kept(&[Patch { value: None }, Patch { value: Some(Null) }]);
+    assert_kept(&Tagged::Set {
+        absent: None,
+        cleared: Some(None),
+        json: Some(Null),
+        unit: Some(()),
+    });
+    assert_kept(&Doubled { value: Some(None) });
+}
+
+#[test]
+fn the_list_keeps_its_bytes_and_precedes_the_released_form() {
+    let value = (None::<u8>, Some(Some(())), Some(7));
+    let bytes = encode_command(&value, WithSomes).unwrap();
+    let (list, rest) = bytes.split_at(somes_bytes(&bytes));
+    assert_eq!(list, b"\xc1\x04\x02\0\0\0\x01\0\0\0\x01\0\0\0");
+    assert_eq!(rest, released_bytes(&value));
+    assert_eq!(encode_command(&value, Allowed).unwrap(), rest);
+
+    for end in 0..bytes.len() {
+        assert!(decode_state::<Json>(&bytes[..end], no_migration).is_err(), "{end}");
+    }
+}
+
+#[test]
+fn an_older_program_counts_the_nils_that_it_skips() {
+    let answer = New { added: vec![None, Some(())], last: Some(None) };
+    let bytes = encode_command(&answer, WithSomes).unwrap();
+    assert_eq!(decode_reply::<Old>(&bytes).unwrap(), Old { last: Some(None) });
+
+    let command = encode_command(&New { added: Some(()), last: None }, WithSomes).unwrap();
+    let error = try_command::<Old>(&command, no_migration).unwrap_err();
+    assert!(error.to_string().contains("added"), "{error}");
+}
+
+#[test]
+fn a_type_that_has_lost_an_option_reads_none() {
+    let state = snapshot(&Some(None::<u8>), WithSomes).unwrap();
+    assert_eq!(decode_state::<Option<u8>>(&state, no_migration).unwrap(), None);
+}
+
+#[test]
+fn a_list_of_any_depth_fits_a_small_stack() {
+    let bytes = [crate::somes::encode_list(&vec![[0; 4]; 100_000]), vec![0xc0]].concat();
+    assert_eq!(on_stack(256 << 10, || decode_reply::<Json>(&bytes)).unwrap(), Null);
+}
