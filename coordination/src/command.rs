@@ -23,7 +23,8 @@ pub enum Command {
     },
     /// Creates a lease, which ends unless it is renewed. The result is its [`Done::Lease`].
     Grant {
-        /// The id. With `None` or 0, the store chooses one.
+        /// The id. With `None` or 0, the `Node` or `Client` that writes the command draws a random
+        /// one, so that no other cluster has it.
         id: Option<LeaseId>,
         /// The time for which the lease lasts without a renewal. Less than 1 s counts as 1 s.
         ttl: Duration,
@@ -60,6 +61,9 @@ pub enum Command {
         /// The value, or `None` to remove the note.
         value: Option<Bytes>,
     },
+    /// Lets the next restore keep the leases. Only `restore_with_leases` writes it.
+    #[doc(hidden)]
+    KeepLeases,
 }
 
 /// The answer to a command.

@@ -11,7 +11,7 @@ use quorate_core::Timer;
 use quorate_transport::TokioTimer;
 
 use crate::cut_off::CutOff;
-use crate::expiry::Ages;
+use crate::expiry::SharedAges;
 use crate::keys::copy;
 use crate::link::{Link, Member};
 use crate::process::{Process, TTL};
@@ -65,7 +65,7 @@ use crate::{
 pub struct ConsistentCore {
     node: Node<Store>,
     process: Arc<Process>,
-    ages: Ages,
+    ages: SharedAges,
     ttl: Duration,
 }
 
@@ -91,7 +91,7 @@ impl ConsistentCore {
     /// wakes watches.
     pub fn over(node: Node<Store>, timer: impl Timer) -> (Self, impl Future<Output = ()> + Send) {
         queries::serve(&node);
-        let ages = Ages::default();
+        let ages = SharedAges::default();
         let member = Member {
             node: node.clone(),
             waiters: Waiters::default(),
@@ -270,7 +270,7 @@ impl ConsistentCore {
     #[doc(alias = "time_to_live")]
     pub async fn time_left(&self, lease: LeaseId) -> Result<Option<Duration>, Failed> {
         let ages = self.ages.clone();
-        Ok(self.node.read(move |store| store.time_left(lease, |number| ages.of(number))).await?)
+        Ok(self.node.read(move |store| store.time_left(lease, &ages.lock())).await?)
     }
 
     /// Ends the locks and leases of this process, and then stops the node. `lost` ends for each of

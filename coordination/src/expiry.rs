@@ -1,17 +1,22 @@
 //! Ends the leases that are not renewed. Each node does this, so none has to know the leader.
 
-use std::collections::VecDeque;
+mod ages;
+
+use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use quorate::quorate_consensus::Term;
 use quorate::{Node, ReadError, StateMachine, WriteError};
-use quorate_core::{Instant, Timer};
+use quorate_core::Timer;
 use quorate_transport::TokioTimer;
 
+pub(crate) use self::ages::Ages;
 use crate::cut_off::AGE_MAX;
-use crate::leases::STEP;
+use crate::leases::{Checkpoints, Step};
+use crate::working_clock::WorkingClock;
 use crate::{Due, Leases};
 
 /// The task that ends the [`Leases`] of a state `S`. Run it at every node; that type has an
@@ -22,14 +27,14 @@ use crate::{Due, Leases};
 /// and up to two seconds later for each minute of it. Each read scans all leases, and leads to at
 /// most one command.
 ///
-/// A node that was suspended, or without a leader for 5 s, counts from the beginning. So holders
-/// have the time to renew their leases after a long outage or a restart. A lease that runs out
-/// during the first 5 s of an outage may still end; see
-/// [`restart_at_elections`](Self::restart_at_elections).
+/// Renewals are writes, so only time in which the cluster can commit counts: it has a leader, and a
+/// majority with working disks. After an election or an outage, holders get 3 s to connect again.
+/// After an outage of 5 s or more, and after a restart, they get their whole ttl, up to a minute.
+/// However often this happens, a lease ends once twice its ttl has counted.
 pub struct Expiry<S: StateMachine> {
     table: Arc<dyn Table<S>>,
     restarts_at_elections: bool,
-    ages: Ages,
+    ages: SharedAges,
 }
 
 impl<S: StateMachine> Expiry<S> {
@@ -42,13 +47,13 @@ impl<S: StateMachine> Expiry<S> {
         command: fn(Vec<Due<K>>) -> S::Command,
     ) -> Self {
         let table = Arc::new(Access { leases, command });
-        Self { table, restarts_at_elections: false, ages: Ages::default() }
+        Self { table, restarts_at_elections: false, ages: SharedAges::default() }
     }
 
-    /// Also counts from the beginning after each change of the leader, as ZooKeeper does.
+    /// Also gives holders their whole ttl after each change of the leader, as ZooKeeper does.
     ///
-    /// Then a ttl need not cover an election, during which no holder can renew. In exchange, each
-    /// election prolongs the leases of failed holders by up to their ttl, or a minute.
+    /// This suits clients that take long to find another server. In exchange, elections prolong the
+    /// leases of failed holders by up to their ttl.
     #[must_use]
     pub fn restart_at_elections(self) -> Self {
         Self { restarts_at_elections: true, ..self }
@@ -61,50 +66,42 @@ impl<S: StateMachine> Expiry<S> {
 
     /// Like [`run`](Self::run), on any runtime or in virtual time.
     pub async fn run_with(self, node: Node<S>, timer: &impl Timer) {
-        // Oldest first.
-        let mut samples: VecDeque<Sample> = VecDeque::new();
+        let mut observer = Observer {
+            clock: WorkingClock::new(timer.now()),
+            ages: Ages::default(),
+            outage: Duration::ZERO,
+            term: node.summary().term,
+        };
         let mut max_leases = LEASES_MAX;
-        let mut term = node.summary().term;
+        observer.update(&node, timer).await;
         loop {
-            self.ages.0.lock().clone_from(&samples);
+            self.ages.lock().clone_from(&observer.ages);
             timer.sleep_until(timer.now() + INTERVAL).await;
-            let asked_at = timer.now();
-            let query = Query { samples: samples.clone(), now: asked_at, max_leases };
+            observer.update(&node, timer).await;
+            observer.check_outage(node.summary().term, self.restarts_at_elections);
+
+            let query = Query { ages: observer.ages.clone(), max_leases };
             let table = Arc::clone(&self.table);
-            let result = node.read_stale(AGE_MAX, move |state| table.scan(state, &query)).await;
-            match result {
+            let scan = match node.read_stale(AGE_MAX, move |state| table.scan(state, &query)).await
+            {
+                Ok(scan) => scan,
                 Err(ReadError::Stopped) => return,
-                // A busy node is not cut off, so it keeps its samples. If it stays busy, they get
-                // a gap.
+                // A busy node is not cut off.
                 Err(ReadError::Full { .. }) => continue,
-                _ => {}
-            }
-            // The time is taken after the read, so that all renewals in the sample are older.
-            let now = timer.now();
-            let summary = node.summary();
-            let has_election = summary.leader.is_none() || summary.term != term;
-            term = summary.term;
-            let has_gap = samples.back().is_some_and(|last| now > last.at + AGE_MAX);
-            let must_restart = has_gap || (has_election && self.restarts_at_elections);
-            let last_number = samples.back().map_or(0, |last| last.last_number);
-            let scan = match result {
-                // A counter that has gone back belongs to a new table.
-                Ok(scan) if !must_restart && scan.last_number >= last_number => scan,
-                // An outage or a suspension: the holders get the whole ttl to renew their leases.
-                _ => {
-                    samples.clear();
+                Err(_) => {
+                    observer.ages.restart();
                     continue;
                 }
             };
-            samples.push_back(Sample { at: now, last_number: scan.last_number });
-            // No step is longer than `STEP`, so one sample of that age is enough.
-            while samples.get(1).is_some_and(|second| now >= second.at + STEP) {
-                samples.pop_front();
-            }
-            let Some(command) = scan.command else {
+
+            // The time is taken after the read, so that all renewals in the sample are older.
+            observer.update(&node, timer).await;
+            let is_known_table = observer.ages.record(scan.last_number, &scan.checkpoints);
+            let Some(command) = scan.command.filter(|_| is_known_table) else {
                 max_leases = LEASES_MAX;
                 continue;
             };
+
             // After an error, the next round finds the same leases.
             if let Err(WriteError::TooLarge { bytes, max }) = node.write(command).await {
                 // Ids differ in their length, so the next command aims at half of the limit.
@@ -114,7 +111,7 @@ impl<S: StateMachine> Expiry<S> {
     }
 
     /// Lets the task show its samples in `ages`.
-    pub(crate) fn with_ages(self, ages: Ages) -> Self {
+    pub(crate) fn with_ages(self, ages: SharedAges) -> Self {
         Self { ages, ..self }
     }
 }
@@ -127,27 +124,36 @@ impl<S: StateMachine> fmt::Debug for Expiry<S> {
     }
 }
 
-/// The samples of a node as of its last read, from which it tells the time that a lease has left.
-#[derive(Clone, Default)]
-pub(crate) struct Ages(Arc<Mutex<VecDeque<Sample>>>);
+/// The ages as of the last read, from which a member tells the time that a lease has left.
+pub(crate) type SharedAges = Arc<Mutex<Ages>>;
 
-impl Ages {
-    /// Returns for how long the lease number `number` has existed at least.
-    pub(crate) fn of(&self, number: u64) -> Duration {
-        let samples = self.0.lock();
-        let first = samples.iter().find(|sample| sample.last_number >= number);
-        match (first, samples.back()) {
-            (Some(first), Some(last)) => last.at.saturating_duration_since(first.at),
-            _ => Duration::ZERO,
-        }
-    }
+/// Keeps the ages current.
+struct Observer {
+    clock: WorkingClock,
+    ages: Ages,
+    /// The length of the present outage, or zero.
+    outage: Duration,
+    term: Term,
 }
 
-/// An observation: all lease numbers up to `last_number` were given out before the time `at`.
-#[derive(Clone, Copy)]
-struct Sample {
-    at: Instant,
-    last_number: u64,
+impl Observer {
+    async fn update<S: StateMachine>(&mut self, node: &Node<S>, timer: &impl Timer) {
+        self.ages.pass(self.clock.update(node, timer).await);
+    }
+
+    /// Begins the grace periods after an outage or an election.
+    fn check_outage(&mut self, term: Term, restarts_at_elections: bool) {
+        let lost = self.clock.take_lost();
+        self.outage = if lost > JITTER_MAX { self.outage + lost } else { Duration::ZERO };
+        let has_election = term != self.term;
+        self.term = term;
+
+        if self.outage >= AGE_MAX || (has_election && restarts_at_elections) {
+            self.ages.restart();
+        } else if has_election || !self.outage.is_zero() {
+            self.ages.note_outage();
+        }
+    }
 }
 
 /// The leases of a state. It keeps the types of their ids and values out of [`Expiry`].
@@ -157,14 +163,14 @@ trait Table<S: StateMachine>: Send + Sync {
 }
 
 struct Query {
-    samples: VecDeque<Sample>,
-    now: Instant,
+    ages: Ages,
     max_leases: usize,
 }
 
 /// The result of one read of the state.
 struct Scan<C> {
     last_number: u64,
+    checkpoints: Checkpoints,
     /// The number of leases in `command`.
     leases: usize,
     command: Option<C>,
@@ -178,21 +184,36 @@ struct Access<L, C> {
 impl<S: StateMachine, K: Clone + Ord, V: Clone> Table<S>
     for Access<fn(&S) -> &Leases<K, V>, fn(Vec<Due<K>>) -> S::Command>
 {
-    fn scan(&self, state: &S, Query { samples, now, max_leases }: &Query) -> Scan<S::Command> {
+    fn scan(&self, state: &S, Query { ages, max_leases }: &Query) -> Scan<S::Command> {
         let leases = (self.leases)(state);
         let mut due = Vec::new();
+        // The checkpoint of a number covers the lower ones, so one lease of each age is enough.
+        let mut newest_by_age: BTreeMap<Duration, Step<'_, K>> = BTreeMap::new();
         for step in leases.steps() {
-            // The lease got its number before the first sample that includes the number.
-            let first = samples.partition_point(|sample| sample.last_number < step.number);
-            if samples.get(first).is_some_and(|sample| *now >= sample.at + step.duration) {
+            let Some(age) = ages.of(step.number) else { continue };
+            if ages.due_in(step.number, step.duration).is_zero() {
                 due.push(Due { id: step.id.clone(), number: step.number });
+            } else if ages.is_inherited(step.number)
+                && newest_by_age.get(&age).is_none_or(|newest| newest.number < step.number)
+            {
+                // Only a lease that has outlasted a restart costs checkpoints.
+                newest_by_age.insert(age, step);
             }
             if due.len() == *max_leases {
                 break;
             }
         }
+
+        for (age, Step { id, number, .. }) in newest_by_age {
+            if age >= leases.checkpoints.age_of(number) + CHECKPOINT_INTERVAL {
+                due.push(Due { id: id.clone(), number: Checkpoints::encode(number, age) });
+            }
+        }
+        due.truncate(*max_leases);
+
         Scan {
             last_number: leases.last_number,
+            checkpoints: leases.checkpoints.clone(),
             leases: due.len(),
             command: (!due.is_empty()).then(|| (self.command)(due)),
         }
@@ -201,6 +222,12 @@ impl<S: StateMachine, K: Clone + Ord, V: Clone> Table<S>
 
 /// The time between two reads.
 const INTERVAL: Duration = Duration::from_secs(1);
+
+/// A restart loses up to this much of the age of a lease.
+const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(2);
+
+/// The clock may lose this much in an interval without an outage.
+const JITTER_MAX: Duration = Duration::from_millis(250);
 
 /// The number of leases in one command. With numbers as ids, it stays below 1 MiB.
 const LEASES_MAX: usize = 10_000;

@@ -1,9 +1,14 @@
 //! A table of leases that any replicated state can hold.
 
+mod checkpoints;
+
 use std::time::Duration;
 
 use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
+
+pub(crate) use self::checkpoints::Checkpoints;
+use crate::expiry::Ages;
 
 /// Leases for a state machine of your own, each with an id `K` and a value `V`: the sessions of a
 /// server, for example, or reservations.
@@ -92,9 +97,11 @@ pub struct Leases<K: Ord, V = ()> {
     pub(crate) leases: OrdMap<K, Granted<V>>,
     /// The last sequence number that a lease has got.
     pub(crate) last_number: u64,
+    #[serde(skip)]
+    pub(crate) checkpoints: Checkpoints,
 }
 
-/// The finding that a lease was not renewed in time. Only [`Leases::expire`] uses it.
+/// A finding about the age of a lease. Only [`Leases::expire`] can tell whether it ends the lease.
 #[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
 pub struct Due<K> {
     pub(crate) id: K,
@@ -198,8 +205,9 @@ impl<K: Clone + Ord, V: Clone> Leases<K, V> {
     /// Takes one step of time from a lease. Returns whether that was its last one.
     pub(crate) fn count_down(&mut self, due: &Due<K>) -> bool {
         let Some(lease) = self.leases.get_mut(&due.id) else { return false };
-        // A renewal, or the command of another node, came first.
+        // A renewal, or the command of another node, came first. Or this is a checkpoint.
         if lease.number != due.number {
+            self.checkpoints.apply(lease.number, due.number);
             return false;
         }
         if lease.left <= STEP {
@@ -218,10 +226,10 @@ impl<K: Clone + Ord, V: Clone> Leases<K, V> {
         self.last_number -= 1;
     }
 
-    /// Returns the time that a lease has left. `age_of` tells for how long a number has existed.
-    pub(crate) fn time_left(&self, id: &K, age_of: impl Fn(u64) -> Duration) -> Option<Duration> {
+    /// Returns the time that a lease has left, according to `ages`.
+    pub(crate) fn time_left(&self, id: &K, ages: &Ages) -> Option<Duration> {
         let lease = self.leases.get(id)?;
-        Some(lease.left.saturating_sub(age_of(lease.number).min(STEP)))
+        Some(lease.left.saturating_sub(STEP) + ages.due_in(lease.number, lease.left.min(STEP)))
     }
 
     /// Returns the next step in the expiry of each lease.
@@ -237,7 +245,7 @@ impl<K: Clone + Ord, V: Clone> Leases<K, V> {
 
 impl<K: Ord, V> Default for Leases<K, V> {
     fn default() -> Self {
-        Self { leases: OrdMap::new(), last_number: 0 }
+        Self { leases: OrdMap::new(), last_number: 0, checkpoints: Checkpoints::default() }
     }
 }
 
@@ -251,3 +259,6 @@ impl<K> Due<K> {
 /// The time that one [`Due`] takes from a lease. A restart of all nodes prolongs a lease by at most
 /// this time.
 pub(crate) const STEP: Duration = Duration::from_secs(60);
+
+/// A lease number of this age is due, even with the longest grace period.
+pub(crate) const AGE_MAX: Duration = STEP.saturating_mul(2);

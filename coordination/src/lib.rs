@@ -37,6 +37,7 @@ mod waiters;
 mod watch;
 mod watches;
 mod work_queue;
+mod working_clock;
 
 pub use bytes::Bytes;
 pub use candidate::Candidate;
@@ -51,7 +52,7 @@ pub use leases::{Due, Leases};
 pub use limits::Limits;
 pub use quorate::{self, Certainty, ClientConfig, ClientError, Config, NodeId, StartError};
 pub use quorate_clocks::{Generation, Revision};
-pub use store::Store;
+pub use store::{Store, restore_with_leases};
 pub use txn::{Compare, Txn};
 pub use watch::{Change, Changes, Watch};
 pub use watches::{Notice, WatchId, Watches};

@@ -3,7 +3,7 @@
 use quorate::Node;
 
 use crate::cut_off::CutOff;
-use crate::expiry::Ages;
+use crate::expiry::SharedAges;
 use crate::waiters::Waiters;
 use crate::{Applied, Command, Failed, Store};
 
@@ -20,7 +20,7 @@ pub(crate) struct Member {
     pub(crate) node: Node<Store>,
     pub(crate) waiters: Waiters,
     pub(crate) cut_off: CutOff,
-    pub(crate) ages: Ages,
+    pub(crate) ages: SharedAges,
 }
 
 impl Link {

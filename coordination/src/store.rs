@@ -23,6 +23,7 @@ use self::deque::Deque;
 use self::history::History;
 pub(crate) use self::leases::{TTL_MIN, Ticket, lock_key};
 pub(crate) use self::restore::micros_of;
+pub use self::restore::restore_with_leases;
 use self::stored::Stored;
 use crate::{
     Applied, Command, Compare, Done, Due, KeyValue, KeyValueRef, Keys, LeaseId, Leases, Limits,
@@ -82,6 +83,8 @@ pub struct Store {
     limits: Limits,
     notes: OrdMap<String, Bytes>,
     trimmed: Option<Revision>,
+    /// Whether the next restore keeps the leases.
+    keeps_leases: bool,
 }
 
 impl Store {
@@ -250,6 +253,10 @@ impl StateMachine for Store {
                 self.set_note(name, value)?;
                 Vec::new()
             }
+            Command::KeepLeases => {
+                self.keeps_leases = true;
+                Vec::new()
+            }
             Command::Grant { id, ttl, entry } => {
                 let id = self.grant(id, ttl, entry)?;
                 vec![Done::Lease(Some(id))]
@@ -280,7 +287,10 @@ impl StateMachine for Store {
         // Exhaustive on purpose: a new command must not reach the members of 0.1.0 by default.
         match command {
             Command::Txn(txn) => txn.needs_version_2(),
-            Command::Trim { .. } | Command::SetLimits { .. } | Command::SetNote { .. } => true,
+            Command::Trim { .. }
+            | Command::SetLimits { .. }
+            | Command::SetNote { .. }
+            | Command::KeepLeases => true,
             Command::Compact { .. }
             | Command::Grant { .. }
             | Command::Renew(_)
@@ -289,7 +299,15 @@ impl StateMachine for Store {
         }
     }
 
-    /// Ends all leases and the history, and raises the revision to `time` in microseconds.
+    fn draw_random_ids(command: &mut Command, mut random: impl FnMut() -> u64) {
+        if let Command::Grant { id: id @ (None | Some(LeaseId(0))), .. } = command {
+            // The clients of etcd expect a positive `i64`.
+            *id = Some(LeaseId(random() >> 1));
+        }
+    }
+
+    /// Ends the history, and raises the revision to `time` in microseconds. Also ends all leases,
+    /// except after [`restore_with_leases`].
     ///
     /// `recover_alone` may have lost the newest revisions. Former holders may have fencing tokens
     /// from these revisions, and watches may have seen them. No member knows how many there were. A

@@ -5,14 +5,14 @@ use std::sync::Weak;
 
 use bytes::Bytes;
 use futures::future::{OptionFuture, pending};
-use futures::stream::{self, BoxStream, StreamExt as _};
+use futures::stream::{self, BoxStream, Fuse, StreamExt as _};
 use futures::{FutureExt as _, select_biased};
 use quorate::{Client, ReadError};
 use quorate_clocks::Revision;
 use serde::{Deserialize, Serialize};
 
 use crate::client::pages;
-use crate::cut_off::Alarm;
+use crate::cut_off::{Alarm, check_contact};
 use crate::link::{Link, Member};
 use crate::process::Process;
 use crate::queries::{Holder, bytes_of};
@@ -56,6 +56,9 @@ pub struct Watch {
     answers: BoxStream<'static, Step>,
     process: Weak<Process>,
     requires_leader: bool,
+    /// The check of the member before the first answer, which would otherwise precede any alarm. It
+    /// yields errors until the member is in contact, and then ends.
+    first_contact: Fuse<BoxStream<'static, ReadError>>,
     /// Fires when a check, made once a second, finds this member cut off. The alarm outlives a
     /// dropped `next`: otherwise a caller whose timeout is below a second could miss every check.
     alarm: Option<Alarm>,
@@ -109,7 +112,9 @@ impl Watch {
         // The stream keeps its progress when the future of `next` is dropped.
         let step = |mut position: Position| async { Some((position.step().await, position)) };
         let answers = stream::unfold(position, step).boxed();
-        Self { answers, process, requires_leader: false, alarm: None }
+        let check = |process| async { Some((wait_for_check(&process).await?, process)) };
+        let first_contact = stream::unfold(process.clone(), check).boxed().fuse();
+        Self { answers, process, requires_leader: false, first_contact, alarm: None }
     }
 
     /// Returns a watch whose [`next`](Self::next) fails instead of waiting while this member is cut
@@ -135,18 +140,24 @@ impl Watch {
     /// [`ReadError::NoLeader`] while it is cut off.
     #[expect(clippy::missing_panics_doc, reason = "the stream never ends")]
     pub async fn next(&mut self) -> Result<Changes, Failed> {
+        if self.requires_leader
+            && let Some(error) = self.first_contact.next().await
+        {
+            return Err(error.into());
+        }
+
         if self.requires_leader && self.alarm.is_none() {
             self.alarm = self.process.upgrade().and_then(|process| match &process.link {
-                Link::Member(member) => Some(member.cut_off.alarm()),
+                Link::Member(member) => Some(member.cut_off.next_failure()),
                 Link::Remote(_) => None,
             });
         }
         let alarm = OptionFuture::from(self.alarm.clone());
         let cut_off = async {
             match alarm.await {
-                Some(Ok(error)) => error,
+                Some(Ok(Err(error))) => error,
                 // No alarm was asked for, or the member is gone. `answers` reports the latter.
-                None | Some(Err(_)) => pending().await,
+                _ => pending().await,
             }
         };
         let answered = async {
@@ -253,6 +264,27 @@ impl Position {
                 self.next = self.next.max(Some(first_change));
             }
         }
+    }
+}
+
+/// Returns the error of a member that is cut off. It comes with the next periodic check, so that a
+/// caller who repeats at once does not spin.
+async fn wait_for_check(process: &Weak<Process>) -> Option<ReadError> {
+    let mut ended = process.upgrade()?.ended.clone();
+    let Link::Member(Member { node, cut_off, .. }) = process.upgrade()?.link.clone() else {
+        return None;
+    };
+    let failure = async move {
+        if check_contact(&node).await.is_ok() {
+            return None;
+        }
+        // A waiting watch does not keep the node running.
+        drop(node);
+        cut_off.next_check().await.ok()?.err()
+    };
+    select_biased! {
+        _ = ended => None,
+        failure = failure.fuse() => failure,
     }
 }
 

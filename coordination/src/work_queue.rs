@@ -4,6 +4,7 @@
 
 mod command;
 mod error;
+mod gauges;
 mod job;
 mod limits;
 mod link;
@@ -408,7 +409,11 @@ impl<T: Serialize + DeserializeOwned + Send> WorkQueue<T> {
 
     async fn write(&self, action: QueueAction) -> Result<QueueAnswer, QueueError> {
         action.check()?;
-        self.link.write(QueueCommand::Queue { name: self.checked_name()?, action }).await
+        let name = self.checked_name()?;
+        if matches!(action, QueueAction::Send { .. }) {
+            self.link.seed().await?;
+        }
+        self.link.write(QueueCommand::Queue { name, action }).await
     }
 
     fn checked_name(&self) -> Result<Arc<str>, QueueError> {

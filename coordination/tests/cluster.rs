@@ -139,6 +139,19 @@ impl<M: Member> Cluster<M> {
         self.processes[process].is_suspended = is_suspended;
     }
 
+    pub(crate) fn fill_disks(&self, processes: &[usize]) {
+        for process in processes {
+            let disk = &self.processes[*process].disk;
+            disk.set_capacity(disk.used_bytes());
+        }
+    }
+
+    pub(crate) fn free_disks(&self) {
+        for process in &self.processes {
+            process.disk.clear_capacity();
+        }
+    }
+
     /// Cuts or restores all links of a process.
     pub(crate) fn set_cut(&self, process: usize, is_cut: bool) {
         let change = if is_cut { Network::cut } else { Network::mend };

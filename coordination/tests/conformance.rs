@@ -8,7 +8,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use quorate::{Node, StateMachine as _};
 use quorate_coordination::{
-    Applied, Command, Compare, Config, ConsistentCore, Failed, Keys, LeaseId, Lock, NodeId,
+    Applied, Command, Compare, Config, ConsistentCore, Done, Failed, Keys, LeaseId, Lock, NodeId,
     Refused, Revision, Store, Txn,
 };
 use quorate_raft_store::RaftStore;
@@ -154,11 +154,18 @@ async fn a_node_stores_commands_and_states_in_the_form_of_the_first_release() {
         let position = log.windows(start.len()).position(|it| it == start).unwrap();
         assert!(!matches!(log[position - 2..position], [0xc1, 0..4]));
     };
-    for command in commands() {
-        _ = node.write(command).await.unwrap();
+    let mut written = commands();
+    for command in &mut written {
+        let answer = node.write(command.clone()).await.unwrap();
+        // The node has drawn the id.
+        if let Command::Grant { id: id @ None, .. } = command
+            && let [Done::Lease(drawn)] = answer.unwrap().results[..]
+        {
+            *id = drawn;
+        }
     }
     let log = read_log();
-    for command in commands() {
+    for command in written {
         assert_is_plain(&log, &rmp_serde::to_vec_named(&command).unwrap());
     }
 

@@ -153,3 +153,14 @@ fn the_task_ends_with_its_node() {
         expiry.run_with(server.0, &timer).await;
     });
 }
+
+#[test]
+fn repeated_elections_restart_the_count_only_once() {
+    let mut cluster = start::<true>();
+    write(&mut cluster, Command::Grant { id: "a".into(), ttl: 10 * SECOND, value: 7 });
+    for process in (0..3).cycle().take(12) {
+        cluster.call(0, async |server| server.0.transfer(Some(node(process))).await.unwrap());
+        cluster.wait(2 * SECOND);
+    }
+    assert_eq!(expired(&mut cluster, 0), [7]);
+}

@@ -7,6 +7,7 @@ use std::time::{Duration, UNIX_EPOCH};
 use quorate::{StateMachine as _, recover_alone};
 use quorate_coordination::{
     Command, Config, ConsistentCore, Done, Failed, Keys, NodeId, Refused, Revision, Store, Txn,
+    restore_with_leases,
 };
 
 fn config(data: &Path) -> Config {
@@ -92,4 +93,36 @@ fn the_id_of_a_lost_lease_is_not_given_again() {
     let mut store = Store::default();
     store.after_restore(UNIX_EPOCH + Duration::from_secs(1_700_000_000));
     assert_ne!(grant(&mut store), lost);
+}
+
+#[tokio::test]
+async fn a_restore_keeps_leases_only_if_that_is_asked_for() {
+    let [first, second, third] = [(); 3].map(|()| tempfile::tempdir().unwrap());
+    let files = tempfile::tempdir().unwrap();
+    let backup = files.path().join("backup");
+
+    let core = ConsistentCore::start(config(first.path())).await.unwrap();
+    let month = Duration::from_secs(30 * 24 * 3600);
+    let lease = core.with_ttl(month).lease().await.unwrap();
+    lease.put("login", "").await.unwrap();
+    core.node().backup().await.unwrap().save(&backup).await.unwrap();
+    let lost_token = core.lock("L").await.unwrap().token();
+    core.stop().await;
+
+    restore_with_leases(&config(second.path()), fs::File::open(&backup).unwrap()).unwrap();
+    // The second start replays the restore.
+    for _ in 0..2 {
+        let core = ConsistentCore::start(config(second.path())).await.unwrap();
+        assert_eq!(core.get("login").await.unwrap().unwrap().lease, Some(lease.id()));
+        assert!(core.time_left(lease.id()).await.unwrap() > Some(month / 2));
+        assert!(core.lock("L").await.unwrap().token() > lost_token);
+        fs::remove_file(&backup).unwrap();
+        core.node().backup().await.unwrap().save(&backup).await.unwrap();
+        core.stop().await;
+    }
+
+    quorate::restore(&config(third.path()), fs::File::open(&backup).unwrap()).unwrap();
+    let core = ConsistentCore::start(config(third.path())).await.unwrap();
+    assert_eq!(core.get("login").await, Ok(None));
+    core.stop().await;
 }

@@ -188,3 +188,22 @@ fn a_watch_that_requires_a_leader_fails_while_its_member_is_cut_off_and_then_con
         assert!(cluster.within(60 * SECOND, watch.next()).is_none());
     }
 }
+
+#[test]
+fn the_first_answer_of_a_watch_also_requires_a_leader() {
+    let mut cluster = Cluster::new();
+    cluster.call(0, async |core| core.put("setting", "old").await.unwrap());
+    cluster.set_cut(0, true);
+    cluster.call(1, async |core| core.put("setting", "new").await.unwrap());
+    cluster.wait(10 * SECOND);
+
+    let mut watch = cluster.call(0, async |core| core.watch("setting").require_leader());
+    for _ in 0..2 {
+        let answer = cluster.within(2 * SECOND, watch.next());
+        assert!(matches!(answer, Some(Err(Failed::Read(_)))), "{answer:?}");
+    }
+
+    cluster.set_cut(0, false);
+    cluster.wait(5 * SECOND);
+    assert_eq!(next(&mut cluster, &mut watch), "3 put setting=new");
+}

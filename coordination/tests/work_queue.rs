@@ -23,6 +23,11 @@ fn cluster() -> Queues {
     cluster
 }
 
+/// The first job of a cluster takes one more commit.
+fn seed_ids(cluster: &mut Queues) {
+    cluster.call(0, async |queue| queue.named::<u64>("first").send(0).await.unwrap());
+}
+
 fn entries(cluster: &mut Queues) -> u64 {
     cluster.call(0, async |queue| queue.node().unwrap().status().await.unwrap().applied.0)
 }
@@ -68,6 +73,7 @@ fn the_job_of_a_crashed_member_returns_after_its_timeout_and_its_receipt_is_stal
 #[test]
 fn waiting_writes_nothing_and_a_job_wakes_one_caller() {
     let mut cluster = cluster();
+    seed_ids(&mut cluster);
     let callers = [(); 50].map(|()| cluster.spawn(1, async |it| it.receive().await.unwrap()));
     let before = entries(&mut cluster);
     cluster.wait(60 * SECOND);
@@ -145,6 +151,7 @@ fn the_clock_of_a_busy_queue_keeps_up_over_slow_links() {
     knobs.delay = Delay::Const { nanos: 150_000_000 };
     let mut cluster = Queues::of_members(1, &knobs, 0);
     cluster.wait(15 * SECOND);
+    seed_ids(&mut cluster);
     cluster.spawn(1, async |queue| {
         let busy = queue.named::<u64>("busy").with_delay(SECOND);
         while busy.send(0).await.is_ok() {}
@@ -248,4 +255,65 @@ fn wrong_calls_are_permanent_errors_and_write_nothing() {
     cluster.call(0, async |queue| queue.stop().await);
     cluster.wait(SECOND);
     assert!(waiting.take().unwrap().is_permanent());
+}
+
+#[test]
+fn a_cluster_that_is_founded_again_repeats_no_id_and_no_receipt() {
+    let take_first_job = async |queue: WorkQueue<u64>| {
+        queue.send(7).await.unwrap();
+        queue.receive().await.unwrap()
+    };
+    let former = cluster().call(0, take_first_job);
+
+    let mut cluster = Queues::of_members(2, &Knobs::calm(), 0);
+    assert_ne!(cluster.call(0, take_first_job).id, former.id);
+    let late = cluster.call(0, async |queue| queue.ack(former.receipt).await);
+    assert_eq!(late, Err(QueueError::StaleReceipt { id: former.id }));
+}
+
+#[test]
+fn full_disks_end_no_timeout() {
+    let mut cluster = cluster();
+    let received = cluster.call(0, async |queue| {
+        queue.send(7).await.unwrap();
+        queue.with_visibility_timeout(10 * SECOND).receive().await.unwrap()
+    });
+    cluster.wait(2 * SECOND);
+
+    cluster.fill_disks(&[0, 1, 2]);
+    cluster
+        .call(0, async |queue| queue.named("large").send("x".repeat(200_000)).await.unwrap_err());
+    cluster.wait(60 * SECOND);
+    cluster.free_disks();
+    cluster.wait(6 * SECOND);
+    assert_eq!(cluster.call(0, async |queue| queue.ack(received.receipt).await), Ok(()));
+}
+
+#[test]
+fn the_metrics_have_the_depth_the_age_and_the_dead_letters_of_each_queue() {
+    let mut cluster = cluster();
+    cluster.call(0, async |queue| {
+        let queue = queue.named::<u64>("a\"b").with_visibility_timeout(600 * SECOND);
+        for job in 0..5 {
+            queue.send(job).await.unwrap();
+        }
+        queue.with_delay(600 * SECOND).send(5).await.unwrap();
+        queue.reject(queue.receive().await.unwrap().receipt, "").await.unwrap();
+        drop(queue.receive().await.unwrap());
+    });
+    cluster.wait(31 * SECOND);
+
+    let metrics = cluster.call(1, async |queue| queue.node().unwrap().metrics().await.unwrap());
+    let expected = [
+        ("ready_jobs", 3),
+        ("delayed_jobs", 1),
+        ("in_flight_jobs", 1),
+        ("dead_letters", 1),
+        ("oldest_job_age_seconds", 30),
+    ];
+    for (name, figure) in expected {
+        let line = format!(r#"quorate_queue_{name}{{queue="a\"b"}} {figure}"#);
+        assert!(metrics.lines().any(|it| it == line), "{line} in {metrics}");
+    }
+    assert!(metrics.contains(r#"quorate_queue_ready_jobs{queue="default"} 0"#));
 }

@@ -121,4 +121,4 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has a warning"
-          description: A setting or a new certificate is wrong. `quorate status` has the text.
+          description: Writes are stalled, or a setting or a file is wrong. See `quorate status`.

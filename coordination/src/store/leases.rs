@@ -11,6 +11,7 @@ use quorate_core::SplitMix64;
 use serde::{Deserialize, Serialize};
 
 use super::Store;
+use crate::expiry::Ages;
 use crate::txn::Operation;
 use crate::{Command, Due, Expiry, KeyValue, LeaseId, Refused};
 
@@ -42,13 +43,9 @@ impl Store {
         self.leases.get(&lease).into_iter().flatten()
     }
 
-    /// Returns the time that `lease` has left. `age_of` tells for how long a number has existed.
-    pub(crate) fn time_left(
-        &self,
-        lease: LeaseId,
-        age_of: impl Fn(u64) -> Duration,
-    ) -> Option<Duration> {
-        self.leases.time_left(&lease, age_of)
+    /// Returns the time that `lease` has left, according to `ages`.
+    pub(crate) fn time_left(&self, lease: LeaseId, ages: &Ages) -> Option<Duration> {
+        self.leases.time_left(&lease, ages)
     }
 
     /// Returns the entry that holds the lock `name`.
@@ -142,8 +139,8 @@ impl Store {
         }
     }
 
-    /// Returns a pseudo-random id of 63 bits. All members must choose the same id, and the tools of
-    /// etcd expect long ones.
+    /// Returns a pseudo-random id of 63 bits, which is equal at all members. Only the grants of
+    /// older releases, and of a store without a node, come without an id.
     fn unused_lease_id(&self, seed: u64) -> LeaseId {
         let mut random = SplitMix64::new(seed);
         loop {

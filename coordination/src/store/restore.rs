@@ -1,25 +1,46 @@
-//! Continues after `recover_alone`, which may have lost the newest revisions.
+//! Continues after a restore or a recovery, which may have lost the newest revisions.
 //!
 //! The documentation of `Store::after_restore` explains the new revision.
 
+use std::io::Read;
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use quorate::{BackupError, BackupInfo, Config};
 use quorate_clocks::Revision;
 
 use super::Store;
 use super::deque::Deque;
-use crate::LeaseId;
+use crate::{Command, LeaseId};
+
+/// Like [`quorate::restore`], but keeps the leases with their keys, as etcd does. Take it if leases
+/// give keys a long lifetime, such as that of a login.
+///
+/// Each lease has the time that it had left in the backup. Locks return to their holders at that
+/// time, until these leases end. A holder that still renews its lease is not told that it has lost
+/// a lock which it took after the backup, so guard writes by fencing tokens. New tokens are greater
+/// than all former ones.
+///
+/// # Errors
+///
+/// As for `restore`.
+pub fn restore_with_leases(config: &Config, source: impl Read) -> Result<BackupInfo, BackupError> {
+    quorate::parts::restore_after::<Store>(config, source, &Command::KeepLeases)
+}
 
 impl Store {
-    /// Ends all leases and the history, and continues above every revision that may be lost.
+    /// Ends the leases and the history, and continues above every revision that may be lost.
     pub(super) fn skip_lost_revisions(&mut self, time: SystemTime) {
-        // A lost command may have passed a lock to another holder.
-        let ids: Vec<LeaseId> = self.leases().collect();
-        for id in ids {
-            self.revoke(id).expect("the lease exists, and deletions have no limit");
+        if !self.keeps_leases {
+            // A lost command may have passed a lock to another holder.
+            let ids: Vec<LeaseId> = self.leases().collect();
+            for id in ids {
+                self.revoke(id).expect("the lease exists, and deletions have no limit");
+            }
         }
+        self.keeps_leases = false;
+
         let micros = micros_of(time);
-        // The ids of leases derive from this number, and must not repeat either.
+        // The lease ids of older releases derive from this number, and must not repeat either.
         self.leases.last_number = self.leases.last_number.max(micros);
         // At least one revision is skipped, so that even an up-to-date watch ends as compacted.
         let first = Revision(micros.max(self.revision().0 + 2));

@@ -30,6 +30,8 @@ pub(super) struct Stored {
     notes: OrdMap<String, Bytes>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     trimmed: Option<Revision>,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    keeps_leases: bool,
 }
 
 impl From<Store> for Stored {
@@ -45,6 +47,7 @@ impl From<Store> for Stored {
             limits: store.limits,
             notes: store.notes,
             trimmed: store.trimmed,
+            keeps_leases: store.keeps_leases,
         }
     }
 }
@@ -56,11 +59,16 @@ impl From<Stored> for Store {
             bytes: stored.bytes,
             costs: stored.costs,
             history_bytes: stored.history_bytes,
-            leases: Leases { leases: stored.leases, last_number: stored.last_number },
+            leases: Leases {
+                leases: stored.leases,
+                last_number: stored.last_number,
+                ..Leases::default()
+            },
             queues: stored.queues,
             limits: stored.limits,
             notes: stored.notes,
             trimmed: stored.trimmed,
+            keeps_leases: stored.keeps_leases,
         }
     }
 }

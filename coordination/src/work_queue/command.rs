@@ -29,6 +29,11 @@ pub enum QueueCommand {
         millis: u64,
         last_number: u64,
     },
+    /// Lets the ids and receipts of an unused store begin at a random number, so that they differ
+    /// from those of a former cluster. The writer fills in `random`.
+    Seed {
+        random: u64,
+    },
 }
 
 /// A change of one queue.

@@ -6,17 +6,20 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures::channel::oneshot;
-use futures::future::{BoxFuture, FutureExt as _, pending, poll_fn, select};
+use futures::future::{BoxFuture, FutureExt as _, join, pending, poll_fn, select};
 use parking_lot::Mutex;
-use quorate::{Client, Node, Query};
+use quorate::{Client, ClientError, Node, Query, WriteError};
 use quorate_core::Timer;
 
+use super::gauges::publish_gauges;
+use super::queries::IsUnused;
 use super::ticks::write_ticks;
 use super::{QueueAnswer, QueueCommand, QueueError, QueueStore};
 
 /// The part that all handles of a process share.
 pub(super) struct Link {
     route: Route,
+    is_seeded: AtomicBool,
     sleep: Box<dyn Fn(Duration) -> BoxFuture<'static, ()> + Send + Sync>,
 }
 
@@ -44,7 +47,9 @@ impl Member {
         timer: Arc<impl Timer + 'static>,
     ) -> (Self, BoxFuture<'static, ()>) {
         let for_ticks = node.clone();
-        let ticks = async move { write_ticks(&for_ticks, &*timer).await };
+        let ticks = async move {
+            join(write_ticks(&for_ticks, &*timer), publish_gauges(&for_ticks, &*timer)).await;
+        };
         let ticks = Arc::new(Mutex::new(ticks.boxed()));
         let polled = Arc::clone(&ticks);
         let (alive, dropped) = oneshot::channel();
@@ -84,7 +89,7 @@ impl Link {
             };
             sleep.boxed()
         };
-        Arc::new(Self { route, sleep: Box::new(sleep) })
+        Arc::new(Self { route, is_seeded: AtomicBool::new(false), sleep: Box::new(sleep) })
     }
 
     pub(super) const fn node(&self) -> Option<&Node<QueueStore>> {
@@ -103,6 +108,33 @@ impl Link {
             Route::Member(member) => member.write(command).await,
             Route::Remote(client) => client.write(command).await?,
         }
+    }
+
+    /// Makes sure that the ids of a new cluster begin at a random number.
+    pub(super) async fn seed(&self) -> Result<(), QueueError> {
+        if self.is_seeded.load(Ordering::Relaxed) {
+            return Ok(());
+        }
+        let seeding = async {
+            // A cluster in use gets no new command, so its members can return to release 0.1.1.
+            if self.read(IsUnused {}).await? {
+                self.write(QueueCommand::Seed { random: 0 }).await?;
+            }
+            Ok(())
+        };
+        match seeding.await {
+            // With a member of that release, the ids begin at 1.
+            Ok(())
+            | Err(
+                QueueError::Write(WriteError::NotUpgraded { .. })
+                | QueueError::Client(
+                    ClientError::NotUpgraded { .. } | ClientError::UnknownQuery { .. },
+                ),
+            ) => {}
+            Err(error) => return Err(error),
+        }
+        self.is_seeded.store(true, Ordering::Relaxed);
+        Ok(())
     }
 
     pub(super) async fn read<Q: Query<QueueStore>>(

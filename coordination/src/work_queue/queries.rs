@@ -35,11 +35,16 @@ pub(super) struct Letter {
 #[derive(Deserialize, Serialize)]
 pub(super) struct Names {}
 
+/// Whether the store has neither been seeded nor had a job.
+#[derive(Deserialize, Serialize)]
+pub(super) struct IsUnused {}
+
 /// Lets `node` answer all queries.
 pub(super) fn serve(node: &Node<QueueStore>) {
     node.serve::<Stats>();
     node.serve::<DeadLetters>();
     node.serve::<Names>();
+    node.serve::<IsUnused>();
 }
 
 impl Query<QueueStore> for Stats {
@@ -74,6 +79,15 @@ impl Query<QueueStore> for Names {
     }
 }
 
+impl Query<QueueStore> for IsUnused {
+    const NAME: &str = "quorate-coordination/queue/is-unused";
+    type Answer = bool;
+
+    fn run(self, store: &QueueStore) -> bool {
+        store.last_number() == 0
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -94,5 +108,10 @@ mod tests {
             b"\x91\x84\xa2id\x03\xa4body\xc4\x01b\xa8attempts\x04\xa6reason\xa1r",
         );
         check_query::<QueueStore, Names>("quorate-coordination/queue/names", b"\x80", b"\x91\xa1q");
+        check_query::<QueueStore, IsUnused>(
+            "quorate-coordination/queue/is-unused",
+            b"\x80",
+            b"\xc3",
+        );
     }
 }

@@ -102,6 +102,14 @@ impl QueueStore {
         }
     }
 
+    pub(super) const fn last_number(&self) -> u64 {
+        self.stored.last_number
+    }
+
+    pub(super) fn oldest_ready(&self, name: &str) -> Option<JobId> {
+        self.index.queue(name).ready.first().copied()
+    }
+
     pub(super) fn names(&self) -> Vec<String> {
         self.index.queues.keys().map(ToString::to_string).collect()
     }
@@ -226,7 +234,7 @@ impl QueueStore {
     }
 
     fn receive(&mut self, name: &str, timeout_millis: u64) -> QueueAnswer {
-        let Some(&id) = self.index.queue(name).ready.first() else { return QueueAnswer::Done };
+        let Some(id) = self.oldest_ready(name) else { return QueueAnswer::Done };
         let receipt = Receipt { job: id, number: self.new_number() };
         let timer = self.new_timer(timeout_millis);
         let mut job = self.remove(id);
@@ -355,12 +363,24 @@ impl StateMachine for QueueStore {
                 }
                 answer
             }
+            QueueCommand::Seed { random } => {
+                if self.stored.last_number == 0 {
+                    self.stored.last_number = random % SEED_END;
+                }
+                Ok(QueueAnswer::Done)
+            }
             // Another member has counted this time already.
             QueueCommand::Tick { ticks, .. } if ticks != self.stored.ticks => Ok(QueueAnswer::Done),
             QueueCommand::Tick { millis, last_number, .. } => {
                 self.tick(millis, last_number);
                 Ok(QueueAnswer::Ticked)
             }
+        }
+    }
+
+    fn draw_random_ids(command: &mut QueueCommand, mut draw: impl FnMut() -> u64) {
+        if let QueueCommand::Seed { random } = command {
+            *random = draw();
         }
     }
 
@@ -394,3 +414,6 @@ impl fmt::Debug for QueueStore {
         f.debug_struct("QueueStore").field("jobs", &self.stored.jobs.len()).finish_non_exhaustive()
     }
 }
+
+/// Less than the time in microseconds, at which a restore continues. JSON keeps such ids exact.
+const SEED_END: u64 = 1 << 50;

@@ -12,6 +12,7 @@ use quorate_core::Timer;
 
 use super::{QueueAnswer, QueueCommand, QueueStore};
 use crate::cut_off::AGE_MAX;
+use crate::working_clock::WorkingClock;
 
 /// The time that this member has measured since a tick.
 #[derive(Default)]
@@ -28,9 +29,9 @@ struct Measured {
 /// Writes the ticks that are due. Ends with the node.
 pub(super) async fn write_ticks(node: &Node<QueueStore>, timer: &impl Timer) {
     let mut measured = Measured::default();
-    let mut read_at = timer.now();
+    let mut clock = WorkingClock::new(timer.now());
+    clock.update(node, timer).await;
     loop {
-        let paused_at = timer.now();
         if node.wait_for(|store| store.next_tick().map(drop)).await.is_err() {
             return;
         }
@@ -41,15 +42,13 @@ pub(super) async fn write_ticks(node: &Node<QueueStore>, timer: &impl Timer) {
             continue;
         }
         // The time is taken after the read, so that all timers in it are older.
-        let now = timer.now();
-        let step = now.saturating_duration_since(read_at);
-        read_at = now;
-        // Workers cannot acknowledge during an outage or a suspension, so that time does not count.
+        // Workers cannot acknowledge while the cluster cannot commit, so that time does not count.
+        let step = clock.update(node, timer).await;
         let Ok(Some(next)) = read else { continue };
         if measured.ticks != Some(next.ticks) {
             measured = Measured { ticks: Some(next.ticks), ..Measured::default() };
-        } else if now <= paused_at + AGE_MAX {
-            measured.elapsed += step.min(STEP_MAX);
+        } else {
+            measured.elapsed += step;
         }
         if measured.elapsed < next.due_after.min(CHECKPOINT) {
             measured.due_since = None;
@@ -69,9 +68,6 @@ pub(super) async fn write_ticks(node: &Node<QueueStore>, timer: &impl Timer) {
                 is_writer: true,
                 due_since: None,
             };
-        } else {
-            // The write may have waited through an outage.
-            read_at = timer.now();
         }
     }
 }
@@ -84,6 +80,3 @@ const CHECKPOINT: Duration = Duration::from_secs(5);
 
 /// The other members wait so long for a tick of the last writer.
 const TAKEOVER: Duration = Duration::from_secs(1);
-
-/// A step includes the write of the last tick, which may have waited through an outage.
-const STEP_MAX: Duration = Duration::from_secs(2);

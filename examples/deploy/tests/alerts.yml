@@ -1,5 +1,5 @@
 # The input of `promtool test rules`.
-rule_files: [../alerts.yml, ../../orders/alerts.yml]
+rule_files: [../alerts.yml, ../../orders/alerts.yml, ../../coordination/alerts.yml]
 
 tests:
   - name: stopped nodes stay critical
@@ -77,3 +77,22 @@ tests:
           - {labels: '{alertname="QuorateSagasRetry",severity="warning"}', value: 1}
           - {labels: '{alertname="QuorateReplicaProblem",severity="warning"}', value: 1}
           - {labels: '{alertname="QuorateMigrationMissing",severity="warning"}', value: 1}
+
+  - name: jobs that wait are reported once for all members
+    interval: 1m
+    input_series:
+      - series: 'quorate_queue_oldest_job_age_seconds{job="images",instance="n1",queue="a"}'
+        values: 0+60x20
+      - series: 'quorate_queue_oldest_job_age_seconds{job="images",instance="n2",queue="a"}'
+        values: 0+60x20
+      - series: 'quorate_queue_dead_letters{job="images",instance="n1",queue="a"}'
+        values: 0x8 1x12
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing",job="images"})
+        eval_time: 8m
+        exp_samples: []
+      - expr: count by (alertname) (ALERTS{alertstate="firing",job="images"})
+        eval_time: 18m
+        exp_samples:
+          - {labels: '{alertname="QuorateJobsWait"}', value: 1}
+          - {labels: '{alertname="QuorateDeadLetters"}', value: 1}
