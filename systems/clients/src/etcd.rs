@@ -6,6 +6,7 @@ mod faults;
 mod gateway;
 mod kubernetes;
 mod operations;
+mod outages;
 
 use std::path::Path;
 
@@ -113,9 +114,11 @@ const GROUPS: &[Group] = &[
     Group { name: "gateway", control: Control::Compared, run: gateway::compare },
     Group { name: "faults", control: Control::Separate, run: faults::check },
     Group { name: "operations", control: Control::Separate, run: operations::check },
+    Group { name: "outages", control: Control::OnRequest, run: outages::check },
     Group { name: "perf", control: Control::OnRequest, run: check_perf },
     Group { name: "kubernetes", control: Control::OnRequest, run: kubernetes::check },
     Group { name: "patroni", control: Control::OnRequest, run: check_patroni },
+    Group { name: "patroni-outages", control: Control::OnRequest, run: outages::check_patroni },
 ];
 
 /// The time limit of `check perf`, which writes for 60 s.

@@ -7,7 +7,7 @@ use std::path::Path;
 use std::thread;
 use std::time::Duration;
 
-use quorate_harness::wait;
+use quorate_harness::{Signal, wait};
 use serde_json::Value;
 
 use self::database::{Database, Programs};
@@ -32,12 +32,44 @@ pub(crate) trait Store: Send {
     fn kill_leader(&mut self) -> Result<(), String>;
 }
 
+/// A store that can also lose its majority, its room and all its data.
+pub(crate) trait FragileStore: Store {
+    /// Kills two members, and restarts them after 3 s.
+    fn lose_majority(&mut self) -> Result<(), String>;
+
+    /// Keeps all disks full for `time`.
+    fn fill_disks_for(&mut self, time: Duration) -> Result<(), String>;
+
+    /// Kills all members, and starts them with empty directories.
+    fn rebuild(&mut self) -> Result<(), String>;
+}
+
 /// Runs three servers, so that two replicas compete in the failover.
 pub(crate) fn check<S: Store>(
     installer: &Installer,
     directory: &Path,
     store: &mut S,
     report: &mut Report,
+) -> Result<(), String> {
+    observe(installer, directory, store, report, inject_faults)
+}
+
+pub(crate) fn check_outages<S: FragileStore>(
+    installer: &Installer,
+    directory: &Path,
+    store: &mut S,
+    report: &mut Report,
+) -> Result<(), String> {
+    observe(installer, directory, store, report, inject_outages)
+}
+
+/// Counts the primaries while `inject` runs.
+fn observe<S: Store>(
+    installer: &Installer,
+    directory: &Path,
+    store: &mut S,
+    report: &mut Report,
+    inject: fn(&[Database<'_>], &mut S, &mut Report) -> Result<(), String>,
 ) -> Result<(), String> {
     let programs = Programs::install(installer, directory, S::KIND)?;
     let mut databases = Vec::new();
@@ -46,7 +78,7 @@ pub(crate) fn check<S: Store>(
     }
     let mut samples = Vec::new();
     let result = thread::scope(|scope| {
-        let faults = scope.spawn(|| inject_faults(&databases, store, report));
+        let faults = scope.spawn(|| inject(&databases, store, report));
         while !faults.is_finished() {
             samples.push(primaries(&databases).len());
             wait::pause(SAMPLE_PAUSE);
@@ -73,19 +105,14 @@ fn inject_faults(
     report
         .case("one primary is elected, and two replicas follow", replicate(primary, databases, 1));
 
-    // A demotion restarts the server, which ends the background processes.
-    let identity =
-        || primary.query("select pid from pg_stat_activity where backend_type = 'checkpointer'");
-    let before = identity()?;
-    let is_kept =
-        || ensure(primary.is_primary() && identity()? == before, "the primary has been demoted");
+    let is_kept = check_of_demotion(primary)?;
     store.crash_each()?;
-    let result = wait::throughout(5, is_kept).and_then(|()| replicate(primary, databases, 2));
+    let result = wait::throughout(5, &is_kept).and_then(|()| replicate(primary, databases, 2));
     report.case("primary and data remain while each member of the store is killed", result);
 
     store.crash_all()?;
     // The leader key outlives its ttl only if renewals work again.
-    let result = wait::throughout(TTL_SECONDS + 5, is_kept);
+    let result = wait::throughout(TTL_SECONDS + 5, &is_kept);
     let result = result.and_then(|()| replicate(primary, databases, 3));
     report.case("primary and data remain while all members of the store are killed", result);
 
@@ -105,6 +132,56 @@ fn inject_faults(
     let result = replicate(&databases[third], without(databases, second), 6);
     report.case("a replica takes over after the primary and the store's leader are killed", result);
     Ok(())
+}
+
+fn inject_outages(
+    databases: &[Database<'_>],
+    store: &mut impl FragileStore,
+    report: &mut Report,
+) -> Result<(), String> {
+    // The primary takes the first lease of the store.
+    let primary = &databases[0];
+    let running = primary.start()?;
+    wait_for_primary(databases)?;
+    let _replicas = [databases[1].start()?, databases[2].start()?];
+    primary.query("create table numbers (number int)")?;
+    replicate(primary, databases, 1)?;
+
+    let is_kept = check_of_demotion(primary)?;
+    store.lose_majority()?;
+    let result = wait::throughout(10, &is_kept).and_then(|()| replicate(primary, databases, 2));
+    report.case("primary and data remain through a short loss of the majority", result);
+
+    // Patroni demotes a primary that cannot renew. Its key must outlast this, or a replica leads.
+    store.fill_disks_for(Duration::from_secs(TTL_SECONDS + 10))?;
+    ensure_equal(wait_for_primary(databases)?, 0)?;
+    report.case("the same primary returns after full disks", replicate(primary, databases, 3));
+
+    // A replica takes the first lease of the new store, and must not renew that of the primary.
+    running.signal(Signal::Stop)?;
+    store.rebuild()?;
+    wait::pause(REPLICA_LEAD);
+    running.signal(Signal::Continue)?;
+    wait::pause(Duration::from_secs(TTL_SECONDS / 2));
+    ensure_equal(wait_for_primary(databases)?, 0)?;
+    report.case("the primary remains in a rebuilt store", replicate(primary, databases, 4));
+
+    drop(running);
+    let successor = &databases[wait_for_successor(databases, 0)?];
+    let result = replicate(successor, without(databases, 0), 5);
+    report.case("a replica takes over in the rebuilt store", result);
+    Ok(())
+}
+
+/// Returns a check that fails once `primary` has been demoted.
+fn check_of_demotion(primary: &Database<'_>) -> Result<impl Fn() -> Result<(), String>, String> {
+    // A demotion restarts the server, which ends the background processes.
+    let identity =
+        || primary.query("select pid from pg_stat_activity where backend_type = 'checkpointer'");
+    let before = identity()?;
+    Ok(move || {
+        ensure(primary.is_primary() && identity()? == before, "the primary has been demoted")
+    })
 }
 
 fn wait_for_successor(databases: &[Database<'_>], killed: usize) -> Result<usize, String> {
@@ -155,3 +232,6 @@ const SETTLE_SECONDS: u64 = 90;
 
 /// Much shorter than a cycle of Patroni, which is the least life of a second primary.
 const SAMPLE_PAUSE: Duration = Duration::from_millis(200);
+
+/// The time by which the replicas reach a rebuilt store before the primary.
+const REPLICA_LEAD: Duration = Duration::from_secs(4);

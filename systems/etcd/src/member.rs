@@ -184,6 +184,10 @@ impl Member {
         self.node().status().await.map_err(status_of)
     }
 
+    pub(crate) async fn has_full_disk(&self) -> bool {
+        self.status().await.is_ok_and(|status| status.is_disk_full)
+    }
+
     pub(crate) fn has_leader(&self) -> bool {
         self.node().summary().leader.is_some()
     }

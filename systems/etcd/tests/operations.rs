@@ -62,6 +62,8 @@ async fn a_follower_and_a_leader_can_remove_themselves() {
 async fn a_whole_snapshot_starts_a_new_cluster_with_higher_revisions() {
     let (cluster, [client]) = start(&[]).await;
     fill(&client, 3).await;
+    let lease = client.grant(30 * 24 * 3600).await.unwrap();
+    client.call::<Empty>("Put", PutRequest { lease, ..put("k00000", "") }).await.unwrap();
     let pieces = client.stream::<_, SnapshotResponse>("Snapshot", stream::iter([Empty {}])).await;
     let saved = pieces.unwrap().map_ok(|piece| piece.blob.to_vec()).try_concat().await.unwrap();
     assert_eq!(saved.len() % 512, 32);
@@ -85,6 +87,7 @@ async fn a_whole_snapshot_starts_a_new_cluster_with_higher_revisions() {
     until(async || second.get("k").await.is_ok()).await;
     let all = second.range(range("\0", "\0")).await.unwrap();
     assert!(all.count == 300 && all.header.unwrap().revision > lost);
+    assert_eq!(all.kvs[0].lease, lease);
 
     // With the forgotten flag and a new disk, the first member must not serve a second cluster.
     fs::remove_dir_all(restored.directory(1)).unwrap();

@@ -129,7 +129,11 @@ impl Broker {
             && let Ok(Ok(Outcome::ProducerIds(next))) =
                 self.node.write(Command::TakeProducerIds).await
         {
-            *block = next;
+            // A producer may outlive its cluster. If a new one got its id, the batches of one would
+            // be dropped as repeats of the other. So the high bits come from the identity.
+            let identity = self.node.summary().identity.map_or(0, |identity| identity.0);
+            let base = (identity & PRODUCER_ID_CLUSTER_BITS).cast_signed();
+            *block = base + next.start..base + next.end;
         }
         block.next().ok_or(Error::CoordinatorLoadInProgress)
     }
@@ -233,3 +237,6 @@ fn unavailable(cause: impl Display) -> Refusal {
 }
 
 const PATIENCE_MAX: Duration = Duration::from_secs(2);
+
+/// Leaves 32 bits for the counter, and keeps ids exact in the numbers of JavaScript.
+const PRODUCER_ID_CLUSTER_BITS: u64 = (1 << 52) - (1 << 32);

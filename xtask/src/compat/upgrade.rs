@@ -99,7 +99,9 @@ fn replace_nodes<'a>(
             last_token = token;
         }
 
-        for restart in restarts {
+        for mut restart in restarts {
+            // These members have no directory. Both versions must start on the migrated schema.
+            restart.is_emptied &= cluster.entry_point.kind != Kind::Database;
             if !restart.is_emptied || cluster.entry_point.can_rebuild() {
                 restart.run(cluster, load).map_err(|why| format!("{}: {why}", restart.name()))?;
             }

@@ -18,6 +18,8 @@ use crate::processes::Processes;
 pub(super) struct Cluster<'a> {
     setup: Setup<'a>,
     pub(super) directory: PathBuf,
+    /// The parent of the data directories.
+    pub(super) disk: PathBuf,
     /// Further flags, which both servers understand.
     pub(super) flags: Vec<&'static str>,
     /// Whether clients need mTLS. The certificates are in the directory of the group.
@@ -64,6 +66,7 @@ impl<'a> Cluster<'a> {
         }
         Ok(Self {
             setup,
+            disk: directory.clone(),
             directory,
             flags: Vec::new(),
             has_tls: false,
@@ -190,6 +193,14 @@ impl<'a> Cluster<'a> {
         numbers.iter().map(url).collect::<Vec<_>>().join(",")
     }
 
+    pub(super) const fn server(&self) -> Server {
+        self.setup.server
+    }
+
+    pub(super) fn data(&self, number: u64) -> PathBuf {
+        self.disk.join(format!("n{number}"))
+    }
+
     pub(super) fn client_port(&self, number: u64) -> u16 {
         self.members[&number].client_port
     }
@@ -204,7 +215,7 @@ impl<'a> Cluster<'a> {
         let peers: Vec<_> = self.members.keys().map(|&it| format!("n{it}={}", url(it))).collect();
         let identity = [
             format!("--name=n{number}"),
-            format!("--data-dir=n{number}"),
+            format!("--data-dir={}", self.data(number).display()),
             format!("--initial-cluster={}", peers.join(",")),
             format!("--initial-advertise-peer-urls={}", url(number)),
         ];
@@ -234,7 +245,7 @@ impl<'a> Cluster<'a> {
         let mut command = process::isolated(self.setup.mini_etcd, &self.directory);
         command.args(["--id", &self.members[&number].id, "--peers", &peers.join(",")]);
         command.args(["--listen", &format!("127.0.0.1:{}", self.client_port(number))]);
-        command.args(["--name", &name, "--data", &name]);
+        command.args(["--name", &name, "--data"]).arg(self.data(number));
         command.args(["--watch-progress-notify-interval", "5s"]);
         if let Some(backup) = self.backup_for(number) {
             command.arg("--restore").arg(backup);
@@ -246,7 +257,7 @@ impl<'a> Cluster<'a> {
     }
 
     fn backup_for(&self, number: u64) -> Option<&Path> {
-        self.backup.as_deref().filter(|_| !self.directory.join(format!("n{number}")).exists())
+        self.backup.as_deref().filter(|_| !self.data(number).exists())
     }
 }
 

@@ -11,7 +11,7 @@ pub(super) fn check(setup: Setup<'_>, report: &mut Report) -> Result<(), String>
     report.case("a new cluster starts from a snapshot", restore(setup));
     report.case("NOSPACE ends after deletions and a compaction", exhaust_space(setup));
     if setup.server == Server::Mini {
-        report.difference("a restore raises the revision and ends leases, to fence old holders");
+        report.difference("a restore raises the revision, to fence old holders");
         report.difference("NOSPACE ends without defrag and disarm: the quota counts live data");
     }
     Ok(())
@@ -63,13 +63,9 @@ fn restore(setup: Setup<'_>) -> Result<(), String> {
         wait::until(COMMAND_SECONDS, || ensure_contains(&new.run(&[1], "member list")?, &url))?;
     }
     let revision = new.put(&FOUNDERS, "restored", "yes")?;
-    let has_lease = !new.run(&FOUNDERS, "get leased")?.is_empty();
-    match setup.server {
-        Server::Etcd => ensure(has_lease, "the leased key is lost")?,
-        Server::Mini => {
-            ensure(!has_lease, "the leased key remains")?;
-            ensure(revision > lost_revision, &format!("revision {revision} is given twice"))?;
-        }
+    ensure_contains(&new.run(&FOUNDERS, "get leased")?, "leased")?;
+    if setup.server == Server::Mini {
+        ensure(revision > lost_revision, &format!("revision {revision} is given twice"))?;
     }
     new.crash(&FOUNDERS)?;
     ensure_contains(&new.run(&FOUNDERS, "get restored")?, "yes")?;

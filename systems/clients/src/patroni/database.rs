@@ -119,6 +119,13 @@ impl<'a> Database<'a> {
     }
 }
 
+impl Running {
+    /// Signals Patroni, and not its PostgreSQL.
+    pub(super) fn signal(&self, signal: Signal) -> Result<(), String> {
+        self.patroni.as_ref().ok_or("Patroni has ended")?.signal(signal)
+    }
+}
+
 impl Drop for Running {
     fn drop(&mut self) {
         // Patroni ends first, or it would restart PostgreSQL, which is detached from it.

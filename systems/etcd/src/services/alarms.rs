@@ -2,6 +2,7 @@
 //!
 //! An alarm is the note `nospace/<member>`. Its value is the size of the store at that time, as a
 //! big-endian `u64`, or 0 if a client has raised it. A compaction of a smaller store clears it.
+//! A member with a full disk cannot store a note, so it reports its alarm while the disk is full.
 
 use bytes::Buf as _;
 use quorate_coordination::{Command, Store};
@@ -20,8 +21,16 @@ pub(super) struct Alarm {
 
 pub(crate) async fn alarm(caller: Caller, request: AlarmRequest) -> Result<AlarmResponse> {
     let member = &caller.member;
-    let raised = member.read(Consistency::Linearizable, all).await?;
-    let raised: Vec<u64> = raised.iter().map(|alarm| alarm.member).collect();
+    let has_full_disk = member.has_full_disk().await;
+    // With a full disk, the member falls behind, and a linearizable read would time out.
+    let consistency =
+        if has_full_disk { Consistency::Serializable } else { Consistency::Linearizable };
+    let raised = member.read(consistency, all).await?;
+    let mut raised: Vec<u64> = raised.iter().map(|alarm| alarm.member).collect();
+    if has_full_disk && !raised.contains(&member.id.0) {
+        raised.push(member.id.0);
+    }
+
     let id = request.member_id;
     let concerned = match (request.action(), request.alarm()) {
         (Action::Get, Kind::None | Kind::Nospace) => raised,

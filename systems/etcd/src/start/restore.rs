@@ -74,7 +74,7 @@ fn restore(config: &Config, file: &Path) -> Result<(), Failure> {
     let backup = snapshot::file::open(File::open(file)?)?;
     fs::create_dir_all(&config.data)?;
     File::create(config.data.join(MARK))?;
-    quorate::restore(config, backup)?;
+    quorate_coordination::restore_with_leases(config, backup)?;
     Ok(())
 }
 

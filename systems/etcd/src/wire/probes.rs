@@ -39,7 +39,8 @@ pub(super) async fn respond(member: &Member, uri: &Uri) -> Response {
 
 async fn health_problem(member: &Member, query: &str) -> Option<&'static str> {
     let has = |option| query.split('&').any(|it| it == option);
-    if member.facts().has_alarm && !has("exclude=NOSPACE") {
+    let has_no_space = member.facts().has_alarm || member.has_full_disk().await;
+    if has_no_space && !has("exclude=NOSPACE") {
         return Some("ALARM NOSPACE");
     }
     if has("serializable=true") {
@@ -57,7 +58,11 @@ async fn health_problem(member: &Member, query: &str) -> Option<&'static str> {
 }
 
 fn verdict(is_good: bool, reason: Option<&str>) -> Response {
-    let line = if is_good { "ok" } else { reason.unwrap_or("the member has stopped") };
+    let line = match reason {
+        Some(remark) if is_good => &format!("ok, but {remark}"),
+        None if is_good => "ok",
+        _ => reason.unwrap_or("the member has stopped"),
+    };
     whole(status_for(is_good), TEXT, format!("{line}\n"))
 }
 

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use quorate_systems::Failure;
+use quorate_systems::{Failure, report};
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::rustls::crypto::ring;
 use tokio_rustls::rustls::pki_types::pem::PemObject;
@@ -25,6 +25,15 @@ pub(crate) fn acceptor(arguments: &Arguments) -> Result<Option<TlsAcceptor>, Fai
         for certificate in read_pem(file, "certificate")? {
             authorities.add(certificate).map_err(|error| format!("{}: {error}", file.display()))?;
         }
+        let mut keys = authorities.roots.iter().map(|root| &root.subject_public_key_info);
+        if keys.any(|key| key.windows(P_521.len()).any(|bytes| bytes == P_521)) {
+            report(format_args!(
+                "{} has an authority with a P-521 key, whose clients cannot connect: use a key of \
+                 RSA, P-256 or P-384",
+                file.display()
+            ));
+        }
+
         let provider = Arc::clone(&provider);
         verifier =
             WebPkiClientVerifier::builder_with_provider(authorities.into(), provider).build()?;
@@ -54,3 +63,6 @@ fn read_pem<T: PemObject>(file: &Path, kind: &str) -> Result<Vec<T>, Failure> {
         _ => Err(format!("{name} has no {kind} in the format PEM").into()),
     }
 }
+
+/// The object identifier 1.3.132.0.35 in DER. `ring` lacks this curve.
+const P_521: &[u8] = &[0x06, 0x05, 0x2b, 0x81, 0x04, 0x00, 0x23];

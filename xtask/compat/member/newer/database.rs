@@ -84,7 +84,11 @@ impl Requests {
         let insert = sqlx::query_scalar("insert into writes values (default, $1, $2) returning id");
         let id: i64 = insert.bind(key).bind(value).fetch_one(&mut **tx).await?;
 
-        self.sagas.submit(tx, SagaId(id.try_into()?), "write", key).await?;
+        let saga = SagaId(id.try_into()?);
+        #[cfg(feature = "unreleased")]
+        self.sagas.submit_salted(tx, saga, "write", key).await?;
+        #[cfg(not(feature = "unreleased"))]
+        self.sagas.submit(tx, saga, "write", key).await?;
         self.database.publish(tx, "writes", key, id.to_string()).await?;
         Ok(Answer::Done(id.to_string().into()))
     }
