@@ -13,6 +13,7 @@
 //! A write that waits says little about the peer. The buffers of the system and of proxies hold
 //! megabytes, and report room only when a large part has left, which takes minutes on a slow link.
 //! The time limit of a write therefore starts when the earlier bytes can have left at 64 kbit/s.
+//! A dead link shows much earlier by its silence, so a side keeps reading while its writes wait.
 
 mod connects;
 mod dial;
@@ -364,6 +365,12 @@ impl Socket {
         let write_at =
             if self.is_blocked { self.stalled_at() } else { self.wrote_at + self.ping_interval };
         write_at.min(self.silent_at).min(self.check_peer_at)
+    }
+
+    /// Returns when a blocked write has made no progress for a ping interval. From then on, only
+    /// bytes of the peer show that the link works.
+    pub(crate) fn suspect_at(&self) -> Instant {
+        if self.is_blocked { self.wrote_at + self.ping_interval } else { NEVER }
     }
 
     /// Returns when a blocked write has made no progress for a round trip and the allowed silence.

@@ -30,7 +30,8 @@ pub struct Config {
     pub max_call_bytes: usize,
     /// Server: the number of connections. Further ones are closed. Each one can hold an incomplete
     /// request of `max_body_bytes`, and responses that its client has not read: 8 MiB, and two
-    /// more of `max_body_bytes`. Default: 1,024.
+    /// more of `max_body_bytes`. If its socket takes nothing for `ping_interval`, it can also hold
+    /// waiting requests, up to `max_requests` and `max_request_bytes`. Default: 1,024.
     pub max_connections: usize,
     /// The time limit for each round trip while a connection is made: one to connect, one for the
     /// hellos, and two for TLS. The lookup of a name may take 30 s besides. On a slow link, a round

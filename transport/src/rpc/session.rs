@@ -3,9 +3,12 @@
 //! All frames of one read are decoded before the first request starts. After a pause of the server,
 //! a request may have waited in the socket beyond its deadline, and only its cancel shows that.
 //!
-//! While the socket does not take the answers, the session starts nothing. It still reads a little:
-//! the pings of the client tell a slow link from a broken one. Requests that run already may have
-//! large responses too, so `Running` stops polling them while many bytes wait.
+//! While the socket does not take the answers, the session starts nothing. Requests that run
+//! already may have large responses too, so `Running` stops polling them while many bytes wait.
+//!
+//! Such a session still reads, because only the pings of the client tell a slow link from a broken
+//! one. At first it reads a little. But the pings come after all requests that the client may send,
+//! so it reads all of these once the socket has taken nothing for a ping interval.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::convert::Infallible;
@@ -82,9 +85,9 @@ struct Session<'a, R: Runtime> {
     from: SocketAddr,
     /// The requests that have not started yet.
     arrived: VecDeque<(u64, Request)>,
-    /// The ids in the cancels that may concern `arrived`.
+    /// The ids in the cancels of the last read that may concern `arrived`.
     cancelled: BTreeSet<u64>,
-    /// The size of the requests and cancels since `arrived` was last empty.
+    /// The size of the bodies in `arrived`.
     arrived_bytes: usize,
     running: Running<'a>,
     has_sent_goaway: bool,
@@ -113,7 +116,7 @@ impl<R: Runtime> Session<'_, R> {
         // this task, and the socket then waits until the next poll.
         self.socket.write(cx, now)?;
         let mut is_drained = false;
-        if self.can_read() {
+        if self.can_read(now) {
             let has_read = self.socket.read(cx, now)?;
             is_drained = !has_read;
         } else {
@@ -123,6 +126,7 @@ impl<R: Runtime> Session<'_, R> {
         while let Some((frame, arrived_at)) = self.socket.take_frame()? {
             self.handle_frame(frame, arrived_at);
         }
+        self.drop_cancelled();
         self.running.poll_woken(cx);
         if now >= self.drops_deferred_at() {
             self.running.fail_deferred();
@@ -133,13 +137,20 @@ impl<R: Runtime> Session<'_, R> {
             return Ok(AT_ONCE);
         }
         // One more read costs less than one more turn, and usually finds nothing.
-        if !is_drained && self.can_read() {
+        if !is_drained && self.can_read(now) {
             let has_read = self.socket.read(cx, self.runtime.now())?;
             if has_read {
                 return Ok(AT_ONCE);
             }
         }
-        Ok(self.socket.deadline().min(self.running.deadline()).min(self.drops_deferred_at()))
+        Ok(self.deadline(now))
+    }
+
+    /// Returns the time of the next turn, if nothing wakes the task before.
+    fn deadline(&self, now: Instant) -> Instant {
+        let at = self.socket.deadline().min(self.running.deadline()).min(self.drops_deferred_at());
+        let suspect_at = self.socket.suspect_at();
+        if now < suspect_at { at.min(suspect_at) } else { at }
     }
 
     /// Returns when to drop the requests that wait for room for their responses. They may hold
@@ -149,13 +160,26 @@ impl<R: Runtime> Session<'_, R> {
     }
 
     /// Returns whether the session has room for further frames of the client.
-    fn can_read(&self) -> bool {
-        self.arrived.is_empty() || (self.socket.is_blocked && self.arrived_bytes < READ_AHEAD_BYTES)
+    fn can_read(&self, now: Instant) -> bool {
+        if self.arrived.is_empty() {
+            return true;
+        }
+
+        let requests = self.arrived.len();
+        let has_few = self.arrived_bytes + requests * FRAME_COST_BYTES < READ_AHEAD_BYTES;
+
+        // A correct client stays within the limits of the hello, so its pings are always reached.
+        let config = &self.server.config;
+        let is_within_limits =
+            requests <= config.max_requests && self.arrived_bytes <= config.max_request_bytes;
+        let needs_sign_of_life = now >= self.socket.suspect_at();
+
+        self.socket.is_blocked && (has_few || (needs_sign_of_life && is_within_limits))
     }
 
     fn handle_frame(&mut self, frame: Frame, arrived_at: Instant) {
         let mut push = |id, budget_ms: u32, body: Bytes, trace| {
-            self.arrived_bytes += body.len() + FRAME_COST_BYTES;
+            self.arrived_bytes += body.len();
             let until = match budget_ms {
                 // In a frame, 0 means no limit.
                 0 => None,
@@ -181,14 +205,27 @@ impl<R: Runtime> Session<'_, R> {
             Frame::Cancel { id } if self.running.has(id) => {
                 self.running.end(id, Ending::Cancelled);
             }
-            // The request may be waiting in `arrived`: `start` will skip it.
+            // The request may be waiting in `arrived`: `drop_cancelled` will remove it.
             Frame::Cancel { id } if !self.arrived.is_empty() => {
-                self.arrived_bytes += FRAME_COST_BYTES;
                 self.cancelled.insert(id);
             }
             // Pings, and the cancels of requests that have ended.
             _ => {}
         }
+    }
+
+    /// Removes the cancelled requests from `arrived`. The client fills their places with others.
+    fn drop_cancelled(&mut self) {
+        if self.cancelled.is_empty() {
+            return;
+        }
+
+        let waiting = self.arrived.len();
+        self.arrived.retain(|(id, _)| !self.cancelled.contains(id));
+        self.cancelled.clear();
+
+        self.arrived_bytes = self.arrived.iter().map(|(_, request)| request.body.len()).sum();
+        self.server.load.lock().stats.cancelled += (waiting - self.arrived.len()) as u64;
     }
 
     /// Encodes answers and starts requests, until there are none or the socket has no room.
@@ -197,24 +234,17 @@ impl<R: Runtime> Session<'_, R> {
             if let Some(answer) = self.running.pop_answer() {
                 answer.encode(&mut self.socket.out);
             } else if let Some((id, request)) = self.arrived.pop_front() {
+                self.arrived_bytes -= request.body.len();
                 self.start(id, request)?;
             } else {
                 break;
             }
-        }
-        if self.arrived.is_empty() {
-            self.cancelled.clear();
-            self.arrived_bytes = 0;
         }
         Ok(())
     }
 
     /// Starts a request, or refuses it. An error ends the connection.
     fn start(&mut self, id: u64, request: Request) -> Result<(), FrameError> {
-        if self.cancelled.contains(&id) {
-            self.server.load.lock().stats.cancelled += 1;
-            return Ok(());
-        }
         // A correct client neither reuses the id of a running request nor exceeds the limit.
         if self.running.has(id) || request.body.len() > self.server.config.max_body_bytes {
             return Err(FrameError::Body { kind: KIND_REQUEST });
@@ -245,7 +275,7 @@ impl<R: Runtime> Session<'_, R> {
     }
 }
 
-/// The size of the requests that are read while the socket takes no answers.
+/// The size of the requests that are read as soon as the socket takes no answers.
 const READ_AHEAD_BYTES: usize = 256 << 10;
 
 /// The memory that a waiting frame needs besides its body, with a reserve.

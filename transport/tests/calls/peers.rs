@@ -193,17 +193,46 @@ fn a_server_whose_answers_wait_reads_only_a_few_further_requests() {
         let server = place.server(async |_| vec![7; 1 << 20]);
         let request = |id| Frame::Request { id, budget_ms: 0, body: vec![7; 10_000].into() };
         let bytes = stream(u64::MAX, (1..=100).map(request));
-        let mut socket = send(&place, &server, &[]).await;
-        let mut written = 0;
-        while written < bytes.len()
-            && let Either::Left((count, _)) =
-                select(socket.write(&bytes[written..]), pin!(place.sleep(1000))).await
-        {
-            written += count.expect("the connection is open");
-        }
+        let written = write_until_blocked(&place, &server, &bytes, 1000).await;
         // The socket holds 64 KiB, and the server 256 KiB.
         assert!((200_000..400_000).contains(&written), "{written} bytes");
     });
+}
+
+#[test]
+fn a_server_whose_answers_are_stuck_reads_no_more_than_it_has_announced() {
+    for (max_requests, max_bytes) in [(50, 64 << 20), (1024, 500_000)] {
+        simulate(async |place| {
+            let limited = place.with(|it| {
+                it.max_requests = max_requests;
+                it.max_request_bytes = max_bytes;
+            });
+            let server = limited.server(async |_| vec![7; 1 << 20]);
+            let request = |id| Frame::Request { id, budget_ms: 0, body: vec![7; 10_000].into() };
+            let bytes = stream(u64::MAX, (1..=100).map(request));
+
+            let written = write_until_blocked(&place, &server, &bytes, 10_000).await;
+            assert!((500_000..700_000).contains(&written), "{written} bytes");
+        });
+    }
+}
+
+/// Returns how many of `bytes` a new connection takes before a write waits for `millis`.
+async fn write_until_blocked<R: Runtime>(
+    place: &Place<R>,
+    server: &Server,
+    bytes: &[u8],
+    millis: u64,
+) -> usize {
+    let mut socket = send(place, server, &[]).await;
+    let mut written = 0;
+    while written < bytes.len()
+        && let Either::Left((count, _)) =
+            select(socket.write(&bytes[written..]), pin!(place.sleep(millis))).await
+    {
+        written += count.expect("the connection is open");
+    }
+    written
 }
 
 #[test]

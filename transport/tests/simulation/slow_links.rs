@@ -10,7 +10,7 @@ use std::net::SocketAddr;
 use std::pin::pin;
 use std::time::Duration;
 
-use futures::future::{Either, select, try_join};
+use futures::future::{Either, join, join_all, pending, select, try_join};
 use futures::io::{ReadHalf, WriteHalf};
 use futures::{AsyncReadExt as _, AsyncWriteExt as _};
 use quorate_core::{NodeId, Runtime as _, SplitMix64, Timer as _, Transport as _};
@@ -236,8 +236,8 @@ fn large_frames_cross_the_slowest_link_in_both_directions() {
     }
 }
 
-/// While the server writes the first response, it stops reading the later requests. So it sees no
-/// sign of the client, and the writes of the client wait for minutes.
+/// While the server writes the first response, it starts none of the later requests. Its writes
+/// wait for longer than the allowed silence.
 #[test]
 fn large_requests_wait_behind_a_large_response() {
     let download = Call { request_bytes: 0, response_bytes: LARGE };
@@ -308,6 +308,68 @@ fn a_link_that_goes_silent_during_a_large_response_ends_within_the_allowed_silen
     });
     let seconds = run.site.time.now().as_nanos() / 1_000_000_000;
     assert!(seconds <= 2 + 15, "both sides have ended after {seconds} s");
+}
+
+/// Starts a server at which an empty request keeps running, and all others get 1 MiB.
+fn server_with_large_responses(run: &Run, config: rpc::Config) -> Server {
+    let service = async |request: rpc::Request| {
+        if request.body.is_empty() { pending().await } else { vec![7; 1 << 20] }
+    };
+    let server = Server::with_config(run.spies[1].clone(), address(2), service, config);
+    server.expect("the port is free")
+}
+
+/// Cuts the link after `delay`. The server must keep its running request until then, and no longer.
+async fn cut_and_expect_the_end(run: &Run, server: &Server, delay: Duration) {
+    run.site.sleep(delay).await;
+    assert_eq!(server.stats().open, 1);
+
+    for (from, to) in [(1, 2), (2, 1)] {
+        run.site.network.clog(NodeId(from), NodeId(to), Duration::from_secs(3600));
+    }
+
+    let mut seconds = 0;
+    while server.stats().open > 0 && seconds < 1000 {
+        run.site.sleep(millis(1000)).await;
+        seconds += 1;
+    }
+    let figures = format!("{:?}, cut after {delay:?}, ends {seconds} s later", run.link);
+    assert!(seconds <= 30, "{figures}");
+    println!("{figures}");
+}
+
+#[test]
+fn a_server_with_many_waiting_requests_notices_a_dead_link() {
+    let direct = slowest_links().into_iter().filter(|link| !link.has_proxy);
+    for link in direct {
+        for (speed, delay) in [(10_000_000, 300), (10_000_000, 1000), (SLOWEST, 100_000)] {
+            let run = Run::new(Link { speeds: Some([speed; 2]), ..link.clone() });
+            let server = server_with_large_responses(&run, run.config(1));
+            let client = run.client();
+
+            let sizes = [0].into_iter().chain([20_000; 99]);
+            let calls = join_all(sizes.map(|size| client.call(vec![7; size], Duration::MAX)));
+            run.site.time.run(join(calls, cut_and_expect_the_end(&run, &server, millis(delay))));
+        }
+    }
+}
+
+/// Each call that expires makes room for another one, so the client sends many times its window.
+#[test]
+fn cancelled_requests_do_not_hide_a_dead_link() {
+    let run = Run::new(Link::new([1_250_000, SLOWEST], false));
+    let mut config = run.config(1);
+    config.max_request_bytes = 400_000;
+    let server = server_with_large_responses(&run, config);
+    let client = run.client();
+
+    let impatient = async {
+        for _ in 0..20 {
+            _ = client.call(vec![7; 200_000], millis(1000)).await;
+        }
+    };
+    let calls = join(client.call("", Duration::MAX), impatient);
+    _ = run.site.time.run(join(calls, cut_and_expect_the_end(&run, &server, millis(20_000))));
 }
 
 /// A record of TLS is only readable when it is complete. Here, it arrives in small pieces, and
