@@ -44,6 +44,7 @@ pub(crate) fn listen(
     }
     #[cfg(feature = "tls")]
     if let Some(certificates) = certificates {
+        environment.set_warning("certificates", certificates.warning());
         tokio::spawn(keep_reloading(Arc::new(certificates), environment.clone()));
     }
     Ok((environment, sockets.boxed()))

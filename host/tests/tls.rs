@@ -63,3 +63,15 @@ async fn only_a_peer_with_its_own_certificate_is_heard() {
     })
     .await;
 }
+
+#[tokio::test]
+async fn a_start_warns_of_a_certificate_that_peers_refuse() {
+    let site = Site::new();
+    let mut config = secured(node_config(&site, 1, &[1, 2]), &authority(), "n1");
+    let tls = config.tls.as_mut().unwrap();
+    tls.reload_interval = Duration::MAX;
+    fs::write(&tls.authorities, authority().pem()).unwrap();
+
+    let status = start(config).await.unwrap().status();
+    assert!(status.warnings.concat().contains("none of `tls.authorities`"), "{status}");
+}

@@ -42,7 +42,7 @@ use stream::{Encrypted, Watched};
 
 pub(crate) use domain::{Domain, check_name};
 pub use error::TlsError;
-pub(crate) use error::likely_cause;
+pub(crate) use error::explain;
 pub use stage::TlsStage;
 pub(crate) use stream::{Activity, peek};
 pub(crate) use trust::Trust;
@@ -204,7 +204,8 @@ impl Tls {
     /// Checks the certificate of this process as a peer with the same authorities would now: for a
     /// client, and with `is_server` also for a server. Call it before [`renew`](Self::renew), to
     /// find certificates that would lock this process out. Configurations of rustls always pass.
-    pub(crate) fn check_own(&self, is_server: bool) -> Result<(), TlsError> {
+    #[cfg(feature = "tls")]
+    fn check_own(&self, is_server: bool) -> Result<(), rustls::Error> {
         let sides = self.sides();
         let Some(verify) = &sides.verify else { return Ok(()) };
         let chain = self.own_chain();
@@ -213,9 +214,7 @@ impl Tls {
         if is_server && let Some(name) = name {
             result = result.and_then(|()| verify(&chain, Some(&name)));
         }
-        result.map_err(|error| {
-            TlsError::Certificate(format!("peers with these authorities refuse it: {error}").into())
-        })
+        result
     }
 
     pub(crate) const fn stage(&self) -> TlsStage {

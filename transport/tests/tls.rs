@@ -3,6 +3,7 @@
 mod domains;
 mod ending;
 mod loading;
+mod refused;
 mod renewing;
 mod stages;
 

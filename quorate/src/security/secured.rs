@@ -40,7 +40,13 @@ impl Security {
     /// Reads the files of a client. Blocks.
     pub(crate) fn of_client(config: &ClientConfig) -> Result<Self, ConfigError> {
         let loaded = config.tls.clone().map(|tls| Certificates::load(tls, Vec::new()));
-        Ok(Self::new(loaded.transpose().map_err(config_error)?))
+        let security = Self::new(loaded.transpose().map_err(config_error)?);
+
+        #[cfg(feature = "tracing")]
+        if let Some(problem) = security.warning() {
+            crate::events::report_problem_of_client(&problem);
+        }
+        Ok(security)
     }
 
     fn new(certificates: Option<Certificates>) -> Self {
@@ -78,7 +84,7 @@ impl Security {
         }
     }
 
-    /// Returns why the present files are not in use.
+    /// Returns why the present files are not in use, or why peers refuse the certificate.
     pub(crate) fn warning(&self) -> Option<String> {
         self.certificates.as_ref()?.warning()
     }

@@ -8,7 +8,7 @@ use thiserror::Error;
 use crate::address::AddressError;
 use crate::frame::{FrameError, HelloError};
 #[cfg(any(feature = "tls", feature = "rustls-0_23-no-provider"))]
-use crate::tls::likely_cause;
+use crate::tls::explain;
 
 /// Why a connection has ended, or was never established.
 #[derive(Debug, Error)]
@@ -17,7 +17,7 @@ pub(crate) enum End {
     Io(io::Error),
     #[error(transparent)]
     Address(AddressError),
-    #[error("TLS failed: {0}{cause}", cause = likely_cause(.0))]
+    #[error("TLS failed: {}", explain(.0))]
     Tls(io::Error),
     #[cfg(any(feature = "tls", feature = "rustls-0_23-no-provider"))]
     #[error("cannot accept the peer: {0}")]
@@ -120,8 +120,8 @@ pub(super) fn report_accept_error(error: &io::Error) {
 }
 
 #[cfg(not(any(feature = "tls", feature = "rustls-0_23-no-provider")))]
-const fn likely_cause(_: &io::Error) -> &'static str {
-    ""
+fn explain(error: &io::Error) -> String {
+    error.to_string()
 }
 
 impl From<io::Error> for End {

@@ -30,13 +30,82 @@ pub enum TlsError {
     Domain,
 }
 
+/// Returns the text of a failed handshake, with its likely cause.
+pub(crate) fn explain(error: &io::Error) -> String {
+    match error.get_ref().and_then(|inner| inner.downcast_ref()).and_then(flaw_of_issuer) {
+        Some(flaw) => format!("invalid peer certificate: {flaw}"),
+        None => format!("{error}{}", likely_cause(error)),
+    }
+}
+
+/// Returns the reason and the remedy, if a certificate was issued in a way that is refused for
+/// both clients and servers.
+pub(super) fn flaw_of_issuer(error: &rustls::Error) -> Option<&'static str> {
+    if is_kind(error, "UnsupportedSignatureAlgorithm") {
+        Some(
+            "its chain has a signature that cannot be checked, such as by a P-521 key, by ECDSA \
+             with SHA-512, or with SHA-1; let an authority with a key of RSA, P-256 or P-384 sign \
+             it with SHA-256 or SHA-384",
+        )
+    } else if is_kind(error, "NameConstraintViolation") {
+        Some(
+            "one of its names breaks a name constraint of its authority, as each URI does under a \
+             constraint on URIs; issue it with only permitted DNS names",
+        )
+    } else {
+        None
+    }
+}
+
+/// Returns why peers refuse the certificate of this process, with the remedy. The text never has
+/// the present time, because each change of a warning is logged.
+#[cfg(feature = "tls")]
+pub(super) fn explain_own(error: &rustls::Error) -> String {
+    let reason = if let Some(flaw) = flaw_of_issuer(error) {
+        flaw
+    } else if is_foreign(error) {
+        "it is from none of `tls.authorities`; add its authority there, or append the intermediate \
+         certificates to it"
+    } else if is_kind(error, "InvalidPurpose") {
+        "its extended key usage lacks clientAuth or serverAuth; issue one that is valid for \
+         clients and for servers"
+    } else if is_kind(error, "Expired") {
+        "it has expired; renew it"
+    } else if is_kind(error, "NotValidYet") {
+        "it is not valid yet; wait, or check the clock of this machine"
+    } else {
+        return format!("{error}; issue another one");
+    };
+    reason.to_owned()
+}
+
+/// Returns whether a certificate is from none of the trusted authorities.
+pub(super) const fn is_foreign(error: &rustls::Error) -> bool {
+    // The signature is bad if two authorities have the same name.
+    matches!(
+        error,
+        rustls::Error::InvalidCertificate(
+            CertificateError::UnknownIssuer | CertificateError::BadSignature
+        )
+    )
+}
+
+/// Compares by name, because the variants differ among the versions 0.23 of rustls, and some
+/// belong to a type that it does not export.
+fn is_kind(error: &rustls::Error, name: &str) -> bool {
+    let rustls::Error::InvalidCertificate(error) = error else { return false };
+    match error {
+        CertificateError::Other(other) => format!("{:?}", other.0).starts_with(name),
+        _ => format!("{error:?}").starts_with(name),
+    }
+}
+
 /// Returns the likely cause of an error of rustls, to be appended to its text. May be empty.
-pub(crate) fn likely_cause(error: &io::Error) -> &'static str {
+fn likely_cause(error: &io::Error) -> &'static str {
     match error.get_ref().and_then(|inner| inner.downcast_ref()) {
-        // The signature is bad if two authorities have the same name.
-        Some(rustls::Error::InvalidCertificate(
-            CertificateError::UnknownIssuer | CertificateError::BadSignature,
-        )) => "; the certificate of the peer is from an authority that this side does not trust",
+        Some(error) if is_foreign(error) => {
+            "; the certificate of the peer is from an authority that this side does not trust"
+        }
         Some(rustls::Error::InvalidCertificate(
             CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. },
         )) => "; the peer has the wrong certificate, or the address is that of another process",

@@ -9,6 +9,7 @@ use std::{fmt, io};
 use parking_lot::Mutex;
 use thiserror::Error;
 
+use super::error::{explain_own, is_foreign};
 use super::{Tls, TlsError, TlsStage};
 
 /// The files for mutual TLS. Make it with [`TlsConfig::new`], and change single fields.
@@ -107,6 +108,8 @@ struct Reloads {
     texts: Texts,
     /// Why the present files are not in use.
     error: Option<String>,
+    /// Why peers refuse the certificate in use.
+    refusal: Option<String>,
 }
 
 #[derive(PartialEq)]
@@ -122,15 +125,26 @@ impl Certificates {
     pub fn load(config: TlsConfig, needed_names: Vec<String>) -> Result<Self, CertificatesError> {
         let texts = Texts::read(&config)?;
         let tls = texts.parse(&config, &needed_names)?.at_stage(config.stage);
-        let trusts_itself = tls.check_own(!needed_names.is_empty()).is_ok();
-        let reloads = Mutex::new(Reloads { texts, error: None });
+
+        // A refusal does not stop the start. Peers may have other authorities, and a node that
+        // never dials works with a certificate that is only for servers.
+        let is_node = !needed_names.is_empty();
+        let trusts_itself = tls.check_own(is_node).is_ok();
+        let refusal = find_refusal(&tls, is_node);
+
+        let reloads = Mutex::new(Reloads { texts, error: None, refusal });
         Ok(Self { config, needed_names, trusts_itself, tls, reloads })
     }
 
     /// Reads the files again. Blocks. Returns whether other certificates are in use now.
     pub fn reload(&self) -> bool {
         let renewed = self.renew_if_changed();
-        self.reloads.lock().error = renewed.as_ref().err().map(ToString::to_string);
+        // Even an unchanged certificate becomes valid, and expires.
+        let refusal = find_refusal(&self.tls, !self.needed_names.is_empty());
+
+        let mut reloads = self.reloads.lock();
+        reloads.error = renewed.as_ref().err().map(ToString::to_string);
+        reloads.refusal = refusal;
         renewed.unwrap_or(false)
     }
 
@@ -139,10 +153,19 @@ impl Certificates {
         self.config.reload_interval.clamp(INTERVAL_MIN, INTERVAL_MAX)
     }
 
-    /// Returns why the files have not replaced the certificates in use.
+    /// Returns why the files have not replaced the certificates in use, and why peers refuse these.
     pub fn warning(&self) -> Option<String> {
-        let error = self.reloads.lock().error.clone()?;
-        Some(format!("the former certificates stay in use, because {error}"))
+        let reloads = self.reloads.lock();
+        let mut problems = Vec::new();
+        if let Some(error) = &reloads.error {
+            problems.push(format!("the former certificates stay in use, because {error}"));
+        }
+        if let Some(reason) = &reloads.refusal {
+            problems.push(format!(
+                "peers with the same authorities refuse `tls.certificate`: {reason}"
+            ));
+        }
+        (!problems.is_empty()).then(|| problems.join("; "))
     }
 
     fn renew_if_changed(&self) -> Result<bool, CertificatesError> {
@@ -155,7 +178,9 @@ impl Certificates {
         let renewed = texts.parse(&self.config, &self.needed_names)?;
         if self.trusts_itself {
             renewed.check_own(!self.needed_names.is_empty()).map_err(|error| {
-                CertificatesError::Invalid { key: "tls.certificate", reason: error.to_string() }
+                let reason =
+                    format!("peers with these authorities refuse it: {}", explain_own(&error));
+                CertificatesError::Invalid { key: "tls.certificate", reason }
             })?;
         }
         self.tls.renew(renewed);
@@ -181,7 +206,7 @@ impl Texts {
     }
 
     fn parse(&self, config: &TlsConfig, needed_names: &[String]) -> Result<Tls, CertificatesError> {
-        let tls = Tls::from_pem(&self.authorities, &self.certificate, &self.key)
+        let tls = Tls::parse_pem(&self.authorities, &self.certificate, &self.key)
             .and_then(|tls| tls.in_domain(&config.domain))
             .map_err(|error| {
                 let key = match error {
@@ -199,6 +224,13 @@ impl Texts {
         }
         Ok(tls)
     }
+}
+
+/// Returns why peers with the same authorities refuse the certificate of `tls`.
+fn find_refusal(tls: &Tls, is_node: bool) -> Option<String> {
+    let error = tls.check_own(is_node).err()?;
+    // A client only needs to trust the authority of the nodes.
+    (is_node || !is_foreign(&error)).then(|| explain_own(&error))
 }
 
 fn read_file(key: &'static str, path: &Path) -> Result<Vec<u8>, CertificatesError> {

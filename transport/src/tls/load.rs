@@ -63,6 +63,9 @@ impl Tls {
     /// The texts may have any line ends, none, or `\n` in their place, as environment variables do.
     /// Text around the blocks is ignored.
     ///
+    /// A signature that ring cannot check, or a broken name constraint, is no error: peers with
+    /// other settings may accept it. With the feature `tracing`, an event warns of it.
+    ///
     /// **The feature `tls` turns on the provider `ring` of rustls for the whole program.** If the
     /// program also has the default provider, its own `ClientConfig::builder()` panics. Call
     /// `CryptoProvider::install_default` first, or use the feature `rustls-0_23-no-provider`.
@@ -113,6 +116,24 @@ impl Tls {
     /// }
     /// ```
     pub fn from_pem(authority: &[u8], certificate: &[u8], key: &[u8]) -> Result<Self, TlsError> {
+        let tls = Self::parse_pem(authority, certificate, key)?;
+
+        // The role of this process is unknown here, so only the flaws for all roles are reported.
+        #[cfg(feature = "tracing")]
+        if let Err(error) = tls.check_own(false)
+            && let Some(reason) = super::error::flaw_of_issuer(&error)
+        {
+            tracing::warn!(reason, "peers refuse the certificate of this process");
+        }
+        Ok(tls)
+    }
+
+    /// Like [`from_pem`](Self::from_pem), for a caller that has warnings of its own.
+    pub(super) fn parse_pem(
+        authority: &[u8],
+        certificate: &[u8],
+        key: &[u8],
+    ) -> Result<Self, TlsError> {
         let provider = Arc::new(provider());
         let roots = Arc::new(read_roots(authority).map_err(TlsError::Authority)?);
         let chain =
