@@ -16,6 +16,7 @@
 mod changes;
 #[cfg(feature = "membership")]
 mod follow;
+mod future_times;
 mod members;
 mod named;
 mod replicated;

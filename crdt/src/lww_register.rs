@@ -39,7 +39,8 @@ impl<T: Clone + Ord> LwwRegister<T> {
     /// Replaces the value, with a time that is later than that of the present one.
     ///
     /// In the module `hosted`, that is the wall time unless the clock is behind. Elsewhere it is a
-    /// Lamport time: of two concurrent writes, that with more writes before it wins.
+    /// Lamport time: of two concurrent writes, that with more writes before it wins. That rule
+    /// also holds after a write with a time in the future, of which the status of a node warns.
     pub fn set(&mut self, value: T) {
         let payload = Stamped::after(self.store.get(&()), self.store.time, Some(value));
         self.store.put((), payload);

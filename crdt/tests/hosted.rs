@@ -3,6 +3,7 @@
 #![expect(clippy::unwrap_used, reason = "a panic in a function of a test fails that test")]
 
 mod changes;
+mod clocks;
 mod kinds;
 mod members;
 

@@ -8,6 +8,7 @@ use quorate_core::Instant;
 use quorate_host::RequestError;
 
 use super::changes::{Notification, Subscriber};
+use super::future_times::FutureTimes;
 use super::stored::{Content, Key};
 use super::view::{AnyView, Difference, View, Whole};
 use super::{Storable, members};
@@ -26,6 +27,7 @@ use crate::{Replicator, Timestamp, WriteError};
 pub struct Named {
     whole: Whole,
     views: Views,
+    future_times: FutureTimes,
     /// The number of changes since the start, and of the durable ones among them.
     changes: u64,
     durable_changes: u64,
@@ -70,6 +72,12 @@ impl Replicator<Named> {
     ) -> Result<R, RequestError> {
         self.write(now, |named| named.views.open(name).write(&mut named.whole, time, change))
             .map_err(refusal)?
+    }
+
+    /// Returns a warning if an entry has a time well after the wall time `now`.
+    pub fn check_times(&mut self, now: Timestamp) -> Option<String> {
+        let Named { whole, future_times, .. } = self.value_mut();
+        future_times.check(whole, now)
     }
 
     /// Removes all entries of `name`. Returns whether there were any.
@@ -145,6 +153,7 @@ impl Value for Named {
         Self {
             whole,
             views: Views::default(),
+            future_times: FutureTimes::new(),
             changes: 0,
             durable_changes: 0,
             notifications: VecDeque::new(),
@@ -163,6 +172,8 @@ impl Value for Named {
 
     fn observe(&mut self, added: &[Entry<Key, Content>], removed: &[Entry<Key, Content>]) {
         self.changes += 1;
+        self.future_times.observe(added, removed);
+
         let mut differences = BTreeMap::<&str, Difference<'_>>::new();
         for entry in added {
             differences.entry(&entry.key.name).or_default().added.push(entry);

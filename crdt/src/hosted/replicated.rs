@@ -66,7 +66,9 @@ impl Replicated {
 
         config.on_rollback = quorate_host::OnRollback::Merge;
         let running = Running::start(config, "crdt", |boot| Ok(Service::start(settings, boot)?));
-        Ok(Self { running: running.await? })
+        let running = running.await?;
+        running.spawn(service::keep_checking_times);
+        Ok(Self { running })
     }
 
     /// Waits until this node has had all changes of each other member, however long that takes.
@@ -207,7 +209,8 @@ impl Replicated {
         self.running.with(|core, _, now| core.renew(now)).await
     }
 
-    /// Returns the state of the network and the disk.
+    /// Returns the state of the network and the disk. Its warnings also name a last-writer-wins
+    /// value with a time that is more than 5 s ahead of the clock of this node.
     #[must_use]
     pub fn status(&self) -> Status {
         self.running.status()

@@ -2,9 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
+use std::time::Duration;
 
 use quorate_clocks::{SystemSource, TimeSource as _};
-use quorate_core::{Instant, NodeId, WriteId};
+use quorate_core::{Instant, NodeId, Timer as _, WriteId};
+use quorate_host::quorate_transport::Tokio;
 use quorate_host::{Application, Boot, Environment, RequestError, Running};
 
 use super::Named;
@@ -40,7 +42,7 @@ pub(super) async fn write<R: Send + 'static>(
         if let Err(error) = service.check_writable() {
             return caller.answer(Err(error));
         }
-        let time = Timestamp::floor(SystemSource::default().wall());
+        let time = wall_time();
         match catch_unwind(AssertUnwindSafe(|| change(core, now, time))) {
             // A write without a change waits too: its result may depend on an earlier one.
             Ok(Ok(result)) => {
@@ -54,6 +56,18 @@ pub(super) async fn write<R: Send + 'static>(
         }
     });
     Ok(written.await?.unwrap_or_else(|panic| resume_unwind(panic)))
+}
+
+/// Keeps the warning about times in the future current. A clock may be set without any write.
+pub(super) async fn keep_checking_times(node: Node) {
+    loop {
+        Tokio.sleep_until(Tokio.now() + TIME_CHECK_INTERVAL).await;
+        _ = node.post(|core, service, _| service.check_times(core));
+    }
+}
+
+fn wall_time() -> Timestamp {
+    Timestamp::floor(SystemSource::default().wall())
 }
 
 impl Service {
@@ -81,6 +95,7 @@ impl Service {
             diverged_peers: BTreeSet::new(),
         };
         service.update_members(&mut core, now);
+        service.check_times(&mut core);
         Ok((core, service))
     }
 
@@ -104,6 +119,10 @@ impl Service {
         for Writer { answer, .. } in self.writers.drain(..count) {
             answer(Ok(()));
         }
+    }
+
+    fn check_times(&self, core: &mut Core) {
+        self.environment.set_warning("clock", core.check_times(wall_time()));
     }
 
     fn report_divergence(&self) {
@@ -175,3 +194,6 @@ impl Application<Core> for Service {
 }
 
 const REMOVED: &str = "this node was removed: call `add_member` at a member, or use a new id";
+
+/// A check costs a lookup in an index that is usually empty.
+const TIME_CHECK_INTERVAL: Duration = Duration::from_secs(1);
