@@ -112,8 +112,8 @@ pub(crate) enum Command {
     },
     /// Issue an authority, and certificates for nodes and clients
     ///
-    /// Existing files stay. Run this again for a further node, or after deleting a certificate and
-    /// its key to renew them.
+    /// Existing files stay, unless --renew is given. Run this again for a further node, or to see
+    /// when the certificates expire.
     Certs(Order),
 }
 
@@ -154,6 +154,9 @@ pub(crate) struct Order {
     /// The lifetime of the certificates. A new authority lasts ten years
     #[arg(long, default_value_t = 365, value_parser = clap::value_parser!(u32).range(1..=3650))]
     pub(crate) days: u32,
+    /// Replace the certificates of these nodes and of the clients. Keys and the authority stay
+    #[arg(long)]
+    pub(crate) renew: bool,
 }
 
 /// Says which kind of settings the command has expected.

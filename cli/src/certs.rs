@@ -3,7 +3,9 @@
 //! The name of the authority derives from its key. A later run therefore needs no parser of
 //! certificates to issue further ones, and two authorities in one bundle never share a name.
 
-use std::collections::BTreeSet;
+mod validity;
+
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
@@ -12,15 +14,16 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use quorate::{NodeId, Right};
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa,
-    Issuer, KeyPair, KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, date_time_ymd,
+    Issuer, KeyPair, KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, SerialNumber, date_time_ymd,
 };
 use serde_json::json;
 use thiserror::Error;
 
 use crate::arguments::Order;
 use crate::report::{Outcome, Report};
+use validity::Validity;
 
-/// Why no certificates, or only some, were issued. No existing file has changed.
+/// Why no certificates, or only some, were issued. Each existing file is unchanged or renewed.
 #[derive(Debug, Error)]
 enum CertsError {
     #[error("cannot use {path}")]
@@ -39,6 +42,8 @@ enum CertsError {
          key, or take another directory"
     )]
     ForeignCertificate { path: PathBuf },
+    #[error("{path} has no usable key: delete it and its certificate to replace them")]
+    Key { path: PathBuf },
     #[error("cannot make a certificate")]
     Issue(#[from] rcgen::Error),
 }
@@ -63,14 +68,17 @@ pub(crate) fn run(order: &Order) -> Outcome {
 
     // All existing files are checked before the first one is written.
     let mut missing = Vec::new();
+    let mut outdated = Vec::new();
     let mut kept = Vec::new();
     for holder in holders(order) {
         if !holder.files.exists()? {
             missing.push(holder);
-        } else if holder.files.mentions(&[&name_of(&key), &holder.names[0]])? {
-            kept.push(holder.files.certificate);
-        } else {
+        } else if !holder.files.mentions(&[&name_of(&key), &holder.names[0]])? {
             return Err(CertsError::ForeignCertificate { path: holder.files.certificate }.into());
+        } else if order.renew {
+            outdated.push((holder.files.read_key()?, holder));
+        } else {
+            kept.push(holder.files.certificate);
         }
     }
 
@@ -88,7 +96,18 @@ pub(crate) fn run(order: &Order) -> Outcome {
         files.write(&certificate.pem(), &key)?;
         issued.push(files.certificate);
     }
-    Ok(report(&issued, &kept))
+
+    // The key stays, so neither a crash nor a running node finds files that do not match.
+    let mut renewed = Vec::new();
+    for (key, Holder { files, names }) in outdated {
+        let mut params = holder_params(names, order.days)?;
+        // By default, rcgen derives the serial number from the key, and would repeat it.
+        params.serial_number = Some(new_serial_number()?);
+        files.replace_certificate(&params.signed_by(&key, &issuer)?.pem())?;
+        renewed.push(files.certificate);
+    }
+
+    report(&issued, &renewed, &kept, order.days)
 }
 
 impl Pair {
@@ -116,6 +135,11 @@ impl Pair {
         if self.mentions(&[&name_of(&key)])? { Ok(key) } else { Err(foreign()) }
     }
 
+    fn read_key(&self) -> Result<KeyPair, CertsError> {
+        // The error of the parser may quote the key.
+        KeyPair::from_pem(&read(&self.key)?).map_err(|_| CertsError::Key { path: self.key.clone() })
+    }
+
     /// Returns whether one certificate in the file has all of `names`.
     fn mentions(&self, names: &[&str]) -> Result<bool, CertsError> {
         let certificates = pem::parse_many(read(&self.certificate)?).unwrap_or_default();
@@ -131,6 +155,17 @@ impl Pair {
     fn write(&self, certificate: &str, key: &KeyPair) -> Result<(), CertsError> {
         create(&self.key, &key.serialize_pem(), 0o600)?;
         create(&self.certificate, certificate, 0o644)
+    }
+
+    /// Replaces the certificate in one step. A link to it stays a link.
+    fn replace_certificate(&self, certificate: &str) -> Result<(), CertsError> {
+        let path = fs::canonicalize(&self.certificate).map_err(failed(&self.certificate))?;
+        let partial = path.with_extension("pem.partial");
+        // An interrupted run may have left this file.
+        _ = fs::remove_file(&partial);
+
+        create(&partial, certificate, 0o644)?;
+        fs::rename(&partial, &path).map_err(failed(&path))
     }
 }
 
@@ -149,6 +184,12 @@ fn holders(order: &Order) -> Vec<Holder> {
 /// The default of rcgen is P-384, whose handshakes take several times as long.
 fn new_key() -> Result<KeyPair, rcgen::Error> {
     KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)
+}
+
+/// Returns 16 random bytes. A new key is the only source of them that rcgen offers.
+fn new_serial_number() -> Result<SerialNumber, rcgen::Error> {
+    let bytes: Vec<u8> = new_key()?.public_key_raw().iter().rev().take(16).copied().collect();
+    Ok(bytes.into())
 }
 
 fn name_of(authority: &KeyPair) -> String {
@@ -175,16 +216,19 @@ fn holder_params(names: Vec<String>, days: u32) -> Result<CertificateParams, rcg
     Ok(params)
 }
 
-#[expect(clippy::disallowed_methods, reason = "certificates expire in real time")]
 fn params_for(mut params: CertificateParams, common_name: &str, days: u32) -> CertificateParams {
-    let now = date_time_ymd(1970, 1, 1)
-        + SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    let now = date_time_ymd(1970, 1, 1) + unix_time();
     // The clock of another machine may be behind.
     params.not_before = now - DAY;
     params.not_after = now + DAY * days;
     params.distinguished_name = DistinguishedName::new();
     params.distinguished_name.push(DnType::CommonName, common_name);
     params
+}
+
+#[expect(clippy::disallowed_methods, reason = "certificates expire in real time")]
+fn unix_time() -> Duration {
+    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default()
 }
 
 fn read(path: &Path) -> Result<String, CertsError> {
@@ -206,15 +250,39 @@ fn failed(path: &Path) -> impl FnOnce(io::Error) -> CertsError {
     |source| CertsError::File { path: path.to_owned(), source }
 }
 
-fn report(issued: &[PathBuf], kept: &[PathBuf]) -> Report {
-    let names = |paths: &[PathBuf]| -> Vec<String> {
-        paths.iter().map(|path| path.display().to_string()).collect()
-    };
-    let mut lines: Vec<String> = names(kept).iter().map(|name| format!("kept {name}")).collect();
-    lines.extend(names(issued).iter().map(|name| format!("issued {name}")));
+/// Lists the certificates with their dates, and warns of those that do not last for `days`.
+fn report(issued: &[PathBuf], renewed: &[PathBuf], kept: &[PathBuf], days: u32) -> Outcome {
+    let mut json = json!({});
+    let mut lines = Vec::new();
+    let mut expires_at = BTreeMap::new();
+    let mut warnings = Vec::new();
+
+    for (action, paths) in [("kept", kept), ("renewed", renewed), ("issued", issued)] {
+        json[action] = paths.iter().map(|path| path.display().to_string()).collect();
+        for path in paths {
+            let name = path.display();
+            let Some(validity) = Validity::parse(&read(path)?) else {
+                lines.push(format!("{action} {name}"));
+                warnings.push(format!("{name} is damaged: {REMEDY}"));
+                continue;
+            };
+
+            lines.push(format!("{action} {name} (valid until {})", validity.not_after));
+            expires_at.insert(name.to_string(), validity.not_after.to_string());
+            if let Some(shortfall) = validity.shortfall(unix_time(), days) {
+                warnings.push(format!("{name} {shortfall}: {REMEDY}"));
+            }
+        }
+    }
+
     lines.push("Each process needs ca.pem, its certificate and its key. None needs ca.key".into());
-    Report::good(lines.join("\n"), json!({ "issued": names(issued), "kept": names(kept) }))
+    lines.extend(warnings.iter().map(|warning| format!("warning: {warning}")));
+    json["expires_at"] = json!(expires_at);
+    json["warnings"] = json!(warnings);
+    Ok(Report::good(lines.join("\n"), json))
 }
+
+const REMEDY: &str = "run this command with --renew to replace it";
 
 const AUTHORITY_DAYS: u32 = 3652;
 

@@ -2,6 +2,8 @@
 
 use std::fs;
 
+use rcgen::{CertificateParams, DnType, Issuer, KeyPair};
+
 use crate::site::Site;
 
 pub(crate) fn tls(name: &str) -> String {
@@ -39,6 +41,65 @@ async fn certificates_of_two_runs_work_together_and_give_their_rights() {
     let plain = site.run("status --timeout 2s").await;
     assert!(plain.code == Some(1) && plain.text().contains("TLS"), "{}", plain.text());
     futures::join!(nodes[0].stop(), nodes[1].stop());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_certificate_that_is_shorter_than_ordered_is_named_and_can_be_renewed() {
+    let site = Site::new();
+    let order = "certs --domain poll.example --nodes 1 --out c";
+    site.succeed(&format!("{order} --days 1")).await;
+    let read = |name| fs::read(site.path(name)).unwrap();
+    let lasting = || ["c/ca.pem", "c/ca.key", "c/n1.key"].map(read);
+    let before = lasting();
+    let short = read("c/n1.pem");
+
+    let shown = site.succeed(&format!("{order} --days 365")).await;
+    assert!(shown.contains("warning: c/n1.pem") && shown.contains("--renew"), "{shown}");
+    assert_eq!(read("c/n1.pem"), short);
+
+    let same = site.run(&format!("{order} --days 1 --json")).await.json();
+    assert_eq!(same["warnings"], serde_json::json!([]));
+    assert!(shown.contains(same["expires_at"]["c/n1.pem"].as_str().unwrap()), "{shown}");
+
+    assert!(site.succeed(&format!("{order} --renew")).await.contains("renewed c/n1.pem"));
+    assert!(!site.succeed(order).await.contains("warning"));
+    assert_eq!(lasting(), before);
+
+    site.append("n1.toml", &tls("n1"));
+    let addresses = format!("addresses = {:?}\n", [site.client(1)]);
+    fs::write(site.path("client.toml"), addresses + &tls("reader")).unwrap();
+    let node = site.start_alone().await;
+    site.until("status", |ran| ran.text().contains("364 days")).await;
+    node.stop().await;
+}
+
+/// Replaces the certificate of n1 by one of the same authority, with other parameters.
+fn reissue(site: &Site, change: impl FnOnce(&mut CertificateParams)) {
+    let key = |name| KeyPair::from_pem(&fs::read_to_string(site.path(name)).unwrap()).unwrap();
+    let signer = key("c/ca.key");
+    let id = u64::from_le_bytes(*signer.public_key_raw().last_chunk().unwrap());
+    let mut authority = CertificateParams::default();
+    authority.distinguished_name.push(DnType::CommonName, format!("quorate authority {id:016x}"));
+
+    let names = ["n1.poll.example", "node.poll.example"].map(str::to_owned);
+    let mut params = CertificateParams::new(names).unwrap();
+    change(&mut params);
+    let certificate = params.signed_by(&key("c/n1.key"), &Issuer::new(authority, signer));
+    fs::write(site.path("c/n1.pem"), certificate.unwrap().pem()).unwrap();
+}
+
+#[tokio::test]
+async fn an_expired_certificate_is_named_and_can_be_renewed() {
+    let site = Site::new();
+    let order = "certs --domain poll.example --nodes 1 --out c";
+    site.succeed(order).await;
+    reissue(&site, |params| params.not_after = rcgen::date_time_ymd(2020, 2, 3));
+
+    let shown = site.succeed(order).await;
+    assert!(shown.contains("c/n1.pem has expired") && shown.contains("2020-02-03"), "{shown}");
+
+    site.succeed(&format!("{order} --renew")).await;
+    assert!(!site.succeed(order).await.contains("warning"));
 }
 
 #[tokio::test]

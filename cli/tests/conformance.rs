@@ -25,7 +25,10 @@ async fn the_output_keeps_its_names() {
     futures::join!(nodes[0].stop(), nodes[1].stop());
 
     assert_eq!(names(&run("recover --config n1.toml").await), ["directory", "node"]);
-    assert_eq!(names(&run("certs --domain a.example --nodes 1 --out c").await), ["issued", "kept"]);
+    assert_eq!(
+        names(&run("certs --domain a.example --nodes 1 --out c").await),
+        ["expires_at", "issued", "kept", "renewed", "warnings"]
+    );
     assert_eq!(names(&run("verify missing").await), ["error"]);
 }
 
