@@ -112,6 +112,7 @@ impl<M: Member> Cluster<M> {
     /// Starts a process with the data on its disk. One that runs crashes first.
     pub(crate) fn start(&mut self, process: usize) {
         self.crash(process);
+        self.processes[process].disk.clear_capacity();
         let (id, seed) = (node(process), self.random.next_u64());
         let drift = self.random.below(2 * self.max_drift + 1).wrapping_sub(self.max_drift);
         let timer =

@@ -1,5 +1,5 @@
 //! Three processes take locks, hold leases and watch all keys, with drifting clocks, lost messages,
-//! cuts, crashes and suspensions.
+//! cuts, crashes, full disks and suspensions.
 //!
 //! `SEED=17 cargo test -p quorate-coordination simulation:: -- --nocapture` repeats one run and
 //! prints its events.
@@ -15,7 +15,7 @@ use std::time::Duration;
 use futures::FutureExt as _;
 use futures::future::select;
 use quorate_coordination::{
-    Change, ConsistentCore, Keys, Lease, Lock, Notice, Revision, Txn, WatchId,
+    Change, Command, ConsistentCore, Keys, Lease, Lock, Notice, Revision, Txn, WatchId,
 };
 use quorate_core::{SplitMix64, Timer as _};
 use quorate_harness::campaign;
@@ -251,6 +251,7 @@ fn run(seed: u64) -> Result<String, String> {
     }
     cluster.network.calm();
     cluster.network.heal();
+    cluster.free_disks();
     ledger.borrow_mut().has_ended = true;
     for process in 0..3 {
         cluster.set_suspended(process, false);
@@ -268,9 +269,17 @@ fn run(seed: u64) -> Result<String, String> {
 
 fn cause_a_fault(cluster: &mut Cluster, ledger: &Rc<RefCell<Ledger>>) {
     let process = usize::try_from(cluster.random.below(3)).unwrap();
-    let faults =
-        ["crashes", "restarts", "restarts", "is cut off", "is suspended", "recovers", "recovers"];
-    let fault = faults[usize::try_from(cluster.random.below(7)).unwrap()];
+    let faults = [
+        "crashes",
+        "restarts",
+        "restarts",
+        "is cut off",
+        "is suspended",
+        "fills two disks",
+        "recovers",
+        "recovers",
+    ];
+    let fault = faults[usize::try_from(cluster.random.below(8)).unwrap()];
     ledger.borrow_mut().note(process, fault);
     match fault {
         "crashes" => {
@@ -279,12 +288,19 @@ fn cause_a_fault(cluster: &mut Cluster, ledger: &Rc<RefCell<Ledger>>) {
         }
         "restarts" => start(cluster, process, ledger),
         "is cut off" => cluster.set_cut(process, true),
+        "fills two disks" if cluster.is_running(process) => {
+            cluster.fill_disks(&[process, (process + 1) % 3]);
+            // This command changes nothing, and exceeds the reserved room of the logs.
+            let note = Command::SetNote { name: "x".repeat(70_000), value: None };
+            cluster.spawn(process, async |core| core.node().write(note).await);
+        }
         "is suspended" => {
             cluster.set_suspended(process, true);
             ledger.borrow_mut().is_suspended[process] = true;
         }
         _ => {
             cluster.network.heal();
+            cluster.free_disks();
             (0..3).for_each(|process| cluster.set_suspended(process, false));
             // A process notices the time in its first turn.
             cluster.wait(SECOND / 1000);

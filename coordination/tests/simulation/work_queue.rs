@@ -103,15 +103,17 @@ fn run(seed: u64) -> Result<String, String> {
     cluster.wait(10 * SECOND);
     let recover = |cluster: &mut Queues| {
         cluster.network.heal();
+        cluster.free_disks();
         (0..3).for_each(|process| cluster.set_suspended(process, false));
     };
     for _ in 0..12 {
         let process = usize::try_from(cluster.random.below(3)).unwrap();
-        match cluster.random.below(6) {
+        match cluster.random.below(7) {
             0 => start(&mut cluster, process, &ledger),
             1 => (0..3).for_each(|process| start(&mut cluster, process, &ledger)),
             2 => cluster.set_cut(process, true),
             3 => cluster.set_suspended(process, true),
+            4 => cluster.fill_disks(&[process, (process + 1) % 3]),
             _ => recover(&mut cluster),
         }
         let time = Duration::from_millis(cluster.random.below(8000));
