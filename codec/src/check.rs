@@ -10,7 +10,7 @@ use crate::limits::{RELEASED_LEVELS, UNLIMITED};
 use crate::loss::{self, Conversions};
 use crate::outline::Outline;
 use crate::reader::{Reader, error_at};
-use crate::somes::{NilNumber, encode_list};
+use crate::somes::{NilIndex, encode_list};
 use crate::stack::on_large_stack;
 
 /// A value that was written.
@@ -20,7 +20,7 @@ pub(crate) struct Written<'a> {
     pub(crate) data: &'a [u8],
     pub(crate) encoded: &'a Encoded,
     /// The list that will be stored with the data.
-    pub(crate) somes: &'a [NilNumber],
+    pub(crate) somes: &'a [NilIndex],
     pub(crate) form: Form,
     pub(crate) prefixes: Prefixes,
 }
@@ -84,7 +84,7 @@ impl Written<'_> {
 
 /// Returns whether `value`, which was read with the list `somes`, has that many of them. It may
 /// have more if its `deserialize_with` adds a `Some` by itself.
-pub(crate) fn has_somes<T: Serialize>(value: &T, somes: &[NilNumber]) -> bool {
+pub(crate) fn has_somes<T: Serialize>(value: &T, somes: &[NilIndex]) -> bool {
     somes.is_empty() || encoder::count_somes(value) == Some(somes.len())
 }
 
@@ -93,7 +93,7 @@ pub(crate) fn has_somes<T: Serialize>(value: &T, somes: &[NilNumber]) -> bool {
 pub(crate) fn choose_somes(
     encoded: &Encoded,
     prefixes: Prefixes,
-    read_back: impl Fn(&[NilNumber]) -> Result<ReadBack, EncodeError>,
+    read_back: impl Fn(&[NilIndex]) -> Result<ReadBack, EncodeError>,
 ) -> (Result<ReadBack, EncodeError>, Vec<u8>) {
     if prefixes == Prefixes::WithSomes
         && !encoded.somes.is_empty()

@@ -9,7 +9,7 @@ use crate::error::{Cause, DecodeError};
 use crate::form::{Form, Prefixes};
 use crate::loss::{self, Conversions};
 use crate::reader::{Reader, Reading, error_at};
-use crate::somes::{self, NilNumber};
+use crate::somes::{self, NilIndex};
 use crate::strict::BufferedBytes;
 
 /// Decodes a command, or lets `migrate` read its MessagePack.
@@ -125,7 +125,7 @@ pub fn decode_state<T: Serialize + DeserializeOwned>(
 struct Stored<'a> {
     /// The form that the prefix names, if there is one.
     form: Option<Form>,
-    somes: &'a [NilNumber],
+    somes: &'a [NilIndex],
     data: &'a [u8],
 }
 

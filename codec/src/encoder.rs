@@ -14,7 +14,7 @@ use crate::form::Form;
 use crate::limits::UNLIMITED;
 use crate::outline::Outline;
 use crate::output::{FALSE, FLOAT_32, FLOAT_64, Header, NIL, Output, TRUE};
-use crate::somes::NilNumber;
+use crate::somes::NilIndex;
 use crate::spill::Spill;
 use crate::spool::{BLOCK_BYTES, Spool};
 
@@ -28,7 +28,7 @@ pub(crate) struct Encoder<'a> {
     deepest: usize,
     stack_start: usize,
     next_nil: u32,
-    somes: Vec<NilNumber>,
+    somes: Vec<NilIndex>,
 }
 
 /// How deep a value may be.
@@ -46,7 +46,7 @@ pub(crate) struct Encoded {
     pub(crate) fingerprint: u64,
     pub(crate) levels: usize,
     /// The list of `somes.rs`. The fingerprint does not cover it.
-    pub(crate) somes: Vec<NilNumber>,
+    pub(crate) somes: Vec<NilIndex>,
 }
 
 /// Appends `value` to `out`, without a prefix, and fills `outline`.

@@ -1,7 +1,7 @@
 //! The forms in which a value can be written, and the prefix that names them.
 
 use crate::error::{Cause, DecodeError, Path};
-use crate::somes::NilNumber;
+use crate::somes::NilIndex;
 
 /// Whether a value may begin with a prefix.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -35,7 +35,7 @@ pub enum Form {
 
 impl Prefixes {
     /// Returns the rule for the echo of a value with `somes`. Without any, its writer may be old.
-    pub(crate) const fn of_echo(somes: &[NilNumber]) -> Self {
+    pub(crate) const fn of_echo(somes: &[NilIndex]) -> Self {
         if somes.is_empty() { Self::Allowed } else { Self::WithSomes }
     }
 }

@@ -12,7 +12,7 @@ use crate::form::Form;
 use crate::limits::UNLIMITED;
 use crate::outline::Outline;
 use crate::parts;
-use crate::somes::{NilNumber, Somes};
+use crate::somes::{NilIndex, Somes};
 use crate::spool::SpoolReader;
 use crate::strict::{BufferedBytes, Seen, Strict};
 
@@ -66,7 +66,7 @@ impl Reader {
     pub(crate) fn read_with_somes<T: DeserializeOwned>(
         self,
         data: &[u8],
-        somes: &[NilNumber],
+        somes: &[NilIndex],
     ) -> Result<Reading<T>, DecodeError> {
         match self.read_once(data, somes) {
             Err(_) if !somes.is_empty() => self.read(data),
@@ -77,7 +77,7 @@ impl Reader {
     fn read_once<T: DeserializeOwned>(
         self,
         data: &[u8],
-        somes: &[NilNumber],
+        somes: &[NilIndex],
     ) -> Result<Reading<T>, DecodeError> {
         let mut deserializer = Deserializer::from_read_ref(data);
         if !self.is_shallow {
@@ -114,7 +114,7 @@ impl Reader {
     pub(crate) fn stream<T: DeserializeOwned>(
         self,
         data: SpoolReader<'_>,
-        somes: &[NilNumber],
+        somes: &[NilIndex],
     ) -> Option<Streamed<T>> {
         let mut deserializer = Deserializer::new(data);
         if !self.is_shallow {

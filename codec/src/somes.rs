@@ -3,7 +3,7 @@
 //! MessagePack has no `Some`, so a list before the stored value names these nils:
 //!
 //! ```text
-//! 0xc1 | 4 | u32 count | u32 number of a nil, .. | stored value
+//! 0xc1 | 4 | u32 count | u32 index of a nil, .. | stored value
 //! ```
 //!
 //! Nils are numbered from 0, and occur in the list once for each `Some` around them. Integers are
@@ -17,11 +17,11 @@ use serde::forward_to_deserialize_any;
 
 use crate::form::NEVER_USED;
 
-/// The number of a nil, as it is stored.
-pub(crate) type NilNumber = [u8; 4];
+/// The index of a nil, as it is stored.
+pub(crate) type NilIndex = [u8; 4];
 
 /// Returns the stored form of a list, which is nothing for an empty one.
-pub(crate) fn encode_list(somes: &[NilNumber]) -> Vec<u8> {
+pub(crate) fn encode_list(somes: &[NilIndex]) -> Vec<u8> {
     match u32::try_from(somes.len()) {
         Ok(0) | Err(_) => Vec::new(),
         Ok(count) => [&[NEVER_USED, LIST], &count.to_le_bytes()[..], somes.as_flattened()].concat(),
@@ -31,7 +31,7 @@ pub(crate) fn encode_list(somes: &[NilNumber]) -> Vec<u8> {
 /// Returns the size that a list claims to have, from its first [`HEAD_BYTES`].
 pub(crate) fn claimed_bytes(head: &[u8]) -> Option<usize> {
     let count = u32::from_le_bytes(*head.strip_prefix(&[NEVER_USED, LIST])?.first_chunk()?);
-    (count as usize).checked_mul(size_of::<NilNumber>())?.checked_add(HEAD_BYTES)
+    (count as usize).checked_mul(size_of::<NilIndex>())?.checked_add(HEAD_BYTES)
 }
 
 /// Returns the size of the list with which `value` begins, or 0.
@@ -42,7 +42,7 @@ pub fn somes_bytes(value: &[u8]) -> usize {
 }
 
 /// Returns the list with which `value` begins, and the rest.
-pub(crate) fn split(value: &[u8]) -> (&[NilNumber], &[u8]) {
+pub(crate) fn split(value: &[u8]) -> (&[NilIndex], &[u8]) {
     let (list, rest) = value.split_at(somes_bytes(value));
     let numbers = list.get(HEAD_BYTES..).unwrap_or_default();
     (numbers.as_chunks().0, rest)
@@ -51,12 +51,12 @@ pub(crate) fn split(value: &[u8]) -> (&[NilNumber], &[u8]) {
 /// The position of a reader in a list.
 #[derive(Debug, Default)]
 pub(crate) struct Somes<'a> {
-    rest: Cell<&'a [NilNumber]>,
+    rest: Cell<&'a [NilIndex]>,
     next_nil: Cell<u32>,
 }
 
 impl<'a> Somes<'a> {
-    pub(crate) const fn new(list: &'a [NilNumber]) -> Self {
+    pub(crate) const fn new(list: &'a [NilIndex]) -> Self {
         Self { rest: Cell::new(list), next_nil: Cell::new(0) }
     }
 
@@ -68,7 +68,7 @@ impl<'a> Somes<'a> {
         let rest = self.rest.get();
         let somes = rest.iter().take_while(|it| **it == number.to_le_bytes()).count();
         self.rest.set(&rest[somes..]);
-        Nil { somes: somes.min(NESTED_MAX), error: PhantomData }.content()
+        Nil { somes: somes.min(NESTED_MAX), error: PhantomData }.strip_some()
     }
 }
 
@@ -79,7 +79,7 @@ pub(crate) struct Nil<E> {
 }
 
 impl<E> Nil<E> {
-    fn content(self) -> Option<Self> {
+    fn strip_some(self) -> Option<Self> {
         Some(Self { somes: self.somes.checked_sub(1)?, ..self })
     }
 }
@@ -88,7 +88,7 @@ impl<'de, E: Error> Deserializer<'de> for Nil<E> {
     type Error = E;
 
     fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, E> {
-        match self.content() {
+        match self.strip_some() {
             Some(content) => visitor.visit_some(content),
             // An `Option` takes this for `None`.
             None => visitor.visit_unit(),
@@ -109,7 +109,7 @@ impl<'de, E: Error> Deserializer<'de> for Nil<E> {
     }
 }
 
-/// The number in the place of a form.
+/// The byte after 0xc1 that marks a list. Forms have 0 to 3 there.
 pub(crate) const LIST: u8 = 4;
 
 pub(crate) const HEAD_BYTES: usize = 6;

@@ -16,7 +16,7 @@ use crate::limits::{RELEASED_LEVELS, UNLIMITED};
 use crate::outline::Outline;
 use crate::reader::Reader;
 use crate::shape::Shape;
-use crate::somes::{self, NilNumber};
+use crate::somes::{self, NilIndex};
 use crate::spool::Spool;
 
 /// Returns `out` with a state in `form` appended, if the state reads back. After an error, the
@@ -85,7 +85,7 @@ pub fn decode_spooled_state<T: Serialize + DeserializeOwned>(
 struct Spooled<'a> {
     spool: &'a Spool,
     start: usize,
-    somes: &'a [NilNumber],
+    somes: &'a [NilIndex],
 }
 
 impl Spooled<'_> {

@@ -19,10 +19,10 @@ use crate::leases::{Checkpoints, Step};
 use crate::working_clock::WorkingClock;
 use crate::{Due, Leases};
 
-/// The task that ends the [`Leases`] of a state `S`. Run it at every node; that type has an
+/// The task that ends the [`Leases`] of a state `S`. Run it at every node. [`Leases`] has an
 /// example.
 ///
-/// It reads the counter of the leases once a second. If it read 9 ten seconds ago, a lease with a
+/// It reads the counter of the leases once a second. If it was 9 ten seconds ago, a lease with a
 /// number of at most 9 has not been renewed for ten seconds. A lease therefore ends after its ttl,
 /// and up to two seconds later for each minute of it. Each read scans all leases, and leads to at
 /// most one command.
@@ -30,7 +30,8 @@ use crate::{Due, Leases};
 /// Renewals are writes, so only time in which the cluster can commit counts: it has a leader, and a
 /// majority with working disks. After an election or an outage, holders get 3 s to connect again.
 /// After an outage of 5 s or more, and after a restart, they get their whole ttl, up to a minute.
-/// However often this happens, a lease ends once twice its ttl has counted.
+/// However often this happens, a lease ends once twice its ttl has counted. Nodes that restart
+/// continue the count from the log, but the first restart of all of them loses up to a minute.
 pub struct Expiry<S: StateMachine> {
     table: Arc<dyn Table<S>>,
     restarts_at_elections: bool,
@@ -86,10 +87,10 @@ impl<S: StateMachine> Expiry<S> {
             {
                 Ok(scan) => scan,
                 Err(ReadError::Stopped) => return,
-                // A busy node is not cut off.
+                // Overload is no outage, so no grace period begins.
                 Err(ReadError::Full { .. }) => continue,
                 Err(_) => {
-                    observer.ages.restart();
+                    observer.ages.begin_full_grace();
                     continue;
                 }
             };
@@ -148,10 +149,10 @@ impl Observer {
         let has_election = term != self.term;
         self.term = term;
 
-        if self.outage >= AGE_MAX || (has_election && restarts_at_elections) {
-            self.ages.restart();
+        if self.outage >= LONG_OUTAGE || (has_election && restarts_at_elections) {
+            self.ages.begin_full_grace();
         } else if has_election || !self.outage.is_zero() {
-            self.ages.note_outage();
+            self.ages.begin_reconnect_grace();
         }
     }
 }
@@ -196,7 +197,7 @@ impl<S: StateMachine, K: Clone + Ord, V: Clone> Table<S>
             } else if ages.is_inherited(step.number)
                 && newest_by_age.get(&age).is_none_or(|newest| newest.number < step.number)
             {
-                // Only a lease that has outlasted a restart costs checkpoints.
+                // Only leases from before this task get checkpoints, so a stable cluster has none.
                 newest_by_age.insert(age, step);
             }
             if due.len() == *max_leases {
@@ -225,6 +226,9 @@ const INTERVAL: Duration = Duration::from_secs(1);
 
 /// A restart loses up to this much of the age of a lease.
 const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(2);
+
+/// Longer than an election.
+const LONG_OUTAGE: Duration = Duration::from_secs(5);
 
 /// The clock may lose this much in an interval without an outage.
 const JITTER_MAX: Duration = Duration::from_millis(250);

@@ -207,7 +207,7 @@ impl<K: Clone + Ord, V: Clone> Leases<K, V> {
         let Some(lease) = self.leases.get_mut(&due.id) else { return false };
         // A renewal, or the command of another node, came first. Or this is a checkpoint.
         if lease.number != due.number {
-            self.checkpoints.apply(lease.number, due.number);
+            self.checkpoints.record(lease.number, due.number);
             return false;
         }
         if lease.left <= STEP {
@@ -261,4 +261,4 @@ impl<K> Due<K> {
 pub(crate) const STEP: Duration = Duration::from_secs(60);
 
 /// A lease number of this age is due, even with the longest grace period.
-pub(crate) const AGE_MAX: Duration = STEP.saturating_mul(2);
+pub(crate) const LEASE_AGE_MAX: Duration = STEP.saturating_mul(2);

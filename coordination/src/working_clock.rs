@@ -7,7 +7,7 @@ use quorate_core::{Instant, Timer};
 
 /// Counts real time, as far as the node confirms that the cluster could commit.
 ///
-/// The node confirms time in steps. Each step is a credit, which this clock spends as real time
+/// The node confirms time in rounds. Each round is a credit, which this clock spends as real time
 /// passes. So no interval is longer on this clock than in reality.
 pub(crate) struct WorkingClock {
     /// The real time of the last update.
@@ -39,7 +39,7 @@ impl WorkingClock {
         let covered = passed.min(self.credit);
         self.credit -= covered;
 
-        let counted = covered.min(UPDATE_MAX);
+        let counted = covered.min(COUNTED_PER_UPDATE_MAX);
         self.lost += passed.saturating_sub(counted);
         counted
     }
@@ -53,4 +53,4 @@ impl WorkingClock {
 const FIRST_CREDIT: Duration = Duration::from_millis(500);
 
 /// A longer time between updates shows a busy state or runtime, which has delayed holders too.
-const UPDATE_MAX: Duration = Duration::from_secs(2);
+const COUNTED_PER_UPDATE_MAX: Duration = Duration::from_secs(2);

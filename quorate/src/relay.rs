@@ -434,7 +434,7 @@ impl Protocol for Relay {
             // A writer with another program needs to know whether this one reads its command. A
             // trial changes nothing, so a member that is still empty takes part too.
             Body::Trial { .. } | Body::TrialReply { .. } if is_foreign => {
-                self.foreign_messages += 1
+                self.foreign_messages += 1;
             }
             Body::Trial { request, command } => {
                 self.deliver(Delivery::Trial { writer: from, request, command });

@@ -194,5 +194,5 @@ fn in_version_2<M: Wire>(message: &M) -> M {
     if bytes[8] == 137 {
         bytes[8] = 131;
     }
-    M::decode(&mut bytes.freeze()).expect("both kinds have the same body")
+    M::decode(&mut bytes.freeze()).expect("the older body is the beginning of the newer one")
 }

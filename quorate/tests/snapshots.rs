@@ -1,4 +1,4 @@
-//! Snapshots that are longer than the buffer of the core.
+//! Snapshots that are longer than the buffer of the core, or late.
 
 use quorate::quorate_consensus::raft::Record;
 use quorate::quorate_core::{Output, Protocol as _};
@@ -7,6 +7,7 @@ use quorate::{NodeId, StateMachine};
 use serde::{Deserialize, Serialize};
 
 use crate::lockstep::Cluster;
+use crate::site::Words;
 
 #[derive(Clone, Default, Deserialize, PartialEq, Serialize)]
 struct Lines(Vec<String>);
@@ -70,4 +71,24 @@ fn a_snapshot_is_loaded_in_parts_for_any_size_of_pieces() {
 #[test]
 fn on_a_full_disk_the_rest_of_a_snapshot_leaves_its_file_at_once() {
     assert_eq!(refills(256 << 10, true), 1);
+}
+
+#[test]
+fn a_node_with_room_notices_that_its_peers_hold_entries_back() {
+    let mut cluster = Cluster::<Words>::of(&[1, 2, 3]);
+    for id in [1, 2] {
+        let limits = Limits { max_postponed_bytes: 10_000, ..Limits::default() };
+        cluster.restart_with(id, Options { limits, ..Options::default() });
+    }
+    cluster.run();
+
+    cluster.is_state_slow = true;
+    cluster.write(3, &"x".repeat(20_000));
+    cluster.run();
+    let warnings = cluster.relay(3).status().warnings.concat();
+    assert!(warnings.starts_with("writes are stalled: the logs have no room"), "{warnings}");
+
+    cluster.is_state_slow = false;
+    cluster.run();
+    assert_eq!(cluster.relay(3).status().warnings, [""; 0]);
 }

@@ -4,7 +4,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use crate::leases::{AGE_MAX, Checkpoints};
+use crate::leases::{Checkpoints, LEASE_AGE_MAX};
 
 /// The observations of one node.
 #[derive(Clone, Default)]
@@ -16,7 +16,7 @@ pub(crate) struct Ages {
     /// The time since the last outage or election.
     since_outage: Duration,
     /// The time since holders last got their whole ttl again.
-    since_restart: Duration,
+    since_full_grace: Duration,
 }
 
 /// All lease numbers up to `last_number` have existed for at least `age`.
@@ -29,25 +29,25 @@ struct Sample {
 impl Ages {
     pub(super) fn pass(&mut self, time: Duration) {
         self.since_outage += time;
-        self.since_restart += time;
+        self.since_full_grace += time;
         for sample in &mut self.samples {
             sample.age += time;
         }
 
         // Greater ages make no difference, so one such sample is enough.
-        while self.samples.get(1).is_some_and(|second| second.age >= AGE_MAX) {
+        while self.samples.get(1).is_some_and(|second| second.age >= LEASE_AGE_MAX) {
             self.samples.pop_front();
         }
     }
 
     /// Gives holders the time to connect again.
-    pub(super) const fn note_outage(&mut self) {
+    pub(super) const fn begin_reconnect_grace(&mut self) {
         self.since_outage = Duration::ZERO;
     }
 
     /// Gives holders their whole ttl again.
-    pub(super) const fn restart(&mut self) {
-        self.since_restart = Duration::ZERO;
+    pub(super) const fn begin_full_grace(&mut self) {
+        self.since_full_grace = Duration::ZERO;
     }
 
     /// Adds the result of a read. Returns `false` if it is the first one of its table.
@@ -79,14 +79,14 @@ impl Ages {
     /// Returns the time until the lease with `number` is due, if its present step lasts `step`.
     pub(crate) fn due_in(&self, number: u64, step: Duration) -> Duration {
         let age = self.of(number).unwrap_or_default();
-        // A grace period begins again with each outage, but adds to a lease only once. Otherwise,
-        // repeated outages would keep the lease of a failed holder forever.
+        // A grace period begins again with each outage, but ends at the age `step + grace`.
+        // Otherwise, repeated outages would keep the lease of a failed holder forever.
         let rest_of = |grace: Duration, since: Duration| {
             grace.saturating_sub(since).min((step + grace).saturating_sub(age))
         };
-        let after_outage = rest_of(RECONNECT_GRACE.min(step), self.since_outage);
-        let after_restart = rest_of(step, self.since_restart);
-        step.saturating_sub(age).max(after_outage).max(after_restart)
+        let reconnect_grace = rest_of(RECONNECT_GRACE.min(step), self.since_outage);
+        let full_grace = rest_of(step, self.since_full_grace);
+        step.saturating_sub(age).max(reconnect_grace).max(full_grace)
     }
 
     /// Returns whether `number` is from before the start of this task.

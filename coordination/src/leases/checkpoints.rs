@@ -4,11 +4,11 @@
 //! checkpoint is a `Due` with a number that no lease has:
 //!
 //! ```text
-//! bit 63: 1 | bits 56 to 62: the age in seconds | bits 0 to 55: those of the lease's number
+//! bit 63: 1 | bits 56 to 62: the age in seconds | bits 0 to 55: the low bits of the lease number
 //! ```
 //!
 //! Older releases ignore it, like any outdated `Due`. All releases keep the same state, because
-//! `apply` never reads checkpoints, and snapshots do not have them.
+//! checkpoints never affect the result of a command, and snapshots do not have them.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -20,11 +20,12 @@ pub(crate) struct Checkpoints(BTreeMap<u64, u64>);
 impl Checkpoints {
     /// Returns the number of a `Due` that reports the `age` of the lease number `number`.
     pub(crate) fn encode(number: u64, age: Duration) -> u64 {
-        MARK | age.min(super::AGE_MAX).as_secs() << NUMBER_BITS | number & NUMBER_MASK
+        let seconds = age.min(super::LEASE_AGE_MAX).as_secs();
+        MARK | (seconds << NUMBER_BITS) | (number & NUMBER_MASK)
     }
 
     /// Stores `encoded`, if it is a checkpoint of the lease number `number`.
-    pub(super) fn apply(&mut self, number: u64, encoded: u64) {
+    pub(super) fn record(&mut self, number: u64, encoded: u64) {
         let seconds = (encoded & !MARK) >> NUMBER_BITS;
         if encoded == Self::encode(number, Duration::from_secs(seconds)) {
             let greatest = self.0.entry(seconds).or_default();
@@ -37,7 +38,7 @@ impl Checkpoints {
         self.0.iter().rev().map(|(seconds, number)| (Duration::from_secs(*seconds), *number))
     }
 
-    /// Returns the greatest reported age of `number`. It is at least that of each later number.
+    /// Returns the greatest reported age of `number`. A checkpoint also covers all lower numbers.
     pub(crate) fn age_of(&self, number: u64) -> Duration {
         let covering = self.oldest_first().find(|(_, greatest)| number <= *greatest);
         covering.map_or(Duration::ZERO, |(age, _)| age)

@@ -45,10 +45,10 @@ pub(super) async fn write_ticks(node: &Node<QueueStore>, timer: &impl Timer) {
         // Workers cannot acknowledge while the cluster cannot commit, so that time does not count.
         let step = clock.update(node, timer).await;
         let Ok(Some(next)) = read else { continue };
-        if measured.ticks != Some(next.ticks) {
-            measured = Measured { ticks: Some(next.ticks), ..Measured::default() };
-        } else {
+        if measured.ticks == Some(next.ticks) {
             measured.elapsed += step;
+        } else {
+            measured = Measured { ticks: Some(next.ticks), ..Measured::default() };
         }
         if measured.elapsed < next.due_after.min(CHECKPOINT) {
             measured.due_since = None;

@@ -14,7 +14,7 @@
 //! 134  transfer        u64 term | u8 0 for any voter, or u8 1 and u64 node
 //! 135  raft            varint number of the directory of the sender, above 0 | as for kind 1
 //! 136  copy            as in `copies/message.rs`
-//! 137  probe reply     as kind 131, from a node that knows version 3
+//! 137  probe reply     as kind 131 | u8 whether it holds entries back; belongs to version 3
 //!
 //! member    as in an entry; 1 = votes, 0 = does not vote
 //! details   credentials | u64 last term | u64 program | u8 can vote | u64 applied | check
@@ -112,6 +112,8 @@ pub(super) struct Details {
     /// Whether both nodes know version 3: they read values such as `Some(None)`, and answer trials
     /// while they are empty. The kind of the message carries this.
     pub(super) is_version_3: bool,
+    /// Whether the log has no room for further entries. Only version 3 carries this.
+    pub(super) holds_entries: bool,
     pub(super) credentials: Credentials,
     /// The term of the last entry.
     pub(super) last_term: Term,
@@ -210,8 +212,12 @@ impl Wire for Message {
             PROBE_REPLY => Body::ProbeReply(Box::new(ProbeReply::decode_without_details(input)?)),
             kind @ (DETAILED_REPLY | VERSION_3_REPLY) => {
                 let mut reply = ProbeReply::decode_without_details(input)?;
-                let is_version_3 = kind == VERSION_3_REPLY;
-                reply.details = Some(Details { is_version_3, ..Details::decode(input)? });
+                let mut details = Details::decode(input)?;
+                if kind == VERSION_3_REPLY {
+                    details.is_version_3 = true;
+                    details.holds_entries = decode_flag("holds entries", input)?;
+                }
+                reply.details = Some(details);
                 Body::ProbeReply(Box::new(reply))
             }
             TRIAL => {
@@ -244,6 +250,9 @@ impl ProbeReply {
         encode_list(&self.members, out);
         if let Some(details) = &self.details {
             details.encode(out);
+            if details.is_version_3 {
+                out.put_u8(details.holds_entries.into());
+            }
         }
     }
 
@@ -281,6 +290,7 @@ impl Wire for Details {
     fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
         let mut details = Self {
             is_version_3: false,
+            holds_entries: false,
             credentials: Credentials::decode(input)?,
             last_term: Term(input.try_get_u64_le()?),
             program: input.try_get_u64_le()?,

@@ -24,6 +24,7 @@ use quorate_core::{Instant, NodeId};
 use super::content::{Content, LONG};
 use super::lane::{Lane, RoundTrip};
 use super::message::Body;
+use super::somes::Support;
 use super::vetting::Vetting;
 use super::{Delivery, Relay};
 use crate::batch::Batch;
@@ -419,10 +420,14 @@ impl Relay {
         while let Some((request, open)) = self.open.next(self.limits.sent_bytes, is_leader) {
             let is_approved = open.is_approved;
             let mut content = open.content.clone();
-            // The request stays queued while the version of a member is unknown.
-            if content.has_somes() && !self.do_all_read_somes()? {
-                content.drop_somes();
-                self.open.all.get_mut(&request)?.content = content.clone();
+            match content.has_somes().then(|| self.support_for_somes()) {
+                // All requests wait, for at most an election timeout.
+                Some(Support::Pending) => return None,
+                Some(Support::NotAll) => {
+                    content.drop_somes();
+                    self.open.all.get_mut(&request)?.content = content.clone();
+                }
+                Some(Support::All) | None => {}
             }
             if is_approved || !self.needs_vetting(&content, are_all_trusted) {
                 return Some((request, self.open.entry(request, &content)));

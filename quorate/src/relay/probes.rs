@@ -367,6 +367,7 @@ impl Relay {
         let status = self.raft.status();
         let details = (number & WANTS_DETAILS != 0).then(|| Details {
             is_version_3: number & WANTS_VERSION_3 != 0,
+            holds_entries: self.must_hold_entries(),
             credentials: self.credentials(),
             last_term: self.raft.term_at(status.last_index).unwrap_or(status.term),
             program: self.program,

@@ -17,6 +17,7 @@ use quorate_consensus::raft::{self, SnapshotError};
 use quorate_consensus::{Entry, Index};
 use quorate_core::{Instant, SplitMix64};
 
+use super::somes::Support;
 use super::{Delivery, Limits, Relay, Unwritten};
 use crate::codec::{Form, Prefixes};
 use crate::header::Label;
@@ -246,6 +247,10 @@ impl Relay {
         if self.delivered <= snapshot_index || (may_wait && self.should_postpone_snapshot()) {
             return;
         }
+        // A snapshot without the list would lose values that the other members keep.
+        if self.support_for_somes() == Support::Pending {
+            return;
+        }
         let Some(identity) = self.identity.clone() else { return };
         let label = Label { identity, addresses: self.members.addresses.clone() };
         let encoding = Encoding { label, form: self.saving.form, prefixes: self.prefixes() };
@@ -290,7 +295,7 @@ impl Relay {
     fn prefixes(&self) -> Prefixes {
         if !self.is_upgraded {
             Prefixes::Forbidden
-        } else if self.do_all_read_somes() == Some(true) {
+        } else if self.support_for_somes() == Support::All {
             Prefixes::WithSomes
         } else {
             Prefixes::Allowed

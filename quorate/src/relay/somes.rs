@@ -1,7 +1,8 @@
 //! Keeps values such as `Some(None)` away from members of release 0.1.1, which would stop at them.
 //!
 //! The codec lists these `Some`s before the value. While a member is old, the list is left out, so
-//! that all members read `None`. As in trials, a member that has never answered does not count.
+//! that all members read `None`. A member that has been silent since this node started is assumed
+//! to be new, as in trials: if it is old, it stops with the remedy, and no value changes unnoticed.
 
 use std::sync::Arc;
 
@@ -10,20 +11,30 @@ use bytes::Buf as _;
 use super::{Content, Relay};
 use crate::codec::{has_somes, somes_bytes};
 
+/// The members that read the list.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(super) enum Support {
+    All,
+    NotAll,
+    /// A reply is missing, and its member is not silent yet.
+    Pending,
+}
+
 impl Relay {
-    /// Returns whether all members read the list, or `None` if that will be known soon.
-    pub(super) fn do_all_read_somes(&self) -> Option<bool> {
-        let mut are_all_known = true;
+    pub(super) fn support_for_somes(&self) -> Support {
+        let mut support = Support::All;
         for node in self.other_members() {
             match self.peer(node) {
                 // The member has restarted, perhaps with another version.
-                Some(peer) if !peer.is_current() && !self.is_silent(node) => are_all_known = false,
-                Some(peer) if !peer.is_version_3() => return Some(false),
-                None if !self.is_silent(node) => are_all_known = false,
+                Some(peer) if !peer.is_current() && !self.is_silent(node) => {
+                    support = Support::Pending;
+                }
+                Some(peer) if !peer.is_version_3() => return Support::NotAll,
+                None if !self.is_silent(node) => support = Support::Pending,
                 Some(_) | None => {}
             }
         }
-        are_all_known.then_some(true)
+        support
     }
 }
 

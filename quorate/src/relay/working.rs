@@ -19,13 +19,13 @@ pub(super) struct Working {
     /// The end of the log when the round began.
     last_index: Index,
     /// When this node last lacked a leader, or ended a round.
-    stalled_since: Instant,
+    stall_counts_from: Instant,
 }
 
 impl Working {
     pub(super) const fn new(now: Instant) -> Self {
         let last_index = Index::ZERO;
-        Self { total: Duration::ZERO, round_began_at: now, last_index, stalled_since: now }
+        Self { total: Duration::ZERO, round_began_at: now, last_index, stall_counts_from: now }
     }
 }
 
@@ -39,14 +39,15 @@ impl Relay {
     /// Ends the present round, if the cluster has shown that it can commit.
     pub(super) fn check_working(&mut self) {
         if self.leader.is_none() {
-            self.working.stalled_since = self.now;
+            self.working.stall_counts_from = self.now;
             return;
         }
         if self.is_disk_full || self.obstacle().is_some() {
             return;
         }
 
-        // A long round was an outage. A part of it counts, so that time passes on slow disks too.
+        // A long round was an outage. It counts as half an election timeout, so that time also
+        // passes on disks that are always slow.
         let length = self.now.saturating_duration_since(self.working.round_began_at);
         let timeout = self.config.election_timeout.start;
         let counted = if length <= timeout { length } else { timeout / 2 };
@@ -60,7 +61,7 @@ impl Relay {
     /// Returns a warning if writes cannot succeed although there is a leader. The status names a
     /// missing leader and a full disk of this node in other fields.
     pub(super) fn stall_warning(&self) -> Option<String> {
-        let stalled_for = self.now.saturating_duration_since(self.working.stalled_since);
+        let stalled_for = self.now.saturating_duration_since(self.working.stall_counts_from);
         if stalled_for < 2 * self.config.election_timeout.end || self.is_disk_full {
             return None;
         }
@@ -74,14 +75,21 @@ impl Relay {
             node == self.config.node
                 || self.peer(node).is_some_and(|peer| peer.heard_at >= round_began_at)
         };
+        let has_room = |node: NodeId| {
+            if node == self.config.node {
+                return !self.must_hold_entries();
+            }
+            let details = self.peer(node).and_then(|peer| peer.reply.details.as_ref());
+            has_replied(node) && details.is_none_or(|details| !details.holds_entries)
+        };
         let status = self.raft.status();
         // Another leader may have cut the log.
         let is_committed = status.commit_index >= last_index.min(status.last_index);
 
         if !self.leader.is_some_and(has_replied) || !self.is_majority(has_replied) {
             Some("the leader or a majority is silent, so check whether their disks are full")
-        } else if self.must_hold_entries() {
-            Some("the log has no room until the state is saved, so check this disk")
+        } else if !self.leader.is_some_and(has_room) || !self.is_majority(has_room) {
+            Some("the logs have no room until the state is saved, so check the size of the disks")
         } else if !is_committed {
             Some("entries are not committed, so check the disks and links of the members")
         } else {

@@ -335,7 +335,6 @@ async fn cut_and_expect_the_end(run: &Run, server: &Server, delay: Duration) {
     }
     let figures = format!("{:?}, cut after {delay:?}, ends {seconds} s later", run.link);
     assert!(seconds <= 30, "{figures}");
-    println!("{figures}");
 }
 
 #[test]

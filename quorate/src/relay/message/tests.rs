@@ -34,6 +34,7 @@ fn messages_keep_their_bytes() {
 fn the_details_of_a_probe_reply_keep_their_bytes() {
     let empty = Details {
         is_version_3: false,
+        holds_entries: false,
         credentials: Credentials::Empty { name: None },
         last_term: Term(2),
         program: 13,
@@ -53,6 +54,10 @@ fn the_details_of_a_probe_reply_keep_their_bytes() {
         directories: Some(directories),
         ..empty
     };
+    let newer = Details { is_version_3: true, holds_entries: true, ..empty.clone() };
+    let message = Message { cluster: 9, body: probe_reply(Some(newer)) };
+    check(&message, &format!("9 89 {REPLY} 00 00 2 d 00 b 00 00 00 01"));
+
     let cases = [
         (empty, "00 00 2 d 00 b 00 00 00"),
         (member, &format!("01 {RECOVERED} 2 d 01 b 01 01 c 1 01 9 01 3 2a")),
