@@ -1,8 +1,9 @@
 -- Addition 1 to version 1 of the schema of quorate-postgres. Apply this file in one transaction.
 -- Replicas of 0.1.1 keep working. They refuse a higher version, so additions are counted apart.
+-- The new tables exist already if an older dump was restored with `--clean`.
 
-create table "quorate".quorate_additions (number integer primary key);
-insert into "quorate".quorate_additions values (1);
+create table if not exists "quorate".quorate_additions (number integer primary key);
+insert into "quorate".quorate_additions values (1) on conflict do nothing;
 
 alter table "quorate".relays
     -- The event that has last failed in a batch of its own, and how often it has done so.
@@ -18,16 +19,18 @@ alter table "quorate".events
     add column relay text;
 
 -- One row, by which a relay notices a failover or a restore.
-create table "quorate".lineage (
+create table if not exists "quorate".lineage (
     is_only boolean primary key default true check (is_only),
     -- The transaction that has written this row. A restore from a dump writes it in another one.
     written_by bigint not null default txid_current(),
     -- The system identifier, the timeline and the database.
     server text
 );
+-- A row from before this migration shows such a restore.
+update "quorate".lineage set written_by = 0;
 
 -- Events that a relay has passed over. They never expire. Operators set `command`, or delete rows.
-create table "quorate".set_aside_events (
+create table if not exists "quorate".set_aside_events (
     relay text not null,
     position bigint not null,
     reason text not null,
@@ -40,7 +43,8 @@ create table "quorate".set_aside_events (
     payload bytea not null,
     primary key (relay, position)
 );
-create index set_aside_commands on "quorate".set_aside_events (position) where command is not null;
+create index if not exists set_aside_commands
+    on "quorate".set_aside_events (position) where command is not null;
 
 create or replace view "quorate".relay_status as
 select

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use quorate_postgres::outbox::Event;
 use quorate_postgres::saga::{Outcome, SagaId, Sagas, Task};
-use quorate_postgres::{Call, Database};
+use quorate_postgres::{Call, Database, migrations};
 
 use crate::lab::{Lab, done, guard, has_metric, holds_soon, open, soon};
 use crate::proxy::Proxy;
@@ -195,4 +195,20 @@ async fn connections_to_a_standby_are_reported_and_closed() {
         successes >= 20 && database.problems().is_empty()
     };
     assert!(holds_soon(has_healed).await);
+}
+
+#[tokio::test]
+async fn a_dump_from_before_the_migration_is_migrated_again() {
+    let Some(lab) = Lab::new().await else { return };
+    let lost = deliver(&lab, 5).await;
+
+    // `pg_restore --clean` replaces only the objects that are in the dump.
+    lab.run("alter schema quorate rename to former").await;
+    lab.run(&migrations("quorate").unwrap()[0]).await;
+    for table in ["quorate_additions", "lineage", "set_aside_events"] {
+        lab.run(&format!("alter table former.{table} set schema quorate")).await;
+    }
+
+    lab.replica(|_| {}).await;
+    assert_follows(&deliver(&lab, 5).await, &lost);
 }

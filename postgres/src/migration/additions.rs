@@ -64,7 +64,10 @@ pub(super) const FILE: &str = include_str!("../../migrations/0002_quorate_outbox
 
 const TABLES: &[&str] = &["lineage", "set_aside_events"];
 
-const IS_APPLIED: &str = "select to_regclass($1 || '.quorate_additions') is not null";
+/// Looks for a column, because the new tables outlast the restore of an older dump.
+const IS_APPLIED: &str = "
+    select exists (select from pg_attribute
+        where attrelid = to_regclass($1 || '.relays') and attname = 'set_aside')";
 
 /// Gives up quickly: `alter table` may wait hours for a dump, and relays would queue behind it.
 const SAVEPOINT: &str = "savepoint addition; set local lock_timeout = 500";

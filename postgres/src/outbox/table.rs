@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use sqlx::Row as _;
+use sqlx::postgres::PgRow;
 
 use super::event::Delivery;
 use super::lineage::Lineage;
@@ -115,20 +116,7 @@ impl Table {
             .await?;
         tx.commit().await?;
 
-        let mut events = Vec::with_capacity(rows.len());
-        for row in rows {
-            let unsigned = |column| row.try_get(column).map(i64::cast_unsigned);
-            events.push(Event {
-                position: unsigned("position")?,
-                // The origin can start again, but not within the same microsecond.
-                id: u128::from(unsigned("microseconds")?) << 64 | u128::from(unsigned("origin")?),
-                topic: row.try_get("topic")?,
-                key: Bytes::copy_from_slice(row.try_get("key")?),
-                payload: Bytes::copy_from_slice(row.try_get("payload")?),
-                delivery: Delivery::default(),
-            });
-        }
-        Ok(events)
+        rows.iter().map(event_of).collect()
     }
 
     /// Returns whether an event lacks a position, or the last one is not `numbered`. Only reads.
@@ -164,6 +152,24 @@ impl Table {
             .await?;
         tx.commit().await
     }
+}
+
+/// Converts a row of [`READ`]. Names of columns would cost a lookup each.
+fn event_of(row: &PgRow) -> sqlx::Result<Event> {
+    let position: i64 = row.try_get(0)?;
+    // In the binary protocol, a time is its microseconds since 2000. `extract` is slow.
+    let microseconds: i64 = row.try_get_unchecked(4)?;
+    let origin: i64 = row.try_get(5)?;
+
+    Ok(Event {
+        position: position.cast_unsigned(),
+        // The origin can start again, but not within the same microsecond.
+        id: u128::from(microseconds.cast_unsigned()) << 64 | u128::from(origin.cast_unsigned()),
+        topic: row.try_get(1)?,
+        key: Bytes::copy_from_slice(row.try_get(2)?),
+        payload: Bytes::copy_from_slice(row.try_get(3)?),
+        delivery: Delivery::default(),
+    })
 }
 
 async fn register(tx: &mut Session<'_>, name: &str) -> sqlx::Result<()> {
@@ -293,15 +299,16 @@ const RETURN: &str = "
         statement_timestamp() + make_interval(secs => $2), topic, key, payload, origin, relay
     from returned";
 
+/// Deletes by `ctid`, which saves a search of the index for each event.
 const NUMBER: &str = "
     with visible as (
-        select id, octet_length(payload) as bytes from {schema}.outbox order by id limit $2
+        select ctid, id, octet_length(payload) as bytes from {schema}.outbox order by id limit $2
     ), sized as (
-        select id, row_number() over w as number, sum(bytes) over w as total
+        select ctid, row_number() over w as number, sum(bytes) over w as total
         from visible window w as (order by id rows unbounded preceding)
     ), taken as (
         delete from {schema}.outbox
-        where id = any(array(select id from sized where number = 1 or total <= $3))
+        where ctid = any(array(select ctid from sized where number = 1 or total <= $3))
         returning *
     ), numbered as (
         insert into {schema}.events (
@@ -315,8 +322,7 @@ const NUMBER: &str = "
     returning last_position";
 
 const READ: &str = "
-    select position, topic, key, payload,
-        (extract(epoch from published_at) * 1000000)::bigint as microseconds,
+    select position, topic, key, payload, published_at,
         coalesce( --+ origin,
             -position) as origin
     from (
