@@ -3,6 +3,7 @@
 mod database;
 
 use std::collections::BTreeMap;
+use std::iter;
 use std::path::Path;
 use std::thread;
 use std::time::Duration;
@@ -40,7 +41,7 @@ pub(crate) trait FragileStore: Store {
     /// Keeps all disks full for `time`.
     fn fill_disks_for(&mut self, time: Duration) -> Result<(), String>;
 
-    /// Kills all members, and starts them with empty directories.
+    /// Kills all members, and starts them with empty directories. Another client takes a lease.
     fn rebuild(&mut self) -> Result<(), String>;
 }
 
@@ -143,7 +144,7 @@ fn inject_outages(
     let primary = &databases[0];
     let running = primary.start()?;
     wait_for_primary(databases)?;
-    let _replicas = [databases[1].start()?, databases[2].start()?];
+    let replicas = [databases[1].start()?, databases[2].start()?];
     primary.query("create table numbers (number int)")?;
     replicate(primary, databases, 1)?;
 
@@ -157,11 +158,12 @@ fn inject_outages(
     ensure_equal(wait_for_primary(databases)?, 0)?;
     report.case("the same primary returns after full disks", replicate(primary, databases, 3));
 
-    // A replica takes the first lease of the new store, and must not renew that of the primary.
-    running.signal(Signal::Stop)?;
+    // If the primary took the first lease of the new store for its own, its key would outlive it.
+    let signal_all =
+        |signal| iter::once(&running).chain(&replicas).try_for_each(|it| it.signal(signal));
+    signal_all(Signal::Stop)?;
     store.rebuild()?;
-    wait::pause(REPLICA_LEAD);
-    running.signal(Signal::Continue)?;
+    signal_all(Signal::Continue)?;
     wait::pause(Duration::from_secs(TTL_SECONDS / 2));
     ensure_equal(wait_for_primary(databases)?, 0)?;
     report.case("the primary remains in a rebuilt store", replicate(primary, databases, 4));
@@ -232,6 +234,3 @@ const SETTLE_SECONDS: u64 = 90;
 
 /// Much shorter than a cycle of Patroni, which is the least life of a second primary.
 const SAMPLE_PAUSE: Duration = Duration::from_millis(200);
-
-/// The time by which the replicas reach a rebuilt store before the primary.
-const REPLICA_LEAD: Duration = Duration::from_secs(4);

@@ -17,7 +17,6 @@ pub(super) fn check(setup: Setup<'_>, report: &mut Report) -> Result<(), String>
     let (_disk, mut cluster) = found_on_small_disk(setup)?;
     let former = cluster.grant(600)?;
     cluster.rebuild()?;
-    cluster.grant(600)?;
     let renewal = cluster.run(&FOUNDERS, &format!("lease keep-alive --once {former}")).err();
     let result = ensure_contains(&renewal.unwrap_or_default(), "lease not found");
     report.case("a rebuilt cluster does not know a former lease", result);
@@ -25,8 +24,11 @@ pub(super) fn check(setup: Setup<'_>, report: &mut Report) -> Result<(), String>
     let result = (0..6).try_for_each(|_| outlast(&mut cluster, 3, Cluster::lose_majority));
     report.case("a lease of 3 s outlasts a loss of the majority for 3 s", result);
 
-    let result = outlast(&mut cluster, 10, |it| it.fill_disks_for(Duration::from_secs(20)));
-    report.case("a lease of 10 s outlasts full disks, which the members report", result);
+    // etcd reserves so much room for its log that this lease may end before the writes fail.
+    if setup.server == Server::Mini {
+        let result = outlast(&mut cluster, 10, |it| it.fill_disks_for(Duration::from_secs(20)));
+        report.case("a lease of 10 s outlasts full disks, which the members report", result);
+    }
     Ok(())
 }
 
@@ -90,7 +92,12 @@ impl FragileStore for Cluster<'_> {
         for member in FOUNDERS {
             fs::remove_dir_all(self.data(member)).map_err(|error| error.to_string())?;
         }
-        self.start(&FOUNDERS)
+        if self.server() == Server::Etcd {
+            // Otherwise etcd keeps its identity with a lower term, and Patroni refuses all members.
+            self.flags.push("--initial-cluster-token=rebuilt");
+        }
+        self.start(&FOUNDERS)?;
+        self.grant(600).map(drop)
     }
 }
 

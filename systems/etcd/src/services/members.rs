@@ -13,8 +13,9 @@ use quorate_coordination::{Command, Revision, Store};
 use tokio::time::{sleep, timeout};
 
 use crate::errors::{
-    BAD_TRANSFEREE, INVALID_URLS, LEARNER_BEHIND, MEMBER_NOT_FOUND, NOT_A_LEARNER, NOT_LEADER,
-    PEER_EXISTS, Result, TIMED_OUT, TOO_LARGE, TOO_MANY_LEARNERS, status_of, unsupported,
+    BAD_TRANSFEREE, INVALID_URLS, LEARNER_BEHIND, MEMBER_NOT_FOUND, NO_LEADER, NOT_A_LEARNER,
+    NOT_LEADER, PEER_EXISTS, Result, TIMED_OUT, TOO_LARGE, TOO_MANY_LEARNERS, status_of,
+    unsupported,
 };
 use crate::member::{Consistency, Member, REQUEST_TIMEOUT};
 use crate::proto::{
@@ -28,7 +29,9 @@ pub(crate) async fn list(caller: Caller, request: MemberListRequest) -> Result<M
         caller.member.wait_until_registered().await?;
         caller.member.read(Consistency::Linearizable, |_| ()).await?;
     }
-    listed(&caller.member).await
+    let listed = listed(&caller.member).await?;
+    // An empty member knows no cluster yet. Clients would replace their endpoints by none.
+    if listed.members.is_empty() { Err(NO_LEADER.into()) } else { Ok(listed) }
 }
 
 pub(crate) async fn add(caller: Caller, request: MemberAddRequest) -> Result<MemberAddResponse> {
