@@ -10,7 +10,7 @@ use crate::limits::{RELEASED_LEVELS, UNLIMITED};
 use crate::loss::{self, Conversions};
 use crate::outline::Outline;
 use crate::reader::{Reader, error_at};
-use crate::somes::{NilIndex, encode_list};
+use crate::somes::{NilIndex, SomeNil, encode_list, list_of};
 use crate::stack::on_large_stack;
 
 /// A value that was written.
@@ -48,9 +48,6 @@ impl Written<'_> {
         if is_for_first_release && let Some(position) = reading.ignored_field() {
             return Err(error_at(value, self.data, position, Cause::UnknownField).into());
         }
-        if !has_somes(value, self.somes) {
-            return Err(Cause::Changed.into());
-        }
         let fingerprint = encoder::hash(value, UNLIMITED, None)?;
         let may_lose = reading.has_buffer || reading.ignored_field().is_some();
         let is_deep = self.encoded.levels >= RELEASED_LEVELS;
@@ -82,26 +79,32 @@ impl Written<'_> {
     }
 }
 
-/// Returns whether `value`, which was read with the list `somes`, has that many of them. It may
-/// have more if its `deserialize_with` adds a `Some` by itself.
-pub(crate) fn has_somes<T: Serialize>(value: &T, somes: &[NilIndex]) -> bool {
-    somes.is_empty() || encoder::count_somes(value) == Some(somes.len())
-}
-
 /// Returns the result of `read_back`, and the stored form of the list with which it has run. That
 /// list is empty unless it is allowed, and the value reads back with it.
+///
+/// `added_somes` returns the somes that the value has if it is read without a list.
 pub(crate) fn choose_somes(
     encoded: &Encoded,
     prefixes: Prefixes,
+    added_somes: impl FnOnce() -> Vec<SomeNil>,
     read_back: impl Fn(&[NilIndex]) -> Result<ReadBack, EncodeError>,
 ) -> (Result<ReadBack, EncodeError>, Vec<u8>) {
-    if prefixes == Prefixes::WithSomes
-        && !encoded.somes.is_empty()
-        && let result @ Ok(ReadBack { difference: None, .. }) = read_back(&encoded.somes)
-    {
-        return (result, encode_list(&encoded.somes));
+    if prefixes == Prefixes::WithSomes && !encoded.somes.is_empty() {
+        let list = list_of(&encoded.somes, &added_somes());
+        if let result @ Ok(ReadBack { difference: None, .. }) = read_back(&list) {
+            return (result, encode_list(&list));
+        }
     }
     (read_back(&[]), Vec::new())
+}
+
+/// Returns the somes of the value in `data`, which is read without a list.
+pub(crate) fn added_somes<T: Serialize + DeserializeOwned>(
+    data: &[u8],
+    form: Form,
+) -> Vec<SomeNil> {
+    let reading = Reader::of(form).read::<T>(data);
+    reading.map(|reading| encoder::somes_of(&reading.value, form)).unwrap_or_default()
 }
 
 /// Returns whether a value needs a prefix, or the field that keeps it from being stored. Calls

@@ -11,6 +11,7 @@ use crate::digest::{Digest, Kind, hash_bytes, pair};
 use crate::encoder::{Encoder, variant_digest};
 use crate::error::EncodeError;
 use crate::output::Header;
+use crate::somes::Place;
 
 /// A value with elements, while it is encoded.
 ///
@@ -28,6 +29,8 @@ pub(crate) struct Compound<'e, 'a> {
     content: u64,
     /// The hash of the key whose value comes next.
     key: u64,
+    /// The place of this value. The elements of a sequence share it, because their order may vary.
+    place: Place,
 }
 
 impl<'e, 'a> Compound<'e, 'a> {
@@ -45,7 +48,8 @@ impl<'e, 'a> Compound<'e, 'a> {
             None => reserved = Some(encoder.out.reserve_header()),
         }
         let name = if name.is_empty() { 0 } else { hash_bytes(name.as_bytes()) };
-        Ok(Self { encoder, kind, name, variant: None, reserved, len: 0, content: 0, key: 0 })
+        let place = encoder.place;
+        Ok(Self { encoder, place, kind, name, variant: None, reserved, len: 0, content: 0, key: 0 })
     }
 
     #[inline]
@@ -95,6 +99,7 @@ impl SerializeSeq for Compound<'_, '_> {
     type Error = EncodeError;
 
     fn serialize_element<T: ?Sized + Serialize>(&mut self, value: &T) -> Result<(), EncodeError> {
+        self.encoder.place = self.place;
         let element = value.serialize(&mut *self.encoder)?;
         self.content = self.content.wrapping_add(element.hash);
         self.len += 1;
@@ -112,7 +117,9 @@ impl SerializeMap for Compound<'_, '_> {
     type Error = EncodeError;
 
     fn serialize_key<T: ?Sized + Serialize>(&mut self, key: &T) -> Result<(), EncodeError> {
+        self.encoder.place = self.place;
         self.key = key.serialize(&mut *self.encoder)?.hash;
+        self.encoder.place = self.place.below(self.key);
         Ok(())
     }
 
@@ -164,6 +171,8 @@ macro_rules! tuples {
             type Error = EncodeError;
 
             fn $method<T: ?Sized + Serialize>(&mut self, value: &T) -> Result<(), EncodeError> {
+                self.len += 1;
+                self.encoder.place = self.place.below(self.len as u64);
                 match value.serialize(&mut *self.encoder) {
                     Ok(element) => self.content = pair(self.content, element.hash),
                     Err(error) => return Err(self.within_variant(error)),
@@ -199,12 +208,14 @@ macro_rules! structs {
             ) -> Result<(), EncodeError> {
                 self.encoder.out.text(name)?;
                 self.encoder.enter(name);
+                let name_hash = hash_bytes(name.as_bytes());
+                self.encoder.place = self.place.below(name_hash);
                 let value = match value.serialize(&mut *self.encoder) {
                     Ok(value) => value,
                     Err(error) => return Err(self.within_variant(error.within(name))),
                 };
                 self.encoder.leave(value);
-                self.add_field(hash_bytes(name.as_bytes()), value);
+                self.add_field(name_hash, value);
                 Ok(())
             }
 

@@ -6,13 +6,14 @@ use bytes::{Bytes, BytesMut};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::check::{ReadBack, Written, choose_somes, needs_prefix_or_error};
+use crate::check::{ReadBack, Written, added_somes, choose_somes, needs_prefix_or_error};
 use crate::encoder::{self, Limits};
 use crate::error::{Cause, EncodeError};
 use crate::form::{Form, Prefixes};
 use crate::limits::UNLIMITED;
 use crate::outline::Outline;
 use crate::output;
+use crate::remote::with_stack_for;
 
 /// Encodes a command in the first form from which it reads back.
 ///
@@ -45,7 +46,8 @@ fn write_command<T: Serialize + DeserializeOwned>(
     out: &mut BytesMut,
 ) -> Result<(), EncodeError> {
     let encoded = encoder::write(value, form, COMMAND, out, None)?;
-    let (read_back, list) = choose_somes(&encoded, prefixes, |somes| {
+    let added = || with_stack_for(out, || Ok(added_somes::<T>(out, form))).unwrap_or_default();
+    let (read_back, list) = choose_somes(&encoded, prefixes, added, |somes| {
         Written { data: out, encoded: &encoded, somes, form, prefixes }
             .read_back_on_small_stack::<T>()
     });

@@ -14,7 +14,7 @@ use crate::form::Form;
 use crate::limits::UNLIMITED;
 use crate::outline::Outline;
 use crate::output::{FALSE, FLOAT_32, FLOAT_64, Header, NIL, Output, TRUE};
-use crate::somes::NilIndex;
+use crate::somes::{Place, SomeNil};
 use crate::spill::Spill;
 use crate::spool::{BLOCK_BYTES, Spool};
 
@@ -27,8 +27,9 @@ pub(crate) struct Encoder<'a> {
     levels: usize,
     deepest: usize,
     stack_start: usize,
+    pub(crate) place: Place,
     next_nil: u32,
-    somes: Vec<NilIndex>,
+    somes: Vec<SomeNil>,
 }
 
 /// How deep a value may be.
@@ -45,8 +46,8 @@ pub(crate) struct Limits {
 pub(crate) struct Encoded {
     pub(crate) fingerprint: u64,
     pub(crate) levels: usize,
-    /// The list of `somes.rs`. The fingerprint does not cover it.
-    pub(crate) somes: Vec<NilIndex>,
+    /// The fingerprint does not cover these.
+    pub(crate) somes: Vec<SomeNil>,
 }
 
 /// Appends `value` to `out`, without a prefix, and fills `outline`.
@@ -103,10 +104,10 @@ pub(crate) fn hash<T: Serialize>(
     Ok(value.serialize(&mut encoder)?.hash)
 }
 
-/// Returns how many `Some`s in `value` surround a nil.
-pub(crate) fn count_somes<T: Serialize>(value: &T) -> Option<usize> {
-    let encoded = write_to(value, Form::Arrays, UNLIMITED, Output::default(), None).ok()?;
-    Some(encoded.somes.len())
+/// Returns each `Some` around a nil in `value`.
+pub(crate) fn somes_of<T: Serialize>(value: &T, form: Form) -> Vec<SomeNil> {
+    let encoded = write_to(value, form, UNLIMITED, Output::default(), None);
+    encoded.map(|encoded| encoded.somes).unwrap_or_default()
 }
 
 impl<'a> Encoder<'a> {
@@ -120,6 +121,7 @@ impl<'a> Encoder<'a> {
             levels: 0,
             deepest: 0,
             stack_start,
+            place: Place::default(),
             next_nil: 0,
             somes: Vec::new(),
         }
@@ -160,6 +162,7 @@ impl<'a> Encoder<'a> {
     fn begin_variant(&mut self, variant: &str) -> Result<(), EncodeError> {
         self.out.header(Header::Map, 1)?;
         self.enter(variant);
+        self.place = self.place.below(hash_bytes(variant.as_bytes()));
         self.out.text(variant)
     }
 
@@ -337,7 +340,7 @@ impl<'e, 'a> Serializer for &'e mut Encoder<'a> {
         let nil = self.next_nil;
         let content = value.serialize(&mut *self)?;
         if content.is_nil {
-            self.somes.push(nil.to_le_bytes());
+            self.somes.push(SomeNil { index: nil.to_le_bytes(), place: self.place });
         }
         Ok(if content.is_nil { Digest::NONE } else { Digest::new(Kind::Some, content.hash) })
     }

@@ -67,7 +67,7 @@ pub fn echo<T: Serialize + DeserializeOwned>(bytes: &[u8]) -> Option<Bytes> {
 pub fn differs_from_echo<T: Serialize + DeserializeOwned>(command: &[u8], echo: &[u8]) -> bool {
     let read = |bytes: &[u8]| {
         let value = decode_command::<T>(bytes, |_| None).ok()?;
-        fingerprint(&value).zip(encoder::count_somes(&value))
+        Some((fingerprint(&value)?, encoder::somes_of(&value, Form::default()).len()))
     };
     // An echo with fields that only the other program knows cannot be compared.
     let Some(echoed) = read(echo) else { return false };

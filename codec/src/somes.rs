@@ -10,6 +10,7 @@
 //! little-endian. Without the list, the rest is a value that release 0.1.1 reads.
 
 use std::cell::Cell;
+use std::collections::BTreeMap;
 use std::marker::PhantomData;
 
 use serde::de::{Deserializer, Error, Visitor};
@@ -19,6 +20,41 @@ use crate::form::NEVER_USED;
 
 /// The index of a nil, as it is stored.
 pub(crate) type NilIndex = [u8; 4];
+
+/// One `Some` around a nil.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(crate) struct SomeNil {
+    pub(crate) index: NilIndex,
+    pub(crate) place: Place,
+}
+
+/// A hash of the fields, variants and keys that lead to a value. Unlike the index of a nil, it does
+/// not depend on the order of a map.
+#[derive(Clone, Copy, Debug, Default, Eq, Ord, PartialEq, PartialOrd)]
+pub(crate) struct Place(u64);
+
+impl Place {
+    #[inline]
+    pub(crate) const fn below(self, step: u64) -> Self {
+        // Each field pays for this, so it is a single multiplication.
+        Self((self.0.rotate_left(23) ^ step).wrapping_mul(0x9e37_79b9_7f4a_7c15))
+    }
+}
+
+/// Returns the list for the `written` somes, except those that a reading without a list has `added`
+/// by itself. The usual `deserialize_with` for an `Option<Option<T>>` adds one.
+pub(crate) fn list_of(written: &[SomeNil], added: &[SomeNil]) -> Vec<NilIndex> {
+    // Equal neighbors surround the same nil.
+    let added: BTreeMap<Place, usize> =
+        added.chunk_by(SomeNil::eq).map(|somes| (somes[0].place, somes.len())).collect();
+
+    let mut list = Vec::new();
+    for somes in written.chunk_by(SomeNil::eq) {
+        let needless = added.get(&somes[0].place).copied().unwrap_or(0);
+        list.extend(somes.iter().skip(needless).map(|some| some.index));
+    }
+    list
+}
 
 /// Returns the stored form of a list, which is nothing for an empty one.
 pub(crate) fn encode_list(somes: &[NilIndex]) -> Vec<u8> {

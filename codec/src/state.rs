@@ -7,7 +7,7 @@
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::check::{ReadBack, Written, choose_somes, has_somes, needs_prefix_or_error};
+use crate::check::{ReadBack, Written, added_somes, choose_somes, needs_prefix_or_error};
 use crate::decode::decode_state;
 use crate::encoder::{self, Encoded, Limits};
 use crate::error::{Cause, DecodeError, EncodeError, Path};
@@ -41,7 +41,12 @@ pub fn encode_state<T: Serialize + DeserializeOwned>(
     let encoded = encoder::write_spooled(&value, form, limits, &mut out, Some(&mut outline))?;
     drop(value);
 
-    let (read_back, mut head) = choose_somes(&encoded, prefixes, |somes| {
+    let added = || match Reader::of(form).stream::<T>(out.reader(start), &[]) {
+        Some(reading) => encoder::somes_of(&reading.value, form),
+        // The check below reports an unreadable spool.
+        None => added_somes::<T>(&out.read_at(start, usize::MAX).unwrap_or_default(), form),
+    };
+    let (read_back, mut head) = choose_somes(&encoded, prefixes, added, |somes| {
         let spooled = Spooled { spool: &out, start, somes };
         if let Some(needs_prefix) = spooled.read_back::<T>(&encoded, form, prefixes) {
             return Ok(ReadBack { needs_prefix, difference: None });
@@ -104,9 +109,6 @@ impl Spooled<'_> {
             return None;
         }
         if encoder::hash(&reading.value, UNLIMITED, None).ok()? != encoded.fingerprint {
-            return None;
-        }
-        if !has_somes(&reading.value, self.somes) {
             return None;
         }
         let may_lose = reading.has_buffer || has_ignored_field;

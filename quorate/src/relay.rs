@@ -84,6 +84,7 @@ pub use output::{Delivery, Event};
 pub(crate) use probes::PROBES_IN_TIMEOUT;
 pub(crate) use rivals::Rival;
 pub use saving::has_entries;
+pub(crate) use somes::Support;
 pub use start::{Limits, Notes};
 pub(crate) use start::{NO_LOG, Setup, restore};
 pub use unwritten::Unwritten;
@@ -138,6 +139,8 @@ pub struct Relay {
     is_state_busy: bool,
     /// Whether all members read version 2 of the formats.
     is_upgraded: bool,
+    /// The peers that have shown version 3 before this start.
+    known_in_version_3: Vec<NodeId>,
     is_disk_full: bool,
     stopping: Stopping,
     /// When the next tick is due.

@@ -17,7 +17,7 @@ use futures::channel::mpsc;
 use futures::future::BoxFuture;
 use futures::{StreamExt as _, future};
 use quorate_consensus::{Index, LogId, Term};
-use quorate_core::{Storage as _, Timer as _};
+use quorate_core::{NodeId, Storage as _, Timer as _};
 use quorate_raft_store::RaftStore;
 use quorate_transport::{Tokio, TokioTimer};
 use quorate_wal::{Directory, Wal};
@@ -190,6 +190,7 @@ async fn open(
     let (mut log, mut checked) = open_checked(config, &network.tcp, sockets, open_log).await?;
     let (index, term) = checked.upkeep.run().last_commit();
     log.known_commit = LogId { index: Index(index), term: Term(term) };
+    log.claimants = checked.upkeep.run().claimants();
 
     let config = config.clone();
     let opened = blocking(move || {
@@ -258,6 +259,7 @@ struct Log {
     torn_bytes: u64,
     /// The last entry that an earlier run has known to be committed.
     known_commit: LogId,
+    claimants: Vec<NodeId>,
     room: Room,
 }
 
@@ -288,7 +290,10 @@ fn open_log(config: &Config) -> Result<(Log, Wal), StartError> {
 
     let wal = storage.records().wal().clone();
     let torn_bytes = recovered.cut.map_or(0, |cut| cut.bytes);
-    Ok((Log { storage, torn_bytes, known_commit: LogId::default(), room }, wal))
+    Ok((
+        Log { storage, torn_bytes, known_commit: LogId::default(), claimants: Vec::new(), room },
+        wal,
+    ))
 }
 
 /// Reads the log. Blocks for a time that grows with its size.
@@ -313,6 +318,7 @@ fn read_log(
             directories: Some(directory::read_directory_numbers(config)?),
             start_millis: u64::try_from(time_since_1970().as_millis()).unwrap_or(u64::MAX),
             known_commit: log.known_commit,
+            claimants: log.claimants.clone(),
             has_lost_log: directory::has_lost_log(config)?,
         },
     };

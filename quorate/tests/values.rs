@@ -2,6 +2,7 @@
 
 use std::net::IpAddr;
 
+use quorate::simulated::Options;
 use quorate::{Node, NodeId, Query, RequestKey, StateMachine, WriteError};
 use serde::{Deserialize, Serialize};
 
@@ -204,6 +205,26 @@ fn a_some_around_nil_is_written_only_once_all_members_read_it() {
     for id in 1..=3 {
         assert_eq!(cluster.state(id).0, [None, Some(())]);
     }
+}
+
+#[test]
+fn a_silent_voter_of_an_unknown_version_counts_as_old() {
+    let mut cluster = Cluster::<Flags>::of(&[1, 2, 3]);
+    cluster.nodes.remove(&NodeId(3));
+    cluster.restart_with(1, Options::default());
+    cluster.run();
+    cluster.write(1, &Some(()));
+    assert_eq!(cluster.state(1).0, [None]);
+}
+
+#[tokio::test]
+async fn a_directory_remembers_that_a_silent_voter_is_new() {
+    let site = Site::new();
+    let [first, _second, third] = site.start_three::<Flags>().await;
+    third.stop().await;
+    first.stop().await;
+    let first = site.start::<Flags>(1).await;
+    assert_eq!(first.write(Some(())).await, Ok(Some(())));
 }
 
 /// Writes enough for a snapshot.

@@ -108,3 +108,14 @@ fn a_list_of_any_depth_fits_a_small_stack() {
     let bytes = [crate::somes::encode_list(&vec![[0; 4]; 100_000]), vec![0xc0]].concat();
     assert_eq!(on_stack(256 << 10, || decode_reply::<Json>(&bytes)).unwrap(), Null);
 }
+
+#[test]
+fn a_field_that_adds_its_own_some_costs_the_others_none() {
+    let entry = |key: u8| {
+        let doubled = Doubled { value: Some(key.is_multiple_of(2).then_some(Null)) };
+        (key, (Patch { value: Some(Null) }, doubled, Some(None::<u8>)))
+    };
+    assert_kept(&Vec::from_iter((0..9).map(entry)));
+    #[expect(clippy::disallowed_types, reason = "its order varies")]
+    assert_kept(&(0..9).map(entry).collect::<std::collections::HashMap<_, _>>());
+}

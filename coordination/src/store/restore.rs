@@ -15,8 +15,10 @@ use crate::{Command, LeaseId};
 /// Like [`quorate::restore`], but keeps the leases with their keys, as etcd does. Take it if leases
 /// give keys a long lifetime, such as that of a login.
 ///
-/// Each lease has the time that it had left in the backup. Locks return to their holders at that
-/// time, until these leases end. A holder that still renews its lease is not told that it has lost
+/// Each lease has the time that it had left in the backup, and up to a minute more. Locks return to
+/// their holders in the backup, until these leases end.
+///
+/// A holder that still renews its lease is not told that it has lost
 /// a lock which it took after the backup, so guard writes by fencing tokens. New tokens are greater
 /// than all former ones.
 ///

@@ -117,7 +117,7 @@ impl Link {
         }
         let seeding = async {
             // A cluster in use gets no new command, so its members can return to release 0.1.1.
-            if self.read(IsUnused {}).await? {
+            if self.read(IsUnused {}).await? && !self.may_miss_a_trial().await? {
                 self.write(QueueCommand::Seed { random: 0 }).await?;
             }
             Ok(())
@@ -135,6 +135,15 @@ impl Link {
         }
         self.is_seeded.store(true, Ordering::Relaxed);
         Ok(())
+    }
+
+    /// Returns whether a member with another program would miss the trial of a command.
+    async fn may_miss_a_trial(&self) -> Result<bool, QueueError> {
+        let status = match &self.route {
+            Route::Member(Member { node, .. }) => node.status().await?,
+            Route::Remote(client) => client.status().await?,
+        };
+        Ok(status.peer_problems.iter().any(|problem| status.other_programs.contains(&problem.node)))
     }
 
     pub(super) async fn read<Q: Query<QueueStore>>(

@@ -54,10 +54,35 @@ where
 fn is_due_to_somes(error: &ClientError) -> bool {
     match error {
         ClientError::NotUpgraded { reason, .. } => codec::is_refusal_of_somes(reason),
-        ClientError::TooLarge { .. } => true,
+        // For a query, a node gives no reason.
+        ClientError::UnknownQuery { .. } | ClientError::TooLarge { .. } => true,
         _ => false,
     }
 }
 
 /// A second echo comes only from a node with a third program. A faulty node must not keep a client.
 const ECHOES_MAX: u32 = 3;
+
+#[cfg(test)]
+mod tests {
+    use futures::FutureExt as _;
+
+    use super::*;
+
+    #[test]
+    fn a_node_that_reads_no_list_gets_the_request_without_it() {
+        let reason = "the value has the unknown form 4".to_owned();
+        let refusals = [
+            ClientError::NotUpgraded { node: crate::NodeId(1), reason },
+            ClientError::UnknownQuery { name: "flags".to_owned() },
+        ];
+        for refusal in &refusals {
+            let request = codec::encode_command(&Some(()), codec::Prefixes::WithSomes).unwrap();
+            let old_node = |form: Bytes| async move {
+                if codec::has_somes(&form) { Err(refusal.clone()) } else { Ok(form) }
+            };
+            let accepted = settle_echoes::<Option<()>, _, _>(request, old_node).now_or_never();
+            assert_eq!(accepted, Some(Ok(Bytes::from_static(b"\xc0"))));
+        }
+    }
+}

@@ -14,6 +14,7 @@ use crate::codec::{Form, Prefixes};
 use crate::error::ReadError;
 use crate::header::Label;
 use crate::machine::Machine;
+use crate::relay::Support;
 use crate::replicated::Encoding;
 use crate::start::time_since_1970;
 use crate::work::Work;
@@ -60,11 +61,17 @@ impl AnyNode {
         // A node has its identity only once it has found its cluster.
         self.view(ReadPolicy::Lease, patience, |_| ()).await?;
         let identity = self.progress().identity.get().cloned().ok_or(ReadError::NoLeader)?;
+        // During an upgrade, the former release must be able to restore the backup.
+        let prefixes = match self.inspect(|relay, _| relay.support_for_somes()).await {
+            Some(Support::NotAll) => Prefixes::Allowed,
+            _ => Prefixes::WithSomes,
+        };
+
         let mut form = Form::default();
         loop {
             let (caller, encoded) = oneshot::channel();
             let label = Label::of(identity.clone());
-            let encoding = Encoding { label, form, prefixes: Prefixes::WithSomes };
+            let encoding = Encoding { label, form, prefixes };
             let last = self.view(ReadPolicy::Lease, patience, move |view| {
                 let encode = view.keeper.backup(view.current, encoding);
                 view.work.push(Work::Backup { encode, caller });
@@ -79,7 +86,7 @@ impl AnyNode {
                     return Ok(Pieces::new(&info, snapshot));
                 }
                 Err(reason) => {
-                    let next = form.next(Prefixes::WithSomes);
+                    let next = form.next(prefixes);
                     form = next.ok_or(BackupError::Unreadable { reason })?;
                 }
             }

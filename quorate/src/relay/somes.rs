@@ -1,8 +1,8 @@
 //! Keeps values such as `Some(None)` away from members of release 0.1.1, which would stop at them.
 //!
 //! The codec lists these `Some`s before the value. While a member is old, the list is left out, so
-//! that all members read `None`. A member that has been silent since this node started is assumed
-//! to be new, as in trials: if it is old, it stops with the remedy, and no value changes unnoticed.
+//! that all members read `None`. A voter that has been silent since this node started counts as
+//! old, unless the directory remembers it as new.
 
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ use crate::codec::{has_somes, somes_bytes};
 
 /// The members that read the list.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(super) enum Support {
+pub(crate) enum Support {
     All,
     NotAll,
     /// A reply is missing, and its member is not silent yet.
@@ -21,7 +21,11 @@ pub(super) enum Support {
 }
 
 impl Relay {
-    pub(super) fn support_for_somes(&self) -> Support {
+    pub(crate) fn support_for_somes(&self) -> Support {
+        // A node is often added before its first start, and is no voter then.
+        let may_be_old = |node| {
+            self.raft.membership().is_voter(node) && !self.known_in_version_3.contains(&node)
+        };
         let mut support = Support::All;
         for node in self.other_members() {
             match self.peer(node) {
@@ -31,6 +35,7 @@ impl Relay {
                 }
                 Some(peer) if !peer.is_version_3() => return Support::NotAll,
                 None if !self.is_silent(node) => support = Support::Pending,
+                None if may_be_old(node) => return Support::NotAll,
                 Some(_) | None => {}
             }
         }

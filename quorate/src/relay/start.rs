@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 
 use quorate_consensus::raft::{self, Raft, Record, Recovered, RestoreError};
 use quorate_consensus::{Index, LogId, Membership, Term};
-use quorate_core::{Instant, SplitMix64, StorageError};
+use quorate_core::{Instant, NodeId, SplitMix64, StorageError};
 
 use super::bootstrap::Bootstrap;
 use super::checks::Checks;
@@ -58,6 +58,8 @@ pub struct Notes {
     pub known_commit: LogId,
     /// Whether the directory has ever lost its log. The node then founds no cluster.
     pub has_lost_log: bool,
+    /// The peers whose claims the directory has. Release 0.1.1 makes none.
+    pub claimants: Vec<NodeId>,
 }
 
 /// Sizes that are constants outside of tests.
@@ -209,6 +211,7 @@ impl Relay {
             is_progress_requested: false,
             is_state_busy: false,
             is_upgraded: false,
+            known_in_version_3: notes.claimants,
             working: Working::new(now),
             is_disk_full: false,
             stopping: Stopping::No,
