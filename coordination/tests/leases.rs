@@ -142,6 +142,9 @@ fn a_member_that_is_suspended_during_its_read_ends_no_lease_early() {
     abandon_a_key(&mut cluster, 10 * SECOND);
     cluster.wait(SECOND / 10);
     *earlier.lock() = Some(began_at + SECOND);
+    // The task asks its node for the working time, and then reads its timer and begins the read.
+    (&mut task).now_or_never();
+    cluster.wait(SECOND / 1000);
     (&mut task).now_or_never();
     *earlier.lock() = None;
     cluster.within(9 * SECOND + SECOND / 2, &mut task);
