@@ -10,7 +10,7 @@ use quorate_harness::{Process, Signal};
 use quorate_systems::{Cluster, Ports};
 use tonic::Code;
 
-use crate::kit::{PROGRAM, assert_error, compact, delete, fill, members, range, start, until};
+use crate::kit::{PROGRAM, assert_error, compact, delete, fill, members, put, range, start, until};
 
 #[tokio::test]
 async fn a_failed_member_is_replaced_by_a_promoted_learner() {
