@@ -27,6 +27,11 @@ pub(crate) fn status(port: u16, line: &str, body: &str) -> Result<u16, String> {
     status.map_err(|error| format!("{line} {body:.300}: {error}"))
 }
 
+/// Sends a request whose response is no JSON, and returns all of that response.
+pub(crate) fn text(port: u16, line: &str) -> Result<String, String> {
+    send(port, line, "").and_then(io::read_to_string).map_err(|error| format!("{line}: {error}"))
+}
+
 fn send(port: u16, line: &str, body: &str) -> io::Result<impl BufRead> {
     let timeout = Duration::from_secs(COMMAND_SECONDS);
     let mut stream = TcpStream::connect_timeout(&(Ipv4Addr::LOCALHOST, port).into(), timeout)?;

@@ -64,3 +64,13 @@ async fn producer_ids_do_not_repeat_after_a_restart() {
     }
     assert_eq!(kafka.call(1, &request.with_transactional_id(Some(text("t")))).await.error_code, 53);
 }
+
+#[tokio::test]
+async fn producer_ids_do_not_repeat_in_a_new_cluster() {
+    let request = InitProducerIdRequest::default().with_transactional_id(None);
+    let mut ids = BTreeSet::new();
+    for _ in 0..2 {
+        let kafka = Kafka::start(1, PATIENT);
+        assert!(ids.insert(kafka.until(&request, |it| it.error_code == 0).await.producer_id));
+    }
+}

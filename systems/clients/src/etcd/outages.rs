@@ -104,7 +104,10 @@ impl FragileStore for Cluster<'_> {
 /// Checks that a member with a full disk says so.
 fn check_report(cluster: &Cluster<'_>, member: u64) -> Result<(), String> {
     ensure_contains(&cluster.run(&[member], "alarm list")?, "alarm:NOSPACE")?;
-    let health = http::request(cluster.client_port(member), "GET /health", "", 1)?;
+
+    let port = cluster.client_port(member);
+    ensure_contains(&http::text(port, "GET /readyz")?, "the disk is full")?;
+    let health = http::request(port, "GET /health", "", 1)?;
     ensure_equal(health.status, 503)?;
     ensure_equal(health.messages[0]["reason"].as_str(), Some("ALARM NOSPACE"))
 }
