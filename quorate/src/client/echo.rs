@@ -81,7 +81,9 @@ mod tests {
             let old_node = |form: Bytes| async move {
                 if codec::has_somes(&form) { Err(refusal.clone()) } else { Ok(form) }
             };
-            let accepted = settle_echoes::<Option<()>, _, _>(request, old_node).now_or_never();
+
+            let settling = settle_echoes::<Option<()>, _, _>(request, old_node);
+            let accepted = settling.now_or_never();
             assert_eq!(accepted, Some(Ok(Bytes::from_static(b"\xc0"))));
         }
     }
