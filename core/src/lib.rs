@@ -4,13 +4,20 @@ mod backoff;
 mod certainty;
 mod deadlines;
 mod disk;
+mod id;
 mod instant;
+mod node_id;
 mod outputs;
 mod protocol;
 mod random;
 mod reply;
 mod runtime;
+#[cfg(feature = "serde")]
+#[doc(hidden)]
+pub mod settings;
 mod storage;
+#[doc(hidden)]
+pub mod system;
 mod time;
 mod transport;
 pub mod varint;
@@ -23,9 +30,13 @@ pub use bytes::{Bytes, BytesMut};
 pub use certainty::Certainty;
 pub use deadlines::Deadlines;
 pub use disk::{Disk, File};
+pub use id::ParseIdError;
+#[doc(hidden)]
+pub use id::parse_id;
 pub use instant::Instant;
+pub use node_id::{NameCollision, NodeId};
 pub use outputs::Outputs;
-pub use protocol::{FetchId, NodeId, Output, OutputOf, Protocol, WriteId};
+pub use protocol::{FetchId, Output, OutputOf, Protocol, WriteId};
 pub use random::SplitMix64;
 pub use reply::{Reply, RequestId};
 pub use runtime::Runtime;

@@ -4,6 +4,7 @@ use std::fmt;
 
 /// Identifies a request to one core. Requests are numbered from 1.
 #[derive(Clone, Copy, Debug, Default, Eq, Hash, Ord, PartialEq, PartialOrd)]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
 pub struct RequestId(pub u64);
 
 /// The outcome of a request, as a delivery.
@@ -19,6 +20,8 @@ pub struct Reply<T> {
     /// The outcome of the request.
     pub outcome: T,
 }
+
+crate::id_from_str!(RequestId, "request ");
 
 impl fmt::Display for RequestId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

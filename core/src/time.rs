@@ -1,10 +1,12 @@
 //! Timers and wall clocks.
 
 use std::sync::Arc;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use thiserror::Error;
 
 use crate::Instant;
+use crate::system::nanos;
 
 /// A monotonic clock that can wait.
 ///
@@ -102,6 +104,19 @@ impl ClockBound {
     #[must_use]
     pub const fn overlaps(&self, other: &Self) -> bool {
         !self.is_before(other) && !self.is_after(other)
+    }
+}
+
+/// Saturates at the years 1970 and 2554.
+impl From<SystemTime> for Wall {
+    fn from(time: SystemTime) -> Self {
+        Self(nanos(time.duration_since(UNIX_EPOCH).unwrap_or_default()))
+    }
+}
+
+impl From<Wall> for SystemTime {
+    fn from(time: Wall) -> Self {
+        UNIX_EPOCH + Duration::from_nanos(time.0)
     }
 }
 
