@@ -2,6 +2,7 @@
 //!
 //! This is the only module of the crate that reads a clock. No protocol core may call it.
 
+use std::cell::Cell;
 use std::sync::LazyLock;
 use std::time::Duration;
 
@@ -50,6 +51,28 @@ pub fn random() -> u64 {
 #[must_use]
 pub fn random() -> u64 {
     getrandom::u64().expect("browsers, and Node.js from version 19, have `crypto.getRandomValues`")
+}
+
+/// Runs code of a replicated state, which must have the same effect on every node.
+pub fn run_replicated<R>(code: impl FnOnce() -> R) -> R {
+    /// Restores the flag, also after a panic.
+    struct Restore(bool);
+
+    impl Drop for Restore {
+        fn drop(&mut self) {
+            IS_REPLICATED.set(self.0);
+        }
+    }
+
+    let _restore = Restore(IS_REPLICATED.replace(true));
+    code()
+}
+
+/// Returns whether this thread is inside [`run_replicated`]. A type that draws an id or reads a
+/// clock without being asked must refuse to do so there.
+#[must_use]
+pub fn is_replicated() -> bool {
+    IS_REPLICATED.get()
 }
 
 /// Returns `duration` in nanoseconds, or `u64::MAX` if it is longer.
@@ -103,6 +126,10 @@ fn require_platform() {
 #[inline(never)]
 fn turn_on_the_feature_js() -> ! {
     panic!("WebAssembly has no clock and no random numbers: turn on the feature `js` of this crate")
+}
+
+thread_local! {
+    static IS_REPLICATED: Cell<bool> = const { Cell::new(false) };
 }
 
 /// The time of the platform at the first use of this module.

@@ -54,6 +54,10 @@ use crate::varint;
 /// assert_eq!(Deposit::decode(&mut frame.clone()), Ok(deposit));
 /// assert!(Deposit::decode(&mut frame.slice(..6)).is_err()); // a truncated frame
 /// ```
+#[diagnostic::on_unimplemented(
+    note = "use `u64`, `String` or `Bytes`, or implement `Wire` for a type of your own",
+    note = "a CRDT of any serde type is stored and sent with the feature `serde` of quorate-crdt"
+)]
 pub trait Wire: Sized {
     /// Appends the encoded value to `out`.
     fn encode(&self, out: &mut BytesMut);
@@ -133,6 +137,23 @@ impl Wire for () {
     }
 }
 
+/// One byte, 0 or 1.
+impl Wire for bool {
+    fn encode(&self, out: &mut BytesMut) {
+        out.put_u8(u8::from(*self));
+    }
+
+    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
+        match input.try_get_u8()? {
+            0 => Ok(false),
+            1 => Ok(true),
+            found => Err(DecodeError::UnknownKind { field: "bool", found }),
+        }
+    }
+}
+
+// This must stay the only integer type. Released programs pass bare literals, which the compiler
+// takes for `u64` only while it has no other choice.
 impl Wire for u64 {
     fn encode(&self, out: &mut BytesMut) {
         out.put_u64_le(*self);
@@ -152,6 +173,30 @@ impl Wire for Bytes {
     fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
         let length = varint::take("length", input)?;
         take_bytes(input, usize::try_from(length).unwrap_or(usize::MAX))
+    }
+}
+
+/// The same bytes as [`Bytes`].
+impl Wire for Vec<u8> {
+    fn encode(&self, out: &mut BytesMut) {
+        varint::put(self.len() as u64, out);
+        out.extend_from_slice(self);
+    }
+
+    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
+        Ok(Bytes::decode(input)?.to_vec())
+    }
+}
+
+/// Both values, in order. Pairs may be nested.
+impl<A: Wire, B: Wire> Wire for (A, B) {
+    fn encode(&self, out: &mut BytesMut) {
+        self.0.encode(out);
+        self.1.encode(out);
+    }
+
+    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
+        Ok((A::decode(input)?, B::decode(input)?))
     }
 }
 

@@ -2,4 +2,9 @@
 //! `cargo test -p quorate-core MODULE::`.
 
 mod conformance;
+mod conversions;
 mod properties;
+#[cfg(feature = "serde")]
+mod serde_laws;
+#[cfg(feature = "serde")]
+mod settings;

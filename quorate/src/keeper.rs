@@ -3,6 +3,7 @@
 use std::marker::PhantomData;
 
 use quorate_consensus::{Index, LogId};
+use quorate_core::system::run_replicated;
 
 use crate::backup::Content;
 use crate::codec::{self, Spool};
@@ -77,7 +78,7 @@ pub(crate) type EncodeJob<T> = Box<dyn FnOnce(Spool) -> Result<T, String> + Send
 
 /// Returns an empty state in memory. A node calls this on the thread of the state.
 pub(crate) fn in_memory<S: StateMachine>() -> Kept {
-    let replicated = Replicated::in_memory(S::default());
+    let replicated = Replicated::in_memory(run_replicated(S::default));
     let current = Current { replicated, applied: LogId::default() };
     Kept { current, keeper: Box::new(InMemory::<S>(PhantomData)) }
 }

@@ -2,6 +2,7 @@
 
 use std::time::SystemTime;
 
+use quorate_core::system::run_replicated;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -86,11 +87,11 @@ impl<S: StateMachine> Machine for S {
     type State = S;
 
     fn apply_to(state: &mut S, command: Self::Command) -> Self::Answer {
-        state.apply(command)
+        run_replicated(|| state.apply(command))
     }
 
     fn note_restore(state: &mut S, time: SystemTime) {
-        state.after_restore(time);
+        run_replicated(|| state.after_restore(time));
     }
 
     fn is_version_2(command: &Self::Command) -> bool {
@@ -111,7 +112,7 @@ impl<S: StateMachine> Machine for S {
 
     fn apply_to_key(data: &mut Data, command: Self::Command) -> Result<Self::Answer, KeyError> {
         let mut state = keyed::load::<S>(data)?;
-        let answer = state.apply(command);
+        let answer = run_replicated(|| state.apply(command));
         keyed::save(&state, data)?;
         Ok(answer)
     }
@@ -133,11 +134,11 @@ impl<M: DiskMachine> Machine for OnDisk<M> {
     type State = Data;
 
     fn apply_to(data: &mut Data, command: M::Command) -> M::Answer {
-        data.lend(|data| M::apply(data, command))
+        data.lend(|data| run_replicated(|| M::apply(data, command)))
     }
 
     fn note_restore(data: &mut Data, time: SystemTime) {
-        data.lend(|data| M::after_restore(data, time));
+        data.lend(|data| run_replicated(|| M::after_restore(data, time)));
     }
 
     /// No node of 0.1.0 has a state on disk.

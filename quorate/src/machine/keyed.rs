@@ -1,5 +1,7 @@
 //! A `StateMachine` as the state of one key: a single value, or nothing for the default.
 
+use quorate_core::system::run_replicated;
+
 use super::StateMachine;
 use crate::client::{ClientError, encode_request};
 use crate::codec;
@@ -17,7 +19,7 @@ pub enum KeyError {
 }
 
 pub(super) fn load<S: StateMachine>(data: &Data) -> Result<S, KeyError> {
-    let Some(value) = data.get([]) else { return Ok(S::default()) };
+    let Some(value) = data.get([]) else { return Ok(run_replicated(S::default)) };
     codec::decode_command(&value, S::migrate_state)
         .map_err(|error| KeyError::Unreadable(error.to_string()))
 }
