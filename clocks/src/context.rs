@@ -129,7 +129,8 @@ impl<I: Clone + Ord> CausalContext<I> {
     /// Makes a context from the items of [`ranges`](Self::ranges). Returns `None` if they are not
     /// sorted, or are invalid.
     #[cfg(feature = "serde")]
-    pub(crate) fn from_ranges(ranges: impl IntoIterator<Item = (I, u64, u64)>) -> Option<Self> {
+    #[doc(hidden)]
+    pub fn from_ranges(ranges: impl IntoIterator<Item = (I, u64, u64)>) -> Option<Self> {
         let mut entries: Vec<(I, Ranges)> = Vec::new();
         for (id, first, last) in ranges {
             let end = match entries.last_mut() {

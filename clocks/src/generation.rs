@@ -35,6 +35,7 @@ use crate::lamport::Exhausted;
 /// ```
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 #[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
+#[cfg_attr(feature = "serde", serde(try_from = "UncheckedClock"))]
 pub struct GenerationClock {
     current: Generation,
     /// The greatest generation that was issued or observed.
@@ -122,6 +123,8 @@ impl Wire for Generation {
     }
 }
 
+quorate_core::id_from_str!(Generation, "");
+
 impl fmt::Display for Generation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.0.fmt(f)
@@ -142,6 +145,29 @@ impl fmt::Display for Seen {
 impl fmt::Display for GenerationClock {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.current.fmt(f)
+    }
+}
+
+/// The fields of a [`GenerationClock`] as serde has read them.
+#[cfg(feature = "serde")]
+#[derive(serde::Deserialize)]
+#[serde(rename = "GenerationClock")]
+struct UncheckedClock {
+    current: Generation,
+    newest: Generation,
+}
+
+#[cfg(feature = "serde")]
+impl TryFrom<UncheckedClock> for GenerationClock {
+    type Error = &'static str;
+
+    fn try_from(unchecked: UncheckedClock) -> Result<Self, Self::Error> {
+        let UncheckedClock { current, newest } = unchecked;
+        // Such a clock would hand out a used generation.
+        if newest < current {
+            return Err("the generation clock is corrupt: `newest` is below `current`");
+        }
+        Ok(Self { current, newest })
     }
 }
 

@@ -44,6 +44,7 @@ pub struct HybridState {
 
 /// A timestamp from another node. A [`Timestamp`] or a [`Stamp`] converts into it.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
 pub struct Remote {
     /// The time.
     pub time: Timestamp,

@@ -112,6 +112,8 @@ impl Wire for LamportTime {
     }
 }
 
+quorate_core::id_from_str!(LamportTime, "");
+
 impl fmt::Display for LamportTime {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.0.fmt(f)

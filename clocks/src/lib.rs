@@ -1,5 +1,7 @@
 #![doc = include_str!("../README.md")]
 
+#[cfg(feature = "serde")]
+pub mod as_text;
 mod bound;
 mod context;
 mod dotted;
@@ -43,5 +45,5 @@ pub use versions::{
 
 pub use bytes::Bytes;
 pub use quorate_core::{
-    self, ClockBound, DecodeError, Instant, NodeId, TimeSource, Unbounded, Wall,
+    self, ClockBound, DecodeError, Instant, NodeId, ParseIdError, TimeSource, Unbounded, Wall,
 };

@@ -37,7 +37,9 @@ impl<'de, I: Clone + Ord + Deserialize<'de>> Deserialize<'de> for VectorClock<I>
 
 impl<I: Clone + Ord + Serialize> Serialize for CausalContext<I> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.collect_seq(self.ranges().map(|(id, it)| (id, *it.start(), *it.end())))
+        // Binary formats need the length first, which the iterator does not know.
+        let ranges: Vec<_> = self.ranges().map(|(id, it)| (id, *it.start(), *it.end())).collect();
+        ranges.serialize(serializer)
     }
 }
 

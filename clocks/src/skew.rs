@@ -58,6 +58,7 @@ pub struct SkewMonitor {
 
 /// A reading of a peer's wall clock during one round trip.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
 pub struct Sample {
     /// The local wall time when the request was sent. Use `Wall(0)` for a message that answers no
     /// request: it then limits the peer's clock on one side only.
@@ -70,6 +71,7 @@ pub struct Sample {
 
 /// Which clocks are wrong, according to the majority.
 #[derive(Clone, Debug, Eq, PartialEq)]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
 #[expect(clippy::exhaustive_enums, reason = "callers must handle every verdict")]
 pub enum Verdict {
     /// Fewer than three clocks are known, or no majority agrees.

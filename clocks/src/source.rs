@@ -3,9 +3,10 @@
 //! The clocks of this crate accept any other [`TimeSource`] too, such as the one of a simulator.
 
 use std::fmt;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
-use quorate_core::{ClockBound, TimeSource, Unbounded, Wall};
+pub(crate) use quorate_core::system::nanos;
+use quorate_core::{ClockBound, TimeSource, Unbounded, Wall, system};
 
 use crate::sync::{AtomicU64, Ordering};
 
@@ -49,8 +50,7 @@ impl TimeSource for SystemSource {
         reason = "this is the one place that reads the wall clock"
     )]
     fn wall(&self) -> Wall {
-        let elapsed = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        Wall(nanos(elapsed))
+        system::wall()
     }
 
     fn bound(&self) -> Result<ClockBound, Unbounded> {
@@ -128,11 +128,4 @@ pub(crate) const fn around(wall: Wall, error_nanos: u64) -> ClockBound {
         earliest: Wall(wall.0.saturating_sub(error_nanos)),
         latest: Wall(wall.0.saturating_add(error_nanos)),
     }
-}
-
-/// Returns `duration` in nanoseconds, or `u64::MAX` if it is longer.
-#[inline]
-pub(crate) const fn nanos(duration: Duration) -> u64 {
-    // `as_nanos` computes with 128 bits, which takes as long as the rest of a stamp.
-    duration.as_secs().saturating_mul(1_000_000_000).saturating_add(duration.subsec_nanos() as u64)
 }

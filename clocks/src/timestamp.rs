@@ -2,9 +2,10 @@
 
 use std::fmt;
 use std::str::FromStr;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
-use quorate_core::{DecodeError, NodeId, Wall, Wire};
+use quorate_core::{DecodeError, NodeId, ParseIdError, Wall, Wire};
 use thiserror::Error;
 
 /// A point in hybrid time. Its text format is `1469918176385.7`: milliseconds, then the count.
@@ -16,6 +17,10 @@ use thiserror::Error;
 ///
 /// The binary format is big-endian, so keys that begin with a timestamp sort by time. Timestamps
 /// last until the year 10889.
+///
+/// **JavaScript rounds the serde form,** which is one number above 2^53: sixteen consecutive
+/// timestamps become one. For JSON that other languages read, give the field the attribute
+/// `#[serde(with = "quorate_clocks::as_text")]`.
 ///
 /// Source: Kulkarni et al., "Logical Physical Clocks" (2014), section 6, which packs both into the
 /// 64 bits of an NTP timestamp.
@@ -155,6 +160,33 @@ impl<I: Copy + From<u64> + Into<u64>, T: Wire> Wire for Stamp<I, T> {
     fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
         let time = T::decode(input)?;
         Ok(Self { time, by: input.try_get_u64()?.into() })
+    }
+}
+
+/// Returns the first timestamp of that millisecond. Saturates at the years 1970 and 10889.
+impl From<SystemTime> for Timestamp {
+    fn from(time: SystemTime) -> Self {
+        let elapsed = time.duration_since(UNIX_EPOCH).unwrap_or_default();
+        let millis = u64::try_from(elapsed.as_millis()).unwrap_or(u64::MAX);
+        Self::from_parts(millis, 0).unwrap_or(Self::MAX)
+    }
+}
+
+/// Returns the millisecond of the timestamp, without its count.
+impl From<Timestamp> for SystemTime {
+    fn from(time: Timestamp) -> Self {
+        UNIX_EPOCH + Duration::from_millis(time.millis())
+    }
+}
+
+/// Reads the form that `Display` writes.
+impl<I: FromStr, T: FromStr> FromStr for Stamp<I, T> {
+    type Err = ParseIdError;
+
+    fn from_str(text: &str) -> Result<Self, ParseIdError> {
+        let error = ParseIdError::expected("a time and a node, such as `1700000000000.7 by n1`");
+        let (time, by) = text.split_once(" by ").ok_or(error)?;
+        Ok(Self { time: time.parse().map_err(|_| error)?, by: by.parse().map_err(|_| error)? })
     }
 }
 

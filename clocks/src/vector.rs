@@ -3,9 +3,10 @@
 
 use std::cmp::Ordering;
 use std::fmt;
+use std::str::FromStr;
 
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
-use quorate_core::{DecodeError, NodeId, Wire, varint};
+use quorate_core::{DecodeError, NodeId, ParseIdError, Wire, varint};
 use smallvec::SmallVec;
 
 use crate::lamport::Exhausted;
@@ -317,6 +318,21 @@ impl<I: Copy + From<u64> + Into<u64>> Wire for Dot<I> {
     }
 }
 
+/// Reads the form that `Display` writes.
+impl<I: FromStr> FromStr for Dot<I> {
+    type Err = ParseIdError;
+
+    fn from_str(text: &str) -> Result<Self, ParseIdError> {
+        let error = ParseIdError::expected("a replica and a counter, such as `n1:7`");
+        // The name of a replica may contain colons itself.
+        let (by, counter) = text.rsplit_once(':').ok_or(error)?;
+        Ok(Self {
+            by: by.parse().map_err(|_| error)?,
+            counter: counter.parse().map_err(|_| error)?,
+        })
+    }
+}
+
 impl<I: fmt::Display> fmt::Display for Dot<I> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}:{}", self.by, self.counter)
@@ -327,6 +343,9 @@ impl<I: fmt::Display> fmt::Display for Dot<I> {
 ///
 /// It works like a [`VersionVector`], but counts events instead of versions. A node counts each of
 /// its events, and sends the clock with each message.
+///
+/// A node is any ordered type, such as `&str`, `String` or `SocketAddr`. Names are stored whole, so
+/// they cannot collide. With the feature `serde`, the form is that of a [`VersionVector`].
 ///
 /// Source: Fidge (1988) and Mattern (1989).
 ///
@@ -368,6 +387,17 @@ impl<I: Clone + Ord> VectorClock<I> {
         }
         self.0.merge(&remote.0);
         self.tick(me)
+    }
+
+    /// Adds all events in `other`. Unlike [`receive`](Self::receive), this counts no event.
+    pub fn merge(&mut self, other: &Self) {
+        self.0.merge(&other.0);
+    }
+
+    /// Returns whether neither clock includes the other.
+    #[must_use]
+    pub fn is_concurrent(&self, other: &Self) -> bool {
+        self.0.is_concurrent(&other.0)
     }
 
     /// Returns the counters.

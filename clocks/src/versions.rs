@@ -4,6 +4,8 @@
 
 mod chain;
 mod revisions;
+#[cfg(feature = "serde")]
+mod serde_form;
 
 use std::borrow::Borrow;
 use std::collections::{BTreeMap, BTreeSet, btree_map};

@@ -4,10 +4,16 @@
 mod bounds;
 mod ceilings;
 mod conformance;
+mod conversions;
 mod exhaustive;
 mod properties;
 mod scripts;
 #[cfg(feature = "serde")]
 mod serde;
+#[cfg(feature = "serde")]
+#[path = "../../core/tests/serde_laws.rs"]
+mod serde_laws;
+#[cfg(feature = "serde")]
+mod serde_properties;
 mod simulation;
 mod threads;

@@ -6,9 +6,12 @@ use quorate_core::TimeSource;
 use thiserror::Error;
 
 use super::{HybridClock, HybridState, Rule};
-use crate::Timestamp;
+use crate::{SystemSource, Timestamp};
 
 /// Builds a [`HybridClock`] or a [`HybridState`].
+///
+/// With the feature `serde`, a builder can be a part of a settings file. Its keys are `max_ahead`,
+/// `max_skew`, `max_lead`, `window`, and `restart` for [`ceiling`](Self::ceiling).
 ///
 /// # Example: stamps stay unique when the wall clock is set back before a restart
 ///
@@ -33,7 +36,7 @@ use crate::Timestamp;
 /// ```
 #[derive(Clone, Debug)]
 #[must_use = "call `build` or `state` to get a clock"]
-pub struct HybridClockBuilder<S> {
+pub struct HybridClockBuilder<S = SystemSource> {
     source: S,
     max_ahead: Duration,
     max_skew: Duration,
@@ -46,6 +49,8 @@ pub struct HybridClockBuilder<S> {
 
 /// How a restarted clock avoids stamps that it issued before the restart.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
+#[cfg_attr(feature = "serde", serde(rename_all = "snake_case"))]
 #[expect(clippy::exhaustive_enums, reason = "a restart costs either waiting time or a lead")]
 pub enum Restart {
     /// The clock continues above the ceiling at once. It is then ahead of the wall clock by up to
@@ -218,6 +223,27 @@ impl<S: TimeSource> HybridClockBuilder<S> {
         let rule = self.rule()?;
         Ok(HybridClock::new(self.start(), self.limit(), rule, self.source))
     }
+}
+
+impl Default for HybridClockBuilder {
+    fn default() -> Self {
+        Self::new(SystemSource::default())
+    }
+}
+
+#[cfg(feature = "serde")]
+quorate_core::serde_settings! {
+    HybridClockBuilder,
+    defaults: Self::default(),
+    check: Self::rule,
+    readable {
+        max_ahead: Duration,
+        max_skew: Duration,
+        max_lead: Option<Duration>,
+        window: Option<Duration>,
+    }
+    plain { restart: Option<Restart> }
+    skipped { source, ceiling, greatest_logged }
 }
 
 fn millis(duration: Duration) -> u64 {

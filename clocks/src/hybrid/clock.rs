@@ -41,9 +41,9 @@ use crate::sync::{AtomicU64, Ordering};
 /// # Examples
 ///
 /// ```
-/// use quorate_clocks::{HybridClock, SystemSource};
+/// use quorate_clocks::HybridClock;
 ///
-/// let clock = HybridClock::builder(SystemSource::default()).build()?;
+/// let clock = HybridClock::default();
 /// let first = clock.now()?;
 /// assert!(first < clock.now()?);
 /// # Ok::<(), Box<dyn std::error::Error>>(())
@@ -86,6 +86,7 @@ struct Aligned(AtomicU64);
 
 /// A range of consecutive stamps that only its owner uses.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
 pub struct Reservation {
     /// The first stamp.
     pub first: Timestamp,
@@ -233,6 +234,13 @@ impl<S: TimeSource> HybridClock<S> {
         let swapped =
             self.last.0.compare_exchange_weak(seen, next, Ordering::Relaxed, Ordering::Relaxed);
         swapped.map(drop)
+    }
+}
+
+/// Makes a clock that reads the wall clock of the system, with the default settings of the builder.
+impl Default for HybridClock {
+    fn default() -> Self {
+        HybridClockBuilder::default().build().expect("the default settings are valid")
     }
 }
 

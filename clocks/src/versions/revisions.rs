@@ -1,6 +1,8 @@
 //! Versions by revision: one counter for the whole store, as in etcd.
 
 mod batch;
+#[cfg(feature = "serde")]
+mod serde_form;
 
 use std::borrow::Borrow;
 use std::collections::{BTreeMap, VecDeque};
@@ -45,12 +47,7 @@ use super::chain::Chain;
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 #[derive(Clone, Debug, Eq, PartialEq)]
-#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
-#[cfg_attr(
-    feature = "serde",
-    serde(bound(deserialize = "K: serde::Deserialize<'de> + Ord,
-    V: serde::Deserialize<'de>"))
-)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize))]
 pub struct RevisionStore<K, V> {
     // The names of these fields are in the snapshots of quorate-coordination, and never change.
     chains: BTreeMap<K, Chain<Revision, Written<V>>>,
@@ -343,6 +340,8 @@ impl Wire for Revision {
         Ok(Self(input.try_get_u64()?))
     }
 }
+
+quorate_core::id_from_str!(Revision, "");
 
 impl fmt::Display for Revision {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
