@@ -20,6 +20,9 @@ use crate::store::{Dotted, Entry, Store, Update, by_writer};
 /// [`take_over`](Self::take_over). A copy that was restored from an old file has forgotten what it
 /// has spent since.
 ///
+/// A copy from serde or from [`fork`](Self::fork) has no rights, or both copies could spend them.
+/// To continue after a restart, merge the stored value into `BoundedCounter::new(id)`.
+///
 /// # Examples
 ///
 /// ```
@@ -54,9 +57,12 @@ pub struct NotEnough {
 
 /// The operations of one replica.
 #[derive(Clone, Debug, Default, Eq, Ord, PartialEq, PartialOrd)]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
 #[expect(unnameable_types, reason = "no part of the API")]
 pub struct Account {
+    #[cfg_attr(feature = "serde", serde(with = "crate::serde_forms::exact"))]
     added: u128,
+    #[cfg_attr(feature = "serde", serde(with = "crate::serde_forms::exact"))]
     subtracted: u128,
     /// Sorted by receiver.
     sent: Vec<Transfer>,
@@ -64,8 +70,10 @@ pub struct Account {
 
 /// The sum of the rights that a replica has given to another one.
 #[derive(Clone, Debug, Eq, Ord, PartialEq, PartialOrd)]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
 struct Transfer {
     to: ReplicaId,
+    #[cfg_attr(feature = "serde", serde(with = "crate::serde_forms::exact"))]
     amount: u128,
 }
 
@@ -121,6 +129,7 @@ impl BoundedCounter {
     /// # Ok::<(), quorate_crdt::DecodeError>(())
     /// ```
     pub fn take_over(&mut self, gone: ReplicaId) -> u128 {
+        self.store.ensure_id();
         let balances = self.balances();
         let mut rest = balances.get(&gone).map_or(0, Balance::rights);
         let last = self.store.last_counter(gone);

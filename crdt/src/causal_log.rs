@@ -36,9 +36,11 @@ pub struct CausalLog<O> {
 /// The position of an operation. It grows from cause to effect, because the author of the effect
 /// has seen more changes.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
 #[expect(unnameable_types, reason = "no part of the API")]
 pub struct Position {
     /// The number of changes that the author had seen.
+    #[cfg_attr(feature = "serde", serde(with = "crate::serde_forms::exact"))]
     seen: u64,
     by: ReplicaId,
 }
@@ -46,6 +48,7 @@ pub struct Position {
 impl<O: Clone + Ord> CausalLog<O> {
     /// Adds an operation at the end.
     pub fn append(&mut self, operation: O) {
+        self.store.ensure_id();
         let seen = u64::try_from(self.store.seen_count()).unwrap_or(u64::MAX);
         self.store.put(Position { seen, by: self.store.id() }, operation);
     }

@@ -12,21 +12,31 @@ use crate::store::{Dotted, Update};
 
 /// An entry of a counter.
 #[derive(Clone, Debug, Eq, Ord, PartialEq, PartialOrd)]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
+#[cfg_attr(feature = "serde", serde(rename_all = "snake_case"))]
 #[expect(unnameable_types, reason = "no part of the API")]
 pub enum Count {
     /// All additions of one replica since its change `start`.
-    Total { start: u64, sum: i128 },
+    Total {
+        #[cfg_attr(feature = "serde", serde(with = "crate::serde_forms::exact"))]
+        start: u64,
+        #[cfg_attr(feature = "serde", serde(with = "crate::serde_forms::exact"))]
+        sum: i128,
+    },
     /// The last total of each replica that a reset has taken, sorted by replica.
     Reset { taken: Vec<Taken> },
 }
 
 /// A total that a reset has taken.
 #[derive(Clone, Debug, Eq, Ord, PartialEq, PartialOrd)]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
 #[expect(unnameable_types, reason = "no part of the API")]
 pub struct Taken {
     by: ReplicaId,
     /// The number of the change that has written the total.
+    #[cfg_attr(feature = "serde", serde(with = "crate::serde_forms::exact"))]
     counter: u64,
+    #[cfg_attr(feature = "serde", serde(with = "crate::serde_forms::exact"))]
     sum: i128,
 }
 

@@ -15,10 +15,12 @@ use crate::store::{Dotted, Entry, Store};
 /// A value that replicas change without asking each other. All copies that have seen the same
 /// changes are equal.
 ///
-/// Each copy writes under a [`ReplicaId`] of its own. Values are not `Clone`, because a clone would
-/// write under the same id: make a new value, and merge this one into it.
+/// Each copy writes under a [`ReplicaId`] of its own. [`new`](Self::new) takes that id, and a value
+/// from `default()` or from serde draws a random one at its first write. Values are not `Clone`,
+/// because a clone would write under the same id: use [`fork`](crate::Merge::fork).
 ///
-/// Only the values of this crate implement this trait.
+/// Only the values of this crate implement this trait. A struct of several values implements
+/// [`Merge`](crate::Merge).
 ///
 /// # How merging works
 ///

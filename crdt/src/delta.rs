@@ -42,6 +42,15 @@ pub struct Digest {
 ///
 /// The receiver must have seen `base`. Each dot of `dots` that has no entry is gone. Both sets have
 /// the format of a [`CausalContext`](quorate_clocks::CausalContext).
+///
+/// With the feature `serde`, a delta has the same parts. A whole value is a delta without a base:
+///
+/// ```text
+/// {"version": 1, "type": "OrSet", "base": [], "dots": [[7, 1, 2]],    id, first and last counter
+///  "entries": [["milk", 7, 2, null]]}                                 key, id, counter, payload
+/// ```
+///
+/// Ids, counters and sums from 2^53 on are strings, so the form can pass through JavaScript.
 pub struct Delta<T: Crdt> {
     /// The dots that the receiver must have seen.
     pub(crate) base: Context,
@@ -57,6 +66,38 @@ impl<T: Crdt> Delta<T> {
     pub const fn is_empty(&self) -> bool {
         self.dots.is_empty()
     }
+
+    /// Returns a decoded delta if a writer can have made its entries.
+    pub(crate) fn checked(self) -> Result<Self, DecodeError> {
+        let invalid = DecodeError::Mismatch { field: "entry" };
+        if !self.entries.is_sorted_by(|one, next| (&one.key, one.dot) < (&next.key, next.dot)) {
+            return Err(invalid);
+        }
+
+        for Entry { key, dot, payload } in &self.entries {
+            if !self.dots.contains(dot) || !T::is_valid(key, dot.counter, payload) {
+                return Err(invalid);
+            }
+        }
+
+        // No two entries may have the same dot.
+        let mut entry_dots: Vec<Dot> = self.entries.iter().map(|entry| entry.dot).collect();
+        entry_dots.sort_unstable();
+        if entry_dots.windows(2).any(|pair| pair[0] == pair[1]) {
+            return Err(invalid);
+        }
+        Ok(self)
+    }
+}
+
+impl Digest {
+    /// Returns a decoded digest if all of its entries are seen.
+    pub(crate) fn checked(self) -> Result<Self, DecodeError> {
+        if !self.live.difference(&self.seen).is_empty() {
+            return Err(DecodeError::Mismatch { field: "live" });
+        }
+        Ok(self)
+    }
 }
 
 impl Wire for Digest {
@@ -68,11 +109,7 @@ impl Wire for Digest {
 
     fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
         take_version(input)?;
-        let digest = Self { seen: take_context(input)?, live: take_context(input)? };
-        if !digest.live.difference(&digest.seen).is_empty() {
-            return Err(DecodeError::Mismatch { field: "live" });
-        }
-        Ok(digest)
+        Self { seen: take_context(input)?, live: take_context(input)? }.checked()
     }
 }
 
@@ -113,19 +150,9 @@ impl<T: Crdt<Key: Wire, Payload: Wire>> Wire for Delta<T> {
             };
             let dot = Dot { by, counter: varint::take("counter", input)? };
             let payload = T::Payload::decode(input)?;
-            let is_sorted = entries.last().is_none_or(|last| (&last.key, last.dot) < (&key, dot));
-            if !is_sorted || !dots.contains(&dot) || !T::is_valid(&key, dot.counter, &payload) {
-                return Err(DecodeError::Mismatch { field: "entry" });
-            }
             entries.push(Entry { key, dot, payload });
         }
-        // No two entries may have the same dot.
-        let mut entry_dots: Vec<Dot> = entries.iter().map(|entry| entry.dot).collect();
-        entry_dots.sort_unstable();
-        if entry_dots.windows(2).any(|pair| pair[0] == pair[1]) {
-            return Err(DecodeError::Mismatch { field: "entry" });
-        }
-        Ok(Self { base, dots, entries })
+        Self { base, dots, entries }.checked()
     }
 }
 
@@ -158,9 +185,13 @@ fn take_version(input: &mut Bytes) -> Result<(), DecodeError> {
     }
 }
 
-/// Reads a set of dots, and rejects counters that could overflow.
+/// Reads a set of dots.
 pub(crate) fn take_context(input: &mut Bytes) -> Result<Context, DecodeError> {
-    let context = Context::decode(input)?;
+    checked_context(Context::decode(input)?)
+}
+
+/// Returns a decoded set of dots, unless one of its counters could overflow.
+pub(crate) fn checked_context(context: Context) -> Result<Context, DecodeError> {
     match context.ranges().map(|(_, range)| *range.end()).max() {
         Some(found) if found > COUNTER_MAX => {
             Err(DecodeError::OutOfRange { field: "counter", found })

@@ -32,8 +32,11 @@ pub struct GCounter {
 
 /// The sum of the additions of one replica.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
+#[cfg_attr(feature = "serde", serde(transparent))]
 #[expect(unnameable_types, reason = "no part of the API")]
 pub struct Sum {
+    #[cfg_attr(feature = "serde", serde(with = "crate::serde_forms::exact"))]
     amount: u128,
 }
 

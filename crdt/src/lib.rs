@@ -29,8 +29,12 @@ mod file;
 mod g_counter;
 #[cfg(feature = "hosted")]
 pub mod hosted;
+#[cfg(any(feature = "hosted", feature = "serde"))]
+mod kind;
 mod lww_map;
 mod lww_register;
+mod merge;
+mod merged;
 mod mv_register;
 mod number;
 mod or_map;
@@ -39,6 +43,8 @@ mod pn_counter;
 mod replica;
 mod replicator;
 mod rw_set;
+#[cfg(feature = "serde")]
+mod serde_forms;
 mod stamped;
 mod store;
 
@@ -49,6 +55,8 @@ pub use delta::{Delta, Digest};
 pub use g_counter::GCounter;
 pub use lww_map::LwwMap;
 pub use lww_register::LwwRegister;
+pub use merge::Merge;
+pub use merged::Merged;
 pub use mv_register::MvRegister;
 pub use or_map::OrMap;
 pub use or_set::OrSet;
@@ -59,4 +67,4 @@ pub use rw_set::RwSet;
 pub use stamped::Behind;
 
 pub use quorate_clocks::{self, Timestamp};
-pub use quorate_core::{self, Bytes, BytesMut, Certainty, DecodeError};
+pub use quorate_core::{self, Bytes, BytesMut, Certainty, DecodeError, ParseIdError};

@@ -7,7 +7,7 @@ use quorate_clocks::Timestamp;
 
 use crate::crdt::{Crdt, Value};
 use crate::dots::Dot;
-use crate::stamped::{Behind, Stamped};
+use crate::stamped::{Behind, Stamped, wall_time};
 use crate::store::{Dotted, Store};
 
 /// A map. Of concurrent changes of a key, that with the latest time wins, then that of the greatest
@@ -46,6 +46,20 @@ impl<K: Clone + Ord, V: Clone + Ord> LwwMap<K, V> {
     pub fn remove<Q: ToOwned<Owned = K> + ?Sized>(&mut self, key: &Q) {
         let key = key.to_owned();
         let payload = Stamped::after(self.store.get::<K>(&key), self.store.time, None);
+        self.store.put(key, payload);
+    }
+
+    /// Sets the value of `key`, with the wall clock, as
+    /// [`LwwRegister::set_now`](crate::LwwRegister::set_now) does.
+    pub fn set_now(&mut self, key: K, value: V) {
+        let payload = Stamped::after(self.store.get(&key), wall_time(), Some(value));
+        self.store.put(key, payload);
+    }
+
+    /// Deletes `key`, with a time as for [`set_now`](Self::set_now).
+    pub fn remove_now<Q: ToOwned<Owned = K> + ?Sized>(&mut self, key: &Q) {
+        let key = key.to_owned();
+        let payload = Stamped::after(self.store.get::<K>(&key), wall_time(), None);
         self.store.put(key, payload);
     }
 

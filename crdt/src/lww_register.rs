@@ -5,15 +5,16 @@ use std::collections::BTreeSet;
 use quorate_clocks::Timestamp;
 
 use crate::crdt::{Crdt, Value};
-use crate::stamped::{Behind, Stamped};
+use crate::stamped::{Behind, Stamped, wall_time};
 use crate::store::Store;
 
 /// One value. Of concurrent writes, that with the latest time wins, then that of the greatest
 /// replica id.
 ///
-/// [`set`](Self::set) needs no clock. For [`write`](Self::write), take the times from a
-/// [`HybridClock`](quorate_clocks::HybridClock), so that each write is later than those that its
-/// writer has seen.
+/// [`set_now`](Self::set_now) takes the time from the wall clock. [`set`](Self::set) reads no clock
+/// and counts writes, so the write that was earlier by the wall clock may win. For
+/// [`write`](Self::write), take the times from a [`HybridClock`](quorate_clocks::HybridClock), so
+/// that each write is later than those that its writer has seen.
 ///
 /// # Examples
 ///
@@ -43,6 +44,18 @@ impl<T: Clone + Ord> LwwRegister<T> {
     /// also holds after a write with a time in the future, of which the status of a node warns.
     pub fn set(&mut self, value: T) {
         let payload = Stamped::after(self.store.get(&()), self.store.time, Some(value));
+        self.store.put((), payload);
+    }
+
+    /// Replaces the value, with the time of the wall clock. Of two concurrent writes, the later one
+    /// wins, as far as the clocks agree. If the clock is behind the present value, the write gets a
+    /// time just after that value.
+    ///
+    /// # Panics
+    ///
+    /// In the cases of [`ReplicaId::random`](crate::ReplicaId::random).
+    pub fn set_now(&mut self, value: T) {
+        let payload = Stamped::after(self.store.get(&()), wall_time(), Some(value));
         self.store.put((), payload);
     }
 

@@ -33,4 +33,4 @@ pub(crate) fn take_signed(field: &'static str, input: &mut Bytes) -> Result<i128
 }
 
 /// The limit of the upper 64 bits. Sums of greater numbers could overflow.
-const HIGH_MAX: u64 = 1 << 32;
+pub(crate) const HIGH_MAX: u64 = 1 << 32;

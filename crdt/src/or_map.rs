@@ -38,6 +38,7 @@ pub struct OrMap<K = String, V = String> {
 
 /// The key of an entry. Places sort so that all places below a path are adjacent.
 #[derive(Clone, Debug, Eq, PartialEq)]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
 #[expect(unnameable_types, reason = "no part of the API")]
 pub struct Place<K, V> {
     path: Vec<K>,
@@ -46,16 +47,21 @@ pub struct Place<K, V> {
 
 /// One of the values at a path. The order of the variants is the order in the store.
 #[derive(Clone, Debug, Eq, Ord, PartialEq, PartialOrd)]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
+#[cfg_attr(feature = "serde", serde(rename_all = "snake_case"))]
 enum Slot<V> {
     Counter,
     Register,
     Element(V),
     /// Comes after everything at the path and below it. Only searches use it.
+    #[cfg_attr(feature = "serde", serde(skip))]
     End,
 }
 
 /// The payload of an entry.
 #[derive(Clone, Debug, Eq, Ord, PartialEq, PartialOrd)]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
+#[cfg_attr(feature = "serde", serde(rename_all = "snake_case"))]
 #[expect(unnameable_types, reason = "no part of the API")]
 pub enum Item<V> {
     Count(Count),

@@ -87,6 +87,22 @@ impl<E: Clone + Ord> OrSet<E> {
     }
 }
 
+impl<E: Clone + Ord> Extend<E> for OrSet<E> {
+    fn extend<I: IntoIterator<Item = E>>(&mut self, elements: I) {
+        for element in elements {
+            self.add(element);
+        }
+    }
+}
+
+impl<E: Clone + Ord> FromIterator<E> for OrSet<E> {
+    fn from_iter<I: IntoIterator<Item = E>>(elements: I) -> Self {
+        let mut set = Self::default();
+        set.extend(elements);
+        set
+    }
+}
+
 impl<E: Clone + Ord> Crdt for OrSet<E> {
     /// An element, and whether the set has it.
     type Change = (E, bool);

@@ -42,6 +42,8 @@ pub struct RwSet<E> {
 
 /// The effect of a change on its element.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
+#[cfg_attr(feature = "serde", serde(rename_all = "snake_case"))]
 #[expect(unnameable_types, reason = "no part of the API")]
 pub enum Mark {
     Added,
@@ -91,6 +93,22 @@ impl<E: Clone + Ord> RwSet<E> {
     pub fn iter(&self) -> impl Iterator<Item = &E> {
         let entries = self.store.entries().iter();
         entries.filter(|(_, entries)| is_present(entries)).map(|(element, _)| element)
+    }
+}
+
+impl<E: Clone + Ord> Extend<E> for RwSet<E> {
+    fn extend<I: IntoIterator<Item = E>>(&mut self, elements: I) {
+        for element in elements {
+            self.add(element);
+        }
+    }
+}
+
+impl<E: Clone + Ord> FromIterator<E> for RwSet<E> {
+    fn from_iter<I: IntoIterator<Item = E>>(elements: I) -> Self {
+        let mut set = Self::default();
+        set.extend(elements);
+        set
     }
 }
 

@@ -2,7 +2,7 @@
 
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use quorate_clocks::Timestamp;
-use quorate_core::{DecodeError, Wire};
+use quorate_core::{DecodeError, Wire, system};
 use thiserror::Error;
 
 use crate::store::Dotted;
@@ -55,6 +55,21 @@ impl<T> Stamped<T> {
     }
 }
 
+/// Returns the time of the wall clock. Its count is the fraction of the millisecond, so that two
+/// writes within one millisecond keep their order.
+#[expect(clippy::disallowed_methods, reason = "the caller has asked for the wall clock")]
+pub(crate) fn wall_time() -> Timestamp {
+    assert!(
+        !system::is_replicated(),
+        "a write inside a replicated state would get another time on each node: \
+         write outside, put the value or its delta into the command, and merge it in `apply`"
+    );
+
+    let wall = system::wall();
+    let count = wall.0 % NANOS_PER_MILLI / NANOS_PER_COUNT;
+    Timestamp::from_u64(Timestamp::floor(wall).as_u64() + count)
+}
+
 /// `time | u8 0, or u8 1 and the value`
 impl<T: Wire> Wire for Stamped<T> {
     fn encode(&self, out: &mut BytesMut) {
@@ -75,3 +90,8 @@ impl<T: Wire> Wire for Stamped<T> {
         Ok(Self { time, value })
     }
 }
+
+const NANOS_PER_MILLI: u64 = 1_000_000;
+
+/// With this step, a millisecond fits the 16 bits of a count.
+const NANOS_PER_COUNT: u64 = 16;

@@ -38,6 +38,8 @@ use crate::{ReplicaId, Timestamp};
 #[expect(unnameable_types, reason = "no part of the API")]
 pub struct Store<K, P> {
     id: ReplicaId,
+    /// Whether `id` is a placeholder, which the first write replaces by a random id.
+    needs_id: bool,
     /// Other ids under which the same node has written.
     former_ids: BTreeSet<ReplicaId>,
     /// The next dot of `id` has the counter after this one.
@@ -62,6 +64,7 @@ impl<K: Clone + Ord, P: Clone + Ord> Store<K, P> {
     pub(crate) fn new(id: ReplicaId) -> Self {
         Self {
             id,
+            needs_id: false,
             former_ids: BTreeSet::new(),
             counter: 0,
             entries: BTreeMap::new(),
@@ -75,10 +78,25 @@ impl<K: Clone + Ord, P: Clone + Ord> Store<K, P> {
         }
     }
 
+    /// Makes a store that draws its id at its first write. Until then, nothing in it is random.
+    pub(crate) fn without_id() -> Self {
+        Self { needs_id: true, ..Self::new(ReplicaId(0)) }
+    }
+
+    /// Draws an id if the store has none. Each write calls this before it changes anything.
+    #[inline]
+    pub(crate) fn ensure_id(&mut self) {
+        if self.needs_id {
+            self.replace_id(ReplicaId::random());
+        }
+    }
+
     /// Writes as `id` from now on. The former id is kept even if it has no changes, because peers
     /// may have transferred rights to it.
     pub(crate) fn set_id(&mut self, id: ReplicaId) {
-        self.former_ids.insert(self.id);
+        if !self.needs_id {
+            self.former_ids.insert(self.id);
+        }
         self.replace_id(id);
     }
 
@@ -86,6 +104,7 @@ impl<K: Clone + Ord, P: Clone + Ord> Store<K, P> {
     pub(crate) fn replace_id(&mut self, id: ReplicaId) {
         self.former_ids.remove(&id);
         self.id = id;
+        self.needs_id = false;
         self.counter = self.last_counter(id);
     }
 
@@ -175,6 +194,7 @@ impl<K: Clone + Ord, P: Clone + Ord> Store<K, P> {
 
     /// Returns the dot of the next change.
     pub(crate) const fn next_dot(&self) -> Dot {
+        debug_assert!(!self.needs_id, "a write begins with `ensure_id`");
         Dot { by: self.id, counter: self.counter + 1 }
     }
 
@@ -189,7 +209,7 @@ impl<K: Clone + Ord, P: Clone + Ord> Store<K, P> {
 
     /// Returns whether this node writes as `id`, or has done so.
     pub(crate) fn is_own(&self, id: ReplicaId) -> bool {
-        self.id == id || self.former_ids.contains(&id)
+        (self.id == id && !self.needs_id) || self.former_ids.contains(&id)
     }
 
     /// Returns the keys with their entries, in order.

@@ -2,6 +2,7 @@
 
 mod cluster;
 mod conformance;
+mod copies;
 mod divergence;
 mod files;
 mod group;
@@ -13,6 +14,9 @@ mod oracle;
 mod picture;
 mod properties;
 mod scripts;
+mod serde_forms;
+#[path = "../../core/tests/serde_laws.rs"]
+mod serde_laws;
 mod simulation;
 mod spellings;
 mod spreading;

@@ -170,23 +170,6 @@ impl<K: Element, V: Element> Convert for OrMap<K, V> {
     }
 }
 
-/// Returns the name of the type with this kind.
-pub(super) const fn name_of_kind(kind: u8) -> &'static str {
-    match kind {
-        OrSet::<()>::KIND => "OrSet",
-        RwSet::<()>::KIND => "RwSet",
-        MvRegister::<()>::KIND => "MvRegister",
-        GCounter::KIND => "GCounter",
-        PnCounter::KIND => "PnCounter",
-        BoundedCounter::KIND => "BoundedCounter",
-        LwwRegister::<()>::KIND => "LwwRegister",
-        LwwMap::<(), ()>::KIND => "LwwMap",
-        OrMap::<(), ()>::KIND => "OrMap",
-        CausalLog::<()>::KIND => "CausalLog",
-        _ => "of a newer version",
-    }
-}
-
 pub(super) fn malformed() -> RequestError {
     RequestError::unreadable("a peer has sent an entry that does not fit its type")
 }

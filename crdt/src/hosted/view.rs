@@ -13,10 +13,11 @@ use quorate_host::RequestError;
 
 use super::Storable;
 use super::changes::{Notification, Subscriber};
-use super::storable::{malformed, name_of_kind};
+use super::storable::malformed;
 use super::stored::{Content, Key};
 use crate::crdt::Value as _;
 use crate::dots::Dot;
+use crate::kind::name_of_kind;
 use crate::store::{DeltaEntries, Entry, Store};
 use crate::{BoundedCounter, Timestamp};
 

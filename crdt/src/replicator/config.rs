@@ -74,6 +74,7 @@ pub enum WriteError {
 
 /// A notification of a [`Replicator`](crate::Replicator).
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
 #[non_exhaustive]
 pub enum Event {
     /// The node writes under another id from now on.
@@ -126,6 +127,8 @@ pub enum Event {
 
 /// The numbers of ignored messages.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
+#[cfg_attr(feature = "serde", serde(default))]
 #[non_exhaustive]
 pub struct Stats {
     /// Messages of nodes that are no peers.

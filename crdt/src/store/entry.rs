@@ -27,6 +27,14 @@ pub(crate) type Entries<P> = SmallVec<[Dotted<P>; 1]>;
 /// The entries of a delta. A single one, which is the usual case, needs no allocation.
 pub(crate) type DeltaEntries<K, P> = SmallVec<[Entry<K, P>; 1]>;
 
+#[cfg(feature = "serde")]
+impl<K, P> Entry<K, P> {
+    /// Returns an entry that borrows its key and its payload.
+    pub(crate) const fn borrowed(&self) -> Entry<&K, &P> {
+        Entry { key: &self.key, dot: self.dot, payload: &self.payload }
+    }
+}
+
 impl<K: Clone, P: Clone> Entry<&K, &P> {
     /// Returns an entry that owns its key and its payload.
     pub(crate) fn cloned(&self) -> Entry<K, P> {

@@ -43,6 +43,7 @@ pub(crate) struct Changes<K, P> {
 impl<K: Clone + Ord, P: Clone + Ord> Store<K, P> {
     /// Begins to track a change.
     pub(crate) fn begin(&mut self) -> Savepoint {
+        self.ensure_id();
         let outer_steps = self.journal.as_ref().map(Vec::len);
         if self.journal.is_none() {
             self.journal = Some(Vec::new());

@@ -64,13 +64,13 @@ impl<K: Clone + Ord, P: Clone + Ord> Store<K, P> {
                 continue;
             }
             // An entry that only this copy has stays, unless the other copy has superseded it.
-            for entry in own.iter().filter(|entry| !theirs.contains(entry)) {
+            for entry in own.iter().filter(|entry| !has_entry(theirs, entry)) {
                 if other.supersedes(key, entry) {
                     gone.push(entry.dot);
                 }
             }
             // An entry that only the other copy has is added, unless this copy has superseded it.
-            for entry in theirs.iter().filter(|entry| !own.contains(entry)) {
+            for entry in theirs.iter().filter(|entry| !has_entry(own, entry)) {
                 if !self.seen.contains(&entry.dot) || self.is_beaten_by(key, entry) {
                     let Dotted { dot, payload } = entry.clone();
                     new.push(Entry { key: other.key_of(dot).clone(), dot, payload });
@@ -99,6 +99,13 @@ impl<K: Clone + Ord, P: Clone + Ord> Store<K, P> {
     fn is_beaten_by(&self, key: &K, entry: &Dotted<P>) -> bool {
         self.entry(entry.dot).is_some_and(|own| own < (key, &entry.payload))
     }
+}
+
+/// Returns whether the sorted `entries` have `wanted`. A counter has an entry for each of its
+/// writers, so a scan would make a merge quadratic.
+fn has_entry<P: Eq>(entries: &[Dotted<P>], wanted: &Dotted<P>) -> bool {
+    let found = entries.binary_search_by_key(&wanted.dot, |entry| entry.dot);
+    found.is_ok_and(|at| entries[at] == *wanted)
 }
 
 /// The changes that a merge with another copy makes.

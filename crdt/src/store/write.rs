@@ -16,6 +16,7 @@ pub(crate) struct Update<P> {
 impl<K: Clone + Ord, P: Clone + Ord> Store<K, P> {
     /// Replaces all entries of `key` by a new one.
     pub(crate) fn put(&mut self, key: K, payload: P) {
+        self.ensure_id();
         // The user's `clone` and `cmp` may panic, so they run before anything else changes.
         let indexed_key = key.clone();
         let entries = Entries::from_buf([Dotted { dot: self.next_dot(), payload }]);
@@ -34,6 +35,7 @@ impl<K: Clone + Ord, P: Clone + Ord> Store<K, P> {
     ///
     /// `change` gets the entries that this replica has written for `key`, and the new dot.
     pub(crate) fn update(&mut self, key: K, change: impl FnOnce(&[Dotted<P>], Dot) -> Update<P>) {
+        self.ensure_id();
         let dot = self.next_dot();
         let Some(entries) = self.entries.get_mut(&key) else {
             let update = change(&[], dot);
@@ -73,6 +75,7 @@ impl<K: Clone + Ord, P: Clone + Ord> Store<K, P> {
 
     /// Adds an entry, and keeps those that `key` has.
     pub(crate) fn add(&mut self, key: K, payload: P) {
+        self.ensure_id();
         self.insert(Entry { key, dot: self.next_dot(), payload });
         self.take_dot();
     }
@@ -90,6 +93,7 @@ impl<K: Clone + Ord, P: Clone + Ord> Store<K, P> {
         K: Borrow<Q>,
         Q: Ord + ?Sized + 'a,
     {
+        self.ensure_id();
         let mut has_removed = false;
         for key in keys {
             let Some(entries) = self.entries.remove(key) else { continue };
@@ -107,6 +111,7 @@ impl<K: Clone + Ord, P: Clone + Ord> Store<K, P> {
 
     /// Removes the entries with these dots, as one change.
     pub(crate) fn remove_entries(&mut self, dots: &[Dot]) {
+        self.ensure_id();
         for dot in dots {
             self.drop_entry(*dot);
         }
