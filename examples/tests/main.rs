@@ -8,3 +8,4 @@ mod link;
 mod maelstrom_node;
 mod paxos_service;
 mod sim_check;
+mod state_fields;

@@ -45,7 +45,7 @@ pub struct Bounded<P> {
 ///
 /// Lower values make loads more even, but send more keys to a node that is not their first choice.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub struct LoadFactor(u32);
+pub struct LoadFactor(pub(crate) u32);
 
 /// Room for one connection or request at a node.
 ///

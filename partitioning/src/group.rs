@@ -62,6 +62,7 @@ pub struct Subscriber {
 /// No member has it until `from` has stopped reading it. Call [`assign`] again once `from` no
 /// longer claims it.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
 pub struct Transfer {
     /// The partition.
     pub partition: TopicPartition,
@@ -73,6 +74,7 @@ pub struct Transfer {
 
 /// The partitions that each member of a group has, and those that it must give up.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
 pub struct GroupAssignment {
     owned: BTreeMap<NodeId, Vec<TopicPartition>>,
     revoked: BTreeMap<NodeId, Vec<TopicPartition>>,
@@ -146,5 +148,13 @@ impl GroupAssignment {
 impl fmt::Display for TopicPartition {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "t{}/{}", self.topic.0, self.partition)
+    }
+}
+
+quorate_core::id_from_str!(TopicId, "t");
+
+impl fmt::Display for TopicId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "t{}", self.0)
     }
 }

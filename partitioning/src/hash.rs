@@ -31,12 +31,14 @@ pub trait KeyHash: Copy {
 ///
 /// Source: Collet, XXH3.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
 pub struct Xxh3;
 
 /// XXH64. More languages have a library for it than for XXH3.
 ///
 /// Source: Collet, xxHash specification 0.1.1.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
 pub struct Xxh64 {
     /// The seed. Different seeds give different placements.
     pub seed: u64,
@@ -51,6 +53,7 @@ pub struct Xxh64 {
 ///
 /// Source: Appleby, `MurmurHash3` (2011), as Apache Cassandra 3.11 has it.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
 pub struct CassandraMurmur3;
 
 impl CassandraMurmur3 {

@@ -40,6 +40,7 @@ pub struct HotKeys {
 
 /// An estimate of how often a key was observed: at least `count - error` and at most `count` times.
 #[derive(Clone, Debug, Eq, PartialEq)]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
 pub struct HotKey {
     /// The key.
     pub key: Bytes,

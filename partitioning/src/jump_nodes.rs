@@ -28,11 +28,11 @@ use crate::{BuildError, ChangeError, KeyHash, Memento, Node, Placement, Preferen
 /// ```
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct JumpNodes<H = Xxh3> {
-    buckets: Memento,
+    pub(crate) buckets: Memento,
     /// The node of each bucket. For a removed bucket, it is the last node that had it.
-    owners: Vec<NodeId>,
-    nodes: Vec<Node>,
-    hash: H,
+    pub(crate) owners: Vec<NodeId>,
+    pub(crate) nodes: Vec<Node>,
+    pub(crate) hash: H,
 }
 
 impl<H: KeyHash> JumpNodes<H> {

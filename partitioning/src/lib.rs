@@ -4,6 +4,7 @@ mod assignment;
 mod bounded;
 mod group;
 mod hash;
+mod hash_ring;
 pub mod host;
 mod hot_keys;
 mod jump;
@@ -12,6 +13,7 @@ mod log2;
 mod maglev;
 mod memento;
 pub mod mover;
+mod named_range_map;
 mod partitioner;
 mod placement;
 mod plan;
@@ -19,6 +21,8 @@ mod range_map;
 mod rendezvous;
 mod ring;
 mod route_cache;
+#[cfg(feature = "serde")]
+mod serde_forms;
 mod shares;
 mod split;
 
@@ -30,6 +34,7 @@ pub use group::{
 #[cfg(feature = "ketama")]
 pub use hash::Ketama;
 pub use hash::{CassandraMurmur3, KeyHash, Xxh3, Xxh64};
+pub use hash_ring::HashRing;
 pub use host::Host;
 pub use hot_keys::{HotKey, HotKeys};
 pub use jump::jump;
@@ -37,13 +42,15 @@ pub use jump_nodes::JumpNodes;
 pub use maglev::{Maglev, TableSize};
 pub use memento::{Memento, RemoveError};
 pub use mover::Mover;
+pub use named_range_map::NamedRangeMap;
 pub use partitioner::{
     JumpPartitioner, KafkaMurmur2, PartitionId, Partitioner, RedisSlots, StickyPartition,
 };
 pub use placement::{BuildError, ChangeError, Node, Placement, PreferenceList, Weight, ZoneId};
 pub use plan::{Goal, Move, MoveLimit, Plan, PlanError, ZoneRule, plan};
 pub use range_map::{
-    Descriptor, KeyRange, MergeError, RangeEpoch, RangeId, RangeMap, SplitError, UnknownRange,
+    Descriptor, KeyRange, MergeError, RangeEpoch, RangeId, RangeMap, RestoreError, SplitError,
+    UnknownRange,
 };
 pub use rendezvous::Rendezvous;
 pub use ring::{RangeMove, Ring, RingBuilder, TokenRange};
@@ -51,4 +58,4 @@ pub use route_cache::{Advice, Inserted, Lookup, Route, RouteCache, RouteConfig, 
 pub use split::{Split, SplitConfig, SplitDecider};
 
 pub use bytes::Bytes;
-pub use quorate_core::{self, Certainty, DecodeError, NodeId};
+pub use quorate_core::{self, Certainty, DecodeError, NameCollision, NodeId, ParseIdError};

@@ -35,9 +35,9 @@ use crate::{BuildError, KeyHash, Node, Placement, PreferenceList, Xxh3};
 pub struct Maglev<H = Xxh3> {
     /// The owner of each entry, as an index of `nodes`. The entries divide all tokens into equal
     /// parts.
-    entries: Box<[u16]>,
-    nodes: Box<[Node]>,
-    hash: H,
+    pub(crate) entries: Box<[u16]>,
+    pub(crate) nodes: Box<[Node]>,
+    pub(crate) hash: H,
 }
 
 /// The number of entries of a [`Maglev`] table, a prime number.

@@ -43,12 +43,12 @@ use crate::placement::{index, number};
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Memento {
     /// The number of buckets, including removed ones.
-    size: NonZeroU32,
+    pub(crate) size: NonZeroU32,
     /// For each removed bucket, the number of buckets that were left after its removal, and 0 for
     /// each other bucket. Empty if no bucket is removed.
     left: Vec<u32>,
     /// The removed buckets, in the order of their removal.
-    removed: Vec<u32>,
+    pub(crate) removed: Vec<u32>,
 }
 
 /// Why a bucket cannot be removed. Nothing has changed.

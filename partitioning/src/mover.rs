@@ -164,6 +164,8 @@ pub enum Event {
 
 /// The numbers of messages that a [`Mover`] or a [`Host`](crate::Host) ignored, by reason.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
+#[cfg_attr(feature = "serde", serde(default))]
 #[non_exhaustive]
 pub struct Stats {
     /// Messages from a mover that was replaced. The host tells that mover the newer term.

@@ -151,6 +151,8 @@ impl Partitioner for StickyPartition {
     }
 }
 
+quorate_core::id_from_str!(PartitionId, "p");
+
 impl fmt::Display for PartitionId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "p{}", self.0)

@@ -1,5 +1,6 @@
 //! The interface of all placements, and the nodes that they consist of.
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::ops::Deref;
 
@@ -50,6 +51,7 @@ pub struct Node {
     /// The id.
     pub id: NodeId,
     /// The share of the node, relative to others.
+    #[cfg_attr(feature = "serde", serde(default))]
     pub weight: Weight,
     /// The group of nodes that fail together with this one. `None`: it fails alone.
     pub zone: Option<ZoneId>,
@@ -186,6 +188,12 @@ impl Weight {
     pub const MAX: Self = Self(1_000_000);
 }
 
+impl Default for Weight {
+    fn default() -> Self {
+        Self::ONE
+    }
+}
+
 /// Returns the nodes in the order of their ids.
 pub(crate) fn sorted(nodes: impl IntoIterator<Item = Node>) -> Result<Vec<Node>, BuildError> {
     let mut nodes: Vec<Node> = nodes.into_iter().collect();
@@ -275,8 +283,11 @@ impl FromIterator<NodeId> for PreferenceList {
 
 /// Keeps only the first of equal ids.
 impl From<Vec<NodeId>> for PreferenceList {
-    fn from(ids: Vec<NodeId>) -> Self {
-        ids.into_iter().collect()
+    fn from(mut ids: Vec<NodeId>) -> Self {
+        // Lists from serde may be long, and `collect` takes quadratic time.
+        let mut seen = BTreeSet::new();
+        ids.retain(|id| seen.insert(*id));
+        Self(ids.into())
     }
 }
 
@@ -286,6 +297,14 @@ impl<'a> IntoIterator for &'a PreferenceList {
 
     fn into_iter(self) -> Self::IntoIter {
         self.iter()
+    }
+}
+
+quorate_core::id_from_str!(ZoneId, "z");
+
+impl fmt::Display for ZoneId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "z{}", self.0)
     }
 }
 

@@ -32,6 +32,8 @@ pub struct Goal {
 
 /// The role of zones in a plan.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
+#[cfg_attr(feature = "serde", serde(rename_all = "snake_case"))]
 #[non_exhaustive]
 pub enum ZoneRule {
     /// The replicas of a partition are in as many zones as possible, even if the nodes are less
@@ -55,6 +57,7 @@ pub struct Plan {
 
 /// The copy of one replica to a new node.
 #[derive(Clone, Copy, Debug, Eq, Hash, PartialEq)]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
 pub struct Move {
     /// The partition.
     pub partition: PartitionId,

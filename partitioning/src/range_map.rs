@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::ops::Bound;
+use std::ops::{Bound, RangeInclusive};
 
 use bytes::Bytes;
 use thiserror::Error;
@@ -121,6 +121,25 @@ pub enum MergeError {
     NodesDiffer,
 }
 
+/// Why descriptors make no [`RangeMap`]. They are incomplete, or from different moments: store all
+/// descriptors of a split or a merge in one write.
+#[derive(Clone, Copy, Debug, Eq, Error, PartialEq)]
+#[non_exhaustive]
+pub enum RestoreError {
+    /// The range has no keys, or does not begin where the previous one ends.
+    #[error("range {0} is empty, overlaps another one, or follows a gap")]
+    Misplaced(RangeId),
+    /// No range is without an end.
+    #[error("no range has the last keys")]
+    NoLastRange,
+    /// Two ranges have this id.
+    #[error("two ranges have the id {0}")]
+    Duplicate(RangeId),
+    /// A number in the epoch of the range is 0, or above 2^63.
+    #[error("the epoch of range {0} is not between 1 and 2^63")]
+    Epoch(RangeId),
+}
+
 impl KeyRange {
     /// Makes a range of the keys from `start` up to, but without, `end`. It is empty if `end` is
     /// not after `start`.
@@ -179,6 +198,43 @@ impl RangeMap {
             ranges: BTreeMap::from([(Bytes::new(), all)]),
             starts: BTreeMap::from([(id, Bytes::new())]),
         }
+    }
+
+    /// Makes a map from the items of [`iter`](Self::iter), in any order. All epochs are kept. With
+    /// the feature `serde`, a map is stored as this list.
+    ///
+    /// # Errors
+    ///
+    /// [`RestoreError`], unless each key is in exactly one range, and all ids differ.
+    pub fn from_descriptors(
+        descriptors: impl IntoIterator<Item = Descriptor>,
+    ) -> Result<Self, RestoreError> {
+        let mut descriptors: Vec<Descriptor> = descriptors.into_iter().collect();
+        descriptors.sort_by(|one, other| one.range.start.cmp(&other.range.start));
+
+        let mut map = Self { ranges: BTreeMap::new(), starts: BTreeMap::new() };
+        // The first key that no range has yet. `None`: all keys are covered.
+        let mut uncovered = Some(Bytes::new());
+        for descriptor in descriptors {
+            let Descriptor { id, ref range, epoch, .. } = descriptor;
+            if uncovered.as_ref() != Some(&range.start) || !range.contains(&range.start) {
+                return Err(RestoreError::Misplaced(id));
+            }
+            if map.starts.contains_key(&id) {
+                return Err(RestoreError::Duplicate(id));
+            }
+            if !VALID_COUNTS.contains(&epoch.version) || !VALID_COUNTS.contains(&epoch.replicas) {
+                return Err(RestoreError::Epoch(id));
+            }
+
+            uncovered.clone_from(&range.end);
+            map.put(descriptor);
+        }
+
+        if uncovered.is_some() {
+            return Err(RestoreError::NoLastRange);
+        }
+        Ok(map)
     }
 
     /// Returns the range that contains `key`.
@@ -278,6 +334,12 @@ impl RangeMap {
         Ok(())
     }
 
+    /// Returns the range before the one that begins at `start`.
+    pub(crate) fn before(&self, start: &[u8]) -> Option<&Descriptor> {
+        let below = (Bound::Unbounded, Bound::Excluded(start));
+        self.ranges.range::<[u8], _>(below).next_back().map(|(_, descriptor)| descriptor)
+    }
+
     fn last_up_to(&self, key: &[u8]) -> &Descriptor {
         let up_to = (Bound::Unbounded, Bound::Included(key));
         let last = self.ranges.range::<[u8], _>(up_to).next_back();
@@ -287,6 +349,21 @@ impl RangeMap {
     fn put(&mut self, range: Descriptor) {
         self.starts.insert(range.id, range.range.start.clone());
         self.ranges.insert(range.range.start.clone(), range);
+    }
+}
+
+/// Makes a map whose only range has the id 1, and no nodes yet.
+impl Default for RangeMap {
+    fn default() -> Self {
+        Self::new(RangeId(1), PreferenceList::default())
+    }
+}
+
+quorate_core::id_from_str!(RangeId, "r");
+
+impl fmt::Display for RangeId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "r{}", self.0)
     }
 }
 
@@ -307,3 +384,6 @@ impl fmt::Display for Descriptor {
         write!(f, "r{}{}@{version}.{replicas}:{}", self.id.0, self.range, self.nodes)
     }
 }
+
+/// The values of a restored counter. Counters begin at 1, and greater ones could overflow.
+pub(crate) const VALID_COUNTS: RangeInclusive<u64> = 1..=1 << 63;

@@ -38,7 +38,7 @@ pub struct Rendezvous<H = Xxh3> {
     /// Whether the weights of `holders` differ.
     has_weights: bool,
     nodes: Box<[Node]>,
-    hash: H,
+    pub(crate) hash: H,
 }
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]

@@ -15,6 +15,9 @@ use crate::{BuildError, ChangeError, KeyHash, Node, Placement, PreferenceList, W
 
 /// A placement by consistent hashing with virtual nodes.
 ///
+/// For nodes that have names, use [`HashRing`](crate::HashRing) or [`NodeId::from_name`]. Never
+/// number them by their position in a list: removing one would then move almost all keys.
+///
 /// There are three kinds of rings, which differ in where their points lie. The kind decides what
 /// the nodes of a cluster must share:
 ///
@@ -91,7 +94,7 @@ pub struct Ring<H = Xxh3> {
     nodes: Box<[Node]>,
     extent: walk::Extent,
     source: Source,
-    hash: H,
+    pub(crate) hash: H,
 }
 
 /// The way in which points are found.
@@ -244,6 +247,13 @@ impl<H: KeyHash> Ring<H> {
         Ok(self.rebuilt(nodes, id, tokens)?)
     }
 
+    /// Changes the ids of the nodes, and leaves their points. `new_id` must keep their order.
+    pub(crate) fn renumber(&mut self, new_id: impl Fn(u64) -> u64) {
+        for node in &mut self.nodes {
+            node.id = NodeId(new_id(node.id.0));
+        }
+    }
+
     fn changed(&self, node: Node, given: Option<Vec<u64>>) -> Result<Self, ChangeError> {
         let nodes = sorted(self.nodes.iter().copied().chain([node]))?;
         let tokens = self.tokens_of(&nodes, node, given)?;
@@ -294,7 +304,7 @@ impl<H: KeyHash> Placement for Ring<H> {
 }
 
 /// Checks that a ring can have `found` points.
-fn check_points(found: u64) -> Result<(), BuildError> {
+pub(crate) fn check_points(found: u64) -> Result<(), BuildError> {
     if found <= POINTS_MAX {
         return Ok(());
     }

@@ -76,6 +76,7 @@ pub struct RouteConfig {
 
 /// A range and its presumed leader.
 #[derive(Clone, Debug, Eq, PartialEq)]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
 pub struct Route {
     /// The range.
     pub descriptor: Descriptor,
@@ -107,6 +108,7 @@ pub enum Inserted {
 
 /// Why a server refused a request.
 #[derive(Clone, Debug, Eq, PartialEq)]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
 #[non_exhaustive]
 pub enum RouteRefusal {
     /// The server has another description of the range.

@@ -64,6 +64,7 @@ pub struct SplitConfig {
 
 /// Where to split a range.
 #[derive(Clone, Debug, Eq, PartialEq)]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
 #[non_exhaustive]
 pub enum Split {
     /// The range is too large. Split it so that half of its bytes are on each side. The storage

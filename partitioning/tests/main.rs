@@ -3,9 +3,15 @@
 
 mod cluster;
 mod conformance;
+mod names;
 mod properties;
 mod quality;
 mod refusals;
 mod schedules;
 mod scripts;
+#[cfg(feature = "serde")]
+mod serde_forms;
+#[cfg(feature = "serde")]
+#[path = "../../core/tests/serde_laws.rs"]
+mod serde_laws;
 mod simulation;

@@ -13,6 +13,7 @@ use super::KeyHash;
 ///
 /// [`Ring::with_tokens`]: crate::Ring::with_tokens
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
 pub struct Ketama;
 
 impl Ketama {

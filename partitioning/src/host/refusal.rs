@@ -5,6 +5,7 @@ use thiserror::Error;
 
 /// Why a node must not accept a write. Nothing was written, so repeating the write is safe.
 #[derive(Clone, Copy, Debug, Eq, Error, PartialEq)]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
 #[non_exhaustive]
 pub enum Refusal {
     /// This node does not serve the partition. Send the write to its owner.

@@ -78,7 +78,7 @@ impl Config {
         }
     }
 
-    pub(super) fn check(&self) -> Result<(), ConfigError> {
+    pub(crate) fn check(&self) -> Result<(), ConfigError> {
         let limits = [
             ("limit.per_node", self.limit.per_node == 0),
             ("limit.total", self.limit.total == 0),

@@ -23,6 +23,7 @@ pub struct TokenRange {
 
 /// A range of tokens whose keys a node must fetch.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
 pub struct RangeMove {
     /// The tokens of the keys.
     pub range: TokenRange,
