@@ -61,7 +61,10 @@ fn arguments(family: Option<&str>, quick: bool, json: bool) -> Vec<&str> {
     {
         arguments.push("--no-default-features");
     }
-    if let Some(feature @ ("postgres" | "shards" | "sql" | "transactions")) = whole {
+    if let Some(
+        feature @ ("partitioning" | "postgres" | "resilience" | "shards" | "sql" | "transactions"),
+    ) = whole
+    {
         arguments.extend(["--no-default-features", "--features", feature]);
     }
     arguments.push("--");

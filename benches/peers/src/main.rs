@@ -36,7 +36,7 @@ mod members;
 #[cfg(feature = "libraries")]
 mod membership;
 mod node;
-#[cfg(feature = "libraries")]
+#[cfg(feature = "partitioning")]
 mod partitioning;
 #[cfg(feature = "postgres")]
 mod postgres;
@@ -47,7 +47,7 @@ mod postgres;
 mod raft;
 mod replication;
 mod report;
-#[cfg(feature = "libraries")]
+#[cfg(feature = "resilience")]
 mod resilience;
 mod rounds;
 #[cfg(feature = "shards")]
@@ -141,12 +141,12 @@ const FAMILIES: &[(&str, Run)] = &[
     #[cfg(feature = "libraries")]
     ("membership", membership::run),
     ("node", node::run),
-    #[cfg(feature = "libraries")]
+    #[cfg(feature = "partitioning")]
     ("partitioning", partitioning::run),
     #[cfg(feature = "postgres")]
     ("postgres", postgres::run),
     ("replication", replication::run),
-    #[cfg(feature = "libraries")]
+    #[cfg(feature = "resilience")]
     ("resilience", resilience::run),
     #[cfg(feature = "shards")]
     ("shards", shards::run),

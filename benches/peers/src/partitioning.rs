@@ -5,6 +5,7 @@
 
 mod changes;
 mod lookups;
+mod names;
 mod sizes;
 
 use std::hash::{BuildHasher, Hasher};
@@ -18,7 +19,8 @@ use crate::report::{Family, Results, time};
 /// Runs all rows.
 pub fn run(is_quick: bool) -> io::Result<Results> {
     let rounds = if is_quick { 3 } else { 15 };
-    let mut rows = lookups::rows(rounds);
+    let mut rows = names::rows(rounds);
+    rows.extend(lookups::rows(rounds));
     rows.extend(changes::rows(rounds));
     rows.extend(sizes::rows(if is_quick { 1 } else { 5 }));
     Ok(Results { rows, ..Results::default() })
