@@ -78,6 +78,7 @@ fn before_a_release(metadata: &Metadata) -> Vec<Step> {
             .with("RUSTFLAGS", "--cfg fuzzing")
             .ahead(),
         Step::new("xtask platforms").ahead(),
+        Step::new("xtask wasm"),
         Step::new("test -p quorate-sim --test zoo"),
         Step::new("test -p quorate-postgres --test main all_faults -- --include-ignored")
             .with("SAGAS", "10000"),

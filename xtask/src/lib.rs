@@ -3,6 +3,7 @@
 pub mod ci;
 pub mod clients;
 pub mod compat;
+mod families;
 pub mod fuzz;
 pub mod metadata;
 pub mod mutants;

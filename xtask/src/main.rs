@@ -33,6 +33,8 @@ enum Command {
     },
     /// Checks that all code compiles for Windows and macOS.
     Platforms,
+    /// Builds the eight families for WebAssembly, and tests them under Node.js.
+    Wasm,
     /// Checks rules for files that no compiler checks. `cargo test` runs this, too.
     Tidy,
     /// Runs the simulations with new seeds.
@@ -124,6 +126,7 @@ fn main() -> ExitCode {
         Command::Ci { all } => ci::run(root, all),
         Command::Test { all } => test::run(root, all),
         Command::Platforms => platforms::run(root),
+        Command::Wasm => platforms::run_wasm(root),
         Command::Tidy => tidy::run(root),
         Command::Sim { family, seeds, start, minutes, collect } => {
             let hunt = sim::Hunt { seeds, start, minutes, collects: collect };

@@ -7,10 +7,11 @@ use std::process::Command;
 
 use quorate_harness::postgres::Server;
 
+use crate::families::{FAMILIES, Family};
 use crate::metadata::Metadata;
 use crate::shell;
 
-/// Builds the programs of three READMEs in empty folders and runs each twice,
+/// Builds the first programs of the READMEs in empty folders and runs each twice,
 /// installs and runs `kv` and `quorate`, and builds the package of each published crate. Only the
 /// packages contain changes that are not committed.
 ///
@@ -23,7 +24,9 @@ pub fn run(root: &Path) -> Result<(), String> {
     // Inside of the checkout, cargo would use its workspace.
     let folder = std::env::temp_dir().join(format!("quorate-outside-{}", std::process::id()));
     let outside = Outside { url: format!("file://{}", root.display()), target, folder };
+    let run_family = |family: Family| outside.within(family.directory).run_family(root, family);
     let result = outside.run_readme(root).and_then(|()| outside.install());
+    let result = result.and_then(|()| FAMILIES.into_iter().try_for_each(run_family));
     let result = result.and_then(|()| outside.within("disk").run_readme(&root.join("redb")));
     let result = result.and_then(|()| outside.within("rooms").run_readme(&root.join("shards")));
     let result = result.and_then(|()| outside.within("orders").run_replication(root));
@@ -86,17 +89,49 @@ impl Outside {
         let readme = fs::read_to_string(directory.join("README.md"));
         let readme = readme.map_err(|error| format!("README.md: {error}"))?;
         let front = Front::read(&readme)?;
-        let fail = |error| format!("{}: {error}", self.folder.display());
-        fs::create_dir_all(&self.folder).map_err(fail)?;
-        // Packages with one name would share their files in the target directory.
-        let name = self.folder.file_name().unwrap_or_default().to_string_lossy();
-        expect("cargo init", self.cargo(&["init", "--quiet", "--vcs", "none", "--name", &name]))?;
+        self.init()?;
         for line in front.commands {
             let line = line.replace("URL", &self.url);
             let words: Vec<&str> = line.split(' ').skip(1).collect();
             expect(&line, self.cargo(&words).arg("--quiet"))?;
         }
-        fs::write(self.folder.join("src/main.rs"), front.program).map_err(fail)
+        self.write_main(front.program)
+    }
+
+    /// Makes an empty package.
+    fn init(&self) -> Result<(), String> {
+        let created = fs::create_dir_all(&self.folder);
+        created.map_err(|error| format!("{}: {error}", self.folder.display()))?;
+
+        // Packages with one name would share their files in the target directory.
+        let name = self.folder.file_name().unwrap_or_default().to_string_lossy();
+        expect("cargo init", self.cargo(&["init", "--quiet", "--vcs", "none", "--name", &name]))
+    }
+
+    fn write_main(&self, program: &str) -> Result<(), String> {
+        let path = self.folder.join("src/main.rs");
+        fs::write(&path, program).map_err(|error| format!("{}: {error}", path.display()))
+    }
+
+    /// Runs the first programs of a family twice, with its crate as their only dependency.
+    fn run_family(&self, root: &Path, family: Family) -> Result<(), String> {
+        let name = format!("quorate-{}", family.directory);
+        self.init()?;
+        expect("cargo add", self.cargo(&["add", "--quiet", &name, "--git", &self.url]))?;
+        if shell::output(&mut self.cargo(&["tree", "--quiet"]))?.contains(" tokio v") {
+            return Err(format!("{name} depends on tokio with its default features"));
+        }
+
+        for program in family.first_programs(root)? {
+            self.write_main(&program)?;
+            for run in 1..=2 {
+                expect(
+                    &format!("run {run} of a program of {name}"),
+                    self.cargo(&["run", "--quiet"]),
+                )?;
+            }
+        }
+        Ok(())
     }
 
     fn run_postgres(&self, root: &Path) -> Result<(), String> {
@@ -131,7 +166,7 @@ impl Outside {
             fs::read_to_string(directory.join("README.md")).map_err(|it| it.to_string())?;
         let block = readme.rsplit_once("```rust,no_run\n").and_then(|it| it.1.split_once("```"));
         let (program, _) = block.ok_or("the README has no program for the store")?;
-        fs::write(self.folder.join("src/main.rs"), program).map_err(|it| it.to_string())?;
+        self.write_main(program)?;
         self.run_twice(|_| "[eggs,milk]\n".to_owned())
     }
 

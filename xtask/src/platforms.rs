@@ -1,10 +1,12 @@
-//! Checks that all code compiles for the systems on which CI cannot run it.
+//! Checks the code for other platforms: Windows, macOS and WebAssembly.
 
 use std::env;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use crate::families::FAMILIES;
 use crate::metadata::Metadata;
+use crate::shell;
 
 /// Type-checks the workspace at `root` for Windows and macOS.
 ///
@@ -15,27 +17,70 @@ use crate::metadata::Metadata;
 ///
 /// If some code does not compile, or if a target is not installed.
 pub fn run(root: &Path) -> Result<(), String> {
-    let toolchain = env::var_os("CROSS_TOOLCHAIN").map(|prefix| PathBuf::from(prefix).join("bin"));
-    let tool = |name: &str| toolchain.as_ref().map_or_else(|| name.into(), |bin| bin.join(name));
-
-    let mut check = Command::new(tool("cargo"));
-    check.current_dir(root).env("RUSTC", tool("rustc"));
+    let mut check = cross_cargo(root, &target_directory(root)?);
     check.args(["check", "--workspace", "--all-targets", "--keep-going"]);
     for target in TARGETS {
         check.args(["--target", target]);
     }
 
-    // Another compiler would replace the results of the usual one.
-    check.arg("--target-dir").arg(Metadata::read(root)?.target_directory.join("platforms"));
     // A check links nothing, so the C code of `ring` and `mimalloc` need not be compiled.
     check.env("TARGET_CC", "true").env("TARGET_AR", root.join("xtask/empty-archive"));
 
-    match check.status() {
+    expect(&format!("the check for {}", TARGETS.join(" or ")), &mut check)
+}
+
+/// Builds the eight families for WebAssembly, and runs the package `xtask/wasm` under Node.js.
+/// `CROSS_TOOLCHAIN` has the same meaning as for [`run`].
+///
+/// # Errors
+///
+/// If some code does not compile, if a test fails, or if the target or Node.js is not installed.
+pub fn run_wasm(root: &Path) -> Result<(), String> {
+    let target = target_directory(root)?;
+    let cargo = || cross_cargo(root, &target);
+    let packages = FAMILIES.map(|family| format!("--package=quorate-{}", family.directory));
+
+    for features in ["", "js,serde"] {
+        let mut build = cargo();
+        build.args(["build", "--target", WASM, "--features", features]).args(&packages);
+        expect("the build for WebAssembly", &mut build)?;
+    }
+
+    // A module with wasm-bindgen needs JavaScript, which other hosts of WebAssembly lack.
+    let mut tree = cargo();
+    tree.args(["tree", "--target", WASM, "--edges", "normal"]).args(&packages);
+    if shell::output(&mut tree)?.contains("wasm-bindgen") {
+        return Err("a crate depends on wasm-bindgen without its feature `js`".into());
+    }
+
+    let package = ["--locked", "--manifest-path", "xtask/wasm/Cargo.toml"];
+    expect("the module", cargo().args(["build", "--lib", "--target", WASM]).args(package))?;
+    let module = target.join(WASM).join("debug/quorate_wasm.wasm");
+    expect("the run under Node.js", cargo().arg("run").args(package).arg(module))
+}
+
+/// Returns a directory of its own: another compiler would replace the results of the usual one.
+fn target_directory(root: &Path) -> Result<PathBuf, String> {
+    Ok(Metadata::read(root)?.target_directory.join("platforms"))
+}
+
+fn cross_cargo(root: &Path, target_directory: &Path) -> Command {
+    let toolchain = env::var_os("CROSS_TOOLCHAIN").map(|prefix| PathBuf::from(prefix).join("bin"));
+    let tool = |name: &str| toolchain.as_ref().map_or_else(|| name.into(), |bin| bin.join(name));
+
+    let mut cargo = Command::new(tool("cargo"));
+    cargo.current_dir(root).env("RUSTC", tool("rustc")).env("CARGO_TARGET_DIR", target_directory);
+    cargo
+}
+
+fn expect(name: &str, command: &mut Command) -> Result<(), String> {
+    match command.status() {
         Ok(status) if status.success() => Ok(()),
-        Ok(_) => Err(format!("the check for {} has failed", TARGETS.join(" or "))),
-        Err(error) => Err(format!("cannot start {}: {error}", tool("cargo").display())),
+        Ok(_) => Err(format!("{name} has failed")),
+        Err(error) => Err(format!("cannot start {}: {error}", command.get_program().display())),
     }
 }
 
 /// `.ci/run` installs these.
 const TARGETS: [&str; 2] = ["x86_64-pc-windows-msvc", "aarch64-apple-darwin"];
+const WASM: &str = "wasm32-unknown-unknown";
