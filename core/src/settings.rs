@@ -19,7 +19,8 @@ use serde::{Deserialize, Deserializer};
 /// - `plain` fields have the form of their type.
 /// - `skipped` fields, such as callbacks, keep their default.
 ///
-/// `check` takes a reference to the configuration, and returns a `Result`.
+/// `check` takes a reference to the configuration, and returns a `Result`. The optional `writable`
+/// does the same before `Serialize`, for skipped fields whose silent loss would do harm.
 ///
 /// ```
 /// use std::time::Duration;
@@ -50,6 +51,7 @@ macro_rules! serde_settings {
         $config:ty,
         defaults: $defaults:expr,
         check: $check:expr,
+        $(writable: $writable:expr,)?
         $(required { $($required:ident: $required_type:ty),+ $(,)? })?
         $(readable { $($readable:ident: $readable_type:ty),+ $(,)? })?
         $(plain { $($plain:ident: $plain_type:ty),+ $(,)? })?
@@ -66,6 +68,8 @@ macro_rules! serde_settings {
                     $($($readable: &'a $crate::settings::Readable<$readable_type>,)+)?
                     $($($plain: &'a $plain_type,)+)?
                 }
+
+                $(($writable)(self).map_err(::serde::ser::Error::custom)?;)?
 
                 // Exhaustive on purpose: a new field must join one of the lists.
                 let Self {
