@@ -133,6 +133,33 @@ impl Config {
     }
 }
 
+/// Implements serde. The argument is the field `tls`. Builds without that field refuse its key.
+#[cfg(feature = "serde")]
+macro_rules! serde_config {
+    ($($tls:ident)?) => {
+        quorate_core::serde_settings! {
+            Config,
+            defaults: Self::new(node, data, peers),
+            check: |config: &Self| config.check("any-protocol").map(drop),
+            required { node: NodeId, data: PathBuf, peers: BTreeMap<NodeId, String> }
+            plain {
+                creates_directory: bool,
+                listen: Option<String>,
+                cluster: String,
+                max_requests: usize,
+                accept_lost_records: bool,
+                $($tls: Option<crate::TlsConfig>,)?
+            }
+            skipped { on_rollback, fork_remedy, rollback_records }
+        }
+    };
+}
+
+#[cfg(all(feature = "serde", feature = "tls"))]
+serde_config!(tls);
+#[cfg(all(feature = "serde", not(feature = "tls")))]
+serde_config!();
+
 fn is_name(name: &str) -> bool {
     let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b".-_".contains(&byte);
     (1..=NAME_BYTES_MAX).contains(&name.len()) && name.bytes().all(is_allowed)

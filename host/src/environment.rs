@@ -1,7 +1,6 @@
 //! The values with which a core starts, and its access to the peers and the status.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::hash::{BuildHasher as _, RandomState};
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -251,9 +250,10 @@ pub(crate) fn wall_millis() -> u64 {
     u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
 }
 
-/// Returns a random number. The keys of the hash are random numbers of the system.
+/// Returns a random number. It differs at each start, and is not fit for secrets.
+#[expect(clippy::disallowed_methods, reason = "this driver gives the seeds to the cores")]
 pub(crate) fn random() -> u64 {
-    RandomState::new().hash_one(0_u64)
+    quorate_core::system::random()
 }
 
 /// The topic of the warning about a full disk.

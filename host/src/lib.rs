@@ -17,7 +17,7 @@ pub use caller::Caller;
 pub use config::Config;
 pub use environment::{Boot, Environment};
 pub use error::{BoxError, RequestError, StartError, StopError};
-pub use quorate_core::{self, Bytes, Certainty, NodeId};
+pub use quorate_core::{self, Bytes, Certainty, NodeId, ParseIdError};
 pub use quorate_transport::{self, Application};
 #[cfg(feature = "tls")]
 pub use quorate_transport::{TlsConfig, TlsStage};

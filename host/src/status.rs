@@ -10,6 +10,7 @@ use quorate_core::NodeId;
 /// The state of the network and the disk of a node. Its `Display` is one line for a log.
 #[derive(Clone, Debug, Eq, PartialEq)]
 #[non_exhaustive]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
 pub struct Status {
     /// The id of this node.
     pub node: NodeId,

@@ -136,3 +136,12 @@ impl Default for BatchConfig {
         Self { max_items: 1024, max_bytes: 64 << 10, linger: Duration::ZERO, depth: 1 }
     }
 }
+
+#[cfg(feature = "serde")]
+quorate_core::serde_settings! {
+    BatchConfig,
+    defaults: Self::default(),
+    check: quorate_core::settings::always_valid,
+    readable { linger: Duration }
+    plain { max_items: usize, max_bytes: usize, depth: usize }
+}

@@ -50,7 +50,7 @@ pub use memory::{Memory, Network};
 pub use multiplexer::{Channel, ChannelId, Multiplexer, MultiplexerConfig, MultiplexerStats};
 pub use pipeline::{Order, Pipeline};
 pub use quorate_core::{
-    self, Certainty, Closed, Instant, NodeId, Protocol, Runtime, Timer, Transport,
+    self, Certainty, Closed, Instant, NodeId, ParseIdError, Protocol, Runtime, Timer, Transport,
 };
 #[cfg(feature = "smol")]
 pub use runtime::smol::{Smol, SmolTimer};

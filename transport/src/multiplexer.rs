@@ -80,6 +80,8 @@ pub struct MultiplexerConfig {
 /// The counters of a [`Multiplexer`].
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 #[non_exhaustive]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
+#[cfg_attr(feature = "serde", serde(default))]
 pub struct MultiplexerStats {
     /// The number of open channels.
     pub channels: usize,
@@ -196,6 +198,14 @@ impl Default for MultiplexerConfig {
     fn default() -> Self {
         Self { max_channel_bytes: 32 << 20, max_total_bytes: 256 << 20 }
     }
+}
+
+#[cfg(feature = "serde")]
+quorate_core::serde_settings! {
+    MultiplexerConfig,
+    defaults: Self::default(),
+    check: quorate_core::settings::always_valid,
+    plain { max_channel_bytes: usize, max_total_bytes: usize }
 }
 
 /// The number of frames after which routing lets the cores on its thread run.

@@ -43,6 +43,8 @@ pub struct Pipeline<T> {
 /// The order in which a [`Pipeline`] reports its items.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 #[non_exhaustive]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
+#[cfg_attr(feature = "serde", serde(rename_all = "snake_case"))]
 pub enum Order {
     /// Each item is reported when it is finished or lost.
     Any,

@@ -25,6 +25,8 @@ mod gate;
 mod loopback;
 mod peer;
 mod session;
+#[cfg(feature = "serde")]
+mod settings;
 mod stats;
 
 use std::collections::BTreeMap;

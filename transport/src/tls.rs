@@ -345,3 +345,13 @@ impl fmt::Debug for Tls {
             .finish_non_exhaustive()
     }
 }
+
+/// Refuses to serialize a configuration with TLS. With its private key, the output would be a
+/// secret. Without it, the configuration that is read back would use plain text.
+#[cfg(feature = "serde")]
+pub(crate) const fn check_absent(tls: Option<&Tls>) -> Result<(), &'static str> {
+    match tls {
+        Some(_) => Err("`tls` has a private key: serialize a copy of the settings without it"),
+        None => Ok(()),
+    }
+}

@@ -21,6 +21,7 @@ pub struct Channel<T> {
 
 /// Names a [`Channel`]. Channels with the same id on different nodes exchange frames.
 #[derive(Clone, Copy, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
 pub struct ChannelId(pub u64);
 
 impl<T> Channel<T> {
@@ -59,6 +60,8 @@ impl<T> Drop for Channel<T> {
         });
     }
 }
+
+quorate_core::id_from_str!(ChannelId, "");
 
 impl fmt::Display for ChannelId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -98,6 +98,40 @@ impl Default for Config {
     }
 }
 
+/// Implements serde. The argument is the field `tls`, in builds that have it.
+#[cfg(feature = "serde")]
+macro_rules! serde_config {
+    ($($tls:ident)?) => {
+        quorate_core::serde_settings! {
+            Config,
+            defaults: Self::default(),
+            check: quorate_core::settings::always_valid,
+            $(writable: |config: &Self| crate::tls::check_absent(config.$tls.as_ref()),)?
+            readable {
+                handshake_timeout: Duration,
+                ping_interval: Duration,
+                min_backoff: Duration,
+                max_backoff: Duration,
+            }
+            plain {
+                cluster: u64,
+                max_body_bytes: usize,
+                max_requests: usize,
+                max_request_bytes: usize,
+                max_calls: usize,
+                max_call_bytes: usize,
+                max_connections: usize,
+            }
+            $(skipped { $tls })?
+        }
+    };
+}
+
+#[cfg(all(feature = "serde", any(feature = "tls", feature = "rustls-0_23-no-provider")))]
+serde_config!(tls);
+#[cfg(all(feature = "serde", not(any(feature = "tls", feature = "rustls-0_23-no-provider"))))]
+serde_config!();
+
 /// Returns the size of the longest body that the sender of `greeting` accepts.
 pub(super) const fn max_body_bytes(greeting: &Greeting) -> usize {
     (greeting.hello.max_frame_bytes as usize).saturating_sub(FRAME_RESERVE_BYTES)

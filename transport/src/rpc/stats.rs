@@ -6,6 +6,8 @@ use crate::socket::End;
 /// from its start.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 #[non_exhaustive]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
+#[cfg_attr(feature = "serde", serde(default))]
 pub struct Stats {
     /// Client: calls without an outcome. Server: running requests.
     pub open: u64,

@@ -3,6 +3,8 @@
 /// The counters of a [`Tcp`](super::Tcp) transport.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 #[non_exhaustive]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
+#[cfg_attr(feature = "serde", serde(default))]
 pub struct Stats {
     /// Frames that were written to a socket.
     pub sent: u64,

@@ -79,6 +79,21 @@ impl TlsConfig {
     }
 }
 
+#[cfg(feature = "serde")]
+quorate_core::serde_settings! {
+    TlsConfig,
+    defaults: Self::new(domain, authorities, certificate, key),
+    check: quorate_core::settings::always_valid,
+    required {
+        domain: String,
+        authorities: PathBuf,
+        certificate: PathBuf,
+        key: PathBuf,
+    }
+    readable { reload_interval: Duration }
+    plain { stage: TlsStage }
+}
+
 /// The certificates in use, and their files. For the entry points of the other crates.
 #[doc(hidden)]
 pub struct Certificates {

@@ -21,6 +21,8 @@
 /// begins with 22. Plain text begins with the length of a hello, which is between 68 and 244.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 #[expect(clippy::exhaustive_enums, reason = "settings and manuals list all stages")]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
+#[cfg_attr(feature = "serde", serde(rename_all = "snake_case"))]
 pub enum TlsStage {
     /// Nodes dial in plain text. Nodes and servers accept both kinds.
     Accept,
