@@ -69,6 +69,8 @@ pub struct Config {
 /// [`Wal::close`](crate::Wal::close) make all records durable.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 #[non_exhaustive]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
+#[cfg_attr(feature = "serde", serde(rename_all = "snake_case"))]
 pub enum Durability {
     /// When the records are durable.
     #[default]
@@ -77,6 +79,7 @@ pub enum Durability {
     /// killed. They are durable after at most this time, if the caller calls
     /// [`Wal::handle_timeout`](crate::Wal::handle_timeout) at the times that
     /// [`Wal::poll_timeout`](crate::Wal::poll_timeout) returns.
+    #[cfg_attr(feature = "serde", serde(with = "quorate_core::settings::Readable"))]
     Interval(Duration),
     /// When the records are written to the operating system. They become durable with the next sync
     /// that a caller requests.
@@ -104,6 +107,8 @@ pub enum Durability {
 /// records are *doubtful* if the damage is long enough for that, unless a footer excludes it.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 #[non_exhaustive]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
+#[cfg_attr(feature = "serde", serde(rename_all = "snake_case"))]
 pub enum Recovery {
     /// Refuses to open a log with a torn tail.
     Strict,
@@ -121,6 +126,8 @@ pub enum Recovery {
 /// How space for new records is allocated.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 #[non_exhaustive]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
+#[cfg_attr(feature = "serde", serde(deny_unknown_fields, rename_all = "snake_case"))]
 pub enum Preallocate {
     /// Each write extends the file, so that each sync also writes metadata of the file.
     None,
@@ -217,5 +224,28 @@ impl Default for Config {
             initial_state: Bytes::new(),
             seed: None,
         }
+    }
+}
+
+#[cfg(feature = "serde")]
+quorate_core::serde_settings! {
+    Config,
+    defaults: Self::default(),
+    check: Self::check,
+    readable { group_delay: Duration, idle_mark: Option<Duration>, seed: Option<u64> }
+    plain {
+        segment_bytes: u32,
+        record_bytes_max: u32,
+        batch_bytes_max: u32,
+        state_bytes_max: u32,
+        backlog_bytes_max: usize,
+        durability: Durability,
+        preallocate: Preallocate,
+        tail_cache_bytes: usize,
+        recovery: Recovery,
+        verify_sealed: bool,
+        footer_cache_bytes: usize,
+        expect_at_least: Option<Index>,
+        initial_state: Bytes,
     }
 }

@@ -56,6 +56,7 @@ pub struct EntryLog<D: Disk = Directory> {
 /// An entry. Its position in the log is its index.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 #[expect(clippy::exhaustive_structs, reason = "made by callers; a new field changes the format")]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
 pub struct Entry {
     /// The term of the leader that created the entry.
     #[doc(alias = "generation clock")]
@@ -67,6 +68,7 @@ pub struct Entry {
 /// The last compacted entry, which precedes the first entry of the log.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 #[expect(clippy::exhaustive_structs, reason = "made by callers; a new field changes the format")]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
 pub struct Boundary {
     /// The index of the entry. 0 if no entry was compacted.
     pub index: Index,

@@ -6,6 +6,7 @@ use std::fmt;
 #[doc(alias = "lsn")]
 #[doc(alias = "offset")]
 #[derive(Clone, Copy, Debug, Default, Eq, Hash, Ord, PartialEq, PartialOrd)]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
 pub struct Index(pub u64);
 
 impl Index {
@@ -22,6 +23,8 @@ impl Index {
         Self(self.0.checked_add(count).expect("an index fits 64 bits"))
     }
 }
+
+quorate_core::id_from_str!(Index, "");
 
 impl fmt::Display for Index {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -37,7 +37,7 @@ pub use maintenance::repair::{Copied, CopyError, copy, salvage};
 pub use maintenance::restore::RestoreError;
 pub use maintenance::retention::Retention;
 pub use maintenance::verify::Verified;
-pub use quorate_core::{self, Certainty, Instant, NodeId, Protocol};
+pub use quorate_core::{self, Certainty, Instant, NodeId, ParseIdError, Protocol};
 pub use reading::records::Records;
 pub use reading::tail::{Tail, TailError, Visible};
 pub use record_store::RecordStore;

@@ -119,6 +119,8 @@ pub struct SnapshotConfig {
 /// Which records stay in the log although a snapshot contains their result.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 #[non_exhaustive]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
+#[cfg_attr(feature = "serde", serde(rename_all = "snake_case"))]
 pub enum Keep {
     /// All records after the oldest snapshot, so that a replay can begin at each kept snapshot. If
     /// there are fewer than [`SnapshotConfig::snapshots`], all records of the log. Damage of the
@@ -416,6 +418,14 @@ impl Default for SnapshotConfig {
     fn default() -> Self {
         Self { snapshots: 2, keep: Keep::default() }
     }
+}
+
+#[cfg(feature = "serde")]
+quorate_core::serde_settings! {
+    SnapshotConfig,
+    defaults: Self::default(),
+    check: Self::check,
+    plain { snapshots: usize, keep: Keep }
 }
 
 impl<D: Disk> Inner<D> {

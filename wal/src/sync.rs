@@ -29,6 +29,9 @@ pub(crate) use loom::thread::{Builder, JoinHandle, current, yield_now};
 #[cfg(loom)]
 pub(crate) use model::{Condvar, Mutex, MutexGuard, OnceLock};
 
+/// WebAssembly has no clock for a timeout, and no second thread that could end a wait.
+pub(crate) const CAN_WAIT: bool = !cfg!(all(target_family = "wasm", target_os = "unknown"));
+
 /// The time when a thread stops waiting.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Deadline(Option<std::time::Instant>);

@@ -2,6 +2,8 @@
 
 #[cfg(unix)]
 mod unix;
+#[cfg(not(any(unix, windows)))]
+mod unsupported;
 #[cfg(windows)]
 mod windows;
 
@@ -12,6 +14,8 @@ use std::path::{Path, PathBuf};
 use quorate_core::{Disk, File};
 #[cfg(unix)]
 use unix as system;
+#[cfg(not(any(unix, windows)))]
+use unsupported as system;
 #[cfg(windows)]
 use windows as system;
 

@@ -52,6 +52,12 @@ impl Batch {
         self
     }
 
+    /// Adds a copy of a borrowed `record`.
+    #[must_use]
+    pub fn append_slice(self, record: impl AsRef<[u8]>) -> Self {
+        self.append(Bytes::copy_from_slice(record.as_ref()))
+    }
+
     /// Removes the records from `from` on. The first appended record gets this index.
     #[must_use]
     pub const fn truncate_suffix(mut self, from: Index) -> Self {
@@ -90,7 +96,8 @@ impl Batch {
         }
         for record in &self.records {
             limit(record.len(), config.record_bytes_max)?;
-            total += HEAD_BYTES + padded(record.len());
+            // Records may share their memory, so the sum can exceed a `usize` of 32 bits.
+            total = total.saturating_add(HEAD_BYTES + padded(record.len()));
         }
         limit(total, config.batch_bytes_max)?;
         Ok(total)

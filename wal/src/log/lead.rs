@@ -31,7 +31,7 @@ impl<D: Disk> Shared<D> {
     pub(crate) fn wait(&self, group: &Arc<Group>) -> Result<(), WriteError> {
         let mut state = self.state.lock();
         let mut yields = 0;
-        let mut is_delayed = self.config.group_delay.is_zero();
+        let mut is_delayed = self.config.group_delay.is_zero() || !crate::sync::CAN_WAIT;
         loop {
             if let Some(outcome) = group.outcome() {
                 return outcome;

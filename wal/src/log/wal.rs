@@ -72,6 +72,8 @@ pub(crate) struct Shared<D: Disk> {
 /// group, written records count as durable.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 #[non_exhaustive]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
+#[cfg_attr(feature = "serde", serde(default))]
 pub struct Stats {
     /// Durable records.
     pub records: u64,
@@ -146,7 +148,8 @@ impl<D: Disk> Wal<D> {
 
     /// Appends `record`. It is durable when the [`Ack`] has resolved.
     ///
-    /// Copies the record. Takes a lock for a short time, and never waits for the disk.
+    /// Copies the record. Takes a lock for a short time, and never waits for the disk. For
+    /// borrowed bytes, call [`append_slice`](Self::append_slice).
     ///
     /// # Errors
     ///
@@ -155,6 +158,16 @@ impl<D: Disk> Wal<D> {
     /// appended.
     pub fn append(&self, record: impl Into<Bytes>) -> Result<Ack<D>, WriteError> {
         self.write(Batch::new().append(record))
+    }
+
+    /// Appends a borrowed `record`, such as a `&str` or a buffer that the caller reuses. Costs one
+    /// copy more than [`append`](Self::append), which takes owned and static records.
+    ///
+    /// # Errors
+    ///
+    /// The errors of [`append`](Self::append).
+    pub fn append_slice(&self, record: impl AsRef<[u8]>) -> Result<Ack<D>, WriteError> {
+        self.write(Batch::new().append_slice(record))
     }
 
     /// Appends `records`, which survive a crash as a whole or not at all. See

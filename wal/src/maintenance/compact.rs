@@ -76,6 +76,7 @@ pub struct Compaction {
 /// The result of a compaction.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 #[non_exhaustive]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
 pub struct Compacted {
     /// The number of removed records.
     pub removed: u64,
@@ -461,6 +462,15 @@ impl Default for Compaction {
         let day = Duration::from_secs(24 * 3_600);
         Self { tombstone_age: day, keys_bytes_max: 64 << 20, segment_bytes: None }
     }
+}
+
+#[cfg(feature = "serde")]
+quorate_core::serde_settings! {
+    Compaction,
+    defaults: Self::default(),
+    check: quorate_core::settings::always_valid,
+    readable { tombstone_age: Duration, segment_bytes: Option<u32> }
+    plain { keys_bytes_max: usize }
 }
 
 impl<D: Disk> Drop for Compactor<D> {

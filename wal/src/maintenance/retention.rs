@@ -62,6 +62,14 @@ pub struct Retention {
     pub records: Option<u64>,
 }
 
+#[cfg(feature = "serde")]
+quorate_core::serde_settings! {
+    Retention,
+    defaults: Self::default(),
+    check: quorate_core::settings::always_valid,
+    readable { bytes: Option<u64>, age: Option<Duration>, records: Option<u64> }
+}
+
 impl<D: Disk> Wal<D> {
     /// Removes old segments as `policy` allows, and returns the new low-water mark. Call it from
     /// time to time.

@@ -16,6 +16,7 @@ use crate::recovery::{Scan, scan};
 /// How much of a log was checked and is undamaged.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 #[non_exhaustive]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
 pub struct Verified {
     /// The number of segments, including the last one.
     pub segments: u64,

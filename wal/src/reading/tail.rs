@@ -21,6 +21,8 @@ use crate::sync::{Condvar, Deadline};
 /// Which records a [`Tail`] returns.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 #[non_exhaustive]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
+#[cfg_attr(feature = "serde", serde(rename_all = "snake_case"))]
 pub enum Visible {
     /// Durable records. No crash removes them.
     Durable,
@@ -145,12 +147,16 @@ impl<D: Disk> Tail<D> {
     }
 
     /// Waits for the next record, and returns it with its index. Returns `None` after `timeout`.
-    /// With 0, it does not wait.
+    /// With 0, and in WebAssembly, it does not wait.
     ///
     /// # Errors
     ///
     /// See [`TailError`]. Its variants say where the tail continues.
     pub fn next_timeout(&mut self, timeout: Duration) -> Result<Option<(Index, Bytes)>, TailError> {
+        if !crate::sync::CAN_WAIT {
+            return self.next_record(None);
+        }
+
         let deadline = Deadline::after(timeout);
         loop {
             if let Some(found) = self.next_record(None)? {
