@@ -204,17 +204,34 @@ impl fmt::Display for Entry {
     }
 }
 
+/// Reads the form that `Display` writes.
+impl std::str::FromStr for LogId {
+    type Err = quorate_core::ParseIdError;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let invalid = Self::Err::expected("an index and a term, such as `7@2`");
+        let (index, term) = text.split_once('@').ok_or(invalid)?;
+        let index = Index(quorate_core::parse_id(index, "").ok_or(invalid)?);
+        let term = Term(quorate_core::parse_id(term, "").ok_or(invalid)?);
+        Ok(Self { index, term })
+    }
+}
+
 impl fmt::Display for LogId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}@{}", self.index, self.term)
     }
 }
 
+quorate_core::id_from_str!(Index, "");
+
 impl fmt::Display for Index {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}", self.0)
     }
 }
+
+quorate_core::id_from_str!(Term, "");
 
 impl fmt::Display for Term {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

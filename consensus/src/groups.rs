@@ -116,6 +116,7 @@ pub struct Groups {
 /// The counters of [`Groups`].
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 #[non_exhaustive]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
 pub struct Stats {
     /// The replicas of this node.
     pub replicas: usize,

@@ -36,6 +36,7 @@ pub struct Register<T> {
 /// The content of a [`Register`].
 #[derive(Clone, Debug, Eq, PartialEq)]
 #[expect(clippy::exhaustive_structs, reason = "a register holds nothing else")]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
 pub struct Versioned<T> {
     /// The number of writes so far.
     pub version: Version,

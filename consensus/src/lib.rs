@@ -43,6 +43,8 @@ mod update_queue;
 pub use entry::{Entry, Index, LogId, Payload, Term};
 pub use membership::{Membership, Rule};
 pub use proposals::{Outcome, Proposals, TooMany};
-pub use quorate_core::{self, Bytes, Certainty, FetchId, Instant, NodeId, Protocol, WriteId};
+pub use quorate_core::{
+    self, Bytes, Certainty, FetchId, Instant, NodeId, ParseIdError, Protocol, WriteId,
+};
 pub use quorum::{Flexible, Joint, Majority, Quorum, QuorumError, Tally, Zoned};
 pub use update_queue::{SendError, UpdateQueue, UpdateSender};

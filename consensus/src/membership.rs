@@ -46,16 +46,22 @@ pub use change::{Change, ChangeError, Members};
 #[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
 pub struct Membership {
     /// The nodes that vote in elections, and whose acknowledgements commit entries.
+    #[cfg_attr(feature = "serde", serde(deserialize_with = "deserialize_nodes"))]
     pub voters: BTreeSet<NodeId>,
     /// The old voters, while a change of voters is in progress. Otherwise empty.
+    #[cfg_attr(feature = "serde", serde(deserialize_with = "deserialize_nodes"))]
     pub outgoing: BTreeSet<NodeId>,
     /// The nodes that receive the log, but do not vote.
+    #[cfg_attr(feature = "serde", serde(deserialize_with = "deserialize_nodes"))]
     pub learners: BTreeSet<NodeId>,
     /// The members of `outgoing` that become learners when the change is complete.
+    #[cfg_attr(feature = "serde", serde(deserialize_with = "deserialize_nodes"))]
     pub learners_next: BTreeSet<NodeId>,
     /// The members that store no payload and never lead. They vote, or will vote.
+    #[cfg_attr(feature = "serde", serde(deserialize_with = "deserialize_nodes"))]
     pub witnesses: BTreeSet<NodeId>,
     /// The members of `learners` that become voters as soon as they have caught up.
+    #[cfg_attr(feature = "serde", serde(deserialize_with = "deserialize_nodes"))]
     pub promote: BTreeSet<NodeId>,
     /// The size of the quorums. It never changes after the cluster was founded.
     pub rule: Rule,
@@ -265,6 +271,19 @@ fn decode_nodes(input: &mut Bytes) -> Result<BTreeSet<NodeId>, DecodeError> {
             return Err(DecodeError::OutOfRange { field: "node", found: node.0 });
         }
         nodes.insert(node);
+    }
+    Ok(nodes)
+}
+
+/// Refuses a list that the binary format cannot count. `Raft` checks the other rules, because the
+/// fields of a membership are public.
+#[cfg(feature = "serde")]
+fn deserialize_nodes<'de, D: serde::Deserializer<'de>>(
+    deserializer: D,
+) -> Result<BTreeSet<NodeId>, D::Error> {
+    let nodes: BTreeSet<NodeId> = serde::Deserialize::deserialize(deserializer)?;
+    if nodes.len() > usize::from(u16::MAX) {
+        return Err(serde::de::Error::invalid_length(nodes.len(), &"at most 65535 nodes"));
     }
     Ok(nodes)
 }

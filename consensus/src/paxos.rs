@@ -157,6 +157,8 @@ pub struct Register<Q = Majority> {
 /// The numbers of messages that a [`Register`] ignored.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 #[non_exhaustive]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
+#[cfg_attr(feature = "serde", serde(default))]
 pub struct Stats {
     /// Messages that no correct voter sends: from a node that is no voter, with the ballot of
     /// another node, for another number of voters, or with an absurd round or version. Numbers

@@ -50,6 +50,8 @@ pub struct Proposals<T> {
 /// The outcome of a proposal.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 #[expect(clippy::exhaustive_enums, reason = "a proposal has no other ends")]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
+#[cfg_attr(feature = "serde", serde(rename_all = "snake_case"))]
 pub enum Outcome {
     /// The entry is committed and delivered.
     Committed,

@@ -81,6 +81,8 @@ pub trait Quorum {
 /// The result of a vote.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 #[expect(clippy::exhaustive_enums, reason = "a vote has no other ends")]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
+#[cfg_attr(feature = "serde", serde(rename_all = "snake_case"))]
 pub enum Tally {
     /// A quorum has granted the vote.
     Won,

@@ -45,3 +45,18 @@ impl Config {
         }
     }
 }
+
+#[cfg(feature = "serde")]
+quorate_core::serde_settings! {
+    Config,
+    defaults: Self::new(node),
+    check: quorate_core::settings::always_valid,
+    required { node: u32 }
+    readable {
+        beat_interval: Duration,
+        silent_after: Duration,
+        sleep_after: Duration,
+        lost_after: Duration,
+    }
+    plain { cached_bytes: usize, max_unpersisted_bytes: usize, max_nodes: usize }
+}

@@ -10,6 +10,7 @@ use quorate_core::NodeId;
 /// all replicas of a group the same `number`. A node that gets a group again needs a new one.
 #[derive(Clone, Copy, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 #[expect(clippy::exhaustive_structs, reason = "both fields fill one `NodeId`")]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
 pub struct ReplicaId {
     /// The id of the node that has the replica.
     pub node: u32,
@@ -35,6 +36,19 @@ impl ReplicaId {
     #[must_use]
     pub const fn home(self) -> NodeId {
         NodeId(self.node as u64)
+    }
+}
+
+/// Reads the form that `Display` writes.
+impl std::str::FromStr for ReplicaId {
+    type Err = quorate_core::ParseIdError;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let invalid = Self::Err::expected("a node and a number, such as `n1/7`");
+        let (node, number) = text.split_once('/').ok_or(invalid)?;
+        let node = quorate_core::parse_id(node, "n").ok_or(invalid)?;
+        let number = quorate_core::parse_id(number, "").ok_or(invalid)?;
+        Ok(Self { node, number })
     }
 }
 

@@ -57,6 +57,7 @@ pub enum Change {
 /// The members that a cluster is to have.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 #[expect(clippy::exhaustive_structs, reason = "made by callers")]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
 pub struct Members {
     /// The voters, including witnesses.
     pub voters: BTreeSet<NodeId>,

@@ -86,12 +86,7 @@ impl Config {
         if !(1..=VOTERS_MAX).contains(&voters) {
             return Err(ConfigError::Voters { voters });
         }
-        if self.timeout.is_zero() {
-            return Err(ConfigError::Invalid { rule: "0 < timeout" });
-        }
-        if !(1..self.max_outputs).contains(&self.max_requests) {
-            return Err(ConfigError::Invalid { rule: "0 < max_requests < max_outputs" });
-        }
+        self.check_limits()?;
         if !ids.is_sorted_by(|a, b| a < b) {
             return Err(ConfigError::Invalid { rule: "the voters are sorted, without repeats" });
         }
@@ -99,6 +94,27 @@ impl Config {
         let position = ids.iter().position(|id| *id == self.id);
         position.ok_or(ConfigError::NotAVoter { id: self.id, voters })
     }
+
+    /// Checks the settings that do not depend on the voters.
+    fn check_limits(&self) -> Result<(), ConfigError> {
+        if self.timeout.is_zero() {
+            return Err(ConfigError::Invalid { rule: "0 < timeout" });
+        }
+        if !(1..self.max_outputs).contains(&self.max_requests) {
+            return Err(ConfigError::Invalid { rule: "0 < max_requests < max_outputs" });
+        }
+        Ok(())
+    }
+}
+
+#[cfg(feature = "serde")]
+quorate_core::serde_settings! {
+    Config,
+    defaults: Self::new(id),
+    check: Self::check_limits,
+    required { id: NodeId }
+    readable { timeout: Duration }
+    plain { max_value_bytes: usize, max_requests: usize, max_outputs: usize }
 }
 
 /// Checks that read and write quorums always intersect, and that no voter alone is a quorum.

@@ -9,6 +9,7 @@ use thiserror::Error;
 /// The content of a register. The default is that of a register that was never written.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 #[expect(clippy::exhaustive_structs, reason = "a register holds nothing else")]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
 pub struct State {
     /// The number of writes so far.
     pub version: Version,
@@ -18,7 +19,16 @@ pub struct State {
 
 /// The version of a register: 0 before the first write. Every write adds one.
 #[derive(Clone, Copy, Debug, Default, Eq, Hash, Ord, PartialEq, PartialOrd)]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
 pub struct Version(pub u64);
+
+quorate_core::id_from_str!(Version, "");
+
+impl fmt::Display for Version {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
+    }
+}
 
 /// Why a request that a register has taken did not succeed.
 #[derive(Clone, Debug, Eq, Error, PartialEq)]

@@ -26,6 +26,7 @@ use crate::Index;
 /// # Ok::<(), quorate_consensus::QuorumError>(())
 /// ```
 #[derive(Clone, Debug, Eq, PartialEq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize))]
 pub struct Flexible {
     voters: Vec<NodeId>,
     read: usize,
@@ -76,5 +77,22 @@ impl Quorum for Flexible {
 
     fn committed(&self, reached: &dyn Fn(NodeId) -> Index) -> Index {
         reached_by(self.write, &self.voters, reached)
+    }
+}
+
+/// Applies the checks of [`Flexible::new`].
+#[cfg(feature = "serde")]
+impl<'de> serde::Deserialize<'de> for Flexible {
+    fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        #[derive(serde::Deserialize)]
+        #[serde(deny_unknown_fields, rename = "Flexible")]
+        struct Form {
+            voters: Vec<NodeId>,
+            read: usize,
+            write: usize,
+        }
+
+        let form = Form::deserialize(deserializer)?;
+        Self::new(form.voters, form.read, form.write).map_err(serde::de::Error::custom)
     }
 }

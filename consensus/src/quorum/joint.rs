@@ -29,9 +29,11 @@ use crate::Index;
 /// # Ok::<(), quorate_consensus::QuorumError>(())
 /// ```
 #[derive(Clone, Debug, Eq, PartialEq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize))]
 pub struct Joint<Q> {
     old: Q,
     new: Q,
+    #[cfg_attr(feature = "serde", serde(skip))]
     voters: Vec<NodeId>,
 }
 
@@ -66,5 +68,21 @@ impl<Q: Quorum> Quorum for Joint<Q> {
 
     fn committed(&self, reached: &dyn Fn(NodeId) -> Index) -> Index {
         self.old.committed(reached).min(self.new.committed(reached))
+    }
+}
+
+/// Applies the checks of [`Joint::new`].
+#[cfg(feature = "serde")]
+impl<'de, Q: Quorum + serde::Deserialize<'de>> serde::Deserialize<'de> for Joint<Q> {
+    fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        #[derive(serde::Deserialize)]
+        #[serde(deny_unknown_fields, rename = "Joint")]
+        struct Form<Q> {
+            old: Q,
+            new: Q,
+        }
+
+        let form = Form::deserialize(deserializer)?;
+        Self::new(form.old, form.new).map_err(serde::de::Error::custom)
     }
 }

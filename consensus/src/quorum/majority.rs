@@ -23,6 +23,7 @@ use crate::Index;
 /// - `voters` is sorted, without repeats, and not empty.
 #[doc(alias = "majority quorum")]
 #[derive(Clone, Debug, Eq, PartialEq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize))]
 pub struct Majority {
     voters: Vec<NodeId>,
 }
@@ -63,5 +64,20 @@ impl Quorum for Majority {
 
     fn committed(&self, reached: &dyn Fn(NodeId) -> Index) -> Index {
         reached_by(self.quorum(), &self.voters, reached)
+    }
+}
+
+/// Applies the checks of [`Majority::new`].
+#[cfg(feature = "serde")]
+impl<'de> serde::Deserialize<'de> for Majority {
+    fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        #[derive(serde::Deserialize)]
+        #[serde(deny_unknown_fields, rename = "Majority")]
+        struct Form {
+            voters: Vec<NodeId>,
+        }
+
+        let form = Form::deserialize(deserializer)?;
+        Self::new(form.voters).map_err(serde::de::Error::custom)
     }
 }

@@ -30,6 +30,7 @@ use super::{Quorum, QuorumError};
 /// - If `1 < min_zones`, the voters of `inner` are in at least `min_zones` zones.
 #[doc(alias = "data centers")]
 #[derive(Clone, Debug, Eq, PartialEq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize))]
 pub struct Zoned<Q> {
     inner: Q,
     zones: BTreeMap<NodeId, u32>,
@@ -71,6 +72,23 @@ impl<Q: Quorum> Quorum for Zoned<Q> {
 
     fn reads_meet(&self) -> bool {
         self.inner.reads_meet()
+    }
+}
+
+/// Applies the checks of [`Zoned::new`].
+#[cfg(feature = "serde")]
+impl<'de, Q: Quorum + serde::Deserialize<'de>> serde::Deserialize<'de> for Zoned<Q> {
+    fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        #[derive(serde::Deserialize)]
+        #[serde(deny_unknown_fields, rename = "Zoned")]
+        struct Form<Q> {
+            inner: Q,
+            zones: BTreeMap<NodeId, u32>,
+            min_zones: usize,
+        }
+
+        let form = Form::deserialize(deserializer)?;
+        Self::new(form.inner, form.zones, form.min_zones).map_err(serde::de::Error::custom)
     }
 }
 

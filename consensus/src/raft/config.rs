@@ -263,6 +263,43 @@ impl Config {
     }
 }
 
+#[cfg(feature = "serde")]
+quorate_core::serde_settings! {
+    Config,
+    defaults: Self::new(id),
+    check: Self::check,
+    required { id: NodeId }
+    readable {
+        election_timeout: Range<Duration>,
+        heartbeat_interval: Duration,
+        read_timeout: Duration,
+    }
+    plain {
+        announce_commits: bool,
+        priority: u8,
+        pre_vote: bool,
+        paxos_elections: bool,
+        check_quorum: bool,
+        lease_reads: bool,
+        max_clock_drift_ppm: u32,
+        max_proposal_bytes: usize,
+        max_append_bytes: usize,
+        max_inflight_appends: usize,
+        max_inflight_bytes: usize,
+        max_uncommitted_bytes: usize,
+        max_unpersisted_bytes: usize,
+        cached_bytes: usize,
+        max_pending_reads: usize,
+        max_outputs: usize,
+        snapshot_after_bytes: usize,
+        trailing_entries: u64,
+        snapshot_chunk_bytes: usize,
+        promote_max_lag: u64,
+        zones: BTreeMap<NodeId, u32>,
+        min_zones: usize,
+    }
+}
+
 /// Returns `time * numerator / denominator`, rounded up.
 fn scale(time: Duration, numerator: u128, denominator: u128) -> Duration {
     let nanos = time.as_nanos().saturating_mul(numerator).div_ceil(denominator);

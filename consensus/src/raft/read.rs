@@ -15,12 +15,15 @@ use crate::Index;
 
 /// Identifies a read of one node. Reads are numbered from 1 in each run.
 #[derive(Clone, Copy, Debug, Default, Eq, Hash, Ord, PartialEq, PartialOrd)]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
 pub struct ReadId(pub u64);
 
 /// How recent the state for a read must be.
 #[doc(alias = "follower reads")]
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 #[expect(clippy::exhaustive_enums, reason = "an application chooses among all of them")]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
+#[cfg_attr(feature = "serde", serde(deny_unknown_fields, rename_all = "snake_case"))]
 pub enum ReadPolicy {
     /// The read sees all entries that were committed when it began. Costs a round trip from the
     /// leader to a quorum, and another one from a follower to the leader. Concurrent reads share
@@ -39,6 +42,7 @@ pub enum ReadPolicy {
     Stale {
         /// The greatest age of the state: an entry that is missing here was committed at most this
         /// long ago.
+        #[cfg_attr(feature = "serde", serde(with = "quorate_core::settings::Readable"))]
         max_age: Duration,
         /// The greatest number of missing entries that this node knows to be committed.
         max_lag: u64,
@@ -384,6 +388,8 @@ impl Raft {
         self.answer_reads();
     }
 }
+
+quorate_core::id_from_str!(ReadId, "r");
 
 impl fmt::Display for ReadId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

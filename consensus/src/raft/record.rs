@@ -68,6 +68,7 @@ pub enum Record {
 #[doc(alias = "persistent state")]
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 #[expect(clippy::exhaustive_structs, reason = "storages of other forms make it")]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
 pub struct HardState {
     /// The latest term that the node knows.
     pub term: Term,

@@ -101,6 +101,8 @@ pub enum PeerState {
 /// in normal operation.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 #[non_exhaustive]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
+#[cfg_attr(feature = "serde", serde(default))]
 pub struct Stats {
     /// Messages of an older term, and late replies.
     pub ignored_stale: u64,

@@ -12,6 +12,7 @@ use crate::Index;
 
 /// Identifies a transfer by one node. Transfers are numbered from 1 in each run.
 #[derive(Clone, Copy, Debug, Default, Eq, Hash, Ord, PartialEq, PartialOrd)]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
 pub struct TransferId(pub u64);
 
 /// Why a transfer of leadership was rejected or failed. The cluster still has a leader, or will
@@ -188,6 +189,8 @@ impl Raft {
         }
     }
 }
+
+quorate_core::id_from_str!(TransferId, "t");
 
 impl fmt::Display for TransferId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
