@@ -10,6 +10,8 @@ use crate::{Member, NodeId};
 /// The first change is `Up` of the local node.
 #[derive(Clone, Debug, Eq, PartialEq)]
 #[non_exhaustive]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
+#[cfg_attr(feature = "serde", serde(rename_all = "snake_case"))]
 pub enum Change {
     /// A member has joined, or has returned after `Down`.
     Up(Member),
@@ -37,6 +39,8 @@ pub enum Change {
 /// The reason why a member is down.
 #[derive(Clone, Copy, Debug, Eq, Hash, PartialEq)]
 #[non_exhaustive]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
+#[cfg_attr(feature = "serde", serde(rename_all = "snake_case"))]
 pub enum Cause {
     /// The member does not answer: it has crashed, or the network is cut.
     Failed,
@@ -49,15 +53,15 @@ pub enum Cause {
 impl fmt::Display for Change {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Up(member) => write!(f, "{} is up", member.node),
-            Self::Updated(member) => write!(f, "{} is updated", member.node),
+            Self::Up(member) => write!(f, "{} is up", member.label()),
+            Self::Updated(member) => write!(f, "{} is updated", member.label()),
             Self::Down { member, cause } => {
                 let cause = match cause {
                     Cause::Failed => "failed",
                     Cause::Left => "left",
                     Cause::Restarted => "restarted",
                 };
-                write!(f, "{} is down: {cause}", member.node)
+                write!(f, "{} is down: {cause}", member.label())
             }
             Self::Key { node, key, value: Some(value) } => {
                 write!(f, "{node} has set {}={}", key.escape_debug(), value.escape_ascii())

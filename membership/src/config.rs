@@ -1,5 +1,8 @@
 //! The settings of a member, and the errors for invalid settings and values.
 
+#[cfg(feature = "serde")]
+mod serialized;
+
 use std::fmt;
 use std::net::SocketAddr;
 use std::ops::RangeInclusive;
@@ -9,9 +12,9 @@ use bytes::Bytes;
 use quorate_core::NodeId;
 use thiserror::Error;
 
-use crate::Keyring;
 use crate::keyring::Entry;
 use crate::message::COUNTER_MAX;
+use crate::{Keyring, name};
 
 /// The settings of a member. The defaults suit a local network.
 #[derive(Clone, Eq, PartialEq)]
@@ -19,6 +22,8 @@ use crate::message::COUNTER_MAX;
 pub struct Config {
     /// The id of this node. The 256 greatest ids are reserved for seeds.
     pub node: NodeId,
+    /// The name from which `node` was made: see [`named`](Self::named). Default: none.
+    pub name: Option<String>,
     /// The address at which other members reach this node. The socket may listen elsewhere, for
     /// example at `0.0.0.0`.
     pub address: SocketAddr,
@@ -95,6 +100,12 @@ pub enum ConfigError {
     /// The metadata has more than 512 bytes, or the record of this node does not fit a packet.
     #[error("the metadata is too large: {0}")]
     Metadata(TooLarge),
+    /// The name is empty or too long, or has a control character.
+    #[error("a name must have 1 to 255 bytes, and no line break or other control character")]
+    Name,
+    /// `node` is not [`NodeId::from_name`] of the name.
+    #[error("`node` is not the id of `name`: give only the name, as in `Config::named`")]
+    NameMismatch,
 }
 
 /// Metadata, a key with its value, or all keys together are too large. Nothing has changed.
@@ -114,6 +125,7 @@ impl Config {
     pub const fn new(node: NodeId, address: SocketAddr) -> Self {
         Self {
             node,
+            name: None,
             address,
             metadata: Bytes::new(),
             generation: 0,
@@ -129,10 +141,28 @@ impl Config {
         }
     }
 
+    /// Returns the default settings of the node called `name`, whose id is [`NodeId::from_name`].
+    /// All members see the name in [`Member::name`](crate::Member::name).
+    ///
+    /// A name has 1 to 255 bytes. It takes its length and 3 bytes from the limit of the metadata.
+    /// Members older than 0.1.2 see these bytes at the end of the metadata.
+    ///
+    /// If a member with another name has the same id, this node does not join: see
+    /// [`Event::NameCollision`](crate::Event::NameCollision).
+    #[must_use]
+    pub fn named(name: impl Into<String>, address: SocketAddr) -> Self {
+        let name = name.into();
+        let node = NodeId::from_name(&name);
+        Self { name: Some(name), ..Self::new(node, address) }
+    }
+
     pub(crate) fn check(&self) -> Result<(), ConfigError> {
         let shortest = Duration::from_millis(2);
         let hour = Duration::from_secs(3600);
         check_number("node", self.node.0, 0..=NODE_MAX)?;
+        if let Some(name) = &self.name {
+            name::check(name, self.node)?;
+        }
         check_address(self.address)?;
         check_number("generation", self.generation, 0..=COUNTER_MAX)?;
         check_time("probe_interval", self.probe_interval, shortest..=hour)?;
@@ -161,7 +191,8 @@ impl Config {
     }
 
     pub(crate) fn check_metadata(&self, metadata: &[u8]) -> Result<(), TooLarge> {
-        TooLarge::check(metadata.len(), METADATA_BYTES_MAX.min(self.max_packet_bytes - SYNC_BYTES))
+        let bytes = metadata.len() + self.name.as_deref().map_or(0, name::sent_bytes);
+        TooLarge::check(bytes, METADATA_BYTES_MAX.min(self.max_packet_bytes - SYNC_BYTES))
     }
 }
 

@@ -1,8 +1,10 @@
 //! Decides from the times of its heartbeats whether a peer has failed.
 
 mod exponential;
+mod heartbeat_detector;
 mod normal;
 mod phi_accrual;
+mod phi_detector;
 mod window;
 
 use std::ops::RangeInclusive;
@@ -11,7 +13,9 @@ use std::time::Duration;
 use crate::config::check_time;
 use crate::{ConfigError, Instant};
 pub use exponential::Exponential;
+pub use heartbeat_detector::HeartbeatDetector;
 pub use phi_accrual::PhiAccrual;
+pub use phi_detector::PhiDetector;
 use window::{MAX_INTERVAL, Window, from_nanos};
 
 /// The failure detector of one peer. Any message from the peer may count as a heartbeat.
@@ -28,7 +32,8 @@ use window::{MAX_INTERVAL, Window, from_nanos};
 /// available     yes ..................................... | no
 /// ```
 ///
-/// Sending heartbeats is left to the caller.
+/// The caller sends the heartbeats, and passes the time. [`PhiDetector`] and [`HeartbeatDetector`]
+/// read the clock themselves.
 ///
 /// # Invariants
 ///

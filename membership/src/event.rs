@@ -9,6 +9,8 @@ use quorate_core::NodeId;
 /// A notification that does not change the list of members. `Cluster::events` has a stream of them.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 #[non_exhaustive]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
+#[cfg_attr(feature = "serde", serde(rename_all = "snake_case"))]
 pub enum Event {
     /// A member has missed a probe. The member stays in the list while it may refute this.
     Suspected {
@@ -27,6 +29,7 @@ pub enum Event {
     Health(u8),
     /// The local process was suspended or starved for this time. Probes and suspicions last as much
     /// longer.
+    #[cfg_attr(feature = "serde", serde(with = "quorate_core::settings::Readable"))]
     Late(Duration),
     /// The local process was suspended for so long that its list may have members which all others
     /// have forgotten. It has reported all other members as down, and joins again.
@@ -62,11 +65,21 @@ pub enum Event {
         /// The place of the name in the list of seeds, from 1.
         position: usize,
     },
+    /// Two processes have different names with the same id. One of them stops, and its
+    /// `Cluster::joined` returns both names. Rename that one.
+    NameCollision {
+        /// The id of both names.
+        node: NodeId,
+        /// The address of the process that this member has learned of last.
+        address: SocketAddr,
+    },
 }
 
 /// Counters since the start of a node.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 #[non_exhaustive]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
+#[cfg_attr(feature = "serde", serde(default))]
 pub struct Stats {
     /// Sent messages, without those about keys.
     pub sent: u64,
@@ -116,6 +129,9 @@ impl fmt::Display for Event {
             Self::Unreadable { address } => write!(f, "no key fits a datagram from {address}"),
             Self::WrongKey { address } => write!(f, "the process at {address} has other keys"),
             Self::Unresolved { position } => write!(f, "cannot resolve seed number {position}"),
+            Self::NameCollision { node, address } => {
+                write!(f, "the name at {address} and another one have the id {node}: rename one")
+            }
         }
     }
 }

@@ -101,15 +101,20 @@ impl Entry {
         if word == "plain" {
             return Some(Self::Plain);
         }
-        if word.len() != 64 || !word.bytes().all(|byte| byte.is_ascii_hexdigit()) {
-            return None;
-        }
-        let mut key = [0; 32];
-        for (index, byte) in key.iter_mut().enumerate() {
-            *byte = u8::from_str_radix(&word[2 * index..2 * index + 2], 16).ok()?;
-        }
-        Some(Self::Key(key))
+        parse_hex(word).map(Self::Key)
     }
+}
+
+/// Reads a key of `BYTES` bytes.
+pub(crate) fn parse_hex<const BYTES: usize>(word: &str) -> Option<[u8; BYTES]> {
+    if word.len() != 2 * BYTES || !word.bytes().all(|byte| byte.is_ascii_hexdigit()) {
+        return None;
+    }
+    let mut key = [0; BYTES];
+    for (index, byte) in key.iter_mut().enumerate() {
+        *byte = u8::from_str_radix(&word[2 * index..2 * index + 2], 16).ok()?;
+    }
+    Some(key)
 }
 
 impl fmt::Debug for Entry {

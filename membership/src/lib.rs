@@ -1,6 +1,11 @@
 #![doc = include_str!("../README.md")]
+#![cfg_attr(
+    all(target_family = "wasm", target_os = "unknown"),
+    expect(dead_code, reason = "some parts of the cores serve only `Cluster`")
+)]
 
 mod change;
+#[cfg(not(all(target_family = "wasm", target_os = "unknown")))]
 mod cluster;
 mod config;
 mod detector;
@@ -12,14 +17,16 @@ mod gossip;
 mod keyring;
 mod member;
 mod message;
+mod name;
 mod random;
 pub mod split_brain;
 mod swim;
 
 pub use change::{Cause, Change};
+#[cfg(not(all(target_family = "wasm", target_os = "unknown")))]
 pub use cluster::{Changes, Cluster, Events, JoinError, NotJoined};
 pub use config::{Config, ConfigError, TooLarge};
-pub use detector::{Exponential, FailureDetector, PhiAccrual};
+pub use detector::{Exponential, FailureDetector, HeartbeatDetector, PhiAccrual, PhiDetector};
 pub use event::{Event, Stats};
 pub use gossip::Gossip;
 pub use keyring::{Keyring, KeyringError};
@@ -28,4 +35,4 @@ pub use message::Message;
 pub use swim::Swim;
 
 pub use bytes::Bytes;
-pub use quorate_core::{self, Instant, NodeId};
+pub use quorate_core::{self, Instant, NameCollision, NodeId, ParseIdError};

@@ -40,6 +40,13 @@ use crate::{gossip, swim};
 /// flags    bits 0-1: 0 alive, 1 suspect, 2 dead, 3 left; bit 2: IPv6; 3: accuser; 4: metadata
 /// ```
 ///
+/// A member with a name appends it to its metadata. These bytes count as a name only if
+/// `NodeId::from_name` of it is the node. Versions before 0.1.2 pass them on as metadata.
+///
+/// ```text
+/// metadata   that of the user | name in UTF-8 | u8 length of the name | 0xff | u8 version = 1
+/// ```
+///
 /// An update is displayed as `[n7 suspect 5.3 by n9]`, for generation 5 and incarnation 3.
 ///
 /// The digest is the wrapping sum of the hashes of all members that are up. Each record belongs to

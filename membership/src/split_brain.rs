@@ -42,6 +42,8 @@ pub use resolver::Resolver;
 /// The rule that chooses the side that continues. All members need the same one.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 #[non_exhaustive]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
+#[cfg_attr(feature = "serde", serde(deny_unknown_fields, rename_all = "snake_case"))]
 pub enum Strategy {
     /// The side with more than half of the counted members continues. Of two halves, the one with
     /// the lowest id continues.
@@ -66,6 +68,7 @@ pub enum Strategy {
 
 /// A member, as the deciding node sees it.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
 pub struct Observed {
     /// The id.
     pub node: NodeId,
@@ -84,6 +87,8 @@ pub struct Observed {
 /// How far a member has joined or left. Only members that are `Up` or `Leaving` are counted.
 #[derive(Clone, Copy, Debug, Eq, Hash, PartialEq)]
 #[non_exhaustive]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
+#[cfg_attr(feature = "serde", serde(rename_all = "snake_case"))]
 pub enum Standing {
     /// The member is new. The other side may already see it as `Up`.
     Joining,
@@ -100,6 +105,8 @@ pub enum Standing {
 /// The action of the side that decides.
 #[derive(Clone, Copy, Debug, Eq, Hash, PartialEq)]
 #[expect(clippy::exhaustive_enums, reason = "a caller must carry out every decision")]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
+#[cfg_attr(feature = "serde", serde(rename_all = "snake_case"))]
 pub enum Decision {
     /// There is no partition.
     Stay,

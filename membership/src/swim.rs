@@ -3,8 +3,10 @@
 //! `probe` finds suspects, and `suspicion` decides when they are dead. `merge` applies records of
 //! other members, and `identity` those of the local node. `spread` gossips changes, `sync` fetches
 //! the records that gossip has missed, and `seeds` finds the cluster. `rejoin` discards the list
-//! after a long sleep, and `isolation` when no member answers.
+//! after a long sleep, and `isolation` when no member answers. `collision` separates two names with
+//! one id.
 
+mod collision;
 mod formulas;
 mod identity;
 mod isolation;
@@ -28,7 +30,8 @@ use std::time::Duration;
 use quorate_core::{FetchId, Instant, NodeId, OutputOf, Outputs, Protocol, SplitMix64, WriteId};
 
 use crate::message::Content;
-use crate::{Change, Config, ConfigError, Event, Member, Message, State, Stats};
+use crate::{Change, Config, ConfigError, Event, Member, Message, State, Stats, name};
+use collision::Collisions;
 use identity::{Departure, Takeover};
 use isolation::Silence;
 use merge::Source;
@@ -40,8 +43,10 @@ use suspicion::Suspicions;
 use sync::Syncing;
 use table::Table;
 
+#[cfg(not(all(target_family = "wasm", target_os = "unknown")))]
 pub(crate) use identity::LEAVE_WITHIN;
 pub(crate) use packet::Packet;
+#[cfg(not(all(target_family = "wasm", target_os = "unknown")))]
 pub(crate) use seeds::is_same;
 
 /// The core that keeps the list of members: SWIM with Lifeguard, without I/O.
@@ -168,6 +173,7 @@ pub struct Swim {
     silence: Option<Silence>,
     syncing: Syncing,
     seeds: Seeds,
+    collisions: Collisions,
     takeover: Option<Takeover>,
     departure: Option<Departure>,
     outputs: Outputs<OutputOf<Self>>,
@@ -187,11 +193,13 @@ impl Swim {
             node: config.node,
             // Messages do not carry the scope of an IPv6 address.
             address: SocketAddr::new(config.address.ip(), config.address.port()),
-            metadata: config.metadata.clone(),
+            metadata: name::attach(config.metadata.clone(), config.name.as_deref()),
             state: State::Alive,
             generation: config.generation,
             incarnation: 0,
-        };
+            named: None,
+        }
+        .detach_name();
         let mut outputs = Outputs::default();
         outputs.deliver(Change::Up(local.clone()));
         let mut random = SplitMix64::new(seed);
@@ -212,6 +220,7 @@ impl Swim {
             silence: None,
             syncing: Syncing::default(),
             seeds: Seeds::new(now, phase),
+            collisions: Collisions::default(),
             takeover: None,
             departure: None,
             stats: Stats::default(),
@@ -400,6 +409,12 @@ impl Protocol for Swim {
         let Content::Swim(packet) = message.0 else { return };
         self.stats.received += 1;
         if self.has_left() || self.outputs.len() >= OUTPUTS_MAX || self.now < self.deaf_until {
+            self.stats.ignored += 1;
+            return;
+        }
+
+        let flow = self.handle_collisions(from, &packet);
+        if flow.is_break() {
             self.stats.ignored += 1;
         } else if from == self.config.node {
             self.handle_own_packet(&packet);

@@ -9,6 +9,8 @@ mod isolation;
 mod joins;
 mod lan;
 mod list;
+mod names;
+mod own_clock;
 mod properties;
 mod rules;
 mod scale;

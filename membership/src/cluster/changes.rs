@@ -214,7 +214,15 @@ mod tests {
     fn member(node: NodeId, generation: u64) -> Member {
         let address = ([127, 0, 0, 1], 1).into();
         let metadata = Bytes::new();
-        Member { node, address, metadata, state: State::Alive, generation, incarnation: 0 }
+        Member {
+            node,
+            address,
+            metadata,
+            state: State::Alive,
+            generation,
+            incarnation: 0,
+            named: None,
+        }
     }
 
     #[test]

@@ -1,10 +1,10 @@
 //! The state that the thread of a `Cluster` shares with its callers.
 
 use std::collections::VecDeque;
-use std::hash::{BuildHasher as _, RandomState};
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use quorate_core::system::random;
 use quorate_core::{Instant, NodeId, Output, Protocol as _};
 
 use super::changes::{Backlog, Changes};
@@ -61,9 +61,8 @@ struct KeyMismatch {
 
 impl Cores {
     /// Makes a member without seeds, whose socket is bound to `local`.
+    #[expect(clippy::disallowed_methods, reason = "this driver gives the seeds to the cores")]
     pub(super) fn new(config: Config, local: SocketAddr) -> Result<Self, ConfigError> {
-        // The standard library takes the keys of its hashers from the system.
-        let random = || RandomState::new().hash_one(config.node);
         let now = Instant::default();
         let mut swim = Swim::new(Config { keyring: None, ..config.clone() }, random(), now)?;
         let interval = config.probe_interval / 2;
@@ -182,6 +181,9 @@ impl Cores {
     }
 
     pub(super) fn join_outcome(&self) -> Result<(), NotJoined> {
+        if let Some(collision) = self.swim.name_collision() {
+            return Err(NotJoined::NameCollision(collision.clone()));
+        }
         if self.is_joined() {
             return Ok(());
         }

@@ -10,9 +10,10 @@ use thiserror::Error;
 
 use super::lookups::Seed;
 use super::{Cluster, JoinError};
-use crate::{ConfigError, Keyring};
+use crate::{ConfigError, Keyring, NameCollision};
 
-/// The reason why a member has not joined yet. The member keeps running, and keeps trying.
+/// The reason why a member has not joined yet. The member keeps running, and keeps trying, except
+/// after a collision of names.
 #[derive(Clone, Debug, Eq, Error, PartialEq)]
 #[non_exhaustive]
 pub enum NotJoined {
@@ -40,6 +41,10 @@ pub enum NotJoined {
         /// The addresses that were asked.
         seeds: Vec<SocketAddr>,
     },
+    /// A member with another name has the same id. This member has stopped for good, even if it had
+    /// joined before. Start it with another name.
+    #[error(transparent)]
+    NameCollision(NameCollision),
 }
 
 impl Cluster {
@@ -60,7 +65,7 @@ impl Cluster {
         let turns = self.shared.cores.lock().turn_feed.subscribe(None);
         loop {
             let outcome = self.shared.cores.lock().join_outcome();
-            if outcome.is_ok() || self.now().saturating_duration_since(began_at) >= within {
+            if is_final(&outcome) || self.now().saturating_duration_since(began_at) >= within {
                 return outcome;
             }
             if poll_fn(|cx| turns.poll(cx, Option::take)).await.is_none() {
@@ -75,7 +80,7 @@ impl Cluster {
     ///
     /// [`NotJoined`] with the likely reason, after `within`.
     pub fn joined_blocking(&self, within: Duration) -> Result<(), NotJoined> {
-        self.wait_while(within, |cores| cores.join_outcome().is_err());
+        self.wait_while(within, |cores| !is_final(&cores.join_outcome()));
         self.shared.cores.lock().join_outcome()
     }
 
@@ -111,4 +116,9 @@ impl Cluster {
     pub fn set_keyring(&self, keyring: Keyring) -> Result<(), ConfigError> {
         self.command(|cores, now| cores.set_keyring(now, keyring))
     }
+}
+
+/// Returns whether a longer wait would not change `outcome`.
+const fn is_final(outcome: &Result<(), NotJoined>) -> bool {
+    matches!(outcome, Ok(()) | Err(NotJoined::NameCollision(_)))
 }

@@ -112,6 +112,15 @@ impl Exponential {
     }
 }
 
+#[cfg(feature = "serde")]
+quorate_core::serde_settings! {
+    Exponential,
+    defaults: Self::cassandra(),
+    check: Self::first_window,
+    readable { first_estimate: Duration, max_interval: Duration }
+    plain { threshold: u32, max_samples: usize, is_smoothed: bool }
+}
+
 /// The weight of the estimate in a smoothed mean, as in chitchat.
 const ESTIMATE_SAMPLES: u128 = 5;
 const LN_10_MILLIONTHS: u128 = 2_302_585;

@@ -93,6 +93,19 @@ impl Default for PhiAccrual {
     }
 }
 
+#[cfg(feature = "serde")]
+quorate_core::serde_settings! {
+    PhiAccrual,
+    defaults: Self::default(),
+    check: Self::first_window,
+    readable {
+        min_deviation: Duration,
+        acceptable_pause: Duration,
+        first_estimate: Duration,
+    }
+    plain { threshold: u32, max_samples: usize }
+}
+
 /// The number of deviations after the mean at which phi is 1, 2, .. 16, in units of 2^-32.
 #[rustfmt::skip]
 const QUANTILES: [u128; 16] = [

@@ -10,7 +10,7 @@ use super::packet::{self, Body, Packet};
 use super::update::Update;
 use super::{FANOUT, Swim};
 use crate::message::COUNTER_MAX;
-use crate::{Cause, Change, Event, Instant, Member, NodeId, State, TooLarge};
+use crate::{Cause, Change, Event, Instant, Member, NodeId, State, TooLarge, name};
 
 /// The last time that the local node took its id from another process, by a greater generation.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -54,7 +54,10 @@ impl Swim {
         self.observe(now);
         let local = &self.table.local;
         if self.departure.is_none() && local.metadata != metadata {
-            let local = Member { metadata, incarnation: local.incarnation + 1, ..*local };
+            let metadata = name::attach(metadata, self.config.name.as_deref());
+            let local =
+                Member { metadata, incarnation: local.incarnation + 1, named: None, ..*local };
+            let local = local.detach_name();
             self.outputs.deliver(Change::Updated(local.clone()));
             self.publish(local);
         }
@@ -83,6 +86,19 @@ impl Swim {
     #[must_use]
     pub fn has_left(&self) -> bool {
         self.departure.as_ref().is_some_and(|departure| departure.retry_at.is_none())
+    }
+
+    /// Leaves without a message, which members could take for one of the other holder of the id.
+    pub(super) fn leave_silently(&mut self) {
+        let member = Member { state: State::Left, ..self.table.local.clone() };
+        self.table.put(member.clone());
+        self.outputs.deliver(Change::Down { cause: Cause::Left, member });
+        self.departure = Some(Departure {
+            sequence: 0,
+            informed: Vec::new(),
+            retry_at: None,
+            ends_at: self.now,
+        });
     }
 
     pub(super) fn announce_departure(&mut self) {

@@ -7,7 +7,7 @@ use std::cmp::Ordering;
 
 use super::Swim;
 use super::update::Update;
-use crate::{Cause, Change, Event, Member, NodeId, State};
+use crate::{Cause, Change, Event, Member, NodeId, State, name};
 
 /// How a record has arrived.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -48,6 +48,14 @@ impl Swim {
             }
             // The record is newer, or its node is unknown.
             Ordering::Greater => {
+                if let Some(collision) = held.and_then(|held| update.collision_with(held)) {
+                    self.report_collision(update);
+                    // The name that sorts first stays. A death concerns only its own name.
+                    let name = name::find(update.metadata, node);
+                    if name != Some(&collision.first) || !update.state.is_up() {
+                        return;
+                    }
+                }
                 self.replace(update.to_member(), source);
                 if update.state == State::Suspect {
                     self.begin_suspicion(node, accuser);
@@ -148,7 +156,7 @@ impl Swim {
                 if old.state == State::Suspect && new.state == State::Alive {
                     self.outputs.event(Event::Refuted { node: new.node });
                 }
-                if old.address != new.address || old.metadata != new.metadata {
+                if old.address != new.address || old.sent_metadata() != new.sent_metadata() {
                     self.outputs.deliver(Change::Updated(new));
                 }
             }

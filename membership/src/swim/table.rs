@@ -200,13 +200,14 @@ fn hash(member: &Member) -> u64 {
         IpAddr::V4(ip) => ip.to_ipv6_mapped(),
         IpAddr::V6(ip) => ip,
     };
+    let metadata = member.sent_metadata();
     let mut hash = WordHash(0);
     hash.write_u64(member.node.0);
     hash.write_u64(member.generation);
     hash.write_u64(member.incarnation);
     hash.write(&ip.octets());
-    hash.write_u64(u64::from(member.address.port()) | (member.metadata.len() as u64) << 16);
-    hash.write(&member.metadata);
+    hash.write_u64(u64::from(member.address.port()) | (metadata.len() as u64) << 16);
+    hash.write(metadata);
     hash.finish()
 }
 

@@ -9,7 +9,7 @@ use quorate_core::{DecodeError, NodeId, varint};
 
 use crate::config::{METADATA_BYTES_MAX, NODE_MAX};
 use crate::message::COUNTER_MAX;
-use crate::{Member, State};
+use crate::{Member, NameCollision, State, name};
 
 /// A record that borrows its metadata. Most updates are stale, and never become a `Member`.
 #[derive(Clone, Copy, Debug)]
@@ -26,7 +26,8 @@ pub(super) struct Update<'a> {
 
 impl<'a> Update<'a> {
     pub(super) fn new(member: &'a Member, accuser: Option<NodeId>) -> Self {
-        let Member { node, address, ref metadata, state, generation, incarnation } = *member;
+        let Member { node, address, state, generation, incarnation, .. } = *member;
+        let metadata = member.sent_metadata();
         Self { node, address, metadata, state, generation, incarnation, accuser }
     }
 
@@ -87,13 +88,25 @@ impl<'a> Update<'a> {
         (self.generation, self.incarnation, self.state)
             .cmp(&(held.generation, held.incarnation, held.state))
             .then_with(|| self.address.cmp(&held.address))
-            .then_with(|| self.metadata.iter().cmp(held.metadata.iter()))
+            .then_with(|| self.metadata.iter().cmp(held.sent_metadata().iter()))
     }
 
     pub(super) fn to_member(self) -> Member {
         let Self { node, address, metadata, state, generation, incarnation, .. } = self;
         let metadata = if metadata.is_empty() { Bytes::new() } else { metadata.to_vec().into() };
-        Member { node, address, metadata, state, generation, incarnation }
+        Member { node, address, metadata, state, generation, incarnation, named: None }
+            .detach_name()
+    }
+
+    /// Returns both names, if `held` is up and this record has its id under another name.
+    pub(super) fn collision_with(&self, held: &Member) -> Option<NameCollision> {
+        let held_name = held.name()?;
+        if self.node != held.node || !held.state.is_up() {
+            return None;
+        }
+
+        let name = name::find(self.metadata, self.node)?;
+        (name != held_name).then(|| NameCollision::new(name, held_name))
     }
 
     /// Returns the byte with the state, and with a bit for each optional part.
