@@ -38,11 +38,15 @@ use quorate_core::DecodeError;
 /// ```
 #[doc(alias = "TCC")]
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
+#[cfg_attr(feature = "serde", serde(into = "u8", try_from = "u8"))]
 pub struct Barrier(u8);
 
 /// A request to a service. For a saga, a step is a try and its undo is a cancel.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 #[expect(clippy::exhaustive_enums, reason = "TCC has these three")]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
+#[cfg_attr(feature = "serde", serde(rename_all = "snake_case"))]
 pub enum Operation {
     /// Reserves a resource.
     Try,
@@ -56,6 +60,8 @@ pub enum Operation {
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 #[expect(clippy::exhaustive_enums, reason = "a service must handle every case")]
 #[must_use = "only `Run` allows the change"]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
+#[cfg_attr(feature = "serde", serde(rename_all = "snake_case"))]
 pub enum Gate {
     /// Make the change, and store the barrier with it. If the service refuses a try, it stores a
     /// default barrier that has entered `Cancel` instead, so that no late copy of the try runs.

@@ -12,6 +12,8 @@ use crate::wire::Quoted;
 /// The anomalies that concurrent transactions may show.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 #[expect(clippy::exhaustive_enums, reason = "weaker levels would save nothing here")]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
+#[cfg_attr(feature = "serde", serde(rename_all = "snake_case"))]
 pub enum Isolation {
     /// A transaction reads one snapshot, and the first writer of a key to commit wins. Write skew
     /// is possible: two transactions may each change a key that the other one has read.

@@ -38,7 +38,7 @@ mod wire;
 pub use barrier::{Barrier, Gate, Operation};
 pub use isolation::{Conflict, Isolation};
 pub use quorate_clocks::Timestamp;
-pub use quorate_core::{self, Bytes, Certainty, DecodeError, Instant, NodeId};
+pub use quorate_core::{self, Bytes, Certainty, DecodeError, Instant, NodeId, ParseIdError};
 pub use receiver::{Begin, Receiver};
 pub use sessions::{Offer, Sessions};
 pub use three_phase::ThreePhaseCommit;

@@ -95,6 +95,8 @@ pub struct Config {
 #[derive(Clone, Debug, Eq, PartialEq)]
 #[expect(clippy::exhaustive_enums, reason = "a service must handle every case")]
 #[must_use = "only `Execute` allows the request to run"]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
+#[cfg_attr(feature = "serde", serde(rename_all = "snake_case"))]
 pub enum Begin {
     /// The key is new. Run the request, then call `finish` or `release`.
     Execute,
@@ -336,6 +338,15 @@ impl Default for Config {
         let retention = Duration::from_secs(24 * 60 * 60);
         Self { retention, max_keys: 1_000_000, max_bytes: 256 << 20, wall_clock: false }
     }
+}
+
+#[cfg(feature = "serde")]
+quorate_core::serde_settings! {
+    Config,
+    defaults: Self::default(),
+    check: quorate_core::settings::always_valid,
+    readable { retention: Duration }
+    plain { max_keys: usize, max_bytes: usize, wall_clock: bool }
 }
 
 #[derive(Clone, Debug, Eq, PartialEq)]

@@ -43,6 +43,7 @@ mod writers;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::convert::Infallible;
+use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -145,7 +146,16 @@ pub struct Executor {
 
 /// Identifies a saga. The caller chooses it, for example a UUID or the number of an order.
 #[derive(Clone, Copy, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
 pub struct SagaId(pub u128);
+
+quorate_core::id_from_str!(SagaId, "");
+
+impl fmt::Display for SagaId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
+    }
+}
 
 /// A step of a saga.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]

@@ -56,6 +56,8 @@ pub struct Sessions {
 #[derive(Clone, Debug, Eq, PartialEq)]
 #[expect(clippy::exhaustive_enums, reason = "a service must handle every case")]
 #[must_use = "only `Execute` allows the batch to run"]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
+#[cfg_attr(feature = "serde", serde(rename_all = "snake_case"))]
 pub enum Offer {
     /// The batch is new. Run it, and then call [`Sessions::answer`].
     Execute,

@@ -13,6 +13,7 @@ use crate::wire::{Field, take_version};
 /// It is printed as `n1.3.17`: the coordinator n1, in its generation 3, has begun its transaction
 /// 17. The [`Wire`] format is the version 1 as one byte, and the three fields as varints.
 #[derive(Clone, Copy, Eq, Hash, Ord, PartialEq, PartialOrd)]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
 pub struct TransactionId {
     /// The node that began the transaction, and decides it.
     pub coordinator: NodeId,
@@ -27,6 +28,8 @@ pub struct TransactionId {
 /// The answer of a participant to its work.
 #[derive(Clone, Debug, Eq, PartialEq)]
 #[non_exhaustive]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
+#[cfg_attr(feature = "serde", serde(rename_all = "snake_case"))]
 pub enum Vote {
     /// The participant promises that it can apply the work, and keeps its locks until the decision.
     /// The bytes are the redo: they come back with `Commit`, also after a restart.
@@ -42,6 +45,8 @@ pub enum Vote {
 /// The end of a transaction.
 #[derive(Clone, Copy, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 #[expect(clippy::exhaustive_enums, reason = "the protocol has no other decisions")]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
+#[cfg_attr(feature = "serde", serde(rename_all = "snake_case"))]
 pub enum Decision {
     /// No participant applies its work.
     Abort,

@@ -242,6 +242,8 @@ pub enum Event {
 /// What a node knows about a transaction.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 #[non_exhaustive]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
+#[cfg_attr(feature = "serde", serde(rename_all = "snake_case"))]
 pub enum Status {
     /// The coordinator collects votes, or writes its decision.
     Active,
@@ -262,6 +264,8 @@ pub enum Status {
 /// The numbers of messages that a core could not use.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 #[non_exhaustive]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
+#[cfg_attr(feature = "serde", serde(default))]
 pub struct Stats {
     /// Messages that are repeated or outdated, that concern something which is not durable here, or
     /// whose sender has no such role in the transaction.

@@ -10,6 +10,8 @@ use crate::TransactionId;
 #[derive(Clone, Debug, Eq, PartialEq)]
 #[expect(clippy::exhaustive_enums, reason = "a caller that ignores an answer blocks others")]
 #[must_use = "the lock may not be granted"]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
+#[cfg_attr(feature = "serde", serde(rename_all = "snake_case"))]
 pub enum Answer {
     /// The transaction holds the lock.
     Granted,
@@ -25,6 +27,7 @@ pub enum Answer {
 /// A lock that a waiting transaction has received.
 #[derive(Clone, Debug, Eq, PartialEq)]
 #[non_exhaustive]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
 pub struct Granted {
     /// The transaction, which can continue.
     pub id: TransactionId,

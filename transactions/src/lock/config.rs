@@ -20,6 +20,8 @@ pub struct Config {
 /// The way in which a table avoids deadlocks. No policy aborts the oldest transaction.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 #[non_exhaustive]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
+#[cfg_attr(feature = "serde", serde(rename_all = "snake_case"))]
 pub enum Policy {
     /// An older transaction aborts the younger ones in its way, unless they are prepared. A younger
     /// transaction waits.
@@ -40,5 +42,18 @@ impl Default for Config {
             max_locks: 1 << 20,
             max_waiters: 4096,
         }
+    }
+}
+
+#[cfg(feature = "serde")]
+quorate_core::serde_settings! {
+    Config,
+    defaults: Self::default(),
+    check: quorate_core::settings::always_valid,
+    plain {
+        policy: Policy,
+        max_transactions: usize,
+        max_locks: usize,
+        max_waiters: usize,
     }
 }

@@ -8,6 +8,8 @@ use crate::TransactionId;
 /// The kind of a lock. `Exclusive` is the greater one, and includes `Shared`.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
 #[non_exhaustive]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
+#[cfg_attr(feature = "serde", serde(rename_all = "snake_case"))]
 pub enum Mode {
     /// For reading. Many transactions can hold it at once.
     Shared,

@@ -39,3 +39,17 @@ impl Default for Config {
         }
     }
 }
+
+#[cfg(feature = "serde")]
+quorate_core::serde_settings! {
+    Config,
+    defaults: Self::default(),
+    check: quorate_core::settings::always_valid,
+    readable { max_priority_wait: Duration }
+    plain {
+        isolation: Isolation,
+        max_tracked: usize,
+        max_transaction_bytes: usize,
+        max_attempts: u32,
+    }
+}

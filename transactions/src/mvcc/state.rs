@@ -55,6 +55,8 @@ pub(super) enum Access {
 /// The present size of a [`Store`](super::Store).
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 #[non_exhaustive]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
+#[cfg_attr(feature = "serde", serde(default))]
 pub struct Stats {
     /// The open transactions, without the prepared ones.
     pub open: usize,

@@ -120,7 +120,7 @@ impl Store {
         let mut pause = MIN_PAUSE;
         let mut attempt = 1;
         loop {
-            let has_priority = attempt > PLAIN_ATTEMPTS;
+            let has_priority = CAN_WAIT && attempt > PLAIN_ATTEMPTS;
             let turn =
                 if has_priority { priority.try_lock_for(config.max_priority_wait) } else { None };
             let mut transaction = self.begin();
@@ -221,3 +221,6 @@ const MIN_PAUSE: Duration = Duration::from_micros(50);
 
 /// The longest pause: several syncs of a disk, as a two-phase commit needs them.
 const MAX_PAUSE: Duration = Duration::from_millis(50);
+
+/// WebAssembly has no clock for a timeout, and no second thread that could end a wait.
+const CAN_WAIT: bool = !cfg!(all(target_family = "wasm", target_os = "unknown"));

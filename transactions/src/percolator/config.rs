@@ -42,3 +42,18 @@ impl Default for Config {
         }
     }
 }
+
+#[cfg(feature = "serde")]
+quorate_core::serde_settings! {
+    Config,
+    defaults: Self::default(),
+    check: quorate_core::settings::always_valid,
+    readable { lock_life: Duration, repeat_interval: Duration, timeout: Duration }
+    plain {
+        max_batch_requests: usize,
+        max_batch_bytes: usize,
+        max_key_bytes: usize,
+        max_value_bytes: usize,
+        max_transaction_bytes: usize,
+    }
+}

@@ -9,6 +9,8 @@ use crate::wire::Quoted;
 
 /// The keys from `first` on, and before `end`. The default has all keys.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
+#[cfg_attr(feature = "serde", serde(default, deny_unknown_fields))]
 pub struct KeyRange {
     /// The first key. The empty key comes before all others.
     pub first: Bytes,

@@ -42,6 +42,7 @@ pub struct Request {
 
 /// Identifies a request.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
 pub struct RequestId {
     /// The caller.
     pub client: ClientId,
@@ -52,6 +53,7 @@ pub struct RequestId {
 /// Names a [`Client`](super::Client) or a [`Collector`](super::Collector). It must differ from all
 /// others, also after a restart: draw it at random.
 #[derive(Clone, Copy, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
 pub struct ClientId(pub u64);
 
 /// The work of a [`Request`].
@@ -151,9 +153,24 @@ impl fmt::Display for Request {
     }
 }
 
+quorate_core::id_from_str!(ClientId, "t");
+
 impl fmt::Display for ClientId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "t{}", self.0)
+    }
+}
+
+/// Reads the form that `Display` writes.
+impl std::str::FromStr for RequestId {
+    type Err = quorate_core::ParseIdError;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let invalid = Self::Err::expected("a client and a number, such as `t1.7`");
+        let (client, sequence) = text.split_once('.').ok_or(invalid)?;
+        let client = ClientId(quorate_core::parse_id(client, "t").ok_or(invalid)?);
+        let sequence = quorate_core::parse_id(sequence, "").ok_or(invalid)?;
+        Ok(Self { client, sequence })
     }
 }
 

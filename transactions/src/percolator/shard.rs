@@ -262,3 +262,16 @@ impl Default for ShardConfig {
         }
     }
 }
+
+#[cfg(feature = "serde")]
+quorate_core::serde_settings! {
+    ShardConfig,
+    defaults: Self::default(),
+    check: quorate_core::settings::always_valid,
+    plain {
+        keys: KeyRange,
+        max_bytes: usize,
+        max_outputs: usize,
+        checkpoint_after_bytes: usize,
+    }
+}

@@ -15,6 +15,9 @@ pub struct Config {
     /// The sagas that can run. New sagas use the last definition of their name, and open ones that
     /// with which they began. To change a definition, keep the old one in front of the new one
     /// until its sagas have ended. Otherwise they are parked until it is back.
+    ///
+    /// Definitions belong to the code of their steps, so serde leaves them out. Set them after
+    /// reading the other settings.
     pub definitions: Vec<Definition>,
     /// The fencing token of this executor. A greater number always takes a shared log over. Of two
     /// executors with the same number, the one that writes first keeps the log: see
@@ -166,4 +169,33 @@ impl Config {
         }
         Ok(graphs)
     }
+}
+
+#[cfg(feature = "serde")]
+quorate_core::serde_settings! {
+    Config,
+    defaults: Self::new([]),
+    check: Self::graphs,
+    readable {
+        min_pause: Duration,
+        max_pause: Duration,
+        attempt_timeout: Duration,
+        retention: Duration,
+    }
+    plain {
+        owner: u64,
+        step_attempts: u32,
+        undo_attempts: u32,
+        max_running: usize,
+        max_running_per_step: usize,
+        max_open: usize,
+        max_known: usize,
+        max_bytes: usize,
+        max_steps: usize,
+        max_output_bytes: usize,
+        rewrite_after: usize,
+        rereads_log: bool,
+        salvage: bool,
+    }
+    skipped { definitions }
 }

@@ -10,6 +10,8 @@ use crate::wire::Quoted;
 /// The end of a saga.
 #[derive(Clone, Debug, Eq, PartialEq)]
 #[expect(clippy::exhaustive_enums, reason = "a caller must handle every end")]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
+#[cfg_attr(feature = "serde", serde(rename_all = "snake_case"))]
 pub enum Outcome {
     /// All steps are done. The bytes are the output of the step that was added last.
     Done(Bytes),
@@ -26,6 +28,8 @@ pub enum Outcome {
 /// The decision of an operator about all steps for which a saga is parked.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 #[non_exhaustive]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
+#[cfg_attr(feature = "serde", serde(rename_all = "snake_case"))]
 pub enum Resolution {
     /// The failed undos or steps run again, with new attempts.
     Retry,

@@ -33,6 +33,8 @@ pub struct Progress {
 /// The state of a step. It does not change while the undo of the step runs.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 #[non_exhaustive]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
+#[cfg_attr(feature = "serde", serde(rename_all = "snake_case"))]
 pub enum StepState {
     /// The step has not started.
     #[default]

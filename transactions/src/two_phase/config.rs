@@ -133,4 +133,29 @@ impl Config {
         }
         Ok(by_node)
     }
+
+    pub(super) fn check(&self) -> Result<(), ConfigError> {
+        if self.vote_timeout.min(self.min_pause).is_zero() {
+            return Err(ConfigError::ZeroTime);
+        }
+        Ok(())
+    }
+}
+
+#[cfg(feature = "serde")]
+quorate_core::serde_settings! {
+    Config,
+    defaults: Self::new(node),
+    check: Self::check,
+    required { node: NodeId }
+    readable { vote_timeout: Duration, min_pause: Duration, max_pause: Duration }
+    plain {
+        seed: u64,
+        max_transactions: usize,
+        max_bytes: usize,
+        max_participants: usize,
+        max_work_bytes: usize,
+        max_outputs: usize,
+        checkpoint_after: usize,
+    }
 }

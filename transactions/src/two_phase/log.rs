@@ -49,9 +49,7 @@ impl TwoPhaseCommit {
         records: impl IntoIterator<Item = Record>,
         now: Instant,
     ) -> Result<Self, ConfigError> {
-        if config.vote_timeout.min(config.min_pause).is_zero() {
-            return Err(ConfigError::ZeroTime);
-        }
+        config.check()?;
         let mut core = Self {
             config,
             counters: Counters::default(),
