@@ -219,7 +219,7 @@ fn node_id(text: &str) -> Result<NodeId, &'static str> {
 }
 
 fn timeout(text: &str) -> Result<Duration, &'static str> {
-    let time = humantime::parse_duration(text).ok().filter(|time| !time.is_zero());
+    let time = quorate::quorate_core::settings::parse_duration(text).filter(|time| !time.is_zero());
     time.ok_or("expected a time above 0 with its unit, such as 30s or 500ms")
 }
 

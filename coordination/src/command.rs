@@ -146,6 +146,16 @@ impl<'a> From<&'a KeyValue> for KeyValueRef<'a> {
     }
 }
 
+/// Reads the form that `Display` writes.
+impl std::str::FromStr for LeaseId {
+    type Err = quorate_core::ParseIdError;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let invalid = Self::Err::expected("hex digits, such as `1f`");
+        u64::from_str_radix(text.trim(), 16).map(Self).or(Err(invalid))
+    }
+}
+
 impl fmt::Display for LeaseId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{:x}", self.0)

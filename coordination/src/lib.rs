@@ -52,6 +52,7 @@ pub use leases::{Due, Leases};
 pub use limits::Limits;
 pub use quorate::{self, Certainty, ClientConfig, ClientError, Config, NodeId, StartError};
 pub use quorate_clocks::{Generation, Revision};
+pub use quorate_core::ParseIdError;
 pub use store::{Store, restore_with_leases};
 pub use txn::{Compare, Txn};
 pub use watch::{Change, Changes, Watch};

@@ -61,6 +61,7 @@ type Reading = BoxFuture<'static, Result<(), ReadError>>;
 
 /// Names a watch within its [`Watches`]. The caller chooses it.
 #[derive(Clone, Copy, Debug, Default, Eq, Hash, Ord, PartialEq, PartialOrd)]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
 pub struct WatchId(pub u64);
 
 /// A result of [`Watches::next`].
@@ -283,6 +284,8 @@ impl fmt::Debug for Watches {
         f.debug_struct("Watches").finish_non_exhaustive()
     }
 }
+
+quorate_core::id_from_str!(WatchId, "");
 
 impl fmt::Display for WatchId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

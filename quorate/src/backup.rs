@@ -73,6 +73,7 @@ pub struct Backup {
 /// The description of a backup.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 #[non_exhaustive]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
 pub struct BackupInfo {
     /// The identity of the cluster.
     pub identity: ClusterId,

@@ -16,7 +16,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_transport::TraceContext;
-use quorate_transport::tcp::AddressError;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -120,16 +119,7 @@ impl<S> Client<S> {
     /// [`ConfigError`] if there is no address, if one is malformed, or if the certificates
     /// cannot be used.
     pub fn new(config: ClientConfig) -> Result<Self, ConfigError> {
-        if config.addresses.is_empty() {
-            let reason = "name at least one node".to_owned();
-            return Err(ConfigError::Invalid { key: "addresses", reason });
-        }
-        for address in &config.addresses {
-            if let Err(error) = AddressError::check(address) {
-                let reason = format!("`{}` is wrong: {}", error.address(), error.reason());
-                return Err(ConfigError::Invalid { key: "addresses", reason });
-            }
-        }
+        config.check()?;
         let links = Arc::new(Links::new(&config, Security::of_client(&config)?));
         let writer = Arc::new(Writer::new(Arc::clone(&links), config.max_writes));
         Ok(Self { links, writer, trace: None, state: PhantomData })

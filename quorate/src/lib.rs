@@ -78,7 +78,7 @@ pub use node::{Node, RequestKey};
 pub use offline::{found_alone, recover_alone, skip_entry};
 pub use query::Query;
 pub use quorate_consensus::{self, Index, NodeId};
-pub use quorate_core::{self, Certainty};
+pub use quorate_core::{self, Certainty, ParseIdError};
 #[cfg(feature = "tls")]
 pub use quorate_transport::{TlsConfig, TlsStage};
 pub use status::{PeerProblem, Reason, ShardCounts, Status, Summary};

@@ -126,6 +126,7 @@ pub struct Node<S: Machine, V = <S as Machine>::State> {
 /// Identifies a request of a client that repeats its requests: see [`Node::write_once`].
 #[derive(Clone, Copy, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 #[expect(clippy::exhaustive_structs, reason = "made by callers")]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
 pub struct RequestKey {
     /// The client. A random number is unique enough.
     pub client: u128,

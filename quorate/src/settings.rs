@@ -1,6 +1,10 @@
 //! Reads the configurations of nodes and clients from TOML and the environment.
 
+#[cfg(feature = "serde")]
+mod document;
 mod reader;
+#[cfg(feature = "serde")]
+mod serialized;
 #[cfg(test)]
 mod tests;
 mod value;
@@ -24,7 +28,7 @@ impl Config {
     /// client_address = "0.0.0.0:7200"
     /// http_address = "0.0.0.0:7300"     # needs the feature `http`
     /// request_timeout = "3s"            # also "1500ms" or "1m 30s"
-    /// election_timeout = "1s"           # the shortest one; the longest is twice as long
+    /// election_timeout = "1s"           # short for { start = "1s", end = "2s" }
     /// max_command_bytes = "64 KiB"
     ///
     /// [peers]
@@ -93,9 +97,7 @@ impl Config {
         config.cluster = file.take("cluster", Value::cluster_name)?;
         file.set("request_timeout", &mut config.request_timeout, Value::duration)?;
         file.set("max_requests", &mut config.max_requests, Value::count)?;
-        if let Some(shortest) = file.take("election_timeout", Value::duration)? {
-            config.election_timeout = shortest..2 * shortest;
-        }
+        file.set("election_timeout", &mut config.election_timeout, Value::durations)?;
         file.set("heartbeat_interval", &mut config.heartbeat_interval, Value::duration)?;
         file.set("lease_reads", &mut config.lease_reads, Value::flag)?;
         file.set("max_command_bytes", &mut config.max_command_bytes, Value::bytes)?;

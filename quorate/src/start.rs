@@ -7,7 +7,6 @@ mod rollback;
 mod room;
 mod sockets;
 
-use std::hash::{BuildHasher as _, RandomState};
 use std::panic::resume_unwind;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
@@ -350,10 +349,11 @@ pub fn time_since_1970() -> Duration {
     SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default()
 }
 
-/// Returns a random number. The keys of the hash are random numbers of the system.
+/// Returns a random number. It differs at each start, and is not fit for secrets.
 #[must_use]
+#[expect(clippy::disallowed_methods, reason = "this driver gives the seeds to the cores")]
 pub fn random() -> u64 {
-    RandomState::new().hash_one(0_u64)
+    quorate_core::system::random()
 }
 
 const ON_DISK: &str = "it is on disk, so correct `data`, or start the node with `Node::start_on`";

@@ -147,6 +147,7 @@ pub fn blank_status(raft: raft::Status) -> Status {
 /// A few facts about a node, from [`Node::summary`](crate::Node::summary).
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 #[non_exhaustive]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
 pub struct Summary {
     /// The identity of the cluster. `None` while this node is empty.
     pub identity: Option<ClusterId>,

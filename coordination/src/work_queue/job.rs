@@ -72,6 +72,8 @@ impl JobId {
     }
 }
 
+quorate_core::id_from_str!(JobId, "");
+
 impl fmt::Display for JobId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.0.fmt(f)

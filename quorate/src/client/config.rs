@@ -2,6 +2,10 @@
 
 use std::time::Duration;
 
+use quorate_transport::tcp::AddressError;
+
+use crate::ConfigError;
+
 /// The configuration of a [`Client`](crate::Client). Make it with [`ClientConfig::new`], and change
 /// single fields.
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -37,5 +41,19 @@ impl ClientConfig {
             #[cfg(feature = "tls")]
             tls: None,
         }
+    }
+
+    pub(crate) fn check(&self) -> Result<(), ConfigError> {
+        if self.addresses.is_empty() {
+            let reason = "name at least one node".to_owned();
+            return Err(ConfigError::Invalid { key: "addresses", reason });
+        }
+        for address in &self.addresses {
+            if let Err(error) = AddressError::check(address) {
+                let reason = format!("`{}` is wrong: {}", error.address(), error.reason());
+                return Err(ConfigError::Invalid { key: "addresses", reason });
+            }
+        }
+        Ok(())
     }
 }

@@ -75,6 +75,34 @@ impl Reader {
         })
     }
 
+    /// Makes a reader without a file and an environment. Positions in `table` stand for lines.
+    #[cfg(feature = "serde")]
+    pub(super) fn of_table(table: Vec<(String, Value)>) -> Self {
+        let mut settings = BTreeMap::new();
+        let mut tls_line = None;
+        for (line, (key, value)) in table.into_iter().enumerate() {
+            match value {
+                Value::Table(section) if key == "tls" => {
+                    tls_line = Some(line);
+                    for (key, value) in section {
+                        settings.insert(format!("tls.{key}"), Setting { line, value });
+                    }
+                }
+                value => {
+                    settings.insert(key, Setting { line, value });
+                }
+            }
+        }
+
+        Self {
+            path: PathBuf::new(),
+            settings,
+            tls_line,
+            prefix: String::new(),
+            environment: BTreeMap::new(),
+        }
+    }
+
     /// Takes the setting `key`. A variable has priority over the file.
     pub(super) fn take<T>(
         &mut self,

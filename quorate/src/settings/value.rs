@@ -1,11 +1,13 @@
 //! The values of settings, as people write them.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use bytesize::ByteSize;
 use quorate_core::NodeId;
+use quorate_core::settings::parse_duration;
 use toml::de::DeValue;
 
 use crate::ClusterId;
@@ -17,7 +19,7 @@ pub(super) enum Value {
     Flag(bool),
     List(Vec<Self>),
     Table(Vec<(String, Self)>),
-    /// The text of a variable, which may stand for any type.
+    /// The text of a variable or from serde, which may stand for any type.
     Variable(String),
     /// A negative number, a fraction or a date. No setting has one.
     Other,
@@ -92,10 +94,9 @@ impl Value {
 
     /// An identity is a text, because the numbers of TOML have only 63 bits.
     pub(super) fn identity(self) -> Converted<ClusterId> {
-        let parse = |text: String| u64::from_str_radix(text.trim().strip_prefix("0x")?, 16).ok();
-        let identity = self.text().ok().and_then(parse).filter(|identity| *identity != 0);
+        let identity = self.text().ok().and_then(|text| text.parse().ok());
         identity
-            .map(ClusterId)
+            .filter(|identity| *identity != ClusterId(0))
             .ok_or("expected the identity of a cluster in quotes, such as \"0x6f3a1c9be2d04471\"")
     }
 
@@ -105,10 +106,26 @@ impl Value {
     }
 
     pub(super) fn duration(self) -> Converted<Duration> {
-        let duration = self.text().ok().and_then(|text| humantime::parse_duration(&text).ok());
+        let duration = self.text().ok().and_then(|text| parse_duration(&text));
         let duration = duration.filter(|it| !it.is_zero() && *it <= DURATION_MAX);
         duration
             .ok_or("expected a time with its unit, such as \"150ms\" or \"10s\", up to ten years")
+    }
+
+    /// Reads a table with `start` and `end`, or only the start, which is then half of the end.
+    pub(super) fn durations(self) -> Converted<Range<Duration>> {
+        let Self::Table(mut bounds) = self else {
+            let shortest = self.duration()?;
+            return Ok(shortest..2 * shortest);
+        };
+
+        bounds.sort_by(|a, b| a.0.cmp(&b.0));
+        match <[_; 2]>::try_from(bounds) {
+            Ok([(first, end), (second, start)]) if first == "end" && second == "start" => {
+                Ok(start.duration()?..end.duration()?)
+            }
+            _ => Err("expected a time with its unit, or a table with the times `start` and `end`"),
+        }
     }
 
     pub(super) fn bytes(self) -> Converted<usize> {
