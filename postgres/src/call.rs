@@ -26,6 +26,8 @@ pub struct Call {
 #[derive(Clone, Debug, Eq, PartialEq)]
 #[expect(clippy::exhaustive_enums, reason = "any other result is an error")]
 #[must_use = "the request may have been refused"]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
+#[cfg_attr(feature = "serde", serde(rename_all = "snake_case"))]
 pub enum Answer {
     /// The request is carried out, with this output.
     Done(Bytes),

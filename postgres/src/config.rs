@@ -69,6 +69,22 @@ impl Default for Config {
     }
 }
 
+#[cfg(feature = "serde")]
+quorate_core::serde_settings! {
+    Config,
+    defaults: Self::default(),
+    check: |config: &Self| config.check().and_then(|()| crate::migration::quote(&config.schema)),
+    readable {
+        lease: Duration,
+        key_retention: Duration,
+        barrier_retention: Duration,
+        saga_retention: Duration,
+        event_retention: Duration,
+        cleanup_interval: Option<Duration>,
+    }
+    plain { schema: String, migrates: bool, max_payload_bytes: usize }
+}
+
 /// Returns `duration` as a parameter for `make_interval(secs => ..)`, which cannot overflow.
 pub(crate) fn seconds(duration: Duration) -> f64 {
     duration.min(36_500 * DAY).as_secs_f64()

@@ -174,7 +174,7 @@ impl Catalog {
     }
 }
 
-fn quote(schema: &str) -> Result<String, Error> {
+pub(crate) fn quote(schema: &str) -> Result<String, Error> {
     // PostgreSQL would cut a longer name, and so join two schemas.
     if !(1..=63).contains(&schema.len()) || schema.contains('\0') {
         return Err(Error::Invalid("`schema` must have 1 to 63 bytes, and no NUL"));

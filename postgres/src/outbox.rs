@@ -72,6 +72,16 @@ impl Config {
     }
 }
 
+#[cfg(feature = "serde")]
+quorate_core::serde_settings! {
+    Config,
+    defaults: Self::new(name),
+    check: Self::check,
+    required { name: String }
+    readable { poll_interval: Duration, send_timeout: Duration, max_pause: Duration }
+    plain { max_batch: usize, max_batch_bytes: usize }
+}
+
 impl Database {
     /// Adds an event to `tx`. A [`Relay`] sends it after the commit.
     ///

@@ -1,6 +1,5 @@
 //! The parts that the background tasks of sagas and relays share.
 
-use std::hash::{BuildHasher as _, RandomState};
 use std::panic::AssertUnwindSafe;
 use std::time::Duration;
 use std::{io, thread};
@@ -109,8 +108,9 @@ pub(crate) const fn blocking_limit(timeout: Duration, lease: Duration) -> Durati
 }
 
 /// Returns a salt, or the number by which a background task recognizes its own leases.
+#[expect(clippy::disallowed_methods, reason = "the number must differ between processes")]
 pub(crate) fn random_number() -> i64 {
-    RandomState::new().hash_one(std::process::id()).cast_signed()
+    quorate_core::system::random().cast_signed()
 }
 
 /// Awaits a call of a function of the user, which may fail, panic or hang.

@@ -18,5 +18,6 @@ mod sagas;
 mod schema;
 mod script;
 mod set_aside;
+mod settings;
 mod slow_code;
 mod takeover;

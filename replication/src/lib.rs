@@ -8,6 +8,6 @@ pub mod primary;
 
 pub use copies::Copies;
 pub use quorate_clocks::Generation;
-pub use quorate_core::{self, Bytes, Certainty, Instant, NodeId, Protocol};
+pub use quorate_core::{self, Bytes, Certainty, Instant, NodeId, ParseIdError, Protocol};
 #[cfg(feature = "wal")]
 pub use quorate_wal;

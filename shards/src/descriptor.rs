@@ -10,6 +10,7 @@ use crate::form::record;
 /// A range, as the directory of one node lists it.
 #[derive(Clone, Debug, Eq, PartialEq)]
 #[non_exhaustive]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
 pub struct RangeInfo {
     /// The id of the range. The lower half of a split keeps it.
     pub id: RangeId,

@@ -98,6 +98,47 @@ impl Layout {
     }
 }
 
+/// The serde form of a [`Layout`].
+#[cfg(feature = "serde")]
+#[derive(serde::Deserialize, serde::Serialize)]
+#[serde(deny_unknown_fields, rename = "Layout")]
+struct Form {
+    ranges: Ranges,
+    replicas: Option<u32>,
+}
+
+#[cfg(feature = "serde")]
+#[derive(serde::Deserialize, serde::Serialize)]
+#[serde(rename_all = "snake_case")]
+enum Ranges {
+    Hashed(u32),
+    Ordered,
+}
+
+#[cfg(feature = "serde")]
+impl serde::Serialize for Layout {
+    fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let ranges = self.hashed.map_or(Ranges::Ordered, Ranges::Hashed);
+        Form { ranges, replicas: Some(self.replicas) }.serialize(serializer)
+    }
+}
+
+/// Reads `{"ranges": "ordered"}` or `{"ranges": {"hashed": 16}, "replicas": 5}`.
+#[cfg(feature = "serde")]
+impl<'de> serde::Deserialize<'de> for Layout {
+    fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let form = Form::deserialize(deserializer)?;
+        let mut layout = match form.ranges {
+            Ranges::Hashed(ranges) => Self::hashed(ranges),
+            Ranges::Ordered => Self::ordered(),
+        };
+        layout.replicas = form.replicas.unwrap_or(layout.replicas);
+
+        layout.check().map_err(serde::de::Error::custom)?;
+        Ok(layout)
+    }
+}
+
 impl fmt::Display for Layout {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.hashed {

@@ -9,6 +9,7 @@ use crate::form::{Form, record};
 /// The answers for some keys of a scan, all from one state of one range.
 #[derive(Clone, Debug, Eq, PartialEq)]
 #[non_exhaustive]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
 pub struct Page<A> {
     /// Each key that has a state, in ascending order, with its answer. It may be empty although
     /// the scan has not ended.

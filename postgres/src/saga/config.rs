@@ -16,6 +16,9 @@ pub struct Config {
     /// The sagas that this replica submits and runs. New sagas use the last definition of their
     /// name, and open ones that with which they began. To change the steps, keep the old definition
     /// in front of the new one until its sagas have ended. Otherwise they wait until it is back.
+    ///
+    /// Definitions belong to the code of their steps, so serde leaves them out. Set them after
+    /// reading the other settings.
     pub definitions: Vec<Definition>,
     /// The sagas of each definition that this replica runs concurrently. Low values limit the
     /// throughput, and high ones overload services. With 0, it runs none. Default: 128.
@@ -71,4 +74,24 @@ impl Config {
         config.max_output_bytes = max_payload_bytes;
         Ok(Rules::new(config, self.max_crashes)?)
     }
+}
+
+#[cfg(feature = "serde")]
+quorate_core::serde_settings! {
+    Config,
+    defaults: Self::new([]),
+    check: |config: &Self| config.rules(crate::Config::default().max_payload_bytes),
+    readable {
+        min_pause: Duration,
+        max_pause: Duration,
+        attempt_timeout: Duration,
+        poll_interval: Duration,
+    }
+    plain {
+        max_running: usize,
+        step_attempts: u32,
+        undo_attempts: u32,
+        max_crashes: u32,
+    }
+    skipped { definitions }
 }

@@ -14,6 +14,7 @@ use crate::link::{Session, bigint};
 /// The state of a saga. For an open saga, it is a row of the view `open_sagas`.
 #[derive(Clone, Debug, Eq, PartialEq)]
 #[non_exhaustive]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
 pub struct Status {
     /// The id of the saga.
     pub id: SagaId,
@@ -31,12 +32,15 @@ pub struct Status {
     /// The first 512 characters of the last error of `step` or of its undo.
     pub last_error: Option<String>,
     /// The time since the saga was submitted.
+    #[cfg_attr(feature = "serde", serde(with = "quorate_core::settings::Readable"))]
     pub age: Duration,
 }
 
 /// The column `state` of a saga.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 #[non_exhaustive]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
+#[cfg_attr(feature = "serde", serde(rename_all = "snake_case"))]
 pub enum State {
     /// No replica has claimed the saga. If that lasts, none has room or has its definition.
     Waiting,

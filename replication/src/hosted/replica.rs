@@ -35,6 +35,7 @@ pub struct Replica {
 /// The result of an append.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 #[non_exhaustive]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
 pub struct Appended {
     /// The index of the entry.
     pub index: Index,

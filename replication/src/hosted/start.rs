@@ -25,7 +25,18 @@ pub struct ReplicaConfig {
     pub replica: primary::Config,
     /// The settings of the files, such as `segment_bytes`. Default: [`LogStore::config`], with
     /// shorter segments on a disk below 256 MiB.
+    ///
+    /// With serde, missing keys get the defaults of `quorate-wal`, whatever the size of the disk.
     pub log: quorate_wal::Config,
+}
+
+#[cfg(feature = "serde")]
+quorate_core::serde_settings! {
+    ReplicaConfig,
+    defaults: Self { replica, log: quorate_wal::Config::default() },
+    check: quorate_core::settings::always_valid,
+    required { replica: primary::Config }
+    plain { log: quorate_wal::Config }
 }
 
 /// The place of the roles.

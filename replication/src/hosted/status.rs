@@ -10,6 +10,7 @@ use crate::primary::{self, Role, Roles};
 /// The state of a hosted replica. Its `Display` is one line for a log.
 #[derive(Clone, Debug, Eq, PartialEq)]
 #[non_exhaustive]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
 pub struct ReplicaStatus {
     /// The role of the replica, and the ends of its log.
     pub log: primary::Status,

@@ -29,6 +29,7 @@ pub struct Store {
 /// The state of a hosted store. Its `Display` is one line for a log.
 #[derive(Clone, Debug, Eq, PartialEq)]
 #[non_exhaustive]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
 pub struct StoreStatus {
     /// The condition and the size of the replica.
     pub store: leaderless::Status,

@@ -114,6 +114,31 @@ impl Config {
     }
 }
 
+#[cfg(feature = "serde")]
+quorate_core::serde_settings! {
+    Config,
+    defaults: Self::new(id, replicas),
+    check: Self::check,
+    required { id: NodeId, replicas: BTreeSet<NodeId> }
+    readable {
+        request_timeout: Duration,
+        exchange_interval: Duration,
+        tombstone_age: Duration,
+    }
+    plain {
+        max_key_bytes: usize,
+        max_value_bytes: usize,
+        max_store_bytes: u64,
+        max_siblings: usize,
+        max_requests: usize,
+        max_pending_bytes: usize,
+        max_hints: usize,
+        log_slack_bytes: u64,
+        has_lost_records: bool,
+    }
+    skipped { max_replaced_writers }
+}
+
 /// A set of peers is one bit for each.
 const REPLICAS_MAX: usize = 64;
 

@@ -8,6 +8,7 @@ use quorate_core::NodeId;
 /// The state of a replica. Its `Display` is one line for a log.
 #[derive(Clone, Debug, Eq, PartialEq)]
 #[non_exhaustive]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
 pub struct Status {
     /// Whether the replica serves requests.
     pub condition: Condition,
@@ -33,6 +34,8 @@ pub struct Status {
 /// Whether a replica serves requests. Each change is an event of the [`Store`](super::Store).
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 #[non_exhaustive]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
+#[cfg_attr(feature = "serde", serde(rename_all = "snake_case"))]
 pub enum Condition {
     /// The disk is new or an old copy, and the replica has not copied from all other replicas yet.
     /// It counts for no quorum, and its requests wait.
@@ -48,6 +51,8 @@ pub enum Condition {
 /// The counters of a replica, since its start.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 #[non_exhaustive]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
+#[cfg_attr(feature = "serde", serde(default))]
 pub struct Stats {
     /// The answers that differed from the own copy, in the reads of `get`, `put` and `delete`.
     pub read_repairs: u64,

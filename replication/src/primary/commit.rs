@@ -10,6 +10,7 @@ use super::{Index, Position};
 /// The two histories that a [forked](super::Role::Forked) replica has found.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 #[non_exhaustive]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
 pub struct Fork {
     /// The last entry that this replica knows to be committed.
     pub committed: Position,

@@ -104,6 +104,30 @@ impl Config {
     }
 }
 
+#[cfg(feature = "serde")]
+quorate_core::serde_settings! {
+    Config,
+    defaults: Self::new(id),
+    check: Self::check,
+    required { id: NodeId }
+    readable {
+        heartbeat_interval: Duration,
+        primary_timeout: Duration,
+        max_lag: Duration,
+        append_timeout: Duration,
+        commit_notice_interval: Duration,
+    }
+    plain {
+        min_in_sync: usize,
+        holds_commits: bool,
+        max_entry_bytes: usize,
+        max_push_bytes: usize,
+        max_unsynced_bytes: usize,
+        max_cache_bytes: usize,
+        max_appends: usize,
+    }
+}
+
 /// Backups accept entries up to this length whatever their settings, so that these may differ.
 pub(super) const ENTRY_BYTES_MAX: usize = 16 << 20;
 

@@ -11,6 +11,7 @@ use super::{Index, Position};
 
 /// The data of one append, with its position.
 #[derive(Clone, Debug, Eq, PartialEq)]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
 pub struct Entry {
     /// The index in the log.
     pub index: Index,

@@ -48,9 +48,24 @@ impl Wire for Position {
     }
 }
 
+quorate_core::id_from_str!(Index, "");
+
 impl fmt::Display for Index {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.0.fmt(f)
+    }
+}
+
+/// Reads the form that `Display` writes.
+impl std::str::FromStr for Position {
+    type Err = quorate_core::ParseIdError;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let invalid = Self::Err::expected("an index and a generation, such as `7@2`");
+        let (index, generation) = text.split_once('@').ok_or(invalid)?;
+        let index = Index(quorate_core::parse_id(index, "").ok_or(invalid)?);
+        let generation = Generation(quorate_core::parse_id(generation, "").ok_or(invalid)?);
+        Ok(Self { index, generation })
     }
 }
 

@@ -10,6 +10,7 @@ use super::{Fork, Index, Position};
 /// The state of a replica. It may be ahead of the outputs that were polled.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 #[non_exhaustive]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
 pub struct Status {
     /// The role of this replica.
     pub role: Role,
@@ -39,6 +40,8 @@ pub struct Status {
 /// The part that a replica plays.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 #[non_exhaustive]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
+#[cfg_attr(feature = "serde", serde(rename_all = "snake_case"))]
 pub enum Role {
     /// The replica waits for the first [`assign`](super::Replica::assign).
     Unassigned,
@@ -63,6 +66,8 @@ pub enum Role {
 /// The numbers of inputs that a replica has not used.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 #[non_exhaustive]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
+#[cfg_attr(feature = "serde", serde(default))]
 pub struct Stats {
     /// Messages and roles that no correct sender makes.
     pub invalid: u64,

@@ -71,6 +71,20 @@ impl Default for TransactionsConfig {
     }
 }
 
+#[cfg(feature = "serde")]
+quorate_core::serde_settings! {
+    TransactionsConfig,
+    defaults: Self::default(),
+    check: quorate_core::settings::always_valid,
+    writable: |config: &Self| match config.clock {
+        Clock::Hybrid => Ok(()),
+        Clock::Bound(_) => Err("`clock` has a time source: serialize a copy without it"),
+    },
+    readable { retention: Duration, lock_life: Duration, timeout: Duration }
+    plain { max_transaction_bytes: usize }
+    skipped { clock }
+}
+
 impl fmt::Debug for Clock {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
