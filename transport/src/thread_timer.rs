@@ -49,6 +49,10 @@ struct Sleepers {
 impl ThreadTimer {
     /// Starts the thread. The time of the timer starts now.
     ///
+    /// **Make one timer, and share it.** Each new timer starts at 0, so the times of two timers
+    /// cannot be compared. With a new timer for each call, a circuit breaker never closes, and a
+    /// rate limit never refills. `Breaker` and `RateLimiter` of `quorate-resilience` need no timer.
+    ///
     /// # Errors
     ///
     /// The error of the system if it cannot start another thread.

@@ -47,6 +47,10 @@ pub struct SmolTimer {
 
 impl SmolTimer {
     /// Makes a timer whose time starts now.
+    ///
+    /// **Make one timer, and share it.** Each new timer starts at 0, so the times of two timers
+    /// cannot be compared. With a new timer for each call, a circuit breaker never closes, and a
+    /// rate limit never refills. `Breaker` and `RateLimiter` of `quorate-resilience` need no timer.
     #[must_use]
     #[expect(clippy::new_without_default, reason = "the time of its creation matters")]
     pub fn new() -> Self {
