@@ -41,8 +41,10 @@ pub trait Limit {
 
 /// The result of a call.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
 pub struct Sample {
     /// How long it took.
+    #[cfg_attr(feature = "serde", serde(with = "quorate_core::settings::Readable"))]
     pub rtt: Duration,
     /// How many calls were in progress when it began, itself included.
     pub in_flight: u32,
@@ -81,6 +83,7 @@ pub struct AdaptiveLimiter<L> {
 /// The limit and the counters of a limiter.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 #[non_exhaustive]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
 pub struct Snapshot {
     /// How many calls may be in progress.
     pub limit: u32,

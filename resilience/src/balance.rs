@@ -86,6 +86,8 @@ pub struct Pick {
 /// The result of a call, as far as it concerns the endpoint.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 #[expect(clippy::exhaustive_enums, reason = "the endpoint was at fault or not")]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
+#[cfg_attr(feature = "serde", serde(rename_all = "snake_case"))]
 pub enum Outcome {
     /// The endpoint answered. An error that the caller caused, such as an invalid request, is a
     /// success too.

@@ -15,16 +15,24 @@
 //!
 //! Source: Nygard, "Release It!", 2nd ed. (2018), chapter 5, "Circuit Breaker".
 
+mod clocked;
 mod config;
+mod error;
 mod permit;
 mod state;
 mod window;
 
+use std::cell::LazyCell;
+use std::ops::Deref;
 use std::sync::Arc;
 
 use quorate_core::{Certainty, Instant, Timer};
 
+#[cfg(feature = "http")]
+pub(crate) use self::clocked::AnyObserver;
+pub use self::clocked::Breaker;
 pub use self::config::{Config, Mode, ProbeRule, Snapshot, State, Window};
+pub use self::error::BreakerError;
 
 use self::permit::Ticket;
 pub use self::permit::{OwnedPermit, Permit};
@@ -37,6 +45,9 @@ use crate::sync::{AtomicU64, Mutex, Ordering};
 use crate::{ConfigError, Error, Observer, Reason, Rejected};
 
 /// Rejects calls while the callee fails. All callers of a callee share one breaker.
+///
+/// All times must come from one clock: with a new timer for each call, an open breaker never
+/// closes. [`Breaker`] reads the clock itself.
 ///
 /// While the breaker is closed and all of the last calls succeeded, a call costs a few atomic
 /// loads. Otherwise its end costs a compare-exchange. With a window of time, or of more than 48
@@ -293,18 +304,19 @@ impl<O: Observer> CircuitBreaker<O> {
     fn finish(&self, ticket: Ticket, now: impl FnOnce() -> Instant, failed: Option<bool>) {
         // The fast path: in a window full of successes, one more changes nothing.
         if failed != Some(false) || !self.calls.has_only_successes(ticket.generation) {
-            self.finish_at(ticket, now(), failed);
+            self.finish_at(ticket, &LazyCell::new(now), failed);
         }
     }
 
-    fn finish_at(&self, ticket: Ticket, now: Instant, failed: Option<bool>) {
+    /// `now` reads the clock at its first use. Most results are counted without it.
+    fn finish_at(&self, ticket: Ticket, now: &impl Deref<Target = Instant>, failed: Option<bool>) {
         let word = self.word();
-        let slow = self.rules.is_slow(ticket.started, now);
+        let slow = self.rules.has_slow_calls() && self.rules.is_slow(ticket.started, **now);
         let result = failed.map(|failed| CallResult { failed, slow });
         if word.generation() != ticket.generation {
             self.stale.fetch_add(u64::from(result.is_some()), Ordering::Relaxed);
         } else if word.stage() == Stage::HalfOpen {
-            self.finish_probe(word.generation(), now, result);
+            self.finish_probe(word.generation(), **now, result);
         } else if let Some(result) = result
             && word.mode() != Mode::Disabled
         {
@@ -313,12 +325,14 @@ impl<O: Observer> CircuitBreaker<O> {
     }
 
     #[inline]
-    fn count(&self, word: Word, now: Instant, result: CallResult) {
-        let Some(counts) = self.calls.record(word.generation(), now, result) else {
+    fn count(&self, word: Word, now: &impl Deref<Target = Instant>, result: CallResult) {
+        let Some(counts) = self.calls.record(word.generation(), || **now, result) else {
             self.stale.fetch_add(1, Ordering::Relaxed);
             return;
         };
         if word.mode() == Mode::Automatic && self.rules.must_open(counts) {
+            // The clock is code of the caller, so it is read before the lock is taken.
+            let now = **now;
             self.change(now, |this, probes, found| {
                 (found == word).then(|| this.open(probes, now, found))
             });

@@ -60,6 +60,7 @@ pub struct Bulkhead {
 /// The slots and the counters of a bulkhead.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 #[non_exhaustive]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
 pub struct Snapshot {
     /// How many slots are free.
     pub free: u16,

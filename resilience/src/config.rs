@@ -66,6 +66,7 @@ pub(crate) fn lasts(field: &'static str, found: Duration) -> Result<(), ConfigEr
 }
 
 /// Returns a duration in nanoseconds. Durations above 584 years are the greatest `u64`.
+#[inline]
 pub(crate) fn nanos(duration: Duration) -> u64 {
     u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX)
 }

@@ -35,6 +35,8 @@ pub struct Fallback<V> {
 /// An answer, and whether it is from this call or from an earlier one.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 #[expect(clippy::exhaustive_enums, reason = "an answer is one of the two")]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
+#[cfg_attr(feature = "serde", serde(rename_all = "snake_case"))]
 pub enum Answer<V> {
     /// The answer of this call.
     Fresh(V),
@@ -43,6 +45,7 @@ pub enum Answer<V> {
         /// The answer.
         value: V,
         /// The time since the earlier call returned.
+        #[cfg_attr(feature = "serde", serde(with = "quorate_core::settings::Readable"))]
         age: Duration,
     },
 }

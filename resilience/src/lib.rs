@@ -24,19 +24,24 @@ mod fallback;
 mod flight;
 pub mod health;
 pub mod hedge;
+#[cfg(feature = "http")]
+pub mod http;
 mod observe;
 pub mod rate;
 mod rejected;
 pub mod retry;
+#[cfg(feature = "serde")]
+mod settings;
 pub mod shed;
 mod sync;
+mod system_timer;
 #[cfg(feature = "tower")]
 pub mod tower;
 pub mod traffic;
 
 pub use adaptive::AdaptiveLimiter;
 pub use balance::{Balancer, Endpoint, Endpoints, Outcome, Pick};
-pub use breaker::CircuitBreaker;
+pub use breaker::{Breaker, BreakerError, CircuitBreaker};
 pub use bulkhead::{Bulkhead, Full, OwnedSlot, Slot};
 pub use config::ConfigError;
 pub use deadline::Deadline;
@@ -46,8 +51,10 @@ pub use hedge::{Hedge, Idempotent};
 pub use observe::Observer;
 #[cfg(feature = "tracing")]
 pub use observe::TracingObserver;
-pub use rate::{Gcra, Keyed, Quota, SlidingWindow};
+pub use rate::{Gcra, Keyed, KeyedRateLimiter, Quota, RateLimiter, SlidingWindow};
 pub use rejected::{Error, Reason, Rejected};
+pub use retry::Backoff;
 pub use shed::{Codel, Shedder};
+pub use system_timer::SystemTimer;
 
 pub use quorate_core::{self, Certainty, Instant};

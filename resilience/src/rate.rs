@@ -1,5 +1,8 @@
 //! Rate limits.
 //!
+//! [`RateLimiter`] and [`KeyedRateLimiter`] read the system clock, and can wait. The cores take the
+//! time as an argument:
+//!
 //! | limit | admits | costs |
 //! |---|---|---|
 //! | [`Gcra`] | a burst, then an even stream | a compare-exchange |
@@ -8,8 +11,11 @@
 //!
 //! The unit of a limit is the cell. A request can take one cell, or for example one for each byte.
 
+mod clock;
 mod gcra;
 mod keyed;
+mod keyed_rate_limiter;
+mod rate_limiter;
 mod sliding;
 
 use std::time::Duration;
@@ -18,6 +24,8 @@ use thiserror::Error;
 
 pub use self::gcra::{Gcra, Reservation};
 pub use self::keyed::{Keyed, KeyedError};
+pub use self::keyed_rate_limiter::KeyedRateLimiter;
+pub use self::rate_limiter::RateLimiter;
 pub use self::sliding::SlidingWindow;
 use crate::config::{lasts, lasts_within, nanos, within};
 use crate::{ConfigError, Reason, Rejected};
@@ -88,6 +96,12 @@ impl Quota {
     pub const fn burst(&self) -> u32 {
         self.burst
     }
+
+    /// Makes a quota whose burst is all `cells` of a period. Panics if `cells` is 0.
+    #[track_caller]
+    fn per_seconds(cells: u32, seconds: u64) -> Self {
+        Self::new(cells, Duration::from_secs(seconds), cells).expect("a rate must not be 0")
+    }
 }
 
 impl NotUntil {
@@ -96,6 +110,7 @@ impl NotUntil {
     /// Returns the time after which there are enough cells, if no other caller takes them first. It
     /// is exact, rounded up to a nanosecond. `None` means never: the request needs more cells than
     /// the limit ever has at once.
+    #[inline]
     #[must_use]
     pub fn wait(&self) -> Option<Duration> {
         (*self != Self::NEVER).then(|| Duration::from_nanos(self.nanos))
@@ -103,6 +118,7 @@ impl NotUntil {
 }
 
 impl From<NotUntil> for Rejected {
+    #[inline]
     fn from(error: NotUntil) -> Self {
         Self::new(Reason::RateLimited, error.wait())
     }

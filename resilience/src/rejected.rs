@@ -11,10 +11,12 @@ use thiserror::Error;
 #[derive(Clone, Copy, Debug, Eq, Error, PartialEq)]
 #[error("the call was not made: {}{}", self.reason.cause(), Again(self.retry_after))]
 #[non_exhaustive]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
 pub struct Rejected {
     /// Why the guard rejected the call.
     pub reason: Reason,
     /// The time after which another call may be admitted. `None` if it is unknown.
+    #[cfg_attr(feature = "serde", serde(with = "quorate_core::settings::Readable"))]
     pub retry_after: Option<Duration>,
 }
 
@@ -36,6 +38,8 @@ pub enum Error<E> {
 /// Why a guard rejected a call.
 #[derive(Clone, Copy, Debug, Eq, Hash, PartialEq)]
 #[non_exhaustive]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
+#[cfg_attr(feature = "serde", serde(rename_all = "kebab-case"))]
 pub enum Reason {
     /// The circuit breaker is open: too many calls failed.
     Open,
@@ -162,7 +166,7 @@ impl Reason {
     }
 
     /// Returns the cause, for an error message.
-    const fn cause(self) -> &'static str {
+    pub(crate) const fn cause(self) -> &'static str {
         match self {
             Self::Open => "the circuit breaker is open",
             Self::HalfOpen => "the circuit breaker is half-open, and its probes are in progress",

@@ -1,6 +1,9 @@
 //! Retries: repeats a failed call if that can help, does no harm, and is within deadline and
 //! budget.
 //!
+//! [`Backoff::retry`] is the short form, on the system clock. [`retry`] takes a timer and a seed,
+//! and applies all of these rules:
+//!
 //! ```text
 //!   begin ---> the call ---> it failed: after(class)
 //!     ^                        the error is permanent             GiveUp(Permanent)
@@ -17,6 +20,9 @@
 
 mod backoff;
 mod budget;
+mod retrier;
+#[cfg(feature = "serde")]
+mod settings;
 
 use std::future::{poll_fn, ready};
 use std::num::NonZeroU32;
@@ -29,9 +35,10 @@ use std::time::Duration;
 use quorate_core::{Certainty, Instant, Timer};
 use thiserror::Error;
 
-use self::backoff::Steps;
 pub use self::backoff::{Backoff, Delays, Jitter};
+use self::backoff::{Sequence, Steps};
 pub use self::budget::{Allowance, Balance, Budget};
+pub use self::retrier::Retrier;
 use crate::config::{END_OF_TIME, lasts, nanos};
 use crate::{ConfigError, Rejected};
 
@@ -95,7 +102,7 @@ struct Limits {
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Retry {
     limits: Limits,
-    backoff: Backoff,
+    backoff: Sequence,
     /// The deadline of all attempts. [`END_OF_TIME`] means that there is none.
     deadline: Instant,
     /// The number of attempts that have begun.
@@ -107,6 +114,7 @@ pub struct Retry {
 /// One attempt of a call.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 #[non_exhaustive]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
 pub struct Attempt {
     /// The number of the attempt, from 1.
     pub number: u32,
@@ -117,12 +125,15 @@ pub struct Attempt {
 /// The kind of an error, which decides whether the call is repeated.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 #[expect(clippy::exhaustive_enums, reason = "callers classify errors, and must know all kinds")]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
+#[cfg_attr(feature = "serde", serde(rename_all = "snake_case"))]
 pub enum Class {
     /// The call did not run, and may succeed next time.
     Transient,
     /// The callee is overloaded, and did not run the call.
     Throttled {
         /// How long the callee asks its callers to wait. The usual delay is added to it.
+        #[cfg_attr(feature = "serde", serde(with = "quorate_core::settings::Readable"))]
         retry_after: Option<Duration>,
     },
     /// The call would fail again.
@@ -135,6 +146,8 @@ pub enum Class {
 /// What to do after a failed attempt.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 #[expect(clippy::exhaustive_enums, reason = "there is another attempt, or none")]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
+#[cfg_attr(feature = "serde", serde(rename_all = "snake_case"))]
 pub enum Next {
     /// Begin the next attempt at this time.
     At(Instant),
@@ -145,6 +158,8 @@ pub enum Next {
 /// Why there is no further attempt.
 #[derive(Clone, Copy, Debug, Eq, Error, Hash, PartialEq)]
 #[non_exhaustive]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
+#[cfg_attr(feature = "serde", serde(rename_all = "snake_case"))]
 pub enum GiveUp {
     /// All attempts were made.
     #[error("no attempts are left")]
@@ -240,12 +255,39 @@ impl Retry {
     #[inline]
     #[must_use]
     pub const fn new(policy: &Policy, seed: u64, deadline: Option<Instant>) -> Self {
-        let backoff = Backoff::of(policy.steps, seed);
+        let backoff = Sequence::new(policy.steps, seed);
         let deadline = match deadline {
             Some(deadline) => deadline,
             None => END_OF_TIME,
         };
         Self { limits: policy.limits, backoff, deadline, begun: 0, is_definite: true }
+    }
+
+    /// Makes the state machine for an idempotent call, with the delays and attempts of `backoff`.
+    pub(crate) fn with_backoff(backoff: &Backoff, deadline: Option<Instant>) -> Self {
+        let limits = Limits {
+            per_try: u64::MAX,
+            leaves_time: false,
+            attempts: backoff.max_attempts,
+            is_idempotent: true,
+        };
+        let deadline = deadline.unwrap_or(END_OF_TIME);
+        Self { limits, backoff: backoff.seeded(), deadline, begun: 0, is_definite: true }
+    }
+
+    /// Counts a failed attempt for which `begin` was not called. Returns the pause before the next
+    /// one, or `None` to give up. `retry_after` is the delay that the callee has asked for.
+    pub(crate) fn pause_after(
+        &mut self,
+        now: Instant,
+        retry_after: Option<Duration>,
+        budget: Option<&Budget>,
+    ) -> Option<Duration> {
+        self.begin(now).ok()?;
+        match self.after(now, Class::Throttled { retry_after }, budget) {
+            Next::At(at) => Some(at.saturating_duration_since(now)),
+            Next::GiveUp(_) => None,
+        }
     }
 
     /// Begins an attempt at `now`.

@@ -1,5 +1,9 @@
 //! The guards of this crate as layers and services of tower, for any runtime.
 //!
+//! Pass [`SystemTimer`](crate::SystemTimer) to the layers that take a timer. For HTTP and gRPC, use
+//! the module `http`, behind the feature of that name: the layers here take a response with the
+//! status 503 for a success, and retry only requests that are `Clone`.
+//!
 //! Use the layers that you need, in this order. The first layer is the outermost one, both in a
 //! tuple of layers and in tower's `ServiceBuilder`.
 //!
@@ -67,8 +71,8 @@
 //!     }
 //! }
 //!
-//! let time = quorate_sim::VirtualTime::new(); // or the timer of your runtime
-//! let timer = time.timer();
+//! let time = quorate_sim::VirtualTime::new();
+//! let timer = time.timer(); // or `SystemTimer`
 //! let breaker = CircuitBreaker::new(breaker::Config::default(), ())?;
 //! let stack = (
 //!     RetryLayer::new(timer.clone(), Policy::default(), |_: &&str| Class::Transient, 0x5eed),

@@ -4,9 +4,10 @@ use std::cell::Cell;
 use std::time::Duration;
 
 use allocation_counter::measure;
+use futures::FutureExt as _;
 use quorate_resilience::breaker::{Config, State, Window};
 use quorate_resilience::traffic::{Route, Router};
-use quorate_resilience::{CircuitBreaker, Error, Instant, Reason};
+use quorate_resilience::{Backoff, Breaker, CircuitBreaker, Error, Instant, RateLimiter, Reason};
 
 #[test]
 fn a_breaker_is_small() {
@@ -76,4 +77,25 @@ fn a_decision_of_a_router_allocates_nothing() {
         }
     });
     assert_eq!(info.count_total, 0);
+}
+
+#[test]
+fn a_success_through_the_short_forms_allocates_nothing() {
+    let breaker = Breaker::default();
+    let limiter = RateLimiter::per_second(1);
+    let info = measure(|| {
+        assert_eq!(limiter.until_ready().now_or_never(), Some(()));
+        let call = Backoff::default().retry(|| breaker.call(async { Ok::<_, ()>(7) }));
+        assert_eq!(call.now_or_never(), Some(Ok(7)));
+    });
+    assert_eq!(info.count_total, 0);
+}
+
+#[test]
+fn failures_that_leave_a_breaker_closed_read_no_clock() {
+    let breaker = CircuitBreaker::new(Config::default(), ()).expect("the settings are valid");
+    for number in 0..100 {
+        let result = if number % 16 == 0 { Err(()) } else { Ok(()) };
+        _ = breaker.call_blocking(|| panic!("the clock was read"), Result::is_err, || result);
+    }
 }

@@ -4,8 +4,13 @@
 mod certainty;
 mod conformance;
 mod futures;
+#[cfg(feature = "http")]
+mod http;
 mod properties;
 mod scripts;
+#[cfg(feature = "serde")]
+mod settings;
+mod short_forms;
 mod simulation;
 #[cfg(feature = "tower")]
 mod tower;

@@ -46,6 +46,8 @@ pub struct Config {
 /// The calls that count.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 #[expect(clippy::exhaustive_enums, reason = "a new window needs a new implementation")]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
+#[cfg_attr(feature = "serde", serde(rename_all = "snake_case", deny_unknown_fields))]
 pub enum Window {
     /// This many of the last calls. Up to 48 calls need no lock.
     Count(NonZeroU16),
@@ -54,6 +56,7 @@ pub enum Window {
         /// The number of buckets: 1 to 60.
         buckets: NonZeroU8,
         /// The length of a bucket. It must not be 0.
+        #[cfg_attr(feature = "serde", serde(with = "quorate_core::settings::Readable"))]
         width: Duration,
     },
     /// Only consecutive failures. The breaker opens after this many, regardless of the percentages.
@@ -64,6 +67,8 @@ pub enum Window {
 /// The condition under which probes close a half-open breaker.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 #[non_exhaustive]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
+#[cfg_attr(feature = "serde", serde(rename_all = "snake_case"))]
 pub enum ProbeRule {
     /// The percentages of failed and slow probes are below those that open the breaker.
     #[default]
@@ -75,6 +80,8 @@ pub enum ProbeRule {
 /// The state of a circuit breaker.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 #[expect(clippy::exhaustive_enums, reason = "a breaker has three states")]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
+#[cfg_attr(feature = "serde", serde(rename_all = "snake_case"))]
 pub enum State {
     /// All calls are permitted.
     Closed,
@@ -94,6 +101,8 @@ pub enum State {
 /// Whether the results of calls or an operator decide about the state of a breaker.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 #[expect(clippy::exhaustive_enums, reason = "each mode has its own bits in the state")]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
+#[cfg_attr(feature = "serde", serde(rename_all = "snake_case"))]
 pub enum Mode {
     /// The breaker opens and closes by the results of calls.
     #[default]
@@ -110,6 +119,7 @@ pub enum Mode {
 /// The state and the counters of a breaker.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 #[non_exhaustive]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
 pub struct Snapshot {
     /// The current state.
     pub state: State,

@@ -84,6 +84,25 @@ impl<O: Observer> OwnedPermit<O> {
         Ok(self)
     }
 
+    /// Reports the success of a probe whose call goes on, and returns a permit for the rest of the
+    /// call if that closes the breaker. A permit that is no probe is returned unchanged.
+    #[cfg(feature = "http")]
+    pub(crate) fn pass_probe(mut self, now: impl FnOnce() -> Instant) -> Option<Self> {
+        use super::Stage;
+
+        let word = self.breaker.word();
+        if word.stage() != Stage::HalfOpen || word.generation() != self.ticket?.generation {
+            return Some(self);
+        }
+
+        let now = now();
+        self.end(now, Some(false));
+        if self.breaker.word().stage() != Stage::Closed {
+            return None;
+        }
+        self.breaker.acquire_owned(now).ok()
+    }
+
     fn end(&mut self, now: Instant, failed: Option<bool>) {
         if let Some(ticket) = self.ticket.take() {
             self.breaker.finish(ticket, || now, failed);

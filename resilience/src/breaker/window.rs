@@ -24,6 +24,7 @@ use crate::sync::{AtomicU64, Mutex, Ordering};
 /// The number of calls in a window, and their results.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 #[non_exhaustive]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
 pub struct Counts {
     /// The number of calls in the window. [`Window::Consecutive`] counts only failures, so `total`
     /// equals `failed`.
@@ -90,7 +91,7 @@ impl Calls {
     pub(super) fn record(
         &self,
         generation: u64,
-        now: Instant,
+        now: impl FnOnce() -> Instant,
         result: CallResult,
     ) -> Option<Counts> {
         match self {
@@ -101,7 +102,11 @@ impl Calls {
                 Some(Counts { total: history.ilog2().into(), failed: count(history), slow })
             }
             Self::Ring(ring) => ring.lock().record(generation, result),
-            Self::Buckets(buckets) => buckets.lock().record(generation, now, result),
+            Self::Buckets(buckets) => {
+                // The clock is code of the caller, so it is read before the lock is taken.
+                let now = now();
+                buckets.lock().record(generation, now, result)
+            }
             Self::Streak(streak) => {
                 let next = |word: u64| {
                     let length = word & STREAK;

@@ -75,6 +75,8 @@ pub struct OutlierConfig {
 /// The success rate below which a node is an outlier.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 #[non_exhaustive]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
+#[cfg_attr(feature = "serde", serde(rename_all = "snake_case"))]
 pub enum Detector {
     /// The median, minus three times the median absolute deviation. The deviation is scaled to one
     /// sigma of a normal distribution, and is at least two percent.
@@ -87,6 +89,7 @@ pub enum Detector {
 /// A node that is ejected: it should not be called for a while.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 #[non_exhaustive]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
 pub struct Ejection {
     /// The ejected node.
     pub node: NodeId,

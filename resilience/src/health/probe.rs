@@ -85,6 +85,7 @@ pub struct ProbeConfig {
 /// An instruction to probe a node. Report the result with [`Prober::answered`].
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 #[non_exhaustive]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
 pub struct Probe {
     /// The node to probe.
     pub node: NodeId,
@@ -95,6 +96,8 @@ pub struct Probe {
 /// A change of the state of a node.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 #[non_exhaustive]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
+#[cfg_attr(feature = "serde", serde(rename_all = "snake_case"))]
 pub enum Event {
     /// The node is up and can be called.
     Up(NodeId),

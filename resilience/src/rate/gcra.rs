@@ -11,6 +11,9 @@ use crate::sync::{AtomicU64, Mutex, Ordering};
 /// A rate limit that admits an even stream, and a burst after a pause. All callers that share a
 /// quota share one `Gcra`.
 ///
+/// All times must come from one clock: with a new timer for each check, no cell is ever refilled.
+/// [`RateLimiter`](super::RateLimiter) reads the clock itself.
+///
 /// The rate never exceeds the quota, and is lower by less than 1/8 ns per cell. A check costs a
 /// compare-exchange if there are enough cells, and a few atomic loads otherwise. The limit works
 /// for 70 years from the origin of the clock; from then on, no cells are refilled.

@@ -101,10 +101,37 @@ impl<K: Hash + ?Sized> Keyed<K> {
     /// [`KeyedError::NotUntil`] if there are not enough, and [`KeyedError::Full`] if there is no
     /// room for a new key. No cells are taken then.
     pub fn check(&self, now: Instant, key: &K, cells: u32) -> Result<(), KeyedError> {
-        let now = self.pace.ticks(now);
+        self.check_hash(now, self.hash_of(key), cells)
+    }
+
+    /// Takes `cells` of the key with `hash`. If there is no room for a new key, it replaces the key
+    /// that lacks the fewest cells.
+    #[inline]
+    pub(super) fn check_evicting(
+        &self,
+        now: Instant,
+        hash: u64,
+        cells: u32,
+    ) -> Result<(), NotUntil> {
+        loop {
+            match self.check_hash(now, hash, cells) {
+                Ok(()) => return Ok(()),
+                Err(KeyedError::NotUntil(error)) => return Err(error),
+                Err(KeyedError::Full) => self.evict(),
+            }
+        }
+    }
+
+    #[inline]
+    pub(super) fn hash_of(&self, key: impl Hash) -> u64 {
         let mut hasher = self.hasher.clone();
         key.hash(&mut hasher);
-        let hash = hasher.finish();
+        hasher.finish()
+    }
+
+    #[inline]
+    fn check_hash(&self, now: Instant, hash: u64, cells: u32) -> Result<(), KeyedError> {
+        let now = self.pace.ticks(now);
         // Choose the part by bits in the middle: its hash table uses the lowest and the highest.
         let part = &self.parts[usize::from(hash.to_le_bytes()[4]) % PARTS];
         if let Some(arrival) = part.lock().arrivals.get_mut(&hash) {
@@ -147,6 +174,18 @@ impl<K: Hash + ?Sized> Keyed<K> {
         }
         self.full_until.store(earliest, relaxed);
         Err(KeyedError::Full)
+    }
+
+    /// Removes the key with the earliest arrival, unless another thread changes it first.
+    #[cold]
+    fn evict(&self) {
+        let arrivals = self.parts.iter().filter_map(|part| Some((part, part.lock().earliest()?)));
+        let Some((part, arrival)) = arrivals.min_by_key(|&(_, arrival)| arrival) else { return };
+
+        let dropped = part.lock().drop_passed(arrival);
+        if dropped.is_ok() {
+            self.count.fetch_sub(1, Ordering::Relaxed);
+        }
     }
 }
 
@@ -194,6 +233,19 @@ impl Part {
         }
         Err(u64::MAX)
     }
+
+    /// Returns the earliest arrival of all keys, and corrects the top of the heap on the way.
+    fn earliest(&mut self) -> Option<u64> {
+        loop {
+            let mut first = self.order.peek_mut()?;
+            let Reverse((known, hash)) = *first;
+            let arrival = self.arrivals.get(&hash).copied().unwrap_or_default();
+            if arrival == known {
+                return Some(arrival);
+            }
+            *first = Reverse((arrival, hash));
+        }
+    }
 }
 
 /// A hasher for values that are hashes already. It returns them unchanged.
@@ -201,6 +253,7 @@ impl Part {
 struct Hashed(u64);
 
 impl Hasher for Hashed {
+    #[inline]
     fn finish(&self) -> u64 {
         self.0
     }
@@ -211,6 +264,7 @@ impl Hasher for Hashed {
         }
     }
 
+    #[inline]
     fn write_u64(&mut self, hash: u64) {
         self.0 = hash;
     }

@@ -61,6 +61,7 @@ pub struct Budget {
 /// The state and the counter of a [`Budget`].
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 #[non_exhaustive]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
 pub struct Balance {
     /// How many calls may be repeated now.
     pub left: u64,

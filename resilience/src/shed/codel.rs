@@ -61,6 +61,8 @@ pub struct Codel {
 /// What to do with a request.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 #[expect(clippy::exhaustive_enums, reason = "a request is served or refused")]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
+#[cfg_attr(feature = "serde", serde(rename_all = "snake_case"))]
 pub enum Admission {
     /// Serve it.
     Serve,
@@ -113,7 +115,7 @@ impl Codel {
                 return Admission::Serve;
             }
             self.count = self.count.saturating_add(1);
-            self.next = self.next + self.pause();
+            self.next += self.pause();
             return Admission::Shed;
         }
         if nanos(now.saturating_duration_since(since)) < self.interval {

@@ -1,5 +1,8 @@
 //! One rule of a router.
 
+#[cfg(feature = "serde")]
+mod settings;
+
 use std::time::Duration;
 
 use super::Headers;
@@ -26,12 +29,16 @@ pub struct Route<T> {
 }
 
 #[derive(Clone, Debug, Eq, PartialEq)]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
+#[cfg_attr(feature = "serde", serde(deny_unknown_fields))]
 struct Condition {
     name: String,
     value: String,
 }
 
 #[derive(Clone, Debug, Eq, PartialEq)]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
+#[cfg_attr(feature = "serde", serde(deny_unknown_fields))]
 pub(super) struct Weighted<T> {
     pub(super) target: T,
     pub(super) weight: u32,

@@ -29,10 +29,12 @@ pub struct Router<T> {
 /// The handling of one call: wait for `delay`, and then fail the call or send it to `target`.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 #[non_exhaustive]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
 pub struct Decision<T> {
     /// Where the call goes.
     pub target: T,
     /// The injected delay. Zero for a call that is not delayed.
+    #[cfg_attr(feature = "serde", serde(with = "quorate_core::settings::Readable"))]
     pub delay: Duration,
     /// Whether the call must fail without being made.
     pub is_aborted: bool,

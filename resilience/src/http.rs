@@ -1,0 +1,55 @@
+//! Layers of tower for HTTP and gRPC. They own their clock, and work on any runtime.
+//!
+//! | layer | job | usual side |
+//! |---|---|---|
+//! | [`RetryLayer`] | repeats idempotent requests, with their bodies | client |
+//! | [`BreakerLayer`] | answers 503 or `UNAVAILABLE` while the callee keeps failing | client |
+//! | [`RateLimitLayer`] | answers 429 or `RESOURCE_EXHAUSTED` above the quota of a key | server |
+//!
+//! The layers wrap any service from `http::Request` to `http::Response`, such as those of hyper,
+//! tonic and axum. reqwest has types of its own, and uses [`RetryClient`]. Put the retries outside
+//! the breaker, and a timeout for each attempt inside it.
+//!
+//! No layer changes the error type of its service. A rejection is a response with an empty body,
+//! which has the [`Rejected`](crate::Rejected) among its extensions.
+//!
+//! # Examples
+//!
+//! ```
+//! use std::time::Duration;
+//!
+//! use quorate_resilience::http::{BreakerLayer, Layer, RateLimitLayer, RetryLayer};
+//! use quorate_resilience::{Breaker, KeyedRateLimiter};
+//!
+//! # let client = ();
+//! let breaker = Breaker::new(5, Duration::from_secs(30));
+//! let client = (RetryLayer::default(), BreakerLayer::new(breaker)).layer(client);
+//!
+//! // For `Router::layer` of axum, or `Server::layer` of tonic.
+//! let limiter = KeyedRateLimiter::per_second(10);
+//! let limit = RateLimitLayer::new(limiter, |request| request.headers.get("x-tenant").cloned());
+//! ```
+//!
+//! The directory `examples/resilience/http` of the repository has a program for each library.
+
+mod breaker;
+mod grpc;
+mod rate_limit;
+mod replay_body;
+mod response;
+mod retry;
+mod retry_client;
+mod rules;
+
+pub use tower_layer::Layer;
+pub use tower_service::Service;
+
+pub use self::breaker::{BreakerLayer, BreakerService};
+pub use self::rate_limit::{RateLimitLayer, RateLimitService};
+pub use self::replay_body::ReplayBody;
+pub use self::response::{ResponseBody, ResponseFuture};
+pub use self::retry::{RetryLayer, RetryService};
+pub use self::retry_client::RetryClient;
+
+type BoxError = Box<dyn std::error::Error + Send + Sync>;
+type BoxFuture<T> = std::pin::Pin<Box<dyn Future<Output = T> + Send>>;

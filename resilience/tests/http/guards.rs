@@ -1,0 +1,93 @@
+//! The breaker and the rate limit.
+
+use std::future::poll_fn;
+use std::pin::pin;
+
+use futures::executor::block_on;
+use http_body::Body as _;
+use quorate_resilience::breaker::{Mode, State};
+use quorate_resilience::http::{BreakerLayer, Layer as _, RateLimitLayer};
+use quorate_resilience::{Breaker, KeyedRateLimiter, Quota, Rejected};
+
+use super::script::{Server, read, request, send};
+use crate::short_forms::{HOUR, MILLI, sleep};
+
+#[test]
+fn a_breaker_counts_only_the_faults_of_the_server() {
+    for (head, body, opens) in [
+        ("200", "ab", false),
+        ("404", "", false),
+        ("429", "", false),
+        ("500", "", true),
+        ("error", "", true),
+        ("200; grpc-status=5", "", false),
+        ("200; grpc-status=14", "", true),
+        ("200; content-type=application/grpc-web", "ab", false),
+        (GRPC, "ab grpc-status=0", false),
+        (GRPC, "ab grpc-status=3", false),
+        (GRPC, "ab grpc-status=13", true),
+        (GRPC, "ab error", true),
+        (GRPC, "ab", true),
+    ] {
+        // Two calls, because a head that counted as a success would end the streak.
+        let breaker = Breaker::new(2, HOUR);
+        let mut client = BreakerLayer::new(breaker.clone()).layer(Server::new(head, body));
+        for _ in 0..2 {
+            if let Ok(response) = send(&mut client, request("GET", "")) {
+                assert_eq!(read(response), body);
+            }
+        }
+        assert_eq!(breaker.is_open(), opens, "{head} {body}");
+    }
+}
+
+#[test]
+fn a_stream_closes_a_half_open_breaker_with_its_first_message() {
+    let breaker = Breaker::new(1, MILLI);
+    let server = Server::new(GRPC, "ab grpc-status=14");
+    let mut client = BreakerLayer::new(breaker.clone()).layer(server);
+    read(send(&mut client, request("POST", "")).unwrap());
+    sleep(MILLI);
+
+    drop(send(&mut client, request("POST", "")));
+    assert_eq!(breaker.snapshot().state, State::HalfOpen { free: 1 });
+
+    let mut stream = pin!(send(&mut client, request("POST", "")).unwrap());
+    block_on(poll_fn(|cx| stream.as_mut().poll_frame(cx)));
+    assert_eq!(breaker.snapshot().state, State::Closed);
+
+    read(stream);
+    assert_ne!(breaker.snapshot().state, State::Closed, "its status still counts");
+}
+
+#[test]
+fn an_open_breaker_does_not_wait_for_a_stuck_service() {
+    let breaker = Breaker::default();
+    breaker.set_mode(Mode::ForcedOpen);
+    let client = BreakerLayer::new(breaker).layer(Server::new("stuck", ""));
+    assert_eq!(send(client, request("GET", "")).unwrap().status(), 503);
+}
+
+#[test]
+fn each_key_has_a_quota_and_learns_how_long_to_wait() {
+    let limiter = KeyedRateLimiter::new(Quota::new(1, HOUR, 1).unwrap());
+    let layer = RateLimitLayer::new(limiter, |request| request.headers.get("user").cloned());
+    let call = |head| send(layer.layer(Server::new("200", "")), request(head, "")).unwrap();
+
+    for head in ["GET; user=ada", "GET; user=bob", "GET"] {
+        assert_eq!(call(head).status(), 200);
+        let response = call(head);
+        assert_eq!(response.status(), 429);
+
+        let seconds: u64 = response.headers()["retry-after"].to_str().unwrap().parse().unwrap();
+        let exact = response.extensions().get::<Rejected>().unwrap().retry_after.unwrap();
+        assert!(std::time::Duration::from_secs(seconds) >= exact);
+    }
+
+    let response = call("POST; user=ada; content-type=application/grpc+proto");
+    assert_eq!(response.status(), 200);
+    assert_eq!(response.headers()["grpc-status"], "8");
+    assert!(response.is_end_stream(), "the status must be in the last frame");
+}
+
+const GRPC: &str = "200; content-type=application/grpc";
