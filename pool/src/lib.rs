@@ -5,6 +5,10 @@ mod config;
 mod error;
 mod pool;
 mod routes;
+#[cfg(feature = "tower")]
+mod service;
+#[cfg(feature = "serde")]
+mod settings;
 
 pub use call::Call;
 pub use config::Config;

@@ -44,6 +44,7 @@ pub struct Pool<R> {
 /// The state of a pool, and its counters since the start.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 #[non_exhaustive]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
 pub struct Stats {
     /// Members that have a server.
     pub servers: usize,
