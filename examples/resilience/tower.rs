@@ -18,14 +18,12 @@ use std::thread;
 use std::time::Duration;
 
 use quorate_resilience::breaker::{Config, State, Window};
-use quorate_resilience::quorate_core::Timer as _;
 use quorate_resilience::retry::{self, Allowance, Budget, Class, Policy};
 use quorate_resilience::tower::{
     BreakerLayer, BulkheadLayer, CallLayer, FallbackLayer, Layer as _, RetryLayer, Service,
     TimeoutLayer,
 };
-use quorate_resilience::{Answer, Bulkhead, CircuitBreaker, Fallback};
-use quorate_transport::TokioTimer;
+use quorate_resilience::{Answer, Bulkhead, CircuitBreaker, Fallback, SystemTimer};
 use tokio::io::AsyncReadExt as _;
 use tokio::net::TcpStream;
 
@@ -61,7 +59,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let address = listener.local_addr()?;
     let server = thread::spawn(move || serve(listener));
 
-    let timer = TokioTimer::new();
+    let timer = SystemTimer;
     let window = Window::Consecutive(NonZeroU16::new(3).ok_or("a number above 0")?);
     let breaker = Arc::new(CircuitBreaker::new(Config { window, ..Config::default() }, ())?);
     let policy = Policy::new(retry::Config { is_idempotent: true, ..Default::default() })?;

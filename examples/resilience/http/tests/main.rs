@@ -1,0 +1,5 @@
+//! The guards with real clients and servers, on loopback.
+
+mod grpc;
+mod programs;
+mod rest;
