@@ -1,13 +1,14 @@
 //! Compares the time that guards add to a call. The guarded call returns a number at once.
 //!
-//! Our guards get the time from the caller, and so do peers that allow it. Each guard is created
-//! once.
+//! Our cores get the time from the caller, and so do peers that allow it. In `short_forms`, both
+//! sides read their own clocks. Each guard is created once.
 
 mod balancers;
 mod bounds;
 mod breakers;
 mod limits;
 mod retries;
+mod short_forms;
 
 use std::convert::Infallible;
 use std::future::{Ready, ready};
@@ -27,6 +28,7 @@ pub fn run(is_quick: bool) -> io::Result<Results> {
     let mut rows = breakers::rows(rounds);
     rows.extend(limits::rows(rounds));
     rows.extend(retries::rows(rounds));
+    rows.extend(short_forms::rows(rounds));
     rows.extend(balancers::rows(rounds));
     rows.extend(bounds::rows(rounds));
     let (text, failure) = bounds::allocations();
