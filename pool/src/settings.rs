@@ -8,6 +8,7 @@ use quorate_core::settings::always_valid;
 use quorate_resilience::CircuitBreaker;
 use quorate_resilience::breaker::{self, ProbeRule, Window};
 use quorate_resilience::retry::{self, Budget, Delays, Policy};
+use quorate_transport::rpc;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::Config;
@@ -21,7 +22,7 @@ impl Serialize for Config {
 /// Missing keys keep the defaults of a pool, also inside `retry`, `budget` and `breaker`. Unknown
 /// keys and invalid settings are errors. Durations are text, such as `"150ms"`.
 ///
-/// `rpc`, the functions and the balancer are set in code. So is `seed`, because processes that
+/// TLS, the functions and the balancer are set in code. So is `seed`, because processes that
 /// share a file must not share their jitter.
 impl<'de> Deserialize<'de> for Config {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
@@ -29,6 +30,7 @@ impl<'de> Deserialize<'de> for Config {
         Ok(Self {
             timeout: form.timeout,
             max_candidates: form.max_candidates,
+            rpc: form.rpc,
             retry: form.retry.settings(),
             budget: form.budget.settings(),
             breaker: form.breaker.settings(),
@@ -40,6 +42,7 @@ impl<'de> Deserialize<'de> for Config {
 struct ConfigForm {
     timeout: Duration,
     max_candidates: NonZeroUsize,
+    rpc: rpc::Config,
     retry: RetryForm,
     budget: BudgetForm,
     breaker: BreakerForm,
@@ -50,6 +53,7 @@ impl ConfigForm {
         Self {
             timeout: config.timeout,
             max_candidates: config.max_candidates,
+            rpc: config.rpc.clone(),
             retry: RetryForm::of(config.retry),
             budget: BudgetForm::of(config.budget),
             breaker: BreakerForm::of(config.breaker),
@@ -64,6 +68,7 @@ serde_settings! {
     readable { timeout: Duration }
     plain {
         max_candidates: NonZeroUsize,
+        rpc: rpc::Config,
         retry: RetryForm,
         budget: BudgetForm,
         breaker: BreakerForm,

@@ -34,6 +34,7 @@ proptest! {
     fn settings_round_trip(timeout: Duration, minimum: u32, percent in 1..=100_u8) {
         let mut config = Config::default();
         config.timeout = timeout;
+        config.rpc.ping_interval = timeout;
         config.budget.minimum_per_second = minimum;
         config.breaker.failure_percent = percent;
 
