@@ -4,6 +4,8 @@
 //! cargo run --manifest-path systems/Cargo.toml --example resilience_axum
 //! ```
 
+#![expect(clippy::print_stdout, reason = "an example prints its steps")]
+
 use std::error::Error;
 use std::net::SocketAddr;
 use std::time::Duration;

@@ -5,6 +5,8 @@
 //! cargo run --manifest-path systems/Cargo.toml --example resilience_reqwest
 //! ```
 
+#![expect(clippy::print_stdout, reason = "an example prints its steps")]
+
 use std::error::Error;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
