@@ -34,6 +34,7 @@
 
 mod breaker;
 mod grpc;
+mod kept_body;
 mod rate_limit;
 mod replay_body;
 mod response;

@@ -1,4 +1,4 @@
-//! A request body that can be sent again if it is short and complete.
+//! A request body whose first frames are in memory, so that they can be sent again.
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -65,19 +65,36 @@ impl ReplayBody {
         Self { frames, rest, length }
     }
 
-    /// Returns whether the whole body is in memory, and has at most `max_bytes`.
-    pub(super) fn is_replayable(&self, max_bytes: usize) -> bool {
-        matches!(self.rest, Rest::Ended) && self.buffered_bytes() <= max_bytes as u64
+    /// Wraps `body`, which has `length` bytes if that is known.
+    pub(super) fn unread(
+        body: impl Body<Data = Bytes, Error = BoxError> + Send + 'static,
+        length: Option<u64>,
+    ) -> Self {
+        Self { frames: VecDeque::new(), rest: Rest::Unread(Mutex::new(Box::pin(body))), length }
     }
 
-    /// Returns a copy of a replayable body. The copy shares its data.
-    pub(super) fn replay(&self) -> Self {
-        let copy = |frame: &Frame<Bytes>| match frame.data_ref() {
-            Some(data) => Some(Frame::data(data.clone())),
-            None => frame.trailers_ref().cloned().map(Frame::trailers),
-        };
-        let frames = self.frames.iter().filter_map(copy).collect();
-        Self { frames, rest: Rest::Ended, length: self.length }
+    /// Puts the frames that were taken from this body in front of it again.
+    pub(super) fn put_back(&mut self, taken: Vec<Frame<Bytes>>) {
+        for frame in taken.into_iter().rev() {
+            let bytes = frame.data_ref().map_or(0, Bytes::len);
+            self.length = self.length.map(|length| length + bytes as u64);
+            self.frames.push_front(frame);
+        }
+    }
+
+    /// Returns `false` if the body has failed, or is known to have more than `max_bytes`.
+    pub(super) fn may_be_repeated(&self, max_bytes: usize) -> bool {
+        let known_bytes = self.buffered_bytes().max(self.length.unwrap_or(0));
+        !matches!(self.rest, Rest::Failed(_)) && known_bytes <= max_bytes as u64
+    }
+
+    /// Returns a copy if the whole body is in memory. The copy shares its data.
+    pub(super) fn copy_if_complete(&self) -> Option<Self> {
+        if !matches!(self.rest, Rest::Ended) {
+            return None;
+        }
+        let frames = self.frames.iter().filter_map(copy_of).collect();
+        Some(Self { frames, rest: Rest::Ended, length: self.length })
     }
 
     /// Returns the whole body if it is one piece of data with a known length.
@@ -95,9 +112,13 @@ impl ReplayBody {
         if let Some(frame) = self.frames.pop_front() {
             return Poll::Ready(Some(Ok(frame)));
         }
-        if let Rest::Unread(body) = &mut self.rest {
-            return body.get_mut().as_mut().poll_frame(cx);
+        if let Rest::Unread(body) = &mut self.rest
+            && let Some(next) = ready!(body.get_mut().as_mut().poll_frame(cx))
+        {
+            return Poll::Ready(Some(next));
         }
+
+        // A stream may panic if it is polled after its end.
         match std::mem::replace(&mut self.rest, Rest::Ended) {
             Rest::Failed(error) => Poll::Ready(Some(Err(error))),
             Rest::Ended | Rest::Unread(_) => Poll::Ready(None),
@@ -146,6 +167,14 @@ impl fmt::Debug for ReplayBody {
     }
 }
 
+/// Returns a copy of data or trailers.
+pub(super) fn copy_of(frame: &Frame<Bytes>) -> Option<Frame<Bytes>> {
+    match frame.data_ref() {
+        Some(data) => Some(Frame::data(data.clone())),
+        None => frame.trailers_ref().cloned().map(Frame::trailers),
+    }
+}
+
 pin_project_lite::pin_project! {
     /// Converts the data and the errors of any body.
     struct Erased<B> {
@@ -173,4 +202,4 @@ impl<B: Body<Error: Into<BoxError>>> Body for Erased<B> {
 }
 
 /// Ends the reading of an endless stream of empty frames.
-const MAX_FRAMES: usize = 4_096;
+pub(super) const MAX_FRAMES: usize = 4_096;

@@ -21,8 +21,8 @@ use crate::retry::Budget;
 ///
 /// - **It is idempotent:** by its method, such as GET, PUT or DELETE, or by an `Idempotency-Key`.
 ///   All gRPC calls are POST, so name the safe ones with [`idempotent_if`](Self::idempotent_if).
-/// - **Its body is complete and [short](Self::max_body_bytes).** The layer never waits for a body.
-///   A longer one, or a stream that has not ended at the call, is sent once and unchanged.
+/// - **Its body is [short](Self::max_body_bytes).** The layer never waits for a body: it records a
+///   stream as it is sent. A stream that the client still sends after the pause is not repeated.
 /// - **The failure may pass:** any error of the service, one of the [statuses](Self::statuses), or
 ///   one of the [gRPC codes](Self::grpc_codes). A code in trailers is not retried, because the
 ///   caller has the response by then. Neither is the rejection of a breaker.

@@ -12,6 +12,7 @@ use http::request::Parts;
 use http::{HeaderMap, Request, Response};
 use tower_service::Service;
 
+use super::kept_body::KeptBody;
 use super::{ReplayBody, grpc};
 use crate::retry::{Budget, Retry};
 use crate::system_timer::{now, sleep, wall};
@@ -57,28 +58,32 @@ impl Rules {
         }
 
         let (mut head, body) = request.into_parts();
-        if !(self.is_idempotent)(&head) || !body.is_replayable(self.max_body_bytes) {
+        if !(self.is_idempotent)(&head) || !body.may_be_repeated(self.max_body_bytes) {
             return service.call(Request::from_parts(head, map_body(body))).await;
         }
 
+        let kept = KeptBody::new(body, self.max_body_bytes);
+        let body = kept.for_attempt().expect("no attempt has borrowed it yet");
         let deadline = grpc::timeout(&head.headers).map(|timeout| now() + timeout);
         let mut tries = None;
-        let mut last =
-            service.call(Request::from_parts(head.clone(), map_body(body.replay()))).await;
+        let mut last = service.call(Request::from_parts(head.clone(), map_body(body))).await;
 
-        while let Some(requested) = self.delay_before_retry(&last) {
+        while let Some(requested) = self.delay_before_retry(&last)
+            && !kept.is_lost()
+        {
             let tries = tries.get_or_insert_with(|| Retry::with_backoff(&self.backoff, deadline));
             match tries.pause_after(now(), Some(requested), self.budget.as_deref()) {
                 Some(pause) => sleep(pause).await,
                 None => break,
             }
 
+            let Some(body) = kept.for_attempt() else { break };
             let mut attempt = pin!(async {
                 poll_fn(|cx| service.poll_ready(cx)).await?;
                 if let Some(deadline) = deadline {
                     grpc::set_timeout(&mut head.headers, deadline.saturating_duration_since(now()));
                 }
-                service.call(Request::from_parts(head.clone(), map_body(body.replay()))).await
+                service.call(Request::from_parts(head.clone(), map_body(body))).await
             });
 
             let first_poll = poll_fn(|cx| Poll::Ready(attempt.as_mut().poll(cx))).await;

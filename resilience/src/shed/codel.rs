@@ -115,7 +115,7 @@ impl Codel {
                 return Admission::Serve;
             }
             self.count = self.count.saturating_add(1);
-            self.next += self.pause();
+            self.next = self.next + self.pause();
             return Admission::Shed;
         }
         if nanos(now.saturating_duration_since(since)) < self.interval {

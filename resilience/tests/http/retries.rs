@@ -8,7 +8,7 @@ use quorate_resilience::http::{BreakerLayer, Layer as _, RetryLayer};
 use quorate_resilience::retry::{Allowance, Budget};
 use quorate_resilience::{Breaker, Rejected, SystemTimer};
 
-use super::script::{Server, read, request, send};
+use super::script::{BreaksTwice, Server, read, request, send};
 use crate::short_forms::{HOUR, MILLI, no_delay};
 
 #[test]
@@ -101,6 +101,27 @@ fn each_attempt_has_the_whole_body_exactly_once() {
             assert_eq!(request.size_hint().exact(), None, "a length would suppress trailers");
             assert_eq!(read(request), body.replace("wait ", ""));
         }
+    }
+}
+
+#[test]
+fn a_stream_is_repeated_whole_however_much_of_it_an_attempt_has_read() {
+    for (body, polls, is_repeated) in [
+        ("wait ab wait cd sum=1", 0, true),
+        ("a wait b wait cd sum=1", 2, true),
+        ("wait ab wait cd sum=1", 3, true),
+        ("wait ab wait cd sum=1", 4, true),
+        ("wait ab cde", 1, true),
+        ("wait ab cde", 2, false),
+        ("wait ab error", 2, false),
+    ] {
+        let server = Server::new("200", "");
+        let link = BreaksTwice { server: server.clone(), polls, breaks: 0 };
+        let result = send(retries().max_body_bytes(4).layer(link), request("PUT", body));
+
+        assert_eq!(result.is_ok(), is_repeated, "{body}, {polls}");
+        let received = server.requests.lock().pop().map(read);
+        assert_eq!(received, is_repeated.then(|| body.replace("wait ", "")));
     }
 }
 

@@ -11,7 +11,7 @@ use futures::executor::block_on;
 use http::{HeaderMap, Request, Response};
 use http_body::{Body, Frame};
 use parking_lot::Mutex;
-use quorate_resilience::http::Service;
+use quorate_resilience::http::{ReplayBody, Service};
 
 /// Keeps its requests unread, and answers each with the same head and body.
 pub(super) struct Server<B> {
@@ -62,6 +62,37 @@ impl<B> Service<Request<B>> for Server<B> {
         *response.headers_mut() = headers(self.head);
         response.headers_mut().insert("attempt", self.attempts().into());
         ready(Ok(response))
+    }
+}
+
+/// A link that takes `polls` frames of a request and then breaks. The third request passes.
+#[derive(Clone)]
+pub(super) struct BreaksTwice {
+    pub(super) server: Server<ReplayBody>,
+    pub(super) polls: usize,
+    pub(super) breaks: usize,
+}
+
+impl Service<Request<ReplayBody>> for BreaksTwice {
+    type Response = Response<Steps>;
+    type Error = ();
+    type Future = Ready<Result<Response<Steps>, ()>>;
+
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), ()>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, mut request: Request<ReplayBody>) -> Self::Future {
+        if self.breaks == 2 {
+            return self.server.call(request);
+        }
+
+        let mut cx = Context::from_waker(std::task::Waker::noop());
+        for _ in 0..self.polls {
+            while Pin::new(&mut request).poll_frame(&mut cx).is_pending() {}
+        }
+        self.breaks += 1;
+        ready(Err(()))
     }
 }
 

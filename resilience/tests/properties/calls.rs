@@ -75,7 +75,7 @@ proptest! {
         let mut withdrawals = Vec::new();
         let mut now = START;
         for (millis, kind) in steps {
-            now += Duration::from_millis(millis);
+            now = now + Duration::from_millis(millis);
             if kind < 3 {
                 budget.deposit(now);
                 deposits.push(now);

@@ -219,10 +219,10 @@ fn equal_overloads_shed_equally_many() {
         let mut codel = Codel::default();
         let mut now = at(0) + SECOND;
         let shed = [(); 10].map(|()| {
-            now += pause;
+            now = now + pause;
             codel.emptied();
             let mut late = || {
-                now += MILLISECOND;
+                now = now + MILLISECOND;
                 codel.admit(now, at(0)) == Admission::Shed
             };
             (0..1_000).filter(|_| late()).count()

@@ -63,7 +63,7 @@ impl World {
             if called.await.is_err() && self.down[1] + 20 * SECOND < next {
                 *self.failed_late.borrow_mut() += 1;
             }
-            next += SECOND;
+            next = next + SECOND;
         }
     }
 }

@@ -56,7 +56,7 @@ fn breakers(rounds: usize) -> Vec<Row> {
     ]
 }
 
-/// governor reads the cycle counter by default. Our limiters do so only with the feature `quanta`.
+/// With their default features, both sides read the cycle counter.
 fn limits(rounds: usize) -> Vec<Row> {
     let quota = governor::Quota::per_second(NonZeroU32::new(CELLS).expect("it is not 0"));
     let ours = RateLimiter::per_second(CELLS);
@@ -69,34 +69,34 @@ fn limits(rounds: usize) -> Vec<Row> {
 
     vec![
         FAMILY.row(
-            "RateLimiter::check, admitted, feature quanta",
+            "RateLimiter::check, admitted",
             GOVERNOR,
             rounds,
             || blocking(|_| ours.check()),
             || blocking(|_| theirs.check()),
         ),
         FAMILY.row(
-            "RateLimiter::check, rejected, feature quanta",
+            "RateLimiter::check, rejected",
             GOVERNOR,
             rounds,
             || blocking(|_| ours_spent.check()),
             || blocking(|_| theirs_spent.check()),
         ),
         FAMILY.row(
-            "RateLimiter::until_ready, no wait, feature quanta",
+            "RateLimiter::until_ready, no wait",
             GOVERNOR,
             rounds,
             || awaited(|| ours.until_ready()),
             || awaited(|| theirs.until_ready()),
         ),
         FAMILY.row(
-            "KeyedRateLimiter::check, 10,000 keys, feature quanta",
+            "KeyedRateLimiter::check, 10,000 keys",
             GOVERNOR,
             rounds,
             || blocking(|key| ours_keyed.check(key)),
             || blocking(|key| theirs_keyed.check_key(&key)),
         ),
-        // The steps of `RateLimiter::check` without the feature, which one build cannot turn off.
+        // The steps of `RateLimiter::check` without `quanta`, which one build cannot turn off.
         FAMILY.row(
             "Gcra::check with SystemTimer, admitted",
             Peer { target: None, ..GOVERNOR },
