@@ -196,7 +196,7 @@ impl Network {
 
     fn run(&mut self, seconds: u32) {
         for _ in 0..seconds * 20 {
-            self.now += Duration::from_millis(50);
+            self.now = self.now + Duration::from_millis(50);
             for port in self.cores.keys().copied().collect::<Vec<_>>() {
                 self.cores.get_mut(&port).expect("it runs").handle_timeout(self.now);
                 self.drain(port, None);

@@ -36,7 +36,7 @@ async fn reqwest_keeps_bodies_lengths_redirects_and_urls() -> Result<()> {
 }
 
 #[tokio::test]
-async fn reqwest_sends_a_stream_once_and_whole() -> Result<()> {
+async fn reqwest_repeats_a_short_stream_whole() -> Result<()> {
     let url = serve(failing_echo()).await?;
     let (client, guarded) = clients()?;
     let body = String::from("stream").with_trailers(async {
