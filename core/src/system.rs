@@ -53,7 +53,8 @@ pub fn random() -> u64 {
     getrandom::u64().expect("browsers, and Node.js from version 19, have `crypto.getRandomValues`")
 }
 
-/// Runs code of a replicated state, which must have the same effect on every node.
+/// Runs `code` of a replicated state with [`is_replicated`] set. CRDTs then refuse to draw an id or
+/// to read the clock, which would differ on each node.
 pub fn run_replicated<R>(code: impl FnOnce() -> R) -> R {
     /// Restores the flag, also after a panic.
     struct Restore(bool);
@@ -79,12 +80,12 @@ pub fn is_replicated() -> bool {
 #[inline]
 #[must_use]
 pub const fn nanos(duration: Duration) -> u64 {
-    // `as_nanos` computes with 128 bits, which takes as long as the rest of a timestamp.
+    // `as_nanos` computes with 128 bits, which would double the cost of a timestamp.
     duration.as_secs().saturating_mul(1_000_000_000).saturating_add(duration.subsec_nanos() as u64)
 }
 
 /// All conversions in a process share one origin, so their results can be compared. A
-/// [`Timer`](crate::Timer) has an origin of its own: never pass times of both to one value.
+/// [`Timer`](crate::Timer) has an origin of its own: never mix its instants with these.
 impl From<platform::Instant> for Instant {
     fn from(time: platform::Instant) -> Self {
         let first_reading = *FIRST_READING;
@@ -102,7 +103,8 @@ impl From<Instant> for platform::Instant {
         let shift = if time >= AT_FIRST_READING { Self::checked_add } else { Self::checked_sub };
         let mut distance_nanos = time.as_nanos().abs_diff(AT_FIRST_READING.as_nanos());
 
-        // Some platforms have no instant before their boot, and none tells its range.
+        // Some platforms have no instant before their boot, and std does not expose the range. So
+        // the distance is halved until it fits.
         loop {
             if let Some(shifted) = shift(&FIRST_READING, Duration::from_nanos(distance_nanos)) {
                 return shifted;
@@ -121,7 +123,8 @@ fn require_platform() {
     }
 }
 
-/// WebAssembly prints the stack of a panic but not its message, so the name has the remedy too.
+/// WebAssembly prints the stack of a panic but not its message, so the name of this function
+/// states the remedy.
 #[cold]
 #[inline(never)]
 fn turn_on_the_feature_js() -> ! {

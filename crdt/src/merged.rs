@@ -8,8 +8,8 @@ use crate::{Crdt, Delta, Merge};
 /// `StateMachine`, or wherever a value must be `Clone`.
 ///
 /// Such a copy needs no id. Its content depends only on the merged changes, so all nodes that apply
-/// the same commands have the same bytes. No clone, snapshot or restored backup can write under a
-/// used dot.
+/// the same commands have the same bytes. No clone, snapshot or restored backup can reuse a dot,
+/// which is the replica id and the counter that identify a write.
 ///
 /// Writers keep a `T` outside the state, and put that value or its deltas into their commands. A
 /// new writer begins with [`fork`](Self::fork). All reading methods of `T` work on a `Merged<T>`,
@@ -34,11 +34,11 @@ use crate::{Crdt, Delta, Merge};
 /// }
 ///
 /// let mut site = Site::default();
-/// let mut at_the_edge = GCounter::default();
-/// at_the_edge.add(2);
-/// assert_eq!(site.apply(at_the_edge.fork()), 2);
-/// at_the_edge.add(1);
-/// assert_eq!(site.apply(at_the_edge.fork()), 3);
+/// let mut writer = GCounter::default();
+/// writer.add(2);
+/// assert_eq!(site.apply(writer.fork()), 2); // `fork` copies the value into the command
+/// writer.add(1);
+/// assert_eq!(site.apply(writer.fork()), 3);
 /// ```
 ///
 /// A write does not compile:

@@ -38,7 +38,7 @@ where
 {
     let Delta { base, dots, entries } = Delta::<T>::deserialize(deserializer)?;
     if !base.is_empty() {
-        return Err(Error::custom("this is no whole value: read it as a `Delta`, and apply it"));
+        return Err(Error::custom("this is a delta, not a whole value: read it as a `Delta`"));
     }
 
     let mut store = Store::without_id();
@@ -66,7 +66,7 @@ impl<'de, T: Crdt<Key: Deserialize<'de>, Payload: Deserialize<'de>>> Deserialize
         for EntryForm(key, by, counter, payload) in form.entries {
             entries.push(Entry { key, dot: Dot { by, counter }, payload });
         }
-        // The program of the writer may have had another `Ord` for the keys.
+        // The writer's version of the program may have sorted the keys differently.
         entries.sort_unstable();
 
         let delta = Self { base: to_context(form.base)?, dots: to_context(form.dots)?, entries };
@@ -206,7 +206,7 @@ fn to_context<E: Error>(ranges: Vec<RangeForm>) -> Result<Context, E> {
 }
 
 fn corrupt<E: Error>(reason: impl std::fmt::Display) -> E {
-    E::custom(format_args!("the CRDT is corrupt ({reason}): take another copy"))
+    E::custom(format_args!("the CRDT is corrupt ({reason}): restore it from another replica"))
 }
 
 const VERSION: u8 = 1;

@@ -126,7 +126,7 @@ fn a_value_that_no_writer_can_have_made_is_refused() {
     for (part, replacement, reason) in [
         (":1,", ":2,", "upgrade"),
         ("GCounter", "MvRegister", "of the type GCounter"),
-        ("[],", "[[8,1,1]],", "no whole value"),
+        ("[],", "[[8,1,1]],", "not a whole value"),
         ("[7,1,2]", "[7,2,1]", "corrupt"),
         ("[7,1,2]", "[7,1,1]", "corrupt"),
         ("[7,1,2]", "[7,1,9223372036854775808]", "corrupt"),

@@ -3,6 +3,7 @@
 #[cfg(feature = "serde")]
 mod serde_form;
 
+use std::cmp::Ordering;
 use std::fmt;
 
 use crate::ring::check_points;
@@ -15,15 +16,15 @@ use crate::{BuildError, KeyHash as _, Node, NodeId, Placement as _, Ring, Xxh3};
 /// node that joins or leaves moves no key between two other nodes.
 ///
 /// Each node has 160 points for each unit of its weight. Point `n` is the XXH3 of the name followed
-/// by `n` as four little-endian bytes. A name is never reduced to an id, so two different names
+/// by `n` as four little-endian bytes. Nodes are identified by their full names, so two names
 /// cannot collide. For zones and other hashes, use [`Ring`].
 ///
 /// With the feature `serde`, a ring is the list of its nodes: `["a", {"node": "b", "weight": 2}]`.
 ///
 /// # Panics
 ///
-/// `add`, `extend` and `from_iter` panic if the weights of all nodes would exceed 104,857, which
-/// takes 256 MiB. [`add_weighted`](Self::add_weighted) and serde return an error instead.
+/// `add`, `extend` and `from_iter` panic if the weights of all nodes would exceed 104,857, or
+/// 2^24 points. [`add_weighted`](Self::add_weighted) and serde return an error instead.
 ///
 /// # Examples
 ///
@@ -203,14 +204,18 @@ impl<N> Default for HashRing<N> {
 /// Skips names that the ring has already, as [`add`](HashRing::add) does.
 impl<N: fmt::Display> Extend<N> for HashRing<N> {
     fn extend<I: IntoIterator<Item = N>>(&mut self, nodes: I) {
-        // The code of the caller may panic, so it runs before the ring changes.
-        let added: Vec<Member<N>> = nodes.into_iter().map(Member::new).collect();
+        let mut added: Vec<Member<N>> = nodes.into_iter().map(Member::new).collect();
+        added.retain(|member| self.find(&member.name).is_err());
+        // The sort is stable, so the earliest node of each name stays.
+        added.sort_by(Member::by_name);
+        added.dedup_by(|later, earlier| later.name == earlier.name);
+
+        // A panic must leave the ring as it was.
+        check_points(self.members.iter().chain(&added).map(Member::point_count).sum()).expect(FULL);
+
         let mut members = std::mem::take(self).members;
         members.extend(added);
-
-        // The sort is stable, so the earliest node of each name stays.
-        members.sort_by(|one, other| one.name.cmp(&other.name));
-        members.dedup_by(|later, earlier| later.name == earlier.name);
+        members.sort_by(Member::by_name);
         *self = Self::build(members).expect(FULL);
     }
 }
@@ -258,6 +263,10 @@ impl<N: fmt::Display> Member<N> {
 }
 
 impl<N> Member<N> {
+    fn by_name(&self, other: &Self) -> Ordering {
+        self.name.cmp(&other.name)
+    }
+
     fn point_count(&self) -> u64 {
         u64::from(self.weight * POINTS_PER_WEIGHT)
     }
@@ -272,7 +281,8 @@ impl<N> Member<N> {
     }
 }
 
-/// The fullest of 100 nodes then holds 1.2 times its share. A change would move keys.
+/// With 160 points, the fullest of 100 nodes holds 1.2 times the average. Changing this constant
+/// would move keys.
 const POINTS_PER_WEIGHT: u32 = 160;
 
 /// A node of this weight takes 2.5 MiB.

@@ -51,7 +51,7 @@ impl NamedRangeMap {
         Self { ranges, holders: BTreeMap::new(), last_id }
     }
 
-    /// Gives the keys from `start` up to the next range to `nodes`, of which the first one leads.
+    /// Assigns the range that begins at `start` to `nodes`. The first node is the leader.
     /// If no range begins at `start`, this splits the range that contains it.
     ///
     /// # Errors
@@ -142,7 +142,7 @@ impl NamedRangeMap {
 
         self.last_id.0 += 1;
         self.ranges.split(id, start, self.last_id).expect("the key is inside, and the id is new");
-        self.count_range(&nodes);
+        self.acquire_holders(&nodes);
         self.last_id
     }
 
@@ -150,27 +150,27 @@ impl NamedRangeMap {
         // Only ranges on the same nodes can merge.
         self.move_range(right, left.nodes.clone());
         self.ranges.merge(left.id, right).expect("they are neighbors on the same nodes");
-        self.uncount_range(&left.nodes);
+        self.release_holders(&left.nodes);
     }
 
     fn move_range(&mut self, range: RangeId, nodes: PreferenceList) {
         let former = self.ranges.get(range).expect("the caller has located it").nodes.clone();
 
-        // In this order, a node of both lists keeps its name.
-        self.count_range(&nodes);
-        self.uncount_range(&former);
+        // Acquire first, or a node in both lists could reach zero and be forgotten.
+        self.acquire_holders(&nodes);
+        self.release_holders(&former);
         self.ranges.set_nodes(range, nodes).expect("the caller has located it");
     }
 
     /// Notes that each of `nodes` holds one more range.
-    fn count_range(&mut self, nodes: &[NodeId]) {
+    fn acquire_holders(&mut self, nodes: &[NodeId]) {
         for node in nodes {
             self.holders.get_mut(node).expect("each node is registered").ranges += 1;
         }
     }
 
     /// Notes that each of `nodes` holds one range less, and forgets the nodes that hold none.
-    fn uncount_range(&mut self, nodes: &[NodeId]) {
+    fn release_holders(&mut self, nodes: &[NodeId]) {
         for node in nodes {
             let holder = self.holders.get_mut(node).expect("each node is registered");
             holder.ranges -= 1;

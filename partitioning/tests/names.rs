@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -46,6 +47,13 @@ fn a_weight_multiplies_the_share_and_a_wrong_one_changes_nothing() {
 
     let share = owners(&ring).into_iter().filter(|owner| *owner == "large").count();
     assert!((7_000..8_000).contains(&share), "{share}");
+}
+
+#[test]
+fn too_many_nodes_leave_the_ring_unchanged() {
+    let mut ring = HashRing::from_iter([7]);
+    assert!(catch_unwind(AssertUnwindSafe(|| ring.extend(0..104_858))).is_err());
+    assert_eq!(ring, HashRing::from_iter([7]));
 }
 
 #[test]

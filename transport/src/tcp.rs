@@ -73,7 +73,7 @@ pub struct Config {
     pub cluster: u64,
     /// The generation: a number that must increase with every start of this node. Of two
     /// connections from one peer, the one with the greater epoch is kept. A good value is the
-    /// milliseconds since 1970, shifted left by 16.
+    /// milliseconds since 1970, shifted left by 16. Serde takes that value if the key is missing.
     #[doc(alias = "generation")]
     pub epoch: u64,
     /// The length of the longest frame that is sent or received. Default: 8 MiB.

@@ -1,11 +1,12 @@
 //! Keeps two names with the same id from replacing each other.
 //!
-//! A member refuses the join of the second name, and answers with the record of the first. The
-//! newcomer stops when it reads that record. If both have joined, for example on two sides of a
-//! partition, the name that sorts first stays. Generations cannot decide, because takeovers raise
-//! them.
+//! A member refuses the join of the newcomer, and answers with the record of the existing member.
+//! The newcomer stops when it reads that record. A node that has lost all of its peers is a
+//! newcomer again.
+//!
+//! If both have peers, for example on two sides of a partition, the name that sorts first stays.
+//! Generations cannot decide, because takeovers raise them.
 
-use std::net::SocketAddr;
 use std::ops::ControlFlow;
 
 use super::Swim;
@@ -17,8 +18,8 @@ use crate::{Event, NameCollision, NodeId};
 pub(super) struct Collisions {
     /// The collision that has stopped the local node.
     fatal: Option<NameCollision>,
-    /// The process of the last event. Gossip repeats its record many times.
-    last_reported: Option<SocketAddr>,
+    /// The last event, to suppress duplicates: gossip repeats a record many times.
+    last_reported: Option<Event>,
 }
 
 impl Swim {
@@ -59,7 +60,7 @@ impl Swim {
                 return ControlFlow::Break(());
             }
             // The other process stops when the local record reaches it.
-            self.spread(record.node);
+            self.spread(self.config.node);
         }
         ControlFlow::Continue(())
     }
@@ -67,9 +68,10 @@ impl Swim {
     #[cold]
     pub(super) fn report_collision(&mut self, record: &Update<'_>) {
         let Update { node, address, state, .. } = *record;
-        if state.is_up() && self.collisions.last_reported != Some(address) {
-            self.collisions.last_reported = Some(address);
-            self.outputs.event(Event::NameCollision { node, address });
+        let event = Event::NameCollision { node, address };
+        if state.is_up() && self.collisions.last_reported != Some(event) {
+            self.collisions.last_reported = Some(event);
+            self.outputs.event(event);
         }
     }
 }

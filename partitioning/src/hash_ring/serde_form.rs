@@ -33,7 +33,7 @@ impl<'de, N: Deserialize<'de> + Display> Deserialize<'de> for HashRing<N> {
 
         // Keeping one of two weights would make the ring depend on the order of the list. The
         // error does not quote the name, which may be a URL with a password.
-        members.sort_by(|one, other| one.name.cmp(&other.name));
+        members.sort_by(Member::by_name);
         if members.windows(2).any(|pair| pair[0].name == pair[1].name) {
             return Err(Error::custom("two nodes of the ring have the same name: remove one"));
         }

@@ -28,7 +28,7 @@ impl<'de> Deserialize<'de> for NamedRangeMap {
         let mut descriptors = Vec::with_capacity(ranges.len());
         for NamedDescriptor { id, range, epoch, nodes } in ranges {
             let nodes = map.register(nodes).map_err(Error::custom)?;
-            map.count_range(&nodes);
+            map.acquire_holders(&nodes);
             descriptors.push(Descriptor { id, range, epoch, nodes });
         }
 

@@ -5,6 +5,8 @@ use std::time::Duration;
 use http::header::CONTENT_TYPE;
 use http::{HeaderMap, HeaderValue};
 
+use super::rules::NEVER_RETRY;
+
 /// Returns whether a message is gRPC. gRPC-Web does not count: its status is inside its body.
 pub(super) fn is_grpc(headers: &HeaderMap) -> bool {
     let Some(content_type) = headers.get(CONTENT_TYPE) else { return false };
@@ -24,10 +26,10 @@ pub(super) const fn is_failure(code: i32) -> bool {
 }
 
 /// Returns the delay that a server asks for. A negative or malformed value forbids a retry, and
-/// gives `Duration::MAX`.
+/// gives `NEVER_RETRY`.
 pub(super) fn pushback(headers: &HeaderMap) -> Option<Duration> {
     let text = headers.get(PUSHBACK)?.to_str().unwrap_or_default();
-    Some(text.parse().map_or(Duration::MAX, Duration::from_millis))
+    Some(text.parse().map_or(NEVER_RETRY, Duration::from_millis))
 }
 
 /// Returns the time that a request allows for its call.

@@ -1,6 +1,6 @@
 //! Keeps the body of a request between its attempts.
 //!
-//! Each attempt gets a copy of a body that is complete. A stream cannot be copied, so one attempt
+//! If the body is in memory, each attempt gets a copy. A stream cannot be copied, so one attempt
 //! at a time borrows it. The loan records the frames that it sends, and returns the stream with
 //! these frames in front.
 
@@ -49,7 +49,8 @@ impl KeptBody {
 
     /// Returns whether the stream will never return, so that a pause would be in vain.
     pub(super) fn is_lost(&self) -> bool {
-        // A loan fills the slot before it drops its reference.
+        // Only loans hold weak references. The count is read first, because a loan refills the slot
+        // before it drops its reference.
         Arc::weak_count(&self.slot) == 0 && self.slot.lock().is_none()
     }
 }
@@ -105,7 +106,7 @@ impl Body for Loan {
         let next = ready!(Pin::new(stream).poll_frame(cx));
         match &next {
             Some(Ok(frame)) => self.record(frame),
-            // A repeat would lack the error, and pass for a whole body.
+            // An error cannot be replayed, so a retry would send a truncated body as a whole one.
             Some(Err(_)) => self.stop_recording(),
             None => self.give_back(),
         }

@@ -66,6 +66,7 @@ impl Rules {
         let body = kept.for_attempt().expect("no attempt has borrowed it yet");
         let deadline = grpc::timeout(&head.headers).map(|timeout| now() + timeout);
         let mut tries = None;
+        let mut is_repeated = false;
         let mut last = service.call(Request::from_parts(head.clone(), map_body(body))).await;
 
         while let Some(requested) = self.delay_before_retry(&last)
@@ -79,24 +80,32 @@ impl Rules {
 
             let Some(body) = kept.for_attempt() else { break };
             let mut attempt = pin!(async {
+                // This error ends all attempts, because tower forbids further use of the service.
                 poll_fn(|cx| service.poll_ready(cx)).await?;
                 if let Some(deadline) = deadline {
                     grpc::set_timeout(&mut head.headers, deadline.saturating_duration_since(now()));
                 }
-                service.call(Request::from_parts(head.clone(), map_body(body))).await
+                Ok(service.call(Request::from_parts(head.clone(), map_body(body))).await)
             });
 
-            let first_poll = poll_fn(|cx| Poll::Ready(attempt.as_mut().poll(cx))).await;
+            // Poll once while `last` is kept: an open breaker rejects at once.
+            let first_poll = poll_fn(|cx| Poll::Ready(attempt.as_mut().poll(cx))).await?;
             last = match first_poll {
-                // A rejection would hide the real failure, and that the request may have run.
+                // The previous failure tells the caller more than the rejection.
                 Poll::Ready(Ok(response)) if is_from_breaker(&response) => break,
                 Poll::Ready(result) => result,
                 Poll::Pending => {
                     // The old response may hold the connection or stream that this attempt needs.
                     drop(last);
-                    attempt.await
+                    attempt.await?
                 }
             };
+            is_repeated = true;
+        }
+
+        // `Rejected` says that the request never ran, but an earlier attempt may have.
+        if is_repeated && let Ok(response) = &mut last {
+            response.extensions_mut().remove::<Rejected>();
         }
         last
     }
@@ -121,7 +130,7 @@ impl Rules {
             _ => return None,
         };
 
-        if requested == Duration::MAX || requested > self.max_retry_after {
+        if requested == NEVER_RETRY || requested > self.max_retry_after {
             return None;
         }
         Some(requested)
@@ -148,7 +157,7 @@ fn is_from_breaker<R>(response: &Response<R>) -> bool {
 fn retry_after(headers: &HeaderMap) -> Option<Duration> {
     let text = headers.get(RETRY_AFTER)?.to_str().ok()?.trim();
     if !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit()) {
-        return Some(text.parse().map_or(Duration::MAX, Duration::from_secs));
+        return Some(text.parse().map_or(NEVER_RETRY, Duration::from_secs));
     }
 
     // A date is compared with the clock of the server, which may differ from ours.
@@ -157,3 +166,6 @@ fn retry_after(headers: &HeaderMap) -> Option<Duration> {
     let sent_at = sent_at.and_then(|date| httpdate::parse_http_date(date).ok());
     retry_at.duration_since(sent_at.unwrap_or_else(wall)).ok()
 }
+
+/// The delay with which a server forbids a retry, whatever `max_retry_after` allows.
+pub(super) const NEVER_RETRY: Duration = Duration::MAX;

@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use http::Request;
 use http_body::Body as _;
-use quorate_resilience::http::{BreakerLayer, Layer as _, RetryLayer};
+use quorate_resilience::http::{BreakerLayer, Layer as _, RateLimitLayer, RetryLayer};
 use quorate_resilience::retry::{Allowance, Budget};
-use quorate_resilience::{Breaker, Rejected, SystemTimer};
+use quorate_resilience::{Breaker, KeyedRateLimiter, Quota, Rejected, SystemTimer};
 
 use super::script::{BreaksTwice, Server, read, request, send};
 use crate::short_forms::{HOUR, MILLI, no_delay};
@@ -156,6 +156,20 @@ fn a_breaker_that_opens_between_attempts_does_not_hide_the_last_response() {
         assert!(response.extensions().get::<Rejected>().is_some());
     }
     assert_eq!(server.attempts(), 2);
+}
+
+#[test]
+fn a_request_that_has_run_is_not_marked_as_rejected() {
+    let server = Server::new("502", "");
+    let limit = RateLimitLayer::new(KeyedRateLimiter::new(Quota::new(1, HOUR, 1).unwrap()), |_| ());
+    let mut client = (retries(), limit).layer(server.clone());
+
+    for is_rejected in [false, true] {
+        let response = send(&mut client, request("GET", "")).unwrap();
+        assert_eq!(response.status(), 429);
+        assert_eq!(response.extensions().get::<Rejected>().is_some(), is_rejected);
+    }
+    assert_eq!(server.attempts(), 1);
 }
 
 fn retries() -> RetryLayer {

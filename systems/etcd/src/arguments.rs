@@ -66,7 +66,7 @@ fn parse_url(text: &str) -> Result<String, &'static str> {
 
 fn parse_interval(text: &str) -> Result<Duration, &'static str> {
     let allowed = Duration::from_millis(100)..=Duration::from_secs(24 * 3600);
-    let interval = humantime::parse_duration(text).ok().filter(|it| allowed.contains(it));
+    let interval = quorate_core::settings::parse_duration(text).filter(|it| allowed.contains(it));
     interval.ok_or("pass a time from 100ms to 24h, such as 5s")
 }
 

@@ -13,14 +13,13 @@ macro_rules! serde_config {
     ($($tls:ident)?) => {
         quorate_core::serde_settings! {
             Config,
-            defaults: Self::new(node, listen, peers, epoch),
+            defaults: Self::new(node, listen, peers, epoch_of_this_start()),
             check: quorate_core::settings::always_valid,
             $(writable: |config: &Self| crate::tls::check_absent(config.$tls.as_ref()),)?
             required {
                 node: NodeId,
                 listen: SocketAddr,
                 peers: BTreeMap<NodeId, SocketAddr>,
-                epoch: u64,
             }
             readable {
                 handshake_timeout: Duration,
@@ -30,6 +29,7 @@ macro_rules! serde_config {
             }
             plain {
                 cluster: u64,
+                epoch: u64,
                 max_frame_bytes: u32,
                 max_queued_frames: usize,
                 max_queued_bytes: usize,
@@ -47,3 +47,10 @@ macro_rules! serde_config {
 serde_config!(tls);
 #[cfg(not(any(feature = "tls", feature = "rustls-0_23-no-provider")))]
 serde_config!();
+
+/// An epoch must grow with each start, so a file of settings should not have to name one.
+#[expect(clippy::disallowed_methods, reason = "real sockets run in real time")]
+fn epoch_of_this_start() -> u64 {
+    let millis = quorate_core::system::wall().0 / 1_000_000;
+    millis << 16
+}

@@ -81,6 +81,13 @@ fn settings_of_transactions_are_valid_or_refused() {
 }
 
 #[test]
+fn a_missing_epoch_is_the_time_of_the_start() {
+    let settings = json!({"node": 1, "listen": ADDRESS, "peers": {}});
+    let config: tcp::Config = serde_json::from_value(settings).unwrap();
+    assert!(config.epoch >> 16 > 1_700_000_000_000);
+}
+
+#[test]
 fn settings_of_transports_are_valid_or_refused() {
     let required = json!({"node": 1, "listen": ADDRESS, "peers": {}, "epoch": 7});
     check(required, tcp::Config::new(N1, ADDRESS.parse().unwrap(), [].into(), 7), drop);
