@@ -18,6 +18,7 @@ pub mod adaptive;
 pub mod balance;
 pub mod breaker;
 pub mod bulkhead;
+mod clock;
 mod config;
 mod deadline;
 mod fallback;

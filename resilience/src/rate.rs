@@ -11,7 +11,6 @@
 //!
 //! The unit of a limit is the cell. A request can take one cell, or for example one for each byte.
 
-mod clock;
 mod gcra;
 mod keyed;
 mod keyed_rate_limiter;

@@ -184,6 +184,18 @@ fn a_flood_of_keys_locks_out_no_client_and_frees_no_heavy_one() {
     assert!(format!("{limiter:?}").contains("count: 99,"), "{limiter:?}");
 }
 
+#[test]
+fn too_many_keys_in_turn_lift_only_the_limits_of_the_excess() {
+    for (keys, most_admitted_again) in [(101, 0), (125, 0), (130, 30)] {
+        let quota = Quota::new(1, HOUR, 1).unwrap();
+        let limiter = KeyedRateLimiter::with_max_keys(quota, 100).unwrap();
+        let admitted = || (0..keys).filter(|key| limiter.check(key).is_ok()).count();
+
+        assert_eq!(admitted(), keys);
+        assert!(admitted() <= most_admitted_again, "{keys} keys");
+    }
+}
+
 pub(crate) fn no_delay() -> Backoff {
     Backoff::exponential(Duration::ZERO, Duration::ZERO)
 }

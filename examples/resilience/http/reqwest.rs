@@ -23,6 +23,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
 
     let client = reqwest::Client::builder().no_proxy().timeout(Duration::from_secs(60)).build()?;
     let guarded = RetryClient::new(client.clone(), Body::wrap, |it| (it.status(), it.headers()))
+        .permanent_if(|error| error.is_builder() || error.is_redirect())
         .with_breaker(Breaker::new(3, Duration::from_secs(300)));
 
     let response = guarded.execute(client.put(&url).body("hello").build()?).await?;

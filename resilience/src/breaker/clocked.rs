@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::{BreakerError, CircuitBreaker, Config, Mode, Permit, Snapshot, State, Window};
+use crate::clock::Clock;
 use crate::system_timer::{now, random_seed};
 use crate::{ConfigError, Observer, Rejected};
 
@@ -30,6 +31,7 @@ use crate::{ConfigError, Observer, Rejected};
 #[derive(Clone)]
 pub struct Breaker {
     pub(crate) core: Arc<CircuitBreaker<AnyObserver>>,
+    clock: Clock,
 }
 
 pub(crate) type AnyObserver = Arc<dyn Observer + Send + Sync>;
@@ -81,7 +83,7 @@ impl Breaker {
     ) -> Result<Self, ConfigError> {
         let observer: AnyObserver = Arc::new(observer);
         let core = CircuitBreaker::new(Config { seed: random_seed(), ..config }, observer)?;
-        Ok(Self { core: Arc::new(core) })
+        Ok(Self { core: Arc::new(core), clock: Clock::new() })
     }
 
     /// Awaits `call` unless the breaker is open. Every error counts as a failure.
@@ -168,7 +170,7 @@ impl Breaker {
 
     #[inline]
     fn acquire(&self) -> Result<Permit<'_, AnyObserver>, Rejected> {
-        let ticket = self.core.admit(now)?;
+        let ticket = self.core.admit(|| self.clock.now())?;
         Ok(Permit::new(&self.core, ticket))
     }
 }

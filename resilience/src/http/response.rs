@@ -135,7 +135,7 @@ fn has_status_in_trailers<B>(response: &Response<B>) -> bool {
     response.status() == StatusCode::OK && grpc::is_grpc(headers) && grpc::code(headers).is_none()
 }
 
-fn report(permit: &mut Option<Permit>, has_failed: bool) {
+pub(super) fn report(permit: &mut Option<Permit>, has_failed: bool) {
     let Some(permit) = permit.take() else { return };
     if has_failed { permit.failure(now()) } else { permit.success(now()) }
 }

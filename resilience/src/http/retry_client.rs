@@ -11,10 +11,11 @@ use http::{HeaderMap, Request, Response, StatusCode};
 use http_body::Body;
 use tower_service::Service;
 
-use super::response::is_failure;
+use super::response::{is_failure, report};
 use super::rules::Rules;
 use super::{BoxError, BoxFuture, ReplayBody, RetryLayer};
-use crate::{Breaker, BreakerError, Error, Rejected};
+use crate::system_timer::now;
+use crate::{Breaker, Error};
 
 /// Adds the retries of a [`RetryLayer`], and optionally a [`Breaker`], to a client of reqwest.
 ///
@@ -75,7 +76,7 @@ impl<Q, R: Send + 'static, E: Send + 'static> RetryClient<Q, R, E> {
             let request: Request<B> = request.try_into()?;
             Ok(request.map(|body| ReplayBody::read_ahead(body, max_bytes)))
         };
-        let sender = Sender { send: Arc::new(send), breaker: None };
+        let sender = Sender { send: Arc::new(send), breaker: None, is_permanent: |_| false };
         Self { rules: RetryLayer::default().rules, convert, sender }
     }
 
@@ -89,6 +90,15 @@ impl<Q, R: Send + 'static, E: Send + 'static> RetryClient<Q, R, E> {
     #[must_use]
     pub fn with_breaker(mut self, breaker: Breaker) -> Self {
         self.sender.breaker = Some(breaker);
+        self
+    }
+
+    /// Names the errors that a request causes itself, such as a wrong URL. They are not retried,
+    /// and do not count against the breaker. For reqwest, pass
+    /// `|error| error.is_builder() || error.is_redirect()`.
+    #[must_use]
+    pub fn permanent_if(mut self, is_permanent: fn(&E) -> bool) -> Self {
+        self.sender.is_permanent = is_permanent;
         self
     }
 
@@ -107,7 +117,7 @@ impl<Q, R: Send + 'static, E: Send + 'static> RetryClient<Q, R, E> {
         Box::pin(async move {
             let request = request.map_err(Error::Inner)?;
             let response = rules.send(sender, request, identity).await.map_err(Error::Inner)?;
-            response.into_body().map_err(Error::Rejected)
+            response.into_body()
         })
     }
 }
@@ -139,17 +149,18 @@ impl<Q, R, E> fmt::Debug for RetryClient<Q, R, E> {
 }
 
 /// Makes single attempts. The response of the client travels as the body of an `http::Response`,
-/// because a conversion would lose its URL.
+/// because a conversion would lose its URL. An error that ends all attempts travels there too.
 struct Sender<R, E> {
     send: Arc<SendOnce<R, E>>,
     breaker: Option<Breaker>,
+    is_permanent: fn(&E) -> bool,
 }
 
 type SendOnce<R, E> =
     dyn Fn(Request<ReplayBody>) -> BoxFuture<Result<Response<R>, E>> + Send + Sync;
 
 impl<R: Send + 'static, E: Send + 'static> Service<Request<ReplayBody>> for Sender<R, E> {
-    type Response = Response<Result<R, Rejected>>;
+    type Response = Response<Result<R, Error<E>>>;
     type Error = E;
     type Future = BoxFuture<Result<Self::Response, E>>;
 
@@ -159,17 +170,25 @@ impl<R: Send + 'static, E: Send + 'static> Service<Request<ReplayBody>> for Send
 
     fn call(&mut self, request: Request<ReplayBody>) -> Self::Future {
         let call = (self.send)(request);
-        let breaker = self.breaker.clone();
+        let permit = self.breaker.as_ref().map(|breaker| breaker.core.acquire_owned(now()));
+        let is_permanent = self.is_permanent;
 
         Box::pin(async move {
-            let Some(breaker) = breaker else { return Ok(call.await?.map(Ok)) };
-            match breaker.call_with(call, |result| result.as_ref().map_or(true, is_failure)).await {
-                Ok(response) => Ok(response.map(Ok)),
-                Err(BreakerError::Inner(error)) => Err(error),
-                Err(BreakerError::Rejected(rejected)) => {
-                    let mut response = Response::new(Err(rejected));
+            let mut permit = match permit.transpose() {
+                Ok(permit) => permit,
+                Err(rejected) => {
+                    let mut response = Response::new(Err(Error::Rejected(rejected)));
                     response.extensions_mut().insert(rejected);
-                    Ok(response)
+                    return Ok(response);
+                }
+            };
+
+            match call.await {
+                // The permit is dropped: this says nothing about the server.
+                Err(error) if is_permanent(&error) => Ok(Response::new(Err(Error::Inner(error)))),
+                result => {
+                    report(&mut permit, result.as_ref().map_or(true, is_failure));
+                    Ok(result?.map(Ok))
                 }
             }
         })
@@ -178,6 +197,6 @@ impl<R: Send + 'static, E: Send + 'static> Service<Request<ReplayBody>> for Send
 
 impl<R, E> Clone for Sender<R, E> {
     fn clone(&self) -> Self {
-        Self { send: Arc::clone(&self.send), breaker: self.breaker.clone() }
+        Self { send: Arc::clone(&self.send), breaker: self.breaker.clone(), ..*self }
     }
 }

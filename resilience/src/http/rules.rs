@@ -156,8 +156,9 @@ fn is_from_breaker<R>(response: &Response<R>) -> bool {
 /// Returns the delay in `Retry-After`, or `None` if the header is missing, malformed or past.
 fn retry_after(headers: &HeaderMap) -> Option<Duration> {
     let text = headers.get(RETRY_AFTER)?.to_str().ok()?.trim();
-    if !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit()) {
-        return Some(text.parse().map_or(NEVER_RETRY, Duration::from_secs));
+    // The standard has only whole seconds, but some servers send fractions.
+    if text.bytes().all(|byte| byte.is_ascii_digit() || byte == b'.') {
+        return Some(Duration::try_from_secs_f64(text.parse().ok()?).unwrap_or(NEVER_RETRY));
     }
 
     // A date is compared with the clock of the server, which may differ from ours.

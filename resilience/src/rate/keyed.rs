@@ -106,7 +106,7 @@ impl<K: Hash + ?Sized> Keyed<K> {
 
     /// Takes `cells` of the key with `hash`. If there is no room for a new key, it replaces the key
     /// that lacks the fewest cells.
-    #[inline]
+    #[cold]
     pub(super) fn check_evicting(
         &self,
         now: Instant,
@@ -130,7 +130,7 @@ impl<K: Hash + ?Sized> Keyed<K> {
     }
 
     #[inline]
-    fn check_hash(&self, now: Instant, hash: u64, cells: u32) -> Result<(), KeyedError> {
+    pub(super) fn check_hash(&self, now: Instant, hash: u64, cells: u32) -> Result<(), KeyedError> {
         let now = self.pace.ticks(now);
         // Choose the part by bits in the middle: its hash table uses the lowest and the highest.
         let part = &self.parts[usize::from(hash.to_le_bytes()[4]) % PARTS];

@@ -3,8 +3,8 @@
 use std::hash::Hash;
 use std::sync::Arc;
 
-use super::clock::Clock;
-use super::{Keyed, Quota};
+use super::{Keyed, KeyedError, Quota};
+use crate::clock::Clock;
 use crate::system_timer::{random_seed, sleep, sleep_blocking};
 use crate::{ConfigError, Rejected};
 
@@ -13,10 +13,10 @@ use crate::{ConfigError, Rejected};
 /// Keys are compared by a hash with a random seed. Use one type of key: `String` and `&str` hash
 /// alike, but `7_u32` and `7_u64` do not.
 ///
-/// Memory is bounded, and needs no cleanup. If the table is full, a new key replaces the key that
-/// has used the least of its burst, usually an idle one. A flood of new keys therefore locks no
-/// client out. The replaced key gets a full burst again, so the limit is exact only while the
-/// active keys fit into the table.
+/// Memory is bounded, and needs no cleanup. A key stays in the table until it has its whole burst
+/// again, so the limit is exact while the active keys fit. Further keys share an overflow table of
+/// a quarter of that size, in which a new key replaces the one that has used the least of its
+/// burst. A flood of keys therefore locks no client out, and lifts no limit in the main table.
 ///
 /// # Examples
 ///
@@ -36,6 +36,9 @@ pub struct KeyedRateLimiter {
 #[derive(Debug)]
 struct Shared {
     limits: Keyed<()>,
+    /// Only this table replaces active keys. If `limits` did, clients that call in turn would
+    /// replace each other, and a single key too many would lift the limits of all.
+    overflow: Keyed<()>,
     clock: Clock,
 }
 
@@ -76,7 +79,8 @@ impl KeyedRateLimiter {
     /// [`ConfigError`] if `max_keys` is 0.
     pub fn with_max_keys(quota: Quota, max_keys: u32) -> Result<Self, ConfigError> {
         let limits = Keyed::new(quota, max_keys, random_seed())?;
-        Ok(Self { shared: Arc::new(Shared { limits, clock: Clock::new() }) })
+        let overflow = Keyed::new(quota, max_keys.div_ceil(4), random_seed())?;
+        Ok(Self { shared: Arc::new(Shared { limits, overflow, clock: Clock::new() }) })
     }
 
     /// Admits one call if the quota of `key` allows it now.
@@ -96,8 +100,15 @@ impl KeyedRateLimiter {
     /// [`Rejected`]. It has no time to wait if `cells` exceeds the burst.
     #[inline]
     pub fn check_n(&self, key: impl Hash, cells: u32) -> Result<(), Rejected> {
-        let Shared { limits, clock } = &*self.shared;
-        Ok(limits.check_evicting(clock.now(), limits.hash_of(key), cells)?)
+        let Shared { limits, overflow, clock } = &*self.shared;
+        let now = clock.now();
+        let hash = limits.hash_of(key);
+
+        match limits.check_hash(now, hash, cells) {
+            Ok(()) => Ok(()),
+            Err(KeyedError::NotUntil(error)) => Err(error.into()),
+            Err(KeyedError::Full) => Ok(overflow.check_evicting(now, hash, cells)?),
+        }
     }
 
     /// Waits until one call of `key` is admitted. Futures are admitted in any order, and a dropped

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use super::clock::Clock;
 use super::{Gcra, Quota};
+use crate::clock::Clock;
 use crate::sync::{AtomicU64, Ordering};
 use crate::system_timer::{sleep, sleep_blocking};
 use crate::{Bulkhead, Rejected, SystemTimer};

@@ -23,6 +23,7 @@ fn the_response_decides_about_a_retry() {
         ("503; retry-after=soon", 3),
         ("503; retry-after=-1", 3),
         ("503; retry-after=31", 1),
+        ("503; retry-after=30.5", 1),
         ("503; retry-after=99999999999999999999999", 1),
         ("503; retry-after=Sat, 01 Jan 2000 01:00:00 GMT", 3),
         ("503; retry-after=Fri, 31 Dec 9999 23:59:59 GMT", 1),

@@ -51,6 +51,23 @@ async fn reqwest_repeats_a_short_stream_whole() -> Result<()> {
 }
 
 #[tokio::test]
+async fn a_mistake_of_the_caller_does_not_open_the_breaker() -> Result<()> {
+    let url = serve(Router::new().fallback(Redirect::temporary("/"))).await?;
+    let (client, guarded) = clients()?;
+    let breaker = Breaker::new(1, HOUR);
+    let guarded = guarded
+        .permanent_if(|error| error.is_builder() || error.is_redirect())
+        .with_breaker(breaker.clone());
+
+    for url in [url.replace("http", "htp"), url] {
+        let result = guarded.execute(client.get(url).build()?).await;
+        assert!(matches!(result, Err(Error::Inner(_))));
+        assert!(!breaker.is_open());
+    }
+    Ok(())
+}
+
+#[tokio::test]
 async fn the_timeout_of_a_request_ends_each_attempt_and_opens_the_breaker() -> Result<()> {
     let url = serve(Router::new().fallback(std::future::pending::<()>)).await?;
     let (client, guarded) = clients()?;

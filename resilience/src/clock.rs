@@ -1,13 +1,13 @@
-//! The clock of the rate limiters. An exact limit reads it in every check, so it sets their speed.
+//! The clock of rate limiters and open breakers. They read it in each call, so it sets their speed.
 
-pub(super) use self::source::Clock;
+pub(crate) use self::source::Clock;
 
 #[cfg(any(not(feature = "quanta"), target_family = "wasm"))]
 mod source {
     use quorate_core::Instant;
 
     /// The monotonic clock of the system.
-    #[derive(Debug)]
+    #[derive(Clone, Debug)]
     pub(crate) struct Clock;
 
     impl Clock {
@@ -33,7 +33,7 @@ mod source {
     /// The cycle counter of the processor only tells whether the last reading is that recent. It
     /// is never used as the time, because a suspend or a migration can set it back: a limit would
     /// then refuse all calls until the counter has caught up.
-    #[derive(Debug)]
+    #[derive(Clone, Debug)]
     pub(crate) struct Clock {
         counter: quanta::Clock,
         cycles_per_micro: u64,
