@@ -91,7 +91,11 @@ impl<I: Clone + Ord> CausalContext<I> {
                 self.entries.push((id.clone(), ranges.clone()));
             }
         }
-        if self.entries.len() > known {
+        if let [(new_id, _)] = &self.entries[known..] {
+            // Moving a single id to its place is much faster than a sort.
+            let place = skip_to(&self.entries[..known], new_id);
+            self.entries[place..].rotate_right(1);
+        } else if self.entries.len() > known {
             // The stable sort merges two sorted runs in linear time.
             self.entries.sort_by(|one, other| one.0.cmp(&other.0));
         }

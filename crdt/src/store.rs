@@ -364,5 +364,5 @@ impl<K: fmt::Debug, P: fmt::Debug> fmt::Debug for Store<K, P> {
     }
 }
 
-/// `entries_in` scans the store if more than `1 / SCAN_SHARE` of its entries are wanted.
+/// A scan is faster than lookups if more than `1 / SCAN_SHARE` of the entries are wanted.
 const SCAN_SHARE: usize = 16;

@@ -76,6 +76,28 @@ fn a_truncated_delta_is_an_error() {
 }
 
 proptest! {
+    /// The two directions take different code. With the id 1, the copies also share dots.
+    #[test]
+    fn a_small_and_a_large_set_merge_to_the_same(
+        id in 1..3_u64,
+        changes in proptest::collection::vec((any::<bool>(), any::<bool>(), 0..5_u32), 0..12),
+    ) {
+        let mut large = OrSet::new(ReplicaId(1));
+        large.extend(0..3);
+        let mut small = OrSet::new(ReplicaId(id));
+        small.merge(&large);
+        for (is_small, is_added, element) in changes {
+            let set = if is_small { &mut small } else { &mut large };
+            if is_added { set.add(element) } else { _ = set.remove(&element) }
+        }
+        large.extend(100..200);
+
+        let mut expected = small.fork();
+        expected.merge(&large);
+        large.merge(&small);
+        prop_assert_eq!(large, expected);
+    }
+
     /// A changed byte gives an error, or another valid delta with exactly these bytes.
     #[test]
     fn only_what_is_written_is_read(at in 0..100_usize, byte: u8) {

@@ -3,13 +3,16 @@
 use std::cmp::Ordering;
 
 use super::journal::Step;
-use super::{DeltaEntries, Dotted, Entries, Entry, Store};
+use super::{DeltaEntries, Dotted, Entries, Entry, SCAN_SHARE, Store};
 use crate::dots::{self, Context, Dot};
 
 impl<K: Clone + Ord, P: Clone + Ord> Store<K, P> {
-    /// Merges all of `other`, in one pass over the sorted entries of both stores.
+    /// Merges all of `other`.
     pub(crate) fn merge(&mut self, other: &Self) {
-        let Difference { gone, new } = self.compare(other);
+        let is_much_smaller = other.keys.len() < self.keys.len() / SCAN_SHARE;
+        let Difference { gone, new } =
+            if is_much_smaller { self.compare_by_lookups(other) } else { self.compare(other) };
+
         for dot in gone {
             self.drop_entry(dot);
         }
@@ -55,7 +58,28 @@ impl<K: Clone + Ord, P: Clone + Ord> Store<K, P> {
         self.note(|| Step::SeenAll(new));
     }
 
-    /// Returns the changes that a merge of `other` must make here.
+    /// Returns the same as [`compare`](Self::compare), and visits only the dots that `other` has
+    /// seen. A server that merges the small values of many clients would else scan itself for each.
+    fn compare_by_lookups(&self, other: &Self) -> Difference<K, P> {
+        let mut gone = Vec::new();
+        for dot in self.live_in(&other.seen) {
+            let (key, payload) = self.entry(dot).expect("the dot is live");
+            if other.supersedes(key, &Dotted { dot, payload: payload.clone() }) {
+                gone.push(dot);
+            }
+        }
+
+        let mut new = Vec::new();
+        for (key, entries) in &other.entries {
+            for entry in entries.iter().filter(|entry| self.lacks(key, entry)) {
+                let Dotted { dot, payload } = entry.clone();
+                new.push(Entry { key: other.key_of(dot).clone(), dot, payload });
+            }
+        }
+        Difference { gone, new }
+    }
+
+    /// Returns the changes that a merge of `other` must make here, from one pass over both stores.
     fn compare(&self, other: &Self) -> Difference<K, P> {
         let mut gone = Vec::new();
         let mut new = Vec::new();
@@ -71,13 +95,18 @@ impl<K: Clone + Ord, P: Clone + Ord> Store<K, P> {
             }
             // An entry that only the other copy has is added, unless this copy has superseded it.
             for entry in theirs.iter().filter(|entry| !has_entry(own, entry)) {
-                if !self.seen.contains(&entry.dot) || self.is_beaten_by(key, entry) {
+                if self.lacks(key, entry) {
                     let Dotted { dot, payload } = entry.clone();
                     new.push(Entry { key: other.key_of(dot).clone(), dot, payload });
                 }
             }
         }
         Difference { gone, new }
+    }
+
+    /// Returns whether a merge must add `entry`, which is from another copy.
+    fn lacks(&self, key: &K, entry: &Dotted<P>) -> bool {
+        !self.seen.contains(&entry.dot) || self.is_beaten_by(key, entry)
     }
 
     /// Returns whether this copy has a later state for the dot of `entry`, which is from another
