@@ -6,6 +6,7 @@
 //! - The result passes the check that the constructor of its user applies.
 
 mod readable;
+mod text_bytes;
 
 pub use readable::{Readable, parse_duration};
 use serde::{Deserialize, Deserializer};

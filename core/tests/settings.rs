@@ -4,7 +4,8 @@ use std::ops::Range;
 use std::time::Duration;
 
 use proptest::prelude::*;
-use quorate_core::settings::parse_duration;
+use quorate_core::Bytes;
+use quorate_core::settings::{Readable, parse_duration};
 
 use crate::serde_laws::{assert_refused, check};
 
@@ -56,6 +57,7 @@ fn durations_are_read_as_people_write_them_and_other_keys_keep_their_defaults() 
 #[test]
 fn mistakes_are_refused_with_their_reason() {
     for (json, reason) in [
+        (r#"{"node": 1, "lease": "5M"}"#, "ambiguous"),
         ("{}", "missing field `node`"),
         (r#"{"node": 1, "max_peer": 3}"#, "unknown field `max_peer`"),
         (r#"{"node": 1, "max_peers": 0}"#, "max_peers is 0"),
@@ -72,6 +74,15 @@ fn a_duration_that_overflows_is_refused() {
     for seconds in ["18446744073709551615s", "18 446 744 073 709 551 615 s"] {
         assert_eq!(parse_duration(seconds), Some(Duration::from_secs(u64::MAX)));
         assert_eq!(parse_duration(&format!("{seconds} 1000ms")), None);
+    }
+}
+
+#[test]
+fn bytes_are_text_where_possible() {
+    for (bytes, json) in [(&b"zone-a"[..], r#""zone-a""#), (b"a\xff", "[97,255]")] {
+        let value = Readable(Bytes::from(bytes));
+        assert_eq!(serde_json::to_string(&value).unwrap(), json);
+        check(&value, 0, drop);
     }
 }
 

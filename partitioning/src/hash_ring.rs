@@ -7,7 +7,7 @@ use std::cmp::Ordering;
 use std::fmt;
 
 use crate::ring::check_points;
-use crate::{BuildError, KeyHash as _, Node, NodeId, Placement as _, Ring, Xxh3};
+use crate::{BuildError, KeyHash as _, Node, NodeId, Placement as _, Ring, RingKey, Xxh3};
 
 /// Consistent hashing over nodes that have names, such as `"cache-a:6379"` or a `SocketAddr`.
 ///
@@ -63,19 +63,18 @@ impl<N> HashRing<N> {
     }
 
     /// Returns the node that owns `key`, or `None` if the ring is empty.
-    ///
-    /// A key is text or bytes. For a number, pass `number.to_be_bytes()`.
     #[must_use]
-    pub fn get(&self, key: impl AsRef<[u8]>) -> Option<&N> {
-        let owner = self.ring.as_ref()?.owner(key.as_ref());
+    pub fn get(&self, key: impl RingKey) -> Option<&N> {
+        let owner = self.ring.as_ref()?.owner(key.key_bytes().as_ref());
         Some(self.node(owner))
     }
 
     /// Returns `count` different nodes for `key`, the owner first. If the ring has fewer nodes, it
     /// returns all of them.
     #[doc(alias = "preference list")]
-    pub fn replicas(&self, key: impl AsRef<[u8]>, count: usize) -> std::vec::IntoIter<&N> {
-        let ids = self.ring.as_ref().map(|ring| ring.preference_list(key.as_ref(), count));
+    pub fn replicas(&self, key: impl RingKey, count: usize) -> std::vec::IntoIter<&N> {
+        let ids =
+            self.ring.as_ref().map(|ring| ring.preference_list(key.key_bytes().as_ref(), count));
         let nodes: Vec<&N> = ids.iter().flatten().map(|id| self.node(*id)).collect();
         nodes.into_iter()
     }

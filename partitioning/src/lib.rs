@@ -20,6 +20,7 @@ mod plan;
 mod range_map;
 mod rendezvous;
 mod ring;
+mod ring_key;
 mod route_cache;
 #[cfg(feature = "serde")]
 mod serde_forms;
@@ -54,6 +55,7 @@ pub use range_map::{
 };
 pub use rendezvous::Rendezvous;
 pub use ring::{RangeMove, Ring, RingBuilder, TokenRange};
+pub use ring_key::RingKey;
 pub use route_cache::{Advice, Inserted, Lookup, Route, RouteCache, RouteConfig, RouteRefusal};
 pub use split::{Split, SplitConfig, SplitDecider};
 

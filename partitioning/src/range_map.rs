@@ -200,8 +200,7 @@ impl RangeMap {
         }
     }
 
-    /// Makes a map from the items of [`iter`](Self::iter), in any order. All epochs are kept. With
-    /// the feature `serde`, a map is stored as this list.
+    /// Makes a map from the items of [`iter`](Self::iter), in any order. All epochs are kept.
     ///
     /// # Errors
     ///

@@ -1,6 +1,7 @@
 //! The serde forms of settings and of range maps. Input passes the checks of their constructors.
 
 mod placements;
+mod range;
 
 use std::time::Duration;
 
@@ -9,6 +10,7 @@ use quorate_core::settings::always_valid;
 use serde::de::Error;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
+pub(crate) use self::range::RangeForm;
 use crate::{
     Goal, LoadFactor, MoveLimit, PlanError, RangeMap, RouteConfig, SplitConfig, TableSize,
     ZoneRule, host, mover,
@@ -97,12 +99,15 @@ impl<'de> Deserialize<'de> for TableSize {
 /// The descriptors, in the order of their keys.
 impl Serialize for RangeMap {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.collect_seq(self.iter())
+        serializer.collect_seq(self.iter().map(|range| RangeForm::new(range, range.nodes.to_vec())))
     }
 }
 
 impl<'de> Deserialize<'de> for RangeMap {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        Self::from_descriptors(Vec::deserialize(deserializer)?).map_err(Error::custom)
+        let ranges: Vec<RangeForm> = Vec::deserialize(deserializer)?;
+        let descriptors =
+            ranges.iter().map(|range| range.to_descriptor(range.nodes.clone().into()));
+        Self::from_descriptors(descriptors).map_err(Error::custom)
     }
 }

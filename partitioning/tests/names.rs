@@ -36,6 +36,15 @@ fn the_owners_of_keys_never_change() {
 }
 
 #[test]
+fn an_integer_has_one_owner_in_all_widths() {
+    let ring = HashRing::from_iter(0..10);
+    for key in 0..50_u8 {
+        let owners = [ring.get(key), ring.get(i64::from(key)), ring.get(usize::from(key))];
+        assert_eq!(owners, [ring.get(u128::from(key).to_le_bytes()); 3]);
+    }
+}
+
+#[test]
 fn a_weight_multiplies_the_share_and_a_wrong_one_changes_nothing() {
     let mut ring = HashRing::from_iter(["large", "small"]);
     ring.add_weighted("large", 3).unwrap();

@@ -45,7 +45,7 @@ fn the_json_of_rings_and_range_maps_never_changes() {
 
     let mut ranges = NamedRangeMap::new();
     ranges.assign("", ["db-a"]).unwrap();
-    let mut range = json!({"id": 1, "range": {"start": [], "end": null}, "nodes": ["db-a"]});
+    let mut range = json!({"id": 1, "start": "", "end": null, "nodes": ["db-a"]});
     range["epoch"] = json!({"version": 1, "replicas": 2});
     assert_eq!(json!(ranges), json!({"ranges": [range], "last_id": 1}));
 

@@ -232,7 +232,12 @@ quorate_core::serde_settings! {
     Config,
     defaults: Self::default(),
     check: Self::check,
-    readable { group_delay: Duration, idle_mark: Option<Duration>, seed: Option<u64> }
+    readable {
+        group_delay: Duration,
+        idle_mark: Option<Duration>,
+        seed: Option<u64>,
+        initial_state: Bytes,
+    }
     plain {
         segment_bytes: u32,
         record_bytes_max: u32,
@@ -246,6 +251,5 @@ quorate_core::serde_settings! {
         verify_sealed: bool,
         footer_cache_bytes: usize,
         expect_at_least: Option<Index>,
-        initial_state: Bytes,
     }
 }

@@ -45,6 +45,14 @@ impl Majority {
     }
 }
 
+/// Takes the numbers of the voters. Duplicates are ignored, and an empty array does not compile.
+impl<const N: usize> From<[u64; N]> for Majority {
+    fn from(voters: [u64; N]) -> Self {
+        const { assert!(N > 0, "a quorum needs a voter") };
+        Self::new(voters.map(NodeId)).expect("there is a voter")
+    }
+}
+
 impl Quorum for Majority {
     fn voters(&self) -> &[NodeId] {
         &self.voters

@@ -15,11 +15,12 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 /// |---|---|
 /// | `Duration` | `"1s 500ms"`; `"1.5s"` is read too. `Duration::MAX` is `"forever"` |
 /// | a range of durations | `{"start": "150ms", "end": "300ms"}` |
+/// | `Bytes` | a string, or a list of numbers if they are no UTF-8 |
 /// | an `Option` of a duration or a number | the value, or `"none"`; `null` is read too |
 ///
 /// TOML has no `null`, and a missing key means the default. So only `"none"` can turn off a limit
 /// that is on by default.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq)]
 pub struct Readable<T>(pub T);
 
 /// These two functions serve `#[serde(with = "Readable")]`.
@@ -188,6 +189,10 @@ impl<'de> Visitor<'de> for DurationVisitor {
     fn visit_str<E: Error>(self, text: &str) -> Result<Duration, E> {
         if text == FOREVER {
             return Ok(Duration::MAX);
+        }
+        // `humantime` would read "5M" as five months.
+        if text.split(|it: char| !it.is_alphabetic()).any(|unit| unit == "M") {
+            return Err(E::custom("the unit `M` is ambiguous: write `m` for minutes, or `months`"));
         }
         parse_duration(text).ok_or_else(|| E::custom(format_args!("expected {DURATION_FORM}")))
     }

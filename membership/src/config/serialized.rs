@@ -101,13 +101,12 @@ quorate_core::serde_settings! {
     defaults: Self { node: None, ..Self::of(Config::new(NodeId(0), address)) },
     check: quorate_core::settings::always_valid,
     required { address: SocketAddr }
-    readable { probe_interval: Duration, forget_after: Duration }
+    readable { metadata: Bytes, probe_interval: Duration, forget_after: Duration }
     plain {
         node: Option<NodeId>,
         name: Option<String>,
         key: Option<Secret<Key>>,
         keyring: Option<Secret<Keyring>>,
-        metadata: Bytes,
         generation: u64,
         suspicion_mult: u32,
         max_suspicion_mult: u32,

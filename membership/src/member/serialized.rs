@@ -16,6 +16,7 @@ struct Form {
     node: NodeId,
     name: Option<String>,
     address: SocketAddr,
+    #[serde(with = "quorate_core::settings::Readable")]
     metadata: Bytes,
     state: State,
     generation: u64,

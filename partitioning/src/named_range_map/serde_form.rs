@@ -4,14 +4,15 @@ use serde::de::Error;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::range_map::VALID_COUNTS;
-use crate::{Descriptor, KeyRange, NamedRangeMap, RangeEpoch, RangeId, RangeMap};
+use crate::serde_forms::RangeForm;
+use crate::{NamedRangeMap, RangeId, RangeMap};
 
 impl Serialize for NamedRangeMap {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let mut ranges = Vec::new();
-        for Descriptor { id, range, epoch, .. } in self.ranges.iter().cloned() {
-            let nodes = self.replicas(&range.start).collect();
-            ranges.push(NamedDescriptor { id, range, epoch, nodes });
+        for descriptor in self.ranges.iter() {
+            let names = self.replicas(&descriptor.range.start).collect();
+            ranges.push(RangeForm::new(descriptor, names));
         }
         Form { ranges, last_id: self.last_id }.serialize(serializer)
     }
@@ -26,10 +27,10 @@ impl<'de> Deserialize<'de> for NamedRangeMap {
 
         let mut map = Self { last_id, ..Self::new() };
         let mut descriptors = Vec::with_capacity(ranges.len());
-        for NamedDescriptor { id, range, epoch, nodes } in ranges {
-            let nodes = map.register(nodes).map_err(Error::custom)?;
+        for range in ranges {
+            let nodes = map.register(range.nodes.clone()).map_err(Error::custom)?;
             map.acquire_holders(&nodes);
-            descriptors.push(Descriptor { id, range, epoch, nodes });
+            descriptors.push(range.to_descriptor(nodes));
         }
 
         map.ranges = RangeMap::from_descriptors(descriptors).map_err(Error::custom)?;
@@ -40,14 +41,6 @@ impl<'de> Deserialize<'de> for NamedRangeMap {
 #[derive(Deserialize, Serialize)]
 #[serde(rename = "NamedRangeMap")]
 struct Form<Name> {
-    ranges: Vec<NamedDescriptor<Name>>,
+    ranges: Vec<RangeForm<Name>>,
     last_id: RangeId,
-}
-
-#[derive(Deserialize, Serialize)]
-struct NamedDescriptor<Name> {
-    id: RangeId,
-    range: KeyRange,
-    epoch: RangeEpoch,
-    nodes: Vec<Name>,
 }

@@ -32,7 +32,7 @@ pub fn digests() -> String {
     }
 
     let ring = HashRing::from_iter('a'..='j');
-    let owners: String = (0..10_000_u32).filter_map(|key| ring.get(key.to_be_bytes())).collect();
+    let owners: String = (0..10_000_usize).filter_map(|key| ring.get(key)).collect();
     lines.push(format!("ring: {:016x}", Xxh3.hash(owners.as_bytes())));
     lines.push(format!("name: {}", NodeId::from_name("cache-a:6379")));
     lines.join("\n")
