@@ -418,6 +418,10 @@ const RESILIENCE_NOTES: &str = "
 - `resilience`, retries: the compiler removes nearly all code of tower's `Retry`, because it knows
   the service and the policy. Our `retry` carries delays and a deadline, although the first attempt
   needs neither.
+- `resilience`, rows with `::` in their names: both sides read their default clocks. Both limiters
+  read the cycle counter once, which is most of their time. While a failure is in the window of a
+  breaker, each result costs a compare-exchange and a test of the thresholds. `Gcra::check with
+  SystemTimer` reads the system clock in each call, as a limiter does without the feature `quanta`.
 - `resilience`, balancers: the balancer of tower also calls the service, and first checks whether it
   is ready. The balancer of pingora returns a copy of the endpoint, with its address.
 ";
