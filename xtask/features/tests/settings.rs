@@ -85,12 +85,17 @@ fn a_missing_epoch_is_the_time_of_the_start() {
     let settings = json!({"node": 1, "listen": ADDRESS, "peers": {}});
     let config: tcp::Config = serde_json::from_value(settings).unwrap();
     assert!(config.epoch >> 16 > 1_700_000_000_000);
+
+    let constructed = tcp::Config::new(N1, ADDRESS.parse().unwrap(), [].into(), config.epoch);
+    assert_same(&config, &constructed);
 }
 
 #[test]
 fn settings_of_transports_are_valid_or_refused() {
-    let required = json!({"node": 1, "listen": ADDRESS, "peers": {}, "epoch": 7});
-    check(required, tcp::Config::new(N1, ADDRESS.parse().unwrap(), [].into(), 7), drop);
+    // The defaults of `epoch` and `seed` follow the clock, and have the test above.
+    let tcp = tcp::Config::new(N1, ADDRESS.parse().unwrap(), [].into(), 7);
+    let given = json!({"node": 1, "listen": ADDRESS, "peers": {}, "epoch": 7, "seed": tcp.seed});
+    check(given, tcp, drop);
     check(json!({}), rpc::Config::default(), drop);
     check(json!({}), quorate_transport::BatchConfig::default(), drop);
     check(json!({}), quorate_transport::MultiplexerConfig::default(), drop);
