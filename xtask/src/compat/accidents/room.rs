@@ -21,7 +21,11 @@ pub(super) fn small_disks(trial: &mut Trial<'_, '_>) -> Result<String, String> {
 
 /// Another program fills the disk of n3. The node restarts before that program's file is deleted.
 pub(super) fn full_disk(trial: &mut Trial<'_, '_>) -> Result<String, String> {
-    let Some(_disks) = move_to_small_disks(trial, &[3])? else { return Ok(skipped()) };
+    // This program keeps overwritten values. Each commit copies up to 8 MiB of them, so a slow run
+    // with many commits would fill the small disk by itself.
+    let keeps_values = trial.program.entry_point.name == "node-on-redb";
+    let mebibytes = if keeps_values { 4 * DISK_MEBIBYTES } else { DISK_MEBIBYTES };
+    let Some(_disks) = move_to_disks(trial, &[3], mebibytes)? else { return Ok(skipped()) };
     trial.put("second")?;
     trial.expect_all_writes()?;
 
