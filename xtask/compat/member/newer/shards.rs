@@ -1,11 +1,13 @@
 //! `Shards` on redb, with ranges so small that a few keys split them.
 
+use std::time::Duration;
+
 use quorate::{Query, StateMachine};
 use quorate_redb::Redb;
 use quorate_shards::{KeyRange, Layout, Shards};
 use serde::{Deserialize, Serialize};
 
-use crate::adapter::{Adapter, Contents, Result, write_filler};
+use crate::adapter::{Adapter, Contents, FILLER_KEY, Result};
 use crate::arguments::Arguments;
 use crate::raft;
 
@@ -43,14 +45,14 @@ impl Adapter for Ranges {
         Ok(contents)
     }
 
-    /// Writes until the first range has split. A replica writes a marker after each 4 KiB.
+    /// Makes the first range split. A replica writes a marker after each 4 KiB.
     async fn fill(&self) -> Result {
-        loop {
-            write_filler(self, 8 << 10).await?;
-            if self.0.ranges().await?.len() > 1 {
-                return Ok(());
-            }
+        // The range is measured in the background, and is too large only while it has the filler.
+        self.write(FILLER_KEY, Some(&"x".repeat(8 << 10))).await?;
+        while self.0.ranges().await?.len() < 2 {
+            tokio::time::sleep(Duration::from_millis(50)).await;
         }
+        self.write(FILLER_KEY, None).await
     }
 
     async fn answer(&self, words: &[&str]) -> Result<String> {
