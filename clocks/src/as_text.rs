@@ -35,7 +35,7 @@ use crate::{Stamp, Timestamp};
 ///
 /// # Errors
 ///
-/// Those of the format.
+/// If the serializer fails.
 pub fn serialize<T, S>(field: &T, serializer: S) -> Result<S::Ok, S::Error>
 where
     T: Field<Form: Serialize>,

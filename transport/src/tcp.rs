@@ -104,7 +104,7 @@ pub struct Config {
     /// arrives from a peer for three times as long, the connection is closed. The first frame of
     /// the peer may take `handshake_timeout` longer, because it may need a round trip.
     pub ping_interval: Duration,
-    /// The seed of the jitter. Default: `epoch`.
+    /// The seed of the jitter. Default: `epoch`; with serde, the default of `epoch`.
     pub seed: u64,
     /// The certificates for mutual TLS. All nodes need it, or none, unless their stages accept both
     /// kinds. The certificate of each peer must be valid for the host in its address, or have the
