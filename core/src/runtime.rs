@@ -51,4 +51,11 @@ pub trait Runtime: Timer + Clone + 'static {
         &self,
         listener: &Self::Listener,
     ) -> impl Future<Output = io::Result<(Self::Stream, SocketAddr)>> + Send;
+
+    /// Returns the next random number of a simulation, or `None` in real time, which is the
+    /// default. A host on a simulated runtime starts no thread, and takes all its times and random
+    /// numbers from the runtime, so that a run can be repeated.
+    fn simulated_random(&self) -> Option<u64> {
+        None
+    }
 }

@@ -17,6 +17,8 @@
 
 mod address;
 mod alarm;
+#[doc(hidden)]
+pub mod any_runtime;
 mod backoff;
 mod batch;
 mod callers;

@@ -7,7 +7,6 @@ pub(crate) mod tokio;
 
 mod listener;
 
-use std::any::TypeId;
 use std::io;
 use std::sync::LazyLock;
 use std::time::Duration;
@@ -16,21 +15,7 @@ use quorate_core::Runtime;
 
 use crate::address::Address;
 use crate::clock::Clock;
-use crate::socket::{Connects, End, Lookup};
-
-/// Returns the resolver of `R`, if it is a runtime of this crate. A dial then limits the time of
-/// the lookup and that of each address separately.
-pub(crate) fn lookup_of<R: Runtime>() -> Option<Lookup> {
-    #[cfg(feature = "tokio")]
-    if TypeId::of::<R>() == TypeId::of::<tokio::Tokio>() {
-        return Some(Box::new(tokio::lookup));
-    }
-    #[cfg(feature = "smol")]
-    if TypeId::of::<R>() == TypeId::of::<smol::Smol>() {
-        return Some(Box::new(smol::lookup));
-    }
-    None
-}
+use crate::socket::{Connects, End};
 
 fn parse(address: &str) -> io::Result<Address> {
     Address::parse(address).map_err(|error| End::Address(error).into())

@@ -21,6 +21,7 @@ mod end;
 #[cfg(any(feature = "tls", feature = "rustls-0_23-no-provider"))]
 mod secure;
 
+use std::any::Any;
 use std::cell::Cell;
 use std::future::poll_fn;
 use std::io;
@@ -35,11 +36,13 @@ use futures::io::{AsyncRead, AsyncWrite};
 use quorate_core::{Instant, NodeId, Runtime};
 
 use crate::alarm::{NEVER, within};
+use crate::any_runtime::AnyStream;
 use crate::driver::yield_now;
 use crate::frame::{Decoder, Frame, Greeting, Hello, HelloError};
 
 #[cfg(any(feature = "smol", feature = "tokio"))]
-pub(crate) use connects::{Connects, Lookup};
+pub(crate) use connects::Connects;
+pub(crate) use connects::{Lookup, lookup_of};
 pub(crate) use dial::Dial;
 pub(crate) use end::{End, report_begin};
 
@@ -142,8 +145,12 @@ pub(crate) async fn open<R: Runtime>(
     runtime: &R,
     stream: R::Stream,
     dialed: Option<&str>,
-    settings: Settings,
+    mut settings: Settings,
 ) -> Opened {
+    let any_stream: &(dyn Any + Send) = &stream;
+    let route_hash = any_stream.downcast_ref().map_or(0, |it: &AnyStream| it.route_hash);
+    settings.greeting.hello.cluster ^= route_hash;
+
     let own = &settings.greeting;
     let limit = settings.handshake_timeout;
     let mut socket = Socket::new(Box::new(stream), &settings, runtime.now());
@@ -184,7 +191,8 @@ pub(crate) async fn open<R: Runtime>(
         socket.answer_hello(runtime, &settings, node).await?;
     }
     if cluster != own.hello.cluster {
-        return Err(HelloError::Cluster { found: cluster, expected: own.hello.cluster }.into());
+        let expected = own.hello.cluster ^ route_hash;
+        return Err(HelloError::Cluster { found: cluster ^ route_hash, expected }.into());
     }
     if settings.peer.is_some_and(|peer| peer != node) {
         return Err(HelloError::Node { found: node }.into());

@@ -35,6 +35,7 @@ use crate::sync_mark::{DOUBT, MARK, marked_end};
 pub use self::run::{OnRollback, Run, RunConfig};
 pub use self::salvage::Salvaged;
 pub use self::upkeep::{ScopedUpkeep, Upkeep};
+pub use crate::disk::Place;
 
 /// The directory of one node.
 #[derive(Debug)]
@@ -55,14 +56,20 @@ pub enum Contents {
 }
 
 impl DataDir {
-    /// Opens the directory `path`, and creates it if it is missing.
-    pub fn create(path: &Path) -> io::Result<Self> {
-        Directory::new(path).map(Self::new)
+    /// Opens a directory, and creates it if it is missing.
+    pub fn create(place: impl Into<Place>) -> io::Result<Self> {
+        place.into().create().map(Self::new)
     }
 
-    /// Opens the directory `path`, or returns `None` if it is missing. Changes nothing.
-    pub fn find(path: &Path) -> io::Result<Option<Self>> {
-        not_found_as_none(Directory::existing(path).map(Self::new))
+    /// Opens a directory, or returns `None` if it is missing. Changes nothing.
+    pub fn find(place: impl Into<Place>) -> io::Result<Option<Self>> {
+        not_found_as_none(place.into().open().map(Self::new))
+    }
+
+    /// Returns the location, for work on subdirectories.
+    #[must_use]
+    pub fn place(&self) -> Place {
+        self.disk.place()
     }
 
     /// Returns the absolute path.
@@ -81,7 +88,7 @@ impl DataDir {
     /// for reading, and fail at its first write.
     #[must_use]
     pub fn find_unwritable(&self) -> Option<(PathBuf, io::Error)> {
-        let files = fs::read_dir(self.path()).into_iter().flatten().flatten();
+        let files = fs::read_dir(self.place().system_path()?).into_iter().flatten().flatten();
         for path in files.map(|file| file.path()) {
             if path.extension().is_some_and(|extension| extension == "wal")
                 && let Err(error) = not_found_as_none(fs::File::options().write(true).open(&path))
@@ -148,8 +155,13 @@ impl<D: Disk> DataDir<D> {
 
     /// Returns the words in the file `NODE`, separated by single spaces: `n1` for a `Node`, and
     /// `n1 PROTOCOL CLUSTER` for a hosted core. Each kind therefore refuses the other's directory.
+    /// The directory of a host has `n1 host CLUSTER` in [`HOST_OWNER`] instead.
     pub fn owner(&self) -> io::Result<Option<String>> {
-        let Some(mut bytes) = self.read(OWNER)? else { return Ok(None) };
+        let file = match self.read(HOST_OWNER)? {
+            None => self.read(OWNER)?,
+            of_host => of_host,
+        };
+        let Some(mut bytes) = file else { return Ok(None) };
         bytes.truncate(OWNER_BYTES_MAX);
 
         // An operator may have written the file, with a byte-order mark, in UTF-16, or with any
@@ -202,6 +214,12 @@ fn not_found_as_none<T>(result: io::Result<T>) -> io::Result<Option<T>> {
 }
 
 const OWNER: &str = "NODE";
+
+/// A file `NODE` would collide with a part `node` on file systems that ignore case.
+pub const HOST_OWNER: &str = "host.owner";
+
+/// The file in which a host notes the name and the members of a part.
+pub const PART: &str = "PART";
 
 /// Room for an id and two names, in any encoding.
 const OWNER_BYTES_MAX: usize = 1024;

@@ -2,6 +2,9 @@
 
 mod directory;
 mod memory;
+mod mount;
+mod place;
 
 pub use directory::{Directory, DirectoryFile, DirectoryLock};
 pub use memory::{Memory, MemoryFile, MemoryLock};
+pub use place::Place;

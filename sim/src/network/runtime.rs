@@ -11,7 +11,7 @@ use futures::channel::mpsc::{UnboundedReceiver, UnboundedSender, unbounded};
 use futures::future::{BoxFuture, FutureExt as _};
 use futures::stream::StreamExt as _;
 use parking_lot::Mutex;
-use quorate_core::{Instant, NodeId, Runtime, Timer};
+use quorate_core::{Instant, NodeId, Runtime, SplitMix64, Timer};
 
 use super::{ByteStream, Network, bytes};
 use crate::time::VirtualTime;
@@ -73,6 +73,8 @@ pub(super) struct Process {
     /// A task is `None` while it is polled.
     tasks: BTreeMap<u64, Option<BoxFuture<'static, ()>>>,
     last_task: u64,
+    /// The random numbers that were drawn, also before crashes.
+    draws: u64,
     ports: BTreeMap<u16, UnboundedSender<Incoming>>,
 }
 
@@ -198,6 +200,13 @@ impl Runtime for VirtualRuntime {
     async fn accept(&self, listener: &VirtualListener) -> io::Result<Incoming> {
         let next = listener.0.lock().await.next().await;
         next.ok_or_else(|| io::Error::new(ErrorKind::NotConnected, "the node has crashed"))
+    }
+
+    fn simulated_random(&self) -> Option<u64> {
+        let mut process = self.process();
+        process.draws += 1;
+        let key = [self.network.shared.seed, self.node as u64, process.draws];
+        Some(key.into_iter().fold(0, |hash, number| SplitMix64::new(hash ^ number).next_u64()))
     }
 }
 

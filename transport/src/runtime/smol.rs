@@ -106,6 +106,6 @@ impl Runtime for Smol {
     }
 }
 
-pub(super) fn lookup(address: Address) -> BoxFuture<'static, io::Result<Vec<SocketAddr>>> {
+pub(crate) fn lookup(address: Address) -> BoxFuture<'static, io::Result<Vec<SocketAddr>>> {
     smol::net::resolve((address.host, address.port)).boxed()
 }

@@ -114,7 +114,7 @@ pub(super) fn std_now() -> std::time::Instant {
     tokio::time::Instant::now().into_std()
 }
 
-pub(super) fn lookup(address: Address) -> BoxFuture<'static, io::Result<Vec<SocketAddr>>> {
+pub(crate) fn lookup(address: Address) -> BoxFuture<'static, io::Result<Vec<SocketAddr>>> {
     async move { Ok(lookup_host((address.host, address.port)).await?.collect()) }.boxed()
 }
 

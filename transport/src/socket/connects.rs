@@ -6,6 +6,7 @@
 //! for slow links. The repeated ones find a name that has moved, and a host that has returned: the
 //! system repeats the packets of one attempt at growing intervals.
 
+use std::any::{Any, TypeId};
 use std::collections::VecDeque;
 use std::io;
 use std::net::SocketAddr;
@@ -18,12 +19,15 @@ use quorate_core::{Instant, Runtime};
 use super::End;
 use crate::address::{Address, AddressError};
 use crate::alarm::within;
+use crate::any_runtime::AnyRuntime;
 
 /// The attempts to connect to a list of addresses. Dropping it ends them.
 pub(crate) struct Connects<'a, R: Runtime> {
     runtime: &'a R,
     /// `None` for a runtime of another crate, whose `connect` includes the lookup.
     pub(super) lookup: Option<Lookup>,
+    /// Whether the runtime takes further forms of addresses, and explains their mistakes itself.
+    has_own_addresses: bool,
     limit: Duration,
     entries: Vec<Entry<'a>>,
     waiting: VecDeque<Step>,
@@ -82,12 +86,15 @@ impl<'a, R: Runtime> Connects<'a, R> {
         addresses: impl IntoIterator<Item = &'a str>,
         limit: Duration,
     ) -> Self {
+        let any_runtime: &dyn Any = runtime;
+        let lookup = match any_runtime.downcast_ref::<AnyRuntime>() {
+            Some(runtime) => runtime.lookup,
+            None => Some(lookup_of::<R> as fn() -> _),
+        };
         let mut connects = Self {
             runtime,
-            #[cfg(any(feature = "smol", feature = "tokio"))]
-            lookup: crate::runtime::lookup_of::<R>(),
-            #[cfg(not(any(feature = "smol", feature = "tokio")))]
-            lookup: None,
+            lookup: lookup.and_then(|make| make()),
+            has_own_addresses: lookup.is_none(),
             limit,
             entries: Vec::new(),
             waiting: VecDeque::new(),
@@ -182,9 +189,9 @@ impl<'a, R: Runtime> Connects<'a, R> {
                 };
                 return targets.boxed();
             }
-            (Ok(address), _) => address.to_string(),
+            (Ok(address), _) if !self.has_own_addresses => address.to_string(),
             // The runtime decides, because it may know other forms, such as the path of a socket.
-            (Err(_), _) => entry.text.to_owned(),
+            _ => entry.text.to_owned(),
         };
         async move { Ok(Found::Targets(vec![target])) }.boxed()
     }
@@ -226,13 +233,25 @@ impl<'a, R: Runtime> Connects<'a, R> {
                     return None;
                 }
                 match &entry.parsed {
-                    Ok(_) => Err(End::Io(error)),
-                    Err(mistake) => Err(End::Address(mistake.clone())),
+                    Err(mistake) if !self.has_own_addresses => Err(End::Address(mistake.clone())),
+                    _ => Err(End::Io(error)),
                 }
             }
         };
         Some(Attempt { address: entry.text, stream, round_trip: took })
     }
+}
+
+/// Returns the resolver of `R`, if it is a runtime of this crate. A dial then limits the time of
+/// the lookup and that of each address separately.
+pub(crate) fn lookup_of<R: Runtime>() -> Option<Lookup> {
+    let known: Vec<(TypeId, Lookup)> = vec![
+        #[cfg(feature = "tokio")]
+        (TypeId::of::<crate::Tokio>(), Box::new(crate::runtime::tokio::lookup)),
+        #[cfg(feature = "smol")]
+        (TypeId::of::<crate::Smol>(), Box::new(crate::runtime::smol::lookup)),
+    ];
+    known.into_iter().find(|(runtime, _)| *runtime == TypeId::of::<R>()).map(|(_, lookup)| lookup)
 }
 
 /// The time after which the next address is tried, as RFC 8305 recommends.

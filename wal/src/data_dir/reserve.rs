@@ -43,13 +43,22 @@ impl DataDir {
     /// Returns the size of the files, without those in subdirectories.
     #[must_use]
     pub fn used_bytes(&self) -> u64 {
-        let entries = fs::read_dir(self.path()).into_iter().flatten().flatten();
-        let files = entries.filter_map(|entry| entry.metadata().ok()).filter(fs::Metadata::is_file);
-        files.map(|file| file.len()).sum()
+        let names = self.disk.list().unwrap_or_default();
+        names.iter().map(|name| self.file_bytes(name)).sum()
     }
 
     fn reserve_bytes(&self) -> u64 {
-        fs::metadata(self.path().join(RESERVE)).map_or(0, |file| file.len())
+        self.file_bytes(RESERVE)
+    }
+
+    /// Returns 0 for a file that was deleted meanwhile.
+    fn file_bytes(&self, name: &str) -> u64 {
+        let bytes = match self.place().system_path() {
+            // Closing a second descriptor would release the POSIX locks of a store.
+            Some(path) => fs::metadata(path.join(name)).map(|file| file.len()),
+            None => self.disk.open(name).and_then(|file| file.len()),
+        };
+        bytes.unwrap_or(0)
     }
 
     fn grow_reserve(&self, held_bytes: u64, wanted_bytes: u64) -> io::Result<()> {

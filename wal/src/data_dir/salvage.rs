@@ -11,14 +11,13 @@
 
 use std::error::Error;
 use std::fmt;
-use std::fs;
 use std::io;
 use std::ops::Range;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use quorate_core::Disk as _;
 
-use super::{Contents, DataDir, not_found_as_none};
+use super::{Contents, DataDir, Place, not_found_as_none};
 use crate::config::{Config, Durability, Preallocate};
 use crate::disk::Directory;
 use crate::error::{OpenError, ReadError};
@@ -65,24 +64,24 @@ impl DataDir {
             return Ok(None);
         }
 
-        let copying = self.path().join(COPYING);
-        not_found_as_none(fs::remove_dir_all(&copying))?;
+        let root = self.place();
+        not_found_as_none(root.remove_all(COPYING))?;
         let synced_end = marked_end(&self.disk, log.log_id());
-        if let Err(error) = copy_readable(&log, synced_end, &copying, config) {
+        if let Err(error) = copy_readable(&log, synced_end, &root.join(COPYING), config) {
             // The disk may be full, and other logs need the space.
-            _ = fs::remove_dir_all(&copying);
+            _ = root.remove_all(COPYING);
             return Err(error);
         }
         drop(log);
 
-        self.rename_step(COPYING, &self.path().join(MOVING_OUT))?;
+        self.rename_step(COPYING, MOVING_OUT)?;
         self.swap_logs().map(Some)
     }
 
     /// Finishes a salvage that a crash has interrupted. Each start calls it before it looks at the
     /// log, because half of a log could pass for a whole one.
     pub fn resume_salvage(&self) -> io::Result<Option<Salvaged>> {
-        let is_at = |step| self.path().join(step).try_exists();
+        let is_at = |step| self.place().has(step);
         if !is_at(MOVING_OUT)? && !is_at(MOVING_IN)? {
             return Ok(None);
         }
@@ -92,28 +91,29 @@ impl DataDir {
 
     fn swap_logs(&self) -> io::Result<Salvaged> {
         // Both logs have the same file names, so the two moves are separate steps.
-        let moving_out = self.path().join(MOVING_OUT);
-        let moving_in = self.path().join(MOVING_IN);
-        if moving_out.try_exists()? {
-            move_log(self.path(), &moving_out)?;
-            self.rename_step(MOVING_OUT, &moving_in)?;
+        let root = self.place();
+        if root.has(MOVING_OUT)? {
+            move_log(&root, &root.join(MOVING_OUT))?;
+            self.rename_step(MOVING_OUT, MOVING_IN)?;
         }
 
-        let new = moving_in.join(NEW);
-        if new.try_exists()? {
-            move_log(&new, self.path())?;
-            fs::remove_dir_all(new)?;
+        let moving_in = root.join(MOVING_IN);
+        if moving_in.has(NEW)? {
+            move_log(&moving_in.join(NEW), &root)?;
+            moving_in.remove_all(NEW)?;
         }
 
-        let report = fs::read_to_string(moving_in.join(REPORT))?;
-        let mut places = (1..).map(|number: u64| self.path().join(format!("damaged-{number}")));
-        let place = places.find(|place| !place.exists()).unwrap_or_default();
-        self.rename_step(MOVING_IN, &place)?;
-        Ok(Salvaged { place, summary: report.lines().next().unwrap_or_default().to_owned() })
+        let name = root.unused_name("damaged")?;
+        self.rename_step(MOVING_IN, &name)?;
+        let damaged = Self::new(root.join(&name).open()?);
+        let report = damaged.read(REPORT)?.unwrap_or_default();
+        let summary = String::from_utf8_lossy(&report).lines().next().unwrap_or_default().into();
+        Ok(Salvaged { place: damaged.path().to_owned(), summary })
     }
 
-    fn rename_step(&self, step: &str, to: &Path) -> io::Result<()> {
-        fs::rename(self.path().join(step), to)?;
+    fn rename_step(&self, step: &str, next: &str) -> io::Result<()> {
+        let root = self.place();
+        root.move_entry(step, &root, next)?;
         self.disk.sync_dir()
     }
 }
@@ -132,11 +132,11 @@ impl fmt::Display for Salvaged {
 fn copy_readable(
     log: &DamagedLog<'_, Directory>,
     synced_end: Option<Index>,
-    to: &Path,
+    to: &Place,
     config: &Config,
 ) -> io::Result<()> {
     let place = DataDir::create(to)?;
-    let new = DataDir::create(&to.join(NEW))?;
+    let new = DataDir::create(to.join(NEW))?;
     let config = Config {
         // With the same id, the file `HISTORY` stays valid, and keeps the claims of the peers.
         seed: Some(log.log_id()),
@@ -144,7 +144,7 @@ fn copy_readable(
         preallocate: Preallocate::None,
         ..config.clone()
     };
-    let (copy, _) = Wal::open(new.path(), config).map_err(io::Error::other)?;
+    let (copy, _) = Wal::open_on(new.place().open()?, config).map_err(io::Error::other)?;
 
     let gaps = log.read(|_, record| {
         copy.append(record).and_then(|ack| ack.wait()).map_err(CopyError::Write)?;
@@ -182,14 +182,14 @@ fn report(recovered: &Recovered, gaps: &[Range<Index>], synced_end: Option<Index
     text
 }
 
-fn move_log(from: &Path, to: &Path) -> io::Result<()> {
-    let source = Directory::existing(from)?;
+fn move_log(from: &Place, to: &Place) -> io::Result<()> {
+    let source = from.open()?;
     for name in source.list()? {
         if Name::parse(&name).is_some() || name == MARK || name == DOUBT {
-            fs::rename(from.join(&name), to.join(&name))?;
+            from.move_entry(&name, to, &name)?;
         }
     }
-    Directory::existing(to)?.sync_dir()?;
+    to.open()?.sync_dir()?;
     source.sync_dir()
 }
 

@@ -6,16 +6,14 @@
 //!
 //! Half of a log does not open, so each start first finishes an interrupted move.
 
-use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
 use quorate_core::Disk as _;
 
-use super::DataDir;
+use super::{DataDir, PART};
 use super::history_file::HISTORY;
 use super::reserve::RESERVE;
-use crate::disk::Directory;
 use crate::format::name::Name;
 use crate::recovery::LOCK;
 use crate::sync_mark::{DOUBT, MARK};
@@ -25,13 +23,13 @@ impl DataDir {
     /// place. Close the logs first.
     pub fn set_aside(&self, is_data: impl Fn(&str) -> bool) -> io::Result<PathBuf> {
         let _lock = self.lock(LOCK)?;
-        let unfinished = Directory::new(self.path().join(UNFINISHED))?;
+        let root = self.place();
+        let unfinished = root.join(UNFINISHED).create()?;
 
-        let entries: Vec<_> = fs::read_dir(self.path())?.collect::<Result<_, _>>()?;
-        for name in entries.iter().filter_map(|entry| entry.file_name().into_string().ok()) {
-            let stays = name == LOCK || name == RESERVE || name.starts_with(PREFIX);
+        for name in root.entries()? {
+            let stays = [LOCK, RESERVE, PART].contains(&&*name) || name.starts_with(PREFIX);
             if !stays && (belongs_to_log(&name) || is_data(&name)) {
-                fs::rename(self.path().join(&name), unfinished.path().join(&name))?;
+                root.move_entry(&name, &unfinished.place(), &name)?;
             }
         }
         unfinished.sync_dir()?;
@@ -39,16 +37,15 @@ impl DataDir {
         // Some systems rename no directory that is open.
         drop(unfinished);
 
-        let mut places = (1..).map(|number: u64| self.path().join(format!("{PREFIX}-{number}")));
-        let place = places.find(|place| !place.exists()).unwrap_or_default();
-        fs::rename(self.path().join(UNFINISHED), &place)?;
+        let name = root.unused_name(PREFIX)?;
+        root.move_entry(UNFINISHED, &root, &name)?;
         self.disk.sync_dir()?;
-        Ok(place)
+        Ok(self.path().join(name))
     }
 
     /// Finishes a call of [`set_aside`](Self::set_aside) that a crash has interrupted.
     pub fn resume_set_aside(&self, is_data: impl Fn(&str) -> bool) -> io::Result<()> {
-        if self.path().join(UNFINISHED).try_exists()? {
+        if self.place().has(UNFINISHED)? {
             self.set_aside(is_data)?;
         }
         Ok(())

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::thread::{Builder, JoinHandle, Scope};
 use std::time::{Duration, Instant};
 
-use quorate_core::Disk;
+use quorate_core::{Disk, Timer};
 use quorate_core::witness::Witness as _;
 
 use super::run::State;
@@ -48,6 +48,20 @@ impl<D: Disk + 'static> Upkeep<D> {
     ) -> io::Result<ScopedUpkeep<'a, D>> {
         self.begin().spawn_scoped(scope, || keep_up(&self.run, each_second))?;
         Ok(ScopedUpkeep(&self.run))
+    }
+
+    /// Like [`start`](Self::start), in virtual time: the future does the work of the thread, and
+    /// never ends.
+    pub fn start_inline<T: Timer>(&self, timer: T) -> impl Future<Output = ()> + use<D, T> {
+        let run = Arc::clone(&self.run);
+        _ = run.save();
+        async move {
+            loop {
+                timer.sleep_until(timer.now() + INSPECT_INTERVAL).await;
+                run.inspect();
+                _ = run.save();
+            }
+        }
     }
 
     /// Returns the run.

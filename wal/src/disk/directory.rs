@@ -19,6 +19,8 @@ use unsupported as system;
 #[cfg(windows)]
 use windows as system;
 
+use super::Place;
+use super::mount::{Mount, MountedFile, MountedLock};
 use crate::format::name::Name;
 
 /// A folder, and the files in it. Links to files count as files.
@@ -27,15 +29,13 @@ use crate::format::name::Name;
 #[derive(Debug)]
 pub struct Directory {
     path: PathBuf,
-    folder: fs::File,
+    folder: Backend<fs::File, Mount>,
 }
 
 /// A file of a [`Directory`].
 #[derive(Debug)]
 pub struct DirectoryFile {
-    path: PathBuf,
-    file: fs::File,
-    is_writable: bool,
+    file: Backend<SystemFile, MountedFile>,
 }
 
 /// An exclusive lock, against openers in this process and in others. It lasts until it is dropped.
@@ -45,6 +45,25 @@ pub struct DirectoryFile {
 /// program.
 #[derive(Debug)]
 pub struct DirectoryLock {
+    _lock: Backend<SystemLock, MountedLock>,
+}
+
+/// Only a host makes mounted directories, so that its parts have the same types on any disk.
+#[derive(Debug)]
+enum Backend<S, M> {
+    System(S),
+    Mounted(M),
+}
+
+#[derive(Debug)]
+struct SystemFile {
+    path: PathBuf,
+    file: fs::File,
+    is_writable: bool,
+}
+
+#[derive(Debug)]
+struct SystemLock {
     file: fs::File,
     /// The process that took the lock.
     owner: u32,
@@ -71,14 +90,18 @@ impl Directory {
             _ = sync_parent(&path);
         }
         let folder = system::open_folder(&path).map_err(name(&path))?;
-        Ok(Self { path, folder })
+        Ok(Self { path, folder: Backend::System(folder) })
     }
 
     /// Opens the folder `path`, and changes nothing.
     pub(crate) fn existing(path: &Path) -> io::Result<Self> {
         let path = std::path::absolute(path)?;
         let folder = system::open_folder(&path).map_err(name(&path))?;
-        Ok(Self { path, folder })
+        Ok(Self { path, folder: Backend::System(folder) })
+    }
+
+    pub(super) const fn mounted(path: PathBuf, mount: Mount) -> Self {
+        Self { path, folder: Backend::Mounted(mount) }
     }
 
     /// Returns the absolute path of the folder.
@@ -93,44 +116,95 @@ impl Disk for Directory {
     type Lock = DirectoryLock;
 
     fn create_new(&self, name: &str) -> io::Result<DirectoryFile> {
+        if let Some(mount) = self.mount() {
+            return Ok(DirectoryFile { file: Backend::Mounted(mount.create_new(name)?) });
+        }
+
         let path = self.path.join(name);
         let mut options = OpenOptions::new();
         options.read(true).write(true).create_new(true);
         let file = options.open(&path).map_err(self::name(&path))?;
-        Ok(DirectoryFile { path, file, is_writable: true })
+        Ok(DirectoryFile { file: Backend::System(SystemFile { path, file, is_writable: true }) })
     }
 
     fn open(&self, name: &str) -> io::Result<DirectoryFile> {
+        if let Some(mount) = self.mount() {
+            return Ok(DirectoryFile { file: Backend::Mounted(mount.open(name)?) });
+        }
+
         let path = self.path.join(name);
         let opened = match OpenOptions::new().read(true).write(true).open(&path) {
             Err(error) if is_read_only(&error) => fs::File::open(&path).map(|file| (file, false)),
             result => result.map(|file| (file, true)),
         };
         let (file, is_writable) = opened.map_err(self::name(&path))?;
-        Ok(DirectoryFile { path, file, is_writable })
+        Ok(DirectoryFile { file: Backend::System(SystemFile { path, file, is_writable }) })
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
+        if let Some(mount) = self.mount() {
+            return mount.rename(from, to);
+        }
+
         let from = self.path.join(from);
         let to = self.path.join(to);
         repeat(|| fs::rename(&from, &to)).map_err(name(&to))
     }
 
     fn remove(&self, name: &str) -> io::Result<()> {
+        if let Some(mount) = self.mount() {
+            return mount.remove(name);
+        }
+
         let path = self.path.join(name);
         repeat(|| fs::remove_file(&path)).map_err(self::name(&path))
     }
 
     /// Fails if a folder has the name of a segment, because the log could not create that segment.
     fn list(&self) -> io::Result<Vec<String>> {
-        repeat(|| self.names())
+        match &self.folder {
+            Backend::System(_) => repeat(|| self.names()),
+            Backend::Mounted(mount) => mount.list(),
+        }
     }
 
     fn sync_dir(&self) -> io::Result<()> {
-        sync_folder(&self.folder, &self.path)
+        match &self.folder {
+            Backend::System(folder) => sync_folder(folder, &self.path),
+            Backend::Mounted(mount) => mount.sync_dir(),
+        }
     }
 
     fn lock(&self, name: &str) -> io::Result<DirectoryLock> {
+        let lock = match &self.folder {
+            Backend::System(_) => Backend::System(self.system_lock(name)?),
+            Backend::Mounted(mount) => Backend::Mounted(mount.lock(name)?),
+        };
+        Ok(DirectoryLock { _lock: lock })
+    }
+}
+
+impl Directory {
+    /// Returns the free space on the disk, if the system tells it.
+    pub(crate) fn free_bytes(&self) -> Option<u64> {
+        match &self.folder {
+            Backend::System(folder) => system::free_bytes(folder),
+            Backend::Mounted(_) => None,
+        }
+    }
+
+    pub(crate) fn place(&self) -> Place {
+        Place { path: self.path.clone(), mount: self.mount().cloned() }
+    }
+
+    const fn mount(&self) -> Option<&Mount> {
+        match &self.folder {
+            Backend::System(_) => None,
+            Backend::Mounted(mount) => Some(mount),
+        }
+    }
+
+    fn system_lock(&self, name: &str) -> io::Result<SystemLock> {
         let path = self.path.join(name);
         let mut options = OpenOptions::new();
         options.read(true).write(true).create(true).truncate(false);
@@ -143,14 +217,7 @@ impl Disk for Directory {
             result => result,
         };
         let file = locked.map_err(self::name(&path))?;
-        Ok(DirectoryLock { file, owner: std::process::id() })
-    }
-}
-
-impl Directory {
-    /// Returns the free space on the disk, if the system tells it.
-    pub(crate) fn free_bytes(&self) -> Option<u64> {
-        system::free_bytes(&self.folder)
+        Ok(SystemLock { file, owner: std::process::id() })
     }
 
     fn names(&self) -> io::Result<Vec<String>> {
@@ -176,7 +243,7 @@ impl Directory {
     }
 }
 
-impl Drop for DirectoryLock {
+impl Drop for SystemLock {
     fn drop(&mut self) {
         // In a forked child, dropping its copy must not release the lock of the parent.
         if self.owner == std::process::id() {
@@ -186,6 +253,41 @@ impl Drop for DirectoryLock {
 }
 
 impl DirectoryFile {
+    fn inner(&self) -> &dyn File {
+        match &self.file {
+            Backend::System(file) => file,
+            Backend::Mounted(file) => &file.0,
+        }
+    }
+}
+
+impl File for DirectoryFile {
+    fn len(&self) -> io::Result<u64> {
+        self.inner().len()
+    }
+
+    fn read_at(&self, offset: u64, out: &mut [u8]) -> io::Result<usize> {
+        self.inner().read_at(offset, out)
+    }
+
+    fn write_all_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
+        self.inner().write_all_at(offset, bytes)
+    }
+
+    fn set_len(&self, len: u64) -> io::Result<()> {
+        self.inner().set_len(len)
+    }
+
+    fn sync_data(&self) -> io::Result<()> {
+        self.inner().sync_data()
+    }
+
+    fn allocate(&self, len: u64) -> io::Result<bool> {
+        self.inner().allocate(len)
+    }
+}
+
+impl SystemFile {
     /// Returns the file, if it was opened for writing.
     fn writable(&self) -> io::Result<&fs::File> {
         if self.is_writable { Ok(&self.file) } else { Err(io::ErrorKind::PermissionDenied.into()) }
@@ -196,7 +298,7 @@ impl DirectoryFile {
     }
 }
 
-impl File for DirectoryFile {
+impl File for SystemFile {
     fn len(&self) -> io::Result<u64> {
         repeat(|| self.file.metadata()).map(|it| it.len()).map_err(name(&self.path))
     }
@@ -279,15 +381,15 @@ mod tests {
     fn a_lock_ends_with_its_owner_even_if_another_descriptor_is_open() {
         let folder = tempfile::tempdir().expect("there is a temporary folder");
         let directory = Directory::new(folder.path()).expect("the folder exists");
-        let lock = directory.lock("LOCK").expect("it is free");
+        let lock = directory.system_lock("LOCK").expect("it is free");
         let copy = lock.file.try_clone().expect("there are descriptors");
         let refused = directory.lock("LOCK").map_err(|error| error.kind());
         assert_eq!(refused.err(), Some(io::ErrorKind::WouldBlock));
         drop(lock);
-        let again = directory.lock("LOCK").expect("its owner was dropped");
+        let again = directory.system_lock("LOCK").expect("its owner was dropped");
         // A fork of the former owner cannot release this lock.
-        drop(DirectoryLock { file: copy, owner: 0 });
-        drop(DirectoryLock {
+        drop(SystemLock { file: copy, owner: 0 });
+        drop(SystemLock {
             file: again.file.try_clone().expect("there are descriptors"),
             owner: std::process::id() + 1,
         });
