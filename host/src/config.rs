@@ -5,9 +5,10 @@ use std::path::PathBuf;
 
 use quorate_core::{NodeId, SplitMix64};
 use quorate_transport::tcp::AddressError;
-use quorate_wal::data_dir::OnRollback;
+use quorate_wal::data_dir::{OnRollback, Place};
 
 use crate::StartError;
+use crate::host::Part;
 
 /// The id, the directory and the peers of a node. Make it with [`Config::new`], and change single
 /// fields.
@@ -52,6 +53,9 @@ pub struct Config {
     /// record for the peer that has seen a later state.
     #[doc(hidden)]
     pub rollback_records: BTreeMap<NodeId, Vec<u8>>,
+    /// Set on a host, which then has the port, the certificates and the disk.
+    #[doc(hidden)]
+    pub part: Option<Part>,
     /// The files for mutual TLS. Without them, anyone who reaches the port can act as a peer.
     /// Default: none.
     #[cfg(feature = "tls")]
@@ -77,6 +81,7 @@ impl Config {
             on_rollback: OnRollback::Ignore,
             fork_remedy: None,
             rollback_records: BTreeMap::new(),
+            part: None,
             #[cfg(feature = "tls")]
             tls: None,
         }
@@ -96,21 +101,29 @@ impl Config {
         format!("{protocol}-of-voters-{hash:016x}")
     }
 
+    /// Returns the directory, which may be on a disk of the user.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn place(&self) -> Place {
+        self.part.as_ref().map_or_else(|| Place::from(&self.data), Part::place)
+    }
+
     /// Checks all settings, and returns the address at which the node listens.
     pub(crate) fn check(&self, protocol: &str) -> Result<&str, StartError> {
         let invalid = |key, reason| StartError::Invalid { key, reason };
-        for (key, name) in [("protocol", protocol), ("cluster", &self.cluster)] {
-            if !is_name(name) {
-                let rule = format!("use 1 to {NAME_BYTES_MAX} letters, digits, `.`, `-` and `_`");
-                return Err(invalid(key, rule));
-            }
-        }
+        check_name("protocol", protocol)?;
+        check_name("cluster", &self.cluster)?;
         if !(1..=REQUESTS_MAX).contains(&self.max_requests) {
             return Err(invalid("max_requests", format!("use 1 to {REQUESTS_MAX}")));
         }
         if self.data.as_os_str().is_empty() {
             return Err(invalid("data", "name a directory".to_owned()));
         }
+        if self.part.is_some() {
+            // The host has checked its addresses, and ignores this one.
+            return Ok("0.0.0.0:0");
+        }
+
         let Some(own) = self.peers.get(&self.node) else {
             return Err(invalid("peers", format!("add the address of {} itself", self.node)));
         };
@@ -150,7 +163,7 @@ macro_rules! serde_config {
                 accept_lost_records: bool,
                 $($tls: Option<crate::TlsConfig>,)?
             }
-            skipped { on_rollback, fork_remedy, rollback_records }
+            skipped { on_rollback, fork_remedy, rollback_records, part }
         }
     };
 }
@@ -160,9 +173,13 @@ serde_config!(tls);
 #[cfg(all(feature = "serde", not(feature = "tls")))]
 serde_config!();
 
-fn is_name(name: &str) -> bool {
+pub(crate) fn check_name(key: &'static str, name: &str) -> Result<(), StartError> {
     let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b".-_".contains(&byte);
-    (1..=NAME_BYTES_MAX).contains(&name.len()) && name.bytes().all(is_allowed)
+    if (1..=NAME_BYTES_MAX).contains(&name.len()) && name.bytes().all(is_allowed) {
+        return Ok(());
+    }
+    let reason = format!("use 1 to {NAME_BYTES_MAX} letters, digits, `.`, `-` and `_`");
+    Err(StartError::Invalid { key, reason })
 }
 
 /// Two names must fit into the hello of a connection.

@@ -1,15 +1,13 @@
 //! The owner and the logs of a directory.
 
-use std::cell::Cell;
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use quorate_core::{Storage as _, StorageError, Wire};
-use quorate_wal::data_dir::{Contents, DataDir, RunConfig, Salvaged, Upkeep};
+use quorate_core::{Runtime as _, Storage as _, StorageError, Wire};
+use quorate_wal::data_dir::{Contents, DataDir, Place, RunConfig, Salvaged, Upkeep};
 use quorate_wal::{Directory, DirectoryLock, IoThread, OpenError, RecordStore, Wal};
 
-use crate::environment::{random, wall_millis};
 use crate::{BoxError, Config, Environment, StartError, pins};
 
 /// A directory that belongs to this node, and is locked.
@@ -18,7 +16,7 @@ pub(crate) struct OwnDirectory {
     /// Whether this start has made the node its owner.
     pub(crate) is_new: bool,
     /// Whether the log tells its core that it is an old copy, so that the claims may be voided.
-    has_noted_rollback: Cell<bool>,
+    has_noted_rollback: bool,
     _lock: DirectoryLock,
 }
 
@@ -27,7 +25,9 @@ pub(crate) struct Opened<S> {
     pub(crate) storage: S,
     /// The logs below the storage, if they are known.
     pub(crate) logs: Vec<Wal>,
-    /// `None` if the storage has its own threads.
+    /// Whether a start with `accept_lost_records` gets past damage in the logs.
+    pub(crate) is_salvageable: bool,
+    /// `None` if the storage has its own threads, and in virtual time.
     pub(crate) _io_thread: Option<IoThread<Directory>>,
 }
 
@@ -39,7 +39,7 @@ impl OwnDirectory {
         if !config.creates_directory && !config.data.try_exists().map_err(failed(config))? {
             return Err(no_data());
         }
-        let files = DataDir::create(&config.data).map_err(failed(config))?;
+        let files = DataDir::create(config.place()).map_err(failed(config))?;
 
         // The lock is a file, which the directory of another owner must not get.
         if !is_owned(config, &files, &owner)? && !config.creates_directory {
@@ -56,7 +56,7 @@ impl OwnDirectory {
             files.set_owner(&owner).map_err(failed(config))?;
         }
         files.resume_set_aside(is_data).map_err(failed(config))?;
-        Ok(Self { files, is_new, has_noted_rollback: Cell::new(false), _lock: lock })
+        Ok(Self { files, is_new, has_noted_rollback: false, _lock: lock })
     }
 
     /// Opens the storage with `open`, and begins a run on its logs.
@@ -77,11 +77,11 @@ impl OwnDirectory {
         let settings = RunConfig {
             on_rollback: config.on_rollback,
             last_resort: "start this node once with `accept_lost_records`",
-            accepts_loss: config.accept_lost_records || self.has_noted_rollback.get(),
-            run_id: random(),
-            wall_millis: wall_millis(),
+            accepts_loss: config.accept_lost_records || self.has_noted_rollback,
+            run_id: environment.runtime().random(),
+            wall_millis: environment.runtime().wall_millis(),
         };
-        let files = DataDir::create(&config.data).map_err(failed(config))?;
+        let files = DataDir::create(config.place()).map_err(failed(config))?;
         let upkeep = Upkeep::open(files, opened.logs.clone(), settings).map_err(failed(config))?;
 
         // The consent voids the claims, so the core must expect an old copy that was not found yet.
@@ -97,7 +97,7 @@ impl OwnDirectory {
     /// Leaves only the owner in the directory, unless the core repairs an old copy itself. The
     /// storage must be closed.
     pub(crate) fn set_aside(
-        &self,
+        &mut self,
         config: &Config,
         environment: &Environment,
     ) -> Result<(), StartError> {
@@ -105,8 +105,8 @@ impl OwnDirectory {
             && let Some(record) = config.rollback_records.get(&witness)
         {
             // The record is durable before the history forgets the finding.
-            append_to_log(&config.data, record).map_err(failed(config))?;
-            self.has_noted_rollback.set(true);
+            append_to_log(&config.place(), record).map_err(failed(config))?;
+            self.has_noted_rollback = true;
             return Ok(());
         }
 
@@ -116,10 +116,10 @@ impl OwnDirectory {
     }
 
     fn has_lost_log(&self) -> io::Result<bool> {
-        for place in ["."].into_iter().chain(SUBDIRECTORIES) {
-            let path = self.files.path().join(place);
-            if path.is_dir()
-                && let Some(directory) = DataDir::find(&path)?
+        let root = self.files.place();
+        for place in SUBDIRECTORIES.map(|name| root.join(name)).into_iter().chain([root]) {
+            if place.system_path().is_none_or(Path::is_dir)
+                && let Some(directory) = DataDir::find(place)?
                 && directory.contents()? == Contents::LostLog
             {
                 return Ok(true);
@@ -131,11 +131,7 @@ impl OwnDirectory {
 
 impl<S> Opened<S> {
     pub(crate) fn replay_error(&self, config: &Config, error: StorageError) -> StartError {
-        // Only `open_log` starts a thread, and only its logs are salvaged.
-        match self {
-            Self { _io_thread: Some(_), .. } => unreadable(config, error.into()),
-            Self { _io_thread: None, .. } => failed(config)(error),
-        }
+        if self.is_salvageable { unreadable(config, error.into()) } else { failed(config)(error) }
     }
 }
 
@@ -144,15 +140,16 @@ pub(crate) fn open_log<R: Wire>(
     config: &Config,
     environment: &Environment,
 ) -> Result<Opened<RecordStore<R>>, StartError> {
-    let directory = || Directory::new(&config.data).map_err(failed(config));
+    let directory = || config.place().create().map_err(failed(config));
     let files = DataDir::new(directory()?);
     let has_log = files.contents().map_err(failed(config))? == Contents::Log;
     // With this file, the peers would take a new log for the former one.
-    if !has_log && config.data.join(pins::FILE).try_exists().map_err(failed(config))? {
+    if !has_log && config.place().has(pins::FILE).map_err(failed(config))? {
         accept_loss(config, environment)?;
     }
 
-    let settings = log_settings();
+    let mut settings = log_settings();
+    settings.seed = environment.runtime().simulated_random();
     if config.accept_lost_records {
         report_salvage(environment, files.salvage(&settings).map_err(failed(config))?);
     }
@@ -167,8 +164,12 @@ pub(crate) fn open_log<R: Wire>(
         Err(error) => return Err(unreadable(config, error.into())),
     };
 
-    let io_thread = storage.wal().spawn_io_thread().map_err(StartError::Thread)?;
-    Ok(Opened { logs: vec![storage.wal().clone()], storage, _io_thread: Some(io_thread) })
+    let mut io_thread = None;
+    if !environment.runtime().is_simulated() {
+        io_thread = Some(storage.wal().spawn_io_thread().map_err(StartError::Thread)?);
+    }
+    let logs = vec![storage.wal().clone()];
+    Ok(Opened { storage, logs, is_salvageable: true, _io_thread: io_thread })
 }
 
 /// Fails unless the operator accepts the loss of synced records.
@@ -193,8 +194,8 @@ fn log_settings() -> quorate_wal::Config {
     settings
 }
 
-fn append_to_log(path: &Path, record: &[u8]) -> Result<(), BoxError> {
-    let (log, _) = Wal::open(path, log_settings())?;
+fn append_to_log(place: &Place, record: &[u8]) -> Result<(), BoxError> {
+    let (log, _) = Wal::open_on(place.open()?, log_settings())?;
     log.append(record.to_vec())?.wait()?;
     Ok(log.close()?)
 }
@@ -231,7 +232,10 @@ fn is_owned(config: &Config, files: &DataDir, owner: &str) -> Result<bool, Start
         }
         return Err(StartError::NoOwner { path, expected });
     }
-    if let Some(child) = owned_child(&path, owner) {
+    // A host names the directory of a part itself, and may have set an unused owner aside.
+    if config.part.is_none()
+        && let Some(child) = owned_child(&path, owner)
+    {
         let child = child.display();
         let reason = format!("the data of this node are in {child}: use it, or move it away");
         return Err(StartError::Invalid { key: "data", reason });

@@ -1,19 +1,20 @@
 //! The values with which a core starts, and its access to the peers and the status.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use parking_lot::Mutex;
 use quorate_core::witness::Witness as _;
 use quorate_core::{Instant, NodeId};
+use quorate_transport::any_runtime::AnyRuntime;
 use quorate_transport::tcp::Tcp;
-use quorate_wal::data_dir::{OnRollback, Run};
+use quorate_wal::data_dir::{OnRollback, Place, Run};
 
 use crate::gate::{PeerGate, Peers};
+use crate::host::Part;
 use crate::pins::{self, Pin, Pins, Succession};
+use crate::security::Security;
 use crate::{Config, StartError, Status, directory};
 
 /// The arguments for the constructor of a core, whose records have the type `R`.
@@ -38,6 +39,9 @@ pub struct Boot<R> {
 #[derive(Clone, Debug)]
 pub struct Environment {
     node: NodeId,
+    runtime: AnyRuntime,
+    pub(crate) part: Option<Part>,
+    security: Security,
     pub(crate) tcp: Tcp,
     gate: Arc<PeerGate>,
     warnings: Arc<Mutex<BTreeMap<&'static str, String>>>,
@@ -70,17 +74,17 @@ impl<R> Boot<R> {
     fn pin(&self, succession: Succession) -> Result<(), StartError> {
         let config = &self.config;
         let failed = || directory::failed(config);
-        let is_new = !config.data.join(pins::FILE).try_exists().map_err(failed())?;
+        let is_new = !config.place().has(pins::FILE).map_err(failed())?;
 
         let mut new = Pin { number: self.seed, accepted_at_millis: 0 };
         if config.accept_lost_records {
             directory::accept_loss(config, &self.environment)?;
         }
         if config.accept_lost_records || (is_new && succession == Succession::ByAge) {
-            new.accepted_at_millis = wall_millis();
+            new.accepted_at_millis = self.environment.runtime.wall_millis();
         }
-        let pins = Pins::read(&config.data, config.node, new).map_err(failed())?;
-        pins.save(&config.data).map_err(failed())?;
+        let pins = Pins::read(&config.place(), config.node, new).map_err(failed())?;
+        pins.save(&config.place()).map_err(failed())?;
 
         let mut peers = self.environment.gate.peers.lock();
         peers.may_supersede = is_new && config.on_rollback != OnRollback::Ignore;
@@ -91,8 +95,29 @@ impl<R> Boot<R> {
 }
 
 impl Environment {
-    pub(crate) fn new(node: NodeId, tcp: Tcp, gate: Arc<PeerGate>) -> Self {
-        Self { node, tcp, gate, warnings: Arc::default(), undecodable_frames: Arc::default() }
+    pub(crate) fn new(
+        config: &Config,
+        runtime: AnyRuntime,
+        security: Security,
+        tcp: Tcp,
+        gate: Arc<PeerGate>,
+    ) -> Self {
+        Self {
+            node: config.node,
+            runtime,
+            part: config.part.clone(),
+            security,
+            tcp,
+            gate,
+            warnings: Arc::default(),
+            undecodable_frames: Arc::default(),
+        }
+    }
+
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn runtime(&self) -> &AnyRuntime {
+        &self.runtime
     }
 
     /// Replaces the peers and their addresses until the next start, and refuses all other nodes.
@@ -100,12 +125,18 @@ impl Environment {
     pub fn set_peers(&self, peers: &BTreeMap<NodeId, String>) {
         let known = &mut self.gate.peers.lock().reasons;
         for former in known.keys().filter(|node| !peers.contains_key(node)) {
+            if let Some(part) = &self.part {
+                part.set_peer(&self.tcp, *former, "");
+            }
             self.tcp.remove_peer(*former);
         }
         known.retain(|node, _| peers.contains_key(node));
         for (node, address) in peers.iter().filter(|(node, _)| **node != self.node) {
             known.entry(*node).or_insert_with(|| "it has not answered yet".to_owned());
-            self.tcp.set_peer(*node, address);
+            match &self.part {
+                Some(part) => part.set_peer(&self.tcp, *node, address),
+                None => self.tcp.set_peer(*node, address),
+            }
         }
     }
 
@@ -217,13 +248,14 @@ impl Environment {
         }
     }
 
-    /// Takes over the warnings about the directory.
+    /// Takes over the warnings about the certificates and the directory.
     pub(crate) fn update_warnings(&self) {
+        self.set_warning("certificates", self.security.warning());
         let warnings = self.run().map(|run| run.warnings()).unwrap_or_default();
         self.set_warning("directory", (!warnings.is_empty()).then(|| warnings.join("; ")));
     }
 
-    pub(crate) fn save_pins(&self, directory: &Path) {
+    pub(crate) fn save_pins(&self, directory: &Place) {
         // The gate must not wait for the disk.
         let Some(pins) = self.gate.peers.lock().pins.clone() else { return };
         let error = pins.save(directory).err();
@@ -241,19 +273,6 @@ impl Environment {
     fn run(&self) -> Option<Arc<Run>> {
         self.gate.peers.lock().run.clone()
     }
-}
-
-/// Returns the milliseconds since 1970.
-#[expect(clippy::disallowed_methods, reason = "the number must rise with every start")]
-pub(crate) fn wall_millis() -> u64 {
-    let time = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
-}
-
-/// Returns a random number. It differs at each start, and is not fit for secrets.
-#[expect(clippy::disallowed_methods, reason = "this driver gives the seeds to the cores")]
-pub(crate) fn random() -> u64 {
-    quorate_core::system::random()
 }
 
 /// The topic of the warning about a full disk.

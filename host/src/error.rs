@@ -6,6 +6,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use quorate_core::{Certainty, StorageError};
+#[cfg(feature = "tls")]
+use quorate_transport::CertificatesError;
 use thiserror::Error;
 
 /// Any error of a core or a storage.
@@ -97,6 +99,17 @@ pub enum StartError {
         /// The cause.
         source: BoxError,
     },
+    /// A host cannot run this part as it is. The directory of the part is unchanged.
+    #[error("cannot open the part `{name}`: {reason}")]
+    Part {
+        /// The name of the part.
+        name: String,
+        /// The cause, and the remedy.
+        reason: String,
+    },
+    /// The table of a part in the settings of its host has a mistake.
+    #[error(transparent)]
+    Config(#[from] crate::ConfigError),
     /// The core has refused its settings or its records.
     #[error(transparent)]
     Core(BoxError),
@@ -119,6 +132,12 @@ pub enum RequestError {
     /// The node has stopped. Its method `stopped` returns the reason.
     #[error("the node has stopped: start it again")]
     Stopped,
+    /// The part has an empty directory, and its host has not let it start within 10 s.
+    #[error("the part has not started: {reason}")]
+    NotReady {
+        /// The cause, and the remedy.
+        reason: String,
+    },
     /// The request cannot succeed as it is, for example because its value is too large.
     #[error("the request is refused: {reason}")]
     Refused {
@@ -180,6 +199,17 @@ impl Certainty for RequestError {
 
     fn is_permanent(&self) -> bool {
         matches!(self, Self::Refused { .. } | Self::Unreadable { .. })
+    }
+}
+
+#[cfg(feature = "tls")]
+#[doc(hidden)]
+impl From<CertificatesError> for StartError {
+    fn from(error: CertificatesError) -> Self {
+        match error {
+            CertificatesError::Invalid { key, reason } => Self::Invalid { key, reason },
+            CertificatesError::File { path, source } => Self::Open { path, source: source.into() },
+        }
     }
 }
 

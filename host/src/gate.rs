@@ -209,7 +209,8 @@ mod tests {
     fn credentials_keep_their_format() {
         let directory = tempfile::tempdir().unwrap();
         let sender = PeerGate::new(NodeId(1), "notes", "shop");
-        sender.peers.lock().pins = Some(Pins::read(directory.path(), NodeId(1), SENDER).unwrap());
+        sender.peers.lock().pins =
+            Some(Pins::read(&directory.path().into(), NodeId(1), SENDER).unwrap());
         sender.peers.lock().reject(NodeId(2), RECEIVER);
         let stored = [HEAD, &[1], REJECTION, &3_u64.to_le_bytes()].concat();
         assert_eq!(sender.credentials(), stored);

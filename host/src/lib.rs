@@ -6,17 +6,24 @@ mod directory;
 mod environment;
 mod error;
 mod gate;
+mod host;
+#[doc(hidden)]
+pub mod internal;
+mod launch;
 mod listen;
 mod pins;
 mod running;
+mod runtime;
+mod security;
+mod settings;
 mod status;
 mod storage;
-mod thread;
 
 pub use caller::Caller;
 pub use config::Config;
 pub use environment::{Boot, Environment};
 pub use error::{BoxError, RequestError, StartError, StopError};
+pub use host::{Host, HostBuilder, HostConfig, HostStatus, PartConfig, PartStatus};
 pub use quorate_core::{self, Bytes, Certainty, NodeId, ParseIdError};
 pub use quorate_transport::{self, Application};
 #[cfg(feature = "tls")]
@@ -24,4 +31,5 @@ pub use quorate_transport::{TlsConfig, TlsStage};
 #[doc(hidden)]
 pub use quorate_wal::data_dir::OnRollback;
 pub use running::Running;
+pub use settings::ConfigError;
 pub use status::Status;

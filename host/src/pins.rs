@@ -8,10 +8,9 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::path::Path;
 
 use quorate_core::NodeId;
-use quorate_wal::data_dir::DataDir;
+use quorate_wal::data_dir::{DataDir, Place};
 
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Pins {
@@ -40,7 +39,7 @@ pub(crate) enum Succession {
 
 impl Pins {
     /// Reads the file. A directory without one gets the number of `new`.
-    pub(crate) fn read(directory: &Path, node: NodeId, new: Pin) -> io::Result<Self> {
+    pub(crate) fn read(directory: &Place, node: NodeId, new: Pin) -> io::Result<Self> {
         let bytes = open(directory)?.read(FILE)?.unwrap_or_default();
         let all: Option<BTreeMap<_, _>> =
             String::from_utf8_lossy(&bytes).lines().map(parse_line).collect();
@@ -76,7 +75,7 @@ impl Pins {
     }
 
     /// Writes the file, unless it has this content. A full disk therefore prevents no restart.
-    pub(crate) fn save(&self, directory: &Path) -> io::Result<()> {
+    pub(crate) fn save(&self, directory: &Place) -> io::Result<()> {
         let line = |(node, pin): (&NodeId, &Pin)| {
             format!("{} {} {}\n", node.0, pin.number, pin.accepted_at_millis)
         };
@@ -90,7 +89,7 @@ impl Pins {
     }
 }
 
-fn open(directory: &Path) -> io::Result<DataDir> {
+fn open(directory: &Place) -> io::Result<DataDir> {
     DataDir::find(directory)?.ok_or_else(|| io::ErrorKind::NotFound.into())
 }
 
@@ -116,12 +115,12 @@ mod tests {
     fn the_file_keeps_its_format_and_a_further_column_is_refused() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("PEERS");
-        let read = || Pins::read(directory.path(), NodeId(1), Pin::default());
+        let read = || Pins::read(&directory.path().into(), NodeId(1), Pin::default());
         fs::write(&path, "1 7 0\n2 9 5\n").unwrap();
         let mut pins = read().unwrap();
         assert_eq!(pins.all[&NodeId(2)], Pin { number: 9, accepted_at_millis: 5 });
         assert!(pins.admit(NodeId(3), Pin { number: 8, accepted_at_millis: 4 }));
-        pins.save(directory.path()).unwrap();
+        pins.save(&directory.path().into()).unwrap();
         assert_eq!(fs::read_to_string(&path).unwrap(), "1 7 0\n2 9 5\n3 8 4\n");
 
         fs::write(&path, "1 7 0 6\n").unwrap();

@@ -87,7 +87,8 @@ pub(super) async fn start(
     let running = Running::start_on_logs(
         config,
         &protocol,
-        move |path| {
+        move |place, _| {
+            let path = place.path();
             if authority == Authority::NewRegister {
                 Stores::set_register_aside(path)?;
             }

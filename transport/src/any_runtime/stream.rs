@@ -13,7 +13,7 @@ use crate::socket::Stream;
 pub struct AnyStream {
     stream: Stream,
     /// A hash of the bytes that have routed this stream, or 0. Both hellos carry it in their number
-    /// of the cluster. TLS covers the hellos, so a stream that was redirected on its way is refused.
+    /// of the cluster. TLS covers the hellos, so a stream that was redirected is refused.
     pub route_hash: u64,
 }
 

@@ -11,9 +11,9 @@ use std::path::{Path, PathBuf};
 
 use quorate_core::Disk as _;
 
-use super::{DataDir, PART};
 use super::history_file::HISTORY;
 use super::reserve::RESERVE;
+use super::{DataDir, PART};
 use crate::format::name::Name;
 use crate::recovery::LOCK;
 use crate::sync_mark::{DOUBT, MARK};

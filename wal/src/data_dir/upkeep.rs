@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::thread::{Builder, JoinHandle, Scope};
 use std::time::{Duration, Instant};
 
-use quorate_core::{Disk, Timer};
 use quorate_core::witness::Witness as _;
+use quorate_core::{Disk, Timer};
 
 use super::run::State;
 use super::{DataDir, Run, RunConfig};

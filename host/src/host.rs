@@ -1,0 +1,211 @@
+//! Several handles on one port and one directory.
+//!
+//! ```text
+//! builder, config, start    the start, and the task that ends a host
+//! preamble, router, dial    a connection names its part, and is handed to it
+//! part, opening, part_file  the view that a handle has of its host
+//! catalog, survey           the list of parts and addresses, which the hosts exchange
+//! bootstrap                 decides when a part with an empty directory may start
+//! admin, status, metrics    the services for operators
+//! ```
+
+mod admin;
+mod bootstrap;
+mod builder;
+mod catalog;
+mod config;
+mod context;
+mod dial;
+mod metrics;
+mod opening;
+mod operations;
+mod part;
+mod part_file;
+mod preamble;
+mod router;
+mod start;
+mod status;
+mod survey;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::net::{Ipv4Addr, TcpListener};
+use std::panic::{RefUnwindSafe, UnwindSafe};
+use std::path::Path;
+use std::sync::Arc;
+
+use futures::channel::mpsc::UnboundedSender;
+use futures::channel::oneshot;
+use futures::future::{self, try_join3};
+use parking_lot::Mutex;
+use quorate_core::NodeId;
+use quorate_transport::rpc;
+
+use self::context::Context;
+use self::survey::Surveys;
+use crate::StartError;
+
+pub use self::builder::HostBuilder;
+pub use self::config::{HostConfig, PartConfig};
+pub use self::dial::{check_address, client_runtime};
+pub use self::metrics::{counter, gauge};
+pub use self::opening::Opening;
+pub use self::operations::{Kind, MemberChange, Members, Operations};
+pub use self::part::Part;
+pub use self::status::{HostStatus, PartStatus};
+
+/// Runs any number of named handles, its *parts*, on one port and one directory. Cheap to clone.
+/// The [front page](crate) has an example.
+///
+/// Each handle has a function `on(&host, name)`. The host runs until [`stop`](Self::stop), or until
+/// it and the handles of all its parts are dropped.
+///
+/// # Bootstrap
+///
+/// An empty directory may be new, or may be an unmounted disk. So a part with an empty directory is
+/// *held*: it has no connections, and its requests wait. The host asks its peers meanwhile.
+///
+/// ```text
+/// answers of the peers                        consequence
+/// one of them runs the part                   it joins, and its protocol fills the directory
+/// no member has ever had the part             it bootstraps, once all members have said so
+/// the part has existed, and none runs it      it stays held, and the status names the remedy
+/// ```
+///
+/// Only a host that has the list of parts can say that it never had one. An empty host copies that
+/// list from a peer. The first list is made by [`HostConfig::bootstrap`].
+///
+/// # Invariants
+///
+/// - A part gets only connections that its peer has opened for the same name.
+/// - A part that a reachable host has known never bootstraps again, unless an operator says so.
+/// - A held part has acknowledged nothing.
+#[derive(Clone)]
+pub struct Host {
+    shared: Arc<Shared>,
+    /// The host stops when this channel is closed or dropped.
+    alive: Arc<UnboundedSender<()>>,
+    ended: Ended,
+}
+
+/// Ready once the port and the directory of a host are free.
+type Ended = future::Shared<oneshot::Receiver<()>>;
+
+/// The state of a host. Parts have only its `context`, so that they form no cycle with it.
+struct Shared {
+    context: Arc<Context>,
+    registry: Mutex<Registry>,
+    surveys: Surveys,
+    /// `None` once the host has ended.
+    admin: Mutex<Option<rpc::Server>>,
+    /// The parts that had a directory when the host started.
+    stored_parts: BTreeSet<String>,
+}
+
+#[derive(Default)]
+struct Registry {
+    /// The parts whose start has not returned yet.
+    opening: BTreeSet<String>,
+    /// Parts that have ended stay here, so that the status names them.
+    attached: BTreeMap<String, Attached>,
+    is_stopping: bool,
+}
+
+#[derive(Clone)]
+struct Attached {
+    part: Part,
+    operations: Arc<dyn Operations>,
+}
+
+impl Host {
+    /// Opens the port and the directory. Works under any executor, because all hosts of a process
+    /// share up to four threads of their own.
+    ///
+    /// A host with an empty directory asks its peers for the list of parts, for at most a second.
+    /// It starts without their answers too.
+    ///
+    /// # Errors
+    ///
+    /// See [`StartError`].
+    pub async fn start(config: HostConfig) -> Result<Self, StartError> {
+        Self::builder(config).start().await
+    }
+
+    /// Prepares a host with another runtime, transport or storage.
+    pub fn builder(config: HostConfig) -> HostBuilder {
+        HostBuilder::new(config)
+    }
+
+    /// Starts the hosts 1, 2 and 3 in this process, for a first try or a test. They listen on free
+    /// ports of loopback, and keep their data below `directory`.
+    ///
+    /// # Errors
+    ///
+    /// See [`StartError`].
+    pub async fn start_local(directory: impl AsRef<Path>) -> Result<[Self; 3], StartError> {
+        let mut peers = BTreeMap::new();
+        let mut listeners = Vec::new();
+        for node in [1, 2, 3].map(NodeId) {
+            let failed = |source| StartError::Listen { address: "127.0.0.1:0".to_owned(), source };
+            let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).map_err(failed)?;
+            peers.insert(node, listener.local_addr().map_err(failed)?);
+            listeners.push(listener);
+        }
+        drop(listeners);
+
+        let [first, second, third] = [1, 2, 3].map(|node: u64| {
+            let data = directory.as_ref().join(node.to_string());
+            let config = HostConfig::new(NodeId(node), data, peers.clone());
+            Self::start(HostConfig { bootstrap: true, ..config })
+        });
+        Ok(try_join3(first, second, third).await?.into())
+    }
+
+    /// Returns the id of this node.
+    #[must_use]
+    pub fn node(&self) -> NodeId {
+        self.shared.context.config.node
+    }
+
+    /// Checks all parts, and returns their state. Takes about a second if one is not ready, and
+    /// 5 s if one hangs.
+    pub async fn status(&self) -> HostStatus {
+        self.shared.status().await
+    }
+
+    /// Returns the metrics of all parts in the text format of Prometheus, each with the label
+    /// `part`. `docs/monitoring.md` lists them.
+    #[doc(alias = "prometheus")]
+    pub async fn metrics(&self) -> String {
+        self.shared.metrics().await
+    }
+
+    /// Stops all parts, and waits until the port and the directory are free. Leaders hand over
+    /// first. A part that has not stopped after 30 s is left behind, and keeps its directory locked.
+    pub async fn stop(&self) {
+        self.alive.close_channel();
+        self.stopped().await;
+    }
+
+    /// Waits until the host has ended. The failure of a part does not end it.
+    pub async fn stopped(&self) {
+        // The end drops the sender.
+        _ = self.ended.clone().await;
+    }
+}
+
+impl Shared {
+    fn attached(&self) -> Vec<Attached> {
+        self.registry.lock().attached.values().cloned().collect()
+    }
+}
+
+// Handles that contain a host keep these traits. No code of the user runs under a lock of a host.
+impl UnwindSafe for Host {}
+impl RefUnwindSafe for Host {}
+
+impl fmt::Debug for Host {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Host").field("node", &self.node()).finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,179 @@
+//! The requests to a host, and their answers.
+//!
+//! ```text
+//! request                     answer
+//! u8 1 | bool has news        u64 node | cluster | bool bootstrap | catalog | list of PART lines
+//! u8 2                        u64 node | u64 identity or 0 | address or "" | list of hosts
+//!                             | list of unreachable | list of warnings | u64 refused | list of parts
+//!
+//! part                        name | kind | bool live | bool ready | reason or "" | summary
+//!                             | list of u64 members | list of unreachable | list of warnings
+//! host, unreachable           u64 node | text
+//! list                        varint count | items, each with its length as a varint
+//! ```
+//!
+//! Numbers and texts are those of `Wire`. Later versions may append fields to an answer or an item.
+
+use std::collections::BTreeMap;
+
+use bytes::{Buf as _, BufMut as _};
+use quorate_core::{Bytes, BytesMut, DecodeError, NodeId, Wire, varint};
+
+use super::encode;
+use crate::host::bootstrap::Survey;
+use crate::host::catalog::Catalog;
+use crate::host::part_file::PartFile;
+use crate::security::Right;
+use crate::{HostStatus, PartStatus};
+
+#[derive(Clone, Debug, Eq, PartialEq)]
+pub(crate) enum Request {
+    /// With `has_news`, the receiver asks its peers in turn.
+    Survey {
+        has_news: bool,
+    },
+    Status,
+}
+
+impl Request {
+    pub(super) const fn needed_right(&self) -> Right {
+        match self {
+            Self::Survey { .. } | Self::Status => Right::Reader,
+        }
+    }
+}
+
+impl Wire for Request {
+    fn encode(&self, out: &mut BytesMut) {
+        match self {
+            Self::Survey { has_news } => {
+                out.put_u8(1);
+                has_news.encode(out);
+            }
+            Self::Status => out.put_u8(2),
+        }
+    }
+
+    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
+        match input.try_get_u8()? {
+            1 => Ok(Self::Survey { has_news: bool::decode(input)? }),
+            2 => Ok(Self::Status),
+            found => Err(DecodeError::UnknownKind { field: "request", found }),
+        }
+    }
+}
+
+impl Wire for Survey {
+    fn encode(&self, out: &mut BytesMut) {
+        self.node.0.encode(out);
+        self.cluster.encode(out);
+        self.may_bootstrap.encode(out);
+        self.catalog.to_string().encode(out);
+        put_list(self.active.iter().map(PartFile::to_string), out);
+    }
+
+    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
+        let invalid = |field| DecodeError::Mismatch { field };
+        Ok(Self {
+            node: take_node(input)?,
+            cluster: take_text(input)?,
+            may_bootstrap: bool::decode(input)?,
+            catalog: Catalog::parse(&String::decode(input)?).ok_or_else(|| invalid("catalog"))?,
+            active: take_list(input, |item| {
+                PartFile::parse(&String::decode(item)?).ok_or_else(|| invalid("part"))
+            })?,
+        })
+    }
+}
+
+#[doc(hidden)]
+impl Wire for HostStatus {
+    fn encode(&self, out: &mut BytesMut) {
+        self.node.0.encode(out);
+        self.identity.unwrap_or(0).encode(out);
+        self.address.map(|address| address.to_string()).unwrap_or_default().encode(out);
+        put_texts_by_node(&self.hosts, out);
+        put_texts_by_node(&self.unreachable, out);
+        put_list(self.warnings.iter().cloned(), out);
+        self.refused.encode(out);
+        put_list(self.parts.iter().cloned(), out);
+    }
+
+    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
+        Ok(Self {
+            node: take_node(input)?,
+            identity: Some(u64::decode(input)?).filter(|identity| *identity != 0),
+            address: String::decode(input)?.parse().ok(),
+            hosts: take_texts_by_node(input)?,
+            unreachable: take_texts_by_node(input)?,
+            warnings: take_list(input, take_text)?,
+            refused: u64::decode(input)?,
+            parts: take_list(input, PartStatus::decode)?,
+        })
+    }
+}
+
+#[doc(hidden)]
+impl Wire for PartStatus {
+    fn encode(&self, out: &mut BytesMut) {
+        self.name.encode(out);
+        self.kind.encode(out);
+        self.is_live.encode(out);
+        self.is_ready.encode(out);
+        self.reason.clone().unwrap_or_default().encode(out);
+        self.summary.encode(out);
+        put_list(self.members.iter().map(|node| node.0), out);
+        put_texts_by_node(&self.unreachable, out);
+        put_list(self.warnings.iter().cloned(), out);
+    }
+
+    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
+        Ok(Self {
+            name: take_text(input)?,
+            kind: take_text(input)?,
+            is_live: bool::decode(input)?,
+            is_ready: bool::decode(input)?,
+            reason: Some(take_text(input)?).filter(|reason| !reason.is_empty()),
+            summary: take_text(input)?,
+            members: take_list(input, take_node)?,
+            unreachable: take_texts_by_node(input)?,
+            warnings: take_list(input, take_text)?,
+        })
+    }
+}
+
+fn put_list(items: impl ExactSizeIterator<Item: Wire>, out: &mut BytesMut) {
+    varint::put(items.len() as u64, out);
+    for item in items {
+        encode(&item).encode(out);
+    }
+}
+
+fn take_list<T, C: FromIterator<T>>(
+    input: &mut Bytes,
+    take_item: impl Fn(&mut Bytes) -> Result<T, DecodeError>,
+) -> Result<C, DecodeError> {
+    let count = varint::take_count("count", 2, input)?;
+    (0..count).map(|_| take_item(&mut Bytes::decode(input)?)).collect()
+}
+
+fn put_texts_by_node(texts: &BTreeMap<NodeId, String>, out: &mut BytesMut) {
+    put_list(texts.iter().map(|(node, text)| (node.0, text.clone())), out);
+}
+
+fn take_texts_by_node(input: &mut Bytes) -> Result<BTreeMap<NodeId, String>, DecodeError> {
+    take_list(input, |item| Ok((take_node(item)?, take_text(item)?)))
+}
+
+fn take_node(input: &mut Bytes) -> Result<NodeId, DecodeError> {
+    u64::decode(input).map(NodeId)
+}
+
+fn take_text(input: &mut Bytes) -> Result<String, DecodeError> {
+    Ok(printable(&String::decode(input)?))
+}
+
+/// The texts of a peer reach logs and terminals.
+pub(super) fn printable(text: &str) -> String {
+    text.replace(char::is_control, " ")
+}

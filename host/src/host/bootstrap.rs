@@ -1,0 +1,199 @@
+//! Decides when a host or a part with an empty directory may start. Performs no I/O.
+//!
+//! The documentation of `Host` has the rules.
+
+mod hold;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use quorate_core::NodeId;
+
+use super::catalog::{Catalog, key_of};
+use super::part_file::PartFile;
+use super::{Kind, Members};
+
+pub(super) use self::hold::Hold;
+
+/// The answer of a host to a survey.
+#[derive(Clone, Debug, Eq, PartialEq)]
+pub(super) struct Survey {
+    pub(super) node: NodeId,
+    pub(super) cluster: String,
+    /// Its setting `bootstrap`.
+    pub(super) may_bootstrap: bool,
+    pub(super) catalog: Catalog,
+    /// Its parts that have a directory, and are not held.
+    pub(super) active: Vec<PartFile>,
+}
+
+/// The knowledge of one host.
+pub(super) struct View {
+    pub(super) own: Survey,
+    pub(super) hosts: BTreeSet<NodeId>,
+    /// The latest answers of the peers that are reachable, and belong to this cluster.
+    pub(super) answers: BTreeMap<NodeId, Survey>,
+}
+
+/// A part that has started on an empty directory.
+pub(super) struct Candidate<'a> {
+    pub(super) name: &'a str,
+    pub(super) kind: Kind,
+    pub(super) members: &'a BTreeSet<NodeId>,
+    /// The nodes that its protocol asks before it bootstraps.
+    pub(super) peers: BTreeSet<NodeId>,
+}
+
+#[derive(Debug, Eq, PartialEq)]
+pub(super) enum Decision {
+    Release,
+    /// The part stays held. The text has the cause and the remedy.
+    Wait(String),
+    /// The part stays held for good, and that is no problem.
+    NoMember(String),
+}
+
+impl View {
+    /// Returns the own catalog with all that the peers know. If this host begins the cluster, the
+    /// catalog gets `new_identity`.
+    pub(super) fn merged_catalog(&self, new_identity: u64) -> Catalog {
+        let mut catalog = self.own.catalog.clone();
+        for answer in self.answers.values() {
+            if catalog.is_foreign_to(&answer.catalog) {
+                continue;
+            }
+            catalog.merge(&answer.catalog);
+        }
+        if catalog.identity.is_none() && self.begins_cluster() {
+            catalog.identity = Some(new_identity);
+        }
+        catalog
+    }
+
+    /// Returns why the host does not have the list of parts, unless it does.
+    pub(super) fn why_not_established(&self) -> Option<String> {
+        if self.own.catalog.identity.is_some() {
+            return None;
+        }
+        let silent = self.silent_hosts();
+        let may_bootstrap = self.surveys().any(|survey| survey.may_bootstrap);
+        Some(match (may_bootstrap, silent.is_empty()) {
+            (true, true) => "the hosts are bootstrapping the cluster".to_owned(),
+            (true, false) => format!("the bootstrap needs all hosts: start {}", list(&silent)),
+            (false, _) => "the host directory is new, and no reachable peer has an older one: \
+                           correct `data`, start the peers, or set `bootstrap = true` for the \
+                           first start of a cluster"
+                .to_owned(),
+        })
+    }
+
+    /// Returns the members of a part that has run before.
+    pub(super) fn known_members(&self, name: &str) -> Option<BTreeSet<NodeId>> {
+        let running = self.running(name).map(|(_, part)| &part.members);
+        let listed = self.surveys().filter_map(|survey| survey.catalog.parts.get(name));
+        running.chain(listed).next().cloned()
+    }
+
+    /// Returns the peers that run the part `name`.
+    pub(super) fn running(&self, name: &str) -> impl Iterator<Item = (NodeId, &PartFile)> {
+        self.answers.values().filter_map(move |answer| {
+            Some((answer.node, answer.active.iter().find(|part| part.name == name)?))
+        })
+    }
+
+    pub(super) fn decide(&self, part: &Candidate<'_>) -> Decision {
+        let is_shared = part.kind.members != Members::Local;
+        if is_shared && let Some((peer, theirs)) = self.running(part.name).next() {
+            return self.decide_join(part, peer, theirs);
+        }
+        if !part.members.contains(&self.own.node) {
+            return self.decide_for_outsider(part, part.members);
+        }
+
+        // A part that has existed would begin again without its data.
+        let key = key_of(part.name, part.kind, self.own.node);
+        if self.surveys().any(|survey| survey.catalog.parts.contains_key(&key)) {
+            return Decision::Wait(format!(
+                "its directory is empty, and no reachable host has its data: start such a host, \
+                 mount the disk, or restore a backup; to begin anew, set `bootstrap = true` under \
+                 [parts.{}] for one start",
+                part.name
+            ));
+        }
+
+        // Only an established directory shows that its host never had the part.
+        if let Some(reason) = self.why_not_established() {
+            return Decision::Wait(reason);
+        }
+        let established = self.surveys().filter(|survey| survey.catalog.identity.is_some());
+        let established = established.map(|survey| survey.node).collect();
+        let missing: BTreeSet<NodeId> = part.members.difference(&established).copied().collect();
+        if !missing.is_empty() {
+            return Decision::Wait(format!(
+                "a new part needs all members: start {}",
+                list(&missing)
+            ));
+        }
+        Decision::Release
+    }
+
+    fn decide_join(&self, part: &Candidate<'_>, peer: NodeId, theirs: &PartFile) -> Decision {
+        if theirs.kind != part.kind.name {
+            let kind = &theirs.kind;
+            return Decision::Wait(format!("{peer} runs a `{kind}` under this name: take another"));
+        }
+
+        let has_right_peers = match part.kind.members {
+            Members::Fixed if !theirs.members.contains(&self.own.node) => {
+                return self.decide_for_outsider(part, &theirs.members);
+            }
+            Members::Fixed => *part.members == theirs.members,
+            // Former members that ask none of the present ones could bootstrap a second cluster.
+            Members::Managed if part.members.contains(&self.own.node) => {
+                self.running(part.name).any(|(peer, _)| part.peers.contains(&peer))
+            }
+            Members::Managed | Members::AllHosts | Members::Local | Members::Stateless => true,
+        };
+        if !has_right_peers {
+            let reason =
+                format!("it was opened before {peer} named its members: restart this host");
+            return Decision::Wait(reason);
+        }
+        Decision::Release
+    }
+
+    fn decide_for_outsider(&self, part: &Candidate<'_>, members: &BTreeSet<NodeId>) -> Decision {
+        let members = list(members);
+        if part.kind.members != Members::Fixed {
+            return Decision::Wait(format!("no reachable host runs it: start one of {members}"));
+        }
+        Decision::NoMember(format!(
+            "its members are fixed as {members}, so {} is none: use one of these hosts, and give a \
+             new machine the id of the one that it replaces",
+            self.own.node
+        ))
+    }
+
+    fn begins_cluster(&self) -> bool {
+        // A silent host may have the data of an existing cluster.
+        if !self.silent_hosts().is_empty() {
+            return false;
+        }
+        // Only one host draws the identity, and the others copy it.
+        let willing = self.surveys().filter(|survey| survey.may_bootstrap);
+        willing.map(|survey| survey.node).min() == Some(self.own.node)
+    }
+
+    fn silent_hosts(&self) -> BTreeSet<NodeId> {
+        let answered = self.surveys().map(|survey| survey.node).collect();
+        self.hosts.difference(&answered).copied().collect()
+    }
+
+    fn surveys(&self) -> impl Iterator<Item = &Survey> {
+        [&self.own].into_iter().chain(self.answers.values())
+    }
+}
+
+pub(super) fn list(nodes: &BTreeSet<NodeId>) -> String {
+    let names: Vec<String> = nodes.iter().map(NodeId::to_string).collect();
+    names.join(", ")
+}

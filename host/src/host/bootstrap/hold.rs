@@ -1,0 +1,69 @@
+//! Keeps the connections and the requests of a part waiting until it may start.
+
+use std::time::Duration;
+
+use futures::channel::oneshot;
+use futures::future::{FutureExt as _, Shared};
+use parking_lot::Mutex;
+use quorate_transport::any_runtime::AnyRuntime;
+
+pub(crate) struct Hold {
+    /// `None` after the release.
+    held: Mutex<Option<Held>>,
+    released: Shared<oneshot::Receiver<()>>,
+}
+
+struct Held {
+    reason: String,
+    /// Whether this node is no member, so that waiting is pointless.
+    is_outsider: bool,
+    _until_release: oneshot::Sender<()>,
+}
+
+impl Hold {
+    pub(crate) fn new(is_held: bool) -> Self {
+        let (sender, released) = oneshot::channel();
+        let reason = "it is being opened".to_owned();
+        let held = Held { reason, is_outsider: false, _until_release: sender };
+        Self { held: Mutex::new(is_held.then_some(held)), released: released.shared() }
+    }
+
+    /// Sets the reason, and returns whether it is new.
+    pub(crate) fn explain(&self, reason: &str, is_outsider: bool) -> bool {
+        let Some(held) = &mut *self.held.lock() else { return false };
+        held.is_outsider = is_outsider;
+        std::mem::replace(&mut held.reason, reason.to_owned()) != reason
+    }
+
+    pub(crate) fn release(&self) {
+        // A waker may run any code, so wake after the lock is released.
+        let held = self.held.lock().take();
+        drop(held);
+    }
+
+    pub(crate) fn is_held(&self) -> bool {
+        self.held.lock().is_some()
+    }
+
+    pub(crate) fn is_outsider(&self) -> bool {
+        self.held.lock().as_ref().is_some_and(|held| held.is_outsider)
+    }
+
+    pub(crate) fn reason(&self) -> Option<String> {
+        self.held.lock().as_ref().map(|held| held.reason.clone())
+    }
+
+    pub(crate) async fn wait(&self, runtime: &AnyRuntime) -> Result<(), String> {
+        if !self.is_held() {
+            return Ok(());
+        }
+        if !self.is_outsider() {
+            // The box keeps the future of each request small.
+            Box::pin(runtime.within(PATIENCE, self.released.clone())).await;
+        }
+        self.reason().map_or(Ok(()), Err)
+    }
+}
+
+/// A request to a `Node` waits as long for a leader.
+const PATIENCE: Duration = Duration::from_secs(10);

@@ -1,0 +1,276 @@
+//! Checks the name and the directory of a part before its handle starts, and registers it after.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use futures::future::{BoxFuture, FutureExt as _};
+use parking_lot::Mutex;
+use quorate_core::NodeId;
+use quorate_wal::data_dir::{Contents, DataDir, Place};
+
+use super::bootstrap::{Decision, Hold, View};
+use super::context::{Context, failed};
+use super::part::PartState;
+use super::part_file::PartFile;
+use super::preamble::check_part_name;
+use super::{Attached, Host, Kind, Members, Operations, Part, PartConfig};
+use crate::StartError;
+use crate::config::check_name;
+
+/// A part whose handle is starting. Dropping it frees the name.
+#[doc(hidden)]
+#[derive(Debug)]
+pub struct Opening {
+    part: Part,
+    reservation: Reservation,
+}
+
+#[derive(Debug)]
+struct Reservation {
+    host: Host,
+    name: String,
+}
+
+/// The content of the directory of a part.
+enum Stored {
+    Nothing,
+    /// The part has started here, but was never released.
+    Held(PartFile),
+    Active(PartFile),
+    /// The data of a handle that has run without a host. That handle checks them.
+    Standalone,
+}
+
+#[doc(hidden)]
+impl Host {
+    /// Prepares the part `name`. Waits for no peer. A part that has ended can be opened again.
+    #[must_use]
+    pub fn open_part<'a>(
+        &'a self,
+        name: &'a str,
+        kind: Kind,
+    ) -> BoxFuture<'a, Result<Opening, StartError>> {
+        Box::pin(async move {
+            check_part_name(name)?;
+            check_name("protocol", kind.name)?;
+            let reservation = Reservation::take(self, name)?;
+
+            let context = Arc::clone(&self.shared.context);
+            let runtime = context.runtime.clone();
+            let config = context.config.parts.get(name).cloned().unwrap_or_default();
+            let mut former_port = None;
+            if let Some(address) = config.former_port(self.node()) {
+                let failed = |source| StartError::Listen { address: address.to_owned(), source };
+                former_port = Some(runtime.resolve(address).await.map_err(failed)?);
+            }
+
+            let view = self.shared.view();
+            let plan = Plan { context, name: name.to_owned(), kind, config, view };
+            let part = runtime.blocking(move || plan.prepare(former_port)).await;
+            Ok(Opening { part: part.map_err(StartError::Thread)??, reservation })
+        })
+    }
+}
+
+#[doc(hidden)]
+impl Opening {
+    #[must_use]
+    pub const fn part(&self) -> &Part {
+        &self.part
+    }
+
+    /// Registers the started handle, and releases it if the answers of the peers allow that.
+    /// Returns the host, which the handle of the user keeps running. `operations` must not have it.
+    pub fn attach(
+        self,
+        operations: impl Operations,
+    ) -> BoxFuture<'static, Result<Host, StartError>> {
+        self.attach_any(Arc::new(operations)).boxed()
+    }
+
+    async fn attach_any(self, operations: Arc<dyn Operations>) -> Result<Host, StartError> {
+        let Self { part, reservation } = self;
+        let host = reservation.host.clone();
+
+        let registered = async {
+            if !part.0.hold.is_held() && part.0.kind.members != Members::Stateless {
+                part.save_as_active().await.map_err(failed(&part.0.place))?;
+            }
+            let mut registry = host.shared.registry.lock();
+            if registry.is_stopping {
+                return Err(refusal(part.name(), STOPPED));
+            }
+            let attached = Attached { part: part.clone(), operations: Arc::clone(&operations) };
+            Ok(registry.attached.insert(part.name().to_owned(), attached))
+        };
+        if let Err(error) = registered.await {
+            operations.stop().await;
+            return Err(error);
+        }
+
+        // The hosts may have changed during the start.
+        part.refresh_addresses();
+        operations.handle_new_hosts();
+        host.shared.settle().await;
+        host.shared.surveys.announce();
+        Ok(host)
+    }
+}
+
+impl Reservation {
+    fn take(host: &Host, name: &str) -> Result<Self, StartError> {
+        let mut registry = host.shared.registry.lock();
+        if registry.is_stopping {
+            return Err(refusal(name, STOPPED));
+        }
+
+        let is_running = registry.attached.get(name).is_some_and(|it| it.end().is_none());
+        if is_running || registry.opening.contains(name) {
+            return Err(refusal(
+                name,
+                "it is open already: clone its handle, or take another name",
+            ));
+        }
+        registry.opening.insert(name.to_owned());
+        Ok(Self { host: host.clone(), name: name.to_owned() })
+    }
+}
+
+impl Drop for Reservation {
+    fn drop(&mut self) {
+        self.host.shared.registry.lock().opening.remove(&self.name);
+    }
+}
+
+/// The inputs for the checks of a directory.
+struct Plan {
+    context: Arc<Context>,
+    name: String,
+    kind: Kind,
+    config: PartConfig,
+    view: View,
+}
+
+impl Plan {
+    /// Checks the directory, and creates it if it is missing. Blocks.
+    fn prepare(self, former_port: Option<std::net::SocketAddr>) -> Result<Part, StartError> {
+        let is_stateless = self.kind.members == Members::Stateless;
+        let place = self.context.disks.of_part(&self.name)?;
+        let stored = self.inspect(&place)?;
+        let is_empty = matches!(stored, Stored::Nothing | Stored::Held(_)) && !is_stateless;
+        let members = self.members(&stored);
+        let is_outsider = !members.contains(&self.view.own.node);
+
+        let part = Part(Arc::new(PartState {
+            host: Arc::clone(&self.context),
+            name: self.name.clone(),
+            kind: self.kind,
+            config: self.config.clone(),
+            runtime: self.context.runtime.of_part(&self.name),
+            peers: self.peers(&members),
+            members,
+            place: place.clone(),
+            former_port,
+            hold: Arc::new(Hold::new(is_empty && (is_outsider || !self.config.bootstrap))),
+            dialed: Mutex::default(),
+        }));
+        if !is_empty {
+            return Ok(part);
+        }
+
+        // A part without peers needs no connection to bootstrap, so a hold would not stop it.
+        let is_alone = part.peers().len() == 1 && self.kind.members != Members::Local;
+        if is_alone && part.0.hold.is_held() {
+            match self.view.decide(&part.candidate()) {
+                Decision::Release => part.release(),
+                Decision::Wait(why) | Decision::NoMember(why) => {
+                    return Err(refusal(&self.name, why));
+                }
+            }
+        }
+
+        // Without this file, the next start would take the directory for one with data.
+        let file = part.file(true);
+        let directory = DataDir::create(&place).map_err(failed(&place))?;
+        if matches!(stored, Stored::Held(former) if former != file) {
+            // The handle has stored members that were only a guess.
+            directory.set_aside(|_| true).map_err(failed(&place))?;
+        }
+        file.save(&place).map_err(failed(&place))?;
+        Ok(part)
+    }
+
+    /// Refuses the directory of another part. Changes nothing.
+    fn inspect(&self, place: &Place) -> Result<Stored, StartError> {
+        let Some(directory) = DataDir::find(place).map_err(failed(place))? else {
+            return Ok(Stored::Nothing);
+        };
+        let has_owner = directory.owner().map_err(failed(place))?.is_some();
+        let has_data = has_owner || directory.contents().map_err(failed(place))? != Contents::NoLog;
+        let Some(file) = PartFile::read(&directory).map_err(failed(place))? else {
+            return Ok(if has_data { Stored::Standalone } else { Stored::Nothing });
+        };
+
+        let path = place.path().display();
+        if file.name != self.name {
+            let reason = format!("{path} belongs to the part `{}`: give each its own", file.name);
+            return Err(refusal(&self.name, reason));
+        }
+        if has_data && file.kind != self.kind.name {
+            let reason = format!(
+                "{path} has the data of a `{}`, and not of a `{}`: take another name",
+                file.kind, self.kind.name
+            );
+            return Err(refusal(&self.name, reason));
+        }
+
+        Ok(match (has_data, file.is_held) {
+            (false, _) => Stored::Nothing,
+            (true, true) => Stored::Held(file),
+            (true, false) => Stored::Active(file),
+        })
+    }
+
+    fn members(&self, stored: &Stored) -> BTreeSet<NodeId> {
+        let Self { config, view, .. } = self;
+        if let Stored::Active(file) = stored {
+            return file.members.clone();
+        }
+        if self.kind.members == Members::Local {
+            return [view.own.node].into();
+        }
+
+        let former: BTreeSet<NodeId> = config.former_peers.keys().copied().collect();
+        let configured = config.members.clone().or_else(|| (!former.is_empty()).then_some(former));
+        let known = view.known_members(&self.name);
+        let chosen = if config.bootstrap { configured.or(known) } else { known.or(configured) };
+        chosen.unwrap_or_else(|| view.hosts.iter().copied().chain([view.own.node]).collect())
+    }
+
+    fn peers(&self, members: &BTreeSet<NodeId>) -> BTreeMap<NodeId, String> {
+        let Self { view, .. } = self;
+        let mut nodes = match self.kind.members {
+            Members::Fixed | Members::Local => members.clone(),
+            // A bootstrap waits for each peer, and other hosts need not run the part.
+            Members::Managed if members.contains(&view.own.node) => {
+                let running = view.running(&self.name).map(|(node, _)| node);
+                members.intersection(&view.hosts).copied().chain(running).collect()
+            }
+            Members::Managed | Members::AllHosts | Members::Stateless => view.hosts.clone(),
+        };
+        nodes.insert(view.own.node);
+
+        // A handle may replicate these addresses to peers that run without a host.
+        let address_of = |node| match self.config.former_peers.get(&node) {
+            Some(former) => former.clone(),
+            None => self.context.addresses_of(node).into_iter().next().unwrap_or_default(),
+        };
+        nodes.into_iter().map(|node| (node, address_of(node))).collect()
+    }
+}
+
+fn refusal(name: &str, reason: impl Into<String>) -> StartError {
+    StartError::Part { name: name.to_owned(), reason: reason.into() }
+}
+
+const STOPPED: &str = "its host has stopped: start a new one";

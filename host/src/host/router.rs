@@ -1,0 +1,162 @@
+//! Reads the preamble of each incoming connection, and hands the stream to its part.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::AsyncWriteExt as _;
+use futures::future::{AbortHandle, Abortable, BoxFuture, pending};
+use parking_lot::Mutex;
+use quorate_core::Runtime as _;
+use quorate_transport::any_runtime::{AnyListener, AnyRuntime, AnyStream};
+use tokio::sync::mpsc::error::TrySendError;
+use tokio::sync::mpsc::{self, OwnedPermit};
+
+use super::bootstrap::Hold;
+use super::preamble::{Answer, Preamble};
+
+pub(super) struct Router {
+    runtime: AnyRuntime,
+    state: Mutex<State>,
+}
+
+#[derive(Default)]
+struct State {
+    routes: BTreeMap<Preamble, Route>,
+    /// The connections that have sent no preamble yet, by their order of arrival.
+    unrouted: BTreeMap<u64, AbortHandle>,
+    arrivals: u64,
+    refused: u64,
+}
+
+struct Route {
+    backlog: mpsc::Sender<Incoming>,
+    hold: Option<Arc<Hold>>,
+}
+
+type Incoming = (AnyStream, SocketAddr);
+
+/// The connections for one preamble. Dropping it closes the route.
+pub(super) struct RouteListener(futures::lock::Mutex<mpsc::Receiver<Incoming>>);
+
+impl Router {
+    pub(super) fn new(runtime: AnyRuntime) -> Self {
+        Self { runtime, state: Mutex::default() }
+    }
+
+    /// Opens a route, in place of that of a former run of the part. It refuses connections until
+    /// `hold` is released.
+    pub(super) fn listen(&self, preamble: Preamble, hold: Option<Arc<Hold>>) -> RouteListener {
+        let (backlog, incoming) = mpsc::channel(BACKLOG);
+        self.state.lock().routes.insert(preamble, Route { backlog, hold });
+        RouteListener(incoming.into())
+    }
+
+    /// Routes the connections of a port. Never ends.
+    pub(super) async fn keep_accepting(self: Arc<Self>, listener: Box<dyn AnyListener>) {
+        loop {
+            match self.runtime.accept(&listener).await {
+                Ok((stream, from)) => self.admit(async { Some(stream) }, from),
+                // The process may have no free file descriptor.
+                Err(_) => self.runtime.sleep(ACCEPT_PAUSE).await,
+            }
+        }
+    }
+
+    /// Routes one connection, in a task of its own. `stream` may still have to open a tunnel.
+    pub(super) fn admit(
+        self: &Arc<Self>,
+        stream: impl Future<Output = Option<AnyStream>> + Send + 'static,
+        from: SocketAddr,
+    ) {
+        let (abort, registration) = AbortHandle::new_pair();
+        let mut state = self.state.lock();
+        state.arrivals += 1;
+        let arrival = state.arrivals;
+        state.unrouted.insert(arrival, abort);
+
+        // Silent connections must not lock the peers out, so the oldest one gives way.
+        let is_full = state.unrouted.len() > UNROUTED_MAX;
+        let oldest = if is_full { state.unrouted.pop_first() } else { None };
+        drop(state);
+        if let Some((_, connection)) = oldest {
+            connection.abort();
+        }
+
+        let router = Arc::clone(self);
+        self.runtime.spawn(async move {
+            let routing = async { router.route(stream.await?, from).await };
+            let routing = router.runtime.within(PREAMBLE_WITHIN, routing);
+            let answer = Abortable::new(routing, registration).await.ok().flatten().flatten();
+
+            router.state.lock().unrouted.remove(&arrival);
+            if answer != Some(Answer::Accepted) {
+                router.count_refusal();
+            }
+        });
+    }
+
+    pub(super) fn count_refusal(&self) {
+        self.state.lock().refused += 1;
+    }
+
+    pub(super) fn refused(&self) -> u64 {
+        self.state.lock().refused
+    }
+
+    /// Returns the answer that the dialer has got, or `None` if it has left.
+    async fn route(&self, mut stream: AnyStream, from: SocketAddr) -> Option<Answer> {
+        let preamble = Preamble::read(&mut stream).await;
+        stream.route_hash = preamble.as_ref().map_or(0, Preamble::hash);
+        let place = preamble.ok_or(Answer::Unreadable).and_then(|it| self.reserve(&it));
+
+        let answer = place.as_ref().err().copied().unwrap_or(Answer::Accepted);
+        stream.write_all(&answer.encode()).await.ok()?;
+        stream.flush().await.ok()?;
+        if let Ok(place) = place {
+            place.send((stream, from));
+        }
+        Some(answer)
+    }
+
+    /// Takes a place in the backlog of a route.
+    fn reserve(&self, preamble: &Preamble) -> Result<OwnedPermit<Incoming>, Answer> {
+        let state = self.state.lock();
+        let route = state.routes.get(preamble).ok_or(Answer::NoSuchPart)?;
+        if route.hold.as_ref().is_some_and(|hold| hold.is_held()) {
+            return Err(Answer::NotReady);
+        }
+        route.backlog.clone().try_reserve_owned().map_err(|error| match error {
+            TrySendError::Full(_) => Answer::NotReady,
+            TrySendError::Closed(_) => Answer::NoSuchPart,
+        })
+    }
+}
+
+impl AnyListener for RouteListener {
+    fn accept(&self) -> BoxFuture<'_, io::Result<Incoming>> {
+        Box::pin(async {
+            match self.0.lock().await.recv().await {
+                Some(incoming) => Ok(incoming),
+                // A later run of the part has the route.
+                None => pending().await,
+            }
+        })
+    }
+}
+
+/// Stands for the address of a host without a port.
+pub(super) const NO_ADDRESS: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::UNSPECIFIED), 0);
+
+/// The time limit for a preamble, and for its answer. Each step of a handshake has the same.
+pub(super) const PREAMBLE_WITHIN: Duration = Duration::from_secs(10);
+
+/// A quarter of the file descriptors that a process usually has.
+const UNROUTED_MAX: usize = 256;
+
+/// The connections that wait for one part, for example while it reads its log.
+const BACKLOG: usize = 128;
+
+const ACCEPT_PAUSE: Duration = Duration::from_millis(50);

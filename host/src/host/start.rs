@@ -1,0 +1,259 @@
+//! Opens the port and the directory of a host, and runs the task that closes them.
+
+use std::collections::BTreeSet;
+use std::io;
+use std::net::SocketAddr;
+use std::pin::pin;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use futures::channel::mpsc::{self, UnboundedReceiver, UnboundedSender};
+use futures::channel::oneshot;
+use futures::future::{BoxFuture, join_all, select};
+use futures::stream::FuturesUnordered;
+use futures::{FutureExt as _, StreamExt as _};
+use parking_lot::Mutex;
+use quorate_core::Runtime as _;
+use quorate_transport::any_runtime::{AnyListener, AnyRuntime};
+use quorate_transport::tcp::loopback_warning;
+use quorate_wal::DirectoryLock;
+use quorate_wal::data_dir::{Contents, DataDir, HOST_OWNER, PART, Place};
+
+use super::catalog::Catalog;
+use super::config::invalid;
+use super::context::{Context, Disks, Network, failed};
+use super::router::{NO_ADDRESS, Router};
+use super::survey::Surveys;
+use super::{Ended, Host, HostBuilder, HostConfig, Shared, admin};
+use crate::StartError;
+use crate::runtime::background_runtime;
+use crate::security::Security;
+
+/// The work of a host. It runs until the parts have stopped.
+type Services = FuturesUnordered<BoxFuture<'static, ()>>;
+
+/// The directory of a host, after its checks.
+struct Root {
+    lock: DirectoryLock,
+    stored_parts: BTreeSet<String>,
+}
+
+/// The box keeps the code of the future in this crate.
+pub(super) fn start(builder: HostBuilder) -> BoxFuture<'static, Result<Host, StartError>> {
+    Box::pin(async {
+        // The ports are opened first, so that a host without them changes nothing on the disk.
+        let (context, services) = open_network(builder).await?;
+        let runtime = context.runtime.clone();
+        let own_context = Arc::clone(&context);
+        let root = runtime.blocking(move || open_root(&own_context)).await;
+        let Root { lock, stored_parts } = root.map_err(StartError::Thread)??;
+
+        let surveys = Surveys::default();
+        let shared = Arc::new(Shared {
+            context,
+            registry: Mutex::default(),
+            surveys,
+            admin: Mutex::default(),
+            stored_parts,
+        });
+        services.push(admin::serve(&shared).boxed());
+        services.push(Arc::clone(&shared).keep_surveying().boxed());
+
+        let (alive, stop) = mpsc::unbounded();
+        let (end, ended) = oneshot::channel();
+        runtime.spawn(run(Arc::clone(&shared), services, stop).map(|()| {
+            drop(lock);
+            drop(end);
+        }));
+
+        let host = Host { shared, alive: Arc::new(alive), ended: ended.shared() };
+        if !runtime.is_simulated() {
+            STARTED.lock().push((Arc::downgrade(&host.alive), host.ended.clone()));
+        }
+        host.shared.first_survey().await;
+        Ok(host)
+    })
+}
+
+async fn open_network(builder: HostBuilder) -> Result<(Arc<Context>, Services), StartError> {
+    let HostBuilder { config, runtime, transport, open_disk } = builder;
+    config.check()?;
+    let mut network = if runtime.is_some() { Network::UserRuntime } else { Network::System };
+    let mut runtime = runtime.map_or_else(background_runtime, Ok).map_err(StartError::Thread)?;
+    if !runtime.is_simulated() {
+        wait_for_dropped_hosts(&runtime).await;
+    }
+
+    let services = Services::new();
+    let security = load_security(&config)?;
+    services.push(security.clone().keep_reloading(runtime.clone()).boxed());
+
+    let mut address = None;
+    let listener;
+    if let Some(add_transport) = transport {
+        let (with_transport, pump) = add_transport(&runtime);
+        runtime = with_transport;
+        network = Network::UserTransport;
+        services.push(pump);
+        listener = Some(runtime.listen(NO_ADDRESS).expect("a new transport has no listener").0);
+    } else {
+        config.check_addresses()?;
+        (listener, address) = listen(&config, &runtime, &security).await?.unzip();
+    }
+
+    let router = Arc::new(Router::new(runtime.clone()));
+    if let Some(listener) = listener {
+        services.push(Arc::clone(&router).keep_accepting(listener).boxed());
+    }
+    let context = Context {
+        disks: Disks::new(&config, &runtime, open_disk),
+        config,
+        runtime,
+        network,
+        address,
+        security,
+        router,
+        catalog: Mutex::default(),
+        warnings: Mutex::default(),
+    };
+
+    let config = &context.config;
+    context.set_warning("path", DataDir::path_warning(&config.data));
+    if let (Some(address), None) = (address, &config.listen) {
+        context.set_warning("listen", loopback_warning(config.node, &config.peers, address));
+    }
+    Ok((Arc::new(context), services))
+}
+
+fn load_security(config: &HostConfig) -> Result<Security, StartError> {
+    #[cfg(feature = "tls")]
+    if let Some(tls) = &config.tls {
+        return Ok(Security::load(tls, &[&config.node.to_string(), "node"])?);
+    }
+    _ = config;
+    Ok(Security::default())
+}
+
+async fn listen(
+    config: &HostConfig,
+    runtime: &AnyRuntime,
+    security: &Security,
+) -> Result<Option<(Box<dyn AnyListener>, SocketAddr)>, StartError> {
+    let Some(address) = config.listen_address() else { return Ok(None) };
+    let failed = |source| StartError::Listen { address: address.to_owned(), source };
+    let socket = runtime.resolve(address).await.map_err(failed)?;
+
+    if !socket.ip().to_canonical().is_loopback() && !runtime.is_simulated() {
+        check_protected(config, security, address)?;
+    }
+    runtime.listen(socket).map(Some).map_err(failed)
+}
+
+/// Fails if anyone who reaches `entrance` could act as a peer.
+pub(super) fn check_protected(
+    config: &HostConfig,
+    security: &Security,
+    entrance: &str,
+) -> Result<(), StartError> {
+    if config.trusts_network || security.access().requires_tls() {
+        return Ok(());
+    }
+    let reason = format!(
+        "anyone who reaches {entrance} could read and change all data: require TLS, or set \
+         `trusts_network` in a private network"
+    );
+    Err(invalid("tls", reason))
+}
+
+/// Locks the directory, makes this host its owner if it has none, and reads the catalog. Blocks.
+fn open_root(context: &Context) -> Result<Root, StartError> {
+    let place = context.disks.of_host()?;
+    let owner = format!("{} host {}", context.config.node, context.config.cluster);
+    let files = DataDir::create(&place).map_err(failed(&place))?;
+
+    // The lock is a file, which the directory of another owner must not get.
+    is_owned(&files, &place, &owner)?;
+    let lock = files.lock(LOCK).map_err(|error| match error.kind() {
+        io::ErrorKind::WouldBlock => StartError::InUse { path: place.path().to_owned() },
+        _ => failed(&place)(error),
+    })?;
+    if !is_owned(&files, &place, &owner)? {
+        files.replace(HOST_OWNER, format!("{owner}\n").as_bytes()).map_err(failed(&place))?;
+    }
+
+    let catalog = Catalog::read(&files).map_err(failed(&place))?;
+    let mut stored_parts = BTreeSet::new();
+    for name in catalog.names_at(context.config.node) {
+        // Opening the part reports an unreadable directory, and the other parts can run.
+        if context.disks.of_part(name).is_ok_and(|place| place.has(PART).unwrap_or(false)) {
+            stored_parts.insert(name.to_owned());
+        }
+    }
+    *context.catalog.lock() = catalog;
+    Ok(Root { lock, stored_parts })
+}
+
+/// Returns `true` for a directory of `owner`, and `false` for one that is free.
+fn is_owned(files: &DataDir, place: &Place, owner: &str) -> Result<bool, StartError> {
+    let path = place.path().to_owned();
+    let is_of_host = place.has(HOST_OWNER).map_err(failed(place))?;
+    match files.owner().map_err(failed(place))? {
+        Some(found) if found == owner => Ok(true),
+        Some(found) if is_of_host => {
+            Err(StartError::OtherOwner { path, expected: owner.to_owned(), found })
+        }
+        None if files.contents().map_err(failed(place))? == Contents::NoLog => Ok(false),
+        _ => {
+            let reason = format!(
+                "{} has the data of a single handle: give the host a directory of its own, and \
+                 name this one as `data` in the table of its part",
+                path.display()
+            );
+            Err(invalid("data", reason))
+        }
+    }
+}
+
+/// Runs the services until `stop` is closed and the parts have stopped.
+async fn run(shared: Arc<Shared>, services: Services, mut stop: UnboundedReceiver<()>) {
+    // A runtime that ends drops this task. The parts must not outlive it.
+    let _parts = scopeguard::guard((), |()| {
+        let mut registry = shared.registry.lock();
+        registry.is_stopping = true;
+        let parts = std::mem::take(&mut registry.attached);
+        drop(registry);
+        drop(parts);
+    });
+
+    let stop_parts = async {
+        stop.next().await;
+        shared.registry.lock().is_stopping = true;
+        let parts = shared.attached();
+        let stops = join_all(parts.iter().map(|it| it.operations.stop()));
+        shared.context.runtime.within(STOP_WITHIN, stops).await;
+        shared.surveys.end_writes().await;
+    };
+    select(pin!(stop_parts), services.collect::<()>()).await;
+}
+
+/// `Drop` cannot wait until a host has freed its port and its directory, so the next start does.
+async fn wait_for_dropped_hosts(runtime: &AnyRuntime) {
+    let dropped: Vec<Ended> = {
+        let mut started = STARTED.lock();
+        started.retain(|(_, ended)| ended.clone().now_or_never().is_none());
+        let dropped = started.iter().filter(|(alive, _)| alive.strong_count() == 0);
+        dropped.map(|(_, ended)| ended.clone()).collect()
+    };
+    runtime.within(DROP_PATIENCE, join_all(dropped)).await;
+}
+
+/// The hosts of this process that may not have ended.
+static STARTED: Mutex<Vec<(Weak<UnboundedSender<()>>, Ended)>> = Mutex::new(Vec::new());
+
+const LOCK: &str = "host.lock";
+
+/// Kubernetes kills a process after the same time.
+const STOP_WITHIN: Duration = Duration::from_secs(30);
+
+/// Enough for a leader to hand over, and for a few syncs.
+const DROP_PATIENCE: Duration = Duration::from_secs(10);

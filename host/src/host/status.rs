@@ -1,0 +1,231 @@
+//! The state of a host and of its parts.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use futures::future::{FutureExt as _, join_all};
+use quorate_core::NodeId;
+
+use super::{Attached, Shared};
+
+/// The state of a host. Its `Display` has one line for the host, and one for each part.
+#[derive(Clone, Debug, Eq, PartialEq)]
+#[non_exhaustive]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
+pub struct HostStatus {
+    /// The id of this node.
+    pub node: NodeId,
+    /// The random number of its cluster. `None` until the host has bootstrapped or joined one.
+    pub identity: Option<u64>,
+    /// The address of its port, if it has one.
+    pub address: Option<SocketAddr>,
+    /// All hosts with their addresses, including this one.
+    pub hosts: BTreeMap<NodeId, String>,
+    /// The hosts that have not answered, each with the reason. They are asked every 5 s.
+    pub unreachable: BTreeMap<NodeId, String>,
+    /// Problems that need an operator, such as a stored part that the program does not open.
+    pub warnings: Vec<String>,
+    /// The connections and calls that the host has refused itself: those for an unknown part, in
+    /// another protocol, without a preamble in time, or without the needed right.
+    pub refused: u64,
+    /// The parts, in the order of their names.
+    pub parts: Vec<PartStatus>,
+}
+
+/// The state of one part at one host. Its `Display` is one line for a log.
+#[derive(Clone, Debug, Eq, PartialEq)]
+#[non_exhaustive]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
+pub struct PartStatus {
+    /// The name of the part.
+    pub name: String,
+    /// The kind of its handle, such as `node` or `replicated`.
+    pub kind: String,
+    /// False if the part has failed, or hangs. A restart may then help. A missing quorum does not
+    /// count, because restarts would make it worse.
+    pub is_live: bool,
+    /// Whether the part can serve requests. A part with fixed members also counts as ready at a
+    /// host that is none of them.
+    pub is_ready: bool,
+    /// Why the part is not live or not ready.
+    pub reason: Option<String>,
+    /// Its role or size in a few words, such as `leader in term 3`.
+    pub summary: String,
+    /// Its members, as far as this node knows.
+    pub members: BTreeSet<NodeId>,
+    /// The members without a connection, each with the reason.
+    pub unreachable: BTreeMap<NodeId, String>,
+    /// Problems that need an operator, such as a full disk.
+    pub warnings: Vec<String>,
+}
+
+impl PartStatus {
+    fn new(name: &str, kind: &str) -> Self {
+        Self {
+            name: name.to_owned(),
+            kind: kind.to_owned(),
+            is_live: true,
+            is_ready: true,
+            reason: None,
+            summary: String::new(),
+            members: BTreeSet::new(),
+            unreachable: BTreeMap::new(),
+            warnings: Vec::new(),
+        }
+    }
+
+    /// Keeps an earlier reason.
+    #[doc(hidden)]
+    pub fn set_unready(&mut self, reason: impl Into<String>) {
+        self.is_ready = false;
+        self.reason.get_or_insert_with(|| reason.into());
+    }
+
+    #[doc(hidden)]
+    pub fn set_dead(&mut self, reason: impl Into<String>) {
+        self.is_live = false;
+        self.is_ready = false;
+        self.reason = Some(reason.into());
+    }
+}
+
+impl Shared {
+    pub(super) async fn status(&self) -> HostStatus {
+        let context = &self.context;
+        let parts = self.part_statuses(|_| true).await;
+        let with_address = |node| Some((node, context.addresses_of(node).into_iter().next()?));
+        let refused_by_admin = self.admin.lock().as_ref().map_or(0, |it| it.stats().refused);
+        let identity = context.catalog.lock().identity;
+
+        HostStatus {
+            node: context.config.node,
+            identity,
+            address: context.address,
+            hosts: context.hosts().into_iter().filter_map(with_address).collect(),
+            unreachable: self.surveys.unreachable(),
+            warnings: self.warnings(&parts),
+            refused: context.router.refused() + refused_by_admin,
+            parts,
+        }
+    }
+
+    /// Checks the parts whose names are selected.
+    pub(super) async fn part_statuses(
+        &self,
+        is_selected: impl Fn(&str) -> bool,
+    ) -> Vec<PartStatus> {
+        let opening = self.registry.lock().opening.clone();
+        let mut attached = self.attached();
+        attached.retain(|it| is_selected(it.part.name()) && !opening.contains(it.part.name()));
+        let mut parts = join_all(attached.iter().map(Attached::status)).await;
+
+        // A long log must not make a supervisor restart the process.
+        for name in opening.iter().filter(|name| is_selected(name)) {
+            let mut status = PartStatus::new(name, "");
+            status.set_unready("it reads its log");
+            parts.push(status);
+        }
+        parts.sort_by(|one, other| one.name.cmp(&other.name));
+        parts
+    }
+
+    fn warnings(&self, parts: &[PartStatus]) -> Vec<String> {
+        let context = &self.context;
+        if self.registry.lock().is_stopping {
+            return vec!["the host is stopping, or has stopped".to_owned()];
+        }
+
+        let mut warnings: Vec<String> = context.warnings.lock().values().cloned().collect();
+        warnings.extend(context.security.warning());
+        warnings.extend(self.view().why_not_established());
+
+        let is_unopened = |name: &&String| !parts.iter().any(|part| part.name == **name);
+        for name in self.stored_parts.iter().filter(is_unopened) {
+            warnings.push(format!(
+                "the part `{name}` has data here, but the program has not opened it: open it, or \
+                 delete its directory before the next start"
+            ));
+        }
+        for name in context.config.parts.keys().filter(is_unopened) {
+            warnings.push(format!("the settings name a part `{name}`, which is not open"));
+        }
+        for (name, _) in context.config.parts.iter().filter(|(_, part)| part.bootstrap) {
+            warnings.push(format!("`bootstrap` under [parts.{name}] is for one start: unset it"));
+        }
+        warnings
+    }
+}
+
+impl Attached {
+    /// Returns how the part has ended, or `None` while it runs.
+    pub(super) fn end(&self) -> Option<Result<(), String>> {
+        // Tokio lets no future finish in a task that has used up its budget.
+        tokio::task::coop::unconstrained(self.operations.stopped()).now_or_never()
+    }
+
+    async fn status(&self) -> PartStatus {
+        let Self { part, operations } = self;
+        let mut status = PartStatus::new(part.name(), part.0.kind.name);
+        status.members = part.members().clone();
+
+        match (self.end(), part.hold_reason()) {
+            (Some(Err(error)), _) => status.set_dead(format!("it has failed: {error}")),
+            (Some(Ok(())), _) => status.set_unready("the program has stopped it"),
+            (None, Some(_)) if part.0.hold.is_outsider() => {
+                status.members.remove(&part.node());
+                status.summary = "no member".to_owned();
+            }
+            (None, Some(reason)) => status.set_unready(format!("it is held: {reason}")),
+            (None, None) => {
+                match part.runtime().within(CHECK_WITHIN, operations.status(status.clone())).await {
+                    Some(checked) => status = checked,
+                    None => status.set_dead("it hangs"),
+                }
+            }
+        }
+        status
+    }
+}
+
+impl fmt::Display for HostStatus {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let peers = self.hosts.keys().filter(|node| **node != self.node).count();
+        let reached = peers.saturating_sub(self.unreachable.len());
+        write!(f, "{} reaches {reached} of {peers} other hosts", self.node)?;
+        write_problems(f, &self.unreachable, &self.warnings)?;
+
+        for part in &self.parts {
+            write!(f, "\n{part}")?;
+        }
+        Ok(())
+    }
+}
+
+impl fmt::Display for PartStatus {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}: {}", self.name, self.reason.as_deref().unwrap_or("ready"))?;
+        if !self.summary.is_empty() {
+            write!(f, "; {}", self.summary)?;
+        }
+        write_problems(f, &self.unreachable, &self.warnings)
+    }
+}
+
+fn write_problems(
+    f: &mut fmt::Formatter<'_>,
+    unreachable: &BTreeMap<NodeId, String>,
+    warnings: &[String],
+) -> fmt::Result {
+    for (peer, reason) in unreachable {
+        write!(f, "; {peer}: {reason}")?;
+    }
+    for warning in warnings {
+        write!(f, "; {warning}")?;
+    }
+    Ok(())
+}
+
+/// Parts need up to 7 s to find that they hang. Prometheus and the tool wait for 10 s.
+pub(super) const CHECK_WITHIN: Duration = Duration::from_secs(8);

@@ -1,0 +1,19 @@
+//! The code with which our other crates run their handles, alone or on a host. No part of the API.
+//!
+//! ```text
+//! let opening = host.open_part(name, KIND).await?;    checks the name and the directory
+//! let handle = start(opening.part()).await?;          the usual start, on the part's runtime
+//! let host = opening.attach(operations).await?;       the handle of the user keeps this clone
+//! ```
+
+pub use quorate_transport::any_runtime::AnyRuntime;
+pub use quorate_wal::data_dir::Place;
+
+pub use crate::host::{
+    Kind, MemberChange, Members, Opening, Operations, Part, check_address, client_runtime, counter,
+    gauge,
+};
+pub use crate::running::{Family, SendProtocol};
+pub use crate::runtime::current_runtime;
+pub use crate::security::{Access, Right, Security};
+pub use crate::settings::{Reader, Value};

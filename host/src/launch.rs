@@ -1,0 +1,270 @@
+//! The life of a node: it opens the port and the directory, runs the driver, and closes both.
+//!
+//! `thread.rs` takes these steps in real time, and `task.rs` in a simulation.
+
+mod task;
+mod thread;
+
+use futures::future::{self, BoxFuture, FutureExt as _, Shared};
+use quorate_core::{
+    Instant, NodeId, Protocol, Runtime as _, Storage, StorageError, Timer as _, Wire,
+};
+use quorate_transport::any_runtime::AnyRuntime;
+use quorate_transport::{Application, DriveError, Handle, Host, drive};
+use quorate_wal::data_dir::{DataDir, OnRollback, Upkeep};
+
+use crate::directory::{LOST_RECORDS, Opened, OwnDirectory};
+use crate::environment::DISK_FULL;
+use crate::listen::listen;
+use crate::storage::Borrowed;
+use crate::{Boot, Config, Environment, StartError, StopError};
+
+pub(crate) use self::thread::Owner;
+
+/// The arguments of a start.
+pub(crate) struct Launch<O, B> {
+    pub(crate) config: Config,
+    pub(crate) protocol: String,
+    /// Opens the storage. Called again if the directory is rebuilt.
+    pub(crate) open: O,
+    pub(crate) build: B,
+}
+
+/// The pieces of a node that its handles use.
+pub(crate) struct Started<P, A> {
+    pub(crate) commands: Handle<P, Observed<A>>,
+    pub(crate) environment: Environment,
+    pub(crate) ending: Ending,
+    pub(crate) max_requests: usize,
+}
+
+/// Ready once the port and the directory of a node are free.
+pub(crate) type Ending = Shared<BoxFuture<'static, Result<(), StopError>>>;
+
+/// Opens the storage `S` of a node.
+pub(crate) trait Open<S>:
+    FnMut(&Config, &Environment) -> Result<Opened<S>, StartError> + Send + 'static
+{
+}
+
+impl<S, F> Open<S> for F where
+    F: FnMut(&Config, &Environment) -> Result<Opened<S>, StartError> + Send + 'static
+{
+}
+
+/// Makes `T`, a core with its application, from records of the type `R`.
+pub(crate) trait Build<R, T>:
+    FnOnce(Boot<R>, &mut Replay<'_, R>) -> Result<T, StartError> + Send + 'static
+{
+}
+
+impl<R, T, F> Build<R, T> for F where
+    F: FnOnce(Boot<R>, &mut Replay<'_, R>) -> Result<T, StartError> + Send + 'static
+{
+}
+
+/// The records of former runs, oldest first.
+pub(crate) type Replay<'a, R> = dyn Iterator<Item = Result<R, StartError>> + 'a;
+
+/// An application whose reports also reach the status.
+pub(crate) struct Observed<A> {
+    pub(crate) application: A,
+    environment: Environment,
+}
+
+/// A node whose port and directory are open. The fields are dropped in their order, so the
+/// directory stays locked until the end.
+struct OpenNode<S> {
+    config: Config,
+    environment: Environment,
+    upkeep: Upkeep,
+    opened: Opened<S>,
+    directory: OwnDirectory,
+}
+
+/// The future that runs all connections. Dropping it frees the port.
+type Sockets = BoxFuture<'static, ()>;
+
+/// The input of a driver, and the handle for commands to it.
+type Built<P, A> = (Host<P, Observed<A>>, Handle<P, Observed<A>>);
+
+impl<S> OpenNode<S> {
+    /// Blocks.
+    fn new(
+        config: Config,
+        protocol: &str,
+        runtime: AnyRuntime,
+        open: &mut impl Open<S>,
+    ) -> Result<(Self, Sockets), StartError> {
+        // The port is opened first, so that a node without one changes nothing on the disk.
+        let (environment, sockets) = listen(&config, protocol, runtime)?;
+        let directory = OwnDirectory::claim(&config, protocol)?;
+        environment.set_warning("path", DataDir::path_warning(&config.data));
+
+        let (opened, upkeep) = directory.open(&config, &environment, open)?;
+        Ok((Self { config, environment, upkeep, opened, directory }, sockets))
+    }
+
+    /// Asks the peers whether the directory has gone back. Returns whether they allow a rebuild.
+    async fn must_rebuild(&self, sockets: &mut Sockets) -> bool {
+        let Self { config, environment, .. } = self;
+        if self.directory.is_new || !config.on_rollback.refuses() {
+            return false;
+        }
+        let can_rebuild = config.on_rollback == OnRollback::Rebuild;
+        environment.tcp.ask_peers(environment.runtime(), sockets, can_rebuild).await
+    }
+
+    /// Opens a new storage in place of an old copy. Blocks.
+    fn rebuild(self, open: &mut impl Open<S>) -> Result<Self, StartError> {
+        let Self { config, environment, upkeep, opened, mut directory } = self;
+        drop(upkeep);
+        drop(opened);
+
+        directory.set_aside(&config, &environment)?;
+        let (opened, upkeep) = directory.open(&config, &environment, open)?;
+        Ok(Self { config, environment, upkeep, opened, directory })
+    }
+
+    /// Makes the core from the records. Blocks.
+    fn replay<P: Protocol, A>(
+        &self,
+        build: impl Build<P::Record, (P, A)>,
+    ) -> Result<Built<P, A>, StartError>
+    where
+        S: Storage<P::Record>,
+    {
+        let Self { config, environment, opened, .. } = self;
+        let boot = Boot {
+            config: config.clone(),
+            records: Vec::new(),
+            has_lost_records: environment.has_warning(LOST_RECORDS),
+            seed: environment.runtime().random(),
+            now: environment.runtime().now(),
+            environment: environment.clone(),
+        };
+        let unreadable = |error| opened.replay_error(config, error);
+        let (core, application) =
+            build(boot, &mut opened.storage.replay().map(|it| it.map_err(unreadable)))?;
+
+        let observed = Observed { application, environment: environment.clone() };
+        Ok(Host::new(core, observed, config.max_requests + POSTED_COMMANDS_MAX))
+    }
+
+    /// Runs the core until the transport is closed.
+    async fn drive<P, A>(&self, core: Host<P, A>, sockets: Sockets) -> Result<(), StopError>
+    where
+        P: Protocol<Message: Wire>,
+        A: Application<P>,
+        S: Storage<P::Record, Query = P::Query, Answer = P::Answer>,
+    {
+        let Self { config, environment, opened, .. } = self;
+        let runtime = environment.runtime();
+
+        // A task of its own, so that neither the driver nor the sockets starve the other. Dropping
+        // the handle ends the task.
+        let (sockets, _handle) = sockets.remote_handle();
+        runtime.spawn(sockets);
+
+        let storage = Borrowed(&opened.storage);
+        let driver = drive(core, environment.tcp.clone(), storage, runtime.clone());
+        run_until_rebuild(driver, config, environment).await
+    }
+
+    /// Notes how far the log is synced, and which directories the peers have. Blocks.
+    async fn keep_up<R>(&self)
+    where
+        S: Storage<R>,
+    {
+        let Self { config, environment, opened, .. } = self;
+        let has_failed = matches!(opened.storage.save_mark().await, Err(StorageError::Failed(_)));
+        let warning = "the mark of the log cannot be saved: check the directory and the disk";
+        environment.set_warning("mark", has_failed.then(|| warning.to_owned()));
+
+        environment.save_pins(&config.place());
+        environment.update_warnings();
+        if let Ok(Some(directory)) = DataDir::find(config.place()) {
+            directory.keep_reserve();
+        }
+    }
+
+    /// Makes the last records durable, unless the driver has failed.
+    async fn close<R>(&self, driven: Result<(), StopError>) -> Result<(), StopError>
+    where
+        S: Storage<R>,
+    {
+        self.environment.save_pins(&self.config.place());
+        driven?;
+
+        let storage = &self.opened.storage;
+        let closed = async {
+            storage.sync().await?;
+            storage.save_mark().await
+        };
+        match closed.await {
+            // Records that have found no room were never acknowledged.
+            Ok(()) | Err(StorageError::Full) => Ok(()),
+            Err(error) => Err(error.into()),
+        }
+    }
+}
+
+/// Returns the end of a node, and the function that reports it.
+fn ending() -> (Ending, impl FnOnce(&Environment, Result<(), StopError>) + Send) {
+    let (sender, outcome) = futures::channel::oneshot::channel();
+    let report = |environment: &Environment, outcome: Result<(), StopError>| {
+        environment.set_warning("end", outcome.as_ref().err().map(ToString::to_string));
+        // All handles may be gone.
+        _ = sender.send(outcome);
+    };
+    (outcome.map(|it| it.unwrap_or(Err(StopError::Panicked))).boxed().shared(), report)
+}
+
+/// Runs `driver` until it ends, or until the next start can rebuild an old copy of the directory.
+async fn run_until_rebuild(
+    driver: impl Future<Output = Result<(), DriveError>>,
+    config: &Config,
+    environment: &Environment,
+) -> Result<(), StopError> {
+    let rebuild = async {
+        match config.on_rollback {
+            OnRollback::Rebuild => environment.tcp.until_rebuild(environment.runtime()).await,
+            OnRollback::Ignore | OnRollback::Merge | OnRollback::Refuse => future::pending().await,
+        }
+    };
+    tokio::select! {
+        biased;
+        driven = driver => driven.map_err(|error| match error {
+            DriveError::Storage(error) => error.into(),
+            other => StorageError::failed(other).into(),
+        }),
+        () = rebuild => Err(StopError::WentBack),
+    }
+}
+
+impl<P: Protocol, A: Application<P>> Application<P> for Observed<A> {
+    fn deliver(&mut self, delivery: P::Delivery) {
+        self.application.deliver(delivery);
+    }
+
+    fn deliver_to(&mut self, core: &mut P, now: Instant, delivery: P::Delivery) {
+        self.application.deliver_to(core, now, delivery);
+    }
+
+    fn event_to(&mut self, core: &mut P, now: Instant, event: P::Event) {
+        self.application.event_to(core, now, event);
+    }
+
+    fn storage_full(&mut self, is_full: bool) {
+        self.environment.set_warning(DISK_FULL, is_full.then(|| "the disk is full".to_owned()));
+        self.application.storage_full(is_full);
+    }
+
+    fn undecodable(&mut self, from: NodeId) {
+        self.environment.count_undecodable();
+        self.application.undecodable(from);
+    }
+}
+
+/// Room for commands whose callers cannot wait for a turn.
+const POSTED_COMMANDS_MAX: usize = 1 << 20;

@@ -1,0 +1,62 @@
+//! Runs a node as one task, in a simulation.
+
+use std::panic::AssertUnwindSafe;
+use std::time::Duration;
+
+use futures::FutureExt as _;
+use futures::future::join;
+use quorate_core::{Runtime as _, Storage};
+use quorate_transport::Application;
+use quorate_transport::any_runtime::AnyRuntime;
+
+use super::{Build, Launch, Open, OpenNode, Owner, Started, ending};
+use crate::running::SendProtocol;
+use crate::{StartError, StopError};
+
+impl<O, B> Launch<O, B> {
+    pub(crate) async fn in_task<P, A, S>(
+        self,
+        runtime: AnyRuntime,
+    ) -> Result<(Started<P, A>, Owner), StartError>
+    where
+        P: SendProtocol,
+        A: Application<P> + 'static,
+        S: Storage<P::Record, Query = P::Query, Answer = P::Answer> + 'static,
+        O: Open<S>,
+        B: Build<P::Record, (P, A)>,
+    {
+        let Self { config, protocol, mut open, build } = self;
+        let (mut node, mut sockets) = OpenNode::new(config, &protocol, runtime.clone(), &mut open)?;
+        if node.must_rebuild(&mut sockets).await {
+            node = node.rebuild(&mut open)?;
+        }
+        let (core, commands) = node.replay(build)?;
+        let environment = node.environment.clone();
+        let max_requests = node.config.max_requests;
+
+        let upkeep = node.upkeep.start_inline(runtime.clone());
+        let run = async move {
+            let keep_up = async {
+                loop {
+                    node.environment.runtime().sleep(Duration::from_secs(1)).await;
+                    node.keep_up().await;
+                }
+            };
+            let driven = tokio::select! {
+                biased;
+                driven = node.drive(core, sockets) => driven,
+                ((), never) = join(upkeep, keep_up) => never,
+            };
+            node.close(driven).await
+        };
+
+        let (ending, report_end) = ending();
+        let owner = Owner::of(&environment);
+        let started = Started { commands, environment: environment.clone(), ending, max_requests };
+        runtime.spawn(async move {
+            let outcome = AssertUnwindSafe(run).catch_unwind().await;
+            report_end(&environment, outcome.unwrap_or(Err(StopError::Panicked)));
+        });
+        Ok((started, owner))
+    }
+}

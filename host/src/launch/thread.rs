@@ -1,0 +1,164 @@
+//! Runs a node on a thread of its own, so that its commands delay no other node or part.
+
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
+use std::thread::{self, JoinHandle};
+
+use futures::channel::oneshot;
+use futures::executor::block_on;
+use quorate_core::{Protocol, Storage, Wire};
+use quorate_transport::any_runtime::AnyRuntime;
+use quorate_transport::tcp::Tcp;
+use quorate_transport::{Application, Handle, Tokio};
+use tokio::runtime;
+
+use super::{Build, Launch, Observed, Open, OpenNode, Started, ending};
+use crate::{Config, Environment, StartError, StopError};
+
+/// Stops the node when it is dropped.
+pub(crate) struct Owner {
+    tcp: Tcp,
+    /// The thread for which the drop waits.
+    thread: Option<JoinHandle<Result<(), StartError>>>,
+}
+
+/// Polls the futures of the thread.
+struct Executor {
+    runtime: AnyRuntime,
+    /// `None` on a host, whose runtime runs the sockets.
+    own: Option<runtime::Runtime>,
+}
+
+impl<O, B> Launch<O, B> {
+    pub(crate) async fn on_thread<P, A, S>(self) -> Result<(Started<P, A>, Owner), StartError>
+    where
+        P: Protocol<Message: Wire> + 'static,
+        A: Application<P> + 'static,
+        S: Storage<P::Record, Query = P::Query, Answer = P::Answer>,
+        O: Open<S>,
+        B: Build<P::Record, (P, A)>,
+    {
+        let is_part = self.config.part.is_some();
+        let max_requests = self.config.max_requests;
+        let (announcer, started) = oneshot::channel();
+        let (ending, report_end) = ending();
+
+        let run = move || {
+            let executor = Executor::new(&self.config)?;
+            let mut announced = None;
+            let announce = |commands, environment: Environment| {
+                announced = Some(environment.clone());
+                // If the caller has dropped its future, dropping the owner stops the node.
+                let owner = Owner::of(&environment);
+                _ = announcer
+                    .send((Started { commands, environment, ending, max_requests }, owner));
+            };
+            let run = || executor.runtime.enter(|| self.run(&executor, announce));
+            let ended = catch_unwind(AssertUnwindSafe(run));
+            executor.shut_down();
+
+            let outcome = match ended {
+                Ok(outcome) => outcome?,
+                Err(panic) if announced.is_none() => resume_unwind(panic),
+                Err(_) => Err(StopError::Panicked),
+            };
+            if let Some(environment) = announced {
+                report_end(&environment, outcome);
+            }
+            Ok(())
+        };
+
+        let builder = thread::Builder::new().name("quorate-host".to_owned());
+        let thread = builder.stack_size(STACK_BYTES).spawn(run).map_err(StartError::Thread)?;
+        let Ok((node, mut owner)) = started.await else {
+            // The thread is about to end.
+            let result = thread.join().unwrap_or_else(|panic| resume_unwind(panic));
+            return Err(result.expect_err("a node that has started announces that"));
+        };
+
+        // A host must be able to drop a part that hangs.
+        if !is_part {
+            owner.thread = Some(thread);
+        }
+        Ok((node, owner))
+    }
+
+    /// Runs the node until its transport is closed. Calls `announce` once it has started.
+    fn run<P, A, S>(
+        self,
+        executor: &Executor,
+        announce: impl FnOnce(Handle<P, Observed<A>>, Environment),
+    ) -> Result<Result<(), StopError>, StartError>
+    where
+        P: Protocol<Message: Wire>,
+        A: Application<P>,
+        S: Storage<P::Record, Query = P::Query, Answer = P::Answer>,
+        O: Open<S>,
+        B: Build<P::Record, (P, A)>,
+    {
+        let Self { config, protocol, mut open, build } = self;
+        let runtime = &executor.runtime;
+        let (mut node, mut sockets) = OpenNode::new(config, &protocol, runtime.clone(), &mut open)?;
+        if executor.block_on(node.must_rebuild(&mut sockets)) {
+            node = node.rebuild(&mut open)?;
+        }
+        let (core, commands) = node.replay(build)?;
+
+        let driven = thread::scope(|scope| {
+            let each_second = || runtime.enter(|| block_on(node.keep_up()));
+            let _upkeep = node.upkeep.start_in(scope, each_second)?;
+            announce(commands, node.environment.clone());
+            Ok(executor.block_on(node.drive(core, sockets)))
+        });
+        Ok(executor.block_on(node.close(driven.map_err(StartError::Thread)?)))
+    }
+}
+
+impl Executor {
+    fn new(config: &Config) -> Result<Self, StartError> {
+        if let Some(part) = &config.part {
+            return Ok(Self { runtime: part.peer_runtime(), own: None });
+        }
+
+        let own = runtime::Builder::new_current_thread().enable_all().build();
+        let own = own.map_err(StartError::Thread)?;
+        let context = own.enter();
+        let runtime = AnyRuntime::new(Tokio);
+        drop(context);
+        Ok(Self { runtime, own: Some(own) })
+    }
+
+    fn block_on<T>(&self, future: impl Future<Output = T>) -> T {
+        match &self.own {
+            Some(own) => own.block_on(future),
+            None => block_on(future),
+        }
+    }
+
+    fn shut_down(self) {
+        if let Some(own) = self.own {
+            // A lookup of a name may hang for a long time.
+            own.shutdown_background();
+        }
+    }
+}
+
+impl Owner {
+    pub(super) fn of(environment: &Environment) -> Self {
+        Self { tcp: environment.tcp.clone(), thread: None }
+    }
+}
+
+impl Drop for Owner {
+    fn drop(&mut self) {
+        self.tcp.close();
+        // A command may have held the last handle.
+        if let Some(thread) = self.thread.take()
+            && thread.thread().id() != thread::current().id()
+        {
+            _ = thread.join();
+        }
+    }
+}
+
+/// Commands clone, compare and drop values of the user, which may have 1,024 levels.
+const STACK_BYTES: usize = 64 << 20;

@@ -1,0 +1,162 @@
+//! A core as a part of a host.
+
+use std::convert::Infallible;
+use std::time::Duration;
+
+use futures::channel::oneshot;
+use futures::future::{BoxFuture, FutureExt as _, ready};
+use quorate_core::{Protocol, Wire};
+use quorate_transport::Application;
+use quorate_wal::data_dir::OnRollback;
+
+use super::SendProtocol;
+use crate::host::{Kind, MemberChange, Members, Opening, Operations, Part};
+use crate::settings::Value;
+use crate::{Boot, BoxError, Config, Host, PartStatus, Running, StartError};
+
+/// The additions of a typed handle to the [`Operations`] that all cores have.
+#[doc(hidden)]
+pub trait Family<P, A>: Send + Sync + 'static {
+    /// Completes the status, on the thread of the core.
+    fn describe(_: &mut P, _: &mut A, _: &mut PartStatus) {}
+
+    /// Runs on the thread of the core, before the host stops it.
+    fn prepare_stop(_: &mut P, _: &mut A) {}
+
+    /// See [`Operations::change`].
+    fn change(&self, _: MemberChange) -> BoxFuture<'_, Result<(), String>> {
+        ready(Ok(())).boxed()
+    }
+
+    /// See [`Operations::handle_new_hosts`].
+    fn handle_new_hosts(&self) {}
+}
+
+impl<P, A> Family<P, A> for () {}
+
+struct CoreOperations<R, F> {
+    running: R,
+    family: F,
+}
+
+impl<P: SendProtocol, A: Application<P> + 'static> Running<P, A> {
+    /// Like [`start`](Self::start), as the part `name` of `host`. The core and its messages must be
+    /// `Send`.
+    ///
+    /// The members are fixed when the part is bootstrapped, and are the peers in [`Boot::config`].
+    /// They refuse a node on an old copy of its directory, until that node is started with
+    /// [`accept_lost_records`](crate::PartConfig::accept_lost_records).
+    ///
+    /// # Errors
+    ///
+    /// See [`StartError`].
+    pub async fn on(
+        host: &Host,
+        name: &str,
+        protocol: &'static str,
+        build: impl FnOnce(Boot<P::Record>) -> Result<(P, A), BoxError> + Send + 'static,
+    ) -> Result<Self, StartError>
+    where
+        P: Protocol<Record: Wire, Query = Infallible, Answer = Infallible>,
+    {
+        let opening =
+            host.open_part(name, Kind { name: protocol, members: Members::Fixed }).await?;
+        let config = Config::of_part(opening.part(), opening.part().settings())?;
+        let config = Config { on_rollback: OnRollback::Refuse, ..config };
+        Self::start_anywhere(config, protocol, build).await?.attach(opening, ()).await
+    }
+
+    /// Hands the core to its host, and returns the handle for the user. Requests before this call
+    /// would wait for it. `family` must not get the returned handle, which keeps the host running.
+    #[doc(hidden)]
+    pub async fn attach(
+        self,
+        opening: Opening,
+        family: impl Family<P, A>,
+    ) -> Result<Self, StartError> {
+        let host = opening.attach(CoreOperations { running: self.clone(), family }).await?;
+        Ok(Self { host: Some(host), ..self })
+    }
+}
+
+impl Config {
+    /// Returns the settings of a core on a host. `settings` are those that its family has left.
+    #[doc(hidden)]
+    pub fn of_part(part: &Part, mut settings: crate::settings::Reader) -> Result<Self, StartError> {
+        let mut config = Self::new(part.node(), part.place().path(), part.peers().clone());
+        config.cluster = part.cluster().to_owned();
+        config.accept_lost_records = part.config().accept_lost_records;
+        config.part = Some(part.clone());
+
+        // A directory from before the host may name another cluster.
+        settings.set("cluster", &mut config.cluster, Value::text)?;
+        settings.set("max_requests", &mut config.max_requests, Value::count)?;
+        settings.check_rest()?;
+        Ok(config)
+    }
+}
+
+impl<P: 'static, A: 'static, F: Family<P, A>> Operations for CoreOperations<Running<P, A>, F> {
+    fn status(&self, mut status: PartStatus) -> BoxFuture<'_, PartStatus> {
+        let network = self.running.status();
+        let peers = network.connected.iter().chain(network.unreachable.keys());
+        status.members = peers.copied().chain([network.node]).collect();
+        status.unreachable = network.unreachable;
+        status.warnings.extend(network.warnings);
+        if let Some(impairment) = self.running.impairment() {
+            status.set_unready(impairment);
+        }
+
+        // A request would wait for its turn, and for the release of the part.
+        let (sender, described) = oneshot::channel();
+        let mut copy = status.clone();
+        _ = self.running.post(move |core, application, _| {
+            F::describe(core, application, &mut copy);
+            _ = sender.send(copy);
+        });
+
+        Box::pin(async move {
+            match self.running.runtime().within(LIVE_WITHIN, described).await {
+                Some(Ok(described)) => return described,
+                Some(Err(_)) => status.set_dead("it has stopped"),
+                None => status.set_dead("it hangs: a command or `apply` blocks its thread"),
+            }
+            status
+        })
+    }
+
+    fn metrics(&self) -> BoxFuture<'_, String> {
+        let status = self.running.status();
+        let counters = [
+            ("refused_connections", "Handshakes that were refused", status.refused_connections),
+            ("bad_frames", "Messages that were invalid, or of another cluster", status.bad_frames),
+        ];
+        let texts = counters.map(|(name, help, count)| crate::host::counter(name, help, count));
+        ready(texts.concat()).boxed()
+    }
+
+    fn change(&self, change: MemberChange) -> BoxFuture<'_, Result<(), String>> {
+        self.family.change(change)
+    }
+
+    fn handle_new_hosts(&self) {
+        self.family.handle_new_hosts();
+    }
+
+    fn stop(&self) -> BoxFuture<'_, ()> {
+        let (sender, prepared) = oneshot::channel::<()>();
+        // An error means that the core has stopped already.
+        _ = self.running.post(move |core, application, _| {
+            F::prepare_stop(core, application);
+            drop(sender);
+        });
+        prepared.then(|_| self.running.stop()).boxed()
+    }
+
+    fn stopped(&self) -> BoxFuture<'_, Result<(), String>> {
+        Box::pin(async { self.running.stopped().await.map_err(|error| error.to_string()) })
+    }
+}
+
+/// The same limit as for a `Node`.
+const LIVE_WITHIN: Duration = Duration::from_secs(5);

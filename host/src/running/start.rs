@@ -1,0 +1,196 @@
+//! The ways to start a core.
+
+use std::convert::Infallible;
+use std::path::Path;
+
+use quorate_core::{Protocol, Storage, Wire};
+use quorate_transport::Application;
+use quorate_transport::any_runtime::AnyRuntime;
+use quorate_wal::Wal;
+use quorate_wal::data_dir::{OnRollback, Place};
+
+use crate::directory::{self, Opened};
+use crate::host::Part;
+use crate::launch::{Build, Launch, Open, Replay};
+use crate::{Boot, BoxError, Config, Environment, Running, StartError};
+
+/// A core that can run as a task, as it does in a simulation. Each core of plain data is one.
+pub trait SendProtocol:
+    Protocol<Message: Wire + Send, Record: Send, Query: Send, Answer: Send>
+    + Protocol<Delivery: Send, Event: Send>
+    + Send
+    + 'static
+{
+}
+
+impl<P> SendProtocol for P where
+    P: Protocol<Message: Wire + Send, Record: Send, Query: Send, Answer: Send>
+        + Protocol<Delivery: Send, Event: Send>
+        + Send
+        + 'static
+{
+}
+
+impl<P, A> Running<P, A>
+where
+    P: Protocol<Message: Wire> + 'static,
+    A: Application<P> + 'static,
+{
+    /// Starts a node. Does not wait for its peers.
+    ///
+    /// `build` makes the core from the replayed records. `protocol` names the formats of its
+    /// records and messages, by the rules of [`Config::cluster`]. Messages may have 8 MiB, and
+    /// records 16 MiB.
+    ///
+    /// If the future is dropped, the port and the directory stay in use until the replay has ended.
+    ///
+    /// # Errors
+    ///
+    /// See [`StartError`].
+    pub async fn start(
+        config: Config,
+        protocol: &str,
+        build: impl FnOnce(Boot<P::Record>) -> Result<(P, A), BoxError> + Send + 'static,
+    ) -> Result<Self, StartError>
+    where
+        P: Protocol<Record: Wire, Query = Infallible, Answer = Infallible>,
+    {
+        let open = directory::open_log;
+        let build = with_all_records(build);
+        Launch { config, protocol: protocol.to_owned(), open, build }
+            .on_thread()
+            .await
+            .map(Self::new)
+    }
+
+    /// Like [`start`](Self::start), with the storage that `open` makes in the directory. A core
+    /// that reads its records again needs this, such as Raft with a `RaftStore`.
+    ///
+    /// # Errors
+    ///
+    /// See [`StartError`].
+    pub async fn start_on<S: Storage<P::Record, Query = P::Query, Answer = P::Answer>>(
+        config: Config,
+        protocol: &str,
+        open: impl FnOnce(&Path) -> Result<S, BoxError> + Send + 'static,
+        build: impl FnOnce(Boot<P::Record>) -> Result<(P, A), BoxError> + Send + 'static,
+    ) -> Result<Self, StartError> {
+        // Claims need the logs below the storage.
+        let config = Config { on_rollback: OnRollback::Ignore, ..config };
+        let mut open_once = Some(open);
+        let open = move |config: &Config, environment: &Environment| {
+            let open = open_once.take().ok_or_else(|| "only a rebuild opens a storage twice".into());
+            let storage = open.and_then(|open| open(&config.data)).map_err(directory::failed(config))?;
+            check_doubt(storage, Vec::new(), config, environment)
+        };
+        let build = with_all_records(build);
+        Launch { config, protocol: protocol.to_owned(), open, build }
+            .on_thread()
+            .await
+            .map(Self::new)
+    }
+}
+
+/// The starts of the typed handles, which also work for the `Config` of a part.
+#[doc(hidden)]
+impl<P: SendProtocol, A: Application<P> + 'static> Running<P, A> {
+    /// Like [`start`](Self::start).
+    pub async fn start_anywhere(
+        config: Config,
+        protocol: &str,
+        build: impl FnOnce(Boot<P::Record>) -> Result<(P, A), BoxError> + Send + 'static,
+    ) -> Result<Self, StartError>
+    where
+        P: Protocol<Record: Wire, Query = Infallible, Answer = Infallible>,
+    {
+        let open = directory::open_log;
+        let build = with_all_records(build);
+        Self::launch(Launch { config, protocol: protocol.to_owned(), open, build }).await
+    }
+
+    /// Like [`start`](Self::start), for a log that may be much larger than its core. `build` reads
+    /// the records one by one, and [`Boot::records`] is empty.
+    ///
+    /// # Errors
+    ///
+    /// See [`StartError`]. An unreadable record ends the iterator, and fails the start.
+    pub async fn start_streaming<B>(
+        config: Config,
+        protocol: &str,
+        build: B,
+    ) -> Result<Self, StartError>
+    where
+        P: Protocol<Record: Wire, Query = Infallible, Answer = Infallible>,
+        B: FnOnce(Boot<P::Record>, &mut dyn Iterator<Item = P::Record>) -> Result<(P, A), BoxError>
+            + Send
+            + 'static,
+    {
+        let open = directory::open_log;
+        let build = |boot, replay: &mut Replay<'_, P::Record>| {
+            let mut failure = None;
+            let mut records = replay.map_while(|record| match record {
+                Ok(record) => Some(record),
+                Err(error) => {
+                    failure = Some(error);
+                    None
+                }
+            });
+            let built = build(boot, &mut records).map_err(StartError::Core);
+            failure.map_or(built, Err)
+        };
+        Self::launch(Launch { config, protocol: protocol.to_owned(), open, build }).await
+    }
+
+    /// Like [`start_on`](Self::start_on), for a storage whose one or two logs are watched like the
+    /// usual one. `open` also returns these logs, and is called again after a rebuild.
+    pub async fn start_on_logs<S>(
+        config: Config,
+        protocol: &str,
+        mut open: impl FnMut(&Place, &AnyRuntime) -> Result<(S, Vec<Wal>), BoxError> + Send + 'static,
+        build: impl FnOnce(Boot<P::Record>) -> Result<(P, A), BoxError> + Send + 'static,
+    ) -> Result<Self, StartError>
+    where
+        S: Storage<P::Record, Query = P::Query, Answer = P::Answer> + 'static,
+    {
+        let open = move |config: &Config, environment: &Environment| {
+            let opened = open(&config.place(), environment.runtime());
+            let (storage, logs) = opened.map_err(directory::failed(config))?;
+            check_doubt(storage, logs, config, environment)
+        };
+        let build = with_all_records(build);
+        Self::launch(Launch { config, protocol: protocol.to_owned(), open, build }).await
+    }
+
+    async fn launch<S: Storage<P::Record, Query = P::Query, Answer = P::Answer> + 'static>(
+        launch: Launch<impl Open<S>, impl Build<P::Record, (P, A)>>,
+    ) -> Result<Self, StartError> {
+        let started = match launch.config.part.as_ref().map(Part::peer_runtime) {
+            Some(runtime) if runtime.is_simulated() => launch.in_task(runtime).await,
+            _ => launch.on_thread().await,
+        };
+        started.map(Self::new)
+    }
+}
+
+/// Refuses a storage that may have lost records, unless the operator accepts that.
+fn check_doubt<R, S: Storage<R>>(
+    storage: S,
+    logs: Vec<Wal>,
+    config: &Config,
+    environment: &Environment,
+) -> Result<Opened<S>, StartError> {
+    if storage.is_in_doubt() {
+        directory::accept_loss(config, environment)?;
+        storage.end_doubt();
+    }
+    Ok(Opened { storage, logs, is_salvageable: false, _io_thread: None })
+}
+
+fn with_all_records<R, T>(
+    build: impl FnOnce(Boot<R>) -> Result<T, BoxError>,
+) -> impl FnOnce(Boot<R>, &mut Replay<'_, R>) -> Result<T, StartError> {
+    |mut boot, replay| {
+        boot.records = replay.collect::<Result<_, _>>()?;
+        build(boot).map_err(StartError::Core)
+    }
+}

@@ -1,0 +1,41 @@
+//! The runtime of nodes whose caller has brought none.
+
+use std::io;
+use std::num::NonZero;
+use std::thread::available_parallelism;
+
+use parking_lot::Mutex;
+use quorate_transport::Tokio;
+use quorate_transport::any_runtime::AnyRuntime;
+use tokio::runtime::{Builder, Handle, Runtime};
+
+/// Returns the tokio runtime of the caller. Under another executor, returns the background one.
+#[doc(hidden)]
+pub fn current_runtime() -> io::Result<AnyRuntime> {
+    match Handle::try_current() {
+        Ok(_) => Ok(AnyRuntime::new(Tokio)),
+        Err(_) => background_runtime(),
+    }
+}
+
+/// Returns a runtime that all hosts of the process share. It starts at its first use, and runs no
+/// task of the user, so a busy service delays no heartbeat.
+pub(crate) fn background_runtime() -> io::Result<AnyRuntime> {
+    static BACKGROUND: Mutex<Option<Runtime>> = Mutex::new(None);
+
+    let mut background = BACKGROUND.lock();
+    let runtime = match &mut *background {
+        Some(runtime) => runtime,
+        unstarted => unstarted.insert(start()?),
+    };
+    let _context = runtime.enter();
+    Ok(AnyRuntime::new(Tokio))
+}
+
+fn start() -> io::Result<Runtime> {
+    let threads = available_parallelism().map_or(1, NonZero::get).min(THREADS_MAX);
+    Builder::new_multi_thread().worker_threads(threads).thread_name("quorate").enable_all().build()
+}
+
+/// These threads only move bytes and run protocols. States and disks have their own.
+const THREADS_MAX: usize = 4;

@@ -1,0 +1,61 @@
+//! The errors of settings files.
+
+use std::io;
+use std::path::PathBuf;
+
+use thiserror::Error;
+
+/// Why the settings cannot be read. Correct the setting that the error names. No error quotes a
+/// value of a file.
+#[derive(Debug, Error)]
+#[non_exhaustive]
+pub enum ConfigError {
+    /// The file cannot be read.
+    #[error("cannot read {path}")]
+    File {
+        /// The file.
+        path: PathBuf,
+        /// The error of the system.
+        source: io::Error,
+    },
+    /// The file is no valid TOML.
+    #[error("{path}:{line}: {reason}")]
+    Syntax {
+        /// The file.
+        path: PathBuf,
+        /// The line, from 1.
+        line: usize,
+        /// The mistake.
+        reason: String,
+    },
+    /// The file has an unknown key, or a value of the wrong type.
+    #[error("{path}:{line}: `{key}`: {reason}")]
+    Setting {
+        /// The file.
+        path: PathBuf,
+        /// The line, from 1.
+        line: usize,
+        /// The key.
+        key: String,
+        /// The mistake.
+        reason: &'static str,
+    },
+    /// A variable of the environment has a value of the wrong type.
+    #[error("{name}: {reason}")]
+    Variable {
+        /// The variable.
+        name: String,
+        /// The mistake.
+        reason: &'static str,
+    },
+    /// A setting without a default is missing.
+    #[error("{path} lacks the setting `{key}`: add it, or set {variable}")]
+    Missing {
+        /// The file.
+        path: PathBuf,
+        /// The key.
+        key: &'static str,
+        /// The variable that can replace it.
+        variable: String,
+    },
+}

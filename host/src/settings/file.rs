@@ -1,0 +1,108 @@
+//! Parses a file in TOML, and keeps the line of each setting.
+
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::io::{self, Read as _};
+use std::path::Path;
+
+use toml::de::{DeTable, DeValue};
+
+use super::reader::is_section;
+use super::{ConfigError, Reader, Value};
+
+#[doc(hidden)]
+impl Reader {
+    /// Reads the file, and the variables of this process whose names begin with `prefix`.
+    pub fn open(path: &Path, prefix: &str) -> Result<Self, ConfigError> {
+        let text = |text: std::ffi::OsString| text.to_string_lossy().into_owned();
+        let environment = std::env::vars_os().map(|(name, value)| (text(name), text(value)));
+        Self::open_in(path, prefix, environment.collect())
+    }
+
+    /// Like `open`, with the given variables.
+    pub fn open_in(
+        path: &Path,
+        prefix: &str,
+        mut environment: BTreeMap<String, String>,
+    ) -> Result<Self, ConfigError> {
+        let text = read_text(path)
+            .map_err(|source| ConfigError::File { path: path.to_owned(), source })?;
+        let line_starts: Vec<usize> = text.match_indices('\n').map(|(at, _)| at + 1).collect();
+        let line_of = |offset: usize| 1 + line_starts.partition_point(|start| *start <= offset);
+        let table = DeTable::parse(&text).map_err(|error| ConfigError::Syntax {
+            path: path.to_owned(),
+            line: line_of(error.span().map_or(0, |span| span.start)),
+            reason: error.message().to_owned(),
+        })?;
+
+        environment.retain(|name, _| name.starts_with(prefix));
+        let mut reader = Self {
+            path: path.to_owned(),
+            prefix: prefix.to_owned(),
+            environment,
+            ..Self::default()
+        };
+        reader.add_toml("", table.get_ref(), &line_of);
+        Ok(reader)
+    }
+
+    fn add_toml(&mut self, section: &str, table: &DeTable<'_>, line_of: &dyn Fn(usize) -> usize) {
+        for (key, value) in table {
+            let line = line_of(key.span().start);
+            let key = format!("{section}{}", key.get_ref());
+            match value.get_ref() {
+                DeValue::Table(inner) if is_section(section, &key) => {
+                    self.add_toml(&format!("{key}."), inner, line_of);
+                    self.sections.insert(key, line);
+                }
+                value => self.add(key, line, Value::of(value)),
+            }
+        }
+    }
+}
+
+impl Value {
+    /// Copies a value of TOML. The parser limits its depth.
+    fn of(value: &DeValue<'_>) -> Self {
+        match value {
+            DeValue::String(text) => Self::Text(text.to_string()),
+            DeValue::Integer(number) => u64::from_str_radix(number.as_str(), number.radix())
+                .map_or(Self::Other, Self::Number),
+            DeValue::Boolean(flag) => Self::Flag(*flag),
+            DeValue::Array(items) => {
+                Self::List(items.iter().map(|item| Self::of(item.get_ref())).collect())
+            }
+            DeValue::Table(table) => {
+                let pairs = table.iter();
+                Self::Table(
+                    pairs
+                        .map(|(key, it)| (key.get_ref().to_string(), Self::of(it.get_ref())))
+                        .collect(),
+                )
+            }
+            DeValue::Float(_) | DeValue::Datetime(_) => Self::Other,
+        }
+    }
+}
+
+/// Reads UTF-8, or UTF-16 with a byte-order mark, as Windows PowerShell writes it.
+fn read_text(path: &Path) -> io::Result<String> {
+    let invalid = |reason| io::Error::new(io::ErrorKind::InvalidData, reason);
+    let mut bytes = Vec::new();
+    if File::open(path)?.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes)? as u64 > FILE_BYTES_MAX {
+        return Err(invalid("it has more than 1 MiB"));
+    }
+    let utf16 = |unit: fn([u8; 2]) -> u16| {
+        let units: Vec<u16> = bytes.chunks_exact(2).map(|it| unit([it[0], it[1]])).collect();
+        String::from_utf16(&units).ok()
+    };
+    let text = match bytes.first_chunk() {
+        Some([0xff, 0xfe]) => utf16(u16::from_le_bytes),
+        Some([0xfe, 0xff]) => utf16(u16::from_be_bytes),
+        _ => str::from_utf8(&bytes).ok().map(str::to_owned),
+    };
+    let text = text.ok_or_else(|| invalid("save it as UTF-8"))?;
+    Ok(text.trim_start_matches('\u{feff}').to_owned())
+}
+
+const FILE_BYTES_MAX: u64 = 1 << 20;

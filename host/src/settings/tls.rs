@@ -1,0 +1,37 @@
+//! The section `tls`, which is the same for hosts, nodes and clients.
+
+use quorate_transport::{TlsConfig, TlsStage};
+
+use super::{ConfigError, Reader, Value};
+
+#[doc(hidden)]
+impl Reader {
+    /// Reads the section `tls`, after all other settings. Even an empty one asks for TLS, and is
+    /// therefore an error.
+    pub fn take_tls(&mut self) -> Result<Option<TlsConfig>, ConfigError> {
+        if !self.mentions_tls() {
+            return Ok(None);
+        }
+        let domain = self.take("tls.domain", Value::text)?;
+        let authorities = self.take_path("tls.authorities")?;
+        let certificate = self.take_path("tls.certificate")?;
+        let key = self.take_path("tls.key")?;
+        let stage = self.take("tls.stage", |value| match value.text()?.as_str() {
+            "accept" => Ok(TlsStage::Accept),
+            "dial" => Ok(TlsStage::Dial),
+            "require" => Ok(TlsStage::Require),
+            _ => Err("expected \"accept\", \"dial\" or \"require\""),
+        })?;
+        let reload_interval = self.take("tls.reload_interval", Value::duration)?;
+        self.check_rest()?;
+        let mut tls = TlsConfig::new(
+            self.require("tls.domain", domain)?,
+            self.require("tls.authorities", authorities)?,
+            self.require("tls.certificate", certificate)?,
+            self.require("tls.key", key)?,
+        );
+        tls.stage = stage.unwrap_or(tls.stage);
+        tls.reload_interval = reload_interval.unwrap_or(tls.reload_interval);
+        Ok(Some(tls))
+    }
+}

@@ -1,0 +1,179 @@
+//! The values of settings, as people write them.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use quorate_core::NodeId;
+#[cfg(feature = "toml")]
+use quorate_core::settings::parse_duration;
+
+/// A value of the file, or of the environment.
+#[doc(hidden)]
+#[derive(Clone, Debug, Eq, PartialEq)]
+#[expect(clippy::exhaustive_enums, reason = "`quorate` writes each kind through serde")]
+pub enum Value {
+    Text(String),
+    Number(u64),
+    Flag(bool),
+    List(Vec<Self>),
+    Table(Vec<(String, Self)>),
+    /// The text of a variable or from serde, which may stand for any type.
+    Variable(String),
+    /// A negative number, a fraction or a date. No setting has one.
+    Other,
+}
+
+/// The error says what was expected.
+type Converted<T> = Result<T, &'static str>;
+
+#[doc(hidden)]
+impl Value {
+    pub fn text(self) -> Converted<String> {
+        match self {
+            Self::Text(text) | Self::Variable(text) if !text.trim().is_empty() => Ok(text),
+            _ => Err("expected a text in quotes that is not empty"),
+        }
+    }
+
+    pub fn path(self) -> Converted<PathBuf> {
+        self.text().map(PathBuf::from)
+    }
+
+    pub fn texts(self) -> Converted<Vec<String>> {
+        self.items()?.into_iter().map(Self::text).collect()
+    }
+
+    pub fn flag(self) -> Converted<bool> {
+        match self {
+            Self::Flag(flag) => Ok(flag),
+            Self::Variable(text) if text.eq_ignore_ascii_case("true") || text == "1" => Ok(true),
+            Self::Variable(text) if text.eq_ignore_ascii_case("false") || text == "0" => Ok(false),
+            _ => Err("expected true or false"),
+        }
+    }
+
+    pub fn number(self) -> Converted<u64> {
+        let number = match self {
+            Self::Number(number) => Some(number),
+            Self::Variable(text) => text.parse().ok(),
+            _ => None,
+        };
+        number.ok_or("expected a whole number that is not negative")
+    }
+
+    pub fn count(self) -> Converted<usize> {
+        let count = self.number().ok().and_then(|number| usize::try_from(number).ok());
+        count.filter(|count| *count > 0).ok_or("expected a whole number above 0")
+    }
+
+    pub fn duration(self) -> Converted<Duration> {
+        let duration = self.text().ok().and_then(|text| parse_duration(&text));
+        let duration = duration.filter(|it| !it.is_zero() && *it <= DURATION_MAX);
+        duration
+            .ok_or("expected a time with its unit, such as \"150ms\" or \"10s\", up to ten years")
+    }
+
+    /// Reads a table with `start` and `end`, or only the start, which is then half of the end.
+    pub fn durations(self) -> Converted<Range<Duration>> {
+        let Self::Table(mut bounds) = self else {
+            let shortest = self.duration()?;
+            return Ok(shortest..2 * shortest);
+        };
+
+        bounds.sort_by(|a, b| a.0.cmp(&b.0));
+        match <[_; 2]>::try_from(bounds) {
+            Ok([(first, end), (second, start)]) if first == "end" && second == "start" => {
+                Ok(start.duration()?..end.duration()?)
+            }
+            _ => Err("expected a time with its unit, or a table with the times `start` and `end`"),
+        }
+    }
+
+    pub fn bytes(self) -> Converted<usize> {
+        let bytes = match self {
+            Self::Number(bytes) => Some(bytes),
+            other => other.text().ok().and_then(|text| parse_bytes(&text)),
+        };
+        let bytes = bytes.and_then(|bytes| usize::try_from(bytes).ok());
+        bytes.filter(|bytes| *bytes > 0).ok_or("expected a size, such as \"64 KiB\" or 65536")
+    }
+
+    pub fn node(self) -> Converted<NodeId> {
+        match self {
+            Self::Number(number) => Ok(NodeId(number)),
+            Self::Text(text) | Self::Variable(text) => parse_node(&text).ok_or(NO_NODE),
+            _ => Err(NO_NODE),
+        }
+    }
+
+    pub fn nodes(self) -> Converted<BTreeSet<NodeId>> {
+        self.items()?.into_iter().map(Self::node).collect()
+    }
+
+    pub fn peers(self) -> Converted<BTreeMap<NodeId, String>> {
+        let mut peers = BTreeMap::new();
+        for (node, address) in self.pairs().ok_or(NO_PEERS)? {
+            let node = parse_node(&node).ok_or(NO_PEERS)?;
+            if peers.insert(node, address.text().map_err(|_| NO_PEERS)?).is_some() {
+                return Err("a node occurs twice");
+            }
+        }
+        Ok(peers)
+    }
+
+    /// Reads a table, or a variable such as `a=1,b=2`.
+    pub(super) fn pairs(self) -> Option<Vec<(String, Self)>> {
+        let pair = |item: &str| {
+            let (key, value) = item.split_once('=')?;
+            Some((key.trim().to_owned(), Self::Variable(value.trim().to_owned())))
+        };
+        match self {
+            Self::Table(pairs) => Some(pairs),
+            Self::Variable(text) => text.split(',').map(pair).collect(),
+            _ => None,
+        }
+    }
+
+    fn items(self) -> Converted<Vec<Self>> {
+        match self {
+            Self::List(items) => Ok(items),
+            Self::Variable(text) => {
+                let items = text.split(',').map(str::trim).filter(|item| !item.is_empty());
+                Ok(items.map(|item| Self::Variable(item.to_owned())).collect())
+            }
+            _ => Err("expected a list in brackets"),
+        }
+    }
+}
+
+/// Reads `3`, or `n3` as the status prints it.
+fn parse_node(text: &str) -> Option<NodeId> {
+    let text = text.trim();
+    text.strip_prefix('n').unwrap_or(text).parse().ok().map(NodeId)
+}
+
+/// Values exist only with the feature `toml`. Without it, their users still compile.
+#[cfg(not(feature = "toml"))]
+const fn parse_duration(_: &str) -> Option<Duration> {
+    None
+}
+
+#[cfg(not(feature = "toml"))]
+const fn parse_bytes(_: &str) -> Option<u64> {
+    None
+}
+
+#[cfg(feature = "toml")]
+fn parse_bytes(text: &str) -> Option<u64> {
+    Some(text.parse::<bytesize::ByteSize>().ok()?.0)
+}
+
+const NO_NODE: &str = "expected the number of a node, such as 1";
+
+const NO_PEERS: &str = "expected only numbers of nodes with their addresses, such as \
+                        1 = \"db-1:7100\"; other settings must stand above the section";
+
+/// Longer times would overflow a clock.
+const DURATION_MAX: Duration = Duration::from_secs(10 * 366 * 24 * 3600);
