@@ -14,8 +14,8 @@ use crate::client::ClientError;
 use crate::config::Config;
 use crate::error::StopError;
 use crate::meter::Kind;
-use crate::node::AnyNode;
 use crate::relay::{Event, Relay};
+use crate::service::Backend;
 use crate::status::Status;
 
 /// Reports an event of the core, if it concerns an operator.
@@ -48,9 +48,9 @@ pub(crate) fn report(relay: &Relay, event: &Event) {
 }
 
 /// Reports each problem in the status of `node` when it appears, and when it ends.
-pub(crate) async fn report_changes(node: &AnyNode) {
+pub(crate) async fn report_changes(node: &impl Backend) {
     let Ok(mut status) = node.status().await else { return };
-    let id = node.id().0;
+    let id = node.authorizer().node.0;
     let Status { raft, torn_bytes, client_address, http_address, .. } = status;
     let clients = client_address.map(display);
     let http = http_address.map(display);

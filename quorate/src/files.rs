@@ -26,9 +26,8 @@ pub(crate) struct Files {
 }
 
 impl Files {
-    /// Measures the directory. Blocks.
     pub(crate) fn new(config: Config) -> Self {
-        let used_bytes = AtomicU64::new(directory::used_bytes(&config));
+        let used_bytes = AtomicU64::new(0);
         Self { config, is_closed: Mutex::new(false), used_bytes, error: Mutex::new(None) }
     }
 
@@ -54,10 +53,14 @@ impl Files {
         }
     }
 
+    /// Ends the writes of the running node. Blocks.
+    pub(crate) fn close(&self) {
+        *lock(&self.is_closed) = true;
+    }
+
     /// Notes how far the node has come and why it has ended. Blocks. Errors are ignored: no start
     /// depends on these notes for safety.
-    pub(crate) fn close(&self, applied: Index, reason: Option<&StopError>) {
-        *lock(&self.is_closed) = true;
+    pub(crate) fn note_end(&self, applied: Index, reason: Option<&StopError>) {
         let config = &self.config;
         _ = directory::raise_applied(config, applied);
         match reason {
@@ -79,8 +82,13 @@ impl Files {
     }
 
     /// Blocks.
-    fn inspect(&self) {
+    pub(crate) fn measure_size(&self) {
         self.used_bytes.store(directory::used_bytes(&self.config), Ordering::Relaxed);
+    }
+
+    /// Blocks.
+    fn inspect(&self) {
+        self.measure_size();
 
         let is_closed = lock(&self.is_closed);
         if !*is_closed {

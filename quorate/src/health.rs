@@ -21,3 +21,6 @@ pub struct Health {
 
 /// The driver runs no code of the user, so only a blocked runtime delays it for so long.
 pub(crate) const LIVE_WITHIN: Duration = Duration::from_secs(5);
+
+/// A node that needs longer for a read should get no requests.
+pub(crate) const READY_WITHIN: Duration = Duration::from_secs(1);

@@ -20,7 +20,7 @@ use crate::config::Config;
 use crate::error::{ReadError, StartError};
 use crate::health::Health;
 use crate::node::metrics::text_of;
-use crate::service::Served;
+use crate::service::{Backend, ClientService};
 
 /// The server. It ends with its last clone.
 #[derive(Clone)]
@@ -31,13 +31,13 @@ pub(crate) struct HttpPort {
 }
 
 /// Empty while the node reads its log.
-type Slot<S> = Arc<OnceLock<S>>;
+type Slot<B> = Arc<OnceLock<Arc<B>>>;
 
 impl HttpPort {
     /// Listens at the address in `config`, if it has one.
-    pub(crate) async fn open<S: Served>(
+    pub(crate) async fn open<B: Backend>(
         config: &Config,
-        node: Slot<S>,
+        node: Slot<B>,
     ) -> Result<Option<Self>, StartError> {
         let Some(address) = &config.http_address else { return Ok(None) };
         let failed = |source| StartError::Listen { address: address.clone(), source };
@@ -60,7 +60,7 @@ impl HttpPort {
     }
 }
 
-async fn accept<S: Served>(listener: TcpListener, node: Slot<S>) {
+async fn accept<B: Backend>(listener: TcpListener, node: Slot<B>) {
     let mut tasks = JoinSet::new();
     // Oldest first.
     let mut connections: Vec<AbortHandle> = Vec::new();
@@ -81,12 +81,11 @@ async fn accept<S: Served>(listener: TcpListener, node: Slot<S>) {
 }
 
 /// Answers one request.
-async fn serve<S: Served>(stream: TcpStream, node: Slot<S>) {
+async fn serve<B: Backend>(stream: TcpStream, node: Slot<B>) {
     let node = &node;
-    let service =
-        service_fn(
-            |request| async move { Ok::<_, Infallible>(respond(node.get(), request).await) },
-        );
+    let service = service_fn(|request| async move {
+        Ok::<_, Infallible>(respond(node.get().map(Arc::as_ref), request).await)
+    });
     let connection = http1::Builder::new()
         .keep_alive(false)
         .half_close(true)
@@ -96,7 +95,7 @@ async fn serve<S: Served>(stream: TcpStream, node: Slot<S>) {
     _ = timeout(CONNECTION_WITHIN, connection).await;
 }
 
-async fn respond<S: Served>(node: Option<&S>, request: Request<Incoming>) -> Response<String> {
+async fn respond<B: Backend>(node: Option<&B>, request: Request<Incoming>) -> Response<String> {
     if request.method() != Method::GET && request.method() != Method::HEAD {
         let mut response = text(StatusCode::METHOD_NOT_ALLOWED, "use GET");
         response.headers_mut().insert(ALLOW, HeaderValue::from_static("GET, HEAD"));
@@ -105,8 +104,10 @@ async fn respond<S: Served>(node: Option<&S>, request: Request<Incoming>) -> Res
     let problem = match (request.uri().path(), node) {
         // A long log must not make a supervisor restart the node.
         ("/livez", None) => None,
-        ("/livez", Some(node)) => node.check_liveness().await.err().map(str::to_owned),
-        ("/readyz", Some(node)) => match node.health().await {
+        ("/livez", Some(node)) => {
+            ClientService(node).check_liveness().await.err().map(str::to_owned)
+        }
+        ("/readyz", Some(node)) => match ClientService(node).health().await {
             Health { is_ready: true, reason: Some(remark), .. } => {
                 return text(StatusCode::OK, &format!("ok, but {remark}"));
             }
@@ -125,17 +126,17 @@ async fn respond<S: Served>(node: Option<&S>, request: Request<Incoming>) -> Res
     }
 }
 
-async fn metrics<S: Served>(
-    node: &S,
+async fn metrics<B: Backend>(
+    node: &B,
     is_open_metrics: bool,
 ) -> Result<Response<String>, ReadError> {
     if is_open_metrics {
-        return Ok(response_of(OPEN_METRICS, text_of(&node.registry().await?)));
+        return Ok(response_of(OPEN_METRICS, text_of(&ClientService(node).registry().await?)));
     }
     // `promtool check metrics` and older collectors read only this format.
     let mut body = String::new();
     // Writing to a `String` cannot fail.
-    _ = prometheus_text::encode(&mut body, &node.registry().await?);
+    _ = prometheus_text::encode(&mut body, &ClientService(node).registry().await?);
     Ok(response_of(PROMETHEUS_TEXT, body))
 }
 

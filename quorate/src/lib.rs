@@ -46,6 +46,7 @@ mod reply;
 mod requests;
 mod running;
 mod security;
+mod server;
 mod service;
 #[cfg(feature = "toml")]
 mod settings;

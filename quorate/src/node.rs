@@ -7,6 +7,7 @@ mod members;
 #[cfg(feature = "metrics")]
 pub(crate) mod metrics;
 mod read;
+pub(crate) mod remote;
 mod write;
 
 use std::fmt;
@@ -23,7 +24,6 @@ use crate::machine::Machine;
 use crate::status::{Status, Summary};
 
 pub(crate) use any::{AnyNode, Ending, Owner, Parts};
-pub(crate) use health::problem_in;
 
 /// A node that replicates the state `S`. Cheap to clone.
 ///

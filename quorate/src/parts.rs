@@ -1,7 +1,7 @@
 //! The code that our other crates share with `Node`. No part of the API.
 
-mod front;
-mod shell;
+mod sharded;
+mod start;
 mod table;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
@@ -16,14 +16,15 @@ pub use crate::client::{decode_answer, encode_request, read_bytes, settle_echoes
 pub use crate::directory::{check_sharded, has_lost_log, write_sharded};
 pub use crate::disk::{Buffered, Export, horizon_of, take_field};
 pub use crate::machine::KeyError;
+pub use crate::node::remote::admit_command;
 pub use crate::program::program;
 pub use crate::relay::{CopyMessage, Fetch, Piece, PieceRequest, has_entries, leader_lacks};
-pub use crate::service::admit_command;
+pub use crate::server::Server;
 pub use crate::start::{fitted_log_config, random, time_since_1970};
 pub use crate::status::blank_status;
 pub use crate::work::message_of;
-pub use front::{Backend, Front};
-pub use shell::{Running, Shell, Surroundings};
+pub use sharded::{Ranges, Sharded};
+pub use start::{Resources, Running};
 pub use table::{Table, Ticket};
 
 #[must_use]

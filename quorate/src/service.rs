@@ -1,189 +1,117 @@
-//! Answers the calls of remote clients.
+//! Answers the clients and the operators of each kind of node.
 
-mod backups;
-mod door;
+mod authorizer;
+mod backend;
 mod port;
-mod queries;
-mod served;
-mod writes;
-
-use std::net::SocketAddr;
 
 use bytes::{Bytes, BytesMut};
-use futures::future::BoxFuture;
 use quorate_consensus::Index;
-use quorate_consensus::raft::ReadPolicy;
 use quorate_core::Wire as _;
 use quorate_transport::rpc;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use tokio::time::timeout;
 
-use crate::backlog::Backlogs;
 use crate::calls::{ANSWER_BYTES_MAX, Answer, Call, Operation, REPLY_STATUS, Reply};
 use crate::client::ClientError;
 use crate::codec::{self, Prefixes};
-use crate::config::Config;
-use crate::entry::Member;
-use crate::machine::Machine;
-use crate::meter::Kind;
-use crate::node::{AnyNode, Node};
-use crate::status::Status;
-use backups::Backups;
-use queries::Queries;
+use crate::health::{Health, LIVE_WITHIN, READY_WITHIN};
+use crate::relay::{COPY_WARNING, STALL_WARNING};
+use crate::status::{PeerProblem, Reason, Status};
 
-pub(crate) use door::Door;
+pub(crate) use authorizer::Authorizer;
+pub(crate) use backend::Backend;
 pub(crate) use port::ClientPort;
-pub(crate) use served::Served;
-pub(crate) use writes::admit;
-pub use writes::admit_command;
 
-/// The state of a node that only remote clients use.
-pub(crate) struct Service {
-    door: Door,
-    queries: Queries,
-    backlogs: Backlogs,
-    backups: Backups,
-}
+/// Answers calls, probes and scrapes for a backend.
+pub(crate) struct ClientService<'a, B>(pub(crate) &'a B);
 
-impl Service {
-    pub(crate) fn new(config: &Config) -> Self {
-        Self {
-            door: Door::new(config),
-            queries: Queries::new(config.max_requests),
-            backlogs: Backlogs::default(),
-            backups: Backups::default(),
-        }
-    }
+impl<B: Backend> ClientService<'_, B> {
+    pub(crate) async fn answer(self, request: rpc::Request) -> rpc::Response {
+        let Self(backend) = self;
+        let node = backend.authorizer().node;
+        let progress = backend.progress();
+        let identity = || progress.identity.get().map(|identity| identity.id);
 
-    pub(crate) fn measure(&self, status: &mut Status) {
-        status.refused_calls = self.door.refused_calls();
-        status.warnings.extend(self.backups.warning());
-    }
-}
-
-impl<S: Machine> Node<S> {
-    /// Answers one call of a [`Client`](crate::Client), for a program that runs an
-    /// [`rpc::Server`] of its own. Other programs set
-    /// [`Config::client_address`](crate::Config::client_address) instead.
-    ///
-    /// The first byte of these calls is at least 128, so the server can tell them from its own.
-    /// It must allow bodies of 8 MiB, and run on tokio. Unless this node requires TLS, each caller
-    /// has all rights.
-    ///
-    /// # Examples
-    ///
-    /// ```
-    /// use quorate::{Node, StateMachine};
-    /// use quorate_transport::rpc::{Request, Response};
-    ///
-    /// async fn service<S: StateMachine>(node: Node<S>, request: Request) -> Response {
-    ///     match request.body.first() {
-    ///         Some(128..) => node.answer(request).await,
-    ///         _ => "a reply in the protocol of this program".into(),
-    ///     }
-    /// }
-    /// ```
-    pub async fn answer(&self, request: rpc::Request) -> rpc::Response {
-        self.any().answer(request).await
-    }
-}
-
-impl AnyNode {
-    /// The box keeps the code of the future in this crate.
-    fn answer(&self, request: rpc::Request) -> BoxFuture<'_, rpc::Response> {
-        Box::pin(self.check_and_perform(request))
-    }
-
-    async fn check_and_perform(&self, request: rpc::Request) -> rpc::Response {
-        let identity = self.progress().identity.get().map(|identity| identity.id);
-        let admit = |batch: &_| admit(self.machine(), batch, self.id(), self.max_command_bytes());
-        let call = self.service().door.check(&request, identity, admit);
+        let call = backend.authorizer().check(&request, identity(), |batch| backend.admit(batch));
         // A piece of a backup may begin like a list of the codec.
         let has_values = !matches!(call, Ok(Call { operation: Operation::BackupPiece { .. }, .. }));
         let result = match call {
             Ok(call) => {
                 #[cfg(feature = "tracing")]
-                let span = crate::events::call_span(self.id(), &request, &call.operation);
-                let performed = self.perform(call, request.from);
+                let span = crate::events::call_span(node, &request, &call.operation);
+                let performed = backend.perform(call, request.from);
                 #[cfg(feature = "tracing")]
                 let performed = tracing::Instrument::instrument(performed, span);
                 performed.await
             }
             Err(error) => Err(error),
         };
-        let progress = self.progress();
-        let cluster = progress.identity.get().map_or(0, |identity| identity.id);
-        let mut reply = Reply { node: self.id(), cluster, leader: progress.leader(), result };
-        let lists = if has_values { reply.take_lists() } else { Bytes::new() };
+
+        let cluster = identity().unwrap_or(0);
+        // A sharded node names no leader, so its clients spread over the nodes.
+        let mut reply = Reply { node, cluster, leader: progress.leader(), result };
+        let lists = if B::MOVES_LISTS && has_values { reply.take_lists() } else { Bytes::new() };
         response_with(&reply, &lists)
     }
 
-    async fn perform(&self, call: Call, client: SocketAddr) -> Result<Answer, ClientError> {
-        let Call { patience, operation, .. } = call;
-        if matches!(operation, Operation::Change { .. } | Operation::Transfer { .. }) {
-            // A change has no time limit. So a node without a leader must refuse it first, and one
-            // that lags must learn the present members.
-            self.view(ReadPolicy::Lease, patience, |_| ()).await?;
+    pub(crate) async fn health(self) -> Health {
+        let Self(backend) = self;
+        if let Err(reason) = self.check_liveness().await {
+            return Health { is_live: false, is_ready: false, reason: Some(reason.to_owned()) };
         }
-        match operation {
-            Operation::Ping => Ok(Answer::Done),
-            Operation::Stamp => {
-                let index = self
-                    .view(ReadPolicy::Lease, patience, |view| view.current.applied.index)
-                    .await?;
-                // A client must learn the identity with its stamp.
-                self.progress().identity.get().ok_or(ClientError::NoLeader)?;
-                Ok(Answer::Stamp { index, max_command_bytes: self.max_command_bytes() as u64 })
-            }
-            Operation::Write { batch, new_stamp } => {
-                let backlog = self.service().backlogs.of(client);
-                self.write_remote(batch, new_stamp, patience, backlog).await
-            }
-            Operation::Query { mode, name, query } => {
-                let run = async {
-                    let query = self.service().queries.resolve(self.id(), name, &query)?;
-                    self.run_query(query, mode, patience, self.service().backlogs.of(client)).await
-                };
-                self.observe(Kind::Read, run).await
-            }
-            Operation::Status => value_of(Index::ZERO, &self.status().await?),
-            Operation::Health => value_of(Index::ZERO, &self.health().await),
-            Operation::Change { member, is_forced } => {
-                self.change_remote(member, is_forced).await?;
-                Ok(Answer::Done)
-            }
-            Operation::Transfer { to } => {
-                self.transfer(to).await?;
-                Ok(Answer::Done)
-            }
-            Operation::BeginBackup => self.begin_remote_backup(patience).await,
-            Operation::BackupPiece { backup, piece } => {
-                self.service().backups.piece(backup, piece).await
-            }
+        if let Some(reason) = backend.progress().impairment() {
+            return Health { is_live: true, is_ready: false, reason: Some(reason) };
+        }
+
+        let failure = match timeout(READY_WITHIN, backend.check_readiness()).await {
+            Ok(readiness) => readiness.err(),
+            Err(_) => Some("the state is busy, or still catches up".to_owned()),
+        };
+        let is_ready = failure.is_none();
+
+        let status = timeout(READY_WITHIN, backend.status()).await.ok().and_then(Result::ok);
+        let problem = status.as_ref().and_then(problem_in);
+        let reason = problem.or_else(|| backend.progress().directory_problem()).or(failure);
+        Health { is_live: true, is_ready, reason }
+    }
+
+    /// Returns why the node is not live.
+    pub(crate) async fn check_liveness(self) -> Result<(), &'static str> {
+        match timeout(LIVE_WITHIN, self.0.is_running()).await {
+            Ok(true) => Ok(()),
+            Ok(false) => Err("the node has stopped"),
+            Err(_) => Err("the driver of the node hangs"),
         }
     }
 
-    async fn change_remote(&self, member: Member, is_forced: bool) -> Result<(), ClientError> {
-        let node = member.node;
-        match &member {
-            Member { is_reader: true, address, .. } => {
-                self.add_reader(node, address.clone()).await?;
-            }
-            Member { is_added: true, address, .. } => {
-                self.add_member(Member::new(node, true, address.clone())).await?;
-            }
-            _ => self.remove_member(node, is_forced).await?,
-        }
-        // A script that replaces a machine must not go on to remove the former one.
-        if self.inspect(move |relay, _| relay.is_reverted(&member)).await == Some(true) {
-            let reason = format!("another request has taken this change of {node} back");
-            return Err(ClientError::Refused { reason });
-        }
-        Ok(())
+    #[cfg(feature = "metrics")]
+    pub(crate) async fn registry(
+        self,
+    ) -> Result<prometheus_client::registry::Registry, crate::ReadError> {
+        let Self(backend) = self;
+        let status = backend.status().await?;
+        let meter = &backend.progress().meter;
+        let mut registry =
+            crate::node::metrics::registry_of(&status, backend.open_requests(), meter);
+        backend.register_metrics(&mut registry);
+        Ok(registry)
     }
 }
 
-pub(crate) fn response(reply: &Reply) -> rpc::Response {
+/// Returns a problem that a read may not notice, and that explains its failure best.
+fn problem_in(status: &Status) -> Option<String> {
+    if status.is_disk_full {
+        return Some("the disk is full".to_owned());
+    }
+    let is_foreign = |problem: &&PeerProblem| matches!(problem.reason, Reason::OtherCluster { .. });
+    let foreign = status.peer_problems.iter().find(is_foreign).map(ToString::to_string);
+    let is_grave =
+        |warning: &&String| warning.starts_with(COPY_WARNING) || warning.starts_with(STALL_WARNING);
+    foreign.or_else(|| status.warnings.iter().find(is_grave).cloned())
+}
+
+fn response(reply: &Reply) -> rpc::Response {
     response_with(reply, &[])
 }
 

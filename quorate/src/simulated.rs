@@ -327,7 +327,7 @@ pub fn read_back<S: StateMachine>(bytes: &Bytes) -> usize {
     _ = verify_backup(&bytes[..]);
     if let Ok(call) = calls::Call::decode(&mut bytes.clone()) {
         if let calls::Operation::Write { batch, .. } = &call.operation {
-            _ = crate::service::admit(erased::machine::<S>(), batch, NodeId(1), usize::MAX);
+            _ = crate::node::remote::admit(erased::machine::<S>(), batch, NodeId(1), usize::MAX);
         }
         assert_eq!(calls::Call::decode(&mut encoded(&call)), Ok(call));
     }

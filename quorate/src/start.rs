@@ -2,14 +2,9 @@
 
 mod environment;
 mod on_disk;
-mod ports;
-mod rollback;
 mod room;
-mod sockets;
 
-use std::panic::resume_unwind;
-use std::sync::atomic::Ordering;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use futures::channel::mpsc;
@@ -18,25 +13,23 @@ use futures::{StreamExt as _, future};
 use quorate_consensus::{Index, LogId, Term};
 use quorate_core::{NodeId, Storage as _, Timer as _};
 use quorate_raft_store::RaftStore;
-use quorate_transport::{Tokio, TokioTimer};
+use quorate_transport::TokioTimer;
+use quorate_wal::data_dir::Upkeep;
 use quorate_wal::{Directory, Wal};
-use tokio::task::spawn_blocking;
 
 use crate::config::Config;
 use crate::directory_numbers::DirectoryNumbers;
 use crate::disk::OwnedStore;
-use crate::error::{StartError, StopError};
+use crate::error::StartError;
 use crate::files::Files;
 use crate::keeper::InitialState;
 use crate::machine::StateMachine;
 use crate::node::{AnyNode, Node, Owner, Parts};
 use crate::relay::{Contact, Notes, Relay, Setup};
+use crate::server::{Driver, Server};
 use crate::{addresses, closing, directory};
 use environment::TcpAndLog;
 use room::Room;
-
-pub(crate) use rollback::{Checked, OpenLog, open_checked};
-pub(crate) use sockets::Sockets;
 
 impl<S: StateMachine> Node<S, S> {
     /// Starts a node on the present tokio runtime, which needs `net` and `time`. Does not wait for
@@ -68,6 +61,9 @@ impl<S: StateMachine> Node<S, S> {
     ///
     /// The other voters then note that the node has a new directory. Its former one ends as
     /// [`StopError::Superseded`], and counts in no election meanwhile.
+    ///
+    /// [`StopError::WentBack`]: crate::StopError::WentBack
+    /// [`StopError::Superseded`]: crate::StopError::Superseded
     ///
     /// # Errors
     ///
@@ -111,28 +107,28 @@ fn launch_in_memory(config: Config, state: InitialState) -> Launch {
 
 /// Starts the node in the directory of `config`.
 async fn launch(config: Config, prepare: Prepare) -> Result<Owner, StartError> {
-    let served = Arc::new(OnceLock::new());
-    // The sockets are opened first, so that a node without them changes nothing on the disk.
-    let (network, contacts, sockets) = Sockets::open(&config, PROTOCOL, &served).await?;
-    let mut sockets = Box::pin(sockets);
-    let Sockets { tcp, ports, .. } = network.clone();
-    tcp.set_leader(None);
+    let (mut server, contacts) = Server::open(&config, PROTOCOL).await?;
+    server.sockets.tcp.set_leader(None);
 
     let timer = TokioTimer::new();
-    let (opened, checked) = match open(&config, &network, &mut sockets, timer, prepare).await {
-        Ok(opened) => opened,
-        Err(error) => {
-            // The caller may repair the directory, and start again at once.
-            ports.close().await;
-            return Err(error);
-        }
+    let own_config = config.clone();
+    let prepare = move || {
+        let read = prepare(&own_config)?;
+        Ok(move |mut log: Log, upkeep: &Upkeep| {
+            let (index, term) = upkeep.run().last_commit();
+            log.known_commit = LogId { index: Index(index), term: Term(term) };
+            log.claimants = upkeep.run().claimants();
+            read(&own_config, timer, log)
+        })
     };
-    let Opened { relay, state, store, log: Log { storage, torn_bytes, .. }, files } = opened;
+    let Opened { relay, state, store, log: Log { storage, torn_bytes, .. } } =
+        server.open_directory(prepare, open_log).await?;
 
+    let files = Arc::clone(&server.files);
     let log = storage.records().wal().clone();
     let (due_numbers, numbers) = mpsc::unbounded();
     let environment = TcpAndLog {
-        network: network.clone(),
+        network: server.sockets.clone(),
         log: log.clone(),
         files: Arc::clone(&files),
         due_numbers,
@@ -140,84 +136,26 @@ async fn launch(config: Config, prepare: Prepare) -> Result<Owner, StartError> {
     };
     let Parts { owner, runner, ended } =
         AnyNode::assemble(&config, relay, state, Some(Box::new(environment)))?;
-    checked.publish(&config, &runner.progress);
     if let Some(Closing(store)) = &store {
         runner.progress.full_disk.get_or_init(|| Arc::clone(&store.full_disk));
     }
     closing::register(owner.presence(), owner.node.ending());
-    served.get_or_init(|| Arc::clone(&owner.node));
-    let upkeep = keep_up(Arc::clone(&owner.node), contacts, numbers, Arc::clone(&files), network);
-    let progress = Arc::clone(&runner.progress);
+    server.add_upkeep(keep_up(Arc::clone(&owner.node), contacts, numbers, files));
 
-    tokio::spawn(async move {
-        // The first poll of the node gives the gate its identity, before any connection.
-        let result = tokio::select! {
-            biased;
-            result = runner.run(storage, tcp, timer) => result,
-            _ = future::join(sockets, upkeep) => Err(StopError::Aborted),
-        };
-        let reason = result.clone().err();
-        let applied = Index(progress.applied.load(Ordering::Relaxed));
-        let close = move || {
-            files.close(applied, reason.as_ref());
-            drop(checked);
-            drop(store);
-            _ = log.close();
-        };
-        _ = spawn_blocking(close).await;
-        ports.close().await;
-        _ = ended.send(result);
-    });
+    let close = move || {
+        drop(store);
+        _ = log.close();
+    };
+    server.run(Arc::clone(&owner.node), Driver { runner, storage, ended }, timer, close);
     Ok(owner)
 }
 
-/// Opens the directory, checks it with the peers, and reads the node from it.
-async fn open(
-    config: &Config,
-    network: &Sockets,
-    sockets: impl Future<Output = ()> + Unpin,
-    timer: TokioTimer,
-    prepare: Prepare,
-) -> Result<(Opened, Checked), StartError> {
-    let own_config = config.clone();
-    let read = blocking(move || {
-        directory::prepare(&own_config)?;
-        prepare(&own_config)
-    });
-    let read = read.await?;
-
-    let (mut log, mut checked) = open_checked(config, &network.tcp, sockets, open_log).await?;
-    let (index, term) = checked.upkeep.run().last_commit();
-    log.known_commit = LogId { index: Index(index), term: Term(term) };
-    log.claimants = checked.upkeep.run().claimants();
-
-    let config = config.clone();
-    let opened = blocking(move || {
-        let opened = read(&config, timer, log)?;
-        checked.upkeep.start().map_err(StartError::Thread)?;
-        Ok((opened, checked))
-    });
-    opened.await
-}
-
-pub(crate) async fn blocking<T: Send + 'static>(
-    work: impl FnOnce() -> Result<T, StartError> + Send + 'static,
-) -> Result<T, StartError> {
-    match spawn_blocking(work).await {
-        Ok(result) => result,
-        Err(error) if error.is_panic() => resume_unwind(error.into_panic()),
-        // The runtime is shutting down.
-        Err(error) => Err(StartError::Thread(error.into())),
-    }
-}
-
-/// Does the work of `node` that is no part of its driver. Never ends.
+/// Passes the reports of the gate to `node`, and stores its directory numbers.
 async fn keep_up(
     node: Arc<AnyNode>,
     contacts: mpsc::Receiver<Contact>,
     mut due_numbers: mpsc::UnboundedReceiver<DirectoryNumbers>,
     files: Arc<Files>,
-    network: Sockets,
 ) {
     let handle = node.handle();
     let pass_contacts = contacts.for_each(|contact| {
@@ -230,17 +168,7 @@ async fn keep_up(
             _ = handle.with(|relay, _, _| relay.handle_directories_stored(numbers));
         }
     };
-    let report_changes = async {
-        #[cfg(feature = "tracing")]
-        crate::events::report_changes(&node).await;
-    };
-    let stop_for_rebuild = async {
-        network.tcp.until_rebuild(&Tokio).await;
-        _ = handle.with(|_, dispatcher, _| dispatcher.finish(Err(StopError::WentBack)));
-    };
-    let measure = Arc::clone(&files).keep_measuring();
-    let reload = network.security.clone().keep_reloading();
-    futures::join!(pass_contacts, store_numbers, report_changes, stop_for_rebuild, measure, reload);
+    future::join(pass_contacts, store_numbers).await;
 }
 
 /// A node whose log has been read.
@@ -250,7 +178,6 @@ struct Opened {
     /// Before the log, whose lock covers the store.
     store: Option<Closing>,
     log: Log,
-    files: Arc<Files>,
 }
 
 struct Log {
@@ -323,8 +250,7 @@ fn read_log(
     };
     let relay = Relay::start(setup, storage.replay(), || timer.now())?;
     directory::write_owner(config)?;
-    let files = Arc::new(Files::new(config.clone()));
-    Ok(Opened { relay, state, store: None, log, files })
+    Ok(Opened { relay, state, store: None, log })
 }
 
 /// Returns the settings of a log that fits the disk of the directory.

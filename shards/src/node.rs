@@ -13,7 +13,7 @@ use bytes::Bytes;
 use futures::FutureExt as _;
 use futures::channel::oneshot;
 use parking_lot::Mutex;
-use quorate::parts::{Surroundings, Ticket, decode_result, max_command_bytes};
+use quorate::parts::{Resources, Ticket, decode_result, max_command_bytes};
 use quorate::{ClientError, NodeId, StopError};
 use quorate_core::Instant;
 use quorate_transport::{Application, Handle};
@@ -51,7 +51,7 @@ struct Dispatcher {
     works: mpsc::Sender<Vec<Work>>,
     callers: BTreeMap<u64, oneshot::Sender<Result<Bytes, ClientError>>>,
     open: Arc<AtomicUsize>,
-    surroundings: Arc<Surroundings>,
+    resources: Arc<Resources>,
     end: Option<oneshot::Sender<Result<(), StopError>>>,
     bad_frames: u64,
 }
@@ -175,9 +175,9 @@ impl Application<Relay> for Dispatcher {
                     _ = caller.send(result);
                 }
             }
-            Duty::Identify { cluster, name } => self.surroundings.set_identity(cluster, name),
-            Duty::Dial { node, address } => self.surroundings.set_address(node, &address),
-            Duty::EndDoubt => self.surroundings.end_doubt(),
+            Duty::Identify { cluster, name } => self.resources.set_identity(cluster, name),
+            Duty::Dial { node, address } => self.resources.set_address(node, &address),
+            Duty::EndDoubt => self.resources.end_doubt(),
             Duty::Stop(error) => self.stop(Err(error)),
         }
     }

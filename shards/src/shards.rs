@@ -80,7 +80,7 @@ impl<S: Machine> Shards<S> {
             let write = self.node().check(key.as_ref(), encode_request(&command)?)?;
             self.node().write(vec![write])?.remove(0).await
         };
-        decode_answer(&self.running.front.observe_write(answer).await?)
+        decode_answer(&self.running.backend.observe_write(answer).await?)
     }
 
     /// Begins up to [`max_requests`](Config::max_requests) writes together, so that those of one
@@ -100,7 +100,7 @@ impl<S: Machine> Shards<S> {
         }
         let mut answers = Vec::new();
         for answer in self.node().write(checked)? {
-            answers.push(self.running.front.observe_write(answer));
+            answers.push(self.running.backend.observe_write(answer));
         }
         Ok(join_all(answers).await.into_iter().map(|answer| decode_answer(&answer?)).collect())
     }
@@ -145,14 +145,14 @@ impl<S: Machine> Shards<S> {
     /// Adds `node`, or changes its address. Waits without a time limit until the node has joined.
     /// Replicas then move to it while writes continue: see [`settle`](Self::settle).
     pub async fn add(&self, node: NodeId, address: impl ToString) -> Result<(), ClientError> {
-        self.running.front.change(node, Some(address.to_string())).await
+        self.running.backend.change(node, Some(address.to_string())).await
     }
 
     /// Moves all replicas away from `node`, which may be down, and waits without a time limit. The
     /// node then stops, and its id cannot be used again. Enough nodes for the replicas of a range
     /// must remain.
     pub async fn remove(&self, node: NodeId) -> Result<(), ClientError> {
-        match self.running.front.change(node, None).await {
+        match self.running.backend.change(node, None).await {
             Err(ClientError::Unknown) if node == self.node().setup.config.node => {
                 match self.stopped().await {
                     Err(StopError::Removed) => Ok(()),
@@ -180,19 +180,19 @@ impl<S: Machine> Shards<S> {
 
     /// Returns the state of this node, unless it has stopped. [`Status::shards`] counts the ranges.
     pub async fn status(&self) -> Result<Status, ReadError> {
-        self.running.front.status().await
+        self.running.backend.status().await
     }
 
     /// Returns whether this node runs, and whether it is ready. A ready node has joined, has no
     /// lost replicas, and knows the leaders of at least half of its ranges.
     pub async fn health(&self) -> Health {
-        self.running.front.health().await
+        self.running.backend.health().await
     }
 
     /// Returns the metrics of this node, in the text format that Prometheus reads.
     #[cfg(feature = "metrics")]
     pub async fn metrics(&self) -> Result<String, ReadError> {
-        self.running.front.metrics().await
+        self.running.backend.metrics().await
     }
 
     /// Stops the node, and waits until its ports and files are closed.
@@ -207,11 +207,11 @@ impl<S: Machine> Shards<S> {
     }
 
     pub(crate) async fn ask(&self, key: &[u8], read: Read) -> Result<Bytes, ClientError> {
-        self.running.front.count_read(self.node().read(key, read, Duration::MAX).await)
+        self.running.backend.count_read(self.node().read(key, read, Duration::MAX).await)
     }
 
     pub(crate) fn node(&self) -> &Node {
-        &self.running.front.backend.0
+        &self.running.backend.ranges.0
     }
 }
 

@@ -9,6 +9,7 @@ use futures::future::{BoxFuture, Shared};
 use quorate_core::{Certainty, Instant, NodeId, SplitMix64};
 use quorate_transport::{Handle, Host};
 
+use super::remote::Remote;
 use crate::closing::Presence;
 use crate::config::Config;
 use crate::dispatcher::{Dispatcher, Environment, Progress};
@@ -21,7 +22,6 @@ use crate::relay::{Content, Relay};
 use crate::reply::Reply;
 use crate::requests::Request;
 use crate::running::Runner;
-use crate::service::Service;
 use crate::state::{Caller, Task};
 use crate::status::Status;
 use crate::threads::Queues;
@@ -42,7 +42,7 @@ pub(crate) struct AnyNode {
     command_error: Mutex<Option<String>>,
     random: Mutex<SplitMix64>,
     gauges: Mutex<Vec<Gauge>>,
-    service: Service,
+    remote: Remote,
 }
 
 /// Keeps a node running. The ports and the upkeep of the node hold only the [`AnyNode`].
@@ -120,7 +120,7 @@ impl AnyNode {
             command_error: Mutex::default(),
             random,
             gauges: Mutex::default(),
-            service: Service::new(config),
+            remote: Remote::new(config),
         });
         let owner = Owner { node, alive: Arc::new(alive) };
         Ok(Parts { owner, runner: Runner { id: config.node, host, end, dropped, progress }, ended })
@@ -130,7 +130,7 @@ impl AnyNode {
         let status = self.inspect(|relay, dispatcher| dispatcher.status(relay)).await;
         let mut status = status.ok_or(ReadError::Stopped)?;
         status.command_error.clone_from(&self.command_error());
-        self.service.measure(&mut status);
+        self.remote.measure(&mut status);
         Ok(status)
     }
 
@@ -158,8 +158,8 @@ impl AnyNode {
         &self.progress
     }
 
-    pub(crate) fn service(&self) -> &Service {
-        &self.service
+    pub(crate) fn remote(&self) -> &Remote {
+        &self.remote
     }
 
     pub(crate) fn max_command_bytes(&self) -> usize {

@@ -13,6 +13,7 @@ use super::{AnyNode, Node};
 use crate::error::ReadError;
 use crate::machine::Machine;
 use crate::meter::Meter;
+use crate::service::ClientService;
 use crate::status::Status;
 
 impl<S: Machine> Node<S> {
@@ -38,14 +39,12 @@ impl<S: Machine> Node<S> {
     /// ```
     #[doc(alias = "prometheus")]
     pub async fn metrics(&self) -> Result<String, ReadError> {
-        Ok(text_of(&self.any().registry().await?))
+        Ok(text_of(&ClientService::<AnyNode>(self.any()).registry().await?))
     }
 }
 
 impl AnyNode {
-    pub(crate) async fn registry(&self) -> Result<Registry, ReadError> {
-        let status = self.status().await?;
-        let mut registry = registry_of(&status, self.open_requests(), &self.progress().meter);
+    pub(super) fn register_state_gauges(&self, registry: &mut Registry) {
         for gauge in self.gauges().iter() {
             let family = ByLabel::default();
             for (value, figure) in &gauge.series {
@@ -53,7 +52,6 @@ impl AnyNode {
             }
             registry.register(gauge.name, gauge.help, family);
         }
-        Ok(registry)
     }
 }
 

@@ -8,13 +8,12 @@ use std::time::Duration;
 use quorate_transport::{Tokio, rpc};
 use tokio::net::lookup_host;
 
-use super::response;
+use super::{Backend, ClientService, response};
 use crate::calls::{BODY_BYTES_MAX, Reply};
 use crate::client::ClientError;
 use crate::config::Config;
 use crate::error::StartError;
 use crate::security::Access;
-use crate::service::Served;
 use crate::status::Status;
 
 /// The server for clients. Clones share it.
@@ -27,10 +26,10 @@ pub(crate) struct ClientPort {
 
 impl ClientPort {
     /// Listens at the address in `config`, if it has one. Calls are refused until `node` is set.
-    pub(crate) async fn open<S: Served>(
+    pub(crate) async fn open<B: Backend>(
         config: &Config,
         mut rpc: rpc::Config,
-        node: Arc<OnceLock<S>>,
+        node: Arc<OnceLock<Arc<B>>>,
     ) -> Result<Option<Self>, StartError> {
         let Some(address) = &config.client_address else { return Ok(None) };
         let failed = |source| StartError::Listen { address: address.clone(), source };
@@ -48,7 +47,7 @@ impl ClientPort {
             let node = node.get().cloned();
             async move {
                 match node {
-                    Some(node) => node.answer(request).await,
+                    Some(node) => ClientService(&*node).answer(request).await,
                     None => {
                         let result = Err(ClientError::Full);
                         response(&Reply { node: id, cluster: 0, leader: None, result })

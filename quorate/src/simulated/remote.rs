@@ -15,8 +15,8 @@ use crate::calls::{Answer, Operation};
 use crate::client::{ClientError, Ended, Session, Step, decode_answer, encode_request};
 use crate::error::{ReadError, WriteError};
 use crate::machine::{Machine, erased};
+use crate::node::remote::admit;
 use crate::reply::Reply;
-use crate::service::admit;
 use crate::state::{Caller, Task, View};
 
 /// The writes of a `Client`. Each has a number of its caller.

@@ -10,11 +10,12 @@ use crate::directory_numbers::DirectoryNumbers;
 use crate::dispatcher::Environment;
 use crate::files::Files;
 use crate::identity::Identity;
+use crate::server::Sockets;
 use crate::status::Status;
 
 /// The network and the disk of a node.
 pub(super) struct TcpAndLog {
-    pub(super) network: super::Sockets,
+    pub(super) network: Sockets,
     pub(super) log: Wal,
     pub(super) files: Arc<Files>,
     /// Needs no bound, because the core asks for one write at a time.

@@ -15,8 +15,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::FutureExt as _;
 use futures::future::Shared;
-use quorate::parts::{Backend, Ticket, max_command_bytes};
-use quorate::{ClientError, NodeId, Status};
+use quorate::parts::{Ranges, Ticket, max_command_bytes};
+use quorate::{ClientError, NodeId, Status, StopError};
 use quorate_core::{Instant, Timer as _};
 use quorate_transport::Tokio;
 use tokio::time::timeout;
@@ -69,7 +69,7 @@ impl Remote {
     }
 }
 
-impl Backend for Remote {
+impl Ranges for Remote {
     fn admit(&self, command: &Bytes) -> Result<(), ClientError> {
         (self.0.admit)(&self.unpack(command)?.command, self.0.setup.config.node)
     }
@@ -169,6 +169,10 @@ impl Backend for Remote {
     fn note_cluster(&self) {
         // An error means that the node has ended.
         _ = self.0.handle.with(|relay, _, _| relay.note_cluster());
+    }
+
+    fn fail(&self, error: StopError) {
+        _ = self.0.handle.with(|_, dispatcher, _| dispatcher.stop(Err(error)));
     }
 
     fn open_requests(&self) -> usize {

@@ -8,13 +8,14 @@ use std::time::Duration;
 
 use futures::channel::oneshot;
 use parking_lot::Mutex;
-use quorate::parts::{self, Buffered, Running, Shell};
+use quorate::parts::{self, Buffered, Running, Server, Sharded};
 use quorate::store::Store;
 use quorate::{Config, Machine, StartError, StopError};
 use quorate_core::Timer as _;
 use quorate_raft_store::GroupStore;
 use quorate_transport::{Handle, Host, Tokio};
 use quorate_wal::Wal;
+use quorate_wal::data_dir::Upkeep;
 
 use super::{Dispatcher, Node, Remote};
 use crate::layout::Layout;
@@ -40,22 +41,17 @@ pub(crate) async fn start<S: Machine>(
 ) -> Result<(Running<Remote>, Arc<Queries<S>>), StartError> {
     let millis = u64::try_from(parts::time_since_1970().as_millis()).unwrap_or(0);
     let setup = Setup::new(config, layout, millis)?;
-    let mut shell = Shell::open(&setup.config).await?;
+    let (mut server, resources) = Server::open_sharded(&setup.config).await?;
     let own_setup = setup.clone();
-    let surroundings = Arc::clone(&shell.surroundings);
-    let read = move |log| {
+    let own_resources = Arc::clone(&resources);
+    let read = move |log, _: &Upkeep| {
         let store = Buffered::open(store, &own_setup.config.data, true)?;
-        surroundings.watch_store(&store);
+        own_resources.watch_store(&store);
         read_log(own_setup, store, log)
     };
     let Opened { relay, state, log, torn_bytes } =
-        match shell.open_directory(&setup.config, open_log, read).await {
-            Ok(opened) => opened,
-            Err(error) => {
-                shell.close().await;
-                return Err(error);
-            }
-        };
+        server.open_directory(|| Ok(read), open_log).await?;
+
     let queries = Arc::clone(&state.queries);
     let (works, queue) = mpsc::channel();
     let (end, ended) = oneshot::channel();
@@ -64,7 +60,7 @@ pub(crate) async fn start<S: Machine>(
         works,
         callers: BTreeMap::new(),
         open: Arc::clone(&open),
-        surroundings: Arc::clone(&shell.surroundings),
+        resources: Arc::clone(&resources),
         end: Some(end),
         bad_frames: 0,
     };
@@ -96,7 +92,8 @@ pub(crate) async fn start<S: Machine>(
         _ = thread.join();
         _ = wal.close();
     };
-    Ok((shell.run(Remote(Arc::new(node)), (host, log), ended, close), queries))
+    let backend = Sharded { ranges: Remote(Arc::new(node)), resources };
+    Ok((server.run_sharded(backend, (host, log), ended, close), queries))
 }
 
 fn open_log(config: &Config) -> Result<(Log, Wal), StartError> {

@@ -13,13 +13,13 @@ use crate::config::Config;
 use crate::security::Access;
 
 #[derive(Debug)]
-pub(crate) struct Door {
+pub(crate) struct Authorizer {
     pub(crate) node: NodeId,
     access: Access,
     refused_calls: AtomicU64,
 }
 
-impl Door {
+impl Authorizer {
     pub(crate) fn new(config: &Config) -> Self {
         Self { node: config.node, access: Access::new(config), refused_calls: AtomicU64::new(0) }
     }

@@ -13,7 +13,6 @@ use quorate_core::NodeId;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout_at};
 
-use super::value_of;
 use crate::backlog::Backlog;
 use crate::calls::{Answer, Mode};
 use crate::client::ClientError;
@@ -22,6 +21,7 @@ use crate::machine::Machine;
 use crate::machine::erased::{self, AnyState, downcast};
 use crate::node::{AnyNode, Node};
 use crate::query::Query;
+use crate::service::value_of;
 use crate::state::View;
 
 /// The served queries, by their names.
@@ -113,7 +113,7 @@ impl<S: Machine> Node<S> {
             Ok(Request { value: Box::new(TypedQuery::<S, Q>(value, PhantomData)), echo })
         };
         let type_id = TypeId::of::<Q>();
-        let known = self.any().service().queries.add(Q::NAME, Served { type_id, decode });
+        let known = self.any().remote().queries.add(Q::NAME, Served { type_id, decode });
         assert!(
             known == type_id,
             "{} has the name of another query: {}",
@@ -177,7 +177,7 @@ impl AnyNode {
         patience: Duration,
         backlog: Arc<Backlog>,
     ) -> Result<Attempt, ClientError> {
-        let _permit = self.service().queries.waits.try_acquire().map_err(|_| ClientError::Full)?;
+        let _permit = self.remote().queries.waits.try_acquire().map_err(|_| ClientError::Full)?;
         let deadline = Instant::now() + within.min(WAIT_MAX);
         let mut waiting = Some(query);
         let mut run_if_ready = move |state: &dyn AnyState| {

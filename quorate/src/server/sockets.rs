@@ -11,12 +11,12 @@ use quorate_transport::tcp::{self, Tcp};
 use tokio::net::lookup_host;
 
 use super::ports::Ports;
-use super::time_since_1970;
 use crate::gate::IdentityGate;
 use crate::identity::Identity;
 use crate::relay::{Contact, PROBES_IN_TIMEOUT};
 use crate::security::Security;
-use crate::service::Served;
+use crate::service::Backend;
+use crate::start::time_since_1970;
 use crate::{Config, StartError, Status, addresses, closing};
 
 #[derive(Clone)]
@@ -32,11 +32,11 @@ pub(crate) struct Sockets {
 
 impl Sockets {
     /// Also returns the reports of the gate, and the future that runs the connections.
-    pub(crate) async fn open<S: Served>(
+    pub(crate) async fn open<B: Backend>(
         config: &Config,
         protocol: u64,
-        served: &Arc<OnceLock<S>>,
-    ) -> Result<(Self, mpsc::Receiver<Contact>, impl Future<Output = ()> + use<S>), StartError>
+        backend: &Arc<OnceLock<Arc<B>>>,
+    ) -> Result<(Self, mpsc::Receiver<Contact>, impl Future<Output = ()> + use<B>), StartError>
     {
         let node = config.node;
         let address = config.listen.as_ref().or_else(|| config.peers.get(&node));
@@ -48,7 +48,7 @@ impl Sockets {
         let (tcp, running) = listen(config, &address, protocol, Arc::clone(&gate), &security)
             .await
             .map_err(|source| StartError::Listen { address, source })?;
-        let ports = Ports::open(config, &security, served).await?;
+        let ports = Ports::open(config, &security, backend).await?;
         let warnings = addresses::warnings(config, tcp.local_address());
         Ok((
             Self { tcp, ports, security, gate, peers: config.peers.clone(), warnings },

@@ -7,7 +7,7 @@ use crate::error::StartError;
 #[cfg(feature = "http")]
 use crate::http::HttpPort;
 use crate::security::Security;
-use crate::service::{ClientPort, Served};
+use crate::service::{Backend, ClientPort};
 use crate::status::Status;
 
 /// The open ports. Clones share them.
@@ -20,10 +20,10 @@ pub(crate) struct Ports {
 
 impl Ports {
     /// Listens at the addresses in `config`. Requests are refused until `node` is set.
-    pub(crate) async fn open<S: Served>(
+    pub(crate) async fn open<B: Backend>(
         config: &Config,
         security: &Security,
-        node: &Arc<OnceLock<S>>,
+        node: &Arc<OnceLock<Arc<B>>>,
     ) -> Result<Self, StartError> {
         if cfg!(not(feature = "http")) && config.http_address.is_some() {
             let reason = "this program was built without the feature `http` of quorate".to_owned();

@@ -87,7 +87,7 @@ impl AnyNode {
         &self,
         patience: Duration,
     ) -> Result<Answer, ClientError> {
-        let backups = &self.service().backups;
+        let backups = &self.remote().backups;
         let _permit = backups.encoding.try_acquire().map_err(|_| ClientError::Full)?;
         if !backups.make_room() {
             return Err(ClientError::Full);
@@ -176,7 +176,7 @@ mod tests {
 
     #[test]
     fn a_new_backup_displaces_only_the_one_that_was_idle_longest() {
-        let file = include_bytes!("../../tests/vectors/backup_1");
+        let file = include_bytes!("../../../tests/vectors/backup_1");
         let pieces =
             Pieces::new(&verify_backup(&file[..]).expect("it is whole"), Content::Whole("".into()));
         let backups = Backups::default();
