@@ -19,12 +19,12 @@ use quorate_transport::TraceContext;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::calls::{Answer, Mode, Operation};
 use crate::codec::{self, Prefixes};
 use crate::config::{COMMAND_BYTES_MAX, ConfigError};
-use crate::machine::Machine;
-use crate::query::Query;
-use crate::security::Security;
+use crate::protocol::calls::{Answer, Mode, Operation};
+use crate::server::security::Security;
+use crate::state::machine::Machine;
+use crate::state::query::Query;
 use links::{Answered, Kind, Links};
 use writer::Writer;
 
@@ -148,7 +148,7 @@ impl<S: Machine> Client<S> {
     ///
     /// [`ClientError`], at the latest after [`ClientConfig::timeout`].
     pub async fn write(&self, mut command: S::Command) -> Result<S::Answer, ClientError> {
-        S::fill_ids(&mut command, crate::start::random);
+        S::fill_ids(&mut command, crate::node::start::random);
         let send = |command| self.writer.write(command, self.trace.as_ref());
         decode_answer(&settle_echoes::<S::Command, _, _>(encode_with_somes(&command)?, send).await?)
     }

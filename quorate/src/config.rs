@@ -1,6 +1,9 @@
 //! The configuration of a node.
 
+pub(crate) mod addresses;
 mod error;
+#[cfg(feature = "toml")]
+pub(crate) mod settings;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;

@@ -9,15 +9,15 @@ use bytes::{Bytes, BytesMut};
 use quorate_consensus::Index;
 use quorate_core::{NodeId, Wire};
 
-use crate::batch::{Batch, Write};
-use crate::calls::Answer;
 use crate::codec::decode_reply;
-use crate::entry::{Entry, Member};
-use crate::header::{Header, Label};
-use crate::identity::Identity;
-use crate::requests::{Group, Key, Request, Requests};
-use crate::service::value_of;
-use crate::start::{PROTOCOL, SHARDED_PROTOCOL};
+use crate::node::start::{PROTOCOL, SHARDED_PROTOCOL};
+use crate::protocol::batch::{Batch, Write};
+use crate::protocol::calls::Answer;
+use crate::protocol::entry::{Entry, Member};
+use crate::protocol::header::{Header, Label};
+use crate::protocol::identity::Identity;
+use crate::protocol::requests::{Group, Key, Request, Requests};
+use crate::server::service::value_of;
 use crate::{Health, Status};
 
 #[test]

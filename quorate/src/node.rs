@@ -2,12 +2,15 @@
 
 mod any;
 mod backup;
+pub(crate) mod dispatcher;
 mod health;
 mod members;
 #[cfg(feature = "metrics")]
 pub(crate) mod metrics;
+pub(crate) mod over;
 mod read;
 pub(crate) mod remote;
+pub(crate) mod start;
 mod write;
 
 use std::fmt;
@@ -18,10 +21,10 @@ use std::time::Duration;
 use quorate_consensus::Term;
 
 use crate::ClusterId;
+use crate::admin::status::{Status, Summary};
 use crate::error::{ReadError, StopError};
 use crate::gauge::Gauge;
-use crate::machine::Machine;
-use crate::status::{Status, Summary};
+use crate::state::machine::Machine;
 
 pub(crate) use any::{AnyNode, Ending, Owner, Parts};
 

@@ -1,7 +1,16 @@
 //! Runs a node on a machine: its sockets and ports, its directory, and the task of its driver.
 
+pub(crate) mod closing;
+pub(crate) mod directory;
+pub(crate) mod files;
+pub(crate) mod gate;
+#[cfg(feature = "http")]
+pub(crate) mod http;
 mod ports;
 mod rollback;
+pub(crate) mod running;
+pub(crate) mod security;
+pub(crate) mod service;
 mod sockets;
 
 use std::fmt;
@@ -17,12 +26,12 @@ use quorate_transport::{Application, Tokio};
 use quorate_wal::data_dir::Upkeep;
 use tokio::task::spawn_blocking;
 
-use crate::files::Files;
-use crate::relay::Contact;
-use crate::running::Runner;
-use crate::service::Backend;
-use crate::{Config, StartError, StopError, directory};
+use crate::protocol::relay::Contact;
+use crate::{Config, StartError, StopError};
+use files::Files;
 use rollback::{Checked, OpenLog, open_checked};
+use running::Runner;
+use service::Backend;
 
 pub(crate) use sockets::Sockets;
 
@@ -190,7 +199,7 @@ async fn run_all(upkeep: &mut FuturesUnordered<BoxFuture<'static, ()>>) {
 async fn keep_up<B: Backend>(backend: Arc<B>, sockets: Sockets, files: Arc<Files>) {
     let report_changes = async {
         #[cfg(feature = "tracing")]
-        crate::events::report_changes(&*backend).await;
+        crate::admin::events::report_changes(&*backend).await;
     };
     let stop_for_rebuild = async {
         sockets.tcp.until_rebuild(&Tokio).await;

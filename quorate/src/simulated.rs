@@ -21,31 +21,31 @@ use quorate_consensus::raft::{ReadPolicy, Record};
 use quorate_core::{Instant, NodeId, SplitMix64, StorageError, Wire};
 use quorate_transport::Application as _;
 
-use crate::backup::verify_backup;
-use crate::calls;
+use crate::admin::backup::verify_backup;
 use crate::codec;
 use crate::config::Config;
-use crate::dispatcher::{Dispatcher, Progress};
-use crate::entry::{Entry, Member};
 use crate::error::{ReadError, StartError, StopError, WriteError};
-use crate::follow::Followers;
-use crate::identity::Credentials;
-use crate::keeper::{Kept, in_memory};
-use crate::machine::erased::{self, AnyAnswer, downcast};
-use crate::machine::{Machine, StateMachine};
 use crate::node::RequestKey;
-use crate::relay::{Content, Setup};
-use crate::replicated::Replicated;
-use crate::reply::Reply;
+use crate::node::dispatcher::{Dispatcher, Progress};
+use crate::protocol::calls;
+use crate::protocol::entry::{Entry, Member};
+use crate::protocol::identity::Credentials;
+use crate::protocol::relay::{Content, Setup};
+use crate::state::follow::Followers;
+use crate::state::keeper::{Kept, in_memory};
+use crate::state::machine::erased::{self, AnyAnswer, downcast};
+use crate::state::machine::{Machine, StateMachine};
+use crate::state::replicated::Replicated;
+use crate::state::reply::Reply;
 use crate::state::{Caller, Task, View};
 
-pub use crate::directory_numbers::DirectoryNumbers;
-pub use crate::identity::Identity;
-pub use crate::relay::{
+pub use crate::protocol::directory_numbers::DirectoryNumbers;
+pub use crate::protocol::identity::Identity;
+pub use crate::protocol::relay::{
     Delivery, Event, Limits, Message, Notes, Piece, PieceRequest, Relay, StoreOrder, Unwritten,
 };
-pub use crate::replicated::Encoding;
-pub use crate::requests::Request;
+pub use crate::protocol::requests::Request;
+pub use crate::state::replicated::Encoding;
 pub use backup::restore;
 pub use disk::OpenStore;
 pub use remote::{RemoteCall, RemoteClient, RemoteReply, RunningCall};
@@ -323,7 +323,7 @@ pub fn read_back<S: StateMachine>(bytes: &Bytes) -> usize {
     }
     _ = Credentials::decode(&mut bytes.clone());
     _ = DirectoryNumbers::from_file(bytes);
-    crate::disk::read_back(bytes);
+    crate::state::disk::read_back(bytes);
     _ = verify_backup(&bytes[..]);
     if let Ok(call) = calls::Call::decode(&mut bytes.clone()) {
         if let calls::Operation::Write { batch, .. } = &call.operation {

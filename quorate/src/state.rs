@@ -1,6 +1,19 @@
 //! The state of one node, and the callers that wait for it. It has a thread of its own, so that a
 //! slow command delays no heartbeat.
 
+pub(crate) mod backlog;
+pub(crate) mod deterministic;
+pub(crate) mod disk;
+pub(crate) mod follow;
+pub(crate) mod keeper;
+pub(crate) mod machine;
+pub(crate) mod program;
+pub(crate) mod query;
+pub(crate) mod replicated;
+pub(crate) mod reply;
+pub(crate) mod threads;
+pub(crate) mod work;
+
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
@@ -8,21 +21,21 @@ use std::sync::atomic::Ordering;
 
 use quorate_consensus::{Entry, Index, LogId, Payload};
 
-use crate::backlog::Backlog;
-use crate::batch::BatchAnswers;
+use crate::admin::meter::{Stopwatch, Timed};
 use crate::codec::Spool;
-use crate::dispatcher::Progress;
-use crate::entry::Member;
 use crate::error::{ReadError, StopError, WriteError};
-use crate::follow::Followers;
-use crate::keeper::{Current, Keeper, Kept};
-use crate::machine::erased::{AnyAnswer, AnyMachine, AnyState};
-use crate::meter::{Stopwatch, Timed};
-use crate::relay::{ChangeRequest, Delivery, StoreOrder};
-use crate::replicated::{Effect, Outcome, Unreadable};
-use crate::reply::Reply;
-use crate::requests::Request;
-use crate::work::{Answers, Report, Work, message_of};
+use crate::node::dispatcher::Progress;
+use crate::protocol::batch::BatchAnswers;
+use crate::protocol::entry::Member;
+use crate::protocol::relay::{ChangeRequest, Delivery, StoreOrder};
+use crate::protocol::requests::Request;
+use backlog::Backlog;
+use follow::Followers;
+use keeper::{Current, Keeper, Kept};
+use machine::erased::{AnyAnswer, AnyMachine, AnyState};
+use replicated::{Effect, Outcome, Unreadable};
+use reply::Reply;
+use work::{Answers, Report, Work, message_of};
 
 /// The state of one node.
 pub(crate) struct State {

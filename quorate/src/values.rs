@@ -6,9 +6,9 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::codec::{self, Prefixes};
-use crate::machine::StateMachine;
-use crate::machine::erased::downcast;
-use crate::replicated::Replicated;
+use crate::state::machine::StateMachine;
+use crate::state::machine::erased::downcast;
+use crate::state::replicated::Replicated;
 
 /// Encodes `value` as a command is encoded, and checks that it reads back.
 pub fn encode_command<T: Serialize + DeserializeOwned>(value: &T) -> Result<Bytes, String> {

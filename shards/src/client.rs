@@ -5,7 +5,7 @@ use std::marker::PhantomData;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use quorate::parts::{
+use quorate::internal::{
     decode_answer, decode_result, encode_request, read_bytes, settle_echoes, write_bytes,
 };
 use quorate::{ClientConfig, ClientError, ConfigError, Machine, Query};

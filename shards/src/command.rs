@@ -1,7 +1,7 @@
 //! The data of an entry. Commands over several keys will be further kinds.
 
 use bytes::Bytes;
-use quorate::parts::Ticket;
+use quorate::internal::Ticket;
 
 use crate::directory::Edit;
 use crate::form::{choice, record};

@@ -12,7 +12,7 @@
 mod tests;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use quorate::parts::{CopyMessage, Table, Ticket};
+use quorate::internal::{CopyMessage, Table, Ticket};
 use quorate_consensus::groups::{self, ReplicaId};
 use quorate_consensus::{Index, LogId, Term};
 use quorate_core::{DecodeError, Wire, varint};

@@ -7,7 +7,7 @@
 use std::fmt;
 
 use bytes::{Bytes, BytesMut};
-use quorate::parts::CopyMessage;
+use quorate::internal::CopyMessage;
 use quorate_consensus::groups;
 use quorate_core::{DecodeError, Wire};
 

@@ -13,7 +13,7 @@ use bytes::Bytes;
 use futures::FutureExt as _;
 use futures::channel::oneshot;
 use parking_lot::Mutex;
-use quorate::parts::{Resources, Ticket, decode_result, max_command_bytes};
+use quorate::internal::{Resources, Ticket, decode_result, max_command_bytes};
 use quorate::{ClientError, NodeId, StopError};
 use quorate_core::Instant;
 use quorate_transport::{Application, Handle};

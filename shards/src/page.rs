@@ -1,7 +1,7 @@
 //! One part of a scan.
 
 use bytes::Bytes;
-use quorate::parts::decode_answer;
+use quorate::internal::decode_answer;
 use quorate::{ClientError, Machine, Query};
 
 use crate::form::{Form, record};

@@ -31,7 +31,7 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate::parts::has_entries;
+use quorate::internal::has_entries;
 use quorate_consensus::groups::{self, Groups, OfReplica, ReplicaId};
 use quorate_consensus::raft::{self, Raft};
 use quorate_core::{FetchId, Instant, NodeId, Output, OutputOf, Protocol, SplitMix64, WriteId};

@@ -1,7 +1,7 @@
 //! The requests that a node passes to the leader of a range, and their outcomes.
 
 use bytes::Bytes;
-use quorate::parts::Ticket;
+use quorate::internal::Ticket;
 
 use crate::form::{choice, record};
 
@@ -77,7 +77,11 @@ impl Read {
         query: &Q,
         extent: Extent,
     ) -> Result<Self, quorate::ClientError> {
-        Ok(Self { name: Q::NAME.to_owned(), query: quorate::parts::encode_request(query)?, extent })
+        Ok(Self {
+            name: Q::NAME.to_owned(),
+            query: quorate::internal::encode_request(query)?,
+            extent,
+        })
     }
 
     pub(crate) const fn without_query(extent: Extent) -> Self {

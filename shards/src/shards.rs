@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::join_all;
-use quorate::parts::{Running, decode_answer, encode_request};
+use quorate::internal::{Running, decode_answer, encode_request};
 use quorate::store::Store;
 use quorate::{
     ClientError, Config, Health, Machine, NodeId, Query, ReadError, StartError, Status, StopError,

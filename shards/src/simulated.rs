@@ -9,7 +9,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate::parts::{Buffered, Table, decode_result, encode_request};
+use quorate::internal::{Buffered, Table, decode_result, encode_request};
 use quorate::store::Store;
 use quorate::{ClientError, Config, Machine, Query, StartError, Status, StopError};
 use quorate_consensus::groups::{self, Groups, OfReplica};

@@ -25,7 +25,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use quorate::parts::{Buffered, Export, Table, message_of};
+use quorate::internal::{Buffered, Export, Table, message_of};
 use quorate::{Index, Machine, StopError};
 use quorate_consensus::groups::ReplicaId;
 use quorate_core::DecodeError;

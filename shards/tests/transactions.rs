@@ -324,8 +324,8 @@ impl Progress {
 
 async fn transfer_and_audit(db: Transactions, progress: Arc<Progress>) {
     while !progress.has_ended.load(Ordering::Relaxed) {
-        let from = quorate::parts::random() % 5 * 10;
-        let to = from + 1 + quorate::parts::random() % (ACCOUNTS - 41);
+        let from = quorate::internal::random() % 5 * 10;
+        let to = from + 1 + quorate::internal::random() % (ACCOUNTS - 41);
         let transfer = db.transact(async |t| {
             let source = amount(&t.get(key(from)).await?.unwrap());
             let target = amount(&t.get(key(to)).await?.unwrap());

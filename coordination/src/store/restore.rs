@@ -26,7 +26,7 @@ use crate::{Command, LeaseId};
 ///
 /// As for `restore`.
 pub fn restore_with_leases(config: &Config, source: impl Read) -> Result<BackupInfo, BackupError> {
-    quorate::parts::restore_after::<Store>(config, source, &Command::KeepLeases)
+    quorate::internal::restore_after::<Store>(config, source, &Command::KeepLeases)
 }
 
 impl Store {

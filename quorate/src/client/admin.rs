@@ -8,11 +8,11 @@ use quorate_core::NodeId;
 
 use super::links::{Answered, Kind, Limits, Links};
 use super::{Client, ClientError, decode_answer, unexpected_answer};
-use crate::backup::{Backup, BackupError};
-use crate::calls::{Answer, Operation};
-use crate::entry::Member;
-use crate::health::Health;
-use crate::status::Status;
+use crate::admin::backup::{Backup, BackupError};
+use crate::admin::health::Health;
+use crate::admin::status::Status;
+use crate::protocol::calls::{Answer, Operation};
+use crate::protocol::entry::Member;
 
 /// These methods need no type of the state: a tool for any application uses `Client<()>`.
 impl<S> Client<S> {

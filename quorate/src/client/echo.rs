@@ -15,7 +15,7 @@ use serde::de::DeserializeOwned;
 
 use super::ClientError;
 use crate::codec;
-use crate::work::LOOKS_EMPTY;
+use crate::state::work::LOOKS_EMPTY;
 
 /// Passes `request`, which is an encoded `T`, to `send`, and then each echo with the same value.
 #[doc(hidden)]

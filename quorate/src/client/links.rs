@@ -13,10 +13,10 @@ use quorate_transport::{Tokio, TraceContext};
 use super::targets::Targets;
 use super::{ClientConfig, ClientError};
 use crate::ClusterId;
-use crate::addresses::explain_other_port;
-use crate::calls::{Answer, BODY_BYTES_MAX, Call, Operation, REPLY_STATUS, Reply};
-use crate::security::Security;
-use crate::start::random;
+use crate::config::addresses::explain_other_port;
+use crate::node::start::random;
+use crate::protocol::calls::{Answer, BODY_BYTES_MAX, Call, Operation, REPLY_STATUS, Reply};
+use crate::server::security::Security;
 
 /// One connection for each address.
 #[derive(Debug)]

@@ -17,8 +17,8 @@ use quorate_consensus::Index;
 use quorate_core::Instant;
 
 use super::ClientError;
-use crate::batch::{Batch, OPEN_NUMBERS_MAX, WRITE_BYTES, WRITES_MAX, Write};
-use crate::calls::{Answer, WriteOutcome};
+use crate::protocol::batch::{Batch, OPEN_NUMBERS_MAX, WRITE_BYTES, WRITES_MAX, Write};
+use crate::protocol::calls::{Answer, WriteOutcome};
 
 /// The writes of one client. `C` is the caller of a write.
 #[derive(Debug)]

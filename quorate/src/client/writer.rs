@@ -14,8 +14,8 @@ use quorate_transport::TraceContext;
 use super::ClientError;
 use super::links::{Links, now};
 use super::session::{Attempt, Ended, Session, Step};
-use crate::calls::{Answer, Operation};
-use crate::start::random;
+use crate::node::start::random;
+use crate::protocol::calls::{Answer, Operation};
 
 /// The writes of a client and its clones.
 #[derive(Debug)]

@@ -10,21 +10,21 @@ use quorate_core::{Certainty, Instant, NodeId, SplitMix64};
 use quorate_transport::{Handle, Host};
 
 use super::remote::Remote;
-use crate::closing::Presence;
+use crate::admin::meter::{Kind, Outcome, Stopwatch, Timed};
+use crate::admin::status::Status;
 use crate::config::Config;
-use crate::dispatcher::{Dispatcher, Environment, Progress};
 use crate::error::{ReadError, StartError, StopError, WriteError};
 use crate::gauge::Gauge;
-use crate::keeper::InitialState;
-use crate::machine::erased::AnyMachine;
-use crate::meter::{Kind, Outcome, Stopwatch, Timed};
-use crate::relay::{Content, Relay};
-use crate::reply::Reply;
-use crate::requests::Request;
-use crate::running::Runner;
+use crate::node::dispatcher::{Dispatcher, Environment, Progress};
+use crate::protocol::relay::{Content, Relay};
+use crate::protocol::requests::Request;
+use crate::server::closing::Presence;
+use crate::server::running::Runner;
+use crate::state::keeper::InitialState;
+use crate::state::machine::erased::AnyMachine;
+use crate::state::reply::Reply;
+use crate::state::threads::Queues;
 use crate::state::{Caller, Task};
-use crate::status::Status;
-use crate::threads::Queues;
 
 /// Does the work of a [`Node`](super::Node), whose methods only convert the user's values.
 pub(crate) struct AnyNode {
@@ -182,8 +182,10 @@ impl AnyNode {
         request: impl Future<Output = Result<T, E>>,
     ) -> Result<T, E> {
         #[cfg(feature = "tracing")]
-        let request =
-            tracing::Instrument::instrument(request, crate::events::request_span(self.id(), kind));
+        let request = tracing::Instrument::instrument(
+            request,
+            crate::admin::events::request_span(self.id(), kind),
+        );
         let stopwatch = Stopwatch::start();
         let result = request.await;
         let meter = &self.progress().meter;

@@ -9,15 +9,15 @@ use quorate_consensus::raft::ReadPolicy;
 
 use super::{AnyNode, Node};
 use crate::ClusterId;
-use crate::backup::{Backup, BackupError, BackupInfo, Pieces};
+use crate::admin::backup::{Backup, BackupError, BackupInfo, Pieces};
 use crate::codec::{Form, Prefixes};
 use crate::error::ReadError;
-use crate::header::Label;
-use crate::machine::Machine;
-use crate::relay::Support;
-use crate::replicated::Encoding;
-use crate::start::time_since_1970;
-use crate::work::Work;
+use crate::node::start::time_since_1970;
+use crate::protocol::header::Label;
+use crate::protocol::relay::Support;
+use crate::state::machine::Machine;
+use crate::state::replicated::Encoding;
+use crate::state::work::Work;
 
 impl<S: Machine> Node<S> {
     /// Makes a backup that contains every write that was acknowledged before this call. Any node

@@ -1,9 +1,9 @@
 //! The checks of liveness and readiness.
 
 use super::{AnyNode, Node};
-use crate::health::Health;
-use crate::machine::Machine;
-use crate::service::ClientService;
+use crate::admin::health::Health;
+use crate::server::service::ClientService;
+use crate::state::machine::Machine;
 
 impl<S: Machine> Node<S> {
     /// Checks whether this node is live and ready, for the probes of a supervisor or a load

@@ -5,12 +5,12 @@ use quorate_core::NodeId;
 use quorate_transport::tcp::AddressError;
 
 use super::{AnyNode, Node};
-use crate::entry::Member;
+use crate::admin::meter::Kind;
 use crate::error::WriteError;
-use crate::machine::Machine;
-use crate::meter::Kind;
-use crate::relay::{Content, Relay};
+use crate::protocol::entry::Member;
+use crate::protocol::relay::{Content, Relay};
 use crate::state::Caller;
+use crate::state::machine::Machine;
 
 impl<S: Machine> Node<S> {
     /// Adds `node` to the cluster, and waits until it votes. For a member, changes its address. A

@@ -10,11 +10,11 @@ use prometheus_client::metrics::gauge::{ConstGauge, Gauge};
 use prometheus_client::registry::{Registry, Unit};
 
 use super::{AnyNode, Node};
+use crate::admin::meter::Meter;
+use crate::admin::status::Status;
 use crate::error::ReadError;
-use crate::machine::Machine;
-use crate::meter::Meter;
-use crate::service::ClientService;
-use crate::status::Status;
+use crate::server::service::ClientService;
+use crate::state::machine::Machine;
 
 impl<S: Machine> Node<S> {
     /// Returns the metrics of this node as `OpenMetrics` text, for a program with an HTTP server of

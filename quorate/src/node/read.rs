@@ -9,13 +9,13 @@ use quorate_consensus::raft::ReadPolicy;
 use quorate_core::Instant;
 
 use super::{AnyNode, Node};
+use crate::admin::meter::Kind;
 use crate::error::ReadError;
-use crate::follow::Commands;
-use crate::machine::erased::{self, AnyState, AnyValue, downcast};
-use crate::machine::{Machine, StateOf};
-use crate::meter::Kind;
-use crate::relay::Relay;
-use crate::reply::Reply;
+use crate::protocol::relay::Relay;
+use crate::state::follow::Commands;
+use crate::state::machine::erased::{self, AnyState, AnyValue, downcast};
+use crate::state::machine::{Machine, StateOf};
+use crate::state::reply::Reply;
 use crate::state::{Task, View};
 
 // `V` and `StateOf` serve only inference: they let the argument of a closure determine `S`.

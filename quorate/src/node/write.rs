@@ -6,14 +6,14 @@ use std::sync::atomic::Ordering;
 use bytes::Bytes;
 
 use super::{AnyNode, Node, RequestKey};
+use crate::admin::meter::Kind;
 use crate::codec::{self, EncodeError};
 use crate::error::WriteError;
-use crate::identity::Identity;
-use crate::machine::Machine;
-use crate::machine::erased::{AnyAnswer, downcast};
-use crate::meter::Kind;
-use crate::relay::{Content, Relay};
+use crate::protocol::identity::Identity;
+use crate::protocol::relay::{Content, Relay};
 use crate::state::Caller;
+use crate::state::machine::Machine;
+use crate::state::machine::erased::{AnyAnswer, downcast};
 
 impl<S: Machine> Node<S> {
     /// Applies `command` on every node, and returns the answer of the state. Every node accepts

@@ -2,13 +2,13 @@
 
 use std::sync::{Arc, OnceLock};
 
+use crate::admin::status::Status;
 use crate::config::Config;
 use crate::error::StartError;
 #[cfg(feature = "http")]
-use crate::http::HttpPort;
-use crate::security::Security;
-use crate::service::{Backend, ClientPort};
-use crate::status::Status;
+use crate::server::http::HttpPort;
+use crate::server::security::Security;
+use crate::server::service::{Backend, ClientPort};
 
 /// The open ports. Clones share them.
 #[derive(Clone)]

@@ -16,9 +16,9 @@ use quorate_wal::data_dir::{DataDir, Upkeep};
 
 use super::blocking;
 use crate::config::Config;
-use crate::directory::{self, Consent};
-use crate::dispatcher::Progress;
 use crate::error::StartError;
+use crate::node::dispatcher::Progress;
+use crate::server::directory::{self, Consent};
 
 /// Opens a storage of the type `L`, which locks the directory. Also returns its log.
 pub(crate) type OpenLog<L> = fn(&Config) -> Result<(L, Wal), StartError>;
@@ -71,7 +71,7 @@ impl Checked {
 
         #[cfg(feature = "tracing")]
         if self.is_new {
-            crate::events::report_empty_start(config);
+            crate::admin::events::report_empty_start(config);
         }
     }
 }

@@ -11,13 +11,15 @@ use quorate_transport::tcp::{self, Tcp};
 use tokio::net::lookup_host;
 
 use super::ports::Ports;
-use crate::gate::IdentityGate;
-use crate::identity::Identity;
-use crate::relay::{Contact, PROBES_IN_TIMEOUT};
-use crate::security::Security;
-use crate::service::Backend;
-use crate::start::time_since_1970;
-use crate::{Config, StartError, Status, addresses, closing};
+use crate::config::addresses;
+use crate::node::start::time_since_1970;
+use crate::protocol::identity::Identity;
+use crate::protocol::relay::{Contact, PROBES_IN_TIMEOUT};
+use crate::server::closing;
+use crate::server::gate::IdentityGate;
+use crate::server::security::Security;
+use crate::server::service::Backend;
+use crate::{Config, StartError, Status};
 
 #[derive(Clone)]
 pub(crate) struct Sockets {

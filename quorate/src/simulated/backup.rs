@@ -9,14 +9,14 @@ use quorate_core::Instant;
 
 use super::{Application, Relay};
 use crate::ClusterId;
-use crate::backup::{BackupError, BackupInfo, Pieces, restored_records};
+use crate::admin::backup::{BackupError, BackupInfo, Pieces, restored_records};
 use crate::codec::{Form, Prefixes, Spool};
 use crate::config::Config;
 use crate::error::ReadError;
-use crate::header::Label;
-use crate::machine::Machine;
-use crate::replicated::Encoding;
-use crate::reply::Reply;
+use crate::protocol::header::Label;
+use crate::state::machine::Machine;
+use crate::state::replicated::Encoding;
+use crate::state::reply::Reply;
 use crate::state::{Task, View};
 
 impl<S: Machine> Application<S> {

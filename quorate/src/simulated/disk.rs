@@ -7,10 +7,10 @@ use quorate_core::{Instant, StorageError};
 
 use super::{Application, Options, Relay, setup};
 use crate::config::Config;
-use crate::disk::{DiskMachine, OnDisk, Opened, OwnedStore, Tuning};
 use crate::error::StartError;
-use crate::machine::erased;
-use crate::relay::Setup;
+use crate::protocol::relay::Setup;
+use crate::state::disk::{DiskMachine, OnDisk, Opened, OwnedStore, Tuning};
+use crate::state::machine::erased;
 use crate::store::Store;
 
 /// The store of a node that has not started yet.

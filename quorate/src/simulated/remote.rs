@@ -10,13 +10,13 @@ use quorate_consensus::raft::ReadPolicy;
 use quorate_core::{Instant, NodeId};
 
 use super::{Application, Relay};
-use crate::batch::BatchAnswers;
-use crate::calls::{Answer, Operation};
 use crate::client::{ClientError, Ended, Session, Step, decode_answer, encode_request};
 use crate::error::{ReadError, WriteError};
-use crate::machine::{Machine, erased};
 use crate::node::remote::admit;
-use crate::reply::Reply;
+use crate::protocol::batch::BatchAnswers;
+use crate::protocol::calls::{Answer, Operation};
+use crate::state::machine::{Machine, erased};
+use crate::state::reply::Reply;
 use crate::state::{Caller, Task, View};
 
 /// The writes of a `Client`. Each has a number of its caller.

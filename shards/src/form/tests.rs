@@ -2,7 +2,7 @@
 
 use std::fmt::Debug;
 
-use quorate::parts::{decode_result, encode_result};
+use quorate::internal::{decode_result, encode_result};
 use quorate::{ClientError, NodeId};
 use quorate_partitioning::RangeId;
 

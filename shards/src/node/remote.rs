@@ -15,7 +15,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::FutureExt as _;
 use futures::future::Shared;
-use quorate::parts::{Ranges, Ticket, max_command_bytes};
+use quorate::internal::{Ranges, Ticket, max_command_bytes};
 use quorate::{ClientError, NodeId, Status, StopError};
 use quorate_core::{Instant, Timer as _};
 use quorate_transport::Tokio;

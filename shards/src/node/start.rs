@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use futures::channel::oneshot;
 use parking_lot::Mutex;
-use quorate::parts::{self, Buffered, Running, Server, Sharded};
+use quorate::internal::{self, Buffered, Running, Server, Sharded};
 use quorate::store::Store;
 use quorate::{Config, Machine, StartError, StopError};
 use quorate_core::Timer as _;
@@ -39,7 +39,7 @@ pub(crate) async fn start<S: Machine>(
     layout: Layout,
     store: impl Store,
 ) -> Result<(Running<Remote>, Arc<Queries<S>>), StartError> {
-    let millis = u64::try_from(parts::time_since_1970().as_millis()).unwrap_or(0);
+    let millis = u64::try_from(internal::time_since_1970().as_millis()).unwrap_or(0);
     let setup = Setup::new(config, layout, millis)?;
     let (mut server, resources) = Server::open_sharded(&setup.config).await?;
     let own_setup = setup.clone();
@@ -83,7 +83,7 @@ pub(crate) async fn start<S: Machine>(
         handle,
         log: wal.clone(),
         torn_bytes,
-        admit: parts::admit_command::<S>,
+        admit: internal::admit_command::<S>,
         open,
         slow_writes: Mutex::default(),
     };
@@ -97,12 +97,12 @@ pub(crate) async fn start<S: Machine>(
 }
 
 fn open_log(config: &Config) -> Result<(Log, Wal), StartError> {
-    parts::check_sharded(config)?;
-    let mut settings = parts::fitted_log_config(config);
-    settings.initial_state = parts::random().max(1).to_le_bytes().to_vec().into();
+    internal::check_sharded(config)?;
+    let mut settings = internal::fitted_log_config(config);
+    settings.initial_state = internal::random().max(1).to_le_bytes().to_vec().into();
     let (storage, recovered) = GroupStore::open(&config.data, settings)
         .map_err(|source| StartError::Open { path: config.data.clone(), source })?;
-    parts::write_sharded(config)?;
+    internal::write_sharded(config)?;
 
     let wal = storage.wal().clone();
     Ok((Log { storage, torn_bytes: recovered.cut.map_or(0, |cut| cut.bytes) }, wal))
@@ -113,16 +113,16 @@ fn read_log<S: Machine>(
     store: Buffered,
     Log { storage: log, torn_bytes }: Log,
 ) -> Result<Opened<S>, StartError> {
-    setup.config.program = Some(parts::program::<S>(&setup.config));
-    let segment_bytes = parts::fitted_log_config(&setup.config).segment_bytes;
+    setup.config.program = Some(internal::program::<S>(&setup.config));
+    let segment_bytes = internal::fitted_log_config(&setup.config).segment_bytes;
     if segment_bytes < quorate_wal::Config::default().segment_bytes {
         // Three such amounts may lack a marker. The log keeps two segments without copying them.
         setup.limits.commit_bytes = segment_bytes as usize / 2;
         setup.limits.work_bytes = setup.limits.commit_bytes;
     }
-    let has_lost_log = parts::has_lost_log(&setup.config)?;
+    let has_lost_log = internal::has_lost_log(&setup.config)?;
 
-    let (mut relay, state) = Relay::start(setup, store, &log, parts::random(), Tokio.now())?;
+    let (mut relay, state) = Relay::start(setup, store, &log, internal::random(), Tokio.now())?;
     if has_lost_log {
         // The node has been a member of a cluster, so it founds no other one.
         relay.note_cluster();

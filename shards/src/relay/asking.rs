@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate::ClientError;
-use quorate::parts::Ticket;
+use quorate::internal::Ticket;
 use quorate_core::{Instant, SplitMix64};
 
 use super::{Duty, Relay};

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use quorate::parts::{CopyMessage, Fetch};
+use quorate::internal::{CopyMessage, Fetch};
 use quorate_consensus::LogId;
 use quorate_consensus::groups::ReplicaId;
 use quorate_consensus::raft::{Body, Message, PeerState, Role};

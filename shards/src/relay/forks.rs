@@ -4,7 +4,7 @@
 //! the entry, while no node that remembers the later state of that directory is running.
 
 use quorate::StopError;
-use quorate::parts::leader_lacks;
+use quorate::internal::leader_lacks;
 use quorate_consensus::{LogId, raft};
 use quorate_core::NodeId;
 

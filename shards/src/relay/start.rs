@@ -5,7 +5,7 @@ use std::io;
 use std::sync::Arc;
 
 use bytes::Buf as _;
-use quorate::parts::{Buffered, raft_config};
+use quorate::internal::{Buffered, raft_config};
 use quorate::{Config, ConfigError, Machine, StartError, StopError};
 use quorate_consensus::Membership;
 use quorate_consensus::groups::{self, Groups, ReplicaId};

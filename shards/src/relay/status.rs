@@ -1,6 +1,6 @@
 //! The state of a node, for its operator.
 
-use quorate::parts::{blank_status, peer_problem};
+use quorate::internal::{blank_status, peer_problem};
 use quorate::{ClusterId, NodeId, Reason, ShardCounts, Status};
 use quorate_consensus::groups::ReplicaId;
 

@@ -1,7 +1,7 @@
 //! Applies committed entries.
 
 use bytes::Bytes;
-use quorate::parts::{KeyError, encode_request, encode_result};
+use quorate::internal::{KeyError, encode_request, encode_result};
 use quorate::{Data, Machine, StopError};
 use quorate_consensus::{Entry, Payload};
 

@@ -6,7 +6,7 @@
 //! ```
 
 use bytes::{Bytes, BytesMut};
-use quorate::parts::{CopyMessage, Piece, PieceRequest, Table, take_field};
+use quorate::internal::{CopyMessage, Piece, PieceRequest, Table, take_field};
 use quorate::{Machine, StopError};
 use quorate_consensus::groups::ReplicaId;
 use quorate_core::DecodeError;

@@ -6,7 +6,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use bytes::Bytes;
 use parking_lot::RwLock;
-use quorate::parts::{KeyError, encode_request, encode_result};
+use quorate::internal::{KeyError, encode_request, encode_result};
 use quorate::{ClientError, Machine, Query};
 use quorate_partitioning::KeyRange;
 

@@ -1,7 +1,7 @@
 //! Applies the commands that concern many keys of one range.
 
 use bytes::Bytes;
-use quorate::parts::{Buffered, encode_result};
+use quorate::internal::{Buffered, encode_result};
 use quorate_partitioning::KeyRange;
 
 use super::{Root, keys};

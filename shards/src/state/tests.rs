@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use quorate::parts::{CopyMessage, Piece, PieceRequest};
+use quorate::internal::{CopyMessage, Piece, PieceRequest};
 use quorate::{Config, NodeId, StateMachine};
 use quorate_consensus::{LogId, Term};
 use quorate_redb::Redb;

@@ -2,7 +2,7 @@
 //! their numbers.
 
 use bytes::Bytes;
-use quorate::parts::{CopyMessage, Piece, PieceRequest};
+use quorate::internal::{CopyMessage, Piece, PieceRequest};
 use quorate_consensus::groups::ReplicaId;
 use quorate_consensus::{Entry, Index, LogId};
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use futures::FutureExt as _;
 use futures::future::join_all;
-use quorate::parts::{decode_answer, encode_request};
+use quorate::internal::{decode_answer, encode_request};
 use quorate::{ClientError, Query};
 use quorate_clocks::Timestamp;
 use quorate_transactions::percolator::{self, Page, Response};

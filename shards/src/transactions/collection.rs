@@ -46,7 +46,7 @@ pub(super) async fn collect(
 ) -> Result<Timestamp, Error> {
     let shards = driver.access.shards().map_err(|error| to_error(&error))?;
     let driver = Driver { access: Access::Placed(shards.clone()), ..driver.clone() };
-    let number = quorate::parts::random();
+    let number = quorate::internal::random();
     let mut collector = Collector::begin(
         config.client_config(&driver.access),
         ClientId(number),

@@ -161,7 +161,7 @@ fn retry_pause(retries: u32) -> Duration {
 }
 
 fn random() -> u64 {
-    quorate::parts::random()
+    quorate::internal::random()
 }
 
 const FIRST_RETRY_PAUSE: Duration = Duration::from_millis(4);

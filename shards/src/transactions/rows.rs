@@ -1,7 +1,7 @@
 //! The state of a key: the cells of its row. The empty key also has the cell of the oracle.
 
 use bytes::{BufMut as _, Bytes, BytesMut};
-use quorate::parts::horizon_of;
+use quorate::internal::horizon_of;
 use quorate::{Data, DiskMachine, OnDisk, Query};
 use quorate_clocks::{HybridState, Timestamp};
 use quorate_core::{Wall, Wire};

@@ -10,12 +10,12 @@ use tokio::sync::Semaphore;
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep};
 
-use crate::backup::{BackupError, Pieces};
-use crate::calls::Answer;
+use crate::admin::backup::{BackupError, Pieces};
 use crate::client::ClientError;
-use crate::dispatcher::Progress;
 use crate::node::AnyNode;
-use crate::start::random;
+use crate::node::dispatcher::Progress;
+use crate::node::start::random;
+use crate::protocol::calls::Answer;
 
 pub(super) struct Backups {
     kept: Arc<Kept>,
@@ -172,7 +172,7 @@ const KEPT_FOR: Duration = Duration::from_secs(600);
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::backup::{Content, verify_backup};
+    use crate::admin::backup::{Content, verify_backup};
 
     #[test]
     fn a_new_backup_displaces_only_the_one_that_was_idle_longest() {

@@ -13,16 +13,16 @@ use quorate_core::NodeId;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout_at};
 
-use crate::backlog::Backlog;
-use crate::calls::{Answer, Mode};
 use crate::client::ClientError;
 use crate::codec::{self, DecodeError, Request};
-use crate::machine::Machine;
-use crate::machine::erased::{self, AnyState, downcast};
 use crate::node::{AnyNode, Node};
-use crate::query::Query;
-use crate::service::value_of;
+use crate::protocol::calls::{Answer, Mode};
+use crate::server::service::value_of;
 use crate::state::View;
+use crate::state::backlog::Backlog;
+use crate::state::machine::Machine;
+use crate::state::machine::erased::{self, AnyState, downcast};
+use crate::state::query::Query;
 
 /// The served queries, by their names.
 pub(super) struct Queries {

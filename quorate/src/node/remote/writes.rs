@@ -8,18 +8,18 @@ use std::time::Duration;
 use quorate_consensus::Index;
 use quorate_core::NodeId;
 
-use crate::backlog::Backlog;
-use crate::batch::{Batch, BatchAnswers};
-use crate::calls::Answer;
+use crate::admin::meter::{Kind, Outcome, Stopwatch, Timed};
 use crate::client::ClientError;
 use crate::codec;
-use crate::dispatcher::Progress;
-use crate::machine::Machine;
-use crate::machine::erased::{self, AnyMachine};
-use crate::meter::{Kind, Outcome, Stopwatch, Timed};
 use crate::node::AnyNode;
-use crate::relay::Relay;
+use crate::node::dispatcher::Progress;
+use crate::protocol::batch::{Batch, BatchAnswers};
+use crate::protocol::calls::Answer;
+use crate::protocol::relay::Relay;
 use crate::state::Caller;
+use crate::state::backlog::Backlog;
+use crate::state::machine::Machine;
+use crate::state::machine::erased::{self, AnyMachine};
 
 impl AnyNode {
     pub(super) async fn write_remote(

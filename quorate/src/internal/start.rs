@@ -1,0 +1,169 @@
+//! Connects a sharded node with its server.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use futures::channel::oneshot;
+use futures::{FutureExt as _, StreamExt as _};
+use quorate_core::{NodeId, Protocol, Storage, Wire};
+use quorate_transport::{Application, Host, Tokio};
+
+use super::{Buffered, Ranges, Sharded};
+use crate::node::Ending;
+use crate::node::dispatcher::Progress;
+use crate::node::start::SHARDED_PROTOCOL;
+use crate::protocol::identity::Identity;
+use crate::protocol::relay::{Contact, Rival};
+use crate::server::closing;
+use crate::server::files::Files;
+use crate::server::running::Runner;
+use crate::server::service::Authorizer;
+use crate::server::{Driver, Server, Sockets};
+use crate::state::backlog::Backlogs;
+use crate::{ClusterId, Config, Reason, StartError, Status, StopError};
+
+/// The connections, the files and the meter of a node.
+pub struct Resources {
+    pub(super) authorizer: Authorizer,
+    pub(super) backlogs: Backlogs,
+    pub(super) progress: Arc<Progress>,
+    sockets: Sockets,
+    files: Arc<Files>,
+    /// The last failure of a dial to each peer.
+    failures: Mutex<BTreeMap<NodeId, Reason>>,
+}
+
+/// A node that runs until its last clone is dropped.
+#[derive(Clone, Debug)]
+pub struct Running<R> {
+    pub backend: Arc<Sharded<R>>,
+    pub ending: Ending,
+    _presence: Arc<oneshot::Sender<()>>,
+}
+
+impl<R: Ranges> Server<Sharded<R>> {
+    pub async fn open_sharded(config: &Config) -> Result<(Self, Arc<Resources>), StartError> {
+        let (server, mut contacts) = Self::open(config, SHARDED_PROTOCOL).await?;
+        let resources = Arc::new(Resources {
+            authorizer: Authorizer::new(config),
+            backlogs: Backlogs::default(),
+            progress: Arc::default(),
+            sockets: server.sockets.clone(),
+            files: Arc::clone(&server.files),
+            failures: Mutex::default(),
+        });
+
+        let shared = Arc::clone(&resources);
+        let backend = Arc::clone(&server.backend);
+        let noting = async move {
+            while let Some(contact) = contacts.next().await {
+                if let (Contact::Cluster(Rival { is_dialed: true, .. }), Some(backend)) =
+                    (&contact, backend.get())
+                {
+                    backend.ranges.note_cluster();
+                }
+                shared.note(contact);
+            }
+        };
+        server.add_upkeep(noting);
+        Ok((server, resources))
+    }
+
+    /// Runs `host` on the clock of [`Tokio`] until `end`, and then calls `close`, which may block.
+    pub fn run_sharded<P, A>(
+        self,
+        backend: Sharded<R>,
+        (host, storage): (
+            Host<P, A>,
+            impl Storage<P::Record, Query = P::Query, Answer = P::Answer> + 'static,
+        ),
+        end: oneshot::Receiver<Result<(), StopError>>,
+        close: impl FnOnce() + Send + 'static,
+    ) -> Running<R>
+    where
+        P: Protocol<Message: Wire + Send, Record: Send, Query: Send, Answer: Send> + Send + 'static,
+        P: Protocol<Delivery: Send, Event: Send>,
+        A: Application<P> + 'static,
+    {
+        let (presence, dropped) = oneshot::channel();
+        let progress = Arc::clone(&backend.resources.progress);
+        let runner = Runner { id: backend.resources.authorizer.node, host, end, dropped, progress };
+        let backend = Arc::new(backend);
+        let (ended, result) = oneshot::channel();
+        self.run(Arc::clone(&backend), Driver { runner, storage, ended }, Tokio, close);
+
+        let ending =
+            result.map(|result| result.unwrap_or(Err(StopError::Aborted))).boxed().shared();
+        let presence = Arc::new(presence);
+        closing::register(Arc::downgrade(&presence), ending.clone());
+        Running { backend, ending, _presence: presence }
+    }
+}
+
+impl Resources {
+    pub fn set_identity(&self, cluster: u64, name: Option<u64>) {
+        let identity = self.progress.identity.get_or_init(|| Identity::draw(cluster, name));
+        self.failures().clear();
+        self.sockets.set_identity(identity.clone());
+    }
+
+    /// An empty address ends the dials.
+    pub fn set_address(&self, node: NodeId, address: &str) {
+        self.sockets.set_address(node, address);
+    }
+
+    /// Lets the commits of `buffered` wait for room while the node runs.
+    pub fn watch_store(&self, buffered: &Buffered) {
+        self.progress.full_disk.get_or_init(|| Arc::clone(&buffered.store.full_disk));
+    }
+
+    pub fn end_doubt(&self) {
+        self.progress.has_doubt_ended.store(true, Ordering::Relaxed);
+    }
+
+    pub(super) fn identity(&self) -> Option<u64> {
+        self.progress.identity.get().map(|identity| identity.id)
+    }
+
+    pub(super) fn measure(&self, status: &mut Status) {
+        self.sockets.measure(status);
+        self.files.measure(status);
+        self.progress.report_directory(status);
+        status.refused_calls = self.authorizer.refused_calls();
+        let failures = self.failures();
+        for problem in status.peer_problems.iter_mut().filter(|it| it.reason == Reason::Silent) {
+            if let Some(reason) = failures.get(&problem.node)
+                && !self.sockets.tcp.is_connected(problem.node)
+            {
+                problem.reason = reason.clone();
+            }
+        }
+    }
+
+    fn note(&self, contact: Contact) {
+        let (node, reason) = match contact {
+            Contact::Refused { node, is_dialed: true, reason } => (node, reason),
+            Contact::Cluster(Rival { node, is_dialed: true, identity, .. }) => {
+                match self.identity() {
+                    Some(_) => (node, Reason::OtherCluster { identity: ClusterId(identity.id) }),
+                    None => (node, Reason::NotAdded { identity: ClusterId(identity.id) }),
+                }
+            }
+            // A caller from another cluster may have the id of a peer.
+            Contact::Refused { .. } | Contact::Cluster(_) => return,
+        };
+        self.failures().insert(node, reason);
+    }
+
+    fn failures(&self) -> MutexGuard<'_, BTreeMap<NodeId, Reason>> {
+        self.failures.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl fmt::Debug for Resources {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Resources").finish_non_exhaustive()
+    }
+}

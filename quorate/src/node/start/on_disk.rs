@@ -1,0 +1,133 @@
+//! Starts a node whose state is in a store.
+
+use std::sync::Arc;
+
+use quorate_core::{Instant, Storage as _};
+use quorate_transport::TokioTimer;
+
+use super::{Closing, Launch, Log, Opened, ReadLog, launch, read_log};
+use crate::admin::offline;
+use crate::config::Config;
+use crate::error::StartError;
+use crate::node::Node;
+use crate::protocol::relay::{NO_LOG, restore};
+use crate::server::directory;
+use crate::state::disk::{self, Data, DiskMachine, Erase, OnDisk, OwnedStore, Tuning};
+use crate::state::keeper::InitialState;
+use crate::state::machine::erased;
+use crate::store::Store;
+
+impl<M: DiskMachine> Node<OnDisk<M>> {
+    /// Like [`start`](Node::start), for a state in `store`. All members of a cluster have their
+    /// state on disk, or none has.
+    ///
+    /// The store is in [`Config::data`] beside the log, and is emptied together with it. The time
+    /// of a start does not depend on the size of the state, except after a
+    /// [`restore`](crate::restore).
+    ///
+    /// # Errors
+    ///
+    /// [`StartError::Store`] if the store cannot be opened, [`StartError::OtherState`] if it does
+    /// not belong to the log, and the errors of `start`.
+    ///
+    /// # Examples
+    ///
+    /// The README of `quorate-redb` has a whole program.
+    ///
+    /// ```
+    /// use quorate::store::Store;
+    /// use quorate::{Config, DiskMachine, Node, OnDisk};
+    ///
+    /// async fn is_empty<M: DiskMachine>(
+    ///     config: Config,
+    ///     store: impl Store,
+    /// ) -> Result<bool, Box<dyn std::error::Error>> {
+    ///     let node = Node::<OnDisk<M>>::start_on(config, store).await?;
+    ///     Ok(node.read(|data| data.iter().next().is_none()).await?)
+    /// }
+    /// ```
+    pub async fn start_on(config: Config, store: impl Store) -> Result<Self, StartError> {
+        let store = Closing(OwnedStore::new(store));
+        launch_on(config, store, erased::state::<OnDisk<M>>).await.map(Self::around)
+    }
+}
+
+fn launch_on(config: Config, store: Closing, erase: Erase) -> Launch {
+    Box::pin(launch(config, Box::new(move |config| prepare(config, store, erase))))
+}
+
+fn prepare(config: &Config, store: Closing, erase: Erase) -> Result<ReadLog, StartError> {
+    let mut recovered = None;
+    if directory::is_recovering(config)? {
+        recovered = Some(recover(config, &store.0, erase)?);
+    } else if directory::has_store(config)? && !directory::has_log(config)? {
+        // Checked here, because a new log would replace the notes of the missing one.
+        return Err(StartError::OtherState { path: config.data.clone(), reason: NO_LOG });
+    }
+
+    let parts = StoreParts { store, erase, recovered };
+    Ok(Box::new(move |config, timer, log| open(config, timer, log, parts)))
+}
+
+/// A store that waits for its log.
+struct StoreParts {
+    store: Closing,
+    erase: Erase,
+    /// Set if a recovery has opened the store already.
+    recovered: Option<disk::Opened>,
+}
+
+fn open(
+    config: &Config,
+    timer: TokioTimer,
+    log: Log,
+    StoreParts { store, erase, recovered }: StoreParts,
+) -> Result<Opened, StartError> {
+    if !directory::has_store(config)? {
+        // Checked first, so that a mistake leaves no store in the directory.
+        if restore(config, log.storage.replay(), 0, Instant::default())?.has_entries() {
+            return Err(StartError::OtherState { path: config.data.clone(), reason: IN_MEMORY });
+        }
+        directory::write_has_store(config)?;
+    }
+    let state = recovered.map_or_else(|| open_store(config, &store.0, erase), Ok)?;
+    let machine = erase(Data::default()).machine();
+    let initial =
+        InitialState { machine, facts: Some(state.facts()), make: state.into_state(erase) };
+    let opened = read_log(config, timer, log, initial)?;
+    Ok(Opened { store: Some(store), ..opened })
+}
+
+/// Ends a call of `recover_alone`. After a crash, the next start recovers once more.
+fn recover(
+    config: &Config,
+    store: &Arc<OwnedStore>,
+    erase: Erase,
+) -> Result<disk::Opened, StartError> {
+    let storage = offline::open_for_recovery(config)?;
+    let state = open_store(config, store, erase)?;
+    let restored = restore(config, storage.replay(), 0, Instant::default())?;
+    if restored.has_entries() {
+        restored.check_store(config, &state.facts())?;
+    }
+
+    let records = offline::recovery_records(config, &storage, state.stored_state().as_ref())?;
+    offline::finish_recovery(config, &storage, records)?;
+    Ok(state)
+}
+
+fn open_store(
+    config: &Config,
+    store: &Arc<OwnedStore>,
+    erase: Erase,
+) -> Result<disk::Opened, StartError> {
+    let mut state = disk::Opened::new(store, &config.data, Tuning::default())?;
+    if let Some(backup) = directory::open_restored(config)? {
+        state = state.import(backup, erase)?;
+        directory::remove_restored(config)?;
+    }
+    Ok(state)
+}
+
+const IN_MEMORY: &str = "it has no file STORE: bring that back if it was deleted; otherwise the \
+                         state is in memory, so start the node with `Node::start`";

@@ -1,0 +1,51 @@
+//! The work that differs between the kinds of node.
+
+use std::net::SocketAddr;
+
+use super::Authorizer;
+use crate::node::dispatcher::Progress;
+use crate::protocol::batch::Batch;
+use crate::protocol::calls::{Answer, Call};
+use crate::server::files::Files;
+use crate::{ClientError, ReadError, Status, StopError};
+
+/// A [`Node`](crate::Node), or a node of `quorate-shards`.
+pub(crate) trait Backend: Send + Sync + 'static {
+    /// Whether replies have the lists of the codec at their end, and not inside their values.
+    const MOVES_LISTS: bool;
+
+    fn authorizer(&self) -> &Authorizer;
+
+    fn progress(&self) -> &Progress;
+
+    /// Checks the commands of a client.
+    fn admit(&self, batch: &Batch) -> Result<(), ClientError>;
+
+    /// Performs a call that is authorized.
+    fn perform(
+        &self,
+        call: Call,
+        client: SocketAddr,
+    ) -> impl Future<Output = Result<Answer, ClientError>> + Send;
+
+    fn status(&self) -> impl Future<Output = Result<Status, ReadError>> + Send;
+
+    /// Waits for the driver. Returns false if it has stopped.
+    fn is_running(&self) -> impl Future<Output = bool> + Send;
+
+    /// Returns why the node is not ready.
+    fn check_readiness(&self) -> impl Future<Output = Result<(), String>> + Send;
+
+    #[cfg(feature = "metrics")]
+    fn open_requests(&self) -> usize;
+
+    /// Adds the metrics that the status lacks.
+    #[cfg(feature = "metrics")]
+    fn register_metrics(&self, _: &mut prometheus_client::registry::Registry) {}
+
+    /// Ends the driver with `error`.
+    fn fail(&self, error: StopError);
+
+    /// Leaves notes for the next start, after the driver has ended. May block.
+    fn note_end(&self, _: &Files, _reason: Option<&StopError>) {}
+}

@@ -1,0 +1,177 @@
+//! Opens a store, and fills it from a backup.
+
+use std::io::{self, Read};
+use std::ops::ControlFlow;
+use std::path::Path;
+use std::sync::Arc;
+
+use bytes::{Buf as _, Bytes};
+use quorate_consensus::LogId;
+use quorate_core::DecodeError;
+
+use super::Data;
+use super::incoming::Incoming;
+use super::keeper::DiskKeeper;
+use super::layout::{MARKER_TAG, ROOT_KEY, Root, Space};
+use super::owned::{Base, Failure, OwnedStore};
+use super::writer::Commit;
+use crate::admin::backup::Blocks;
+use crate::admin::offline::StoredState;
+use crate::protocol::header::{Header, Label};
+use crate::protocol::relay::StoreFacts;
+use crate::state::keeper::{Current, Job, Kept};
+use crate::state::machine::erased::AnyState;
+use crate::state::replicated::Replicated;
+use crate::store::Order;
+
+/// A store whose root has been read.
+pub(crate) struct Opened {
+    base: Base,
+    tuning: Tuning,
+    space: Space,
+    last_space: Space,
+    /// `None` if no state was ever committed.
+    root: Option<Root>,
+}
+
+/// Settings that differ only in simulations.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Tuning {
+    /// The cost of the changes at which a commit begins.
+    pub(crate) buffer_bytes: usize,
+    pub(crate) has_threads: bool,
+}
+
+/// Makes data the state of the user's `DiskMachine`.
+pub(crate) type Erase = fn(Data) -> Box<dyn AnyState>;
+
+impl Default for Tuning {
+    fn default() -> Self {
+        Self { buffer_bytes: 8 << 20, has_threads: true }
+    }
+}
+
+impl Opened {
+    pub(crate) fn new(
+        store: &Arc<OwnedStore>,
+        directory: &Path,
+        tuning: Tuning,
+    ) -> Result<Self, Failure> {
+        Self::read(store.open(directory)?, tuning)
+    }
+
+    /// Writes the state in `backup` into the store, unless an earlier start has done so.
+    pub(crate) fn import(self, backup: impl Read, erase: Erase) -> Result<Self, Failure> {
+        let store = Arc::clone(&self.base.store);
+        let invalid = |reason| store.fail(io::Error::new(io::ErrorKind::InvalidData, reason));
+        let corrupt = || invalid("the file RESTORED cannot be read: repeat the restore");
+        let mut blocks = Blocks::open(backup).map_err(|_| corrupt())?;
+        if let Some(Root { last, header, .. }) = &self.root {
+            if *last != blocks.info.last || header.label.identity.id != blocks.info.identity.0 {
+                return Err(invalid("the store is from before the restore: delete its file"));
+            }
+            return Ok(self);
+        }
+        let Self { base, tuning, space, .. } = self;
+        delete_all(base, tuning)?;
+        let space = space.next();
+        let mut incoming = Incoming::new(space);
+        let mut next = || blocks.next_block().map_err(|_| corrupt());
+        let mut block = next()?.and_then(after_marker);
+        while let Some(data) = block {
+            incoming.push(&data).map_err(|_| corrupt())?;
+            if incoming.bytes >= tuning.buffer_bytes {
+                store.commit(&incoming.take_changes())?;
+            }
+            block = next()?;
+        }
+        let (mut root, mut changes) = incoming.finish().ok_or_else(corrupt)?;
+        // The restored cluster has none of the old members.
+        root.header.members.clear();
+        let label = Label::of(root.header.label.identity.clone());
+        let last = root.last;
+        let replicated = root.around(erase(Data::default()));
+        changes.push(space.switch(&Root::encode(&replicated, last, label)));
+        Self::read(store.commit(&changes)?, tuning)
+    }
+
+    pub(crate) fn facts(&self) -> StoreFacts {
+        StoreFacts {
+            last: self.root.as_ref().map(|root| root.last).unwrap_or_default(),
+            skipped: self.root.as_ref().map(|root| root.skipped).unwrap_or_default(),
+            identity: self.root.as_ref().map(|root| root.header.label.identity.clone()),
+        }
+    }
+
+    /// Returns `None` if no state was ever committed.
+    pub(crate) fn stored_state(&self) -> Option<StoredState> {
+        let Root { last, header, .. } = self.root.as_ref()?;
+        let present = header.members.values().filter(|member| member.is_added);
+        let members = present.map(|member| member.node).collect();
+        Some(StoredState { last: *last, identity: header.label.identity.clone(), members })
+    }
+
+    pub(crate) fn into_state(self, erase: Erase) -> Job<Kept> {
+        let data = erase(Data::on(self.base.clone(), self.space));
+        let current = match self.root {
+            Some(root) => Current { applied: root.last, replicated: root.around(data) },
+            None => Current { applied: LogId::default(), replicated: Replicated::new(data) },
+        };
+        let keeper =
+            DiskKeeper::new(self.base, current.applied.index, self.last_space, self.tuning, erase);
+        Box::new(move || Kept { current, keeper: Box::new(keeper) })
+    }
+
+    fn read(base: Base, tuning: Tuning) -> Result<Self, Failure> {
+        let mut space = Space::default();
+        let mut root = None;
+        if let Some(mut value) = base.get(ROOT_KEY)? {
+            let unreadable = |error: DecodeError| {
+                let is_newer = matches!(error, DecodeError::UnknownKind { .. });
+                let kind =
+                    if is_newer { io::ErrorKind::Unsupported } else { io::ErrorKind::InvalidData };
+                base.store.fail(io::Error::new(kind, error))
+            };
+            space = Space(value.try_get_u64_le().map_err(|error| unreadable(error.into()))?);
+            root = Some(Root::decode(value).map_err(unreadable)?);
+        }
+        let mut last_space = space;
+        base.scan(&space.next().until(Space::END), Order::Descending, &mut |key, _| {
+            last_space = Space::of(key).unwrap_or(space);
+            ControlFlow::Break(())
+        })?;
+        Ok(Self { base, tuning, space, last_space, root })
+    }
+}
+
+/// Frees the room of an interrupted import. Drops `base`, because a view keeps pages from reuse.
+fn delete_all(mut base: Base, tuning: Tuning) -> Result<(), Failure> {
+    loop {
+        let garbage = vec![Space(0).until(Space::END)];
+        let committed =
+            Commit { base, changes: Vec::new(), garbage, garbage_bytes: tuning.buffer_bytes }
+                .run()?;
+        if !committed.has_garbage {
+            return Ok(());
+        }
+        base = committed.base;
+    }
+}
+
+/// Returns the bytes after the marker with which `snapshot` begins, if it does.
+pub(crate) fn after_marker(mut snapshot: Bytes) -> Option<Bytes> {
+    Header::decode(&mut snapshot).ok()??;
+    snapshot.starts_with(MARKER_TAG).then(|| snapshot.slice(MARKER_TAG.len()..))
+}
+
+/// Reads arbitrary bytes as a copy, whole and in pieces, and panics if the results differ.
+pub(crate) fn read_back(bytes: &[u8]) {
+    let read = |piece_bytes| {
+        let mut incoming = Incoming::new(Space::default());
+        for piece in bytes.chunks(piece_bytes) {
+            incoming.push(piece).ok()?;
+        }
+        incoming.finish().map(|(root, changes)| (root.last, changes))
+    };
+    assert_eq!(read(3), read(usize::MAX));
+}

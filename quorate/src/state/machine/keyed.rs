@@ -1,0 +1,42 @@
+//! A `StateMachine` as the state of one key: a single value, or nothing for the default.
+
+use quorate_core::system::run_replicated;
+
+use super::StateMachine;
+use crate::client::{ClientError, encode_request};
+use crate::codec;
+use crate::state::disk::Data;
+
+/// Why the state of a key was not used. It is unchanged.
+#[doc(hidden)]
+#[derive(Debug)]
+#[expect(clippy::exhaustive_enums, reason = "no part of the API")]
+pub enum KeyError {
+    /// This program cannot read the stored state. Another one may.
+    Unreadable(String),
+    /// The new state cannot be stored, on any node.
+    Refused(ClientError),
+}
+
+pub(super) fn load<S: StateMachine>(data: &Data) -> Result<S, KeyError> {
+    let Some(value) = data.get([]) else { return Ok(run_replicated(S::default)) };
+    codec::decode_command(&value, S::migrate_state)
+        .map_err(|error| KeyError::Unreadable(error.to_string()))
+}
+
+pub(super) fn save<S: StateMachine>(state: &S, data: &mut Data) -> Result<(), KeyError> {
+    let value = encode_request(state).map_err(|error| {
+        KeyError::Refused(match error {
+            ClientError::Unreadable { reason } => ClientError::Refused {
+                reason: format!("the state of the key would not read back: {reason}"),
+            },
+            other => other,
+        })
+    })?;
+    if encode_request(&S::default()).is_ok_and(|default| default == value) {
+        data.delete([]);
+    } else {
+        data.put([], value);
+    }
+    Ok(())
+}
