@@ -1,10 +1,12 @@
 //! The places where a log can be stored: implementations of [`Disk`](quorate_core::Disk).
 
 mod directory;
+pub(crate) mod journal;
 mod memory;
 mod mount;
 mod place;
 
 pub use directory::{Directory, DirectoryFile, DirectoryLock};
+pub use journal::Journal;
 pub use memory::{Memory, MemoryFile, MemoryLock};
 pub use place::Place;

@@ -11,6 +11,7 @@ use quorate_core::witness::Witness as _;
 
 use crate::data_dir::{self, DataDir, OnRollback, RunConfig};
 use crate::disk::Memory;
+pub use crate::disk::journal::fuzz as journal;
 use crate::error::Why;
 use crate::format::frame::{self, Frame, HEAD_BYTES, Head, Kind};
 use crate::format::header::{HEADER_BYTES, Header};

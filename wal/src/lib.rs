@@ -23,6 +23,8 @@ mod sync_mark;
 
 pub use bytes::Bytes;
 pub use config::{Config, ConfigError, Durability, Preallocate, Recovery};
+#[doc(hidden)]
+pub use disk::Journal;
 pub use disk::{Directory, DirectoryFile, DirectoryLock, Memory, MemoryFile, MemoryLock};
 pub use entry_log::{Boundary, CompactError, Entry, EntryLog};
 pub use error::{Damage, Lost, OpenError, ReadError, Unsupported, Why, WriteError};

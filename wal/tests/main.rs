@@ -14,6 +14,7 @@ mod full_disk;
 mod golden;
 mod handles;
 mod hooked;
+mod journal;
 mod kit;
 #[cfg_attr(not(feature = "compact"), expect(dead_code, reason = "only for compactions"))]
 mod laws;
