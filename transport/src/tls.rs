@@ -10,10 +10,14 @@ mod error;
 #[cfg(feature = "tls")]
 pub(crate) mod files;
 #[cfg(feature = "tls")]
+mod identities;
+#[cfg(feature = "tls")]
 mod load;
 #[cfg(feature = "tls")]
 mod pem;
 mod renewals;
+#[cfg(feature = "tls")]
+mod revocations;
 mod stage;
 mod stream;
 mod trust;
@@ -80,6 +84,9 @@ struct Shared {
     /// The number of calls of [`Tls::renew`]. Connections read it in each turn, without the lock.
     renewals: AtomicU64,
     schedule: Schedule,
+    /// Apart from `sides`, so that each changes even if the files of the other are invalid.
+    #[cfg(feature = "tls")]
+    revocations: Mutex<Arc<revocations::Revocations>>,
 }
 
 struct Sides {
@@ -87,6 +94,20 @@ struct Sides {
     server: Arc<ServerConfig>,
     /// `None` for configurations of the user: rustls does not show their verifiers.
     verify: Option<Verify>,
+    #[cfg(feature = "tls")]
+    identities: Option<identities::Identities>,
+}
+
+impl Sides {
+    /// Returns the names that count for the first certificate of `chain`.
+    fn names(&self, chain: &[CertificateDer<'_>]) -> Vec<String> {
+        let Some(der) = chain.first() else { return Vec::new() };
+        #[cfg(feature = "tls")]
+        if let Some(identities) = &self.identities {
+            return identities.names(der);
+        }
+        exact_names(der)
+    }
 }
 
 /// Checks the chain of a peer as a handshake does. A peer that was dialed has a name.
@@ -114,7 +135,13 @@ impl Tls {
     #[cfg(feature = "rustls-0_23-no-provider")]
     #[must_use]
     pub fn from_rustls_0_23(client: Arc<ClientConfig>, server: Arc<ServerConfig>) -> Self {
-        Self::new(Sides { client, server, verify: None })
+        Self::new(Sides {
+            client,
+            server,
+            verify: None,
+            #[cfg(feature = "tls")]
+            identities: None,
+        })
     }
 
     fn new(sides: Sides) -> Self {
@@ -122,6 +149,8 @@ impl Tls {
             sides: Mutex::new(Arc::new(sides)),
             renewals: AtomicU64::new(0),
             schedule: Schedule::default(),
+            #[cfg(feature = "tls")]
+            revocations: Mutex::default(),
         };
         Self { shared: Arc::new(shared), domain: None, stage: TlsStage::default() }
     }
@@ -181,6 +210,10 @@ impl Tls {
     pub fn renew(&self, with: Self) {
         let sides = with.sides();
         *self.shared.sides.lock() = sides;
+        self.recheck_peers();
+    }
+
+    fn recheck_peers(&self) {
         self.shared.renewals.fetch_add(1, Ordering::SeqCst);
         self.shared.schedule.wake_all();
     }
@@ -189,7 +222,7 @@ impl Tls {
     /// wildcards. With configurations of rustls, the certificate is that of the client side.
     #[must_use]
     pub fn names(&self) -> Vec<String> {
-        self.own_chain().first().map(|der| exact_names(der)).unwrap_or_default()
+        self.sides().names(&self.own_chain())
     }
 
     /// Returns the earliest end among the certificate of this process and its intermediate ones.
@@ -215,6 +248,24 @@ impl Tls {
             result = result.and_then(|()| verify(&chain, Some(&name)));
         }
         result
+    }
+
+    #[cfg(feature = "tls")]
+    fn set_revocations(&self, new: revocations::Revocations) {
+        let new = Arc::new(new);
+        let old = std::mem::replace(&mut *self.shared.revocations.lock(), Arc::clone(&new));
+        if old != new {
+            self.recheck_peers();
+        }
+    }
+
+    #[cfg(feature = "tls")]
+    fn check_revocations(&self, chain: &[CertificateDer<'_>]) -> Result<(), rustls::Error> {
+        let revocations = Arc::clone(&self.shared.revocations.lock());
+        if revocations.has_any(chain) {
+            return Err(rustls::CertificateError::Revoked.into());
+        }
+        Ok(())
     }
 
     pub(crate) const fn stage(&self) -> TlsStage {
@@ -260,9 +311,12 @@ impl Tls {
             Err(error) => return Err(error.into()),
         };
         let chain = stream.0.get_ref().1.peer_certificates().unwrap_or_default();
-        let names = chain.first().map(|der| exact_names(der)).unwrap_or_default();
+        // This also covers a resumed session, for which rustls calls no verifier.
+        #[cfg(feature = "tls")]
+        self.check_revocations(chain).map_err(invalid)?;
+        let names = trust.sides().names(chain);
         trust.set_chain(runtime.now(), chain);
-        // Rustls has checked the name too, but accepts wildcards.
+        // Rustls accepts wildcards, and checks no name if identities are mapped.
         if let Some(required) = &required {
             check_name(&names, required).map_err(End::Identity)?;
         }

@@ -3,6 +3,7 @@
 mod domains;
 mod ending;
 mod loading;
+mod mapped;
 mod refused;
 mod renewing;
 mod stages;

@@ -21,6 +21,7 @@ use futures_rustls::pki_types::DnsName;
 pub(super) struct Certificate<'a> {
     /// 1, 2 or 3.
     pub(super) version: u8,
+    pub(super) serial: &'a [u8],
     pub(super) issuer: &'a [u8],
     pub(super) not_before: DateTime,
     pub(super) not_after: DateTime,
@@ -40,7 +41,7 @@ impl<'a> Certificate<'a> {
             }
             fields => (1, fields),
         };
-        let [_, _, issuer, validity, subject, public_key, optional @ ..] = fields else {
+        let [serial, _, issuer, validity, subject, public_key, optional @ ..] = fields else {
             return malformed();
         };
         let [not_before, not_after] = items(*validity)?[..] else { return malformed() };
@@ -50,6 +51,7 @@ impl<'a> Certificate<'a> {
         };
         Ok(Self {
             version,
+            serial: serial.value(),
             issuer: issuer.value(),
             not_before: date(not_before)?,
             not_after: date(not_after)?,
@@ -75,7 +77,7 @@ pub(super) fn exact_names(der: &[u8]) -> Vec<String> {
     names
 }
 
-fn alternative_names(der: &[u8]) -> der::Result<Vec<AnyRef<'_>>> {
+pub(super) fn alternative_names(der: &[u8]) -> der::Result<Vec<AnyRef<'_>>> {
     let [signed, _, _] = items(AnyRef::from_der(der)?)?[..] else { return malformed() };
     let Some(extensions) = items(signed)?.into_iter().find(|it| it.tag() == EXTENSIONS_TAG) else {
         return Ok(Vec::new());
@@ -83,7 +85,7 @@ fn alternative_names(der: &[u8]) -> der::Result<Vec<AnyRef<'_>>> {
     extension_items(AnyRef::from_der(extensions.value())?, SUBJECT_ALTERNATIVE_NAME)
 }
 
-fn items(sequence: AnyRef<'_>) -> der::Result<Vec<AnyRef<'_>>> {
+pub(super) fn items(sequence: AnyRef<'_>) -> der::Result<Vec<AnyRef<'_>>> {
     let mut reader = SliceReader::new(sequence.value())?;
     let mut items = Vec::new();
     while !reader.is_finished() {
@@ -119,7 +121,7 @@ fn date(field: AnyRef<'_>) -> der::Result<DateTime> {
     }
 }
 
-fn malformed<T>() -> der::Result<T> {
+pub(super) fn malformed<T>() -> der::Result<T> {
     Err(ErrorKind::Failed.into())
 }
 

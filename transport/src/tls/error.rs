@@ -69,6 +69,8 @@ pub(super) fn explain_own(error: &rustls::Error) -> String {
     } else if is_kind(error, "InvalidPurpose") {
         "its extended key usage lacks clientAuth or serverAuth; issue one that is valid for \
          clients and for servers"
+    } else if is_kind(error, "Revoked") {
+        "it is revoked by `tls.revocations`; issue another one, with a new key"
     } else if is_kind(error, "Expired") {
         "it has expired; renew it"
     } else if is_kind(error, "NotValidYet") {

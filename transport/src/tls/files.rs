@@ -1,5 +1,6 @@
 //! Certificates in files, which are read again when they change.
 
+use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::Read as _;
 use std::path::{Path, PathBuf};
@@ -10,7 +11,9 @@ use parking_lot::Mutex;
 use thiserror::Error;
 
 use super::error::{explain_own, is_foreign};
-use super::{Tls, TlsError, TlsStage};
+use super::identities::Identities;
+use super::revocations::Revocations;
+use super::{Tls, TlsError, TlsStage, pem};
 
 /// The files for mutual TLS. Make it with [`TlsConfig::new`], and change single fields.
 ///
@@ -24,7 +27,8 @@ use super::{Tls, TlsError, TlsStage};
 /// | `reader.DOMAIN`, `writer.DOMAIN`, `admin.DOMAIN` | see `quorate::Right` |
 ///
 /// Each certificate must allow the authentication of both servers and clients. Members trust each
-/// other, so a stolen key of a node requires a new authority. `docs/operating.md` has the steps.
+/// other, so a stolen key of a node must be revoked, or requires a new authority.
+/// `docs/operating.md` has the steps.
 ///
 /// # Examples
 ///
@@ -48,10 +52,25 @@ pub struct TlsConfig {
     pub key: PathBuf,
     /// How far a running cluster has turned TLS on. Clients ignore it. Default: `Require`.
     pub stage: TlsStage,
-    /// The time after which the three files are read again. Files that are invalid, or do not
+    /// The time after which the files are read again. Files that are invalid, or do not
     /// match, leave the former ones in use, and appear in the warnings of the status. Default:
     /// 10 s.
     pub reload_interval: Duration,
+    /// Maps names in existing certificates to labels. A name is an exact DNS name, an IP address,
+    /// or a URI such as a SPIFFE id. A label is `n3` (or `3`), which implies `node`, or `reader`,
+    /// `writer` or `admin`. The certificate then counts as if it had `LABEL.DOMAIN`. Clients need
+    /// the entries of the nodes. Default: empty.
+    ///
+    /// **With any entry, only mapped names give rights**, because a shared authority may issue
+    /// `admin.DOMAIN` to others. To move a running cluster between both kinds of certificates, map
+    /// both meanwhile: also `n3.DOMAIN` to `n3`, and so on.
+    pub identities: BTreeMap<String, String>,
+    /// A file of certificate revocation lists, in PEM or DER, of at most 4 MiB. A peer with a
+    /// revoked certificate in its chain is refused, and its connections end. Default: none.
+    ///
+    /// An issuer needs no list, and lists do not expire. The signature of a list is verified if its
+    /// issuer is in `authorities` or `certificate`. Other lists are trusted as they are.
+    pub revocations: Option<PathBuf>,
 }
 
 impl TlsConfig {
@@ -69,6 +88,8 @@ impl TlsConfig {
             key: key.into(),
             stage: TlsStage::Require,
             reload_interval: Duration::from_secs(10),
+            identities: BTreeMap::new(),
+            revocations: None,
         }
     }
 
@@ -91,7 +112,11 @@ quorate_core::serde_settings! {
         key: PathBuf,
     }
     readable { reload_interval: Duration }
-    plain { stage: TlsStage }
+    plain {
+        stage: TlsStage,
+        identities: BTreeMap<String, String>,
+        revocations: Option<PathBuf>,
+    }
 }
 
 /// The certificates in use, and their files. For the entry points of the other crates.
@@ -123,6 +148,8 @@ struct Reloads {
     texts: Texts,
     /// Why the present files are not in use.
     error: Option<String>,
+    /// Why the present revocation lists are not in use.
+    list_error: Option<String>,
     /// Why peers refuse the certificate in use.
     refusal: Option<String>,
 }
@@ -140,6 +167,7 @@ impl Certificates {
     pub fn load(config: TlsConfig, needed_names: Vec<String>) -> Result<Self, CertificatesError> {
         let texts = Texts::read(&config)?;
         let tls = texts.parse(&config, &needed_names)?.at_stage(config.stage);
+        load_revocations(&config, &tls, &texts.authorities)?;
 
         // A refusal does not stop the start. Peers may have other authorities, and a node that
         // never dials works with a certificate that is only for servers.
@@ -147,18 +175,21 @@ impl Certificates {
         let trusts_itself = tls.check_own(is_node).is_ok();
         let refusal = find_refusal(&tls, is_node);
 
-        let reloads = Mutex::new(Reloads { texts, error: None, refusal });
+        let reloads = Mutex::new(Reloads { texts, error: None, list_error: None, refusal });
         Ok(Self { config, needed_names, trusts_itself, tls, reloads })
     }
 
     /// Reads the files again. Blocks. Returns whether other certificates are in use now.
     pub fn reload(&self) -> bool {
         let renewed = self.renew_if_changed();
+        let authorities = self.reloads.lock().texts.authorities.clone();
+        let listed = load_revocations(&self.config, &self.tls, &authorities);
         // Even an unchanged certificate becomes valid, and expires.
         let refusal = find_refusal(&self.tls, !self.needed_names.is_empty());
 
         let mut reloads = self.reloads.lock();
         reloads.error = renewed.as_ref().err().map(ToString::to_string);
+        reloads.list_error = listed.err().map(|error| error.to_string());
         reloads.refusal = refusal;
         renewed.unwrap_or(false)
     }
@@ -174,6 +205,9 @@ impl Certificates {
         let mut problems = Vec::new();
         if let Some(error) = &reloads.error {
             problems.push(format!("the former certificates stay in use, because {error}"));
+        }
+        if let Some(error) = &reloads.list_error {
+            problems.push(format!("the former revocation lists stay in use, because {error}"));
         }
         if let Some(reason) = &reloads.refusal {
             problems.push(format!(
@@ -191,6 +225,13 @@ impl Certificates {
             return Ok(false);
         }
         let renewed = texts.parse(&self.config, &self.needed_names)?;
+        let chain = renewed.own_chain();
+        if chain != self.tls.own_chain()
+            && let Err(error) = self.tls.check_revocations(&chain)
+        {
+            let reason = explain_own(&error);
+            return Err(CertificatesError::Invalid { key: "tls.certificate", reason });
+        }
         if self.trusts_itself {
             renewed.check_own(!self.needed_names.is_empty()).map_err(|error| {
                 let reason =
@@ -221,7 +262,9 @@ impl Texts {
     }
 
     fn parse(&self, config: &TlsConfig, needed_names: &[String]) -> Result<Tls, CertificatesError> {
-        let tls = Tls::parse_pem(&self.authorities, &self.certificate, &self.key)
+        let identities = Identities::parse(config)
+            .map_err(|reason| CertificatesError::Invalid { key: "tls.identities", reason })?;
+        let tls = Tls::parse_pem(&self.authorities, &self.certificate, &self.key, identities)
             .and_then(|tls| tls.in_domain(&config.domain))
             .map_err(|error| {
                 let key = match error {
@@ -234,16 +277,38 @@ impl Texts {
             })?;
         let names = tls.names();
         if let Some(missing) = needed_names.iter().find(|name| !names.contains(name)) {
-            let reason = format!("it lacks the DNS name {missing}, and has [{}]", names.join(", "));
+            let mut reason =
+                format!("it lacks the DNS name {missing}, and has [{}]", names.join(", "));
+            if !config.identities.is_empty() {
+                reason.push_str("; map one of its names to this node in `tls.identities`");
+            }
             return Err(CertificatesError::Invalid { key: "tls.certificate", reason });
         }
         Ok(tls)
     }
 }
 
+/// Reads the revocation lists, and gives them to `tls` if they are valid.
+fn load_revocations(
+    config: &TlsConfig,
+    tls: &Tls,
+    authorities: &[u8],
+) -> Result<(), CertificatesError> {
+    let Some(path) = &config.revocations else { return Ok(()) };
+    let key = "tls.revocations";
+    let mut known = pem::certificates(authorities).unwrap_or_default();
+    known.extend(tls.own_chain());
+
+    let lists = Revocations::parse(&read_file(key, path)?, &known)
+        .map_err(|reason| CertificatesError::Invalid { key, reason: reason.to_owned() })?;
+    tls.set_revocations(lists);
+    Ok(())
+}
+
 /// Returns why peers with the same authorities refuse the certificate of `tls`.
 fn find_refusal(tls: &Tls, is_node: bool) -> Option<String> {
-    let error = tls.check_own(is_node).err()?;
+    let error =
+        tls.check_revocations(&tls.own_chain()).and_then(|()| tls.check_own(is_node)).err()?;
     // A client only needs to trust the authority of the nodes.
     (is_node || !is_foreign(&error)).then(|| explain_own(&error))
 }

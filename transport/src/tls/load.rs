@@ -9,7 +9,7 @@ use der::asn1::AnyRef;
 use der::{DateTime, Decode as _};
 use futures_rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
 use futures_rustls::rustls::client::WebPkiServerVerifier;
-use futures_rustls::rustls::client::danger::ServerCertVerifier as _;
+use futures_rustls::rustls::client::danger::ServerCertVerifier;
 use futures_rustls::rustls::crypto::{CryptoProvider, ring};
 use futures_rustls::rustls::server::danger::ClientCertVerifier;
 use futures_rustls::rustls::server::{ParsedCertificate, WebPkiClientVerifier};
@@ -17,6 +17,7 @@ use futures_rustls::rustls::{self, ClientConfig, NamedGroup, RootCertStore, Serv
 use thiserror::Error;
 
 use super::certificate::Certificate;
+use super::identities::{ChainVerifier, Identities};
 use super::{Sides, Tls, TlsError, Verify, pem};
 
 /// A mistake in one certificate of a text.
@@ -116,7 +117,7 @@ impl Tls {
     /// }
     /// ```
     pub fn from_pem(authority: &[u8], certificate: &[u8], key: &[u8]) -> Result<Self, TlsError> {
-        let tls = Self::parse_pem(authority, certificate, key)?;
+        let tls = Self::parse_pem(authority, certificate, key, None)?;
 
         // The role of this process is unknown here, so only the flaws for all roles are reported.
         #[cfg(feature = "tracing")]
@@ -133,6 +134,7 @@ impl Tls {
         authority: &[u8],
         certificate: &[u8],
         key: &[u8],
+        identities: Option<Identities>,
     ) -> Result<Self, TlsError> {
         let provider = Arc::new(provider());
         let roots = Arc::new(read_roots(authority).map_err(TlsError::Authority)?);
@@ -143,6 +145,11 @@ impl Tls {
 
         let servers = WebPkiServerVerifier::builder_with_provider(roots.clone(), provider.clone());
         let servers = servers.build().map_err(|error| TlsError::Authority(error.into()))?;
+        let algorithms = provider.signature_verification_algorithms;
+        let servers: Arc<dyn ServerCertVerifier> = match identities {
+            Some(_) => Arc::new(ChainVerifier { roots: roots.clone(), algorithms }),
+            None => servers,
+        };
         let clients = WebPkiClientVerifier::builder_with_provider(roots, provider.clone());
         let clients = clients.build().map_err(|error| TlsError::Authority(error.into()))?;
         let verify = Some(verifier(servers.clone(), clients.clone()));
@@ -150,7 +157,8 @@ impl Tls {
         let configure = || {
             let client = ClientConfig::builder_with_provider(provider.clone())
                 .with_protocol_versions(versions)?
-                .with_webpki_verifier(servers)
+                .dangerous()
+                .with_custom_certificate_verifier(servers)
                 .with_client_auth_cert(chain.clone(), key.clone_key())?;
             let mut server = ServerConfig::builder_with_provider(provider)
                 .with_protocol_versions(versions)?
@@ -158,7 +166,12 @@ impl Tls {
                 .with_single_cert(chain, key)?;
             // A resumed session would outlive its certificates.
             server.send_tls13_tickets = 0;
-            Ok::<_, rustls::Error>(Sides { client: client.into(), server: server.into(), verify })
+            Ok::<_, rustls::Error>(Sides {
+                client: client.into(),
+                server: server.into(),
+                verify,
+                identities,
+            })
         };
         configure().map(Self::new).map_err(|error| TlsError::Key(error.into()))
     }
@@ -167,7 +180,7 @@ impl Tls {
 /// Prefers X25519. The first choice of rustls is P-384, with which a burst of handshakes overloads
 /// a machine. The other groups stay, for peers that need them.
 #[expect(deprecated, reason = "ring lacks post-quantum keys, but builds without cmake")]
-fn provider() -> CryptoProvider {
+pub(super) fn provider() -> CryptoProvider {
     let mut provider = ring::default_provider();
     provider.kx_groups.sort_by_key(|group| group.name() != NamedGroup::X25519);
     provider
@@ -262,7 +275,7 @@ fn find_flaw(certificate: &Certificate<'_>, now: Duration) -> Option<Flaw> {
 }
 
 /// Returns the checks of a handshake, for the peers of open connections.
-fn verifier(servers: Arc<WebPkiServerVerifier>, clients: Arc<dyn ClientCertVerifier>) -> Verify {
+fn verifier(servers: Arc<dyn ServerCertVerifier>, clients: Arc<dyn ClientCertVerifier>) -> Verify {
     Box::new(move |chain, name| {
         let (own, issuers) = chain.split_first().ok_or(rustls::Error::NoCertificatesPresented)?;
         let now = UnixTime::now();

@@ -129,8 +129,11 @@ impl Trust {
     }
 
     fn handle_renewal(&mut self, now: Instant) -> Result<(), End> {
+        #[cfg(feature = "tls")]
+        self.tls.check_revocations(&self.chain).map_err(invalid)?;
+
         let old = std::mem::replace(&mut self.sides, self.tls.sides());
-        let Sides { client, server, verify } = &*self.sides;
+        let Sides { client, server, verify, .. } = &*self.sides;
         if Arc::ptr_eq(client, &old.client) && Arc::ptr_eq(server, &old.server) {
             return Ok(());
         }

@@ -1,0 +1,151 @@
+//! Maps the names in existing certificates to nodes and rights. `TlsConfig::identities` has the
+//! rules.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use der::{Tag, TagNumber, Tagged as _};
+use futures_rustls::pki_types::{CertificateDer, DnsName, ServerName, UnixTime};
+use futures_rustls::rustls::client::danger::{
+    HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier,
+};
+use futures_rustls::rustls::client::verify_server_cert_signed_by_trust_anchor;
+use futures_rustls::rustls::crypto::{self, WebPkiSupportedAlgorithms};
+use futures_rustls::rustls::server::ParsedCertificate;
+use futures_rustls::rustls::{self, DigitallySignedStruct, RootCertStore, SignatureScheme};
+
+use super::certificate::{alternative_names, exact_names};
+use super::files::TlsConfig;
+
+#[derive(Debug)]
+pub(super) struct Identities {
+    /// The domain, after a dot.
+    suffix: String,
+    labels: BTreeMap<Name, Vec<String>>,
+}
+
+/// The kinds stay apart, so that a URI with the text of a host is not that host.
+#[derive(Debug, Eq, Ord, PartialEq, PartialOrd)]
+enum Name {
+    Dns(String),
+    Ip(Vec<u8>),
+    Uri(Vec<u8>),
+}
+
+/// Verifies a server without its name. `Tls::handshake` checks the mapped names.
+#[derive(Debug)]
+pub(super) struct ChainVerifier {
+    pub(super) roots: Arc<RootCertStore>,
+    pub(super) algorithms: WebPkiSupportedAlgorithms,
+}
+
+impl Identities {
+    /// Returns `None` if nothing is mapped. The error is the reason.
+    pub(super) fn parse(config: &TlsConfig) -> Result<Option<Self>, String> {
+        let mut labels = BTreeMap::new();
+        for (text, label) in &config.identities {
+            let name = Name::parse(text).ok_or_else(|| {
+                format!("`{text}` is no exact DNS name, IP address or URI; list each name in full")
+            })?;
+            let implied = implied_labels(label).ok_or_else(|| {
+                format!(
+                    "`{text}` has the label `{label}`; write one like n3, reader, writer or admin"
+                )
+            })?;
+            if labels.insert(name, implied).is_some() {
+                return Err(format!("`{text}` is there in two spellings; remove one"));
+            }
+        }
+        Ok((!labels.is_empty()).then(|| Self { suffix: config.name_of(""), labels }))
+    }
+
+    /// Returns the mapped names of a certificate, and its DNS names outside the domain.
+    pub(super) fn names(&self, der: &[u8]) -> Vec<String> {
+        let mut hosts = exact_names(der);
+        let mut found: Vec<_> = hosts.iter().cloned().map(Name::Dns).collect();
+        for name in alternative_names(der).unwrap_or_default() {
+            match name.tag() {
+                URI_TAG => found.push(Name::Uri(name.value().to_vec())),
+                IP_TAG => found.push(Name::Ip(name.value().to_vec())),
+                _ => {}
+            }
+        }
+
+        let labels: BTreeSet<_> =
+            found.iter().filter_map(|it| self.labels.get(it)).flatten().collect();
+        hosts.retain(|host| !host.ends_with(&self.suffix));
+        labels.into_iter().map(|label| format!("{label}{}", self.suffix)).chain(hosts).collect()
+    }
+}
+
+impl Name {
+    fn parse(text: &str) -> Option<Self> {
+        if !text.bytes().all(|byte| byte.is_ascii_graphic() && byte != b'*') {
+            return None;
+        }
+        if let Ok(ip) = text.parse() {
+            return Some(Self::Ip(match ip {
+                IpAddr::V4(ip) => ip.octets().to_vec(),
+                IpAddr::V6(ip) => ip.octets().to_vec(),
+            }));
+        }
+        if let Some((scheme, rest)) = text.split_once(':') {
+            let is_port = rest.bytes().all(|byte| byte.is_ascii_digit());
+            let is_uri = scheme.starts_with(char::is_alphabetic) && !is_port;
+            return is_uri.then(|| Self::Uri(text.into()));
+        }
+        DnsName::try_from(text).ok()?;
+        Some(Self::Dns(text.trim_end_matches('.').to_ascii_lowercase()))
+    }
+}
+
+fn implied_labels(label: &str) -> Option<Vec<String>> {
+    if matches!(label, "reader" | "writer" | "admin") {
+        return Some(vec![label.to_owned()]);
+    }
+    let digits = label.strip_prefix('n').unwrap_or(label);
+    let node: u64 = digits.parse().ok()?;
+    (node.to_string() == digits).then(|| vec![format!("n{node}"), "node".to_owned()])
+}
+
+impl ServerCertVerifier for ChainVerifier {
+    fn verify_server_cert(
+        &self,
+        own: &CertificateDer<'_>,
+        issuers: &[CertificateDer<'_>],
+        _: &ServerName<'_>,
+        _: &[u8],
+        now: UnixTime,
+    ) -> Result<ServerCertVerified, rustls::Error> {
+        let own = ParsedCertificate::try_from(own)?;
+        let algorithms = self.algorithms.all;
+        verify_server_cert_signed_by_trust_anchor(&own, &self.roots, issuers, now, algorithms)?;
+        Ok(ServerCertVerified::assertion())
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        own: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, rustls::Error> {
+        crypto::verify_tls12_signature(message, own, signature, &self.algorithms)
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        own: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, rustls::Error> {
+        crypto::verify_tls13_signature(message, own, signature, &self.algorithms)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.algorithms.supported_schemes()
+    }
+}
+
+const URI_TAG: Tag = Tag::ContextSpecific { constructed: false, number: TagNumber(6) };
+const IP_TAG: Tag = Tag::ContextSpecific { constructed: false, number: TagNumber(7) };
