@@ -35,6 +35,7 @@ pub mod rpc;
 #[cfg(any(feature = "smol", feature = "tokio"))]
 mod runtime;
 mod socket;
+mod streams;
 pub mod tcp;
 mod thread_timer;
 #[cfg(any(feature = "tls", feature = "rustls-0_23-no-provider"))]
@@ -58,6 +59,8 @@ pub use quorate_core::{
 pub use runtime::smol::{Smol, SmolTimer};
 #[cfg(feature = "tokio")]
 pub use runtime::tokio::{Tokio, TokioTimer};
+#[doc(hidden)]
+pub use streams::Streams;
 pub use thread_timer::ThreadTimer;
 #[cfg(feature = "tls")]
 pub use tls::files::{Certificates, CertificatesError, TlsConfig};

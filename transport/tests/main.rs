@@ -20,6 +20,7 @@ mod scripts;
 mod shelf;
 mod simulation;
 mod spy;
+mod streams;
 #[cfg(feature = "tokio")]
 mod tcp;
 #[cfg(feature = "tls")]
