@@ -160,6 +160,10 @@ impl<R: Runtime> Runtime for Streams<R> {
         self.runtime.spawn(task);
     }
 
+    fn simulated_random(&self) -> Option<u64> {
+        self.runtime.simulated_random()
+    }
+
     async fn connect(&self, address: &str) -> io::Result<Stream> {
         let host = address.split_once(':').map_or(address, |(host, _)| host);
         let Some(peer) = host.strip_prefix('n').and_then(|id| id.parse().ok()) else {

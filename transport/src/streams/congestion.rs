@@ -103,10 +103,13 @@ impl Congestion {
         Some(oldest.at.max(self.acked_at) + doubled.min(BACKOFF_MAX).max(timeout))
     }
 
-    /// Returns the size of the next segment, unless the window is full. Slow links get short turns.
-    pub(super) fn segment_bytes(&self) -> Option<usize> {
-        let bytes = (self.window_bytes / 4).min(PAYLOAD_BYTES_MAX);
-        (self.flight_bytes < self.window_bytes).then_some(bytes)
+    pub(super) const fn is_full(&self) -> bool {
+        self.flight_bytes >= self.window_bytes
+    }
+
+    /// Returns the size of the next segment. Slow links get short turns.
+    pub(super) fn segment_bytes(&self) -> usize {
+        (self.window_bytes / 4).min(PAYLOAD_BYTES_MAX)
     }
 
     fn adapt(&mut self, sample: Duration, acked_bytes: usize) {

@@ -144,6 +144,13 @@ impl Connection {
         Some(packet)
     }
 
+    /// Returns whether this end sends so little that it need not wait for the congestion window.
+    pub(super) fn is_sparse(&self) -> bool {
+        self.lost.is_empty()
+            && self.unacked.len() < SPARSE_SEGMENTS
+            && self.unsent.len() <= SPARSE_BYTES
+    }
+
     /// Returns whether the connection can be forgotten.
     pub(super) fn is_finished(&self) -> bool {
         // A writer at a closed window sends nothing, and so would never get its reset.
@@ -182,6 +189,10 @@ const WINDOW_SEGMENTS: u64 = 1024;
 
 /// Small, because urgent messages of the same stream wait after these bytes.
 const UNSENT_BYTES_MAX: usize = 64 << 10;
+
+/// Enough for the heartbeats of one round trip.
+const SPARSE_SEGMENTS: usize = 4;
+const SPARSE_BYTES: usize = 256;
 
 /// The time without an acknowledgment after which a connection fails.
 const PATIENCE: Duration = Duration::from_secs(120);

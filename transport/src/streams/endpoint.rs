@@ -209,12 +209,17 @@ impl Endpoint {
 
 impl Link {
     fn next_packet(&mut self, now: Instant) -> Option<Packet> {
-        let max_bytes = self.congestion.segment_bytes()?;
-        for _ in 0..self.turns.len() {
-            let id = self.turns[0];
-            self.turns.rotate_left(1);
+        let max_bytes = self.congestion.segment_bytes();
+        for turn in 0..self.turns.len() {
+            let id = self.turns[turn];
             let connection = self.connections.get_mut(&id)?;
+            if self.congestion.is_full() && !connection.is_sparse() {
+                continue;
+            }
             if let Some(segment) = connection.next_segment(max_bytes) {
+                self.turns.remove(turn);
+                self.turns.push_back(id);
+
                 let mut packet = Packet { to: connection.remote, from: id, ..segment };
                 self.congestion.send(now, &mut packet);
                 return Some(packet);
