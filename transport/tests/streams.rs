@@ -95,7 +95,7 @@ fn calls_and_links_work_under_faults_and_after_a_restart() {
 
         let nodes = [(1, one), (2, start(&network, 2, 200))].map(|(id, streams)| {
             let tcp = Tcp::start(streams, tcp::Config::new(NodeId(id), ANY, [].into(), 1)).unwrap();
-            tcp.try_set_peer(NodeId(3 - id), &format!("n{}:1", 3 - id)).unwrap();
+            tcp.try_set_peer(NodeId(3 - id), format!("n{}:1", 3 - id)).unwrap();
             tcp
         });
         time.advance(MINUTE / 6);

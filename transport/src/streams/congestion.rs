@@ -109,7 +109,7 @@ impl Congestion {
 
     /// Returns the size of the next segment. Slow links get short turns.
     pub(super) fn segment_bytes(&self) -> usize {
-        (self.window_bytes / 4).min(PAYLOAD_BYTES_MAX)
+        (self.window_bytes / 8).clamp(WINDOW_BYTES_MIN / 4, PAYLOAD_BYTES_MAX)
     }
 
     fn adapt(&mut self, sample: Duration, acked_bytes: usize) {
@@ -129,7 +129,7 @@ impl Congestion {
     }
 
     fn shrink(&mut self) {
-        self.window_bytes = (self.window_bytes * 2 / 3).max(WINDOW_BYTES_MIN);
+        self.window_bytes = (self.window_bytes * 3 / 4).max(WINDOW_BYTES_MIN);
         self.threshold_bytes = self.window_bytes;
         self.recovery_number = self.next_number;
     }
