@@ -25,6 +25,8 @@ pub(super) struct Congestion {
     shortest_trip: Duration,
     acked_at: Instant,
     timeouts: u32,
+    /// The bytes that were acknowledged late, in a row.
+    delayed_bytes: usize,
 }
 
 #[derive(Debug)]
@@ -83,7 +85,10 @@ impl Congestion {
         if self.deadline().is_none_or(|at| now < at) {
             return Vec::new();
         }
-        self.shrink();
+        // A timeout of the smallest window, as in an opening, says nothing about the bandwidth.
+        if self.window_bytes > WINDOW_BYTES_MIN {
+            self.shrink();
+        }
         self.window_bytes = WINDOW_BYTES_MIN;
         self.timeouts = self.timeouts.saturating_add(1);
         self.flight_bytes = 0;
@@ -109,29 +114,34 @@ impl Congestion {
 
     /// Returns the size of the next segment. Slow links get short turns.
     pub(super) fn segment_bytes(&self) -> usize {
-        (self.window_bytes / 8).clamp(WINDOW_BYTES_MIN / 4, PAYLOAD_BYTES_MAX)
+        (self.window_bytes / 16).clamp(WINDOW_BYTES_MIN / 4, PAYLOAD_BYTES_MAX)
     }
 
     fn adapt(&mut self, sample: Duration, acked_bytes: usize) {
-        if sample > self.shortest_trip + QUEUE_DELAY_MAX {
+        let is_delayed = sample > self.shortest_trip + QUEUE_DELAY_MAX;
+        self.delayed_bytes = if is_delayed { self.delayed_bytes + acked_bytes } else { 0 };
+
+        // The end of a burst is late even on an idle link, so only a lasting queue counts.
+        if self.delayed_bytes > self.window_bytes / 2 {
             if self.window_bytes == WINDOW_BYTES_MIN {
                 // The smallest window causes no queue, so the path has become longer.
                 self.shortest_trip += QUEUE_DELAY_MAX / 4;
             }
             self.shrink();
-        } else if self.flight_bytes * 2 >= self.window_bytes {
+        } else if !is_delayed && self.flight_bytes * 2 >= self.window_bytes {
             // Samples are a round trip old, so the doubling ends at the first sign of a queue.
             let is_starting = self.window_bytes < self.threshold_bytes
-                && sample < self.shortest_trip + QUEUE_DELAY_MAX / 4;
+                && sample < self.shortest_trip + QUEUE_DELAY_MAX / 2;
             let step = if is_starting { acked_bytes } else { acked_bytes / 8 };
             self.window_bytes = (self.window_bytes + step).min(WINDOW_BYTES_MAX);
         }
     }
 
     fn shrink(&mut self) {
-        self.window_bytes = (self.window_bytes * 3 / 4).max(WINDOW_BYTES_MIN);
+        self.window_bytes = (self.window_bytes * 4 / 5).max(WINDOW_BYTES_MIN);
         self.threshold_bytes = self.window_bytes;
         self.recovery_number = self.next_number;
+        self.delayed_bytes = 0;
     }
 }
 
@@ -149,6 +159,7 @@ impl Default for Congestion {
             shortest_trip: ROUND_TRIP_MAX,
             acked_at: Instant::default(),
             timeouts: 0,
+            delayed_bytes: 0,
         }
     }
 }
