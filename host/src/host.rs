@@ -17,6 +17,8 @@ mod config;
 mod context;
 mod dial;
 mod metrics;
+#[cfg(feature = "http")]
+mod monitoring;
 mod opening;
 mod operations;
 mod part;
@@ -25,6 +27,7 @@ mod preamble;
 mod router;
 mod start;
 mod status;
+mod storages;
 mod survey;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -49,6 +52,8 @@ pub use self::builder::HostBuilder;
 pub use self::config::{HostConfig, PartConfig};
 pub use self::dial::{check_address, client_runtime};
 pub use self::metrics::{counter, gauge};
+#[cfg(feature = "http")]
+pub use self::monitoring::MonitoringService;
 pub use self::opening::Opening;
 pub use self::operations::{Kind, MemberChange, Members, Operations};
 pub use self::part::Part;

@@ -13,6 +13,8 @@ pub use crate::host::{
     Kind, MemberChange, Members, Opening, Operations, Part, check_address, client_runtime, counter,
     gauge,
 };
+#[cfg(feature = "http")]
+pub use crate::http::{HttpPort, Page, Pages};
 pub use crate::running::{Family, SendProtocol};
 pub use crate::runtime::current_runtime;
 pub use crate::security::{Access, Right, Security};

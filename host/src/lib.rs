@@ -7,6 +7,8 @@ mod environment;
 mod error;
 mod gate;
 mod host;
+#[cfg(feature = "http")]
+mod http;
 #[doc(hidden)]
 pub mod internal;
 mod launch;
@@ -23,6 +25,8 @@ pub use caller::Caller;
 pub use config::Config;
 pub use environment::{Boot, Environment};
 pub use error::{BoxError, RequestError, StartError, StopError};
+#[cfg(feature = "http")]
+pub use host::MonitoringService;
 pub use host::{Host, HostBuilder, HostConfig, HostStatus, PartConfig, PartStatus};
 pub use quorate_core::{self, Bytes, Certainty, NodeId, ParseIdError};
 pub use quorate_transport::{self, Application};

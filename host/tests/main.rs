@@ -2,6 +2,7 @@
 
 #![expect(clippy::unwrap_used, reason = "a panic in a function of a test fails that test")]
 
+mod bootstrap;
 mod directories;
 mod full_disk;
 mod notes;
@@ -11,3 +12,4 @@ mod salvage;
 mod site;
 #[cfg(feature = "tls")]
 mod tls;
+mod world;

@@ -1,13 +1,18 @@
 //! The choice of a runtime, a transport and a storage.
 
+use std::convert::Infallible;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::{fmt, io};
 
 use futures::future::BoxFuture;
-use quorate_core::{Disk, Runtime};
+use quorate_core::{Bytes, Disk, Runtime, Storage, Transport};
+use quorate_transport::Streams;
 use quorate_transport::any_runtime::AnyRuntime;
 use quorate_wal::data_dir::Place;
 
+use super::context::Context;
+use super::storages::Storages;
 use super::{Host, HostConfig, start};
 use crate::StartError;
 
@@ -38,6 +43,7 @@ pub struct HostBuilder {
     pub(super) runtime: Option<AnyRuntime>,
     pub(super) transport: Option<AddTransport>,
     pub(super) open_disk: Option<OpenDisk>,
+    pub(super) disk_upkeep: Option<DiskUpkeep>,
 }
 
 /// Returns a runtime whose connections use the transport, and the future that serves them.
@@ -46,9 +52,11 @@ type AddTransport = Box<dyn FnOnce(&AnyRuntime) -> (AnyRuntime, BoxFuture<'stati
 /// Opens the disk with a name. Messages call it by the path.
 pub(super) type OpenDisk = Box<dyn FnMut(&str, PathBuf, &AnyRuntime) -> io::Result<Place> + Send>;
 
+type DiskUpkeep = Box<dyn FnOnce(Arc<Context>) -> BoxFuture<'static, ()> + Send>;
+
 impl HostBuilder {
     pub(super) const fn new(config: HostConfig) -> Self {
-        Self { config, runtime: None, transport: None, open_disk: None }
+        Self { config, runtime: None, transport: None, open_disk: None, disk_upkeep: None }
     }
 
     /// Takes the tasks, the timers and the sockets from `runtime`, and starts no other runtime.
@@ -60,11 +68,46 @@ impl HostBuilder {
         Self { runtime: Some(AnyRuntime::new(runtime)), ..self }
     }
 
+    /// Sends everything through `transport`, in frames of at most 32 KiB, and opens no port.
+    /// `quorate_sim::kit::transport` checks a transport.
+    ///
+    /// The transport must reach each host by its id, so the addresses in [`HostConfig::peers`] are
+    /// ignored. The host repeats lost frames, and gives each part reliable streams. TLS works inside
+    /// these. Without it, the transport must keep strangers out. Remote clients and the tool
+    /// `quorate` need [`HostConfig::listen`].
+    pub fn transport(self, transport: impl Transport + 'static) -> Self {
+        let add: AddTransport = Box::new(|runtime| {
+            let (streams, pump) = Streams::over(runtime.clone(), transport, runtime.random());
+            (runtime.with_network_of(streams), Box::pin(pump))
+        });
+        Self { transport: Some(add), ..self }
+    }
+
+    /// Like [`disks`](Self::disks), with a plain storage of records for each name. It serves every
+    /// kind of part, including Raft. `quorate_sim::kit::storage` checks a storage.
+    ///
+    /// The host keeps the files of a part in memory, and appends their changes as records of at
+    /// most 1 MiB. A storage needs room for three times these files, and must keep other processes
+    /// out. In a simulation, its futures must be ready at once.
+    pub fn storage<S: Storage<Bytes, Query = Infallible, Answer = Infallible> + 'static>(
+        self,
+        mut open: impl FnMut(&str) -> io::Result<S> + Send + 'static,
+    ) -> Self {
+        let storages = Arc::new(Storages::new());
+        let watched = Arc::clone(&storages);
+        let open: OpenDisk = Box::new(move |name, path, runtime| {
+            Ok(Place::on(storages.add(name, open(name)?, runtime)?, path))
+        });
+        let upkeep: DiskUpkeep = Box::new(|host| watched.keep_up(host));
+        Self { open_disk: Some(open), disk_upkeep: Some(upkeep), ..self }
+    }
+
     /// Keeps all files on the disks that `open` returns, and not in [`HostConfig::data`].
     /// `quorate_sim::kit::disk` checks a disk.
     ///
     /// `open` may block. It is called once for the name of each part, and for `_host`. Each name
-    /// needs a disk of its own, and the same one after a restart.
+    /// needs a disk of its own, and the same one after a restart. The disks are dropped with the
+    /// last handle of the host and of its parts.
     pub fn disks<D: Disk + 'static>(
         self,
         mut open: impl FnMut(&str) -> io::Result<D> + Send + 'static,

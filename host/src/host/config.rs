@@ -117,6 +117,10 @@ impl HostConfig {
         if !self.peers.contains_key(&self.node) {
             return Err(invalid("peers", format!("add the address of {} itself", self.node)));
         }
+        if cfg!(not(feature = "http")) && self.http_address.is_some() {
+            let reason = "this program was built without the feature `http` of quorate-host";
+            return Err(invalid("http_address", reason));
+        }
 
         for (name, part) in &self.parts {
             check_part_name(name)?;

@@ -21,6 +21,8 @@ use crate::security::Security;
 pub(super) struct Context {
     pub(super) config: HostConfig,
     pub(super) runtime: AnyRuntime,
+    /// Reaches the other hosts. It differs from `runtime` with a transport of the user.
+    pub(super) peer_runtime: AnyRuntime,
     pub(super) network: Network,
     /// The address of the port, if the host has one.
     pub(super) address: Option<SocketAddr>,

@@ -50,7 +50,7 @@ impl ChannelNetwork {
     }
 
     pub(super) fn of_host(host: &Arc<Context>, preamble: Preamble) -> Self {
-        Self { host: Some(Arc::clone(host)), ..Self::of_client(&host.runtime, preamble) }
+        Self { host: Some(Arc::clone(host)), ..Self::of_client(&host.peer_runtime, preamble) }
     }
 
     async fn dial(&self, address: &str) -> io::Result<AnyStream> {
@@ -87,7 +87,7 @@ impl AnyNetwork for ChannelNetwork {
         let address = host.address.unwrap_or(NO_ADDRESS);
         let Some(port) = self.former_port else { return Ok((Box::new(routed), address)) };
 
-        let (former, _) = self.runtime.listen(port).map_err(|error| {
+        let (former, _) = host.runtime.listen(port).map_err(|error| {
             io::Error::new(error.kind(), format!("the former port {port} of the part: {error}"))
         })?;
         Ok((Box::new(BothPorts { routed, former, hold: self.hold.clone() }), address))

@@ -8,7 +8,7 @@ use std::time::UNIX_EPOCH;
 
 use futures::future::{join, join_all};
 
-use super::status::CHECK_WITHIN;
+use super::status::LIVE_WITHIN;
 use super::{HostStatus, PartStatus, Shared};
 
 /// The metrics by their names.
@@ -26,7 +26,7 @@ impl Shared {
     pub(super) async fn metrics(&self) -> String {
         let attached = self.attached();
         let runtime = &self.context.runtime;
-        let texts = attached.iter().map(|it| runtime.within(CHECK_WITHIN, it.operations.metrics()));
+        let texts = attached.iter().map(|it| runtime.within(LIVE_WITHIN, it.operations.metrics()));
         let (status, texts) = join(self.status(), join_all(texts)).await;
 
         let mut parts = Exposition::default();

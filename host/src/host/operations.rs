@@ -45,7 +45,11 @@ pub enum MemberChange {
 /// under any executor, and must not block it.
 #[doc(hidden)]
 pub trait Operations: Send + Sync + 'static {
-    /// Checks the part, and completes a status that says "live and ready". May take 7 s.
+    /// Returns once the driver of the part, and the code of its user, have shown that they do not
+    /// hang. Waits for no peer. The host allows 5 s.
+    fn ping(&self) -> BoxFuture<'_, ()>;
+
+    /// Completes the status of a live part, which says "ready" so far. The host allows 3 s.
     fn status(&self, status: PartStatus) -> BoxFuture<'_, PartStatus>;
 
     /// Returns metrics in the text format 0.0.4 of Prometheus. The host adds the label `part`.

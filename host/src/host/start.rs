@@ -44,6 +44,9 @@ pub(super) fn start(builder: HostBuilder) -> BoxFuture<'static, Result<Host, Sta
         // The ports are opened first, so that a host without them changes nothing on the disk.
         let (context, services) = open_network(builder).await?;
         let runtime = context.runtime.clone();
+        #[cfg(feature = "http")]
+        let http_port = super::monitoring::listen(&context).await?;
+
         let own_context = Arc::clone(&context);
         let root = runtime.blocking(move || open_root(&own_context)).await;
         let Root { lock, stored_parts } = root.map_err(StartError::Thread)??;
@@ -58,6 +61,10 @@ pub(super) fn start(builder: HostBuilder) -> BoxFuture<'static, Result<Host, Sta
         });
         services.push(admin::serve(&shared).boxed());
         services.push(Arc::clone(&shared).keep_surveying().boxed());
+        #[cfg(feature = "http")]
+        if let Some(port) = http_port {
+            services.push(port.serve(shared.clone()));
+        }
 
         let (alive, stop) = mpsc::unbounded();
         let (end, ended) = oneshot::channel();
@@ -76,53 +83,69 @@ pub(super) fn start(builder: HostBuilder) -> BoxFuture<'static, Result<Host, Sta
 }
 
 async fn open_network(builder: HostBuilder) -> Result<(Arc<Context>, Services), StartError> {
-    let HostBuilder { config, runtime, transport, open_disk } = builder;
+    let HostBuilder { config, runtime, transport, open_disk, disk_upkeep } = builder;
     config.check()?;
     let mut network = if runtime.is_some() { Network::UserRuntime } else { Network::System };
-    let mut runtime = runtime.map_or_else(background_runtime, Ok).map_err(StartError::Thread)?;
+    let runtime = runtime.map_or_else(background_runtime, Ok).map_err(StartError::Thread)?;
     if !runtime.is_simulated() {
         wait_for_dropped_hosts(&runtime).await;
     }
 
-    let services = Services::new();
+    let mut services = Services::new();
     let security = load_security(&config)?;
     services.push(security.clone().keep_reloading(runtime.clone()).boxed());
 
-    let mut address = None;
-    let listener;
-    if let Some(add_transport) = transport {
-        let (with_transport, pump) = add_transport(&runtime);
-        runtime = with_transport;
-        network = Network::UserTransport;
-        services.push(pump);
-        listener = Some(runtime.listen(NO_ADDRESS).expect("a new transport has no listener").0);
-    } else {
+    let mut listen_at = config.listen.as_deref();
+    if transport.is_none() {
         config.check_addresses()?;
-        (listener, address) = listen(&config, &runtime, &security).await?.unzip();
+        listen_at = config.listen_address();
+    }
+    let router = Arc::new(Router::new(runtime.clone()));
+    let mut address = None;
+    if let Some(listen_at) = listen_at {
+        let (listener, local) = listen(listen_at, &config, &runtime, &security).await?;
+        services.push(Arc::clone(&router).keep_accepting(listener).boxed());
+        address = Some(local);
     }
 
-    let router = Arc::new(Router::new(runtime.clone()));
-    if let Some(listener) = listener {
+    let mut peer_runtime = runtime.clone();
+    let mut pump = None;
+    if let Some(add_transport) = transport {
+        let (with_transport, frames) = add_transport(&runtime);
+        peer_runtime = with_transport;
+        pump = Some(frames);
+        network = Network::UserTransport;
+        let (listener, _) =
+            peer_runtime.listen(NO_ADDRESS).expect("a new transport has no listener");
         services.push(Arc::clone(&router).keep_accepting(listener).boxed());
     }
-    let context = Context {
+
+    let context = Arc::new(Context {
         disks: Disks::new(&config, &runtime, open_disk),
         config,
         runtime,
+        peer_runtime,
         network,
         address,
         security,
         router,
         catalog: Mutex::default(),
         warnings: Mutex::default(),
-    };
+    });
+    services.extend(disk_upkeep.map(|keep_up| keep_up(Arc::clone(&context))));
+    services.extend(pump.map(|pump| run_transport(pump, Arc::clone(&context)).boxed()));
 
     let config = &context.config;
     context.set_warning("path", DataDir::path_warning(&config.data));
     if let (Some(address), None) = (address, &config.listen) {
         context.set_warning("listen", loopback_warning(config.node, &config.peers, address));
     }
-    Ok((Arc::new(context), services))
+    Ok((context, services))
+}
+
+async fn run_transport(pump: BoxFuture<'static, ()>, context: Arc<Context>) {
+    pump.await;
+    context.set_warning("transport", Some("the transport is closed: restart the host".to_owned()));
 }
 
 fn load_security(config: &HostConfig) -> Result<Security, StartError> {
@@ -135,18 +158,18 @@ fn load_security(config: &HostConfig) -> Result<Security, StartError> {
 }
 
 async fn listen(
+    address: &str,
     config: &HostConfig,
     runtime: &AnyRuntime,
     security: &Security,
-) -> Result<Option<(Box<dyn AnyListener>, SocketAddr)>, StartError> {
-    let Some(address) = config.listen_address() else { return Ok(None) };
+) -> Result<(Box<dyn AnyListener>, SocketAddr), StartError> {
     let failed = |source| StartError::Listen { address: address.to_owned(), source };
     let socket = runtime.resolve(address).await.map_err(failed)?;
 
     if !socket.ip().to_canonical().is_loopback() && !runtime.is_simulated() {
         check_protected(config, security, address)?;
     }
-    runtime.listen(socket).map(Some).map_err(failed)
+    runtime.listen(socket).map_err(failed)
 }
 
 /// Fails if anyone who reaches `entrance` could act as a peer.

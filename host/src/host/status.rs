@@ -82,13 +82,6 @@ impl PartStatus {
         self.is_ready = false;
         self.reason.get_or_insert_with(|| reason.into());
     }
-
-    #[doc(hidden)]
-    pub fn set_dead(&mut self, reason: impl Into<String>) {
-        self.is_live = false;
-        self.is_ready = false;
-        self.reason = Some(reason.into());
-    }
 }
 
 impl Shared {
@@ -165,24 +158,37 @@ impl Attached {
         tokio::task::coop::unconstrained(self.operations.stopped()).now_or_never()
     }
 
+    /// Returns why the part is not live.
+    pub(super) async fn check_liveness(&self) -> Result<(), String> {
+        let answer = self.part.runtime().within(LIVE_WITHIN, self.operations.ping()).await;
+        match (self.end(), answer) {
+            (Some(Err(error)), _) => Err(format!("it has failed: {error}")),
+            (None, None) => {
+                Err("it hangs: `apply`, or other code on its thread, blocks".to_owned())
+            }
+            (Some(Ok(())), _) | (None, Some(())) => Ok(()),
+        }
+    }
+
     async fn status(&self) -> PartStatus {
         let Self { part, operations } = self;
         let mut status = PartStatus::new(part.name(), part.0.kind.name);
         status.members = part.members().clone();
 
-        match (self.end(), part.hold_reason()) {
-            (Some(Err(error)), _) => status.set_dead(format!("it has failed: {error}")),
-            (Some(Ok(())), _) => status.set_unready("the program has stopped it"),
-            (None, Some(_)) if part.0.hold.is_outsider() => {
-                status.members.remove(&part.node());
-                status.summary = "no member".to_owned();
-            }
-            (None, Some(reason)) => status.set_unready(format!("it is held: {reason}")),
-            (None, None) => {
-                match part.runtime().within(CHECK_WITHIN, operations.status(status.clone())).await {
-                    Some(checked) => status = checked,
-                    None => status.set_dead("it hangs"),
-                }
+        if let Err(reason) = self.check_liveness().await {
+            status.is_live = false;
+            status.set_unready(reason);
+        } else if self.end().is_some() {
+            status.set_unready("the program has stopped it");
+        } else if part.0.hold.is_outsider() {
+            status.members.remove(&part.node());
+            status.summary = "no member".to_owned();
+        } else if let Some(reason) = part.hold_reason() {
+            status.set_unready(format!("it is held: {reason}"));
+        } else {
+            match part.runtime().within(READY_WITHIN, operations.status(status.clone())).await {
+                Some(checked) => status = checked,
+                None => status.set_unready("it is too busy to answer"),
             }
         }
         status
@@ -227,5 +233,8 @@ fn write_problems(
     Ok(())
 }
 
-/// Parts need up to 7 s to find that they hang. Prometheus and the tool wait for 10 s.
-pub(super) const CHECK_WITHIN: Duration = Duration::from_secs(8);
+/// The same limit as for a single `Node`.
+pub(super) const LIVE_WITHIN: Duration = Duration::from_secs(5);
+
+/// Both checks together stay below the 10 s for which Prometheus and the tool wait.
+const READY_WITHIN: Duration = Duration::from_secs(3);

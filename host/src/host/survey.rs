@@ -226,7 +226,7 @@ impl Shared {
     async fn ask_at(&self, peer: NodeId, address: &str, has_news: bool) -> Result<Survey, String> {
         let context = &self.context;
         let connect =
-            || admin::connect(&context.runtime, address, context.security.peer_rpc_config());
+            || admin::connect(&context.peer_runtime, address, context.security.peer_rpc_config());
         let client = self
             .surveys
             .state

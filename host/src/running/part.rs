@@ -1,7 +1,6 @@
 //! A core as a part of a host.
 
 use std::convert::Infallible;
-use std::time::Duration;
 
 use futures::channel::oneshot;
 use futures::future::{BoxFuture, FutureExt as _, ready};
@@ -79,6 +78,19 @@ impl<P: SendProtocol, A: Application<P> + 'static> Running<P, A> {
     }
 }
 
+impl<P, A> Running<P, A> {
+    /// Like `with`, but waits neither for a turn nor for the release of the part. Fails if the core
+    /// has stopped.
+    fn at_once<T: Send + 'static>(
+        &self,
+        command: impl FnOnce(&mut P, &mut A) -> T + Send + 'static,
+    ) -> oneshot::Receiver<T> {
+        let (sender, answer) = oneshot::channel();
+        _ = self.post(move |core, application, _| _ = sender.send(command(core, application)));
+        answer
+    }
+}
+
 impl Config {
     /// Returns the settings of a core on a host. `settings` are those that its family has left.
     #[doc(hidden)]
@@ -97,6 +109,10 @@ impl Config {
 }
 
 impl<P: 'static, A: 'static, F: Family<P, A>> Operations for CoreOperations<Running<P, A>, F> {
+    fn ping(&self) -> BoxFuture<'_, ()> {
+        self.running.at_once(|_, _| ()).map(drop).boxed()
+    }
+
     fn status(&self, mut status: PartStatus) -> BoxFuture<'_, PartStatus> {
         let network = self.running.status();
         let peers = network.connected.iter().chain(network.unreachable.keys());
@@ -107,22 +123,13 @@ impl<P: 'static, A: 'static, F: Family<P, A>> Operations for CoreOperations<Runn
             status.set_unready(impairment);
         }
 
-        // A request would wait for its turn, and for the release of the part.
-        let (sender, described) = oneshot::channel();
         let mut copy = status.clone();
-        _ = self.running.post(move |core, application, _| {
+        let described = self.running.at_once(move |core, application| {
             F::describe(core, application, &mut copy);
-            _ = sender.send(copy);
+            copy
         });
-
-        Box::pin(async move {
-            match self.running.runtime().within(LIVE_WITHIN, described).await {
-                Some(Ok(described)) => return described,
-                Some(Err(_)) => status.set_dead("it has stopped"),
-                None => status.set_dead("it hangs: a command or `apply` blocks its thread"),
-            }
-            status
-        })
+        status.set_unready("it is stopping");
+        described.map(|described| described.unwrap_or(status)).boxed()
     }
 
     fn metrics(&self) -> BoxFuture<'_, String> {
@@ -144,19 +151,10 @@ impl<P: 'static, A: 'static, F: Family<P, A>> Operations for CoreOperations<Runn
     }
 
     fn stop(&self) -> BoxFuture<'_, ()> {
-        let (sender, prepared) = oneshot::channel::<()>();
-        // An error means that the core has stopped already.
-        _ = self.running.post(move |core, application, _| {
-            F::prepare_stop(core, application);
-            drop(sender);
-        });
-        prepared.then(|_| self.running.stop()).boxed()
+        self.running.at_once(F::prepare_stop).then(|_| self.running.stop()).boxed()
     }
 
     fn stopped(&self) -> BoxFuture<'_, Result<(), String>> {
         Box::pin(async { self.running.stopped().await.map_err(|error| error.to_string()) })
     }
 }
-
-/// The same limit as for a `Node`.
-const LIVE_WITHIN: Duration = Duration::from_secs(5);

@@ -79,8 +79,10 @@ where
         let config = Config { on_rollback: OnRollback::Ignore, ..config };
         let mut open_once = Some(open);
         let open = move |config: &Config, environment: &Environment| {
-            let open = open_once.take().ok_or_else(|| "only a rebuild opens a storage twice".into());
-            let storage = open.and_then(|open| open(&config.data)).map_err(directory::failed(config))?;
+            let open =
+                open_once.take().ok_or_else(|| "only a rebuild opens a storage twice".into());
+            let storage =
+                open.and_then(|open| open(&config.data)).map_err(directory::failed(config))?;
             check_doubt(storage, Vec::new(), config, environment)
         };
         let build = with_all_records(build);

@@ -132,7 +132,15 @@ impl Reader {
     }
 
     pub(super) fn mentions_tls(&self) -> bool {
-        let keys = ["tls.domain", "tls.authorities", "tls.certificate", "tls.key", "tls.stage"];
+        let keys = [
+            "tls.domain",
+            "tls.authorities",
+            "tls.certificate",
+            "tls.key",
+            "tls.stage",
+            "tls.identities",
+            "tls.revocations",
+        ];
         self.sections.contains_key("tls") || keys.iter().any(|key| self.variable(key).is_some())
     }
 

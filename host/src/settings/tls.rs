@@ -1,5 +1,7 @@
 //! The section `tls`, which is the same for hosts, nodes and clients.
 
+use std::collections::BTreeMap;
+
 use quorate_transport::{TlsConfig, TlsStage};
 
 use super::{ConfigError, Reader, Value};
@@ -23,7 +25,10 @@ impl Reader {
             _ => Err("expected \"accept\", \"dial\" or \"require\""),
         })?;
         let reload_interval = self.take("tls.reload_interval", Value::duration)?;
+        let identities = self.take("tls.identities", identities)?;
+        let revocations = self.take_path("tls.revocations")?;
         self.check_rest()?;
+
         let mut tls = TlsConfig::new(
             self.require("tls.domain", domain)?,
             self.require("tls.authorities", authorities)?,
@@ -32,6 +37,25 @@ impl Reader {
         );
         tls.stage = stage.unwrap_or(tls.stage);
         tls.reload_interval = reload_interval.unwrap_or(tls.reload_interval);
+        tls.identities = identities.unwrap_or_default();
+        tls.revocations = revocations;
         Ok(Some(tls))
     }
 }
+
+fn identities(value: Value) -> Result<BTreeMap<String, String>, &'static str> {
+    let mut identities = BTreeMap::new();
+    for (name, label) in value.pairs().ok_or(NO_IDENTITIES)? {
+        let label = match label {
+            Value::Number(node) => node.to_string(),
+            other => other.text().map_err(|_| NO_IDENTITIES)?,
+        };
+        if identities.insert(name, label).is_some() {
+            return Err("a name occurs twice");
+        }
+    }
+    Ok(identities)
+}
+
+const NO_IDENTITIES: &str =
+    "expected names in quotes with their labels, such as \"db-1.internal\" = \"n1\"";

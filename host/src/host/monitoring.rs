@@ -1,0 +1,104 @@
+//! The metrics and the probes of a host, over HTTP.
+
+use std::convert::Infallible;
+use std::task::{self, Poll};
+
+use futures::future::BoxFuture;
+use hyper::{Request, Response};
+use tower_service::Service;
+
+use super::context::Context;
+use super::{Host, PartStatus, Shared};
+use crate::StartError;
+use crate::http::{HttpPort, Page, Pages, respond};
+
+/// A tower `Service` with the metrics and the probes of a host. It shows no data of the parts, but
+/// names their problems and peers, so keep it from the public.
+///
+/// | path | answer |
+/// |---|---|
+/// | `/metrics` | [`Host::metrics`] |
+/// | `/livez` | 503 if a part has failed or hangs, so that a restart may help |
+/// | `/readyz` | 503 unless all parts can serve requests |
+/// | `/livez/NAME`, `/readyz/NAME` | the same for one part, if the service can do without others |
+#[derive(Clone, Debug)]
+pub struct MonitoringService {
+    host: Host,
+}
+
+impl Host {
+    /// Returns the pages of [`HostConfig::http_address`](crate::HostConfig::http_address), for the
+    /// port of the service. In axum, pass them to `fallback_service` or `nest_service`.
+    #[must_use]
+    pub fn monitoring_service(&self) -> MonitoringService {
+        MonitoringService { host: self.clone() }
+    }
+}
+
+impl<B> Service<Request<B>> for MonitoringService {
+    type Response = Response<String>;
+    type Error = Infallible;
+    type Future = BoxFuture<'static, Result<Response<String>, Infallible>>;
+
+    fn poll_ready(&mut self, _: &mut task::Context<'_>) -> Poll<Result<(), Infallible>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, request: Request<B>) -> Self::Future {
+        respond(self.host.shared.clone(), &request)
+    }
+}
+
+impl Pages for Shared {
+    fn page<'a>(&'a self, path: &'a str, _: bool) -> BoxFuture<'a, Page> {
+        Box::pin(async move {
+            let path = path.trim_matches('/');
+            match path.split_once('/').map_or((path, None), |(page, part)| (page, Some(part))) {
+                ("metrics", None) => Page::PrometheusText(self.metrics().await),
+                ("livez", part) => self.liveness(part).await,
+                ("readyz", part) => self.readiness(part).await,
+                _ => Page::NotFound,
+            }
+        })
+    }
+}
+
+impl Shared {
+    /// A part that is not open yet counts as live: an earlier one may still read its log.
+    async fn liveness(&self, name: Option<&str>) -> Page {
+        let mut attached = self.attached();
+        attached.retain(|it| name.is_none_or(|name| name == it.part.name()));
+
+        let checks = attached.iter().map(|it| async move {
+            let reason = it.check_liveness().await.err()?;
+            Some(format!("{}: {reason}", it.part.name()))
+        });
+        verdict(futures::future::join_all(checks).await.into_iter().flatten())
+    }
+
+    async fn readiness(&self, name: Option<&str>) -> Page {
+        if self.registry.lock().is_stopping {
+            return Page::Failed("the host is stopping".to_owned());
+        }
+        let parts = self.part_statuses(|part| name.is_none_or(|name| name == part)).await;
+        if parts.is_empty() {
+            return Page::Failed("no such part is open".to_owned());
+        }
+        verdict(parts.iter().filter(|part| !part.is_ready).map(PartStatus::to_string))
+    }
+}
+
+fn verdict(problems: impl Iterator<Item = String>) -> Page {
+    let problems: Vec<String> = problems.collect();
+    if problems.is_empty() {
+        Page::Passed("ok".to_owned())
+    } else {
+        Page::Failed(problems.join("\n"))
+    }
+}
+
+pub(super) async fn listen(context: &Context) -> Result<Option<HttpPort>, StartError> {
+    let Some(address) = &context.config.http_address else { return Ok(None) };
+    let port = HttpPort::open(&context.runtime, address).await;
+    port.map(Some).map_err(|source| StartError::Listen { address: address.clone(), source })
+}

@@ -1,0 +1,197 @@
+//! When a part with an empty directory may start.
+
+use quorate_host::{Host, NodeId, RequestError, Running, StartError};
+
+use crate::notes::{self, Node, add, all, send};
+use crate::world::{World, config, config_among, first_config};
+
+/// Checks that the part acknowledges nothing, and that its error and its status have `text`.
+#[track_caller]
+fn assert_held(world: &World, host: &Host, part: (&str, &Node), text: &str) {
+    let error = world.time.run(add(part.1, "lost")).unwrap_err();
+    assert!(
+        matches!(&error, RequestError::NotReady { reason } if reason.contains(text)),
+        "{error}"
+    );
+
+    let status = world.part(host, part.0);
+    assert!(status.is_live && !status.is_ready && status.to_string().contains(text), "{status}");
+}
+
+#[track_caller]
+fn assert_reaches(world: &World, sender: &Node, receiver: &Node) {
+    let before = world.time.run(all(receiver)).len();
+    world.pass(3);
+    send(sender, receiver.status().node.0, "hello");
+    world.pass(3);
+    assert_eq!(world.time.run(all(receiver)).len(), before + 1);
+}
+
+#[test]
+fn empty_hosts_bootstrap_only_when_told_to_and_all_have_answered() {
+    let world = World::new(1);
+    let [_, (second, notes), _third] = [1, 2, 3].map(|id| world.start_notes(config(id)));
+    assert_held(&world, &second, ("notes", &notes), "set `bootstrap = true`");
+
+    world.crash(1);
+    world.crash(3);
+    let (first, first_notes) = world.start_notes(first_config(1));
+    assert_held(&world, &first, ("notes", &first_notes), "needs all hosts: start n3");
+
+    let _third = world.start_notes(config(3));
+    assert_reaches(&world, &first_notes, &notes);
+}
+
+#[test]
+fn hosts_that_all_bootstrap_agree_on_one_identity() {
+    for seed in 0..20 {
+        let world = World::new(seed);
+        let starts = [1, 2, 3].map(|id| world.builder(first_config(id)).start());
+        let hosts = world.time.run(futures::future::try_join_all(starts)).unwrap();
+        world.pass(5);
+
+        let identities: Vec<_> =
+            hosts.iter().map(|it| world.time.run(it.status()).identity).collect();
+        assert!(identities.iter().all(|it| it.is_some() && *it == identities[0]), "{identities:?}");
+    }
+}
+
+#[test]
+fn a_part_with_data_starts_without_any_peer() {
+    let world = World::new(2);
+    let hosts = world.bootstrap();
+    world.time.run(add(&hosts[0].1, "kept")).unwrap();
+    for id in 1..=3 {
+        world.crash(id);
+    }
+
+    let (_, notes) = world.start_notes(config(1));
+    assert_eq!(world.time.run(all(&notes)), ["kept"]);
+}
+
+#[test]
+fn an_added_part_waits_for_all_members_but_not_for_their_programs() {
+    let world = World::new(3);
+    let hosts = world.bootstrap();
+    world.crash(3);
+    world.pass(10);
+    let added = world.open(&hosts[0].0, "added").unwrap();
+    assert_held(&world, &hosts[0].0, ("added", &added), "needs all members: start n3");
+
+    let _third = world.start(config(3));
+    assert_eq!(world.time.run(add(&added, "first")), Ok(1));
+    world.pass(3);
+    let reason = &world.part(&hosts[0].0, "added").unreachable[&NodeId(2)];
+    assert!(reason.contains("does not run the part `added`"), "{reason}");
+
+    assert_reaches(&world, &added, &world.open(&hosts[1].0, "added").unwrap());
+}
+
+#[test]
+fn a_part_whose_directories_are_all_lost_begins_anew_only_with_consent() {
+    let world = World::new(4);
+    let _former = world.bootstrap();
+    // Only host 3 still knows of the part, and `bootstrap` was left in all files.
+    world.lose(1, &["notes", "_host"]);
+    world.lose(2, &["notes", "_host"]);
+    world.lose(3, &["notes"]);
+    let hosts = [1, 2, 3].map(|id| world.start_notes(first_config(id)));
+    for (host, notes) in &hosts {
+        assert_held(&world, host, ("notes", notes), "no reachable host has its data");
+    }
+
+    // The held part has made files, which a restart must not take for data.
+    world.crash(1);
+    let (host, notes) = world.start_notes(first_config(1));
+    assert_held(&world, &host, ("notes", &notes), "no reachable host has its data");
+    assert!(notes.status().connected.is_empty());
+
+    world.crash(1);
+    let mut settings = config(1);
+    settings.parts.entry("notes".into()).or_default().bootstrap = true;
+    assert_reaches(&world, &world.start_notes(settings).1, &hosts[1].1);
+}
+
+#[test]
+fn a_machine_is_replaced_under_its_id_and_a_new_id_is_refused() {
+    let world = World::new(5);
+    let hosts = world.bootstrap();
+    world.lose(3, &["notes", "_host"]);
+
+    let (fourth, outsider) = world.start_notes(config_among(4, &[1, 2, 4]));
+    let error = world.time.run(add(&outsider, "lost")).unwrap_err().to_string();
+    assert!(error.contains("fixed as n1, n2, n3, so n4 is none"), "{error}");
+    assert!(world.part(&fourth, "notes").is_ready);
+
+    let mut moved = config_among(3, &[1, 2, 3, 4]);
+    moved.peers.insert(NodeId(3), "10.0.0.3:7999".into());
+    let (third, notes) = world.start_notes(moved);
+    assert_reaches(&world, &hosts[0].1, &notes);
+    assert_eq!(world.part(&third, "notes").members, [1, 2, 3].map(NodeId).into());
+}
+
+#[test]
+fn a_part_that_has_guessed_its_members_stays_held_until_a_restart() {
+    let world = World::new(6);
+    let _former = world.bootstrap();
+    world.crash(1);
+    world.crash(2);
+    world.lose(3, &["notes", "_host"]);
+    let (third, notes) = world.start_notes(config_among(3, &[1, 2, 3, 4]));
+
+    let (_, first) = world.start_notes(config(1));
+    assert_held(&world, &third, ("notes", &notes), "restart this host");
+    assert!(first.status().connected.is_empty());
+
+    world.crash(3);
+    assert_reaches(&world, &first, &world.start_notes(config_among(3, &[1, 2, 3, 4])).1);
+}
+
+#[test]
+fn a_name_with_another_kind_at_a_peer_stays_held() {
+    let world = World::new(7);
+    let hosts = world.bootstrap();
+    let _added = world.open(&hosts[0].0, "added").unwrap();
+    world.pass(1);
+
+    let other = world.time.run(Running::on(&hosts[1].0, "added", "diary", notes::build)).unwrap();
+    assert_held(&world, &hosts[1].0, ("added", &other), "n1 runs a `notes`");
+}
+
+#[test]
+fn a_single_host_refuses_an_empty_directory_at_once() {
+    let world = World::new(8);
+    let host = world.start(config_among(1, &[1]));
+    let error = world.open(&host, "notes").unwrap_err();
+    assert!(matches!(&error, StartError::Part { reason, .. } if reason.contains("bootstrap")));
+    assert_eq!(world.disk(1, "notes").count_changes(), 0);
+}
+
+#[test]
+fn a_host_of_another_deployment_is_ignored_and_named() {
+    let world = World::new(9);
+    let hosts = world.bootstrap();
+    world.lose(3, &["notes", "_host"]);
+    let mut alone = config_among(3, &[3]);
+    alone.bootstrap = true;
+    let _foreign = world.open(&world.start(alone), "added").unwrap();
+    world.pass(10);
+
+    let added = world.open(&hosts[0].0, "added").unwrap();
+    assert_held(&world, &hosts[0].0, ("added", &added), "needs all members");
+    assert!(
+        world.time.run(hosts[0].0.status()).unreachable[&NodeId(3)].contains("another cluster")
+    );
+}
+
+#[test]
+fn parts_share_a_plain_transport() {
+    let world = World::new(10);
+    let hosts = [1, 2, 3].map(|id| {
+        let builder = world.builder(first_config(id)).transport(world.network.join(NodeId(id)));
+        let host = world.time.run(builder.start()).unwrap();
+        ["notes", "added"].map(|name| world.open(&host, name).unwrap())
+    });
+    assert_reaches(&world, &hosts[0][1], &hosts[2][1]);
+    assert!(world.time.run(all(&hosts[2][0])).is_empty());
+}
