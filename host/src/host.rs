@@ -6,16 +6,20 @@
 //! part, opening, part_file  the view that a handle has of its host
 //! catalog, survey           the list of parts and addresses, which the hosts exchange
 //! bootstrap                 decides when a part with an empty directory may start
+//! tunnel, storages          the port of the service, and the storage of the user
 //! admin, status, metrics    the services for operators
+//! members, backup, restore  their requests that concern several hosts
 //! ```
 
 mod admin;
+mod backup;
 mod bootstrap;
 mod builder;
 mod catalog;
 mod config;
 mod context;
 mod dial;
+mod members;
 mod metrics;
 #[cfg(feature = "http")]
 mod monitoring;
@@ -24,11 +28,14 @@ mod operations;
 mod part;
 mod part_file;
 mod preamble;
+mod restore;
+mod root;
 mod router;
 mod start;
 mod status;
 mod storages;
 mod survey;
+mod tunnel;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -44,20 +51,31 @@ use parking_lot::Mutex;
 use quorate_core::NodeId;
 use quorate_transport::rpc;
 
+use self::backup::Sessions;
 use self::context::Context;
+use self::restore::Recoveries;
 use self::survey::Surveys;
 use crate::StartError;
 
+pub use self::admin::{AdminClient, AdminError, Selection};
+pub(crate) use self::backup::PIECE_BYTES;
+pub use self::backup::{BackupInfo, Capture, is_backup, verify_backup};
 pub use self::builder::HostBuilder;
 pub use self::config::{HostConfig, PartConfig};
-pub use self::dial::{check_address, client_runtime};
+pub use self::dial::client_runtime;
 pub use self::metrics::{counter, gauge};
 #[cfg(feature = "http")]
 pub use self::monitoring::MonitoringService;
 pub use self::opening::Opening;
 pub use self::operations::{Kind, MemberChange, Members, Operations};
 pub use self::part::Part;
+pub use self::restore::Recovery;
 pub use self::status::{HostStatus, PartStatus};
+pub use self::tunnel::check_address;
+#[cfg(feature = "grpc")]
+pub use self::tunnel::grpc::GrpcService;
+#[cfg(feature = "websocket")]
+pub use self::tunnel::websocket::HttpService;
 
 /// Runs any number of named handles, its *parts*, on one port and one directory. Cheap to clone.
 /// The [front page](crate) has an example.
@@ -101,6 +119,8 @@ struct Shared {
     context: Arc<Context>,
     registry: Mutex<Registry>,
     surveys: Surveys,
+    sessions: Sessions,
+    recoveries: Mutex<Recoveries>,
     /// `None` once the host has ended.
     admin: Mutex<Option<rpc::Server>>,
     /// The parts that had a directory when the host started.
@@ -200,6 +220,16 @@ impl Host {
 }
 
 impl Shared {
+    /// Returns the part `name`, or why it can take no request of an operator.
+    fn running_part(&self, name: &str) -> Result<Attached, String> {
+        let attached = self.registry.lock().attached.get(name).cloned();
+        let attached = attached.filter(|it| it.end().is_none()).ok_or("the part does not run")?;
+        match attached.part.hold_reason() {
+            Some(reason) => Err(format!("the part is held: {reason}")),
+            None => Ok(attached),
+        }
+    }
+
     fn attached(&self) -> Vec<Attached> {
         self.registry.lock().attached.values().cloned().collect()
     }

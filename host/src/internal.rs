@@ -10,8 +10,8 @@ pub use quorate_transport::any_runtime::AnyRuntime;
 pub use quorate_wal::data_dir::Place;
 
 pub use crate::host::{
-    Kind, MemberChange, Members, Opening, Operations, Part, check_address, client_runtime, counter,
-    gauge,
+    AdminClient, Capture, Kind, MemberChange, Members, Opening, Operations, Part, Recovery,
+    Selection, check_address, client_runtime, counter, gauge, is_backup, verify_backup,
 };
 #[cfg(feature = "http")]
 pub use crate::http::{HttpPort, Page, Pages};

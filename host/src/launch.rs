@@ -5,6 +5,8 @@
 mod task;
 mod thread;
 
+use std::sync::{Arc, Weak};
+
 use futures::future::{self, BoxFuture, FutureExt as _, Shared};
 use quorate_core::{
     Instant, NodeId, Protocol, Runtime as _, Storage, StorageError, Timer as _, Wire,
@@ -13,6 +15,7 @@ use quorate_transport::any_runtime::AnyRuntime;
 use quorate_transport::{Application, DriveError, Handle, Host, drive};
 use quorate_wal::data_dir::{DataDir, OnRollback, Upkeep};
 
+use crate::barrier::Barrier;
 use crate::directory::{LOST_RECORDS, Opened, OwnDirectory};
 use crate::environment::DISK_FULL;
 use crate::listen::listen;
@@ -36,6 +39,8 @@ pub(crate) struct Started<P, A> {
     pub(crate) environment: Environment,
     pub(crate) ending: Ending,
     pub(crate) max_requests: usize,
+    /// Weak, because its logs lock the directory.
+    pub(crate) barrier: Weak<Barrier>,
 }
 
 /// Ready once the port and the directory of a node are free.
@@ -77,6 +82,7 @@ pub(crate) struct Observed<A> {
 struct OpenNode<S> {
     config: Config,
     environment: Environment,
+    barrier: Arc<Barrier>,
     upkeep: Upkeep,
     opened: Opened<S>,
     directory: OwnDirectory,
@@ -102,7 +108,8 @@ impl<S> OpenNode<S> {
         environment.set_warning("path", DataDir::path_warning(&config.data));
 
         let (opened, upkeep) = directory.open(&config, &environment, open)?;
-        Ok((Self { config, environment, upkeep, opened, directory }, sockets))
+        let barrier = Barrier::new(config.place(), opened.logs.clone());
+        Ok((Self { config, environment, barrier, upkeep, opened, directory }, sockets))
     }
 
     /// Asks the peers whether the directory has gone back. Returns whether they allow a rebuild.
@@ -117,13 +124,15 @@ impl<S> OpenNode<S> {
 
     /// Opens a new storage in place of an old copy. Blocks.
     fn rebuild(self, open: &mut impl Open<S>) -> Result<Self, StartError> {
-        let Self { config, environment, upkeep, opened, mut directory } = self;
+        let Self { config, environment, barrier, upkeep, opened, mut directory } = self;
+        drop(barrier);
         drop(upkeep);
         drop(opened);
 
         directory.set_aside(&config, &environment)?;
         let (opened, upkeep) = directory.open(&config, &environment, open)?;
-        Ok(Self { config, environment, upkeep, opened, directory })
+        let barrier = Barrier::new(config.place(), opened.logs.clone());
+        Ok(Self { config, environment, barrier, upkeep, opened, directory })
     }
 
     /// Makes the core from the records. Blocks.
@@ -151,6 +160,16 @@ impl<S> OpenNode<S> {
         Ok(Host::new(core, observed, config.max_requests + POSTED_COMMANDS_MAX))
     }
 
+    fn started<P, A>(&self, commands: Handle<P, Observed<A>>, ending: Ending) -> Started<P, A> {
+        Started {
+            commands,
+            environment: self.environment.clone(),
+            ending,
+            max_requests: self.config.max_requests,
+            barrier: Arc::downgrade(&self.barrier),
+        }
+    }
+
     /// Runs the core until the transport is closed.
     async fn drive<P, A>(&self, core: Host<P, A>, sockets: Sockets) -> Result<(), StopError>
     where
@@ -166,7 +185,7 @@ impl<S> OpenNode<S> {
         let (sockets, _handle) = sockets.remote_handle();
         runtime.spawn(sockets);
 
-        let storage = Borrowed(&opened.storage);
+        let storage = Borrowed { storage: &opened.storage, gate: &self.barrier.gate };
         let driver = drive(core, environment.tcp.clone(), storage, runtime.clone());
         run_until_rebuild(driver, config, environment).await
     }

@@ -1,5 +1,6 @@
 #![doc = include_str!("../README.md")]
 
+mod barrier;
 mod caller;
 mod config;
 mod directory;
@@ -25,9 +26,15 @@ pub use caller::Caller;
 pub use config::Config;
 pub use environment::{Boot, Environment};
 pub use error::{BoxError, RequestError, StartError, StopError};
+#[cfg(feature = "grpc")]
+pub use host::GrpcService;
+#[cfg(feature = "websocket")]
+pub use host::HttpService;
 #[cfg(feature = "http")]
 pub use host::MonitoringService;
-pub use host::{Host, HostBuilder, HostConfig, HostStatus, PartConfig, PartStatus};
+pub use host::{
+    AdminError, BackupInfo, Host, HostBuilder, HostConfig, HostStatus, PartConfig, PartStatus,
+};
 pub use quorate_core::{self, Bytes, Certainty, NodeId, ParseIdError};
 pub use quorate_transport::{self, Application};
 #[cfg(feature = "tls")]

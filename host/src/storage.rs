@@ -1,33 +1,40 @@
 //! Lends a storage to the driver, while another thread saves its mark.
 
 use quorate_core::{Storage, StorageError, WriteId};
+use tokio::sync::RwLock;
 
-pub(crate) struct Borrowed<'a, S>(pub(crate) &'a S);
+pub(crate) struct Borrowed<'a, S> {
+    pub(crate) storage: &'a S,
+    /// See `Barrier`.
+    pub(crate) gate: &'a RwLock<()>,
+}
 
 impl<R, S: Storage<R>> Storage<R> for Borrowed<'_, S> {
     type Query = S::Query;
     type Answer = S::Answer;
 
     fn replay(&self) -> impl Iterator<Item = Result<R, StorageError>> {
-        self.0.replay()
+        self.storage.replay()
     }
 
     fn append(&self, write: WriteId, record: R) -> Result<(), StorageError> {
-        self.0.append(write, record)
+        self.storage.append(write, record)
     }
 
-    fn sync(&self) -> impl Future<Output = Result<WriteId, StorageError>> + Send {
-        self.0.sync()
+    async fn sync(&self) -> Result<WriteId, StorageError> {
+        let _passing = self.gate.read().await;
+        self.storage.sync().await
     }
 
     fn fetch(
         &self,
         query: S::Query,
     ) -> impl Future<Output = Result<S::Answer, StorageError>> + Send {
-        self.0.fetch(query)
+        self.storage.fetch(query)
     }
 
-    fn compact(&self, before: WriteId) -> impl Future<Output = Result<(), StorageError>> + Send {
-        self.0.compact(before)
+    async fn compact(&self, before: WriteId) -> Result<(), StorageError> {
+        let _passing = self.gate.read().await;
+        self.storage.compact(before).await
     }
 }

@@ -2,14 +2,21 @@
 
 #![expect(clippy::unwrap_used, reason = "a panic in a function of a test fails that test")]
 
+mod backups;
 mod bootstrap;
 mod directories;
 mod full_disk;
 mod notes;
+mod parts;
 mod peers;
+mod port;
 mod requests;
 mod salvage;
+#[cfg(feature = "toml")]
+mod settings;
 mod site;
 #[cfg(feature = "tls")]
 mod tls;
+#[cfg(all(feature = "grpc", feature = "tls", feature = "websocket"))]
+mod tunnels;
 mod world;

@@ -5,7 +5,7 @@ use std::convert::Infallible;
 
 use quorate_core::{FetchId, Instant, OutputOf, Outputs, Protocol, WriteId};
 use quorate_host::{
-    Application, Boot, BoxError, Caller, Config, NodeId, RequestError, Running, StartError,
+    Application, Boot, BoxError, Caller, Config, Host, NodeId, RequestError, Running, StartError,
 };
 
 pub(crate) type Node = Running<Notes, Writers>;
@@ -82,17 +82,23 @@ pub(crate) async fn start(config: Config) -> Result<Node, StartError> {
     Running::start(config, "notes", build).await
 }
 
-pub(crate) async fn add(node: &Node, note: &'static str) -> Result<usize, RequestError> {
+pub(crate) async fn add(node: &Node, note: impl Into<String>) -> Result<usize, RequestError> {
+    let note = note.into();
     node.request(|notes, writers, _, caller| {
-        writers.0.insert(notes.add(note.to_owned()), caller);
+        writers.0.insert(notes.add(note), caller);
     })
     .await
 }
 
-pub(crate) fn send(node: &Node, to: u64, note: &'static str) {
-    node.post(move |notes, _, _| notes.outputs.send(NodeId(to), note.to_owned())).unwrap();
+pub(crate) fn send(node: &Node, to: u64, note: impl Into<String>) {
+    let note = note.into();
+    node.post(move |notes, _, _| notes.outputs.send(NodeId(to), note)).unwrap();
 }
 
 pub(crate) async fn all(node: &Node) -> Vec<String> {
     node.with(|notes, _, _| notes.all.clone()).await.unwrap()
+}
+
+pub(crate) async fn open(host: &Host, name: &str) -> Result<Node, StartError> {
+    Running::on(host, name, "notes", build).await
 }

@@ -1,6 +1,7 @@
 //! Nodes with certificates.
 
 use std::fs;
+use std::path::Path;
 use std::time::Duration;
 
 use quorate_harness::Site;
@@ -11,9 +12,9 @@ use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair}
 use crate::notes::{all, send, start};
 use crate::site::node_config;
 
-type Authority = CertifiedIssuer<'static, KeyPair>;
+pub(crate) type Authority = CertifiedIssuer<'static, KeyPair>;
 
-fn authority() -> Authority {
+pub(crate) fn authority() -> Authority {
     let mut params = CertificateParams::default();
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap()
@@ -21,16 +22,22 @@ fn authority() -> Authority {
 
 /// Writes the files of `config`, with a certificate for the node `name`.
 fn secured(mut config: Config, authority: &Authority, name: &str) -> Config {
-    let path = |extension| config.data.with_extension(extension);
+    config.tls = Some(issue(&config.data, authority, &[name]));
+    config
+}
+
+/// Writes a certificate with these `labels`, into files beside `stem`.
+pub(crate) fn issue(stem: &Path, authority: &Authority, labels: &[&str]) -> TlsConfig {
+    let path = |extension| stem.with_extension(extension);
     let mut tls = TlsConfig::new("notes.example", path("ca"), path("pem"), path("key"));
     tls.reload_interval = Duration::from_millis(20);
     let key = KeyPair::generate().unwrap();
-    let params = CertificateParams::new([tls.name_of(name)]).unwrap();
+    let names: Vec<String> = labels.iter().map(|label| tls.name_of(label)).collect();
+    let params = CertificateParams::new(names).unwrap();
     fs::write(&tls.authorities, authority.pem()).unwrap();
     fs::write(&tls.certificate, params.signed_by(&key, authority).unwrap().pem()).unwrap();
     fs::write(&tls.key, key.serialize_pem()).unwrap();
-    config.tls = Some(tls);
-    config
+    tls
 }
 
 #[tokio::test]

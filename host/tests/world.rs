@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use quorate_core::Timer as _;
-use quorate_host::{Host, HostBuilder, HostConfig, NodeId, PartStatus, Running, StartError};
+use quorate_host::{Host, HostBuilder, HostConfig, NodeId, PartStatus, StartError};
 use quorate_sim::{Disk, Knobs, Network, VirtualTime};
 
 use crate::notes::{self, Node};
@@ -51,7 +51,7 @@ impl World {
     }
 
     pub(crate) fn open(&self, host: &Host, name: &str) -> Result<Node, StartError> {
-        self.time.run(Running::on(host, name, "notes", notes::build))
+        self.time.run(notes::open(host, name))
     }
 
     pub(crate) fn part(&self, host: &Host, name: &str) -> PartStatus {

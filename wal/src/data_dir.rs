@@ -12,6 +12,7 @@
 
 mod history;
 mod history_file;
+mod image;
 mod inspection;
 mod reserve;
 mod run;
@@ -32,6 +33,7 @@ use crate::reading::source::Source;
 use crate::recovery::LOCK;
 use crate::sync_mark::{DOUBT, MARK, marked_end};
 
+pub use self::image::{Image, OldRecords};
 pub use self::run::{OnRollback, Run, RunConfig};
 pub use self::salvage::Salvaged;
 pub use self::upkeep::{ScopedUpkeep, Upkeep};

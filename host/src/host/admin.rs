@@ -1,22 +1,32 @@
 //! The service of a host for its peers and its operators.
 
+mod client;
+mod error;
 mod message;
+mod request;
+mod selection;
+mod statuses;
 
 use std::future::pending;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_core::{Bytes, BytesMut, Wire};
+use futures::future::BoxFuture;
+use quorate_core::{Bytes, BytesMut, NodeId, Timer as _, Wire};
 use quorate_transport::any_runtime::AnyRuntime;
 use quorate_transport::rpc;
 
-use super::Shared;
 use super::dial::ChannelNetwork;
 use super::preamble::Preamble;
 use super::router::NO_ADDRESS;
+use super::{Capture, Shared};
 use crate::security::Right;
 
-pub(super) use self::message::Request;
+pub use self::client::AdminClient;
+pub use self::error::AdminError;
+pub(super) use self::request::Request;
+pub use self::selection::Selection;
+pub(super) use self::statuses::Statuses;
 
 /// Starts the service. It ends when the future is dropped.
 pub(super) fn serve(shared: &Arc<Shared>) -> impl Future<Output = ()> + use<> {
@@ -54,25 +64,82 @@ pub(super) async fn call<T: Wire>(
     request: &Request,
     within: Duration,
 ) -> Result<T, String> {
-    let mut response = client.call(encode(request), within).await.map_err(|it| it.to_string())?;
+    let response = client.call(encode(request), within).await.map_err(|error| match error {
+        rpc::RequestError::NotSent(cause) => cause.to_string(),
+        other => other.to_string(),
+    })?;
     if response.status != ANSWERED {
-        return Err(message::printable(&String::from_utf8_lossy(&response.body)));
+        let reason = String::from_utf8_lossy(&response.body);
+        return Err(reason.lines().map(message::printable).collect::<Vec<_>>().join("\n"));
     }
-    T::decode(&mut response.body).map_err(|error| format!("its answer is unreadable: {error}"))
+    decode(response.body)
+}
+
+fn decode<T: Wire>(mut answer: Bytes) -> Result<T, String> {
+    T::decode(&mut answer).map_err(|error| format!("its answer is unreadable: {error}"))
 }
 
 impl Shared {
-    async fn answer(&self, call: &rpc::Request) -> Result<Bytes, String> {
-        let request = self.authorize(call).inspect_err(|_| self.context.router.count_refusal())?;
-        match request {
-            Request::Survey { has_news } => {
-                if has_news {
-                    self.surveys.ask_soon();
-                }
-                Ok(encode(&self.own_survey()))
-            }
-            Request::Status => Ok(encode(&self.status().await)),
+    /// Calls a host that has answered a survey, or this one.
+    pub(super) async fn call<T: Wire>(
+        self: &Arc<Self>,
+        node: NodeId,
+        request: &Request,
+        within: Duration,
+    ) -> Result<T, String> {
+        if node != self.context.config.node {
+            return call(&self.client_of(node).ok_or("it has not answered")?, request, within)
+                .await;
         }
+        let answer = self
+            .context
+            .runtime
+            .within(within.min(LOCAL_WITHIN), self.perform(request.clone()))
+            .await;
+        decode(answer.ok_or("it has not answered in time")??)
+    }
+
+    async fn answer(self: &Arc<Self>, call: &rpc::Request) -> Result<Bytes, String> {
+        let request = self.authorize(call).inspect_err(|_| self.context.router.count_refusal())?;
+        self.perform(request).await
+    }
+
+    /// The box ends the recursion of the types: some requests make further ones.
+    fn perform(self: &Arc<Self>, request: Request) -> BoxFuture<'_, Result<Bytes, String>> {
+        let runtime = &self.context.runtime;
+        Box::pin(async move {
+            Ok(match request {
+                Request::Survey { has_news } => {
+                    if has_news {
+                        self.surveys.ask_soon();
+                    }
+                    encode(&self.own_survey())
+                }
+                Request::Status => encode(&self.status().await),
+                Request::Statuses => encode(&self.statuses().await),
+                Request::Change { change, selection } => {
+                    encode(&self.change(change, &selection).await?)
+                }
+                Request::ChangePart { part, change } => {
+                    encode(&self.change_part(&part, change).await?)
+                }
+                Request::Backup { selection } => {
+                    let capture = Capture { pieces: self.backup(selection), pause: None };
+                    encode(&self.open_session(capture, pending()))
+                }
+                Request::Capture { part } => encode(&self.begin_capture(&part).await?),
+                Request::Resume { session } => {
+                    encode(&self.sessions.resume(session, runtime.now())?)
+                }
+                Request::Piece { session, number } => {
+                    encode(&self.sessions.piece(session, number, runtime).await?)
+                }
+                Request::Close { session } => {
+                    self.sessions.close(session);
+                    Bytes::new()
+                }
+            })
+        })
     }
 
     fn authorize(&self, call: &rpc::Request) -> Result<Request, String> {
@@ -80,7 +147,8 @@ impl Shared {
             .map_err(|error| format!("the host cannot read the call, and may be older: {error}"))?;
 
         let access = self.context.security.access();
-        let of_node = access.is_node(call).then_some(Right::Reader);
+        // Hosts trust each other: each of them carries out the requests of operators at the others.
+        let of_node = access.is_node(call).then_some(Right::Admin);
         let needed = request.needed_right();
         // `None` is less than each right.
         if access.right_of(call).max(of_node) < Some(needed) {
@@ -114,3 +182,6 @@ const HELLO_NUMBER: u64 = u64::from_le_bytes(*b"quoradm1");
 
 /// Room for the largest catalog, and for the files of its parts.
 const BODY_BYTES_MAX: usize = 4 << 20;
+
+/// Stands for "no limit", which would overflow the clock of a runtime.
+const LOCAL_WITHIN: Duration = Duration::from_secs(365 * 24 * 3600);

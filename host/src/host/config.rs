@@ -9,8 +9,8 @@ use std::path::PathBuf;
 use quorate_core::NodeId;
 use quorate_transport::tcp::AddressError;
 
-use super::dial::{check_address, is_url};
 use super::preamble::check_part_name;
+use super::tunnel::{check_address, is_url};
 use crate::StartError;
 use crate::config::check_name;
 use crate::settings::Reader;

@@ -11,12 +11,12 @@ use futures::AsyncWriteExt as _;
 use futures::future::{BoxFuture, FutureExt as _, select};
 use quorate_core::Runtime as _;
 use quorate_transport::any_runtime::{AnyListener, AnyNetwork, AnyRuntime, AnyStream};
-use quorate_transport::tcp::AddressError;
 
 use super::bootstrap::Hold;
 use super::context::Context;
 use super::preamble::{Channel, NAME_RULE, Preamble, is_part_name};
 use super::router::{NO_ADDRESS, PREAMBLE_WITHIN, RouteListener};
+use super::tunnel;
 
 pub(super) struct ChannelNetwork {
     runtime: AnyRuntime,
@@ -57,7 +57,7 @@ impl ChannelNetwork {
         if let Some(reason) = self.hold.as_ref().and_then(|hold| hold.reason()) {
             return Err(io::Error::other(format!("this part is held: {reason}")));
         }
-        let mut stream = self.runtime.connect(address).await?;
+        let mut stream = tunnel::connect(&self.runtime, address).await?;
         if self.former_addresses.contains(address) {
             return Ok(stream);
         }
@@ -117,14 +117,4 @@ pub fn client_runtime(runtime: &AnyRuntime, part: &str) -> Result<AnyRuntime, &'
     }
     let preamble = Preamble { channel: Channel::Clients, part: part.to_owned() };
     Ok(runtime.with_network(ChannelNetwork::of_client(runtime, preamble)))
-}
-
-/// Checks the address of a host, without a lookup. The error quotes nothing of it.
-#[doc(hidden)]
-pub fn check_address(address: &str) -> Result<(), &'static str> {
-    AddressError::check(address).map_err(|error| error.reason())
-}
-
-pub(super) fn is_url(address: &str) -> bool {
-    address.contains("://")
 }

@@ -1,11 +1,12 @@
 //! Checks the name and the directory of a part before its handle starts, and registers it after.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::pin::pin;
 use std::sync::Arc;
 
-use futures::future::{BoxFuture, FutureExt as _};
+use futures::future::{BoxFuture, FutureExt as _, select};
 use parking_lot::Mutex;
-use quorate_core::NodeId;
+use quorate_core::{NodeId, Runtime as _};
 use quorate_wal::data_dir::{Contents, DataDir, Place};
 
 use super::bootstrap::{Decision, Hold, View};
@@ -13,6 +14,7 @@ use super::context::{Context, failed};
 use super::part::PartState;
 use super::part_file::PartFile;
 use super::preamble::check_part_name;
+use super::restore::{Recovery, import_restored};
 use super::{Attached, Host, Kind, Members, Operations, Part, PartConfig};
 use crate::StartError;
 use crate::config::check_name;
@@ -65,7 +67,8 @@ impl Host {
             }
 
             let view = self.shared.view();
-            let plan = Plan { context, name: name.to_owned(), kind, config, view };
+            let is_recovering = self.shared.recoveries.lock().take(name);
+            let plan = Plan { context, name: name.to_owned(), kind, config, view, is_recovering };
             let part = runtime.blocking(move || plan.prepare(former_port)).await;
             Ok(Opening { part: part.map_err(StartError::Thread)??, reservation })
         })
@@ -113,6 +116,11 @@ impl Opening {
         operations.handle_new_hosts();
         host.shared.settle().await;
         host.shared.surveys.announce();
+
+        let attached = Attached { part, operations };
+        host.shared.context.runtime.spawn(async move {
+            select(pin!(attached.regrow()), attached.operations.stopped()).await;
+        });
         Ok(host)
     }
 }
@@ -149,6 +157,7 @@ struct Plan {
     kind: Kind,
     config: PartConfig,
     view: View,
+    is_recovering: bool,
 }
 
 impl Plan {
@@ -161,6 +170,11 @@ impl Plan {
         let members = self.members(&stored);
         let is_outsider = !members.contains(&self.view.own.node);
 
+        // No peer can refill a part without peers, so its recovery begins it anew.
+        let has_consent =
+            self.config.bootstrap || (self.is_recovering && self.kind.members == Members::Local);
+        let recovery = if is_empty { Recovery::Empty } else { Recovery::Survivor };
+
         let part = Part(Arc::new(PartState {
             host: Arc::clone(&self.context),
             name: self.name.clone(),
@@ -171,9 +185,14 @@ impl Plan {
             members,
             place: place.clone(),
             former_port,
-            hold: Arc::new(Hold::new(is_empty && (is_outsider || !self.config.bootstrap))),
+            hold: Arc::new(Hold::new(is_empty && (is_outsider || !has_consent))),
+            recovery: self.is_recovering.then_some(recovery),
+            regrowing: Mutex::default(),
             dialed: Mutex::default(),
         }));
+        if matches!(stored, Stored::Active(_)) {
+            part.read_regrowing().map_err(failed(&place))?;
+        }
         if !is_empty {
             return Ok(part);
         }
@@ -200,13 +219,13 @@ impl Plan {
         Ok(part)
     }
 
-    /// Refuses the directory of another part. Changes nothing.
+    /// Refuses the directory of another part. Changes nothing, except that it finishes a restore.
     fn inspect(&self, place: &Place) -> Result<Stored, StartError> {
         let Some(directory) = DataDir::find(place).map_err(failed(place))? else {
             return Ok(Stored::Nothing);
         };
-        let has_owner = directory.owner().map_err(failed(place))?.is_some();
-        let has_data = has_owner || directory.contents().map_err(failed(place))? != Contents::NoLog;
+        let is_restored = import_restored(&directory).map_err(failed(place))?;
+        let has_data = is_restored || has_data(&directory).map_err(failed(place))?;
         let Some(file) = PartFile::read(&directory).map_err(failed(place))? else {
             return Ok(if has_data { Stored::Standalone } else { Stored::Nothing });
         };
@@ -267,6 +286,10 @@ impl Plan {
         };
         nodes.into_iter().map(|node| (node, address_of(node))).collect()
     }
+}
+
+pub(super) fn has_data(directory: &DataDir) -> std::io::Result<bool> {
+    Ok(directory.owner()?.is_some() || directory.contents()? != Contents::NoLog)
 }
 
 fn refusal(name: &str, reason: impl Into<String>) -> StartError {

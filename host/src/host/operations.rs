@@ -3,7 +3,7 @@
 use futures::future::{BoxFuture, FutureExt as _, ready};
 use quorate_core::NodeId;
 
-use super::PartStatus;
+use super::{Capture, PartStatus};
 
 /// A kind of handle.
 #[doc(hidden)]
@@ -41,6 +41,13 @@ pub enum MemberChange {
     Remove { node: NodeId, is_forced: bool },
 }
 
+impl MemberChange {
+    pub(super) const fn node(&self) -> NodeId {
+        let (Self::Add { node, .. } | Self::Remove { node, .. }) = self;
+        *node
+    }
+}
+
 /// A running part. The host owns this value, which keeps the part running. The futures must work
 /// under any executor, and must not block it.
 #[doc(hidden)]
@@ -64,6 +71,11 @@ pub trait Operations: Send + Sync + 'static {
 
     /// Handles the report that `Part::hosts` has changed.
     fn handle_new_hosts(&self) {}
+
+    /// Begins a backup of the part at this host.
+    fn capture(&self) -> BoxFuture<'_, Result<Capture, String>> {
+        ready(Err("its kind has no backups".to_owned())).boxed()
+    }
 
     /// Stops the part in order, and waits until its directory is free.
     fn stop(&self) -> BoxFuture<'_, ()>;

@@ -14,10 +14,11 @@ use quorate_wal::data_dir::Place;
 
 use super::bootstrap::{Candidate, Hold};
 use super::context::{Context, Network};
-use super::dial::{ChannelNetwork, check_address};
+use super::dial::ChannelNetwork;
 use super::part_file::PartFile;
 use super::preamble::{Channel, Preamble};
-use super::{Kind, PartConfig};
+use super::tunnel::check_address;
+use super::{Kind, PartConfig, Recovery};
 use crate::security::Security;
 use crate::settings::Reader;
 
@@ -37,6 +38,9 @@ pub(super) struct PartState {
     pub(super) peers: BTreeMap<NodeId, String>,
     pub(super) former_port: Option<SocketAddr>,
     pub(super) hold: Arc<Hold>,
+    pub(super) recovery: Option<Recovery>,
+    /// The members that a restored cluster of one has yet to add.
+    pub(super) regrowing: Mutex<Vec<NodeId>>,
     pub(super) dialed: Mutex<Dialed>,
 }
 
@@ -144,8 +148,8 @@ impl Part {
         self.0.runtime.with_network(self.network(Channel::Clients))
     }
 
-    /// Replaces `Tcp::set_peer`. The addresses that the host has for `node` are tried first, because
-    /// a stored one may be from before the host. An empty address ends the dials.
+    /// Replaces `Tcp::set_peer`. An empty address ends the dials. Another one counts only if the
+    /// host has none for `node`: it may be from before the host, or from the cluster of a backup.
     pub fn set_peer(&self, tcp: &Tcp, node: NodeId, address: &str) {
         let mut dialed = self.0.dialed.lock();
         dialed.tcp = Some(tcp.clone());
@@ -214,15 +218,8 @@ impl Part {
 
     fn addresses_to_dial(&self, node: NodeId, own: &str) -> String {
         let mut addresses = self.0.host.addresses_of(node);
-        if self.0.host.network != Network::UserTransport {
-            let former = self.0.config.former_peers.get(&node).map(String::as_str);
-            for address in former.into_iter().chain(own.split(',')).map(str::trim) {
-                if !addresses.iter().any(|known| known == address) {
-                    addresses.push(address.to_owned());
-                }
-            }
-        }
-        addresses.join(",")
+        addresses.extend(self.0.config.former_peers.get(&node).cloned());
+        if addresses.is_empty() { own.to_owned() } else { addresses.join(",") }
     }
 
     fn network(&self, channel: Channel) -> ChannelNetwork {

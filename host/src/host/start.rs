@@ -1,7 +1,5 @@
 //! Opens the port and the directory of a host, and runs the task that closes them.
 
-use std::collections::BTreeSet;
-use std::io;
 use std::net::SocketAddr;
 use std::pin::pin;
 use std::sync::{Arc, Weak};
@@ -16,12 +14,13 @@ use parking_lot::Mutex;
 use quorate_core::Runtime as _;
 use quorate_transport::any_runtime::{AnyListener, AnyRuntime};
 use quorate_transport::tcp::loopback_warning;
-use quorate_wal::DirectoryLock;
-use quorate_wal::data_dir::{Contents, DataDir, HOST_OWNER, PART, Place};
+use quorate_wal::data_dir::DataDir;
 
-use super::catalog::Catalog;
+use super::backup::Sessions;
 use super::config::invalid;
 use super::context::{Context, Disks, Network, failed};
+use super::restore::Recoveries;
+use super::root::Root;
 use super::router::{NO_ADDRESS, Router};
 use super::survey::Surveys;
 use super::{Ended, Host, HostBuilder, HostConfig, Shared, admin};
@@ -31,12 +30,6 @@ use crate::security::Security;
 
 /// The work of a host. It runs until the parts have stopped.
 type Services = FuturesUnordered<BoxFuture<'static, ()>>;
-
-/// The directory of a host, after its checks.
-struct Root {
-    lock: DirectoryLock,
-    stored_parts: BTreeSet<String>,
-}
 
 /// The box keeps the code of the future in this crate.
 pub(super) fn start(builder: HostBuilder) -> BoxFuture<'static, Result<Host, StartError>> {
@@ -49,7 +42,9 @@ pub(super) fn start(builder: HostBuilder) -> BoxFuture<'static, Result<Host, Sta
 
         let own_context = Arc::clone(&context);
         let root = runtime.blocking(move || open_root(&own_context)).await;
-        let Root { lock, stored_parts } = root.map_err(StartError::Thread)??;
+        let (root, recoveries) = root.map_err(StartError::Thread)??;
+        let Root { lock, catalog, stored_parts, .. } = root;
+        *context.catalog.lock() = catalog;
 
         let surveys = Surveys::default();
         let shared = Arc::new(Shared {
@@ -57,6 +52,8 @@ pub(super) fn start(builder: HostBuilder) -> BoxFuture<'static, Result<Host, Sta
             registry: Mutex::default(),
             surveys,
             admin: Mutex::default(),
+            sessions: Sessions::default(),
+            recoveries: Mutex::new(recoveries),
             stored_parts,
         });
         services.push(admin::serve(&shared).boxed());
@@ -188,53 +185,11 @@ pub(super) fn check_protected(
     Err(invalid("tls", reason))
 }
 
-/// Locks the directory, makes this host its owner if it has none, and reads the catalog. Blocks.
-fn open_root(context: &Context) -> Result<Root, StartError> {
-    let place = context.disks.of_host()?;
-    let owner = format!("{} host {}", context.config.node, context.config.cluster);
-    let files = DataDir::create(&place).map_err(failed(&place))?;
-
-    // The lock is a file, which the directory of another owner must not get.
-    is_owned(&files, &place, &owner)?;
-    let lock = files.lock(LOCK).map_err(|error| match error.kind() {
-        io::ErrorKind::WouldBlock => StartError::InUse { path: place.path().to_owned() },
-        _ => failed(&place)(error),
-    })?;
-    if !is_owned(&files, &place, &owner)? {
-        files.replace(HOST_OWNER, format!("{owner}\n").as_bytes()).map_err(failed(&place))?;
-    }
-
-    let catalog = Catalog::read(&files).map_err(failed(&place))?;
-    let mut stored_parts = BTreeSet::new();
-    for name in catalog.names_at(context.config.node) {
-        // Opening the part reports an unreadable directory, and the other parts can run.
-        if context.disks.of_part(name).is_ok_and(|place| place.has(PART).unwrap_or(false)) {
-            stored_parts.insert(name.to_owned());
-        }
-    }
-    *context.catalog.lock() = catalog;
-    Ok(Root { lock, stored_parts })
-}
-
-/// Returns `true` for a directory of `owner`, and `false` for one that is free.
-fn is_owned(files: &DataDir, place: &Place, owner: &str) -> Result<bool, StartError> {
-    let path = place.path().to_owned();
-    let is_of_host = place.has(HOST_OWNER).map_err(failed(place))?;
-    match files.owner().map_err(failed(place))? {
-        Some(found) if found == owner => Ok(true),
-        Some(found) if is_of_host => {
-            Err(StartError::OtherOwner { path, expected: owner.to_owned(), found })
-        }
-        None if files.contents().map_err(failed(place))? == Contents::NoLog => Ok(false),
-        _ => {
-            let reason = format!(
-                "{} has the data of a single handle: give the host a directory of its own, and \
-                 name this one as `data` in the table of its part",
-                path.display()
-            );
-            Err(invalid("data", reason))
-        }
-    }
+/// Blocks.
+fn open_root(context: &Context) -> Result<(Root, Recoveries), StartError> {
+    let root = Root::open(&context.config, &context.disks)?;
+    let recoveries = Recoveries::take_from(&root.files).map_err(failed(&root.files.place()))?;
+    Ok((root, recoveries))
 }
 
 /// Runs the services until `stop` is closed and the parts have stopped.
@@ -246,11 +201,13 @@ async fn run(shared: Arc<Shared>, services: Services, mut stop: UnboundedReceive
         let parts = std::mem::take(&mut registry.attached);
         drop(registry);
         drop(parts);
+        shared.sessions.close_all();
     });
 
     let stop_parts = async {
         stop.next().await;
         shared.registry.lock().is_stopping = true;
+        shared.sessions.close_all();
         let parts = shared.attached();
         let stops = join_all(parts.iter().map(|it| it.operations.stop()));
         shared.context.runtime.within(STOP_WITHIN, stops).await;
@@ -272,8 +229,6 @@ async fn wait_for_dropped_hosts(runtime: &AnyRuntime) {
 
 /// The hosts of this process that may not have ended.
 static STARTED: Mutex<Vec<(Weak<UnboundedSender<()>>, Ended)>> = Mutex::new(Vec::new());
-
-const LOCK: &str = "host.lock";
 
 /// Kubernetes kills a process after the same time.
 const STOP_WITHIN: Duration = Duration::from_secs(30);

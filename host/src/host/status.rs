@@ -174,6 +174,9 @@ impl Attached {
         let Self { part, operations } = self;
         let mut status = PartStatus::new(part.name(), part.0.kind.name);
         status.members = part.members().clone();
+        for node in part.0.regrowing.lock().iter().filter(|node| **node != part.node()) {
+            status.warnings.push(format!("it was restored here, and {node} has no copy yet"));
+        }
 
         if let Err(reason) = self.check_liveness().await {
             status.is_live = false;

@@ -16,7 +16,7 @@ use tokio::sync::Notify;
 use super::admin::{self, Request};
 use super::bootstrap::{Decision, Survey, View};
 use super::catalog::{Catalog, key_of};
-use super::{Members, Part, Shared};
+use super::{MemberChange, Members, Part, Shared};
 
 #[derive(Default)]
 pub(super) struct Surveys {
@@ -35,6 +35,8 @@ struct State {
     informed: BTreeSet<NodeId>,
     /// The client for each address.
     clients: BTreeMap<String, rpc::Client>,
+    /// The client at which each peer has last answered.
+    verified: BTreeMap<NodeId, rpc::Client>,
 }
 
 impl Surveys {
@@ -51,7 +53,7 @@ impl Surveys {
     /// Waits for a write that is in progress, and refuses all later ones.
     pub(super) async fn end_writes(&self) {
         *self.has_ended.lock().await = true;
-        self.state.lock().clients.clear();
+        *self.state.lock() = State::default();
     }
 
     pub(super) fn unreachable(&self) -> BTreeMap<NodeId, String> {
@@ -122,6 +124,33 @@ impl Shared {
         let error = settled.await.err();
         let warning = error.map(|error| format!("new parts and hosts cannot be stored: {error}"));
         self.context.set_warning("catalog", warning);
+    }
+
+    /// Adds, moves or removes a host, durably. The others copy the change.
+    pub(super) async fn change_host(&self, change: &MemberChange) -> io::Result<()> {
+        let has_ended = self.surveys.has_ended.lock().await;
+        if *has_ended {
+            return Err(io::Error::other("the host has stopped"));
+        }
+
+        let mut catalog = self.context.catalog.lock().clone();
+        let entry = catalog.hosts.entry(change.node()).or_default();
+        entry.change = entry.change.saturating_add(1);
+        entry.is_removed = matches!(change, MemberChange::Remove { .. });
+        if let MemberChange::Add { address, .. } = change {
+            entry.address.clone_from(address);
+        }
+        self.save_catalog(catalog).await
+    }
+
+    /// Asks `peer` now, and fails unless it answers as a host of this cluster.
+    pub(super) async fn reach(&self, peer: NodeId) -> Result<(), String> {
+        self.ask(peer).await;
+        self.surveys.unreachable().remove(&peer).map_or(Ok(()), Err)
+    }
+
+    pub(super) fn client_of(&self, peer: NodeId) -> Option<rpc::Client> {
+        self.surveys.state.lock().verified.get(&peer).cloned()
     }
 
     pub(super) fn own_survey(&self) -> Survey {
@@ -223,20 +252,30 @@ impl Shared {
         former != Some(outcome)
     }
 
-    async fn ask_at(&self, peer: NodeId, address: &str, has_news: bool) -> Result<Survey, String> {
+    pub(super) async fn ask_at(
+        &self,
+        peer: NodeId,
+        address: &str,
+        has_news: bool,
+    ) -> Result<Survey, String> {
         let context = &self.context;
-        let connect =
-            || admin::connect(&context.peer_runtime, address, context.security.peer_rpc_config());
-        let client = self
-            .surveys
-            .state
-            .lock()
-            .clients
-            .entry(address.to_owned())
-            .or_insert_with(connect)
-            .clone();
-        let survey: Survey =
-            admin::call(&client, &Request::Survey { has_news }, ANSWER_WITHIN).await?;
+        let known = self.surveys.state.lock().clients.get(address).cloned();
+        let client = known.unwrap_or_else(|| {
+            admin::connect(&context.peer_runtime, address, context.security.peer_rpc_config())
+        });
+        let request = Request::Survey { has_news };
+        let call = admin::call::<Survey>(&client, &request, Duration::MAX);
+        let answer = context.runtime.within(ANSWER_WITHIN, call).await;
+
+        // A client that has failed repeats its error for a while. One that is slow may still finish
+        // its handshake.
+        let mut state = self.surveys.state.lock();
+        match answer {
+            Some(Err(_)) => state.clients.remove(address),
+            Some(Ok(_)) | None => state.clients.insert(address.to_owned(), client.clone()),
+        };
+        drop(state);
+        let survey = answer.ok_or_else(|| format!("{address} has not answered in time"))??;
 
         if survey.node != peer {
             let found = survey.node;
@@ -248,6 +287,7 @@ impl Shared {
         if context.catalog.lock().is_foreign_to(&survey.catalog) {
             return Err(FOREIGN.to_owned());
         }
+        self.surveys.state.lock().verified.insert(peer, client);
         Ok(survey)
     }
 

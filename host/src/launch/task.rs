@@ -32,7 +32,8 @@ impl<O, B> Launch<O, B> {
         }
         let (core, commands) = node.replay(build)?;
         let environment = node.environment.clone();
-        let max_requests = node.config.max_requests;
+        let (ending, report_end) = ending();
+        let started = node.started(commands, ending);
 
         let upkeep = node.upkeep.start_inline(runtime.clone());
         let run = async move {
@@ -50,9 +51,7 @@ impl<O, B> Launch<O, B> {
             node.close(driven).await
         };
 
-        let (ending, report_end) = ending();
         let owner = Owner::of(&environment);
-        let started = Started { commands, environment: environment.clone(), ending, max_requests };
         runtime.spawn(async move {
             let outcome = AssertUnwindSafe(run).catch_unwind().await;
             report_end(&environment, outcome.unwrap_or(Err(StopError::Panicked)));

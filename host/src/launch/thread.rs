@@ -8,10 +8,10 @@ use futures::executor::block_on;
 use quorate_core::{Protocol, Storage, Wire};
 use quorate_transport::any_runtime::AnyRuntime;
 use quorate_transport::tcp::Tcp;
-use quorate_transport::{Application, Handle, Tokio};
+use quorate_transport::{Application, Tokio};
 use tokio::runtime;
 
-use super::{Build, Launch, Observed, Open, OpenNode, Started, ending};
+use super::{Build, Ending, Launch, Open, OpenNode, Started, ending};
 use crate::{Config, Environment, StartError, StopError};
 
 /// Stops the node when it is dropped.
@@ -38,21 +38,19 @@ impl<O, B> Launch<O, B> {
         B: Build<P::Record, (P, A)>,
     {
         let is_part = self.config.part.is_some();
-        let max_requests = self.config.max_requests;
         let (announcer, started) = oneshot::channel();
         let (ending, report_end) = ending();
 
         let run = move || {
             let executor = Executor::new(&self.config)?;
             let mut announced = None;
-            let announce = |commands, environment: Environment| {
-                announced = Some(environment.clone());
+            let announce = |started: Started<P, A>| {
+                announced = Some(started.environment.clone());
                 // If the caller has dropped its future, dropping the owner stops the node.
-                let owner = Owner::of(&environment);
-                _ = announcer
-                    .send((Started { commands, environment, ending, max_requests }, owner));
+                let owner = Owner::of(&started.environment);
+                _ = announcer.send((started, owner));
             };
-            let run = || executor.runtime.enter(|| self.run(&executor, announce));
+            let run = || executor.runtime.enter(|| self.run(&executor, ending, announce));
             let ended = catch_unwind(AssertUnwindSafe(run));
             executor.shut_down();
 
@@ -86,7 +84,8 @@ impl<O, B> Launch<O, B> {
     fn run<P, A, S>(
         self,
         executor: &Executor,
-        announce: impl FnOnce(Handle<P, Observed<A>>, Environment),
+        ending: Ending,
+        announce: impl FnOnce(Started<P, A>),
     ) -> Result<Result<(), StopError>, StartError>
     where
         P: Protocol<Message: Wire>,
@@ -106,7 +105,7 @@ impl<O, B> Launch<O, B> {
         let driven = thread::scope(|scope| {
             let each_second = || runtime.enter(|| block_on(node.keep_up()));
             let _upkeep = node.upkeep.start_in(scope, each_second)?;
-            announce(commands, node.environment.clone());
+            announce(node.started(commands, ending));
             Ok(executor.block_on(node.drive(core, sockets)))
         });
         Ok(executor.block_on(node.close(driven.map_err(StartError::Thread)?)))

@@ -9,7 +9,7 @@ use quorate_transport::Application;
 use quorate_wal::data_dir::OnRollback;
 
 use super::SendProtocol;
-use crate::host::{Kind, MemberChange, Members, Opening, Operations, Part};
+use crate::host::{Capture, Kind, MemberChange, Members, Opening, Operations, Part};
 use crate::settings::Value;
 use crate::{Boot, BoxError, Config, Host, PartStatus, Running, StartError};
 
@@ -97,7 +97,7 @@ impl Config {
     pub fn of_part(part: &Part, mut settings: crate::settings::Reader) -> Result<Self, StartError> {
         let mut config = Self::new(part.node(), part.place().path(), part.peers().clone());
         config.cluster = part.cluster().to_owned();
-        config.accept_lost_records = part.config().accept_lost_records;
+        config.accept_lost_records = part.config().accept_lost_records || part.recovery().is_some();
         config.part = Some(part.clone());
 
         // A directory from before the host may name another cluster.
@@ -148,6 +148,14 @@ impl<P: 'static, A: 'static, F: Family<P, A>> Operations for CoreOperations<Runn
 
     fn handle_new_hosts(&self) {
         self.family.handle_new_hosts();
+    }
+
+    fn capture(&self) -> BoxFuture<'_, Result<Capture, String>> {
+        Box::pin(async {
+            let node = &self.running.shared.node;
+            let barrier = node.barrier.upgrade().ok_or("it has stopped")?;
+            barrier.capture(&node.environment).await.map_err(|error| error.to_string())
+        })
     }
 
     fn stop(&self) -> BoxFuture<'_, ()> {

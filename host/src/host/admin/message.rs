@@ -1,10 +1,12 @@
-//! The requests to a host, and their answers.
+//! The answers of a host.
 //!
 //! ```text
-//! request                     answer
-//! u8 1 | bool has news        u64 node | cluster | bool bootstrap | catalog | list of PART lines
-//! u8 2                        u64 node | u64 identity or 0 | address or "" | list of hosts
-//!                             | list of unreachable | list of warnings | u64 refused | list of parts
+//! survey                      u64 node | cluster | bool bootstrap | catalog | list of PART lines
+//! status                      u64 node | u64 identity or 0 | address or "" | list of hosts
+//!                             | list of unreachable | list of warnings | u64 refused
+//!                             | list of parts
+//! statuses                    list of status | list of unreachable
+//! capture                     u64 session | u8 form | PART line
 //!
 //! part                        name | kind | bool live | bool ready | reason or "" | summary
 //!                             | list of u64 members | list of unreachable | list of warnings
@@ -16,52 +18,14 @@
 
 use std::collections::BTreeMap;
 
-use bytes::{Buf as _, BufMut as _};
 use quorate_core::{Bytes, BytesMut, DecodeError, NodeId, Wire, varint};
 
-use super::encode;
+use super::{Statuses, encode};
+use crate::host::backup::{Begun, Form};
 use crate::host::bootstrap::Survey;
 use crate::host::catalog::Catalog;
 use crate::host::part_file::PartFile;
-use crate::security::Right;
 use crate::{HostStatus, PartStatus};
-
-#[derive(Clone, Debug, Eq, PartialEq)]
-pub(crate) enum Request {
-    /// With `has_news`, the receiver asks its peers in turn.
-    Survey {
-        has_news: bool,
-    },
-    Status,
-}
-
-impl Request {
-    pub(super) const fn needed_right(&self) -> Right {
-        match self {
-            Self::Survey { .. } | Self::Status => Right::Reader,
-        }
-    }
-}
-
-impl Wire for Request {
-    fn encode(&self, out: &mut BytesMut) {
-        match self {
-            Self::Survey { has_news } => {
-                out.put_u8(1);
-                has_news.encode(out);
-            }
-            Self::Status => out.put_u8(2),
-        }
-    }
-
-    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
-        match input.try_get_u8()? {
-            1 => Ok(Self::Survey { has_news: bool::decode(input)? }),
-            2 => Ok(Self::Status),
-            found => Err(DecodeError::UnknownKind { field: "request", found }),
-        }
-    }
-}
 
 impl Wire for Survey {
     fn encode(&self, out: &mut BytesMut) {
@@ -79,10 +43,41 @@ impl Wire for Survey {
             cluster: take_text(input)?,
             may_bootstrap: bool::decode(input)?,
             catalog: Catalog::parse(&String::decode(input)?).ok_or_else(|| invalid("catalog"))?,
-            active: take_list(input, |item| {
-                PartFile::parse(&String::decode(item)?).ok_or_else(|| invalid("part"))
-            })?,
+            active: take_list(input, take_file)?,
         })
+    }
+}
+
+impl Wire for Begun {
+    fn encode(&self, out: &mut BytesMut) {
+        self.session.encode(out);
+        self.form.encode(out);
+        self.file.to_string().encode(out);
+    }
+
+    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
+        Ok(Self {
+            session: u64::decode(input)?,
+            form: Form::decode(input)?,
+            file: take_file(input)?,
+        })
+    }
+}
+
+impl Wire for Statuses {
+    fn encode(&self, out: &mut BytesMut) {
+        let answers: Vec<HostStatus> = self.0.values().flatten().cloned().collect();
+        put_list(answers.into_iter(), out);
+        let silent =
+            self.0.iter().filter_map(|(node, it)| Some((*node, it.as_ref().err()?.clone())));
+        put_texts_by_node(&silent.collect(), out);
+    }
+
+    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
+        let answers: Vec<HostStatus> = take_list(input, HostStatus::decode)?;
+        let answers = answers.into_iter().map(|status| (status.node, Ok(status)));
+        let silent = take_texts_by_node(input)?.into_iter().map(|(node, why)| (node, Err(why)));
+        Ok(Self(answers.chain(silent).collect()))
     }
 }
 
@@ -142,14 +137,14 @@ impl Wire for PartStatus {
     }
 }
 
-fn put_list(items: impl ExactSizeIterator<Item: Wire>, out: &mut BytesMut) {
+pub(super) fn put_list(items: impl ExactSizeIterator<Item: Wire>, out: &mut BytesMut) {
     varint::put(items.len() as u64, out);
     for item in items {
         encode(&item).encode(out);
     }
 }
 
-fn take_list<T, C: FromIterator<T>>(
+pub(super) fn take_list<T, C: FromIterator<T>>(
     input: &mut Bytes,
     take_item: impl Fn(&mut Bytes) -> Result<T, DecodeError>,
 ) -> Result<C, DecodeError> {
@@ -165,7 +160,11 @@ fn take_texts_by_node(input: &mut Bytes) -> Result<BTreeMap<NodeId, String>, Dec
     take_list(input, |item| Ok((take_node(item)?, take_text(item)?)))
 }
 
-fn take_node(input: &mut Bytes) -> Result<NodeId, DecodeError> {
+fn take_file(input: &mut Bytes) -> Result<PartFile, DecodeError> {
+    PartFile::parse(&String::decode(input)?).ok_or(DecodeError::Mismatch { field: "part" })
+}
+
+pub(super) fn take_node(input: &mut Bytes) -> Result<NodeId, DecodeError> {
     u64::decode(input).map(NodeId)
 }
 

@@ -1,0 +1,118 @@
+//! The client of the tool `quorate`. It calls one host, which calls the others.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use futures::future::join_all;
+use futures::{AsyncWrite, AsyncWriteExt as _};
+use quorate_core::NodeId;
+use quorate_transport::any_runtime::AnyRuntime;
+use quorate_transport::rpc;
+
+use super::{AdminError, Request, Selection, Statuses, call, connect};
+use crate::HostStatus;
+use crate::host::backup::fetch_piece;
+use crate::host::bootstrap::Survey;
+use crate::host::{MemberChange, check_address};
+use crate::runtime::background_runtime;
+use crate::security::Security;
+
+#[doc(hidden)]
+#[derive(Debug)]
+pub struct AdminClient {
+    runtime: AnyRuntime,
+    client: rpc::Client,
+    timeout: Duration,
+}
+
+#[doc(hidden)]
+impl AdminClient {
+    /// Picks one of the hosts that answer within `timeout`. Fails if they belong to several clusters,
+    /// or to another one than `identity`.
+    pub async fn connect(
+        addresses: &[String],
+        security: &Security,
+        identity: Option<u64>,
+        timeout: Duration,
+    ) -> Result<Self, AdminError> {
+        // Its threads answer pings while the caller blocks on a pipe.
+        let runtime = background_runtime()?;
+        let mut clients = Vec::new();
+        for address in addresses {
+            check_address(address)
+                .map_err(|why| AdminError::failed(format!("an address is wrong: {why}")))?;
+            clients.push(connect(&runtime, address, security.rpc_config()));
+        }
+        let request = Request::Survey { has_news: false };
+        let surveys =
+            join_all(clients.iter().map(|it| call::<Survey>(it, &request, timeout))).await;
+
+        let found = surveys.iter().flatten().filter_map(|survey| survey.catalog.identity);
+        if found.chain(identity).collect::<BTreeSet<_>>().len() > 1 {
+            return Err(AdminError::failed(SEVERAL_CLUSTERS));
+        }
+
+        // The host with the most running parts is no empty or removed one.
+        let answers = clients.into_iter().zip(&surveys).rev();
+        let answers = answers.filter_map(|(client, survey)| Some((client, survey.as_ref().ok()?)));
+        if let Some((client, _)) = answers.max_by_key(|(_, survey)| survey.active.len()) {
+            return Ok(Self { runtime, client, timeout });
+        }
+
+        let errors = surveys.into_iter().filter_map(Result::err).zip(addresses);
+        let errors: Vec<_> = errors.map(|(error, address)| format!("{address}: {error}")).collect();
+        Err(AdminError::failed(format!("no host answers: {}", errors.join("; "))))
+    }
+
+    pub async fn statuses(
+        &self,
+    ) -> Result<BTreeMap<NodeId, Result<HostStatus, String>>, AdminError> {
+        let within = self.timeout.saturating_add(COLLECT_WITHIN);
+        let statuses = call::<Statuses>(&self.client, &Request::Statuses, within).await;
+        Ok(statuses.map_err(AdminError::failed)?.0)
+    }
+
+    /// See `Host::add`. Has no time limit, because the parts copy their data.
+    pub async fn change(
+        &self,
+        change: MemberChange,
+        selection: Selection,
+    ) -> Result<String, AdminError> {
+        let request = Request::Change { change, selection };
+        call(&self.client, &request, Duration::MAX).await.map_err(AdminError::failed)
+    }
+
+    /// See `Host::backup`.
+    pub async fn backup(
+        &self,
+        selection: Selection,
+        out: impl AsyncWrite + Unpin,
+    ) -> Result<(), AdminError> {
+        let begun = call(&self.client, &Request::Backup { selection }, self.timeout).await;
+        let session = begun.map_err(AdminError::failed)?;
+        let copied = self.copy(session, out).await;
+
+        // After a failure, the session expires.
+        _ = call::<()>(&self.client, &Request::Close { session }, self.timeout).await;
+        copied
+    }
+
+    async fn copy(&self, session: u64, mut out: impl AsyncWrite + Unpin) -> Result<(), AdminError> {
+        for number in 0.. {
+            let request = Request::Piece { session, number };
+            let fetch = || call(&self.client, &request, Duration::MAX);
+            let piece = fetch_piece(&self.runtime, fetch).await.map_err(AdminError::failed)?;
+            if piece.is_empty() {
+                break;
+            }
+            out.write_all(&piece).await?;
+        }
+        Ok(out.flush().await?)
+    }
+}
+
+const SEVERAL_CLUSTERS: &str = "the addresses and `identity` belong to several clusters: ask each \
+                                address for its status, and name those of one";
+
+/// A host waits so long for the surveys and the statuses of its peers.
+const COLLECT_WITHIN: Duration = Duration::from_secs(14);

@@ -1,0 +1,64 @@
+//! The statuses of all hosts, as one of them collects them.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::join_all;
+use quorate_core::NodeId;
+
+use super::Request;
+use crate::host::Shared;
+use crate::{HostStatus, PartStatus};
+
+/// The status of each host, or the reason why it has given none.
+#[derive(Debug)]
+pub(crate) struct Statuses(pub(crate) BTreeMap<NodeId, Result<HostStatus, String>>);
+
+impl Shared {
+    /// Asks all hosts. Afterwards, the own catalog has all that theirs have.
+    pub(crate) async fn statuses(self: &Arc<Self>) -> Statuses {
+        let own = self.context.config.node;
+        let mut hosts = self.context.hosts();
+        // A removed host may still run a part whose members are fixed.
+        for attached in self.attached() {
+            if attached.part.0.kind.members == crate::host::Members::Fixed {
+                hosts.extend(attached.part.members());
+            }
+        }
+        hosts.insert(own);
+
+        let answers = hosts.iter().map(|node| async move {
+            if *node != own {
+                self.reach(*node).await?;
+            }
+            self.call(*node, &Request::Status, STATUS_WITHIN).await
+        });
+        let answers = join_all(answers).await;
+        self.settle().await;
+        Statuses(hosts.into_iter().zip(answers).collect())
+    }
+}
+
+impl Statuses {
+    pub(crate) fn part_names(&self) -> BTreeSet<&str> {
+        self.0.values().flatten().flat_map(|host| &host.parts).map(|part| &*part.name).collect()
+    }
+
+    /// Returns the part `name` at each host that has it.
+    pub(crate) fn of_part(&self, name: &str) -> impl Iterator<Item = (NodeId, &PartStatus)> {
+        let hosts = self.0.values().flatten();
+        hosts.filter_map(move |host| {
+            Some((host.node, host.parts.iter().find(|it| it.name == name)?))
+        })
+    }
+
+    pub(crate) fn live_part(&self, node: NodeId, name: &str) -> Result<&PartStatus, String> {
+        let host = self.0.get(&node).ok_or("no host has this id")?.as_ref()?;
+        let part = host.parts.iter().find(|it| it.name == name).ok_or("the part is not open")?;
+        if part.is_live { Ok(part) } else { Err(part.reason.clone().unwrap_or_default()) }
+    }
+}
+
+/// A host needs up to 8 s for a part that hangs.
+const STATUS_WITHIN: Duration = Duration::from_secs(9);

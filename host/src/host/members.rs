@@ -1,0 +1,185 @@
+//! Adds and removes a host in all parts. Each step can be repeated.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::join_all;
+use quorate_core::NodeId;
+
+use super::admin::{AdminError, Request, Selection, Statuses};
+use super::bootstrap::list;
+use super::context::Network;
+use super::tunnel::check_address;
+use super::{Host, MemberChange, Members, Shared};
+
+impl Host {
+    /// Adds the running host `node` to the cluster and to its parts, or gives a host a new address.
+    /// Waits until the parts have copied their data to it. Returns a line for each part: those with
+    /// fixed members stay unchanged, and say so.
+    ///
+    /// The hosts store the address. Add it to their settings too, for a restore.
+    ///
+    /// # Errors
+    ///
+    /// [`AdminError`] if `node` does not answer at `address`, or a part has failed. Other parts may
+    /// have changed then: call this again.
+    pub async fn add(&self, node: NodeId, address: impl ToString) -> Result<String, AdminError> {
+        let change = MemberChange::Add { node, address: address.to_string() };
+        self.shared.change(change, &Selection::default()).await.map_err(AdminError::failed)
+    }
+
+    /// Removes a host from all parts whose members can change, and then from the cluster. Returns
+    /// a line for each part.
+    ///
+    /// # Errors
+    ///
+    /// [`AdminError`], as for [`add`](Self::add).
+    pub async fn remove(&self, node: NodeId) -> Result<String, AdminError> {
+        let change = MemberChange::Remove { node, is_forced: false };
+        self.shared.change(change, &Selection::default()).await.map_err(AdminError::failed)
+    }
+}
+
+impl Shared {
+    pub(super) async fn change(
+        self: &Arc<Self>,
+        mut change: MemberChange,
+        selection: &Selection,
+    ) -> Result<String, String> {
+        let mut statuses = self.statuses().await;
+        if let Some(reason) = self.view().why_not_established() {
+            return Err(reason);
+        }
+        selection.check(statuses.part_names())?;
+
+        match &mut change {
+            MemberChange::Add { node, address } => {
+                *address = self.check_new_host(*node, address.trim()).await?;
+                self.store_change(&change).await?;
+                statuses = self.statuses().await;
+            }
+            MemberChange::Remove { node, .. } => self.check_removal(*node, &statuses)?,
+        }
+
+        let mut names = statuses.part_names();
+        names.retain(|name| selection.includes(name));
+        let changes = names.iter().map(|name| self.change_at_member(name, &change, &statuses));
+        let outcomes = join_all(changes).await;
+        let mut report = String::new();
+        for (name, outcome) in names.iter().zip(&outcomes) {
+            match outcome {
+                Ok(text) => report += &format!("{name}: {text}\n"),
+                Err(reason) => report += &format!("{name}: failed: {reason}\n"),
+            }
+        }
+        if outcomes.iter().any(Result::is_err) {
+            return Err(format!("repeat this once the cause is gone:\n{report}"));
+        }
+
+        // Last, because the parts need the address until they have removed the node.
+        if matches!(change, MemberChange::Remove { .. }) && selection.parts.is_empty() {
+            self.store_change(&change).await?;
+        }
+        Ok(report)
+    }
+
+    /// Changes one part at this host, and returns the line for the operator.
+    pub(super) async fn change_part(
+        &self,
+        name: &str,
+        change: MemberChange,
+    ) -> Result<String, String> {
+        let attached = self.running_part(name)?;
+        let node = change.node();
+        let is_added = matches!(change, MemberChange::Add { .. });
+        Ok(match attached.part.0.kind.members {
+            Members::Managed => {
+                attached.operations.change(change).await?;
+                format!("{node} is {} member", if is_added { "a" } else { "no" })
+            }
+            Members::Fixed => format!(
+                "unchanged, because its members are fixed as {}; a new machine takes the id of the \
+                 one that it replaces",
+                list(attached.part.members())
+            ),
+            Members::AllHosts | Members::Stateless if is_added => {
+                "all hosts are members".to_owned()
+            }
+            Members::Stateless => "only hosts are members".to_owned(),
+            Members::Local if is_added => "unchanged, because each host has its own".to_owned(),
+            Members::AllHosts | Members::Local => {
+                format!("the data of {node} stay in its directory")
+            }
+        })
+    }
+
+    async fn change_at_member(
+        self: &Arc<Self>,
+        name: &str,
+        change: &MemberChange,
+        statuses: &Statuses,
+    ) -> Result<String, String> {
+        let node = change.node();
+        if let MemberChange::Add { .. } = change {
+            // The part would wait for this member for good.
+            statuses.live_part(node, name).map_err(|reason| format!("at {node}, {reason}"))?;
+        }
+
+        // A node that is removed stops before it can answer, so any other one is better.
+        let members =
+            statuses.of_part(name).filter(|(host, it)| it.is_live && it.members.contains(host));
+        let best = members.max_by_key(|(host, part)| (part.is_ready, *host != node));
+        let (member, _) = best.ok_or("none of its members answers")?;
+        let request = Request::ChangePart { part: name.to_owned(), change: change.clone() };
+        self.call(member, &request, Duration::MAX).await
+    }
+
+    /// Returns the address to store. A mistyped one would make each part wait.
+    async fn check_new_host(&self, node: NodeId, address: &str) -> Result<String, String> {
+        let address = if self.context.network == Network::UserTransport {
+            node.to_string()
+        } else {
+            check_address(address).map_err(|reason| format!("the address is wrong: {reason}"))?;
+            address.to_owned()
+        };
+
+        let is_own =
+            node == self.context.config.node && self.context.addresses_of(node).contains(&address);
+        if !is_own {
+            let has_news = true;
+            let answer = self.ask_at(node, &address, has_news).await;
+            answer.map_err(|reason| format!("start {node} at {address} first: {reason}"))?;
+        }
+        Ok(address)
+    }
+
+    fn check_removal(&self, node: NodeId, statuses: &Statuses) -> Result<(), String> {
+        let hosts = self.context.hosts();
+        if hosts == [node].into() {
+            return Err(format!("{node} is the last host"));
+        }
+
+        let was_host =
+            hosts.contains(&node) || self.context.catalog.lock().hosts.contains_key(&node);
+        let mut parts = statuses.0.values().flatten().flat_map(|host| &host.parts);
+        if !was_host && !parts.any(|part| part.members.contains(&node)) {
+            return Err(format!("{node} is no host: the hosts are {}", list(&hosts)));
+        }
+        Ok(())
+    }
+
+    /// Stores the change here, and waits until the hosts that answer have it too. The operator may
+    /// turn this one off next.
+    async fn store_change(self: &Arc<Self>, change: &MemberChange) -> Result<(), String> {
+        self.change_host(change)
+            .await
+            .map_err(|error| format!("cannot store the change: {error}"))?;
+        let peers = self.view().answers.into_keys();
+        join_all(peers.map(|peer| self.call::<Statuses>(peer, &Request::Statuses, COPY_WITHIN)))
+            .await;
+        Ok(())
+    }
+}
+
+/// A slower host copies the change in its next survey.
+const COPY_WITHIN: Duration = Duration::from_secs(15);

@@ -1,0 +1,154 @@
+//! Finishes a restore or a recovery, when its part is opened.
+
+use std::collections::BTreeSet;
+use std::io::{self, BufReader, Read};
+use std::time::Duration;
+
+use quorate_core::{Disk as _, File as _, NodeId};
+use quorate_wal::DirectoryFile;
+use quorate_wal::data_dir::{DataDir, Place};
+
+use super::{ALL_PARTS, LOGS, RECOVER, REGROW, STATE, clear};
+use crate::host::catalog::{members_text, parse_members, text_of};
+use crate::host::{Attached, MemberChange, Part};
+
+/// The role of a part in a recovery.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+#[expect(clippy::exhaustive_enums, reason = "each family must handle a new case")]
+pub enum Recovery {
+    /// It has the data with which the cluster continues.
+    Survivor,
+    /// It has lost its data, and the operator accepts that.
+    Empty,
+}
+
+/// The parts that this start of a host recovers.
+#[derive(Default)]
+pub(crate) struct Recoveries {
+    wanted: BTreeSet<String>,
+    taken: BTreeSet<String>,
+}
+
+struct FileReader {
+    file: DirectoryFile,
+    offset: u64,
+}
+
+impl Recoveries {
+    /// Deletes the note at once. A later start must not recover again: that would drop the members
+    /// that were added meanwhile, and their newest writes.
+    pub(crate) fn take_from(directory: &DataDir) -> io::Result<Self> {
+        let Some(bytes) = directory.read(RECOVER)? else { return Ok(Self::default()) };
+        directory.remove(RECOVER)?;
+        let wanted = text_of(&bytes).split_whitespace().map(str::to_owned).collect();
+        Ok(Self { wanted, taken: BTreeSet::new() })
+    }
+
+    /// Returns `true` once for each part that is to be recovered.
+    pub(crate) fn take(&mut self, name: &str) -> bool {
+        let is_wanted = self.wanted.contains(name) || self.wanted.contains(ALL_PARTS);
+        is_wanted && self.taken.insert(name.to_owned())
+    }
+}
+
+/// Makes the logs of a restored part. Returns whether the part still has to import a state. Blocks.
+pub(crate) fn import_restored(directory: &DataDir) -> io::Result<bool> {
+    let place = directory.place();
+    if place.has(LOGS)? {
+        clear(directory)?;
+        directory.import(read(&place, LOGS)?)?;
+        directory.remove(LOGS)?;
+    }
+    place.has(STATE)
+}
+
+#[doc(hidden)]
+impl Part {
+    /// Calls `import` with the pieces of its `Capture`, if the part was restored. The directory has
+    /// no other data then. Call it before the handle starts. Blocks.
+    pub fn import_state(
+        &self,
+        import: impl FnOnce(&mut dyn Read) -> io::Result<()>,
+    ) -> io::Result<()> {
+        let place = self.place();
+        if !place.has(STATE)? {
+            return Ok(());
+        }
+        let directory = DataDir::new(place.open()?);
+        clear(&directory)?;
+        import(&mut read(&place, STATE)?)?;
+        directory.remove(STATE)
+    }
+
+    #[must_use]
+    pub fn recovery(&self) -> Option<Recovery> {
+        self.0.recovery
+    }
+}
+
+impl Attached {
+    /// Adds the other members to a restored cluster of one. Ends at once for all other parts.
+    pub(crate) async fn regrow(&self) {
+        let part = &self.part;
+        while let Some(node) = self.next_to_regrow() {
+            // A host that the operator has removed meanwhile is skipped.
+            if let Some(address) = part.hosts().remove(&node).filter(|_| node != part.node()) {
+                let adding = self.operations.change(MemberChange::Add { node, address });
+                if part.runtime().within(ADD_WITHIN, adding).await != Some(Ok(())) {
+                    // A host that is down must not keep the others waiting.
+                    part.0.regrowing.lock().rotate_left(1);
+                    part.runtime().sleep(RETRY_AFTER).await;
+                    continue;
+                }
+            }
+
+            part.0.regrowing.lock().retain(|member| *member != node);
+            let own = part.clone();
+            // After a failure, the next start adds this member again, which changes nothing.
+            _ = part.runtime().blocking(move || own.save_regrowing()).await;
+        }
+    }
+
+    fn next_to_regrow(&self) -> Option<NodeId> {
+        self.part.0.regrowing.lock().first().copied()
+    }
+}
+
+impl Part {
+    pub(crate) fn read_regrowing(&self) -> io::Result<()> {
+        if let Some(bytes) = DataDir::new(self.place().open()?).read(REGROW)? {
+            self.0
+                .regrowing
+                .lock()
+                .extend(parse_members(text_of(&bytes).trim()).unwrap_or_default());
+        }
+        Ok(())
+    }
+
+    fn save_regrowing(&self) -> io::Result<()> {
+        let members: BTreeSet<NodeId> = self.0.regrowing.lock().iter().copied().collect();
+        let directory = DataDir::new(self.place().open()?);
+        if members.is_empty() {
+            return directory.remove(REGROW);
+        }
+        directory.replace(REGROW, members_text(&members).as_bytes())
+    }
+}
+
+fn read(place: &Place, name: &str) -> io::Result<impl Read + use<>> {
+    Ok(BufReader::new(FileReader { file: place.open()?.open(name)?, offset: 0 }))
+}
+
+impl Read for FileReader {
+    fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
+        let count = self.file.read_at(self.offset, into)?;
+        self.offset += count as u64;
+        Ok(count)
+    }
+}
+
+/// A change continues after this time, and is awaited again later.
+const ADD_WITHIN: Duration = Duration::from_secs(60);
+
+const RETRY_AFTER: Duration = Duration::from_secs(1);

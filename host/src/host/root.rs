@@ -1,0 +1,72 @@
+//! The directory of a host itself: its owner, its lock and its catalog.
+
+use std::collections::BTreeSet;
+use std::io;
+
+use quorate_wal::DirectoryLock;
+use quorate_wal::data_dir::{Contents, DataDir, HOST_OWNER, PART, Place};
+
+use super::catalog::Catalog;
+use super::config::invalid;
+use super::context::{Disks, failed};
+use crate::{HostConfig, StartError};
+
+pub(super) struct Root {
+    pub(super) lock: DirectoryLock,
+    pub(super) files: DataDir,
+    pub(super) catalog: Catalog,
+    /// The parts in the catalog that have a directory here.
+    pub(super) stored_parts: BTreeSet<String>,
+}
+
+impl Root {
+    /// Locks the directory, and makes this host its owner if it has none. Blocks.
+    pub(super) fn open(config: &HostConfig, disks: &Disks) -> Result<Self, StartError> {
+        let place = disks.of_host()?;
+        let owner = format!("{} host {}", config.node, config.cluster);
+        let files = DataDir::create(&place).map_err(failed(&place))?;
+
+        // The lock is a file, which the directory of another owner must not get.
+        is_owned(&files, &place, &owner)?;
+        let lock = files.lock(LOCK).map_err(|error| match error.kind() {
+            io::ErrorKind::WouldBlock => StartError::InUse { path: place.path().to_owned() },
+            _ => failed(&place)(error),
+        })?;
+        if !is_owned(&files, &place, &owner)? {
+            files.replace(HOST_OWNER, format!("{owner}\n").as_bytes()).map_err(failed(&place))?;
+        }
+
+        let catalog = Catalog::read(&files).map_err(failed(&place))?;
+        let mut stored_parts = BTreeSet::new();
+        for name in catalog.names_at(config.node) {
+            // Opening the part reports an unreadable directory, and the other parts can run.
+            if disks.of_part(name).is_ok_and(|place| place.has(PART).unwrap_or(false)) {
+                stored_parts.insert(name.to_owned());
+            }
+        }
+        Ok(Self { lock, files, catalog, stored_parts })
+    }
+}
+
+/// Returns `true` for a directory of `owner`, and `false` for one that is free.
+fn is_owned(files: &DataDir, place: &Place, owner: &str) -> Result<bool, StartError> {
+    let path = place.path().to_owned();
+    let is_of_host = place.has(HOST_OWNER).map_err(failed(place))?;
+    match files.owner().map_err(failed(place))? {
+        Some(found) if found == owner => Ok(true),
+        Some(found) if is_of_host => {
+            Err(StartError::OtherOwner { path, expected: owner.to_owned(), found })
+        }
+        None if files.contents().map_err(failed(place))? == Contents::NoLog => Ok(false),
+        _ => {
+            let reason = format!(
+                "{} has the data of a single handle: give the host a directory of its own, and \
+                 name this one as `data` in the table of its part",
+                path.display()
+            );
+            Err(invalid("data", reason))
+        }
+    }
+}
+
+const LOCK: &str = "host.lock";

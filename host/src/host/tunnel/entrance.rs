@@ -1,0 +1,32 @@
+//! Passes the streams of a mounted service to the router.
+
+use std::net::{Ipv6Addr, SocketAddr};
+
+use quorate_transport::any_runtime::AnyStream;
+
+use crate::host::start::check_protected;
+use crate::{Host, StartError};
+
+#[derive(Clone, Debug)]
+pub(super) struct Entrance {
+    pub(super) host: Host,
+}
+
+impl Entrance {
+    /// The port of a service is often public, even on loopback: a proxy may be in front of it.
+    pub(super) fn new(host: &Host) -> Result<Self, StartError> {
+        let context = &host.shared.context;
+        check_protected(&context.config, &context.security, "the port of the service")?;
+        Ok(Self { host: host.clone() })
+    }
+
+    pub(super) fn admit(&self, stream: impl Future<Output = Option<AnyStream>> + Send + 'static) {
+        // A service does not learn the address of its caller, but limits for each client need one.
+        let context = &self.host.shared.context;
+        let ip = Ipv6Addr::from_bits(DISCARD_PREFIX | u128::from(context.runtime.random()));
+        context.router.admit(stream, SocketAddr::from((ip, 0)));
+    }
+}
+
+/// `100::/64` belongs to no machine (RFC 6666).
+const DISCARD_PREFIX: u128 = 0x0100 << 112;

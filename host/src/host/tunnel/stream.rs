@@ -1,0 +1,136 @@
+//! A byte stream in the messages of a tunnel.
+
+use std::io::{self, IoSlice};
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
+
+use bytes::Bytes;
+use futures::{AsyncRead, AsyncWrite, Sink, SinkExt as _, Stream, StreamExt as _};
+
+pub(super) struct MessageStream<R, W> {
+    incoming: R,
+    outgoing: W,
+    /// The rest of the last incoming message.
+    unread: Bytes,
+    /// Whether `outgoing` has failed while it took a message.
+    is_broken: bool,
+}
+
+impl<R, W> MessageStream<R, W> {
+    pub(super) const fn new(incoming: R, outgoing: W) -> Self {
+        Self { incoming, outgoing, unread: Bytes::new(), is_broken: false }
+    }
+
+    fn check(&self) -> io::Result<()> {
+        if self.is_broken { Err(io::ErrorKind::BrokenPipe.into()) } else { Ok(()) }
+    }
+}
+
+impl<R: Stream<Item = io::Result<Bytes>> + Unpin, W: Unpin> AsyncRead for MessageStream<R, W> {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        into: &mut [u8],
+    ) -> Poll<io::Result<usize>> {
+        if self.unread.is_empty() {
+            let Some(message) = ready!(self.incoming.poll_next_unpin(cx)) else {
+                return Poll::Ready(Ok(0));
+            };
+            self.unread = message?;
+        }
+        if self.unread.is_empty() {
+            // A flood of pings or empty messages must not keep the task from its time limits.
+            cx.waker().wake_by_ref();
+            return Poll::Pending;
+        }
+
+        let count = into.len().min(self.unread.len());
+        into[..count].copy_from_slice(&self.unread.split_to(count));
+        Poll::Ready(Ok(count))
+    }
+}
+
+impl<R: Unpin, W: Sink<Bytes, Error = io::Error> + Unpin> AsyncWrite for MessageStream<R, W> {
+    fn poll_write(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        from: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        self.poll_write_vectored(cx, &[IoSlice::new(from)])
+    }
+
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        from: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        self.check()?;
+        ready!(self.outgoing.poll_ready_unpin(cx))?;
+
+        let mut message = Vec::new();
+        for slice in from {
+            let room = MESSAGE_BYTES_MAX - message.len();
+            message.extend_from_slice(&slice[..slice.len().min(room)]);
+        }
+        let count = message.len();
+
+        // The tunnel may have sent these bytes before it failed. An error would say that it has
+        // not, and a client would repeat its request. So only the next call fails.
+        self.is_broken = self.outgoing.start_send_unpin(message.into()).is_err();
+        Poll::Ready(Ok(count))
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.check()?;
+        self.outgoing.poll_flush_unpin(cx)
+    }
+
+    fn poll_close(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.outgoing.poll_close_unpin(cx)
+    }
+}
+
+/// A part of the format. A message shows only once it is complete, which takes 4 s at 64 kbit/s.
+/// Connections end after 15 s of silence.
+pub(super) const MESSAGE_BYTES_MAX: usize = 32 << 10;
+
+#[cfg(test)]
+mod tests {
+    use futures::AsyncWriteExt as _;
+    use futures::executor::block_on;
+
+    use super::*;
+
+    /// A tunnel that fails after it has sent the message.
+    struct Failing(Vec<Bytes>);
+
+    impl Sink<Bytes> for Failing {
+        type Error = io::Error;
+
+        fn start_send(mut self: Pin<&mut Self>, message: Bytes) -> io::Result<()> {
+            self.0.push(message);
+            Err(io::ErrorKind::ConnectionReset.into())
+        }
+
+        fn poll_ready(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+            Poll::Ready(Ok(()))
+        }
+
+        fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+            self.poll_ready(cx)
+        }
+
+        fn poll_close(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+            self.poll_ready(cx)
+        }
+    }
+
+    #[test]
+    fn a_write_fails_only_if_none_of_its_bytes_can_have_left() {
+        let mut stream = MessageStream::new((), Failing(Vec::new()));
+        assert_eq!(block_on(stream.write(b"sent")).unwrap(), 4);
+        assert!(block_on(stream.flush()).is_err());
+        assert!(block_on(stream.write(b"unsent")).is_err());
+        assert_eq!(stream.outgoing.0, ["sent"]);
+    }
+}
