@@ -16,6 +16,6 @@ pub use crate::host::{
 #[cfg(feature = "http")]
 pub use crate::http::{HttpPort, Page, Pages};
 pub use crate::running::{Family, SendProtocol};
-pub use crate::runtime::current_runtime;
+pub use crate::runtime::{ambient_runtime, current_runtime};
 pub use crate::security::{Access, Right, Security};
 pub use crate::settings::{Reader, Value};

@@ -2,6 +2,7 @@
 
 use std::io;
 use std::num::NonZero;
+use std::sync::LazyLock;
 use std::thread::available_parallelism;
 
 use parking_lot::Mutex;
@@ -18,9 +19,26 @@ pub fn current_runtime() -> io::Result<AnyRuntime> {
     }
 }
 
+/// Like `current_runtime`, but decides at each use. A client may outlive the runtime of its first
+/// request.
+#[doc(hidden)]
+#[must_use]
+pub fn ambient_runtime() -> &'static AnyRuntime {
+    static AMBIENT: LazyLock<AnyRuntime> = LazyLock::new(|| {
+        AnyRuntime::unbound(|| Handle::try_current().or_else(|_| background_handle()).ok())
+    });
+    &AMBIENT
+}
+
 /// Returns a runtime that all hosts of the process share. It starts at its first use, and runs no
 /// task of the user, so a busy service delays no heartbeat.
 pub(crate) fn background_runtime() -> io::Result<AnyRuntime> {
+    let handle = background_handle()?;
+    let _context = handle.enter();
+    Ok(AnyRuntime::new(Tokio))
+}
+
+fn background_handle() -> io::Result<Handle> {
     static BACKGROUND: Mutex<Option<Runtime>> = Mutex::new(None);
 
     let mut background = BACKGROUND.lock();
@@ -28,8 +46,7 @@ pub(crate) fn background_runtime() -> io::Result<AnyRuntime> {
         Some(runtime) => runtime,
         unstarted => unstarted.insert(start()?),
     };
-    let _context = runtime.enter();
-    Ok(AnyRuntime::new(Tokio))
+    Ok(runtime.handle().clone())
 }
 
 fn start() -> io::Result<Runtime> {

@@ -7,7 +7,7 @@ mod stream;
 use std::net::{SocketAddr, ToSocketAddrs as _};
 use std::panic::{AssertUnwindSafe, RefUnwindSafe, UnwindSafe, catch_unwind, resume_unwind};
 use std::pin::pin;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use std::{fmt, io, thread};
 
@@ -32,6 +32,9 @@ pub struct AnyRuntime {
     is_simulated: bool,
     #[cfg(feature = "tokio")]
     context: Option<tokio::runtime::Handle>,
+    /// Finds the context for each call, if there is no fixed one.
+    #[cfg(feature = "tokio")]
+    find_context: fn() -> Option<tokio::runtime::Handle>,
     #[cfg(feature = "tracing")]
     span: tracing::Span,
 }
@@ -45,9 +48,18 @@ impl AnyRuntime {
             lookup: Some(crate::socket::lookup_of::<R>),
             #[cfg(feature = "tokio")]
             context: tokio::runtime::Handle::try_current().ok(),
+            #[cfg(feature = "tokio")]
+            find_context: || None,
             #[cfg(feature = "tracing")]
             span: tracing::Span::none(),
         }
+    }
+
+    /// Returns `Tokio` without a fixed runtime: each call uses the one that `find_context` returns.
+    #[cfg(feature = "tokio")]
+    #[must_use]
+    pub fn unbound(find_context: fn() -> Option<tokio::runtime::Handle>) -> Self {
+        Self { context: None, find_context, ..Self::new(crate::Tokio) }
     }
 
     /// Returns this runtime with other connections.
@@ -155,13 +167,15 @@ impl AnyRuntime {
 
     fn in_context<T>(&self, work: impl FnOnce() -> T) -> T {
         #[cfg(feature = "tokio")]
-        let _context = self.context.as_ref().map(tokio::runtime::Handle::enter);
+        let found = (self.find_context)();
+        #[cfg(feature = "tokio")]
+        let _context = self.context.as_ref().or(found.as_ref()).map(tokio::runtime::Handle::enter);
         work()
     }
 
     fn spawn_blocking(&self, work: Box<dyn FnOnce() + Send>) -> io::Result<()> {
         #[cfg(feature = "tokio")]
-        if let Some(context) = &self.context {
+        if let Some(context) = self.context.clone().or_else(self.find_context) {
             context.spawn_blocking(work);
             return Ok(());
         }
@@ -175,7 +189,12 @@ impl Timer for AnyRuntime {
     }
 
     async fn sleep_until(&self, at: Instant) {
-        self.poll_in_context(self.executor.wait_until(at)).await;
+        // The mutex is never locked. It makes this future `Sync`, as those of the handles must be.
+        let mut wait = Mutex::new(self.executor.wait_until(at));
+        let wait = poll_fn(move |cx| {
+            wait.get_mut().unwrap_or_else(PoisonError::into_inner).poll_unpin(cx)
+        });
+        self.poll_in_context(wait).await;
     }
 }
 
