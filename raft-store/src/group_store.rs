@@ -15,6 +15,7 @@ use quorate_consensus::groups::{OfReplica, Record, ReplicaId};
 use quorate_consensus::raft::{self, Answer, Query, Raft, RestoreError};
 use quorate_consensus::{Index, Instant};
 use quorate_core::{Disk, Storage, StorageError, WriteId};
+use quorate_wal::data_dir::Place;
 use quorate_wal::{Config, Directory, IoThread, OpenError, RecordStore, Recovered, Wal};
 
 use self::catalog::Catalog;
@@ -96,7 +97,21 @@ impl GroupStore {
     ///
     /// [`OpenError`] if the log is damaged, has lost synced records, or is of another kind.
     pub fn open(path: impl AsRef<Path>, config: Config) -> Result<(Self, Recovered), OpenError> {
-        let (records, recovered) = crate::store::open_marked(path.as_ref(), config.clone())?;
+        Self::open_in(&path.as_ref().into(), config, true)
+    }
+
+    /// Opens a marked log in any directory. Only a simulation does without threads.
+    #[doc(hidden)]
+    pub fn open_in(
+        place: &Place,
+        config: Config,
+        has_threads: bool,
+    ) -> Result<(Self, Recovered), OpenError> {
+        let (records, recovered) = crate::store::open_marked(place, config.clone())?;
+        if !has_threads {
+            return Ok((Self::read(records, &config, None)?, recovered));
+        }
+
         let no_thread = |source| OpenError::Io { doing: "start a thread", source };
         let io_thread = records.wal().spawn_io_thread().map_err(no_thread)?;
         let mut store = Self::read(records, &config, Some(io_thread))?;

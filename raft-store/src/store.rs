@@ -9,6 +9,7 @@ use parking_lot::Mutex;
 use quorate_consensus::raft::{self, Answer, Query, Raft, Record};
 use quorate_consensus::{Entry, Index, LogId};
 use quorate_core::{Disk, Instant, Storage, StorageError, WriteId};
+use quorate_wal::data_dir::Place;
 use quorate_wal::{Ack, Batch, Directory, IoThread, OpenError, RecordStore, Recovered, WriteError};
 
 use crate::error::ReplayError;
@@ -118,7 +119,21 @@ impl RaftStore {
         path: impl AsRef<Path>,
         config: quorate_wal::Config,
     ) -> Result<(Self, Recovered), OpenError> {
-        let (records, recovered) = open_marked(path.as_ref(), config)?;
+        Self::open_in(&path.as_ref().into(), config, true)
+    }
+
+    /// Opens a marked log in any directory. Only a simulation does without threads.
+    #[doc(hidden)]
+    pub fn open_in(
+        place: &Place,
+        config: quorate_wal::Config,
+        has_threads: bool,
+    ) -> Result<(Self, Recovered), OpenError> {
+        let (records, recovered) = open_marked(place, config)?;
+        if !has_threads {
+            return Ok((Self::inline(records), recovered));
+        }
+
         let no_thread = |source| OpenError::Io { doing: "start a thread", source };
         let io_thread = records.wal().spawn_io_thread().map_err(no_thread)?;
         let store = Self::with(records, Some(io_thread)).with_worker().map_err(no_thread)?;
@@ -339,17 +354,17 @@ impl<D: Disk + 'static> Shared<D> {
     }
 }
 
-/// Opens a marked log in the folder `path`, without a thread.
+/// Opens a marked log in `place`, without a thread.
 pub(crate) fn open_marked<R: quorate_core::Wire>(
-    path: &Path,
+    place: &Place,
     config: quorate_wal::Config,
 ) -> Result<(RecordStore<R>, Recovered), OpenError> {
-    let disk = Directory::new(path)
-        .map_err(|source| OpenError::Io { doing: "open the folder", source })?;
+    let disk =
+        place.create().map_err(|source| OpenError::Io { doing: "open the folder", source })?;
 
     RecordStore::open_marked(disk, config).map_err(|error| match error {
         OpenError::Locked { path: name } => {
-            OpenError::Locked { path: path.join(name).display().to_string() }
+            OpenError::Locked { path: place.path().join(name).display().to_string() }
         }
         other => other,
     })
