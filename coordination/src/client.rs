@@ -8,7 +8,8 @@ use std::time::Duration;
 
 use quorate::{ClientConfig, ConfigError};
 use quorate_clocks::Revision;
-use quorate_transport::TokioTimer;
+use quorate_core::Runtime as _;
+use quorate_host::internal::ambient_runtime;
 
 use crate::keys::copy;
 use crate::link::Link;
@@ -71,14 +72,10 @@ impl Client {
     ///
     /// [`ConfigError`] if there is no address, if one is malformed, or if the certificates cannot
     /// be used.
-    ///
-    /// # Panics
-    ///
-    /// Outside of a tokio runtime.
     pub fn new(config: ClientConfig) -> Result<Self, ConfigError> {
         let remote = quorate::Client::new(config)?;
-        let (process, task) = Process::new(Link::Remote(remote.clone()), TokioTimer::new());
-        tokio::spawn(task);
+        let (process, task) = Process::new(Link::Remote(remote.clone()), ambient_runtime().clone());
+        ambient_runtime().spawn(task);
         Ok(Self { remote, process, ttl: TTL })
     }
 

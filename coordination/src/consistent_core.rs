@@ -5,10 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use quorate::{Config, Node, StartError};
+use quorate::internal::{BeforeStop, attach, open_part};
+use quorate::{Config, Host, Node, StartError};
 use quorate_clocks::Revision;
-use quorate_core::Timer;
-use quorate_transport::TokioTimer;
+use quorate_core::{Runtime as _, Timer};
 
 use crate::cut_off::CutOff;
 use crate::expiry::SharedAges;
@@ -70,7 +70,7 @@ pub struct ConsistentCore {
 }
 
 impl ConsistentCore {
-    /// Starts a node and the task for its leases on the present tokio runtime, as [`Node::start`]
+    /// Starts a node and the task for its leases under any executor, as [`Node::start`]
     /// does. Requests wait until a majority of the members runs. With a
     /// [`client_address`](Config::client_address), the member also answers each [`Client`].
     ///
@@ -84,6 +84,38 @@ impl ConsistentCore {
     /// [`Client`]: crate::Client
     pub async fn start(config: Config) -> Result<Self, StartError> {
         start_member(config).await
+    }
+
+    /// Like [`start`](Self::start), as the part `name` of `host`: see [`quorate::Node::on`].
+    /// The host ends the locks and leases of this process before it stops.
+    ///
+    /// # Errors
+    ///
+    /// See [`StartError`].
+    pub async fn on(host: &Host, name: &str) -> Result<Self, StartError> {
+        Self::on_with(host, name, |_| {}).await
+    }
+
+    /// Like [`on`](Self::on), and `tune` changes the default timeouts and limits.
+    ///
+    /// # Errors
+    ///
+    /// As for [`quorate::Node::on_with`].
+    pub async fn on_with(
+        host: &Host,
+        name: &str,
+        tune: impl FnOnce(&mut Config) + Send,
+    ) -> Result<Self, StartError> {
+        let (opening, config) = open_part(host, name, "consistent-core", tune).await?;
+        let core = start_member(config).await?;
+
+        // The host keeps the task alive, which also ends the leases of other processes.
+        let process = Arc::clone(&core.process);
+        let end_leases: BeforeStop = Box::new(move || {
+            let process = Arc::clone(&process);
+            Box::pin(async move { process.stop().await })
+        });
+        Ok(Self { node: attach(core.node, opening, Some(end_leases)).await?, ..core })
     }
 
     /// Makes the member of `node`, on any runtime or in virtual time. The future is its task: poll
@@ -294,8 +326,9 @@ impl fmt::Debug for ConsistentCore {
 /// The box keeps the code of the future, with the codec of the store, out of the user's build.
 fn start_member(config: Config) -> BoxFuture<'static, Result<ConsistentCore, StartError>> {
     Box::pin(async {
-        let (core, task) = ConsistentCore::over(Node::start(config).await?, TokioTimer::new());
-        tokio::spawn(task);
+        let runtime = config.runtime().clone();
+        let (core, task) = ConsistentCore::over(Node::start(config).await?, runtime.clone());
+        runtime.spawn(task);
         Ok(core)
     })
 }

@@ -11,7 +11,6 @@ use parking_lot::Mutex;
 use quorate::quorate_consensus::Term;
 use quorate::{Node, ReadError, StateMachine, WriteError};
 use quorate_core::Timer;
-use quorate_transport::TokioTimer;
 
 pub(crate) use self::ages::Ages;
 use crate::cut_off::AGE_MAX;
@@ -60,9 +59,10 @@ impl<S: StateMachine> Expiry<S> {
         Self { restarts_at_elections: true, ..self }
     }
 
-    /// Runs on tokio until `node` stops. As every clone does, `node` keeps the node running.
+    /// Runs until `node` stops. As every clone does, `node` keeps the node running.
     pub async fn run(self, node: Node<S>) {
-        self.run_with(node, &TokioTimer::new()).await;
+        let runtime = node.runtime().clone();
+        self.run_with(node, &runtime).await;
     }
 
     /// Like [`run`](Self::run), on any runtime or in virtual time.

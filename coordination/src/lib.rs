@@ -50,7 +50,9 @@ pub use keys::Keys;
 pub use lease::{Lease, Lock};
 pub use leases::{Due, Leases};
 pub use limits::Limits;
-pub use quorate::{self, Certainty, ClientConfig, ClientError, Config, NodeId, StartError};
+pub use quorate::{
+    self, Certainty, ClientConfig, ClientError, Config, Host, HostConfig, NodeId, StartError,
+};
 pub use quorate_clocks::{Generation, Revision};
 pub use quorate_core::ParseIdError;
 pub use store::{Store, restore_with_leases};

@@ -9,6 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate::{ClientError, Node, Query};
 use quorate_clocks::Revision;
+use quorate_host::internal::ambient_runtime;
 use serde::{Deserialize, Serialize};
 
 use crate::queue::Turn;
@@ -74,7 +75,7 @@ pub(crate) async fn patiently<T, F: Future<Output = Result<T, ClientError>>>(
 ) -> Result<T, Failed> {
     loop {
         match request().await.map_err(Failed::from) {
-            Err(error) if error.is_transient() => tokio::time::sleep(PAUSE).await,
+            Err(error) if error.is_transient() => ambient_runtime().sleep(PAUSE).await,
             result => return result,
         }
     }

@@ -22,9 +22,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::{BoxFuture, Either, pending, select};
-use quorate::{ClientConfig, Config, ConfigError, Node, StartError, values};
-use quorate_core::Timer;
-use quorate_transport::TokioTimer;
+use quorate::internal::{attach, open_part};
+use quorate::{ClientConfig, Config, ConfigError, Host, Node, StartError, values};
+use quorate_core::{Runtime as _, Timer};
+use quorate_host::internal::{Opening, ambient_runtime};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::sync::{Mutex, MutexGuard};
@@ -33,7 +34,7 @@ pub use self::command::{QueueAction, QueueAnswer, QueueCommand};
 pub use self::error::QueueError;
 pub use self::job::{DeadLetter, JobId, Receipt, Received};
 pub use self::limits::{QueueLimits, QueueStats};
-use self::link::{Link, Member, Route};
+use self::link::{Link, Member, Route, keep_up};
 use self::queries::{DeadLetters, Names, Stats};
 pub use self::store::QueueStore;
 
@@ -58,7 +59,7 @@ struct Receivers {
 }
 
 impl<T: Serialize + DeserializeOwned + Send> WorkQueue<T> {
-    /// Starts a member on the present tokio runtime, as [`Node::start`] does, and returns the queue
+    /// Starts a member under any executor, as [`Node::start`] does, and returns the queue
     /// `default`. With a [`client_address`](Config::client_address), other processes can
     /// [`remote`](Self::remote).
     ///
@@ -69,8 +70,31 @@ impl<T: Serialize + DeserializeOwned + Send> WorkQueue<T> {
         Ok(Self::at(start_member(config).await?, DEFAULT_NAME))
     }
 
+    /// Like [`start`](Self::start), as the part `name` of `host`: see [`quorate::Node::on`].
+    ///
+    /// # Errors
+    ///
+    /// See [`StartError`].
+    pub async fn on(host: &Host, name: &str) -> Result<Self, StartError> {
+        Self::on_with(host, name, |_| {}).await
+    }
+
+    /// Like [`on`](Self::on), and `tune` changes the default timeouts and limits.
+    ///
+    /// # Errors
+    ///
+    /// As for [`quorate::Node::on_with`].
+    pub async fn on_with(
+        host: &Host,
+        name: &str,
+        tune: impl FnOnce(&mut Config) + Send,
+    ) -> Result<Self, StartError> {
+        let (opening, config) = open_part(host, name, "work-queue", tune).await?;
+        Ok(Self::at(start_part(opening, config).await?, DEFAULT_NAME))
+    }
+
     /// Returns the queue `default` for a process that is no member. It connects at its first
-    /// request, and needs a tokio runtime. With TLS, workers need the right `writer`.
+    /// request. With TLS, workers need the right `writer`.
     ///
     /// # Errors
     ///
@@ -78,7 +102,7 @@ impl<T: Serialize + DeserializeOwned + Send> WorkQueue<T> {
     /// be used.
     pub fn remote(config: ClientConfig) -> Result<Self, ConfigError> {
         let route = Route::Remote(quorate::Client::new(config)?);
-        Ok(Self::at(Link::new(route, Arc::new(TokioTimer::new())), DEFAULT_NAME))
+        Ok(Self::at(Link::new(route, Arc::new(ambient_runtime().clone())), DEFAULT_NAME))
     }
 
     /// Makes the member of `node`, on any runtime or in virtual time. The future ends timeouts and
@@ -442,9 +466,26 @@ impl<T> fmt::Debug for WorkQueue<T> {
 /// The box keeps the code of the future, with the codec of the store, out of the user's build.
 fn start_member(config: Config) -> BoxFuture<'static, Result<Arc<Link>, StartError>> {
     Box::pin(async {
-        let (link, task) = link_to(Node::start(config).await?, TokioTimer::new());
-        tokio::spawn(task);
+        let runtime = config.runtime().clone();
+        let (link, task) = link_to(Node::start(config).await?, runtime.clone());
+        runtime.spawn(task);
         Ok(link)
+    })
+}
+
+fn start_part(
+    opening: Opening,
+    config: Config,
+) -> BoxFuture<'static, Result<Arc<Link>, StartError>> {
+    Box::pin(async {
+        let runtime = Arc::new(config.runtime().clone());
+        let node = Node::start(config).await?;
+        queries::serve(&node);
+
+        // A part serves its clients without a handle too, so this task ends only with the node.
+        runtime.spawn(keep_up(node.clone(), Arc::clone(&runtime)));
+        let member = Member::of_part(attach(node, opening, None).await?);
+        Ok(Link::new(Route::Member(member), runtime))
     })
 }
 

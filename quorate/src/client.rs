@@ -15,6 +15,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use quorate_host::internal::ambient_runtime;
 use quorate_transport::TraceContext;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -22,7 +23,6 @@ use serde::de::DeserializeOwned;
 use crate::codec::{self, Prefixes};
 use crate::config::{COMMAND_BYTES_MAX, ConfigError};
 use crate::protocol::calls::{Answer, Mode, Operation};
-use crate::server::security::Security;
 use crate::state::machine::Machine;
 use crate::state::query::Query;
 use links::{Answered, Kind, Links};
@@ -36,7 +36,7 @@ pub(crate) use session::{Ended, Session, Step};
 /// Writes and reads the state `S` of a cluster, from a process that is no member. Cheap to clone.
 ///
 /// Clones share one connection to each node. Concurrent writes travel as one call, one entry and
-/// one reply, so use one client for the whole process. Its methods need a tokio runtime.
+/// one reply, so use one client for the whole process. Its methods work under any executor.
 ///
 /// ```text
 /// write --+
@@ -120,7 +120,7 @@ impl<S> Client<S> {
     /// cannot be used.
     pub fn new(config: ClientConfig) -> Result<Self, ConfigError> {
         config.check()?;
-        let links = Arc::new(Links::new(&config, Security::of_client(&config)?));
+        let links = Arc::new(Links::new(&config, config.load_security()?, &config.dialer()?));
         let writer = Arc::new(Writer::new(Arc::clone(&links), config.max_writes));
         Ok(Self { links, writer, trace: None, state: PhantomData })
     }
@@ -148,7 +148,7 @@ impl<S: Machine> Client<S> {
     ///
     /// [`ClientError`], at the latest after [`ClientConfig::timeout`].
     pub async fn write(&self, mut command: S::Command) -> Result<S::Answer, ClientError> {
-        S::fill_ids(&mut command, crate::node::start::random);
+        S::fill_ids(&mut command, || ambient_runtime().random());
         let send = |command| self.writer.write(command, self.trace.as_ref());
         decode_answer(&settle_echoes::<S::Command, _, _>(encode_with_somes(&command)?, send).await?)
     }

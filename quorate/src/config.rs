@@ -2,8 +2,11 @@
 
 pub(crate) mod addresses;
 mod error;
+mod part;
+mod security;
 #[cfg(feature = "toml")]
 pub(crate) mod settings;
+mod tuning;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -12,6 +15,7 @@ use std::time::Duration;
 
 use quorate_consensus::raft;
 use quorate_core::NodeId;
+use quorate_host::internal::Part;
 
 pub use error::ConfigError;
 
@@ -144,6 +148,8 @@ pub struct Config {
     /// Only for `quorate-shards`: the requests in a second above which a range of an ordered
     /// layout splits, after 10 such seconds. Default: 2,500.
     pub max_range_rate: usize,
+    /// Set if the node runs on a host.
+    pub(crate) part: Option<Part>,
 }
 
 impl Config {
@@ -182,6 +188,7 @@ impl Config {
             replace_after: Duration::from_secs(300),
             max_range_bytes: 128 << 20,
             max_range_rate: 2500,
+            part: None,
         }
     }
 

@@ -264,6 +264,10 @@ pub enum StartError {
         /// The difference, and its remedy.
         reason: &'static str,
     },
+    /// The host has refused the part: its name is invalid or in use, or its directory belongs to
+    /// another kind of part.
+    #[error(transparent)]
+    Host(quorate_host::StartError),
 }
 
 /// Why a node has ended. Everything that it has acknowledged is on its disk.

@@ -14,13 +14,15 @@ use crate::{ClientError, Config, PeerProblem, Reason};
 pub use crate::admin::backup::restore_after;
 pub use crate::admin::status::blank_status;
 pub use crate::client::{decode_answer, encode_request, read_bytes, settle_echoes, write_bytes};
+pub use crate::node::part::attach;
 pub use crate::node::remote::admit_command;
-pub use crate::node::start::{fitted_log_config, random, time_since_1970};
+pub use crate::node::start::fitted_log_config;
 pub use crate::protocol::relay::{
     CopyMessage, Fetch, Piece, PieceRequest, has_entries, leader_lacks,
 };
 pub use crate::server::Server;
 pub use crate::server::directory::{check_sharded, has_lost_log, write_sharded};
+pub use crate::server::part::{BeforeStop, open_part};
 pub use crate::state::disk::{Buffered, Export, horizon_of, take_field};
 pub use crate::state::machine::KeyError;
 pub use crate::state::program::program;

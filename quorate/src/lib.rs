@@ -34,6 +34,7 @@ pub use node::{Node, RequestKey};
 pub use protocol::cluster_id::ClusterId;
 pub use quorate_consensus::{self, Index, NodeId};
 pub use quorate_core::{self, Certainty, ParseIdError};
+pub use quorate_host::{self, Host, HostConfig};
 #[cfg(feature = "tls")]
 pub use quorate_transport::{TlsConfig, TlsStage};
 pub use state::deterministic::assert_deterministic;

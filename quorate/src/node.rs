@@ -8,6 +8,7 @@ mod members;
 #[cfg(feature = "metrics")]
 pub(crate) mod metrics;
 pub(crate) mod over;
+pub(crate) mod part;
 mod read;
 pub(crate) mod remote;
 pub(crate) mod start;
@@ -19,6 +20,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use quorate_consensus::Term;
+use quorate_host::internal::AnyRuntime;
 
 use crate::ClusterId;
 use crate::admin::status::{Status, Summary};
@@ -56,6 +58,7 @@ pub(crate) use any::{AnyNode, Ending, Owner, Parts};
 /// |---|---|
 /// | start | [`start`](Self::start); [`over`](Self::over) with another storage or transport |
 /// | start with a state on disk | [`start_on`](Node::start_on) |
+/// | start on a [`Host`](crate::Host) | [`on`](Self::on), [`on_disk`](Node::on_disk) |
 /// | write | [`write`](Self::write), [`write_once`](Self::write_once) |
 /// | read | [`read`](Self::read), [`read_stale`](Self::read_stale), [`wait_for`](Self::wait_for) |
 /// | feed other systems | [`follow`](Self::follow) |
@@ -71,7 +74,8 @@ pub(crate) use any::{AnyNode, Ending, Owner, Parts};
 ///
 /// # Threads
 ///
-/// After [`start`](Self::start), the code of `S` runs on these threads, so it delays no heartbeat:
+/// After [`start`](Self::start) and [`on`](Self::on), the code of `S` runs on these threads, so it
+/// delays no heartbeat:
 ///
 /// | thread | task |
 /// |---|---|
@@ -190,6 +194,13 @@ impl<S: Machine> Node<S> {
     #[doc(hidden)]
     pub async fn working_time(&self) -> Option<Duration> {
         self.any().inspect(|relay, _| relay.working_time()).await
+    }
+
+    /// Returns the runtime for the tasks that accompany this node.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn runtime(&self) -> &AnyRuntime {
+        self.any().config.runtime()
     }
 
     /// Replaces the metrics of the state. A scrape never waits for the state, which may hang.

@@ -4,27 +4,27 @@ pub(crate) mod closing;
 pub(crate) mod directory;
 pub(crate) mod files;
 pub(crate) mod gate;
-#[cfg(feature = "http")]
-pub(crate) mod http;
+pub(crate) mod part;
 mod ports;
+#[cfg(feature = "http")]
+mod probes;
 mod rollback;
 pub(crate) mod running;
-pub(crate) mod security;
 pub(crate) mod service;
 mod sockets;
 
 use std::fmt;
-use std::panic::resume_unwind;
+use std::panic::AssertUnwindSafe;
 use std::sync::{Arc, OnceLock};
 
 use futures::channel::{mpsc, oneshot};
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt as _, StreamExt as _};
-use quorate_core::{Protocol, Storage, Timer, Wire};
-use quorate_transport::{Application, Tokio};
+use quorate_core::{Protocol, Runtime as _, Storage, Wire};
+use quorate_host::internal::{AnyRuntime, current_runtime};
+use quorate_transport::Application;
 use quorate_wal::data_dir::Upkeep;
-use tokio::task::spawn_blocking;
 
 use crate::protocol::relay::Contact;
 use crate::{Config, StartError, StopError};
@@ -66,6 +66,11 @@ impl<B> Server<B> {
     where
         B: Backend,
     {
+        if config.part.is_none() {
+            // Later uses of the background runtime cannot report that it fails to start.
+            current_runtime().map_err(StartError::Thread)?;
+        }
+
         let backend = Arc::new(OnceLock::new());
         let (sockets, contacts, connections) = Sockets::open(config, protocol, &backend).await?;
         let server = Self {
@@ -80,7 +85,7 @@ impl<B> Server<B> {
     }
 
     /// Polls `work` whenever the connections run, until the driver ends.
-    pub(crate) fn add_upkeep(&self, work: impl Future<Output = ()> + Send + 'static) {
+    pub fn add_upkeep(&self, work: impl Future<Output = ()> + Send + 'static) {
         self.upkeep.push(work.boxed());
     }
 
@@ -100,9 +105,11 @@ impl<B> Server<B> {
         T: Send + 'static,
         R: FnOnce(L, &Upkeep) -> Result<T, StartError> + Send + 'static,
     {
+        let runtime = &self.config.runtime().clone();
+        let has_threads = self.config.has_threads();
         let opening = async {
             let config = self.config.clone();
-            let read = blocking(move || {
+            let read = blocking(runtime, move || {
                 directory::prepare(&config)?;
                 prepare()
             });
@@ -113,17 +120,23 @@ impl<B> Server<B> {
                 open_checked(&self.config, &self.sockets.tcp, upkeep, open_log).await?;
 
             let files = Arc::clone(&self.files);
-            let opened = blocking(move || {
+            let opened = blocking(runtime, move || {
                 let opened = read(storage, &checked.upkeep)?;
                 files.measure_size();
-                checked.upkeep.start().map_err(StartError::Thread)?;
+                if has_threads {
+                    checked.upkeep.start().map_err(StartError::Thread)?;
+                }
                 Ok((opened, checked))
             });
             opened.await
         };
 
-        match opening.await {
+        // The connections run in this future meanwhile, under the executor of the caller.
+        match runtime.poll_in_context(opening).await {
             Ok((opened, checked)) => {
+                if !has_threads {
+                    self.add_upkeep(checked.upkeep.start_inline(runtime.clone()));
+                }
                 self.checked = Some(checked);
                 Ok(opened)
             }
@@ -140,7 +153,6 @@ impl<B> Server<B> {
         self,
         backend: Arc<B>,
         driver: Driver<Runner<P, A>, S>,
-        timer: impl Timer + 'static,
         close: impl FnOnce() + Send + 'static,
     ) where
         B: Backend,
@@ -160,14 +172,20 @@ impl<B> Server<B> {
             Arc::clone(&self.files),
         ));
 
+        let runtime = self.config.runtime().clone();
         let Self { sockets: Sockets { tcp, ports, .. }, files, mut upkeep, checked, .. } = self;
-        tokio::spawn(async move {
+        runtime.clone().spawn(async move {
             // The first poll of the node gives the gate its identity, before any connection.
-            let result = tokio::select! {
-                biased;
-                result = runner.run(storage, tcp, timer) => result,
-                () = run_all(&mut upkeep) => Err(StopError::Aborted),
+            let running = async {
+                tokio::select! {
+                    biased;
+                    result = runner.run(storage, tcp, runtime.clone()) => result,
+                    () = run_all(&mut upkeep) => Err(StopError::Aborted),
+                }
             };
+            // After a panic, the ports and the directory must become free as well.
+            let outcome = AssertUnwindSafe(running).catch_unwind().await;
+            let result = outcome.unwrap_or(Err(StopError::Aborted));
             // This frees the port for peers.
             drop(upkeep);
 
@@ -178,7 +196,7 @@ impl<B> Server<B> {
                 drop(checked);
                 close();
             };
-            _ = spawn_blocking(close_directory).await;
+            _ = AssertUnwindSafe(runtime.blocking(close_directory)).catch_unwind().await;
             ports.close().await;
             _ = ended.send(result);
         });
@@ -197,25 +215,28 @@ async fn run_all(upkeep: &mut FuturesUnordered<BoxFuture<'static, ()>>) {
 
 /// Does the work that each running node needs beside its driver. Never ends.
 async fn keep_up<B: Backend>(backend: Arc<B>, sockets: Sockets, files: Arc<Files>) {
+    let config = backend.config();
     let report_changes = async {
         #[cfg(feature = "tracing")]
         crate::admin::events::report_changes(&*backend).await;
     };
     let stop_for_rebuild = async {
-        sockets.tcp.until_rebuild(&Tokio).await;
+        sockets.tcp.until_rebuild(config.runtime()).await;
         backend.fail(StopError::WentBack);
     };
-    let reload = sockets.security.clone().keep_reloading();
-    futures::join!(report_changes, stop_for_rebuild, files.keep_measuring(), reload);
+    let reload = async {
+        // A host reloads the certificates for all its parts.
+        if config.part.is_none() {
+            sockets.security.clone().keep_reloading(config.runtime().clone()).await;
+        }
+    };
+    let release = part::report_release(&*backend);
+    futures::join!(report_changes, stop_for_rebuild, files.keep_measuring(), reload, release);
 }
 
 async fn blocking<T: Send + 'static>(
+    runtime: &AnyRuntime,
     work: impl FnOnce() -> Result<T, StartError> + Send + 'static,
 ) -> Result<T, StartError> {
-    match spawn_blocking(work).await {
-        Ok(result) => result,
-        Err(error) if error.is_panic() => resume_unwind(error.into_panic()),
-        // The runtime is shutting down.
-        Err(error) => Err(StartError::Thread(error.into())),
-    }
+    runtime.blocking(work).await.map_err(StartError::Thread)?
 }

@@ -8,6 +8,7 @@ pub(crate) mod follow;
 pub(crate) mod keeper;
 pub(crate) mod machine;
 pub(crate) mod program;
+pub(crate) mod pulse;
 pub(crate) mod query;
 pub(crate) mod replicated;
 pub(crate) mod reply;

@@ -6,6 +6,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use quorate_host::internal::Place;
 
 /// An ordered map of bytes with consistent views, and with commits that are atomic and durable.
 ///
@@ -19,6 +20,8 @@ pub trait Store: Send + 'static {
     /// Opens the store in the `directory` of its node, or creates an empty one. This is the first
     /// call. The node has locked the directory. All data that views show afterwards must be
     /// durable.
+    ///
+    /// On a host with its own disks or storage, `directory` is only a name and need not exist.
     fn open(&mut self, directory: &Path) -> io::Result<()>;
 
     /// Returns the state after the last commit. Later commits do not change it.
@@ -27,6 +30,12 @@ pub trait Store: Send + 'static {
     /// Applies `changes` in their order, and returns when they are durable. After an error or a
     /// crash, the store has all of them or none.
     fn commit(&mut self, changes: &[Change]) -> io::Result<()>;
+
+    /// Replaces `open` for a store that can also use the disks of a host's builder.
+    #[doc(hidden)]
+    fn open_in(&mut self, directory: &Place) -> io::Result<()> {
+        self.open(directory.path())
+    }
 
     /// Receives the pause for a store that can repeat a write. This call precedes `open`.
     #[doc(hidden)]

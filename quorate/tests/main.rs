@@ -20,6 +20,7 @@ mod lockstep;
 mod monitoring;
 mod old_copies;
 mod operators;
+mod parts;
 mod properties;
 mod remote;
 mod requests;

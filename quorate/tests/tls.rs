@@ -68,6 +68,45 @@ fn client(site: &Site, ids: &[u64], tls: Option<TlsConfig>) -> Client<Words> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_part_has_the_certificates_and_the_rights_of_its_host() {
+    let site = Site::new();
+    let authority = Authority::new("root");
+    let mut config = crate::parts::host_config(&site, 1, &[1]);
+    config.tls = Some(authority.issue(&site, &["n1", "node"]));
+    let host = quorate::Host::start(config).await.unwrap();
+    Node::<Words>::on(&host, "words").await.unwrap();
+
+    let client = |label: Option<&str>, part: Option<&str>| {
+        let mut config = quorate::ClientConfig::new([site.address(4)]);
+        config.part = part.map(str::to_owned);
+        config.tls = label.map(|label| authority.issue(&site, &[label]));
+        Client::<Words>::new(config).unwrap()
+    };
+    assert_eq!(client(Some("writer"), Some("words")).write("tea".into()).await, Ok(1));
+    let refused = client(Some("reader"), Some("words")).write("tea".into()).await;
+    assert_eq!(refused, Err(ClientError::Forbidden { needed: Right::Writer }));
+    assert!(client(None, Some("words")).status().await.is_err());
+
+    let error = client(Some("reader"), None).status().await.unwrap_err();
+    assert!(error.to_string().contains("must set `part`"), "{error}");
+    host.stop().await;
+}
+
+#[cfg(feature = "serde")]
+#[test]
+fn identities_and_revocations_round_trip() {
+    let mut tls = TlsConfig::new(DOMAIN, "ca.pem", "n1.pem", "n1.key");
+    tls.identities.insert("spiffe://shop/db-1".into(), "n1".into());
+    tls.revocations = Some("revoked.pem".into());
+    let mut config = quorate::ClientConfig::new(["db-1:7100"]);
+    config.part = Some("words".into());
+    config.tls = Some(tls);
+
+    let text = serde_json::to_string(&config).unwrap();
+    assert_eq!(serde_json::from_str::<quorate::ClientConfig>(&text).unwrap(), config);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn only_an_exact_name_gives_a_right() {
     let site = Site::new();
     let authority = Authority::new("root");

@@ -6,7 +6,7 @@ use std::{fmt, fs, io};
 use quorate::store::{Change, FullDiskPause, Store, View};
 use quorate_core::{Disk, File};
 use quorate_wal::Directory;
-use quorate_wal::data_dir::DataDir;
+use quorate_wal::data_dir::{DataDir, Place};
 use redb::{CompactionMode, Database, ReadableDatabase as _, TableDefinition};
 
 use crate::backend::{Backend, to_io};
@@ -43,7 +43,7 @@ struct Settings {
     pause: Option<FullDiskPause>,
 }
 
-type Open = dyn Fn(&Path, &Settings) -> io::Result<Database> + Send;
+type Open = dyn Fn(&Place, &Settings) -> io::Result<Database> + Send;
 
 impl Redb {
     /// Returns a store in the directory of its node.
@@ -96,6 +96,10 @@ impl Redb {
 
 impl Store for Redb {
     fn open(&mut self, directory: &Path) -> io::Result<()> {
+        self.open_in(&directory.into())
+    }
+
+    fn open_in(&mut self, directory: &Place) -> io::Result<()> {
         self.database = None;
         self.database = Some((self.open)(directory, &self.settings)?);
         Ok(())
@@ -129,10 +133,11 @@ impl fmt::Debug for Redb {
     }
 }
 
-fn open_in_directory(path: &Path, settings: &Settings) -> io::Result<Database> {
-    let disk = Directory::new(path)?;
-    let scarce_bytes = (file_bytes(path).unwrap_or(0) / 2).min(SCARCE_BYTES_MAX);
-    if DataDir::create(path)?.free_bytes().is_some_and(|free_bytes| free_bytes < scarce_bytes) {
+fn open_in_directory(place: &Place, settings: &Settings) -> io::Result<Database> {
+    let disk = place.create()?;
+    let bytes = disk.open(FILE).and_then(|file| file.len()).unwrap_or(0);
+    let scarce_bytes = (bytes / 2).min(SCARCE_BYTES_MAX);
+    if DataDir::create(place)?.free_bytes().is_some_and(|free_bytes| free_bytes < scarce_bytes) {
         // The log cannot use the free pages of the store. A failure leaves the store as it was.
         _ = compact(&disk);
     }

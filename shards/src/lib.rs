@@ -23,6 +23,8 @@ pub use client::Client;
 pub use descriptor::RangeInfo;
 pub use layout::Layout;
 pub use page::Page;
-pub use quorate::{self, Bytes, Certainty, ClientConfig, ClientError, Config, NodeId, StartError};
+pub use quorate::{
+    self, Bytes, Certainty, ClientConfig, ClientError, Config, Host, HostConfig, NodeId, StartError,
+};
 pub use quorate_partitioning::{KeyRange, RangeId};
 pub use shards::Shards;

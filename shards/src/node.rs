@@ -3,10 +3,11 @@
 mod members;
 mod remote;
 mod start;
+mod worker;
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -16,13 +17,13 @@ use parking_lot::Mutex;
 use quorate::internal::{Resources, Ticket, decode_result, max_command_bytes};
 use quorate::{ClientError, NodeId, StopError};
 use quorate_core::Instant;
+use quorate_host::internal::AnyRuntime;
 use quorate_transport::{Application, Handle};
 
 use crate::layout::{KEY_BYTES_MAX, check_size};
 use crate::page::PAGE_KEYS_MAX;
 use crate::relay::{Delivery, Duty, Relay, Setup};
 use crate::request::{Extent, Read, Request};
-use crate::state::Work;
 
 pub(crate) use remote::Remote;
 pub(crate) use start::start;
@@ -48,7 +49,7 @@ type Receiver = oneshot::Receiver<Result<Bytes, ClientError>>;
 
 /// Carries out the deliveries of the relay.
 struct Dispatcher {
-    works: mpsc::Sender<Vec<Work>>,
+    works: worker::Queue,
     callers: BTreeMap<u64, oneshot::Sender<Result<Bytes, ClientError>>>,
     open: Arc<AtomicUsize>,
     resources: Arc<Resources>,
@@ -106,6 +107,10 @@ impl Node {
     ) -> Result<T, ClientError> {
         let call = self.handle.with(|relay, _, _| look(relay)).map_err(|_| ClientError::Full)?;
         call.await.map_err(|_| ClientError::Full)
+    }
+
+    pub(crate) fn runtime(&self) -> &AnyRuntime {
+        self.setup.config.runtime()
     }
 
     pub(crate) fn stop(&self) {
@@ -166,8 +171,7 @@ impl Dispatcher {
 impl Application<Relay> for Dispatcher {
     fn deliver(&mut self, Delivery(duty): Delivery) {
         match duty {
-            // A state that has failed reports this itself.
-            Duty::Work(works) => _ = self.works.send(works),
+            Duty::Work(works) => self.works.send(works),
             Duty::Answer { id, result } => {
                 self.open.fetch_sub(1, Ordering::Relaxed);
                 if let Some(caller) = self.callers.remove(&id) {

@@ -6,10 +6,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::join_all;
-use quorate::internal::{Running, decode_answer, encode_request};
+use quorate::internal::{Running, decode_answer, encode_request, open_part};
 use quorate::store::Store;
 use quorate::{
-    ClientError, Config, Health, Machine, NodeId, Query, ReadError, StartError, Status, StopError,
+    ClientError, Config, Health, Host, Machine, NodeId, Query, ReadError, StartError, Status,
+    StopError,
 };
 
 use crate::directory::Listing;
@@ -41,7 +42,7 @@ pub struct Shards<S: Machine> {
 
 #[expect(clippy::missing_errors_doc, reason = "one contract for all requests, above")]
 impl<S: Machine> Shards<S> {
-    /// Starts a node on the current tokio runtime, and returns without waiting for other nodes.
+    /// Starts a node under any executor, and returns without waiting for other nodes.
     ///
     /// Empty nodes found a cluster once all [founders](Config::founders) run. Any other empty node
     /// waits until it is [added](Self::add). A member that has lost its directory gets new
@@ -59,6 +60,37 @@ impl<S: Machine> Shards<S> {
         let layout = layout.for_state::<S>();
         let (running, queries) = node::start(config, layout, store).await?;
         Ok(Self { running, queries })
+    }
+
+    /// Like [`start`](Self::start), as the part `name` of `host`: see [`quorate::Node::on`].
+    ///
+    /// # Errors
+    ///
+    /// See [`StartError`].
+    pub async fn on(
+        host: &Host,
+        name: &str,
+        layout: Layout,
+        store: impl Store,
+    ) -> Result<Self, StartError> {
+        Self::on_with(host, name, layout, store, |_| {}).await
+    }
+
+    /// Like [`on`](Self::on), and `tune` changes the default timeouts and limits.
+    ///
+    /// # Errors
+    ///
+    /// As for [`quorate::Node::on_with`].
+    pub async fn on_with(
+        host: &Host,
+        name: &str,
+        layout: Layout,
+        store: impl Store,
+        tune: impl FnOnce(&mut Config) + Send,
+    ) -> Result<Self, StartError> {
+        let (opening, config) = open_part(host, name, "shards", tune).await?;
+        let Self { running, queries } = Self::start(config, layout, store).await?;
+        Ok(Self { running: running.attach(opening).await?, queries })
     }
 
     /// Lets this node answer the query `Q`. Call it on every node, right after the start.
@@ -167,7 +199,7 @@ impl<S: Machine> Shards<S> {
     pub async fn settle(&self) -> Result<(), ClientError> {
         self.node().current_directory().await?;
         while !self.node().inspect(|relay| relay.is_settled()).await? {
-            tokio::time::sleep(self.node().setup.config.heartbeat_interval).await;
+            self.node().runtime().sleep(self.node().setup.config.heartbeat_interval).await;
         }
         Ok(())
     }

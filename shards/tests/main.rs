@@ -6,6 +6,7 @@ mod cluster;
 mod conformance;
 mod mistakes;
 mod nodes;
+mod parts;
 mod properties;
 mod scripts;
 mod simulation;

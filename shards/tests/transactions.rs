@@ -11,6 +11,7 @@ use futures::future::join_all;
 use quorate::Machine;
 use quorate::store::{Order, Store as _};
 use quorate_core::Wire as _;
+use quorate_host::internal::ambient_runtime;
 use quorate_redb::Redb;
 use quorate_shards::transactions::{
     Clock, Conflict, Error, Isolation, Rows, SystemSource, Timestamp, Transaction, Transactions,
@@ -324,8 +325,8 @@ impl Progress {
 
 async fn transfer_and_audit(db: Transactions, progress: Arc<Progress>) {
     while !progress.has_ended.load(Ordering::Relaxed) {
-        let from = quorate::internal::random() % 5 * 10;
-        let to = from + 1 + quorate::internal::random() % (ACCOUNTS - 41);
+        let from = ambient_runtime().random() % 5 * 10;
+        let to = from + 1 + ambient_runtime().random() % (ACCOUNTS - 41);
         let transfer = db.transact(async |t| {
             let source = amount(&t.get(key(from)).await?.unwrap());
             let target = amount(&t.get(key(to)).await?.unwrap());

@@ -33,6 +33,12 @@ pub(super) struct Member {
     node: Node<QueueStore>,
     /// Whether the state has caught up with the log once.
     has_caught_up: AtomicBool,
+    /// `None` on a host, where the task outlives the handles.
+    _task: Option<OwnedTask>,
+}
+
+/// Ends the task of a member when it is dropped.
+struct OwnedTask {
     /// Holds a clone of the node. The last handle drops it at once, and not when the task is polled
     /// next, so that a following start can wait for the directory.
     ticks: Arc<Mutex<BoxFuture<'static, ()>>>,
@@ -46,15 +52,16 @@ impl Member {
         node: Node<QueueStore>,
         timer: Arc<impl Timer + 'static>,
     ) -> (Self, BoxFuture<'static, ()>) {
-        let for_ticks = node.clone();
-        let ticks = async move {
-            join(write_ticks(&for_ticks, &*timer), publish_gauges(&for_ticks, &*timer)).await;
-        };
-        let ticks = Arc::new(Mutex::new(ticks.boxed()));
+        let ticks = Arc::new(Mutex::new(keep_up(node.clone(), timer).boxed()));
         let polled = Arc::clone(&ticks);
         let (alive, dropped) = oneshot::channel();
         let task = select(dropped, poll_fn(move |cx| polled.lock().poll_unpin(cx))).map(drop);
-        (Self { node, has_caught_up: AtomicBool::new(false), ticks, _alive: alive }, task.boxed())
+        let owned = OwnedTask { ticks, _alive: alive };
+        (Self { node, has_caught_up: AtomicBool::new(false), _task: Some(owned) }, task.boxed())
+    }
+
+    pub(super) const fn of_part(node: Node<QueueStore>) -> Self {
+        Self { node, has_caught_up: AtomicBool::new(false), _task: None }
     }
 
     async fn write(&self, command: QueueCommand) -> Result<QueueAnswer, QueueError> {
@@ -68,7 +75,7 @@ impl Member {
     }
 }
 
-impl Drop for Member {
+impl Drop for OwnedTask {
     fn drop(&mut self) {
         // A waker may run any code, so drop the future after the lock is released.
         let ticks = std::mem::replace(&mut *self.ticks.lock(), pending().boxed());
@@ -171,4 +178,9 @@ impl Link {
             Route::Remote(client) => Ok(client.wait_for(query).await?),
         }
     }
+}
+
+/// Ends timeouts and delays, and publishes the metrics, until the node has stopped.
+pub(super) async fn keep_up(node: Node<QueueStore>, timer: Arc<impl Timer>) {
+    join(write_ticks(&node, &*timer), publish_gauges(&node, &*timer)).await;
 }

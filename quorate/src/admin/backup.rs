@@ -5,6 +5,7 @@ mod error;
 mod file;
 mod format;
 mod restore;
+mod staged;
 
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -14,7 +15,7 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::stream::{BoxStream, StreamExt as _};
 use quorate_consensus::LogId;
-use tokio::task::spawn_blocking;
+use quorate_host::internal::ambient_runtime;
 
 use file::PartialFile;
 use format::Checker;
@@ -26,6 +27,7 @@ pub use error::BackupError;
 pub(crate) use format::{Content, Pieces};
 pub use restore::{force_restore, restore, restore_after, verify_backup};
 pub(crate) use restore::{restored_records, snapshot_records};
+pub(crate) use staged::StagedReader;
 
 /// A backup that is being taken, from [`Node::backup`](crate::Node::backup) or
 /// [`Client::backup`](crate::Client::backup).
@@ -116,7 +118,7 @@ impl Backup {
     }
 
     /// Writes the backup to a file that only this user can read. The file gets the name `path`, and
-    /// replaces an older one, only when it is complete and durable. Needs a tokio runtime.
+    /// replaces an older one, only when it is complete and durable.
     ///
     /// # Errors
     ///
@@ -187,5 +189,5 @@ impl fmt::Debug for Backup {
 async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, BackupError> + Send + 'static,
 ) -> Result<T, BackupError> {
-    spawn_blocking(work).await.map_err(|error| BackupError::Io(error.into()))?
+    ambient_runtime().blocking(work).await.map_err(BackupError::Io)?
 }

@@ -66,7 +66,7 @@ pub(crate) async fn report_changes(node: &impl Backend) {
             info!(target: TARGET, node = id, problem, "problem ended");
         }
         known = present;
-        tokio::time::sleep(STATUS_INTERVAL).await;
+        node.config().runtime().sleep(STATUS_INTERVAL).await;
         let Ok(next) = node.status().await else { return };
         status = next;
     }
@@ -109,16 +109,6 @@ pub(crate) fn report_end(node: NodeId, result: &Result<(), StopError>) {
             error!(target: TARGET, node, reason = error, "node failed");
         }
     }
-}
-
-#[cfg(feature = "tls")]
-pub(crate) fn report_renewal(certificate: &std::path::Path) {
-    info!(target: TARGET, certificate = %certificate.display(), "certificates renewed");
-}
-
-#[cfg(feature = "tls")]
-pub(crate) fn report_problem_of_client(problem: &str) {
-    warn!(target: TARGET, problem, "problem found");
 }
 
 /// Reports a call that is invalid or not allowed.

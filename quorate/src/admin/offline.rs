@@ -16,7 +16,7 @@ use quorate_wal::{Damage, Directory, OpenError, Recovery, Wal};
 use crate::admin::backup::snapshot_records;
 use crate::config::Config;
 use crate::error::StartError;
-use crate::node::start::{log_config, random, time_since_1970};
+use crate::node::start::log_config;
 use crate::protocol::entry::{Entry, Member};
 use crate::protocol::header::Label;
 use crate::protocol::identity::Identity;
@@ -59,7 +59,7 @@ pub fn found_alone(config: &Config) -> Result<(), StartError> {
     if !restore(config, storage.replay(), 0, Instant::default())?.is_empty() {
         return Err(StartError::NotEmpty { path: config.data.clone() });
     }
-    let label = Label::of(Identity::draw(random(), config.cluster));
+    let label = Label::of(Identity::draw(config.runtime().random(), config.cluster));
     let alone = Membership::of([config.node]);
     let mut raft =
         Raft::new(config.raft(), alone, 0, Instant::default()).map_err(RestoreError::from)?;
@@ -189,7 +189,7 @@ pub(crate) fn recovery_records(
         _ if !is_member => return Err(StartError::NoData { path: config.data.clone() }),
         _ => restored.identity.clone().unwrap_or_else(|| Identity::computed(config.identity())),
     };
-    let identity = former.successor(random(), config.cluster);
+    let identity = former.successor(config.runtime().random(), config.cluster);
 
     let mut records = Vec::from_iter(cut);
     if !is_member {
@@ -213,7 +213,7 @@ pub(crate) fn recovery_records(
 
     let mut members: BTreeSet<NodeId> = raft.membership().nodes().chain([config.node]).collect();
     members.extend(store.into_iter().flat_map(|store| &store.members));
-    records.push(Record::Entries(recovery_entries(config.node, members, identity, term, last)));
+    records.push(Record::Entries(recovery_entries(config, members, identity, term, last)));
     Ok(records)
 }
 
@@ -306,9 +306,10 @@ fn cut_after_snapshot(config: &Config, storage: &RaftStore<Directory>) -> Option
 
 /// Returns whether `damage` is the only one, and no intact record follows it.
 fn is_last_record(config: &Config, damage: Damage) -> bool {
-    let mut salvaging = log_config();
+    let mut salvaging = log_config(config);
     salvaging.recovery = Recovery::Salvage;
-    let Ok((log, found)) = Wal::open(&config.data, salvaging) else { return false };
+    let Ok(disk) = config.place().open() else { return false };
+    let Ok((log, found)) = Wal::open_on(disk, salvaging) else { return false };
     // A log that is damaged in other ways is read-only, and fails to close.
     _ = log.close();
     let is_last = damage.index.is_some_and(|index| index.0 + 1 >= found.range.end.0);
@@ -323,27 +324,28 @@ fn is_command(entry: &RaftEntry) -> bool {
     )
 }
 
-/// Returns the entries after which only `own` remains of the `members`, with the new `identity`.
+/// Returns the entries after which only this node remains of the `members`, with a new `identity`.
 fn recovery_entries(
-    own: NodeId,
+    config: &Config,
     members: BTreeSet<NodeId>,
     identity: Identity,
     term: Term,
     last: Index,
 ) -> Vec<RaftEntry> {
+    let own = config.node;
     let data = |entry: Entry| {
         let mut data = BytesMut::new();
         entry.encode(&mut data);
         Payload::Data(data.freeze())
     };
-    let micros = u64::try_from(time_since_1970().as_micros()).unwrap_or(u64::MAX);
+    let micros = u64::try_from(config.runtime().time_since_1970().as_micros()).unwrap_or(u64::MAX);
     let mut payloads = vec![
         data(Entry::Restored { identity, micros }),
         Payload::Membership(Arc::new(Membership::of([own]))),
     ];
     // The desired members must match. Otherwise, the node would try to add the members that are
     // gone, or to remove itself.
-    let generation = random().into();
+    let generation = config.runtime().random().into();
     for (node, number) in members.into_iter().zip(1..) {
         let request = Request { group: Group::Node, sender: generation, number };
         let key = Key { request, oldest: number };
@@ -361,9 +363,11 @@ pub(crate) fn open(
     open_store: impl FnOnce(Directory, quorate_wal::Config) -> Opened,
 ) -> Result<RaftStore<Directory>, StartError> {
     directory::check_writable(config)?;
-    let disk = Directory::new(&config.data)
+    let disk = config
+        .place()
+        .create()
         .map_err(|source| OpenError::Io { doing: "open the directory", source });
-    match disk.and_then(|disk| open_store(disk, log_config())) {
+    match disk.and_then(|disk| open_store(disk, log_config(config))) {
         Ok((storage, _)) => Ok(storage),
         Err(source) => Err(StartError::Open { path: config.data.clone(), source }),
     }

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use quorate_host::internal::{AnyRuntime, ambient_runtime, check_address, client_runtime};
 use quorate_transport::tcp::AddressError;
 
 use crate::ConfigError;
@@ -15,6 +16,9 @@ pub struct ClientConfig {
     /// reaches them. The client dials no other address. Writes are fastest if the leader is among
     /// them.
     pub addresses: Vec<String>,
+    /// The name of the part, if the nodes run on [hosts](crate::Host). `addresses` are then those
+    /// of the hosts. Default: none.
+    pub part: Option<String>,
     /// How long a request is tried. One attempt gets a quarter of it at first, so that a node that
     /// hangs leaves time for the others. Default: 10 s.
     pub timeout: Duration,
@@ -38,6 +42,7 @@ impl ClientConfig {
             timeout: Duration::from_secs(10),
             max_writes: 4096,
             identity: None,
+            part: None,
             #[cfg(feature = "tls")]
             tls: None,
         }
@@ -49,11 +54,24 @@ impl ClientConfig {
             return Err(ConfigError::Invalid { key: "addresses", reason });
         }
         for address in &self.addresses {
-            if let Err(error) = AddressError::check(address) {
+            if self.part.is_some() {
+                let wrong = |reason| format!("the address of a host is wrong: {reason}");
+                check_address(address).map_err(|reason| ConfigError::Invalid {
+                    key: "addresses",
+                    reason: wrong(reason),
+                })?;
+            } else if let Err(error) = AddressError::check(address) {
                 let reason = format!("`{}` is wrong: {}", error.address(), error.reason());
                 return Err(ConfigError::Invalid { key: "addresses", reason });
             }
         }
-        Ok(())
+        self.dialer().map(drop)
+    }
+
+    /// Returns the runtime whose connections reach the nodes.
+    pub(super) fn dialer(&self) -> Result<AnyRuntime, ConfigError> {
+        let Some(part) = &self.part else { return Ok(ambient_runtime().clone()) };
+        client_runtime(ambient_runtime(), part)
+            .map_err(|reason| ConfigError::Invalid { key: "part", reason: reason.to_owned() })
     }
 }

@@ -6,17 +6,16 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::BytesMut;
-use quorate_core::{Instant, Timer as _, Wire as _};
+use quorate_core::{Instant, Runtime as _, Timer as _, Wire as _};
+use quorate_host::internal::{AnyRuntime, Security, ambient_runtime};
+use quorate_transport::TraceContext;
 use quorate_transport::rpc::{self, Cause, RequestError};
-use quorate_transport::{Tokio, TraceContext};
 
 use super::targets::Targets;
 use super::{ClientConfig, ClientError};
 use crate::ClusterId;
 use crate::config::addresses::explain_other_port;
-use crate::node::start::random;
 use crate::protocol::calls::{Answer, BODY_BYTES_MAX, Call, Operation, REPLY_STATUS, Reply};
-use crate::server::security::Security;
 
 /// One connection for each address.
 #[derive(Debug)]
@@ -72,20 +71,20 @@ pub(super) struct Answered {
 }
 
 impl Links {
-    pub(super) fn new(config: &ClientConfig, security: Security) -> Self {
+    pub(super) fn new(config: &ClientConfig, security: Security, dialer: &AnyRuntime) -> Self {
         let mut rpc = security.rpc_config();
         rpc.max_body_bytes = BODY_BYTES_MAX;
         rpc.min_backoff = Duration::from_millis(10);
         rpc.max_backoff = Duration::from_millis(200);
         let link = |address: &String| Link {
             address: address.trim().to_owned(),
-            rpc: rpc::Client::with_config(Tokio, address, rpc.clone()),
+            rpc: rpc::Client::with_config(dialer.clone(), address, rpc.clone()),
         };
         Self {
             links: config.addresses.iter().map(link).collect(),
             timeout: config.timeout.min(TIMEOUT_MAX),
             cluster: AtomicU64::new(config.identity.map_or(0, |identity| identity.0)),
-            targets: Mutex::new(Targets::new(config.addresses.len(), random())),
+            targets: Mutex::new(Targets::new(config.addresses.len(), dialer.random())),
             security,
         }
     }
@@ -191,7 +190,7 @@ impl Links {
     pub(super) async fn pause(&self) {
         let pause = self.targets().pause();
         if !pause.is_zero() {
-            tokio::time::sleep(pause).await;
+            ambient_runtime().sleep(pause).await;
         }
     }
 
@@ -241,7 +240,7 @@ impl Links {
         operation: Operation,
         limits: Limits,
     ) -> Result<Reply, ClientError> {
-        self.security.reload_if_due();
+        self.security.reload_if_due(ambient_runtime());
         let cluster = self.cluster.load(Ordering::Relaxed);
         let mut body = BytesMut::new();
         Call { cluster, patience: limits.patience, operation }.encode(&mut body);
@@ -291,7 +290,8 @@ impl Links {
         targets.note_success(reply.leader);
         for other in targets.search_leader(now()) {
             let links = Arc::clone(self);
-            tokio::spawn(async move { links.ping(other, links.first_limit()).await });
+            ambient_runtime()
+                .spawn(async move { _ = links.ping(other, links.first_limit()).await });
         }
         Ok(answer)
     }
@@ -324,14 +324,14 @@ impl Link {
         let mut received = self.rpc.stats().received_bytes;
         let mut is_arriving = false;
         loop {
-            match tokio::time::timeout(within, &mut call).await {
-                Ok(Err(_)) if is_arriving => {
+            match ambient_runtime().within(within, &mut call).await {
+                Some(Err(_)) if is_arriving => {
                     let cause = "its answers arrive too slowly: raise `timeout`, or read less";
                     let address = self.address.clone();
                     return Err(ClientError::Unreachable { address, cause: cause.to_owned() });
                 }
-                Ok(result) => return Ok(result),
-                Err(_) => {}
+                Some(result) => return Ok(result),
+                None => {}
             }
             let before = std::mem::replace(&mut received, self.rpc.stats().received_bytes);
             is_arriving = received - before >= PROGRESS_BYTES;
@@ -344,7 +344,7 @@ impl Link {
 
 /// Returns the time on the clock of the deadlines in `rpc`.
 pub(super) fn now() -> Instant {
-    Tokio.now()
+    ambient_runtime().now()
 }
 
 const TOO_SLOW: &str = "it has not answered in time; if the request is slow, raise `timeout`";

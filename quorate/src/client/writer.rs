@@ -9,12 +9,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::channel::oneshot;
 use quorate_consensus::Index;
+use quorate_core::Runtime as _;
+use quorate_host::internal::ambient_runtime;
 use quorate_transport::TraceContext;
 
 use super::ClientError;
 use super::links::{Links, now};
 use super::session::{Attempt, Ended, Session, Step};
-use crate::node::start::random;
 use crate::protocol::calls::{Answer, Operation};
 
 /// The writes of a client and its clones.
@@ -63,7 +64,8 @@ enum Stage {
 
 impl Writer {
     pub(super) fn new(links: Arc<Links>, max_writes: usize) -> Self {
-        let session = Session::new(u128::from(random()) << 64 | u128::from(random()));
+        let random = || u128::from(ambient_runtime().random());
+        let session = Session::new(random() << 64 | random());
         let state = State { session, tasks: 0, starting_tasks: 0, trace: None };
         Self { links, max_writes, state: Mutex::new(state) }
     }
@@ -87,9 +89,9 @@ impl Writer {
             self.spawn_if_needed(state);
             Waiting { writer: self, number: Some(number) }
         };
-        let result = match tokio::time::timeout(self.links.timeout, &mut outcome).await {
-            Ok(result) => result,
-            Err(_) => {
+        let result = match ambient_runtime().within(self.links.timeout, &mut outcome).await {
+            Some(result) => result,
+            None => {
                 waiting.give_up();
                 outcome.await
             }
@@ -117,7 +119,7 @@ impl Writer {
             numbers: Vec::new(),
             within: self.links.first_limit(),
         };
-        tokio::spawn(task.run());
+        ambient_runtime().spawn(task.run());
     }
 
     fn state(&self) -> MutexGuard<'_, State> {

@@ -11,13 +11,19 @@ use crate::node::start::{PROTOCOL, SHARDED_PROTOCOL};
 /// Explains the `cause` of a failed dial that has reached another kind of port: that for HTTP, or
 /// that for `others`. The transport only knows that the first bytes are wrong.
 pub(crate) fn explain_other_port(cause: String, others: &str) -> String {
-    let http = format!("a frame has {} bytes", u32::from_le_bytes(*b"HTTP"));
+    let begins_with = |bytes: [u8; 4]| {
+        cause.contains(&format!("a frame has {} bytes", u32::from_le_bytes(bytes)))
+    };
     let names = |protocol: u64| cause.contains(&format!("{protocol:#x}"));
     if names(PROTOCOL) && names(SHARDED_PROTOCOL) {
         "one of the two nodes is sharded, and the other is not".to_owned()
     } else if names(PROTOCOL) || names(SHARDED_PROTOCOL) {
         format!("this port is for {others}, or belongs to another program")
-    } else if cause.contains(&http) {
+    } else if begins_with(*b"QRTH") {
+        "this port belongs to a host: a client must set `part`, and a node without a host must \
+         dial the address in the part's `former_peers`"
+            .to_owned()
+    } else if begins_with(*b"HTTP") {
         "this port is for HTTP".to_owned()
     } else {
         cause
@@ -26,6 +32,10 @@ pub(crate) fn explain_other_port(cause: String, others: &str) -> String {
 
 /// Checks the addresses of the other founders, without which no cluster is founded.
 pub(crate) fn check_founders(config: &Config) -> Result<(), StartError> {
+    // A host has checked its addresses, which have further forms.
+    if config.part.is_some() {
+        return Ok(());
+    }
     for (node, address) in &config.peers {
         if *node == config.node || !config.founders.contains(node) {
             continue;
@@ -42,6 +52,10 @@ pub(crate) fn check_founders(config: &Config) -> Result<(), StartError> {
 /// cluster may not need the addresses concerned.
 pub(crate) fn warnings(config: &Config, local: SocketAddr) -> Vec<String> {
     let mut warnings = Vec::new();
+    if config.part.is_some() {
+        return warnings;
+    }
+
     for (node, address) in &config.peers {
         // A node that no peer dials may leave its port to the system.
         let has_any_port = *node == config.node && address.trim_end().ends_with(":0");

@@ -78,3 +78,21 @@ impl ConfigError {
         }
     }
 }
+
+#[doc(hidden)]
+impl From<quorate_host::ConfigError> for ConfigError {
+    fn from(error: quorate_host::ConfigError) -> Self {
+        use quorate_host::ConfigError as OfHost;
+
+        match error {
+            OfHost::File { path, source } => Self::File { path, source },
+            OfHost::Syntax { path, line, reason } => Self::Syntax { path, line, reason },
+            OfHost::Setting { path, line, key, reason } => {
+                Self::Setting { path, line, key, reason }
+            }
+            OfHost::Variable { name, reason } => Self::Variable { name, reason },
+            OfHost::Missing { path, key, variable } => Self::Missing { path, key, variable },
+            other => Self::Invalid { key: "settings", reason: other.to_string() },
+        }
+    }
+}

@@ -2,22 +2,19 @@
 
 #[cfg(feature = "serde")]
 mod document;
-mod reader;
 #[cfg(feature = "serde")]
 mod serialized;
 #[cfg(test)]
 mod tests;
-mod value;
 
-use std::collections::BTreeMap;
 use std::path::Path;
 
 use quorate_core::NodeId;
+use quorate_host::internal::{Reader, Value};
 
+use crate::ClusterId;
 use crate::client::ClientConfig;
 use crate::config::{Config, ConfigError};
-use reader::Reader;
-use value::Value;
 
 impl Config {
     /// Reads a file in TOML. Each setting has the name of its field.
@@ -76,7 +73,7 @@ impl Config {
         path: impl AsRef<Path>,
         prefix: &str,
     ) -> Result<Self, ConfigError> {
-        Self::read(Reader::open(path.as_ref(), prefix, environment())?)
+        Self::read(Reader::open(path.as_ref(), prefix)?)
     }
 
     fn read(mut file: Reader) -> Result<Self, ConfigError> {
@@ -91,27 +88,16 @@ impl Config {
         file.set("creates_directory", &mut config.creates_directory, Value::flag)?;
         file.set("founders", &mut config.founders, Value::nodes)?;
         config.listen = file.take("listen", Value::text)?;
-        config.client_address = file.take("client_address", Value::text)?;
         file.set("trusts_network", &mut config.trusts_network, Value::flag)?;
         config.http_address = file.take("http_address", Value::text)?;
-        config.cluster = file.take("cluster", Value::cluster_name)?;
-        file.set("request_timeout", &mut config.request_timeout, Value::duration)?;
-        file.set("max_requests", &mut config.max_requests, Value::count)?;
-        file.set("election_timeout", &mut config.election_timeout, Value::durations)?;
-        file.set("heartbeat_interval", &mut config.heartbeat_interval, Value::duration)?;
-        file.set("lease_reads", &mut config.lease_reads, Value::flag)?;
-        file.set("max_command_bytes", &mut config.max_command_bytes, Value::bytes)?;
-        config.program = file.take("program", Value::number)?;
-        file.set("copy_bytes_per_second", &mut config.copy_bytes_per_second, Value::bytes)?;
-        config.zone = file.take("zone", Value::text)?;
-        file.set("replace_after", &mut config.replace_after, Value::duration)?;
-        file.set("max_range_bytes", &mut config.max_range_bytes, Value::bytes)?;
-        file.set("max_range_rate", &mut config.max_range_rate, Value::count)?;
-        file.set("check_interval", &mut config.check_interval, Value::duration)?;
+        config.read_tuning(&mut file)?;
         #[cfg(feature = "tls")]
         {
-            config.tls = read_tls(&mut file)?;
+            config.tls = file.take_tls()?;
         }
+        #[cfg(not(feature = "tls"))]
+        file.refuse_tls(NO_TLS)?;
+
         // A misspelled key explains a missing one, so it is reported first.
         file.check_rest()?;
         file.require("node", node)?;
@@ -127,6 +113,7 @@ impl ClientConfig {
     /// ```toml
     /// addresses = ["db-1.internal:7200", "db-2.internal:7200", "db-3.internal:7200"]
     /// timeout = "10s"
+    /// part = "poll"                     # only if the addresses are those of hosts
     /// identity = "0x6f3a1c9be2d04471"   # optional; as `quorate status` prints it
     ///
     /// [tls]
@@ -143,7 +130,7 @@ impl ClientConfig {
     ///
     /// [`ConfigError`] with the file, the line and the key of an unknown or invalid setting.
     pub fn from_file(path: impl AsRef<Path>) -> Result<Self, ConfigError> {
-        Self::read(Reader::open(path.as_ref(), "QUORATE_CLIENT_", environment())?)
+        Self::read(Reader::open(path.as_ref(), "QUORATE_CLIENT_")?)
     }
 
     fn read(mut file: Reader) -> Result<Self, ConfigError> {
@@ -151,49 +138,28 @@ impl ClientConfig {
         let mut config = Self::new(addresses.clone().unwrap_or_default());
         file.set("timeout", &mut config.timeout, Value::duration)?;
         file.set("max_writes", &mut config.max_writes, Value::count)?;
-        config.identity = file.take("identity", Value::identity)?;
+        config.identity = file.take("identity", identity)?;
+        config.part = file.take("part", Value::text)?;
         #[cfg(feature = "tls")]
         {
-            config.tls = read_tls(&mut file)?;
+            config.tls = file.take_tls()?;
         }
+        #[cfg(not(feature = "tls"))]
+        file.refuse_tls(NO_TLS)?;
+
         file.check_rest()?;
         file.require("addresses", addresses)?;
         Ok(config)
     }
 }
 
-/// Reads the section `tls`. Even an empty one asks for TLS, and is therefore an error.
-#[cfg(feature = "tls")]
-fn read_tls(file: &mut Reader) -> Result<Option<crate::TlsConfig>, ConfigError> {
-    use quorate_transport::TlsStage;
-
-    if !file.mentions_tls() {
-        return Ok(None);
-    }
-    let domain = file.take("tls.domain", Value::text)?;
-    let authorities = file.take_path("tls.authorities")?;
-    let certificate = file.take_path("tls.certificate")?;
-    let key = file.take_path("tls.key")?;
-    let stage = file.take("tls.stage", |value| match value.text()?.as_str() {
-        "accept" => Ok(TlsStage::Accept),
-        "dial" => Ok(TlsStage::Dial),
-        "require" => Ok(TlsStage::Require),
-        _ => Err("expected \"accept\", \"dial\" or \"require\""),
-    })?;
-    let reload_interval = file.take("tls.reload_interval", Value::duration)?;
-    file.check_rest()?;
-    let mut tls = crate::TlsConfig::new(
-        file.require("tls.domain", domain)?,
-        file.require("tls.authorities", authorities)?,
-        file.require("tls.certificate", certificate)?,
-        file.require("tls.key", key)?,
-    );
-    tls.stage = stage.unwrap_or(tls.stage);
-    tls.reload_interval = reload_interval.unwrap_or(tls.reload_interval);
-    Ok(Some(tls))
+/// An identity is a text, because the numbers of TOML have only 63 bits.
+fn identity(value: Value) -> Result<ClusterId, &'static str> {
+    let identity = value.text().ok().and_then(|text| text.parse().ok());
+    identity
+        .filter(|identity| *identity != ClusterId(0))
+        .ok_or("expected the identity of a cluster in quotes, such as \"0x6f3a1c9be2d04471\"")
 }
 
-fn environment() -> BTreeMap<String, String> {
-    let text = |text: std::ffi::OsString| text.to_string_lossy().into_owned();
-    std::env::vars_os().map(|(name, value)| (text(name), text(value))).collect()
-}
+#[cfg(not(feature = "tls"))]
+const NO_TLS: &str = "this program was built without the feature `tls` of quorate";

@@ -14,7 +14,7 @@ use crate::node::dispatcher::Progress;
 use crate::protocol::batch::{Batch, BatchAnswers};
 use crate::protocol::calls::{Answer, Call, Operation};
 use crate::server::service::{Authorizer, Backend, ClientService, value_of};
-use crate::{ClientError, Health, ReadError, Status, StopError};
+use crate::{ClientError, Config, Health, ReadError, Status, StopError};
 
 /// The work of a sharded node. Commands, queries and answers have its own formats.
 pub trait Ranges: Clone + Send + Sync + 'static {
@@ -53,6 +53,12 @@ pub trait Ranges: Clone + Send + Sync + 'static {
 
     /// Handles the report that a configured peer is a member of a cluster.
     fn note_cluster(&self);
+
+    /// Handles the report that the host lets the node connect with its peers.
+    fn handle_release(&self);
+
+    /// Begins an orderly stop.
+    fn begin_stop(&self);
 
     /// Ends the driver with `error`.
     fn fail(&self, error: StopError);
@@ -130,6 +136,10 @@ impl<R: Ranges> Sharded<R> {
 impl<R: Ranges> Backend for Sharded<R> {
     const MOVES_LISTS: bool = false;
 
+    fn config(&self) -> &Config {
+        &self.resources.config
+    }
+
     fn authorizer(&self) -> &Authorizer {
         &self.resources.authorizer
     }
@@ -188,6 +198,14 @@ impl<R: Ranges> Backend for Sharded<R> {
     #[cfg(feature = "metrics")]
     fn open_requests(&self) -> usize {
         self.ranges.open_requests()
+    }
+
+    fn handle_release(&self) {
+        self.ranges.handle_release();
+    }
+
+    fn begin_stop(&self) {
+        self.ranges.begin_stop();
     }
 
     fn fail(&self, error: StopError) {

@@ -8,7 +8,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use futures::channel::oneshot;
 use futures::{FutureExt as _, StreamExt as _};
 use quorate_core::{NodeId, Protocol, Storage, Wire};
-use quorate_transport::{Application, Host, Tokio};
+use quorate_host::internal::Opening;
+use quorate_transport::{Application, Host};
 
 use super::{Buffered, Ranges, Sharded};
 use crate::node::Ending;
@@ -18,6 +19,7 @@ use crate::protocol::identity::Identity;
 use crate::protocol::relay::{Contact, Rival};
 use crate::server::closing;
 use crate::server::files::Files;
+use crate::server::part::NodeOperations;
 use crate::server::running::Runner;
 use crate::server::service::Authorizer;
 use crate::server::{Driver, Server, Sockets};
@@ -26,6 +28,7 @@ use crate::{ClusterId, Config, Reason, StartError, Status, StopError};
 
 /// The connections, the files and the meter of a node.
 pub struct Resources {
+    pub(super) config: Config,
     pub(super) authorizer: Authorizer,
     pub(super) backlogs: Backlogs,
     pub(super) progress: Arc<Progress>,
@@ -40,13 +43,30 @@ pub struct Resources {
 pub struct Running<R> {
     pub backend: Arc<Sharded<R>>,
     pub ending: Ending,
-    _presence: Arc<oneshot::Sender<()>>,
+    presence: Arc<oneshot::Sender<()>>,
+    /// The handle of a part keeps its host running.
+    _host: Option<crate::Host>,
+}
+
+impl<R: Ranges> Running<R> {
+    /// Hands the node to its host.
+    pub async fn attach(self, opening: Opening) -> Result<Self, StartError> {
+        let operations = NodeOperations {
+            backend: Arc::clone(&self.backend),
+            ending: self.ending.clone(),
+            before_stop: None,
+            _alive: Arc::clone(&self.presence),
+        };
+        let host = opening.attach(operations).await.map_err(StartError::Host)?;
+        Ok(Self { _host: Some(host), ..self })
+    }
 }
 
 impl<R: Ranges> Server<Sharded<R>> {
     pub async fn open_sharded(config: &Config) -> Result<(Self, Arc<Resources>), StartError> {
         let (server, mut contacts) = Self::open(config, SHARDED_PROTOCOL).await?;
         let resources = Arc::new(Resources {
+            config: config.clone(),
             authorizer: Authorizer::new(config),
             backlogs: Backlogs::default(),
             progress: Arc::default(),
@@ -71,7 +91,7 @@ impl<R: Ranges> Server<Sharded<R>> {
         Ok((server, resources))
     }
 
-    /// Runs `host` on the clock of [`Tokio`] until `end`, and then calls `close`, which may block.
+    /// Runs `host` until `end`, and then calls `close`, which may block.
     pub fn run_sharded<P, A>(
         self,
         backend: Sharded<R>,
@@ -92,13 +112,13 @@ impl<R: Ranges> Server<Sharded<R>> {
         let runner = Runner { id: backend.resources.authorizer.node, host, end, dropped, progress };
         let backend = Arc::new(backend);
         let (ended, result) = oneshot::channel();
-        self.run(Arc::clone(&backend), Driver { runner, storage, ended }, Tokio, close);
+        self.run(Arc::clone(&backend), Driver { runner, storage, ended }, close);
 
         let ending =
             result.map(|result| result.unwrap_or(Err(StopError::Aborted))).boxed().shared();
         let presence = Arc::new(presence);
-        closing::register(Arc::downgrade(&presence), ending.clone());
-        Running { backend, ending, _presence: presence }
+        closing::register(&backend.resources.config, Arc::downgrade(&presence), ending.clone());
+        Running { backend, ending, presence, _host: None }
     }
 }
 
@@ -116,7 +136,14 @@ impl Resources {
 
     /// Lets the commits of `buffered` wait for room while the node runs.
     pub fn watch_store(&self, buffered: &Buffered) {
-        self.progress.full_disk.get_or_init(|| Arc::clone(&buffered.store.full_disk));
+        if self.config.has_threads() {
+            self.progress.full_disk.get_or_init(|| Arc::clone(&buffered.store.full_disk));
+        }
+    }
+
+    /// Lets the host notice a command that hangs on the calling thread.
+    pub fn watch_this_thread(&self) {
+        self.progress.pulse.watch_this_thread();
     }
 
     pub fn end_doubt(&self) {

@@ -28,7 +28,7 @@ use crate::state::{Caller, Task};
 
 /// Does the work of a [`Node`](super::Node), whose methods only convert the user's values.
 pub(crate) struct AnyNode {
-    id: NodeId,
+    pub(super) config: Config,
     machine: &'static dyn AnyMachine,
     handle: Handle<Relay, Dispatcher>,
     ending: Ending,
@@ -50,7 +50,9 @@ pub(crate) struct AnyNode {
 pub(crate) struct Owner {
     pub(crate) node: Arc<AnyNode>,
     /// Dropped with the last owner, which stops the driver.
-    alive: Arc<oneshot::Sender<()>>,
+    pub(super) alive: Arc<oneshot::Sender<()>>,
+    /// The handle of a part keeps its host running.
+    pub(super) _host: Option<crate::Host>,
 }
 
 /// Ready once the node has ended.
@@ -65,7 +67,7 @@ pub(crate) struct Parts {
 }
 
 impl AnyNode {
-    /// Makes a node around `relay`. With an `environment`, its state has threads of its own.
+    /// Makes a node around `relay`. With an `environment` in real time, its state has threads.
     pub(crate) fn assemble(
         config: &Config,
         relay: Relay,
@@ -86,8 +88,14 @@ impl AnyNode {
                 Dispatcher::new(make(), end_sender, Arc::clone(&progress)),
                 usize::MAX,
             ),
+            Some(environment) if !config.has_threads() => {
+                let dispatcher = Dispatcher::new(make(), end_sender, Arc::clone(&progress));
+                Host::new(relay, dispatcher.with_environment(environment), usize::MAX)
+            }
             Some(environment) => {
-                progress.directory.get_or_init(|| config.data.clone());
+                if let Some(path) = config.place().system_path() {
+                    progress.directory.get_or_init(|| path.to_owned());
+                }
                 let (queues, threads) = Queues::new();
                 let dispatcher = Dispatcher::with_threads(
                     end_sender,
@@ -107,7 +115,7 @@ impl AnyNode {
         host.compact_at_once();
 
         let node = Arc::new(Self {
-            id: config.node,
+            config: config.clone(),
             machine,
             handle,
             // Without a result, the future of the node was dropped, or has panicked.
@@ -122,7 +130,7 @@ impl AnyNode {
             gauges: Mutex::default(),
             remote: Remote::new(config),
         });
-        let owner = Owner { node, alive: Arc::new(alive) };
+        let owner = Owner { node, alive: Arc::new(alive), _host: None };
         Ok(Parts { owner, runner: Runner { id: config.node, host, end, dropped, progress }, ended })
     }
 
@@ -151,7 +159,7 @@ impl AnyNode {
     }
 
     pub(crate) fn id(&self) -> NodeId {
-        self.id
+        self.config.node
     }
 
     pub(crate) fn progress(&self) -> &Arc<Progress> {

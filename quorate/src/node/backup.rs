@@ -12,7 +12,6 @@ use crate::ClusterId;
 use crate::admin::backup::{Backup, BackupError, BackupInfo, Pieces};
 use crate::codec::{Form, Prefixes};
 use crate::error::ReadError;
-use crate::node::start::time_since_1970;
 use crate::protocol::header::Label;
 use crate::protocol::relay::Support;
 use crate::state::machine::Machine;
@@ -48,8 +47,9 @@ impl AnyNode {
     fn backup(&self) -> BoxFuture<'_, Result<Backup, BackupError>> {
         Box::pin(async {
             let pieces = self.encode_backup(Duration::MAX).await?;
+            let runtime = self.config.runtime().clone();
             let pieces = stream::try_unfold(0, move |number| {
-                let piece = pieces.clone().fetch(number);
+                let piece = pieces.clone().fetch(number, runtime.clone());
                 async move { Ok(piece.await?.map(|piece| (piece, number + 1))) }
             });
             Backup::from_pieces(pieces.boxed()).await
@@ -78,7 +78,7 @@ impl AnyNode {
                 view.current.applied
             });
             let last = last.await?;
-            let time = UNIX_EPOCH + time_since_1970();
+            let time = UNIX_EPOCH + self.config.runtime().time_since_1970();
             match encoded.await.map_err(|_| ReadError::Stopped)? {
                 Ok(snapshot) => {
                     let bytes = snapshot.file_bytes();

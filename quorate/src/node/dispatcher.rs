@@ -28,6 +28,7 @@ use crate::protocol::relay::{Delivery, Event, Relay};
 use crate::state::disk::{FullDisk, Outgoing};
 use crate::state::keeper::Kept;
 use crate::state::machine::erased::AnyState;
+use crate::state::pulse::Pulse;
 use crate::state::threads::Queues;
 use crate::state::{State, Task};
 
@@ -64,6 +65,7 @@ pub(crate) struct Progress {
     pub(crate) floor: AtomicU64,
     pub(crate) identity: OnceLock<Identity>,
     pub(crate) meter: Meter,
+    pub(crate) pulse: Pulse,
     pub(crate) outgoing: Outgoing,
     /// The place for temporary files. Unset if the storage belongs to the caller.
     pub(crate) directory: OnceLock<PathBuf>,
@@ -163,6 +165,10 @@ impl Dispatcher {
         environment: Box<dyn Environment>,
     ) -> Self {
         Self { place: Place::Threads(queues), end: Some(end), environment, progress, bad_frames: 0 }
+    }
+
+    pub(crate) fn with_environment(self, environment: Box<dyn Environment>) -> Self {
+        Self { environment, ..self }
     }
 
     /// Passes `task` to the state.

@@ -2,7 +2,6 @@
 
 use quorate_consensus::raft::ChangeError;
 use quorate_core::NodeId;
-use quorate_transport::tcp::AddressError;
 
 use super::{AnyNode, Node};
 use crate::admin::meter::Kind;
@@ -180,7 +179,7 @@ impl AnyNode {
     }
 
     async fn check_address(&self, node: NodeId, address: &str) -> Result<(), WriteError> {
-        if let Err(error) = AddressError::check(address) {
+        if let Err(error) = self.config.check_address(address) {
             let address = error.address().to_owned();
             let reason = error.reason().to_owned();
             return Err(WriteError::Address { address, reason });

@@ -3,7 +3,7 @@
 use std::sync::atomic::AtomicU64;
 use std::time::UNIX_EPOCH;
 
-use prometheus_client::encoding::text;
+use prometheus_client::encoding::{prometheus_text, text};
 use prometheus_client::metrics::counter::ConstCounter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::{ConstGauge, Gauge};
@@ -77,6 +77,14 @@ pub(crate) fn text_of(registry: &Registry) -> String {
     let mut metrics = String::new();
     // Writing to a `String` cannot fail.
     _ = text::encode(&mut metrics, registry);
+    metrics
+}
+
+/// Returns the metrics in the format that `promtool check metrics` and older collectors read.
+pub(crate) fn prometheus_text_of(registry: &Registry) -> String {
+    let mut metrics = String::new();
+    // Writing to a `String` cannot fail.
+    _ = prometheus_text::encode(&mut metrics, registry);
     metrics
 }
 

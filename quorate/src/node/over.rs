@@ -30,6 +30,8 @@ impl<S: StateMachine> Node<S, S> {
     /// - **Corruption.** Implement the methods of [`Storage`] for marks and doubt, as
     ///   `RaftStore::open_marked` does.
     /// - **Stack.** Poll the future on a thread whose stack suffices for the deepest state.
+    /// - **Slow commands.** `apply` runs in the future, so a slow one delays heartbeats, and can
+    ///   cause an election. A node [`on`](Self::on) a host has a thread for it, on any runtime.
     /// - **Repairs.** [`found_alone`](crate::found_alone) and
     ///   [`recover_alone`](crate::recover_alone) work if the storage is a `RaftStore` in
     ///   `config.data`. Notes of [`skip_entry`](crate::skip_entry) are not read, and

@@ -43,7 +43,7 @@ impl Remote {
             authorizer: Authorizer::new(config),
             queries: Queries::new(config.max_requests),
             backlogs: Backlogs::default(),
-            backups: Backups::default(),
+            backups: Backups::new(config.runtime().clone()),
         }
     }
 
@@ -59,7 +59,7 @@ impl<S: Machine> Node<S> {
     /// [`Config::client_address`](crate::Config::client_address) instead.
     ///
     /// The first byte of these calls is at least 128, so the server can tell them from its own.
-    /// It must allow bodies of 8 MiB, and run on tokio. Unless this node requires TLS, each caller
+    /// It must allow bodies of 8 MiB. Unless this node requires TLS, each caller
     /// has all rights.
     ///
     /// # Examples
@@ -108,6 +108,10 @@ impl AnyNode {
 
 impl Backend for AnyNode {
     const MOVES_LISTS: bool = true;
+
+    fn config(&self) -> &Config {
+        &self.config
+    }
 
     fn authorizer(&self) -> &Authorizer {
         &self.remote().authorizer
@@ -187,6 +191,14 @@ impl Backend for AnyNode {
     #[cfg(feature = "metrics")]
     fn register_metrics(&self, registry: &mut prometheus_client::registry::Registry) {
         self.register_state_gauges(registry);
+    }
+
+    fn handle_release(&self) {
+        _ = self.handle().with(|relay, _, now| relay.handle_release(now));
+    }
+
+    fn begin_stop(&self) {
+        self.begin_stop();
     }
 
     fn fail(&self, error: StopError) {

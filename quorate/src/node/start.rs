@@ -1,19 +1,17 @@
-//! Starts a node with the TCP transport and the log of this workspace, on tokio.
+//! Starts a node with the TCP transport and the log of this workspace.
 
 mod environment;
 mod on_disk;
 mod room;
 
 use std::sync::Arc;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use futures::channel::mpsc;
 use futures::future::BoxFuture;
 use futures::{StreamExt as _, future};
 use quorate_consensus::{Index, LogId, Term};
-use quorate_core::{NodeId, Storage as _, Timer as _};
+use quorate_core::{NodeId, Runtime as _, Storage as _, Timer as _};
 use quorate_raft_store::RaftStore;
-use quorate_transport::TokioTimer;
 use quorate_wal::data_dir::Upkeep;
 use quorate_wal::{Directory, Wal};
 
@@ -35,6 +33,7 @@ use room::Room;
 impl<S: StateMachine> Node<S, S> {
     /// Starts a node on the present tokio runtime, which needs `net` and `time`. Does not wait for
     /// a leader: requests do. [`status`](Self::status) names the peers that the node waits for.
+    /// Under another executor, the node runs on up to four threads that the process shares.
     ///
     /// At the first start, all [founders](Config::founders) must run once. After the data of a node
     /// were lost, start it in the same way with an empty directory: the others fill it, before it
@@ -94,14 +93,14 @@ type Launch = BoxFuture<'static, Result<Owner, StartError>>;
 type Prepare = Box<dyn FnOnce(&Config) -> Result<ReadLog, StartError> + Send>;
 
 /// Reads a node from its open log. Blocks.
-type ReadLog = Box<dyn FnOnce(&Config, TokioTimer, Log) -> Result<Opened, StartError> + Send>;
+type ReadLog = Box<dyn FnOnce(&Config, Log) -> Result<Opened, StartError> + Send>;
 
 fn launch_in_memory(config: Config, state: InitialState) -> Launch {
     let prepare = |config: &Config| -> Result<ReadLog, StartError> {
         if directory::has_store(config)? {
             return Err(StartError::OtherState { path: config.data.clone(), reason: ON_DISK });
         }
-        Ok(Box::new(|config, timer, log| read_log(config, timer, log, state)))
+        Ok(Box::new(|config, log| read_log(config, log, state)))
     };
     Box::pin(launch(config, Box::new(prepare)))
 }
@@ -111,7 +110,6 @@ async fn launch(config: Config, prepare: Prepare) -> Result<Owner, StartError> {
     let (mut server, contacts) = Server::open(&config, PROTOCOL).await?;
     server.sockets.tcp.set_leader(None);
 
-    let timer = TokioTimer::new();
     let own_config = config.clone();
     let prepare = move || {
         let read = prepare(&own_config)?;
@@ -119,7 +117,7 @@ async fn launch(config: Config, prepare: Prepare) -> Result<Owner, StartError> {
             let (index, term) = upkeep.run().last_commit();
             log.known_commit = LogId { index: Index(index), term: Term(term) };
             log.claimants = upkeep.run().claimants();
-            read(&own_config, timer, log)
+            read(&own_config, log)
         })
     };
     let Opened { relay, state, store, log: Log { storage, torn_bytes, .. } } =
@@ -137,17 +135,19 @@ async fn launch(config: Config, prepare: Prepare) -> Result<Owner, StartError> {
     };
     let Parts { owner, runner, ended } =
         AnyNode::assemble(&config, relay, state, Some(Box::new(environment)))?;
-    if let Some(Closing(store)) = &store {
+    if let Some(Closing(store)) = &store
+        && config.has_threads()
+    {
         runner.progress.full_disk.get_or_init(|| Arc::clone(&store.full_disk));
     }
-    closing::register(owner.presence(), owner.node.ending());
+    closing::register(&config, owner.presence(), owner.node.ending());
     server.add_upkeep(keep_up(Arc::clone(&owner.node), contacts, numbers, files));
 
     let close = move || {
         drop(store);
         _ = log.close();
     };
-    server.run(Arc::clone(&owner.node), Driver { runner, storage, ended }, timer, close);
+    server.run(Arc::clone(&owner.node), Driver { runner, storage, ended }, close);
     Ok(owner)
 }
 
@@ -209,8 +209,9 @@ fn open_log(config: &Config) -> Result<(Log, Wal), StartError> {
     }
 
     let room = Room::of(config);
-    let (storage, recovered) = RaftStore::open_marked(&config.data, room.log_config())
-        .map_err(|source| StartError::Open { path: config.data.clone(), source })?;
+    let (storage, recovered) =
+        RaftStore::open_in(&config.place(), room.fit(log_config(config)), config.has_threads())
+            .map_err(|source| StartError::Open { path: config.data.clone(), source })?;
     if is_new {
         directory::remove_notes(config)?;
     }
@@ -224,32 +225,28 @@ fn open_log(config: &Config) -> Result<(Log, Wal), StartError> {
 }
 
 /// Reads the log. Blocks for a time that grows with its size.
-fn read_log(
-    config: &Config,
-    timer: TokioTimer,
-    log: Log,
-    mut state: InitialState,
-) -> Result<Opened, StartError> {
+fn read_log(config: &Config, log: Log, mut state: InitialState) -> Result<Opened, StartError> {
+    let runtime = config.runtime();
     let storage = &log.storage;
     let setup = Setup {
         store: state.facts.take(),
         config: config.clone(),
         program: state.machine.program(config),
-        generation: u128::from(random()) << 64 | u128::from(random()),
-        seed: random(),
+        generation: u128::from(runtime.random()) << 64 | u128::from(runtime.random()),
+        seed: runtime.random(),
         limits: log.room.limits(),
         notes: Notes {
             is_in_doubt: storage.is_in_doubt(),
             is_replaced: directory::is_replaced(config)?,
             skips: directory::read_skips(config)?,
             directories: Some(directory::read_directory_numbers(config)?),
-            start_millis: u64::try_from(time_since_1970().as_millis()).unwrap_or(u64::MAX),
+            start_millis: runtime.wall_millis(),
             known_commit: log.known_commit,
             claimants: log.claimants.clone(),
             has_lost_log: directory::has_lost_log(config)?,
         },
     };
-    let relay = Relay::start(setup, storage.replay(), || timer.now())?;
+    let relay = Relay::start(setup, storage.replay(), || runtime.now())?;
     directory::write_owner(config)?;
     Ok(Opened { relay, state, store: None, log })
 }
@@ -258,29 +255,15 @@ fn read_log(
 #[must_use]
 #[doc(hidden)]
 pub fn fitted_log_config(config: &Config) -> quorate_wal::Config {
-    Room::of(config).log_config()
+    Room::of(config).fit(log_config(config))
 }
 
-pub(crate) fn log_config() -> quorate_wal::Config {
+pub(crate) fn log_config(node: &Config) -> quorate_wal::Config {
     let mut config = quorate_wal::Config::default();
-    config.seed = None;
+    config.seed = node.runtime().simulated_random();
     // Raft keeps the newest entries in memory itself.
     config.tail_cache_bytes = 0;
     config
-}
-
-#[expect(clippy::disallowed_methods, reason = "starts and recoveries need the wall time")]
-#[must_use]
-#[doc(hidden)]
-pub fn time_since_1970() -> Duration {
-    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default()
-}
-
-/// Returns a random number. It differs at each start, and is not fit for secrets.
-#[must_use]
-#[expect(clippy::disallowed_methods, reason = "this driver gives the seeds to the cores")]
-pub fn random() -> u64 {
-    quorate_core::system::random()
 }
 
 const ON_DISK: &str = "it is on disk, so correct `data`, or start the node with `Node::start_on`";

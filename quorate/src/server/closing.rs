@@ -9,7 +9,9 @@ use std::time::Duration;
 use futures::FutureExt as _;
 use futures::channel::oneshot;
 use futures::future::join_all;
+use quorate_host::internal::AnyRuntime;
 
+use crate::config::Config;
 use crate::node::Ending;
 
 /// A weak reference, whose strong count is 0 once the last clone of a node is dropped.
@@ -20,19 +22,27 @@ struct Started {
     ending: Ending,
 }
 
-pub(crate) fn register(presence: Presence, ending: Ending) {
-    started().push(Started { presence, ending });
+pub(crate) fn register(config: &Config, presence: Presence, ending: Ending) {
+    // A part ends with its host, and not with its last handle.
+    if config.part.is_none() {
+        started().push(Started { presence, ending });
+    }
 }
 
 /// Waits until all dropped nodes have ended.
-pub(crate) async fn wait_for_dropped_nodes() {
+pub(crate) async fn wait_for_dropped_nodes(runtime: &AnyRuntime) {
+    // A simulation must not depend on the other nodes of its process.
+    if runtime.is_simulated() {
+        return;
+    }
+
     let endings: Vec<Ending> = {
         let mut started = started();
         started.retain(|node| node.ending.clone().now_or_never().is_none());
         let dropped = started.iter().filter(|node| node.presence.strong_count() == 0);
         dropped.map(|node| node.ending.clone()).collect()
     };
-    if tokio::time::timeout(PATIENCE, join_all(endings.clone())).await.is_err() {
+    if runtime.within(PATIENCE, join_all(endings.clone())).await.is_none() {
         // The runtime of such a node is not running. Later starts must not wait for it again.
         started().retain(|node| !endings.iter().any(|ending| ending.ptr_eq(&node.ending)));
     }

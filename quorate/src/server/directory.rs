@@ -4,18 +4,16 @@
 //!
 //! Each function that writes expects that the caller has opened the log, which locks the directory.
 
-use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
 
 use quorate_consensus::{Index, LogId, Term};
-use quorate_core::DecodeError;
+use quorate_core::{DecodeError, Disk as _, File as _};
 use quorate_wal::data_dir::{Contents, DataDir, OnRollback, RunConfig, Upkeep};
 use quorate_wal::{DirectoryLock, Wal};
 
 use crate::config::Config;
 use crate::error::StartError;
-use crate::node::start::{random, time_since_1970};
 use crate::protocol::directory_numbers::DirectoryNumbers;
 
 /// Whether an operator accepts that the directory lacks records.
@@ -144,8 +142,8 @@ pub(crate) fn open_upkeep(
         on_rollback: OnRollback::Rebuild,
         last_resort: if is_sharded { SHARDED_LAST_RESORT } else { LAST_RESORT },
         accepts_loss: consent == Consent::Recovery,
-        run_id: random(),
-        wall_millis: u64::try_from(time_since_1970().as_millis()).unwrap_or(u64::MAX),
+        run_id: config.runtime().random(),
+        wall_millis: config.runtime().wall_millis(),
     };
 
     let upkeep =
@@ -194,14 +192,6 @@ pub(crate) fn write_has_store(config: &Config) -> Result<(), StartError> {
 
 pub(crate) fn restored_path(config: &Config) -> PathBuf {
     config.data.join(RESTORED)
-}
-
-/// Opens the backup that a restore has left for the store.
-pub(crate) fn open_restored(config: &Config) -> Result<Option<File>, StartError> {
-    match File::open(restored_path(config)) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-        opened => opened.map(Some).map_err(failed(restored_path(config))),
-    }
 }
 
 pub(crate) fn remove_restored(config: &Config) -> Result<(), StartError> {
@@ -259,12 +249,10 @@ pub(crate) fn read_directory_numbers(config: &Config) -> Result<DirectoryNumbers
         }
         _ => io::Error::new(io::ErrorKind::InvalidData, "it is corrupt: empty the directory"),
     };
-    match fs::read(&path) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(DirectoryNumbers::default()),
-        read => read
-            .and_then(|bytes| DirectoryNumbers::from_file(&bytes).map_err(unreadable))
-            .map_err(failed(path)),
-    }
+    let Some(bytes) = read_bytes(config, DIRECTORIES)? else {
+        return Ok(DirectoryNumbers::default());
+    };
+    DirectoryNumbers::from_file(&bytes).map_err(unreadable).map_err(failed(path))
 }
 
 pub(crate) fn write_directory_numbers(
@@ -276,7 +264,7 @@ pub(crate) fn write_directory_numbers(
 
 /// Returns the free space on the disk, if the system tells it. Creates the directory.
 pub(crate) fn free_bytes(config: &Config) -> Option<u64> {
-    DataDir::create(&config.data).ok()?.free_bytes()
+    DataDir::create(config.place()).ok()?.free_bytes()
 }
 
 /// Returns the size of all files. Those that are deleted meanwhile do not count.
@@ -294,8 +282,8 @@ pub(crate) fn keep_reserve(config: &Config) {
 /// Cuts the file `name` off after `length` bytes, durably.
 pub(crate) fn cut_file(config: &Config, name: &str, length: u64) -> Result<(), StartError> {
     let path = config.data.join(name);
-    let file = File::options().write(true).open(&path);
-    file.and_then(|file| file.set_len(length).and_then(|()| file.sync_all())).map_err(failed(path))
+    let file = config.place().open().and_then(|directory| directory.open(name));
+    file.and_then(|file| file.set_len(length).and_then(|()| file.sync_data())).map_err(failed(path))
 }
 
 pub(crate) fn read_skips(config: &Config) -> Result<Vec<LogId>, StartError> {
@@ -320,14 +308,15 @@ pub(crate) fn write_skips(config: &Config, skips: &[LogId]) -> Result<(), StartE
     write(config, SKIP, kept.iter().map(|skip| format!("{skip}\n")).collect::<String>())
 }
 
-fn write_rejoin(config: &Config) -> Result<(), StartError> {
+pub(crate) fn write_rejoin(config: &Config) -> Result<(), StartError> {
     write(config, REJOIN, "This directory has lost its log, so its node founds no cluster.\n")
 }
 
 /// Returns which entries a rebuild sets aside, besides the log.
 fn data_filter(config: &Config) -> Result<impl Fn(&str) -> bool + use<>, StartError> {
     // An interrupted rebuild may have moved this file already.
-    let had_store = exists(config, STORE)? || exists(config, "set-aside.tmp/STORE")?;
+    let is_moved = config.place().join("set-aside.tmp").has(STORE);
+    let had_store = exists(config, STORE)? || is_moved.map_err(failed(config.data.clone()))?;
     let has_store = had_store || exists(config, SHARDS)?;
 
     Ok(move |name: &str| {
@@ -348,12 +337,13 @@ fn contents(config: &Config) -> Result<Contents, StartError> {
 
 /// Returns the text of a file without the marks and spaces that editors add.
 fn read(config: &Config, name: &str) -> Result<Option<String>, StartError> {
-    let path = config.data.join(name);
-    match fs::read_to_string(&path) {
-        Ok(text) => Ok(Some(text.trim_start_matches('\u{feff}').trim().to_owned())),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-        Err(error) => Err(failed(path)(error)),
-    }
+    let Some(bytes) = read_bytes(config, name)? else { return Ok(None) };
+    Ok(Some(String::from_utf8_lossy(&bytes).trim_start_matches('\u{feff}').trim().to_owned()))
+}
+
+fn read_bytes(config: &Config, name: &str) -> Result<Option<Vec<u8>>, StartError> {
+    let Some(directory) = find(config)? else { return Ok(None) };
+    directory.read(name).map_err(failed(config.data.join(name)))
 }
 
 /// Replaces a file atomically and durably.
@@ -369,12 +359,11 @@ fn remove(config: &Config, name: &str) -> Result<(), StartError> {
 }
 
 fn exists(config: &Config, name: &str) -> Result<bool, StartError> {
-    let path = config.data.join(name);
-    path.try_exists().map_err(failed(path))
+    config.place().has(name).map_err(failed(config.data.join(name)))
 }
 
 fn find(config: &Config) -> Result<Option<DataDir>, StartError> {
-    DataDir::find(&config.data).map_err(failed(config.data.clone()))
+    DataDir::find(config.place()).map_err(failed(config.data.clone()))
 }
 
 /// Opens a directory that must exist. Creating it again would hide its deletion.
@@ -393,7 +382,7 @@ const YIELDED: &str = "YIELDED";
 const RESTORING: &str = "RESTORING";
 const SHARDS: &str = "SHARDS";
 const STORE: &str = "STORE";
-const RESTORED: &str = "RESTORED";
+pub(crate) const RESTORED: &str = "RESTORED";
 const RECOVERING: &str = "RECOVERING";
 const APPLIED: &str = "APPLIED";
 const SKIP: &str = "SKIP";
@@ -415,6 +404,8 @@ const SKIPS_MAX: usize = 256;
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use super::*;
     use crate::NodeId;
 

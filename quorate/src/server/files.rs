@@ -5,8 +5,6 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use quorate_consensus::Index;
-use tokio::task::spawn_blocking;
-use tokio::time::sleep;
 
 use crate::admin::status::Status;
 use crate::config::Config;
@@ -33,23 +31,25 @@ impl Files {
 
     /// Ends once `numbers` are durable. Tries again after each failure, such as on a full disk.
     pub(crate) async fn store(self: &Arc<Self>, numbers: &DirectoryNumbers) {
+        let runtime = self.config.runtime();
         loop {
             let files = Arc::clone(self);
             let numbers = numbers.clone();
-            if spawn_blocking(move || files.try_store(&numbers)).await.unwrap_or(false) {
+            if runtime.blocking(move || files.try_store(&numbers)).await.unwrap_or(false) {
                 return;
             }
-            sleep(RETRY_AFTER).await;
+            runtime.sleep(RETRY_AFTER).await;
         }
     }
 
     /// Measures the directory again and again. Never ends.
     pub(crate) async fn keep_measuring(self: Arc<Self>) {
+        let runtime = self.config.runtime();
         loop {
-            sleep(MEASURE_INTERVAL).await;
+            runtime.sleep(MEASURE_INTERVAL).await;
             let files = Arc::clone(&self);
             // This fails only while the runtime ends.
-            _ = spawn_blocking(move || files.inspect()).await;
+            _ = runtime.blocking(move || files.inspect()).await;
         }
     }
 

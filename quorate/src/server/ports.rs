@@ -2,20 +2,21 @@
 
 use std::sync::{Arc, OnceLock};
 
+use quorate_host::internal::Security;
+
 use crate::admin::status::Status;
 use crate::config::Config;
 use crate::error::StartError;
 #[cfg(feature = "http")]
-use crate::server::http::HttpPort;
-use crate::server::security::Security;
+use crate::server::probes::ProbePort;
 use crate::server::service::{Backend, ClientPort};
 
 /// The open ports. Clones share them.
 #[derive(Clone)]
 pub(crate) struct Ports {
-    clients: Option<ClientPort>,
+    clients: Vec<ClientPort>,
     #[cfg(feature = "http")]
-    http: Option<HttpPort>,
+    http: Option<ProbePort>,
 }
 
 impl Ports {
@@ -30,14 +31,14 @@ impl Ports {
             return Err(crate::ConfigError::Invalid { key: "http_address", reason }.into());
         }
         Ok(Self {
-            clients: ClientPort::open(config, security.rpc_config(), Arc::clone(node)).await?,
+            clients: ClientPort::open_all(config, security, node).await?,
             #[cfg(feature = "http")]
-            http: HttpPort::open(config, Arc::clone(node)).await?,
+            http: ProbePort::open(config, Arc::clone(node)).await?,
         })
     }
 
     pub(crate) async fn close(self) {
-        if let Some(port) = self.clients {
+        for port in self.clients {
             port.close().await;
         }
         #[cfg(feature = "http")]
@@ -47,12 +48,12 @@ impl Ports {
     }
 
     pub(crate) fn measure(&self, status: &mut Status) {
-        if let Some(port) = &self.clients {
+        for port in &self.clients {
             port.measure(status);
         }
         #[cfg(feature = "http")]
         {
-            status.http_address = self.http.as_ref().map(HttpPort::address);
+            status.http_address = self.http.as_ref().map(ProbePort::address);
         }
     }
 }

@@ -9,7 +9,6 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use quorate_transport::Tokio;
 use quorate_transport::tcp::Tcp;
 use quorate_wal::Wal;
 use quorate_wal::data_dir::{DataDir, Upkeep};
@@ -39,11 +38,12 @@ pub(crate) async fn open_checked<L: Send + 'static>(
     sockets: impl Future<Output = ()> + Unpin,
     open_log: OpenLog<L>,
 ) -> Result<(L, Checked), StartError> {
+    let runtime = config.runtime();
     let own_config = config.clone();
-    let (storage, checked) = blocking(move || open(&own_config, open_log)).await?;
+    let (storage, checked) = blocking(runtime, move || open(&own_config, open_log)).await?;
     tcp.set_witness(checked.upkeep.run().clone());
     let can_rebuild = true;
-    let must_rebuild = !checked.is_new && tcp.ask_peers(&Tokio, sockets, can_rebuild).await;
+    let must_rebuild = !checked.is_new && tcp.ask_peers(runtime, sockets, can_rebuild).await;
     if !must_rebuild {
         return Ok((storage, checked));
     }
@@ -56,7 +56,7 @@ pub(crate) async fn open_checked<L: Send + 'static>(
         let (storage, checked) = open(&config, open_log)?;
         Ok((storage, Checked { set_aside: Some(place), ..checked }))
     };
-    let (storage, checked) = blocking(rebuild).await?;
+    let (storage, checked) = blocking(runtime, rebuild).await?;
     tcp.set_witness(checked.upkeep.run().clone());
     Ok((storage, checked))
 }

@@ -10,7 +10,6 @@ use quorate_core::Wire as _;
 use quorate_transport::rpc;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use tokio::time::timeout;
 
 use crate::admin::health::{Health, LIVE_WITHIN, READY_WITHIN};
 use crate::admin::status::{PeerProblem, Reason, Status};
@@ -60,17 +59,20 @@ impl<B: Backend> ClientService<'_, B> {
         if let Err(reason) = self.check_liveness().await {
             return Health { is_live: false, is_ready: false, reason: Some(reason.to_owned()) };
         }
-        if let Some(reason) = backend.progress().impairment() {
+        if let Some(reason) =
+            backend.progress().impairment().or_else(|| backend.config().hold_reason())
+        {
             return Health { is_live: true, is_ready: false, reason: Some(reason) };
         }
 
-        let failure = match timeout(READY_WITHIN, backend.check_readiness()).await {
-            Ok(readiness) => readiness.err(),
-            Err(_) => Some("the state is busy, or still catches up".to_owned()),
+        let runtime = backend.config().runtime();
+        let failure = match runtime.within(READY_WITHIN, backend.check_readiness()).await {
+            Some(readiness) => readiness.err(),
+            None => Some("the state is busy, or still catches up".to_owned()),
         };
         let is_ready = failure.is_none();
 
-        let status = timeout(READY_WITHIN, backend.status()).await.ok().and_then(Result::ok);
+        let status = runtime.within(READY_WITHIN, backend.status()).await.and_then(Result::ok);
         let problem = status.as_ref().and_then(problem_in);
         let reason = problem.or_else(|| backend.progress().directory_problem()).or(failure);
         Health { is_live: true, is_ready, reason }
@@ -78,10 +80,10 @@ impl<B: Backend> ClientService<'_, B> {
 
     /// Returns why the node is not live.
     pub(crate) async fn check_liveness(self) -> Result<(), &'static str> {
-        match timeout(LIVE_WITHIN, self.0.is_running()).await {
-            Ok(true) => Ok(()),
-            Ok(false) => Err("the node has stopped"),
-            Err(_) => Err("the driver of the node hangs"),
+        match self.0.config().runtime().within(LIVE_WITHIN, self.0.is_running()).await {
+            Some(true) => Ok(()),
+            Some(false) => Err("the node has stopped"),
+            None => Err("the driver of the node hangs"),
         }
     }
 

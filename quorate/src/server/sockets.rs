@@ -2,22 +2,20 @@
 
 use std::collections::BTreeMap;
 use std::io;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::{Arc, OnceLock};
 
 use futures::channel::mpsc;
 use quorate_core::NodeId;
-use quorate_transport::Tokio;
+use quorate_host::internal::Security;
 use quorate_transport::tcp::{self, Tcp};
-use tokio::net::lookup_host;
 
 use super::ports::Ports;
 use crate::config::addresses;
-use crate::node::start::time_since_1970;
 use crate::protocol::identity::Identity;
 use crate::protocol::relay::{Contact, PROBES_IN_TIMEOUT};
 use crate::server::closing;
 use crate::server::gate::IdentityGate;
-use crate::server::security::Security;
 use crate::server::service::Backend;
 use crate::{Config, StartError, Status};
 
@@ -27,8 +25,7 @@ pub(crate) struct Sockets {
     pub(crate) ports: Ports,
     pub(crate) security: Security,
     gate: Arc<IdentityGate>,
-    /// The addresses in the configuration.
-    peers: BTreeMap<NodeId, String>,
+    config: Arc<Config>,
     warnings: Vec<String>,
 }
 
@@ -43,8 +40,8 @@ impl Sockets {
         let node = config.node;
         let address = config.listen.as_ref().or_else(|| config.peers.get(&node));
         let address = address.ok_or(StartError::NotAPeer { node })?.clone();
-        let security = Security::of_node(config)?;
-        closing::wait_for_dropped_nodes().await;
+        let security = config.load_security()?;
+        closing::wait_for_dropped_nodes(config.runtime()).await;
         let (gate, contacts) = IdentityGate::new(config);
         let gate = Arc::new(gate);
         let (tcp, running) = listen(config, &address, protocol, Arc::clone(&gate), &security)
@@ -52,15 +49,21 @@ impl Sockets {
             .map_err(|source| StartError::Listen { address, source })?;
         let ports = Ports::open(config, &security, backend).await?;
         let warnings = addresses::warnings(config, tcp.local_address());
-        Ok((
-            Self { tcp, ports, security, gate, peers: config.peers.clone(), warnings },
-            contacts,
-            running,
-        ))
+
+        let config = Arc::new(config.clone());
+        let sockets = Self { tcp, ports, security, gate, config, warnings };
+        for (node, address) in &sockets.config.peers {
+            sockets.set_address(*node, address);
+        }
+        Ok((sockets, contacts, running))
     }
 
     pub(crate) fn set_address(&self, node: NodeId, address: &str) {
-        match self.peers.get(&node) {
+        if let Some(part) = &self.config.part {
+            part.set_peer(&self.tcp, node, address);
+            return;
+        }
+        match self.config.peers.get(&node) {
             // The cluster may have moved while this node was down.
             Some(other) if other != address && !address.is_empty() => {
                 self.tcp.set_peer(node, format!("{address},{other}"));
@@ -87,7 +90,9 @@ impl Sockets {
         status.dropped_frames = network.dropped;
         status.refused_connections = network.refused;
         status.accept_errors = network.accept_errors;
-        self.security.measure(status);
+        status.warnings.extend(self.security.warning());
+        status.warnings.extend(self.config.hold_reason());
+        status.certificate_expires_at = self.security.expires_at();
         self.ports.measure(status);
     }
 }
@@ -99,10 +104,13 @@ async fn listen(
     gate: Arc<IdentityGate>,
     security: &Security,
 ) -> io::Result<(Tcp, impl Future<Output = ()> + Send + use<>)> {
-    let found = lookup_host(address.trim()).await?.next();
-    let listen = found.ok_or_else(|| io::Error::other("the name has no address"))?;
+    let (runtime, listen) = match &config.part {
+        Some(part) => (part.peer_runtime(), AT_HOST),
+        None => (config.runtime().clone(), config.runtime().resolve(address).await?),
+    };
+
     // The generation must rise with every start.
-    let generation = u64::try_from(time_since_1970().as_millis()).unwrap_or(u64::MAX) << 16;
+    let generation = runtime.wall_millis() << 16;
     let mut settings = tcp::Config::new(config.node, listen, BTreeMap::new(), generation);
     settings.cluster = protocol;
     // A founder that has lost its data listens for an election timeout before it founds a cluster.
@@ -110,9 +118,8 @@ async fn listen(
     settings.max_backoff = settings.max_backoff.min(redial);
     settings.min_backoff = settings.min_backoff.min(redial / 4);
     let settings = security.secure(settings);
-    let (tcp, sockets) = tcp::gated(Tokio, settings, gate).map_err(|error| error.source)?;
-    for (node, address) in &config.peers {
-        tcp.set_peer(*node, address);
-    }
-    Ok((tcp, sockets))
+    tcp::gated(runtime, settings, gate).map_err(|error| error.source)
 }
+
+/// The listeners of a part ignore their address.
+pub(super) const AT_HOST: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);

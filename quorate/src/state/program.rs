@@ -5,8 +5,9 @@ use std::fs::File;
 use std::io::{self, Read as _};
 use std::sync::OnceLock;
 
+use quorate_host::internal::ambient_runtime;
+
 use crate::config::Config;
-use crate::node::start::random;
 
 /// Returns [`Config::program`], or a hash of the executable and of the name of the state. The first
 /// call reads the executable.
@@ -16,7 +17,8 @@ pub fn program<S>(config: &Config) -> u64 {
     static EXECUTABLE: OnceLock<u64> = OnceLock::new();
     config.program.unwrap_or_else(|| {
         // An unknown program must differ from all others, so that its commands get trials.
-        let executable = EXECUTABLE.get_or_init(|| hash_executable().unwrap_or_else(|_| random()));
+        let executable = EXECUTABLE
+            .get_or_init(|| hash_executable().unwrap_or_else(|_| ambient_runtime().random()));
         executable ^ u64::from(crc32fast::hash(type_name::<S>().as_bytes()))
     })
 }

@@ -125,6 +125,7 @@ impl Threads {
         })?;
         let node = node.clone();
         spawn("quorate-state", move || {
+            progress.pulse.watch_this_thread();
             let serve = || serve(state(), &tasks, &sizes.tasks, &progress, &node);
             let ended = catch_unwind(AssertUnwindSafe(serve)).unwrap_or_else(|panic| {
                 let index = Index(progress.applied.load(Ordering::Relaxed));

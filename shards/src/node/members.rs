@@ -3,8 +3,6 @@
 use std::time::Duration;
 
 use quorate::{ClientError, NodeId};
-use quorate_transport::tcp::AddressError;
-use tokio::time::sleep;
 
 use super::Node;
 use crate::directory::{Directory, Edit, NODES_MAX, Stage};
@@ -16,7 +14,7 @@ impl Node {
     pub(super) async fn add(&self, id: NodeId, address: String) -> Result<(), ClientError> {
         let node = narrow(id).map_err(refused)?;
         check_size(address.as_bytes(), KEY_BYTES_MAX)?;
-        AddressError::check(&address).map_err(|error| refused(error.to_string()))?;
+        self.setup.config.check_address(&address).map_err(|error| refused(error.to_string()))?;
         let mut directory = self.current_directory().await?;
         let mut former =
             directory.members.get(&node).map(|it| it.address.clone()).unwrap_or_default();
@@ -77,7 +75,7 @@ impl Node {
 
     async fn try_edit(&self, edit: Edit) -> Result<Directory, ClientError> {
         _ = self.inspect(|relay| relay.propose_edit(edit)).await;
-        sleep(self.setup.config.heartbeat_interval).await;
+        self.runtime().sleep(self.setup.config.heartbeat_interval).await;
         self.inspect(|relay| relay.directory.clone()).await.map_err(|_| ClientError::Unknown)
     }
 }

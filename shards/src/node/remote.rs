@@ -18,8 +18,6 @@ use futures::future::Shared;
 use quorate::internal::{Ranges, Ticket, max_command_bytes};
 use quorate::{ClientError, NodeId, Status, StopError};
 use quorate_core::{Instant, Timer as _};
-use quorate_transport::Tokio;
-use tokio::time::timeout;
 
 use super::{Checked, Node, Receiver};
 use crate::client::{COMMAND_PREFIX, QUERY_NAME};
@@ -97,9 +95,9 @@ impl Ranges for Remote {
                 _ = outcome.await;
             }
         };
-        _ = timeout(config.heartbeat_interval, wait).await;
+        _ = config.runtime().within(config.heartbeat_interval, wait).await;
 
-        let now = Tokio.now();
+        let now = config.runtime().now();
         let mut slow = self.0.slow_writes.lock();
         if slow.len() > config.max_requests {
             slow.retain(|_, (_, since)| now < *since + config.request_timeout);
@@ -169,6 +167,14 @@ impl Ranges for Remote {
     fn note_cluster(&self) {
         // An error means that the node has ended.
         _ = self.0.handle.with(|relay, _, _| relay.note_cluster());
+    }
+
+    fn handle_release(&self) {
+        _ = self.0.handle.with(|relay, _, now| relay.handle_release(now));
+    }
+
+    fn begin_stop(&self) {
+        self.0.stop();
     }
 
     fn fail(&self, error: StopError) {

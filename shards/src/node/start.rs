@@ -2,25 +2,23 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::mpsc::{self, RecvTimeoutError};
-use std::thread;
-use std::time::Duration;
 
 use futures::channel::oneshot;
 use parking_lot::Mutex;
 use quorate::internal::{self, Buffered, Running, Server, Sharded};
 use quorate::store::Store;
-use quorate::{Config, Machine, StartError, StopError};
+use quorate::{Config, Machine, StartError};
 use quorate_core::Timer as _;
 use quorate_raft_store::GroupStore;
-use quorate_transport::{Handle, Host, Tokio};
+use quorate_transport::Host;
 use quorate_wal::Wal;
 use quorate_wal::data_dir::Upkeep;
 
+use super::worker::{self, Inbox, Worker};
 use super::{Dispatcher, Node, Remote};
 use crate::layout::Layout;
 use crate::relay::{Relay, Setup};
-use crate::state::{Queries, State, Work};
+use crate::state::{Queries, State};
 
 struct Opened<S: Machine> {
     relay: Relay,
@@ -39,13 +37,14 @@ pub(crate) async fn start<S: Machine>(
     layout: Layout,
     store: impl Store,
 ) -> Result<(Running<Remote>, Arc<Queries<S>>), StartError> {
-    let millis = u64::try_from(internal::time_since_1970().as_millis()).unwrap_or(0);
+    let millis = config.runtime().wall_millis();
     let setup = Setup::new(config, layout, millis)?;
     let (mut server, resources) = Server::open_sharded(&setup.config).await?;
     let own_setup = setup.clone();
     let own_resources = Arc::clone(&resources);
     let read = move |log, _: &Upkeep| {
-        let store = Buffered::open(store, &own_setup.config.data, true)?;
+        let config = &own_setup.config;
+        let store = Buffered::open(store, config.place(), config.has_threads())?;
         own_resources.watch_store(&store);
         read_log(own_setup, store, log)
     };
@@ -53,7 +52,7 @@ pub(crate) async fn start<S: Machine>(
         server.open_directory(|| Ok(read), open_log).await?;
 
     let queries = Arc::clone(&state.queries);
-    let (works, queue) = mpsc::channel();
+    let (works, inbox) = worker::queue(&setup.config);
     let (end, ended) = oneshot::channel();
     let open = Arc::default();
     let dispatcher = Dispatcher {
@@ -66,17 +65,13 @@ pub(crate) async fn start<S: Machine>(
     };
     // Requests and the work of the state have their own limits, and no report may be lost.
     let (host, handle) = Host::new(relay, dispatcher, usize::MAX);
-    let reporter = handle.clone();
-    let work = move || {
-        if let Err(error) = run_state(state, &queue, &reporter) {
-            _ = reporter.with(|_, dispatcher, _| dispatcher.stop(Err(error)));
-        }
-    };
-    let builder = thread::Builder::new().name("quorate-state".to_owned());
-    let thread = builder
-        .stack_size(quorate_codec::node::STACK_BYTES)
-        .spawn(work)
-        .map_err(StartError::Thread)?;
+    let worker = Worker::new(state, handle.clone(), setup.config.runtime().clone());
+    let mut thread = None;
+    match inbox {
+        Inbox::Thread(inbox) => thread = Some(worker.spawn(inbox, Arc::clone(&resources))?),
+        Inbox::Task(inbox) => server.add_upkeep(worker.run_inline(inbox)),
+    }
+
     let wal = log.wal().clone();
     let node = Node {
         setup,
@@ -89,7 +84,9 @@ pub(crate) async fn start<S: Machine>(
     };
     // The log locks the directory, so it closes last.
     let close = move || {
-        _ = thread.join();
+        if let Some(thread) = thread {
+            _ = thread.join();
+        }
         _ = wal.close();
     };
     let backend = Sharded { ranges: Remote(Arc::new(node)), resources };
@@ -99,8 +96,8 @@ pub(crate) async fn start<S: Machine>(
 fn open_log(config: &Config) -> Result<(Log, Wal), StartError> {
     internal::check_sharded(config)?;
     let mut settings = internal::fitted_log_config(config);
-    settings.initial_state = internal::random().max(1).to_le_bytes().to_vec().into();
-    let (storage, recovered) = GroupStore::open(&config.data, settings)
+    settings.initial_state = config.runtime().random().max(1).to_le_bytes().to_vec().into();
+    let (storage, recovered) = GroupStore::open_in(&config.place(), settings, config.has_threads())
         .map_err(|source| StartError::Open { path: config.data.clone(), source })?;
     internal::write_sharded(config)?;
 
@@ -122,39 +119,11 @@ fn read_log<S: Machine>(
     }
     let has_lost_log = internal::has_lost_log(&setup.config)?;
 
-    let (mut relay, state) = Relay::start(setup, store, &log, internal::random(), Tokio.now())?;
+    let runtime = setup.config.runtime().clone();
+    let (mut relay, state) = Relay::start(setup, store, &log, runtime.random(), runtime.now())?;
     if has_lost_log {
         // The node has been a member of a cluster, so it founds no other one.
         relay.note_cluster();
     }
     Ok(Opened { relay, state, log, torn_bytes })
 }
-
-/// Returns when the driver has ended.
-fn run_state<S: Machine>(
-    mut state: State<S>,
-    queue: &mpsc::Receiver<Vec<Work>>,
-    driver: &Handle<Relay, Dispatcher>,
-) -> Result<(), StopError> {
-    let mut upkeep_at = Tokio.now();
-    loop {
-        let wait = if state.has_upkeep() { UPKEEP_PAUSE } else { Duration::MAX };
-        let mut reports = match queue.recv_timeout(wait) {
-            Ok(works) => state.perform(works)?,
-            Err(RecvTimeoutError::Timeout) => Vec::new(),
-            Err(RecvTimeoutError::Disconnected) => return Ok(()),
-        };
-        if upkeep_at <= Tokio.now() {
-            reports.extend(state.keep_up()?);
-            upkeep_at = Tokio.now() + UPKEEP_PAUSE;
-        }
-        if !reports.is_empty()
-            && driver.with(|relay, _, now| relay.handle_reports(now, reports)).is_err()
-        {
-            return Ok(());
-        }
-    }
-}
-
-/// Leaves most of the thread to requests.
-const UPKEEP_PAUSE: Duration = Duration::from_millis(4);

@@ -10,6 +10,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorate::NodeId;
+use quorate_core::Instant;
 
 use super::{Duty, Relay, narrow};
 use crate::directory::{Edit, NODES_MAX, Stage, first_places};
@@ -29,12 +30,19 @@ pub(super) struct Joining {
     invited: Option<u32>,
     has_seen_cluster: bool,
     is_adopting: bool,
+    /// When its host has let the node connect.
+    released_at: Option<Instant>,
 }
 
 impl Relay {
     /// Keeps this node from founding a second cluster.
     pub(crate) const fn note_cluster(&mut self) {
         self.joining.has_seen_cluster = true;
+    }
+
+    /// Begins the wait for a former cluster again: no member could call a part that was held.
+    pub(crate) const fn handle_release(&mut self, now: Instant) {
+        self.joining.released_at = Some(now);
     }
 
     pub(super) fn greet(&mut self) {
@@ -162,7 +170,8 @@ impl Relay {
     /// Returns the first state, if this node is the lowest founder and all others are ready.
     fn draw_genesis(&self) -> Option<Genesis> {
         // The members of a cluster that this node has forgotten call it within this time.
-        let has_listened = self.started_at + self.election_timeout() <= self.now;
+        let listens_since = self.joining.released_at.unwrap_or(self.started_at);
+        let has_listened = listens_since + self.election_timeout() <= self.now;
         if self.setup.founders.first() != Some(&self.setup.node)
             || !has_listened
             || self.joining.has_seen_cluster

@@ -8,6 +8,7 @@ use futures::future::join_all;
 use quorate::internal::{decode_answer, encode_request};
 use quorate::{ClientError, Query};
 use quorate_clocks::Timestamp;
+use quorate_host::internal::{AnyRuntime, ambient_runtime};
 use quorate_transactions::percolator::{self, Page, Response};
 
 use super::rows::{Answer, AnswerKind, Command, CommandKind, Encoded, ReadRow, Rows};
@@ -27,6 +28,13 @@ pub(super) enum Access {
 }
 
 impl Access {
+    pub(super) fn runtime(&self) -> &AnyRuntime {
+        match self {
+            Self::Node(shards) | Self::Placed(shards) => shards.node().runtime(),
+            Self::Remote(_) => ambient_runtime(),
+        }
+    }
+
     pub(super) async fn query<Q: Query<Rows>>(
         &self,
         key: &Bytes,

@@ -2,12 +2,11 @@
 
 use std::time::Duration;
 
+use futures::future::{AbortHandle, FutureExt as _, abortable};
 use quorate_clocks::Timestamp;
 use quorate_consensus::raft::Role;
-use quorate_core::Timer as _;
+use quorate_core::{Runtime as _, Timer as _};
 use quorate_transactions::percolator::{ClientId, Collector, Error};
-use quorate_transport::Tokio;
-use tokio::task::JoinHandle;
 
 use super::access::Access;
 use super::driver::{Driver, to_error};
@@ -16,13 +15,14 @@ use crate::Shards;
 
 /// Ends its task when it is dropped, so that the task does not keep the node running.
 #[derive(Debug)]
-pub(super) struct Collection(JoinHandle<()>);
+pub(super) struct Collection(AbortHandle);
 
 impl Collection {
     pub(super) fn spawn(shards: Shards<Rows>, driver: Driver, config: TransactionsConfig) -> Self {
-        Self(tokio::spawn(async move {
+        let runtime = driver.runtime().clone();
+        let (task, handle) = abortable(async move {
             loop {
-                tokio::time::sleep((config.retention / 2).max(INTERVAL_MIN)).await;
+                driver.runtime().sleep((config.retention / 2).max(INTERVAL_MIN)).await;
                 let Ok(status) = shards.status().await else { return };
                 // Concurrent passes are safe, but one is enough. The next pass repeats a failed
                 // one.
@@ -30,7 +30,9 @@ impl Collection {
                     _ = collect(&driver, &config).await;
                 }
             }
-        }))
+        });
+        runtime.spawn(task.map(drop));
+        Self(handle)
     }
 }
 
@@ -46,11 +48,11 @@ pub(super) async fn collect(
 ) -> Result<Timestamp, Error> {
     let shards = driver.access.shards().map_err(|error| to_error(&error))?;
     let driver = Driver { access: Access::Placed(shards.clone()), ..driver.clone() };
-    let number = quorate::internal::random();
+    let number = driver.runtime().random();
     let mut collector = Collector::begin(
         config.client_config(&driver.access),
         ClientId(number),
-        Tokio.now(),
+        driver.runtime().now(),
         config.retention,
     );
     let horizon = driver.run(&mut collector, Collector::poll_answer).await?;

@@ -7,8 +7,8 @@ use futures::future::{join, join_all};
 use quorate::ClientError;
 use quorate_clocks::Timestamp;
 use quorate_core::{Certainty as _, Timer as _};
+use quorate_host::internal::AnyRuntime;
 use quorate_transactions::percolator::{Call, Caller, Error, Page, Reply, Request, RequestId};
-use quorate_transport::Tokio;
 
 use super::access::{Access, unexpected_answer};
 use super::rows::{AnswerKind, CommandKind, Encoded};
@@ -25,6 +25,10 @@ pub(super) struct Driver {
 type Outcome = (RequestId, Result<Reply, ClientError>);
 
 impl Driver {
+    pub(super) fn runtime(&self) -> &AnyRuntime {
+        self.access.runtime()
+    }
+
     /// Drives `caller` until `poll_answer` has a result.
     pub(super) async fn run<C: Caller, T>(
         &self,
@@ -58,18 +62,18 @@ impl Driver {
             let at = caller.poll_timeout().expect("a caller without an answer has a deadline");
             // A stopped node never answers, so its callers need not wait for their deadlines.
             if self.access.stop_cause().is_none() {
-                Tokio.sleep_until(at).await;
+                self.runtime().sleep_until(at).await;
             }
-            caller.handle_timeout(at.max(Tokio.now()));
+            caller.handle_timeout(at.max(self.runtime().now()));
             return None;
         }
         let mut failure = None;
         for (id, result) in self.perform(requests).await {
             match result {
-                Ok(reply) => caller.handle_reply(Tokio.now(), id, reply),
+                Ok(reply) => caller.handle_reply(self.runtime().now(), id, reply),
                 Err(error) if is_permanent(&error) => {
                     let reason = error.to_string();
-                    caller.handle_reply(Tokio.now(), id, Reply::Refused { reason });
+                    caller.handle_reply(self.runtime().now(), id, Reply::Refused { reason });
                 }
                 Err(error) => failure = Some(error),
             }

@@ -6,7 +6,6 @@ use std::time::Duration;
 use quorate_core::{Timer as _, exponential_backoff};
 use quorate_transactions::percolator;
 use quorate_transactions::percolator::ClientId;
-use quorate_transport::Tokio;
 
 use super::access::Access;
 use super::collection::{Collection, collect};
@@ -38,10 +37,6 @@ struct Shared {
 impl Transactions {
     /// Lets `shards` serve transactions, and collects old versions until the last clone is dropped.
     /// Call it at every node, right after the start.
-    ///
-    /// # Panics
-    ///
-    /// Outside of a tokio runtime.
     #[must_use]
     pub fn new(shards: Shards<Rows>, config: TransactionsConfig) -> Self {
         shards.serve::<ReadRow>();
@@ -74,7 +69,8 @@ impl Transactions {
         &self,
         work: impl AsyncFnOnce(&mut Transaction) -> Result<T, E> + Clone,
     ) -> Result<T, E> {
-        let deadline = Tokio.now() + self.0.config.timeout;
+        let runtime = self.0.driver.runtime();
+        let deadline = runtime.now() + self.0.config.timeout;
         let mut retries = 0;
         loop {
             let mut transaction = self.begin(Isolation::Serializable).await?;
@@ -87,10 +83,10 @@ impl Transactions {
                 Err(error) if transaction.has_conflict => error,
                 Err(error) => return Err(error),
             };
-            if deadline <= Tokio.now() {
+            if deadline <= runtime.now() {
                 return Err(error);
             }
-            tokio::time::sleep(retry_pause(retries)).await;
+            runtime.sleep(retry_pause(retries, runtime.random())).await;
             retries += 1;
         }
     }
@@ -98,7 +94,9 @@ impl Transactions {
     /// Begins a transaction that sees all commits which ended before this call.
     pub async fn begin(&self, isolation: Isolation) -> Result<Transaction, Error> {
         let config = self.0.config.client_config(&self.0.driver.access);
-        let client = percolator::Client::begin(config, ClientId(random()), Tokio.now(), isolation);
+        let runtime = self.0.driver.runtime();
+        let client =
+            percolator::Client::begin(config, ClientId(runtime.random()), runtime.now(), isolation);
         Transaction::open(self.0.driver.clone(), client).await
     }
 
@@ -107,7 +105,9 @@ impl Transactions {
     /// collected.
     pub async fn begin_at(&self, at: Timestamp) -> Result<Transaction, Error> {
         let config = self.0.config.client_config(&self.0.driver.access);
-        let client = percolator::Client::begin_at(config, ClientId(random()), Tokio.now(), at);
+        let runtime = self.0.driver.runtime();
+        let client =
+            percolator::Client::begin_at(config, ClientId(runtime.random()), runtime.now(), at);
         Transaction::open(self.0.driver.clone(), client).await
     }
 
@@ -155,13 +155,9 @@ fn driver(access: Access, config: &TransactionsConfig) -> Driver {
 }
 
 /// The pause is random, so that two transactions do not collide again.
-fn retry_pause(retries: u32) -> Duration {
+fn retry_pause(retries: u32, random: u64) -> Duration {
     let max = exponential_backoff(FIRST_RETRY_PAUSE, RETRY_PAUSE_MAX, retries);
-    max * u32::from(random().to_le_bytes()[0]) / 255
-}
-
-fn random() -> u64 {
-    quorate::internal::random()
+    max * u32::from(random.to_le_bytes()[0]) / 255
 }
 
 const FIRST_RETRY_PAUSE: Duration = Duration::from_millis(4);

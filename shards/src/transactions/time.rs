@@ -6,10 +6,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use quorate::ClientError;
-use quorate_clocks::{SystemSource, Timestamp, Wait};
+use quorate_clocks::{Timestamp, Wait};
 use quorate_core::{Instant, TimeSource, Timer as _, Unbounded};
 use quorate_transactions::percolator::TimestampWait;
-use quorate_transport::Tokio;
 
 use super::Clock;
 use super::access::{Access, unexpected_answer};
@@ -76,7 +75,7 @@ impl Time {
             match wait.poll(source.bound()) {
                 Wait::Ready => return Ok(wait.timestamp()),
                 // The wall clock may be set meanwhile.
-                Wait::For(time) => tokio::time::sleep(time.min(BOUND_POLL_MAX)).await,
+                Wait::For(time) => self.access.runtime().sleep(time.min(BOUND_POLL_MAX)).await,
                 Wait::Unbounded(why) => return Err(unbounded(why)),
             }
         }
@@ -92,15 +91,17 @@ impl Time {
     fn observe(&self, oracle: Oracle) -> Result<Timestamp, ClientError> {
         check_kind(oracle, false)?;
         let last = Timestamp::from_u64(oracle.last);
-        let lead = i128::from(last.millis()) * i128::from(NANOS_PER_MILLI) - nanos(Tokio.now());
+        let lead = i128::from(last.millis()) * i128::from(NANOS_PER_MILLI)
+            - nanos(self.access.runtime().now());
         let mut greatest = self.lead_nanos.lock();
         *greatest = lead.max(*greatest);
         Ok(last)
     }
 
     fn wall_nanos(&self) -> u64 {
-        let of_oracle = (*self.lead_nanos.lock() + nanos(Tokio.now())).max(0);
-        SystemSource::default().wall().0.max(u64::try_from(of_oracle).unwrap_or(u64::MAX))
+        let of_oracle = (*self.lead_nanos.lock() + nanos(self.access.runtime().now())).max(0);
+        let own = self.access.runtime().time_since_1970().as_nanos();
+        u64::try_from(own.max(of_oracle.unsigned_abs())).unwrap_or(u64::MAX)
     }
 }
 

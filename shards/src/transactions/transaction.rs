@@ -4,9 +4,8 @@ use std::fmt;
 
 use bytes::Bytes;
 use futures::channel::oneshot;
-use quorate_core::Timer as _;
+use quorate_core::{Runtime as _, Timer as _};
 use quorate_transactions::percolator::{self, Answer, Client};
-use quorate_transport::Tokio;
 
 use super::driver::Driver;
 use super::{Error, Timestamp};
@@ -37,7 +36,7 @@ impl Transaction {
 
     /// Returns the value of `key`. It waits for a transaction that is committing the key.
     pub async fn get(&mut self, key: impl AsRef<[u8]>) -> Result<Option<Bytes>, Error> {
-        self.client.get(Tokio.now(), [owned(key)])?;
+        self.client.get(self.driver.runtime().now(), [owned(key)])?;
         Ok(self.values().await?.pop().flatten())
     }
 
@@ -46,7 +45,7 @@ impl Transaction {
         &mut self,
         keys: impl IntoIterator<Item = impl AsRef<[u8]>>,
     ) -> Result<Vec<Option<Bytes>>, Error> {
-        self.client.get(Tokio.now(), keys.into_iter().map(owned))?;
+        self.client.get(self.driver.runtime().now(), keys.into_iter().map(owned))?;
         self.values().await
     }
 
@@ -55,7 +54,7 @@ impl Transaction {
     /// The page ends after `max_keys`, which counts as 1 to 10,000, after about 1 MiB, or with its
     /// range. Continue at [`Page::next`]. All pages belong to the same snapshot.
     pub async fn scan(&mut self, keys: KeyRange, max_keys: usize) -> Result<Page<Bytes>, Error> {
-        self.client.scan(Tokio.now(), converted(keys), max_keys)?;
+        self.client.scan(self.driver.runtime().now(), converted(keys), max_keys)?;
         match self.answer().await? {
             Answer::Page { rows, next } => Ok(Page { items: rows, next }),
             other => unreachable!("a scan has the answer {other}"),
@@ -86,12 +85,12 @@ impl Transaction {
     /// Makes all writes visible at once, and returns the timestamp at which they are. The commit
     /// runs in a task of its own, so dropping this future does not leave its locks behind.
     pub async fn commit(mut self) -> Result<Timestamp, Error> {
-        self.client.commit(Tokio.now())?;
+        self.client.commit(self.driver.runtime().now())?;
         if let Some(answer) = self.client.poll_answer() {
             return answer.map(committed_at);
         }
         let (caller, outcome) = oneshot::channel();
-        tokio::spawn(async move {
+        self.driver.runtime().clone().spawn(async move {
             // The caller may have dropped its future.
             _ = caller.send(self.answer().await);
             self.driver.finish(&mut self.client).await;

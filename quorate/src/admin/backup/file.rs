@@ -5,10 +5,10 @@ use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 
 use quorate_core::Disk as _;
+use quorate_host::internal::ambient_runtime;
 use quorate_wal::Directory;
 
 use super::BackupError;
-use crate::node::start::random;
 
 /// Dropping an unfinished file deletes it.
 pub(super) struct PartialFile {
@@ -25,7 +25,7 @@ impl PartialFile {
             let source = io::Error::other("it exists, and is no regular file");
             return Err(BackupError::File { path, source });
         }
-        let temporary = directory_of(&path).join(format!(".{:016x}.partial", random()));
+        let temporary = directory_of(&path).join(partial_name(ambient_runtime().random()));
         let mut options = File::options();
         options.write(true).create_new(true);
         #[cfg(unix)]
@@ -62,16 +62,13 @@ impl Drop for PartialFile {
     }
 }
 
-/// Deletes the files that a killed process has left in `directory`. A failure only wastes room.
-pub(super) fn remove_unfinished(directory: &Path) {
-    for file in fs::read_dir(directory).into_iter().flatten().flatten() {
-        let name = file.file_name();
-        let number =
-            name.to_str().and_then(|name| name.strip_prefix('.')?.strip_suffix(".partial"));
-        if number.is_some_and(|number| u64::from_str_radix(number, 16).is_ok()) {
-            _ = fs::remove_file(file.path());
-        }
-    }
+pub(super) fn partial_name(random: u64) -> String {
+    format!(".{random:016x}.partial")
+}
+
+pub(super) fn is_partial_name(name: &str) -> bool {
+    let number = name.strip_prefix('.').and_then(|name| name.strip_suffix(".partial"));
+    number.is_some_and(|number| u64::from_str_radix(number, 16).is_ok())
 }
 
 fn directory_of(path: &Path) -> &Path {

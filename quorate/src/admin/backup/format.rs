@@ -5,6 +5,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use quorate_consensus::{Index, LogId, Term};
+use quorate_host::internal::AnyRuntime;
 
 use super::{BackupError, BackupInfo};
 use crate::ClusterId;
@@ -68,11 +69,15 @@ impl Pieces {
     }
 
     /// Like [`piece`](Self::piece), without blocking the runtime.
-    pub(crate) async fn fetch(self, number: u64) -> Result<Option<Bytes>, BackupError> {
+    pub(crate) async fn fetch(
+        self,
+        number: u64,
+        runtime: AnyRuntime,
+    ) -> Result<Option<Bytes>, BackupError> {
         match self.content {
             Content::Whole(_) => self.piece(number),
             Content::Spooled(_) | Content::Streamed { .. } => {
-                super::blocking(move || self.piece(number)).await
+                runtime.blocking(move || self.piece(number)).await.map_err(BackupError::Io)?
             }
         }
     }

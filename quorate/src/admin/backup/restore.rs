@@ -1,6 +1,6 @@
 //! Verifies a backup, and makes a cluster of one from it.
 
-use std::io::{self, Read};
+use std::io::Read;
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
@@ -9,15 +9,13 @@ use quorate_consensus::raft::{HardState, Record, SnapshotMeta};
 use quorate_consensus::{Entry as RaftEntry, LogId, Membership, Payload, Term};
 use quorate_core::{NodeId, Wire as _};
 use quorate_raft_store::RaftStore;
-use quorate_wal::Directory;
 
-use super::file::{PartialFile, remove_unfinished};
 use super::format::HEAD_BYTES;
+use super::staged::StagedWriter;
 use super::{BackupError, BackupInfo, Blocks};
 use crate::admin::offline;
 use crate::config::Config;
 use crate::error::StartError;
-use crate::node::start::{random, time_since_1970};
 use crate::protocol::entry::Entry;
 use crate::protocol::header::{Header, Label};
 use crate::protocol::identity::Identity;
@@ -86,7 +84,7 @@ pub fn verify_backup(source: impl Read) -> Result<BackupInfo, BackupError> {
 /// }
 /// ```
 pub fn restore(config: &Config, source: impl Read) -> Result<BackupInfo, BackupError> {
-    restore_with(config, source, None, |former| former.tentative_successor(random(), None))
+    restore_with(config, source, None, Identity::tentative_successor)
 }
 
 /// Like [`restore`], but each former member that reaches this node ends with
@@ -96,7 +94,7 @@ pub fn restore(config: &Config, source: impl Read) -> Result<BackupInfo, BackupE
 ///
 /// As for `restore`.
 pub fn force_restore(config: &Config, source: impl Read) -> Result<BackupInfo, BackupError> {
-    restore_with(config, source, None, |former| former.successor(random(), None))
+    restore_with(config, source, None, Identity::successor)
 }
 
 /// Like [`restore`], and the state applies `command` just before `after_restore`.
@@ -107,14 +105,14 @@ pub fn restore_after<S: Machine>(
     command: &S::Command,
 ) -> Result<BackupInfo, BackupError> {
     let command = encode_command(command).map_err(|reason| BackupError::Unreadable { reason })?;
-    restore_with(config, source, Some(command), |former| former.tentative_successor(random(), None))
+    restore_with(config, source, Some(command), Identity::tentative_successor)
 }
 
 fn restore_with(
     config: &Config,
     source: impl Read,
     command: Option<Bytes>,
-    succeed: fn(&Identity) -> Identity,
+    succeed: fn(&Identity, u64, Option<u64>) -> Identity,
 ) -> Result<BackupInfo, BackupError> {
     check_empty(config)?;
     let mut copy = None;
@@ -122,12 +120,14 @@ fn restore_with(
         copy = Some(keep(config, copy.take(), piece)?);
         Ok(())
     };
+    let runtime = config.runtime();
+    let succeed = |former: &Identity| succeed(former, runtime.random(), None);
     let (info, mut records) =
-        restored_records(config, source, time_since_1970, succeed, keep_piece)?;
+        restored_records(config, source, || runtime.time_since_1970(), succeed, keep_piece)?;
     if let Some(command) = command
         && let Some(Record::Entries(entries)) = records.last_mut()
     {
-        prepend(command, entries);
+        prepend(command, runtime.random(), entries);
     }
 
     // A pipe may have taken long, and a node may have run meanwhile.
@@ -139,9 +139,7 @@ fn restore_with(
     directory::remove_notes(config).map_err(unfinished)?;
     if let Some(copy) = copy {
         let path = directory::restored_path(config);
-        copy.finish().map_err(|error| {
-            unfinished(StartError::Folder { path, source: io::Error::other(error) })
-        })?;
+        copy.finish().map_err(|source| unfinished(StartError::Folder { path, source }))?;
         directory::write_has_store(config).map_err(unfinished)?;
     }
     offline::append(&storage, records).map_err(unfinished)?;
@@ -150,8 +148,8 @@ fn restore_with(
 }
 
 /// Puts an entry with `command` before the `entries` of a restore.
-fn prepend(command: Bytes, entries: &mut Vec<RaftEntry>) {
-    let request = Request { group: Group::Node, sender: random().into(), number: 1 };
+fn prepend(command: Bytes, sender: u64, entries: &mut Vec<RaftEntry>) {
+    let request = Request { group: Group::Node, sender: sender.into(), number: 1 };
     let mut data = BytesMut::new();
     Entry::Write(Key { request, oldest: 1 }, command).encode(&mut data);
     let first = RaftEntry { payload: Payload::Data(data.freeze()), ..entries[0] };
@@ -211,19 +209,12 @@ fn check_empty(config: &Config) -> Result<(), BackupError> {
 /// Appends `piece` to the copy of a backup in the directory, which it creates first.
 fn keep(
     config: &Config,
-    copy: Option<PartialFile>,
+    copy: Option<StagedWriter>,
     piece: &[u8],
-) -> Result<PartialFile, BackupError> {
-    let copy = match copy {
-        Some(copy) => copy,
-        None => {
-            Directory::new(&config.data)
-                .map_err(|source| BackupError::File { path: config.data.clone(), source })?;
-            remove_unfinished(&config.data);
-            PartialFile::create(directory::restored_path(config))?
-        }
-    };
-    copy.append(piece)
+) -> Result<StagedWriter, BackupError> {
+    copy.map_or_else(|| StagedWriter::create(config), Ok)
+        .and_then(|copy| copy.append(piece))
+        .map_err(|source| BackupError::File { path: directory::restored_path(config), source })
 }
 
 /// Returns the log of a node that is alone after the entry `last`, or `None` if the snapshot is

@@ -3,10 +3,9 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
+use quorate_host::internal::Value;
 use serde::de::{self, MapAccess, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, ser};
-
-use super::value::Value;
 
 /// The keys of a configuration, with their values.
 pub(super) type Table = Vec<(String, Value)>;
@@ -16,9 +15,9 @@ pub(super) type Table = Vec<(String, Value)>;
 pub(super) fn write<S: Serializer>(table: Table, serializer: S) -> Result<S::Ok, S::Error> {
     let table = Value::Table(table);
     if serializer.is_human_readable() {
-        return table.serialize(serializer);
+        return Written(&table).serialize(serializer);
     }
-    rmp_serde::to_vec(&table).map_err(ser::Error::custom)?.serialize(serializer)
+    rmp_serde::to_vec(&Written(&table)).map_err(ser::Error::custom)?.serialize(serializer)
 }
 
 pub(super) fn read<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Table, D::Error> {
@@ -28,7 +27,7 @@ pub(super) fn read<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Table, 
         let bytes = Vec::<u8>::deserialize(deserializer)?;
         let mut inner = rmp_serde::Deserializer::from_read_ref(&bytes);
         inner.set_max_depth(DEPTH_MAX);
-        Value::deserialize(&mut inner).map_err(de::Error::custom)?
+        Parsed::deserialize(&mut inner).map_err(de::Error::custom)?.0
     };
 
     match value {
@@ -37,22 +36,28 @@ pub(super) fn read<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Table, 
     }
 }
 
-impl Serialize for Value {
+struct Written<'a>(&'a Value);
+
+impl Serialize for Written<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        match self {
-            Self::Text(text) | Self::Variable(text) => serializer.serialize_str(text),
-            Self::Number(number) => serializer.serialize_u64(*number),
-            Self::Flag(flag) => serializer.serialize_bool(*flag),
-            Self::List(items) => serializer.collect_seq(items),
-            Self::Table(pairs) => serializer.collect_map(pairs.iter().map(|(key, it)| (key, it))),
-            Self::Other => Err(ser::Error::custom("a setting has no written form")),
+        match self.0 {
+            Value::Text(text) | Value::Variable(text) => serializer.serialize_str(text),
+            Value::Number(number) => serializer.serialize_u64(*number),
+            Value::Flag(flag) => serializer.serialize_bool(*flag),
+            Value::List(items) => serializer.collect_seq(items.iter().map(Written)),
+            Value::Table(pairs) => {
+                serializer.collect_map(pairs.iter().map(|(key, it)| (key, Written(it))))
+            }
+            Value::Other => Err(ser::Error::custom("a setting has no written form")),
         }
     }
 }
 
-impl<'de> Deserialize<'de> for Value {
+struct Parsed(Value);
+
+impl<'de> Deserialize<'de> for Parsed {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_any(ValueVisitor)
+        deserializer.deserialize_any(ValueVisitor).map(Self)
     }
 }
 
@@ -88,7 +93,7 @@ impl<'de> Visitor<'de> for ValueVisitor {
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut sequence: A) -> Result<Value, A::Error> {
         let mut items = Vec::new();
-        while let Some(item) = sequence.next_element()? {
+        while let Some(Parsed(item)) = sequence.next_element()? {
             items.push(item);
         }
         Ok(Value::List(items))
@@ -97,12 +102,12 @@ impl<'de> Visitor<'de> for ValueVisitor {
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Value, A::Error> {
         let mut keys = BTreeSet::new();
         let mut table = Table::new();
-        while let Some((key, value)) = map.next_entry::<String, Option<Value>>()? {
+        while let Some((key, value)) = map.next_entry::<String, Option<Parsed>>()? {
             if !keys.insert(key.clone()) {
                 return Err(de::Error::custom("a key occurs twice"));
             }
             // `null` counts as a missing key.
-            if let Some(value) = value {
+            if let Some(Parsed(value)) = value {
                 table.push((key, value));
             }
         }

@@ -6,11 +6,10 @@ use std::time::Duration;
 use quorate_consensus::Membership;
 use quorate_consensus::raft::Raft;
 use quorate_core::Instant;
+use quorate_host::internal::{Reader, Value};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de, ser};
 
 use super::document::{self, Table};
-use super::reader::Reader;
-use super::value::Value;
 use crate::{ClientConfig, Config, ConfigError};
 
 /// Writes the keys of [`Config::from_file`]. A value that no file may have is an error.
@@ -115,6 +114,7 @@ fn client_table(config: &ClientConfig) -> Table {
         ("timeout", Some(time(config.timeout))),
         ("max_writes", Some(Value::Number(config.max_writes as u64))),
         ("identity", config.identity.map(text)),
+        ("part", config.part.as_ref().map(text)),
         #[cfg(feature = "tls")]
         ("tls", config.tls.as_ref().map(tls_section)),
     ])
@@ -129,6 +129,9 @@ fn tls_section(tls: &crate::TlsConfig) -> Value {
         TlsStage::Dial => "dial",
         TlsStage::Require => "require",
     };
+    let identities: Table =
+        tls.identities.iter().map(|(name, label)| (name.clone(), text(label))).collect();
+
     Value::Table(table([
         ("domain", Some(text(&tls.domain))),
         ("authorities", Some(path(&tls.authorities))),
@@ -136,6 +139,9 @@ fn tls_section(tls: &crate::TlsConfig) -> Value {
         ("key", Some(path(&tls.key))),
         ("stage", Some(text(stage))),
         ("reload_interval", Some(time(tls.reload_interval))),
+        // Release 0.1.1 refuses these two keys, so they are written only if they are used.
+        ("identities", (!identities.is_empty()).then_some(Value::Table(identities))),
+        ("revocations", tls.revocations.as_deref().map(path)),
     ]))
 }
 

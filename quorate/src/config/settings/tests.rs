@@ -15,7 +15,8 @@ fn read(text: impl AsRef<[u8]>, variables: &[(&str, &str)]) -> Result<Config, St
     std::fs::write(&path, text).expect("there is room for a file");
     let environment = variables.iter().map(|(name, it)| ((*name).into(), (*it).into())).collect();
     let prefix = format!("{}{}", directory.path().display(), std::path::MAIN_SEPARATOR);
-    let mut config = Reader::open(&path, "QUORATE_", environment)
+    let mut config = Reader::open_in(&path, "QUORATE_", environment)
+        .map_err(Into::into)
         .and_then(Config::read)
         .map_err(|error| error.with_source().replace(&prefix, ""))?;
     if let Ok(relative) = config.data.strip_prefix(directory.path()) {

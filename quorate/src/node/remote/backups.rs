@@ -1,23 +1,22 @@
 //! The backups that remote clients are fetching. Each holds an encoded state, or a view of a store.
 
 use std::collections::BTreeMap;
-use std::fs;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
 use quorate_consensus::Index;
+use quorate_core::{Disk as _, File as _, Instant, Runtime as _, Timer as _};
+use quorate_host::internal::{AnyRuntime, Place};
 use tokio::sync::Semaphore;
-use tokio::task::spawn_blocking;
-use tokio::time::{Instant, sleep};
 
 use crate::admin::backup::{BackupError, Pieces};
 use crate::client::ClientError;
+use crate::config::Config;
 use crate::node::AnyNode;
-use crate::node::dispatcher::Progress;
-use crate::node::start::random;
 use crate::protocol::calls::Answer;
 
 pub(super) struct Backups {
+    runtime: AnyRuntime,
     kept: Arc<Kept>,
     /// One backup is encoded at a time, because that needs a clone of the state.
     encoding: Semaphore,
@@ -31,9 +30,13 @@ struct KeptBackup {
 }
 
 impl Backups {
+    pub(super) fn new(runtime: AnyRuntime) -> Self {
+        Self { runtime, kept: Arc::default(), encoding: Semaphore::new(1) }
+    }
+
     /// Returns a piece of a backup. Asking for one after the last frees the backup.
     pub(super) async fn piece(&self, backup: u64, piece: u64) -> Result<Answer, ClientError> {
-        let fetched = self.pieces_of(backup)?.fetch(piece).await;
+        let fetched = self.pieces_of(backup)?.fetch(piece, self.runtime.clone()).await;
         if let Some(value) =
             fetched.map_err(|error| ClientError::Refused { reason: error.to_string() })?
         {
@@ -49,7 +52,9 @@ impl Backups {
         let mut views = kept.values().filter(|backup| backup.pieces.view_bytes().is_some());
         let warning = "a client has stopped fetching its backup, so the store cannot reuse disk \
                        space: the backup ends after 10 minutes, or sooner if the store grows";
-        views.any(|view| view.used_at.elapsed() >= ABANDONED_AFTER).then(|| warning.to_owned())
+        views
+            .any(|view| self.runtime.now() >= view.used_at + ABANDONED_AFTER)
+            .then(|| warning.to_owned())
     }
 
     fn pieces_of(&self, backup: u64) -> Result<Pieces, ClientError> {
@@ -59,7 +64,7 @@ impl Backups {
                           on its disk: repeat it, with a destination that does not stall";
             return Err(ClientError::Refused { reason: reason.to_owned() });
         };
-        found.used_at = Instant::now();
+        found.used_at = self.runtime.now();
         Ok(found.pieces.clone())
     }
 
@@ -68,17 +73,11 @@ impl Backups {
         let mut kept = lock(&self.kept);
         if kept.len() >= BACKUPS_MAX
             && let Some((&oldest, backup)) = kept.iter().min_by_key(|(_, backup)| backup.used_at)
-            && backup.used_at.elapsed() >= ABANDONED_AFTER
+            && self.runtime.now() >= backup.used_at + ABANDONED_AFTER
         {
             kept.remove(&oldest);
         }
         kept.len() < BACKUPS_MAX
-    }
-}
-
-impl Default for Backups {
-    fn default() -> Self {
-        Self { kept: Arc::default(), encoding: Semaphore::new(1) }
     }
 }
 
@@ -96,26 +95,28 @@ impl AnyNode {
             BackupError::Read(error) => error.into(),
             other => ClientError::Refused { reason: other.to_string() },
         })?;
-        let backup = random();
+
+        let runtime = &backups.runtime;
+        let backup = runtime.random();
         let view_bytes = pieces.view_bytes();
-        lock(&backups.kept).insert(backup, KeptBackup { pieces, used_at: Instant::now() });
-        tokio::spawn(expire(Arc::downgrade(&backups.kept), backup));
+        lock(&backups.kept).insert(backup, KeptBackup { pieces, used_at: runtime.now() });
+        runtime.spawn(expire(Arc::downgrade(&backups.kept), backup, runtime.clone()));
         if let Some(bytes) = view_bytes {
-            let progress = Arc::downgrade(self.progress());
+            let config = self.config.clone();
             let max_growth = bytes.max(GROWTH_BYTES_MIN);
-            tokio::spawn(limit_growth(Arc::downgrade(&backups.kept), backup, progress, max_growth));
+            runtime.spawn(limit_growth(Arc::downgrade(&backups.kept), backup, config, max_growth));
         }
         Ok(Answer::Backup { backup })
     }
 }
 
 /// Frees `backup` once its client has stopped asking for pieces.
-async fn expire(kept: Weak<Kept>, backup: u64) {
+async fn expire(kept: Weak<Kept>, backup: u64, runtime: AnyRuntime) {
     loop {
-        sleep(ABANDONED_AFTER).await;
+        runtime.sleep(ABANDONED_AFTER).await;
         let Some(kept) = kept.upgrade() else { return };
         let mut kept = lock(&kept);
-        if kept.get(&backup).is_none_or(|found| found.used_at.elapsed() >= KEPT_FOR) {
+        if kept.get(&backup).is_none_or(|found| runtime.now() >= found.used_at + KEPT_FOR) {
             kept.remove(&backup);
             return;
         }
@@ -124,20 +125,23 @@ async fn expire(kept: Weak<Kept>, backup: u64) {
 
 /// Frees `backup` if its client is idle while the store grows by `max_growth`. A store reuses no
 /// page while a view is kept, and its file rarely shrinks, so a dead client would waste disk space.
-async fn limit_growth(kept: Weak<Kept>, backup: u64, progress: Weak<Progress>, max_growth: u64) {
+async fn limit_growth(kept: Weak<Kept>, backup: u64, config: Config, max_growth: u64) {
+    let runtime = config.runtime();
     let mut bytes_at_last_use = None;
     loop {
-        let Some(progress) = progress.upgrade() else { return };
-        let Ok(bytes) = spawn_blocking(move || store_bytes(&progress)).await else { return };
+        let place = config.place();
+        let Ok(bytes) = runtime.blocking(move || store_bytes(&place)).await else { return };
 
         match kept.upgrade().and_then(|kept| lock(&kept).get(&backup).map(|it| it.used_at)) {
             None => return,
-            Some(used_at) if used_at.elapsed() < GROWTH_INTERVAL => bytes_at_last_use = Some(bytes),
+            Some(used_at) if runtime.now() < used_at + GROWTH_INTERVAL => {
+                bytes_at_last_use = Some(bytes);
+            }
             Some(_) if bytes > *bytes_at_last_use.get_or_insert(bytes) + max_growth => break,
             // The client is idle, but that has cost little so far.
             Some(_) => {}
         }
-        sleep(GROWTH_INTERVAL).await;
+        runtime.sleep(GROWTH_INTERVAL).await;
     }
 
     if let Some(kept) = kept.upgrade() {
@@ -146,10 +150,15 @@ async fn limit_growth(kept: Weak<Kept>, backup: u64, progress: Weak<Progress>, m
 }
 
 /// Returns the size of all files except the log. Blocks.
-fn store_bytes(progress: &Progress) -> u64 {
-    let Some(Ok(entries)) = progress.directory.get().map(fs::read_dir) else { return 0 };
-    let others = entries.flatten().filter(|it| it.path().extension().is_none_or(|it| it != "wal"));
-    others.filter_map(|entry| entry.metadata().ok()).map(|file| file.len()).sum()
+fn store_bytes(place: &Place) -> u64 {
+    let Ok(directory) = place.open() else { return 0 };
+    let others = directory.list().into_iter().flatten().filter(|name| !name.ends_with(".wal"));
+    let bytes_of = |name: String| match place.system_path() {
+        // Closing a file would release the POSIX locks that a store has on it.
+        Some(path) => path.join(name).metadata().map(|file| file.len()),
+        None => directory.open(&name)?.len(),
+    };
+    others.flat_map(bytes_of).sum()
 }
 
 fn lock(kept: &Kept) -> MutexGuard<'_, BTreeMap<u64, KeptBackup>> {
@@ -171,6 +180,8 @@ const KEPT_FOR: Duration = Duration::from_secs(600);
 
 #[cfg(test)]
 mod tests {
+    use quorate_sim::{Knobs, Network, VirtualTime};
+
     use super::*;
     use crate::admin::backup::{Content, verify_backup};
 
@@ -179,9 +190,13 @@ mod tests {
         let file = include_bytes!("../../../tests/vectors/backup_1");
         let pieces =
             Pieces::new(&verify_backup(&file[..]).expect("it is whole"), Content::Whole("".into()));
-        let backups = Backups::default();
+        let time = VirtualTime::new();
+        let runtime = Network::new(&time, 1, 0, &Knobs::calm()).runtime(crate::NodeId(1));
+        let backups = Backups::new(AnyRuntime::new(runtime));
+        let start = time.now();
+        time.advance(Duration::from_secs(32));
         for (backup, idle_seconds) in [(1, 31), (2, 32)] {
-            let used_at = Instant::now() - Duration::from_secs(idle_seconds);
+            let used_at = start + Duration::from_secs(32 - idle_seconds);
             lock(&backups.kept).insert(backup, KeptBackup { pieces: pieces.clone(), used_at });
         }
         assert!(backups.make_room());

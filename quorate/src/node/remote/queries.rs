@@ -9,9 +9,8 @@ use std::time::Duration;
 
 use quorate_consensus::Index;
 use quorate_consensus::raft::ReadPolicy;
-use quorate_core::NodeId;
+use quorate_core::{NodeId, Timer as _};
 use tokio::sync::Semaphore;
-use tokio::time::{Instant, timeout_at};
 
 use crate::client::ClientError;
 use crate::codec::{self, DecodeError, Request};
@@ -178,7 +177,8 @@ impl AnyNode {
         backlog: Arc<Backlog>,
     ) -> Result<Attempt, ClientError> {
         let _permit = self.remote().queries.waits.try_acquire().map_err(|_| ClientError::Full)?;
-        let deadline = Instant::now() + within.min(WAIT_MAX);
+        let runtime = self.config.runtime();
+        let deadline = runtime.now() + within.min(WAIT_MAX);
         let mut waiting = Some(query);
         let mut run_if_ready = move |state: &dyn AnyState| {
             let run = || match waiting.take_if(|query| query.is_ready(state)) {
@@ -195,9 +195,9 @@ impl AnyNode {
             return result;
         }
         let ran = self.wait_for(Box::new(move |state| run_if_ready(state).map(erased::value)));
-        match timeout_at(deadline, ran).await {
-            Ok(result) => downcast::<Result<Attempt, ClientError>>(result?),
-            Err(_) => Ok(Attempt::Answered(Answer::Done)),
+        match runtime.within(deadline.saturating_duration_since(runtime.now()), ran).await {
+            Some(result) => downcast::<Result<Attempt, ClientError>>(result?),
+            None => Ok(Attempt::Answered(Answer::Done)),
         }
     }
 }

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use quorate_core::{Instant, Storage as _};
-use quorate_transport::TokioTimer;
 
 use super::{Closing, Launch, Log, Opened, ReadLog, launch, read_log};
+use crate::admin::backup::StagedReader;
 use crate::admin::offline;
 use crate::config::Config;
 use crate::error::StartError;
@@ -66,7 +66,7 @@ fn prepare(config: &Config, store: Closing, erase: Erase) -> Result<ReadLog, Sta
     }
 
     let parts = StoreParts { store, erase, recovered };
-    Ok(Box::new(move |config, timer, log| open(config, timer, log, parts)))
+    Ok(Box::new(move |config, log| open(config, log, parts)))
 }
 
 /// A store that waits for its log.
@@ -79,7 +79,6 @@ struct StoreParts {
 
 fn open(
     config: &Config,
-    timer: TokioTimer,
     log: Log,
     StoreParts { store, erase, recovered }: StoreParts,
 ) -> Result<Opened, StartError> {
@@ -94,7 +93,7 @@ fn open(
     let machine = erase(Data::default()).machine();
     let initial =
         InitialState { machine, facts: Some(state.facts()), make: state.into_state(erase) };
-    let opened = read_log(config, timer, log, initial)?;
+    let opened = read_log(config, log, initial)?;
     Ok(Opened { store: Some(store), ..opened })
 }
 
@@ -121,8 +120,9 @@ fn open_store(
     store: &Arc<OwnedStore>,
     erase: Erase,
 ) -> Result<disk::Opened, StartError> {
-    let mut state = disk::Opened::new(store, &config.data, Tuning::default())?;
-    if let Some(backup) = directory::open_restored(config)? {
+    let tuning = Tuning { has_threads: config.has_threads(), ..Tuning::default() };
+    let mut state = disk::Opened::new(store, config.place(), tuning)?;
+    if let Some(backup) = StagedReader::open(config)? {
         state = state.import(backup, erase)?;
         directory::remove_restored(config)?;
     }

@@ -29,8 +29,7 @@ impl Room {
         Self { bytes: usize::try_from(bytes).unwrap_or(usize::MAX).max(ROOM_BYTES_MIN) }
     }
 
-    pub(super) fn log_config(self) -> quorate_wal::Config {
-        let mut config = super::log_config();
+    pub(super) fn fit(self, mut config: quorate_wal::Config) -> quorate_wal::Config {
         let fitting_bytes = u32::try_from(self.bytes / 16).unwrap_or(u32::MAX);
         config.segment_bytes = config.segment_bytes.min(fitting_bytes.max(SEGMENT_BYTES_MIN));
         config
@@ -63,7 +62,7 @@ mod tests {
             let room = Room::new(Some(mebibytes << 20), 0);
             let limits = room.limits();
             let since_snapshot = limits.max_postponed_bytes.max(limits.min_log_bytes * 5 / 4);
-            let segment = room.log_config().segment_bytes as usize;
+            let segment = room.fit(quorate_wal::Config::default()).segment_bytes as usize;
             assert!(since_snapshot + limits.kept_bytes + segment <= room.bytes / 2, "{mebibytes}");
         }
     }
@@ -71,7 +70,7 @@ mod tests {
     #[test]
     fn a_large_or_unknown_disk_has_the_usual_sizes() {
         for room in [Room::new(Some(1 << 30), 0), Room::new(None, 0)] {
-            assert_eq!(room.log_config(), crate::node::start::log_config());
+            assert_eq!(room.fit(quorate_wal::Config::default()), quorate_wal::Config::default());
             assert_eq!(room.limits().min_log_bytes, Limits::default().min_log_bytes);
         }
     }

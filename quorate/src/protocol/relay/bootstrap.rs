@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use quorate_consensus::raft::Raft;
 use quorate_consensus::{Index, Membership, Term};
-use quorate_core::NodeId;
+use quorate_core::{Instant, NodeId};
 
 use super::Relay;
 use super::probes::Peer;
@@ -31,6 +31,8 @@ pub(super) struct Bootstrap {
     pub(super) waits_to_be_added: bool,
     /// Whether the directory is empty because its log was deleted or set aside.
     has_lost_log: bool,
+    /// When its host has let the node connect.
+    released_at: Option<Instant>,
 }
 
 /// How an empty node starts.
@@ -59,6 +61,13 @@ impl Bootstrap {
 }
 
 impl Relay {
+    /// Begins the wait for a former cluster again: no member could call a part that was held.
+    pub(crate) const fn handle_release(&mut self, now: Instant) {
+        if let Some(bootstrap) = &mut self.bootstrap {
+            bootstrap.released_at = Some(now);
+        }
+    }
+
     /// Notes that `from` has sent a message of `cluster`.
     pub(super) fn note_caller(&mut self, from: NodeId, cluster: u64) {
         let Some(bootstrap) = &mut self.bootstrap else { return };
@@ -236,7 +245,8 @@ impl Relay {
 
     /// Decides whether this founder starts a new cluster, if no peer has entries.
     fn found_cluster(&self, bootstrap: &Bootstrap) -> StartMode {
-        let waited = self.now.saturating_duration_since(self.started_at);
+        let listens_since = bootstrap.released_at.unwrap_or(self.started_at);
+        let waited = self.now.saturating_duration_since(listens_since);
         let awaited = self.awaited_for_founding(bootstrap, waited);
         if !awaited.is_empty() {
             return StartMode::Wait(awaited);

@@ -3,14 +3,14 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use quorate_core::{NodeId, Wire as _};
+use quorate_host::internal::{Access, Right as HostRight};
 use quorate_transport::rpc;
 
 use crate::ClusterId;
-use crate::client::ClientError;
+use crate::client::{ClientError, Right};
 use crate::config::Config;
 use crate::protocol::batch::Batch;
 use crate::protocol::calls::{Call, Operation};
-use crate::server::security::Access;
 
 #[derive(Debug)]
 pub(crate) struct Authorizer {
@@ -21,7 +21,7 @@ pub(crate) struct Authorizer {
 
 impl Authorizer {
     pub(crate) fn new(config: &Config) -> Self {
-        Self { node: config.node, access: Access::new(config), refused_calls: AtomicU64::new(0) }
+        Self { node: config.node, access: config.access(), refused_calls: AtomicU64::new(0) }
     }
 
     pub(crate) fn refused_calls(&self) -> u64 {
@@ -41,7 +41,7 @@ impl Authorizer {
             refuse(ClientError::Refused { reason })
         })?;
         let needed = call.operation.needed_right();
-        if self.access.right_of(request) < Some(needed) {
+        if self.right_of(request) < Some(needed) {
             // `None` is less than each right.
             return Err(refuse(ClientError::Forbidden { needed }));
         }
@@ -68,6 +68,14 @@ impl Authorizer {
             })?;
         }
         Ok(call)
+    }
+
+    fn right_of(&self, request: &rpc::Request) -> Option<Right> {
+        Some(match self.access.right_of(request)? {
+            HostRight::Reader => Right::Reader,
+            HostRight::Writer => Right::Writer,
+            HostRight::Admin => Right::Admin,
+        })
     }
 
     /// Counts and reports a call that is invalid or not allowed, and returns its `error`.

@@ -7,12 +7,14 @@ use crate::node::dispatcher::Progress;
 use crate::protocol::batch::Batch;
 use crate::protocol::calls::{Answer, Call};
 use crate::server::files::Files;
-use crate::{ClientError, ReadError, Status, StopError};
+use crate::{ClientError, Config, ReadError, Status, StopError};
 
 /// A [`Node`](crate::Node), or a node of `quorate-shards`.
 pub(crate) trait Backend: Send + Sync + 'static {
     /// Whether replies have the lists of the codec at their end, and not inside their values.
     const MOVES_LISTS: bool;
+
+    fn config(&self) -> &Config;
 
     fn authorizer(&self) -> &Authorizer;
 
@@ -42,6 +44,12 @@ pub(crate) trait Backend: Send + Sync + 'static {
     /// Adds the metrics that the status lacks.
     #[cfg(feature = "metrics")]
     fn register_metrics(&self, _: &mut prometheus_client::registry::Registry) {}
+
+    /// Handles the report that the host lets the node connect with its peers.
+    fn handle_release(&self);
+
+    /// Begins an orderly stop.
+    fn begin_stop(&self);
 
     /// Ends the driver with `error`.
     fn fail(&self, error: StopError);

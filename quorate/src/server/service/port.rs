@@ -5,8 +5,8 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
-use quorate_transport::{Tokio, rpc};
-use tokio::net::lookup_host;
+use quorate_host::internal::{AnyRuntime, Security};
+use quorate_transport::rpc;
 
 use super::{Backend, ClientService, response};
 use crate::admin::status::Status;
@@ -14,7 +14,7 @@ use crate::client::ClientError;
 use crate::config::Config;
 use crate::error::StartError;
 use crate::protocol::calls::{BODY_BYTES_MAX, Reply};
-use crate::server::security::Access;
+use crate::server::sockets::AT_HOST;
 
 /// The server for clients. Clones share it.
 #[derive(Clone)]
@@ -25,20 +25,40 @@ pub(crate) struct ClientPort {
 }
 
 impl ClientPort {
-    /// Listens at the address in `config`, if it has one. Calls are refused until `node` is set.
-    pub(crate) async fn open<B: Backend>(
+    /// Listens at the host and at the address in `config`, as far as the node has them. Calls are
+    /// refused until `node` is set.
+    pub(crate) async fn open_all<B: Backend>(
         config: &Config,
-        mut rpc: rpc::Config,
-        node: Arc<OnceLock<Arc<B>>>,
-    ) -> Result<Option<Self>, StartError> {
-        let Some(address) = &config.client_address else { return Ok(None) };
+        security: &Security,
+        node: &Arc<OnceLock<Arc<B>>>,
+    ) -> Result<Vec<Self>, StartError> {
+        let open = |runtime, listen| {
+            Self::open(config, runtime, listen, security.rpc_config(), Arc::clone(node))
+        };
+        let mut ports = Vec::new();
+        if let Some(part) = &config.part {
+            let failed = |source| StartError::Listen { address: "the host".to_owned(), source };
+            ports.push(open(part.client_runtime(), AT_HOST).map_err(failed)?);
+        }
+
+        let Some(address) = &config.client_address else { return Ok(ports) };
         let failed = |source| StartError::Listen { address: address.clone(), source };
-        let found = lookup_host(address.trim()).await.map_err(failed)?.next();
-        let listen = found.ok_or_else(|| failed(io::Error::other("the name has no address")))?;
-        let is_protected = config.trusts_network || Access::new(config).requires_tls();
+        let listen = config.runtime().resolve(address).await.map_err(failed)?;
+        let is_protected = config.trusts_network || config.access().requires_tls();
         if !listen.ip().to_canonical().is_loopback() && !is_protected {
             return Err(StartError::Exposed { address: address.clone() });
         }
+        ports.push(open(config.runtime().clone(), listen).map_err(failed)?);
+        Ok(ports)
+    }
+
+    fn open<B: Backend>(
+        config: &Config,
+        runtime: AnyRuntime,
+        listen: SocketAddr,
+        mut rpc: rpc::Config,
+        node: Arc<OnceLock<Arc<B>>>,
+    ) -> io::Result<Self> {
         rpc.max_body_bytes = BODY_BYTES_MAX;
         // Waiting queries have a limit of their own, and must leave room for all other calls.
         rpc.max_requests = config.max_requests.saturating_mul(2);
@@ -55,9 +75,9 @@ impl ClientPort {
                 }
             }
         };
-        let server = rpc::Server::with_config(Tokio, listen, service, rpc)
-            .map_err(|error| failed(error.source))?;
-        Ok(Some(Self { address: server.address(), server: Arc::new(Mutex::new(Some(server))) }))
+        let server = rpc::Server::with_config(runtime, listen, service, rpc)
+            .map_err(|error| error.source)?;
+        Ok(Self { address: server.address(), server: Arc::new(Mutex::new(Some(server))) })
     }
 
     /// Frees the port, after the last replies have left.
@@ -70,7 +90,8 @@ impl ClientPort {
 
     /// Adds the address and the counters of the port.
     pub(crate) fn measure(&self, status: &mut Status) {
-        status.client_address = Some(self.address);
+        // A host may have no port.
+        status.client_address = (self.address.port() != 0).then_some(self.address);
         let Some(stats) = self.server().as_ref().map(rpc::Server::stats) else { return };
         status.bad_frames += stats.bad_frames;
         status.refused_connections += stats.refused;

@@ -2,10 +2,10 @@
 
 use std::fmt;
 use std::ops::Range;
-use std::path::Path;
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
+use quorate_host::internal::Place;
 
 use super::data::{Data, or_unwind};
 use super::layout::Space;
@@ -30,11 +30,11 @@ impl Buffered {
     /// Without threads, a commit runs in [`end_commit`](Self::end_commit).
     pub fn open(
         store: impl Store,
-        directory: &Path,
+        directory: impl Into<Place>,
         has_threads: bool,
     ) -> Result<Self, StartError> {
         let store = OwnedStore::new(store);
-        let data = Data::on(store.open(directory)?, Space::default());
+        let data = Data::on(store.open(&directory.into())?, Space::default());
         Ok(Self { data, store, running: None, has_threads })
     }
 

@@ -2,12 +2,12 @@
 
 use std::io::{self, Read};
 use std::ops::ControlFlow;
-use std::path::Path;
 use std::sync::Arc;
 
 use bytes::{Buf as _, Bytes};
 use quorate_consensus::LogId;
 use quorate_core::DecodeError;
+use quorate_host::internal::Place;
 
 use super::Data;
 use super::incoming::Incoming;
@@ -54,10 +54,10 @@ impl Default for Tuning {
 impl Opened {
     pub(crate) fn new(
         store: &Arc<OwnedStore>,
-        directory: &Path,
+        directory: impl Into<Place>,
         tuning: Tuning,
     ) -> Result<Self, Failure> {
-        Self::read(store.open(directory)?, tuning)
+        Self::read(store.open(&directory.into())?, tuning)
     }
 
     /// Writes the state in `backup` into the store, unless an earlier start has done so.

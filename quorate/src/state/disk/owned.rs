@@ -3,11 +3,11 @@
 use std::io;
 use std::ops::Range;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::path::Path;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
+use quorate_host::internal::Place;
 
 use super::FullDisk;
 use crate::error::{StartError, StopError};
@@ -59,8 +59,8 @@ impl OwnedStore {
         drop(self.store.lock().unwrap_or_else(PoisonError::into_inner).take());
     }
 
-    pub(super) fn open(self: &Arc<Self>, directory: &Path) -> Result<Base, Failure> {
-        self.view_after(|store| store.open(directory))
+    pub(super) fn open(self: &Arc<Self>, directory: &Place) -> Result<Base, Failure> {
+        self.view_after(|store| store.open_in(directory))
     }
 
     pub(super) fn commit(self: &Arc<Self>, changes: &[Change]) -> Result<Base, Failure> {

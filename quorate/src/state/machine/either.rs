@@ -10,6 +10,7 @@ use super::StateMachine;
 use super::keyed::{self, KeyError};
 use crate::error::StopError;
 use crate::state::disk::{Data, DiskMachine, OnDisk};
+use crate::state::pulse::run_command;
 
 /// Any [`StateMachine`], or [`OnDisk`] of any [`DiskMachine`]. No other type can implement it.
 ///
@@ -87,7 +88,7 @@ impl<S: StateMachine> Machine for S {
     type State = S;
 
     fn apply_to(state: &mut S, command: Self::Command) -> Self::Answer {
-        run_replicated(|| state.apply(command))
+        run_command(|| state.apply(command))
     }
 
     fn note_restore(state: &mut S, time: SystemTime) {
@@ -112,7 +113,7 @@ impl<S: StateMachine> Machine for S {
 
     fn apply_to_key(data: &mut Data, command: Self::Command) -> Result<Self::Answer, KeyError> {
         let mut state = keyed::load::<S>(data)?;
-        let answer = run_replicated(|| state.apply(command));
+        let answer = run_command(|| state.apply(command));
         keyed::save(&state, data)?;
         Ok(answer)
     }
@@ -134,7 +135,7 @@ impl<M: DiskMachine> Machine for OnDisk<M> {
     type State = Data;
 
     fn apply_to(data: &mut Data, command: M::Command) -> M::Answer {
-        data.lend(|data| run_replicated(|| M::apply(data, command)))
+        data.lend(|data| run_command(|| M::apply(data, command)))
     }
 
     fn note_restore(data: &mut Data, time: SystemTime) {

@@ -1,0 +1,194 @@
+//! Runs each kind of node as a part of a host.
+
+use std::error::Error;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::channel::oneshot;
+use futures::future::{BoxFuture, FutureExt as _};
+use quorate_host::internal::{Kind, MemberChange, Members, Opening, Operations};
+use quorate_host::{Host, PartStatus};
+
+use super::service::{Backend, ClientService};
+use super::sockets::AT_HOST;
+use super::{blocking, directory};
+use crate::node::Ending;
+use crate::protocol::calls::{Call, Operation};
+use crate::protocol::entry::Member;
+use crate::{ClientError, Config, Reason, ShardCounts, StartError, Status, StopError};
+
+/// A running node, as its host owns it.
+pub(crate) struct NodeOperations<B> {
+    pub(crate) backend: Arc<B>,
+    pub(crate) ending: Ending,
+    pub(crate) before_stop: Option<BeforeStop>,
+    /// Keeps the driver running.
+    pub(crate) _alive: Arc<oneshot::Sender<()>>,
+}
+
+/// The last requests of a handle, before the host stops its node.
+pub type BeforeStop = Box<dyn Fn() -> BoxFuture<'static, ()> + Send + Sync>;
+
+/// Does all that precedes the start of the server of a part, and returns its configuration. The
+/// offline functions accept that configuration too.
+#[doc(hidden)]
+pub async fn open_part(
+    host: &Host,
+    name: &str,
+    kind: &'static str,
+    tune: impl FnOnce(&mut Config),
+) -> Result<(Opening, Config), StartError> {
+    let kind = Kind { name: kind, members: Members::Managed };
+    let opening = host.open_part(name, kind).await.map_err(StartError::Host)?;
+    let config = Config::of_part(opening.part(), tune)?;
+
+    // A sole founder needs no connection to bootstrap, so a hold would not stop it. It is held only
+    // if other hosts have run the part, so it has lost its data, and must never bootstrap again.
+    if config.founders.len() == 1 && config.hold_reason().is_some() {
+        let own_config = config.clone();
+        blocking(config.runtime(), move || directory::write_rejoin(&own_config)).await?;
+    }
+    Ok((opening, config))
+}
+
+/// Tells a part when its hold has ended.
+pub(super) async fn report_release(backend: &impl Backend) {
+    let Some(part) = &backend.config().part else { return };
+    while part.wait_for_release().await.is_err() {
+        part.runtime().sleep(POLL_INTERVAL).await;
+    }
+    backend.handle_release();
+}
+
+impl<B: Backend> NodeOperations<B> {
+    async fn change_member(&self, member: Member, is_forced: bool) -> Result<(), ClientError> {
+        let config = self.backend.config();
+        let patience = config.request_timeout;
+        let is_removal = !member.is_added;
+        let is_own_removal = is_removal && member.node == config.node;
+
+        let call =
+            Call { cluster: 0, patience, operation: Operation::Change { member, is_forced } };
+        match self.backend.perform(call, AT_HOST).await {
+            Ok(_) => Ok(()),
+            // An earlier call has removed the node.
+            Err(ClientError::NoMember { .. }) if is_removal => Ok(()),
+            // A removed node may end before it can answer.
+            Err(error) if is_own_removal && !self.backend.is_running().await => {
+                match self.ending.clone().await {
+                    Err(StopError::Removed) => Ok(()),
+                    _ => Err(error),
+                }
+            }
+            Err(error) => Err(error),
+        }
+    }
+}
+
+impl<B: Backend> Operations for NodeOperations<B> {
+    fn ping(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async {
+            // The host learns of an end from `stopped`.
+            if !self.backend.is_running().await {
+                return;
+            }
+            let pulse = &self.backend.progress().pulse;
+            let Some(command) = pulse.running_command() else { return };
+            while pulse.running_command() == Some(command) {
+                self.backend.config().runtime().sleep(POLL_INTERVAL).await;
+            }
+        })
+    }
+
+    fn status(&self, mut part: PartStatus) -> BoxFuture<'_, PartStatus> {
+        Box::pin(async {
+            let health = ClientService(&*self.backend).health().await;
+            if !health.is_ready {
+                part.set_unready(health.reason.unwrap_or_default());
+            }
+            match self.backend.status().await {
+                Ok(status) => describe(status, &mut part),
+                Err(error) => part.set_unready(error.to_string()),
+            }
+            part
+        })
+    }
+
+    #[cfg(feature = "metrics")]
+    fn metrics(&self) -> BoxFuture<'_, String> {
+        Box::pin(async {
+            let registry = ClientService(&*self.backend).registry().await;
+            registry.as_ref().map(crate::node::metrics::prometheus_text_of).unwrap_or_default()
+        })
+    }
+
+    fn change(&self, change: MemberChange) -> BoxFuture<'_, Result<(), String>> {
+        let changing = match change {
+            MemberChange::Add { node, address } => {
+                self.change_member(Member::new(node, true, address), false)
+            }
+            MemberChange::Remove { node, is_forced } => {
+                self.change_member(Member::new(node, false, String::new()), is_forced)
+            }
+        };
+        changing.map(|result| result.map_err(|error| error.to_string())).boxed()
+    }
+
+    fn stop(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async {
+            if let Some(before_stop) = &self.before_stop {
+                before_stop().await;
+            }
+            self.backend.begin_stop();
+            _ = self.ending.clone().await;
+        })
+    }
+
+    fn stopped(&self) -> BoxFuture<'_, Result<(), String>> {
+        Box::pin(async {
+            match self.ending.clone().await {
+                // A removal is no failure: restarts would only disturb the other parts.
+                Ok(()) | Err(StopError::Removed) => Ok(()),
+                // The message of a panic may quote a command, and the probes need no certificate.
+                Err(StopError::Panicked { index, .. }) => {
+                    Err(format!("applying entry {index} has panicked"))
+                }
+                Err(error) => match error.source() {
+                    Some(cause) => Err(format!("{error}: {cause}")),
+                    None => Err(error.to_string()),
+                },
+            }
+        })
+    }
+}
+
+fn describe(status: Status, part: &mut PartStatus) {
+    let Status { raft, applied, .. } = status;
+    part.summary = match status.shards {
+        Some(ShardCounts { ranges, replicas, leaders, .. }) => {
+            format!("has {replicas} of {ranges} ranges, and leads {leaders}")
+        }
+        None => format!("{} in term {}, applied {applied}", raft.role, raft.term),
+    };
+    // An empty node knows only the members of the bootstrap.
+    if !status.membership.is_empty() {
+        part.members = status.membership.nodes().collect();
+    }
+
+    for problem in status.peer_problems {
+        match problem.reason {
+            Reason::Silent | Reason::Unreachable { .. } => {
+                part.unreachable.insert(problem.node, problem.reason.to_string());
+            }
+            _ => part.warnings.push(problem.to_string()),
+        }
+    }
+    part.warnings.extend(status.warnings);
+    part.warnings.extend(status.snapshot_error.map(|why| format!("snapshots fail: {why}")));
+    if status.is_disk_full {
+        part.warnings.push("the disk is full".to_owned());
+    }
+}
+
+/// Polling keeps wakeups out of the path of each command.
+const POLL_INTERVAL: Duration = Duration::from_millis(10);

@@ -1,0 +1,179 @@
+//! Parts in virtual time.
+
+use std::time::Duration;
+
+use quorate::internal::{attach, open_part};
+use quorate::{Host, Node, NodeId, OnDisk, Query as _, recover_alone, restore};
+use quorate_coordination::{ConsistentCore, WorkQueue};
+use quorate_redb::Redb;
+use quorate_sim::Bandwidth;
+
+use super::kinds::{Handle, Items, KINDS, Kind};
+use super::world::{World, address};
+use crate::cluster::{Length, Text};
+
+#[test]
+fn crashes_and_partitions_lose_nothing_and_repeat_from_a_seed() {
+    for kind in KINDS {
+        assert_eq!(run_with_faults(kind, false), run_with_faults(kind, false), "{kind:?}");
+    }
+}
+
+#[test]
+fn a_plain_transport_and_storage_lose_nothing_and_repeat_from_a_seed() {
+    for kind in KINDS {
+        assert_eq!(run_with_faults(kind, true), run_with_faults(kind, true), "{kind:?}");
+    }
+}
+
+/// Returns a trace that depends on each message.
+fn run_with_faults(kind: Kind, is_plain: bool) -> String {
+    let mut world = World::new(7);
+    world.is_plain = is_plain;
+    let [first, second, third] = [1, 2, 3].map(|id| start(&world, id, kind));
+    world.run(first.1.add(0)).unwrap();
+    assert_eq!(world.run(second.1.count()).unwrap(), 1);
+
+    world.isolate(3);
+    world.run(second.1.add(1)).unwrap();
+    world.network.heal();
+    world.crash(1, first);
+    world.run(third.1.add(2)).unwrap();
+    world.crash(2, second);
+    world.crash(3, third);
+
+    let mut trace = String::new();
+    for (host, handle) in &[1, 2, 3].map(|id| start(&world, id, kind)) {
+        assert_eq!(world.run(handle.count()).unwrap(), 3, "{kind:?}");
+        let status = world.run(host.status());
+        assert!(status.parts[0].is_ready && status.parts[0].members.len() == 3, "{status}");
+        trace += &format!("{status:?} {:?} {:?}", world.time.now(), world.network.stats());
+    }
+    trace
+}
+
+#[test]
+fn founders_that_have_lost_their_directories_stay_held() {
+    for kind in KINDS {
+        let world = World::new(1);
+        let machines = [1, 2, 3].map(|id| start(&world, id, kind));
+        world.run(machines[0].1.add(0)).unwrap();
+        for (id, machine) in (1..).zip(machines) {
+            world.crash(id, machine);
+            world.lose_disk(id, &kind.name());
+        }
+
+        let [(host, handle), _second, _third] = [1, 2, 3].map(|id| start(&world, id, kind));
+        assert!(world.run(handle.add(1)).is_err(), "{kind:?}");
+        assert!(world.run(host.status()).to_string().contains("it is held"));
+    }
+}
+
+#[test]
+fn a_sole_founder_that_has_lost_its_directory_founds_no_second_cluster() {
+    for kind in KINDS {
+        let mut world = World::new(2);
+        world.parts.entry(kind.name()).or_default().members = Some([NodeId(1)].into());
+        let hosts = [1, 2, 3].map(|id| world.start(id));
+        world.pass(6);
+        let [first, _second, _third] = hosts.map(|host| world.run(kind.open(&host)).unwrap());
+        world.run(first.add(0)).unwrap();
+        for id in [2, 3] {
+            world.run(first.admit(NodeId(id), &address(id)));
+        }
+        world.pass(15);
+
+        // The host learns that its peers run the part, and then loses contact with them.
+        world.crash(1, first);
+        world.lose_disk(1, &kind.name());
+        let host = world.start(1);
+        world.pass(1);
+        world.isolate(1);
+        let first = world.run(kind.open(&host)).unwrap();
+        assert!(world.run(first.add(1)).is_err(), "{kind:?}");
+
+        world.network.heal();
+        assert_eq!(world.run(first.count()).unwrap(), 1, "{kind:?}");
+    }
+}
+
+#[test]
+fn a_large_snapshot_on_a_slow_link_causes_no_election_in_another_part() {
+    let mut world = World::new(3);
+    world.parts.entry("large".into()).or_default().members = Some([NodeId(1)].into());
+    world.parts.entry("small".into()).or_default().members = Some([NodeId(1), NodeId(2)].into());
+    let hosts = [1, 2, 3].map(|id| world.start(id));
+    world.pass(6);
+    let open = |name| [0, 1].map(|at| world.run(Node::<Text>::on(&hosts[at], name)).unwrap());
+    let large = open("large");
+    let small = open("small");
+
+    let mut length = 0;
+    while world.run(large[0].status()).unwrap().raft.snapshot_index.0 == 0 {
+        length = world.run(large[0].write("x".repeat(1_000_000))).unwrap();
+    }
+    world.run(small[0].write("x".into())).unwrap();
+    let changes = || small.each_ref().map(|node| world.run(node.status()).unwrap().leader_changes);
+    let before = changes();
+
+    let began_at = world.time.now();
+    world.network.throttle(NodeId(1), NodeId(2), Bandwidth::new(1_000_000));
+    world.run(large[0].add(NodeId(2), address(2))).unwrap();
+    assert_eq!(world.run(large[1].read(|text| Length.run(text))), Ok(length));
+    assert!(world.time.now() > began_at + Duration::from_secs(20), "the link was not slow");
+    world.run(small[0].write("x".into())).unwrap();
+    assert_eq!(changes(), before);
+}
+
+#[test]
+fn restore_and_recovery_use_the_disk_of_the_part() {
+    let mut world = World::new(4);
+    world.parts.entry("copy".into()).or_default().bootstrap = true;
+    let machines = [1, 2, 3].map(|id| start(&world, id, Kind::Disk));
+    let (host, Handle::Disk(original)) = &machines[0] else { unreachable!() };
+
+    world.run(async {
+        original.write(7).await.unwrap();
+        let mut backup = original.backup().await.unwrap();
+        let mut file = Vec::new();
+        while let Some(piece) = backup.next_piece().await.unwrap() {
+            file.extend(piece);
+        }
+        original.stop().await;
+
+        for name in ["copy", "disk"] {
+            let (opening, config) = open_part(host, name, "disk-node", |_| {}).await.unwrap();
+            match name {
+                "copy" => _ = restore(&config, &file[..]).unwrap(),
+                _ => recover_alone(&config).unwrap(),
+            }
+            let node = Node::<OnDisk<Items>>::start_on(config, Redb::new()).await.unwrap();
+            let node = attach(node, opening, None).await.unwrap();
+            assert_eq!(node.read(|data| data.get("7").is_some()).await, Ok(true));
+            assert_eq!(node.status().await.unwrap().membership.voters.len(), 1);
+        }
+    });
+}
+
+#[test]
+fn a_host_ends_delays_while_it_runs_and_its_locks_when_it_stops() {
+    let world = World::new(5);
+    let hosts = [1, 2, 3].map(|id| world.start(id));
+    let cores = hosts.each_ref().map(|host| world.run(ConsistentCore::on(host, "core")).unwrap());
+    let queues = hosts.each_ref().map(|host| world.run(WorkQueue::on(host, "queue")).unwrap());
+
+    world.run(async {
+        queues[0].with_delay(Duration::from_secs(2)).send(7_u8).await.unwrap();
+        assert_eq!(queues[1].receive().await.unwrap().job, 7);
+
+        let _lock = cores[0].lock("lock").await.unwrap();
+        hosts[0].stop().await;
+        assert_eq!(cores[1].leader("lock").await.unwrap(), None);
+    });
+}
+
+fn start(world: &World, id: u64, kind: Kind) -> (Host, Handle) {
+    let host = world.start(id);
+    let handle = world.run(kind.open(&host)).unwrap();
+    (host, handle)
+}

@@ -1,0 +1,100 @@
+//! Three hosts in virtual time, with disks that outlive them.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use quorate::{Bytes, Host, HostConfig, NodeId};
+use quorate_core::Timer as _;
+use quorate_host::PartConfig;
+use quorate_sim::{Disk, Knobs, Network, VirtualTime};
+use quorate_wal::RecordStore;
+
+pub(super) struct World {
+    pub(super) time: VirtualTime,
+    pub(super) network: Network,
+    pub(super) parts: BTreeMap<String, PartConfig>,
+    /// Whether the hosts get a plain `Transport` and a plain `Storage`.
+    pub(super) is_plain: bool,
+    disks: Arc<Mutex<BTreeMap<(u64, String), Disk>>>,
+}
+
+impl World {
+    pub(super) fn new(seed: u64) -> Self {
+        let time = VirtualTime::new();
+        let network = Network::new(&time, 3, seed, &Knobs::calm());
+        Self { time, network, parts: BTreeMap::new(), is_plain: false, disks: Arc::default() }
+    }
+
+    pub(super) fn start(&self, id: u64) -> Host {
+        let peers = [1, 2, 3].map(|id| (NodeId(id), address(id)));
+        let mut config = HostConfig::new(NodeId(id), NO_PATH, peers);
+        config.bootstrap = true;
+        config.parts = self.parts.clone();
+
+        let disks = Arc::clone(&self.disks);
+        let disk = move |name: &str| disks.lock().entry((id, name.into())).or_default().clone();
+        let builder = Host::builder(config).runtime(self.network.runtime(NodeId(id)));
+        let builder = if self.is_plain {
+            builder
+                .transport(self.network.join(NodeId(id)))
+                .storage(move |name| records(disk(name)))
+        } else {
+            builder.disks(move |name| Ok(disk(name)))
+        };
+        self.run(builder.start()).unwrap()
+    }
+
+    /// Cuts the power of a machine, whose `handles` can write nothing more.
+    pub(super) fn crash(&self, id: u64, handles: impl Sized) {
+        let mut disks = self.disks.lock().clone();
+        disks.retain(|(node, _), _| *node == id);
+        for disk in disks.values() {
+            disk.cut_power_after(0);
+        }
+        self.network.runtime(NodeId(id)).crash();
+        drop(handles);
+        for disk in disks.values() {
+            disk.crash_losing_unsynced();
+        }
+    }
+
+    pub(super) fn lose_disk(&self, id: u64, name: &str) {
+        self.disks.lock().remove(&(id, name.to_owned()));
+    }
+
+    pub(super) fn isolate(&self, id: u64) {
+        for other in (1..=3).filter(|other| *other != id) {
+            self.network.cut(NodeId(id), NodeId(other));
+            self.network.cut(NodeId(other), NodeId(id));
+        }
+    }
+
+    pub(super) fn run<T>(&self, future: impl Future<Output = T>) -> T {
+        let timer = self.time.timer();
+        let limit = async {
+            timer.sleep_until(timer.now() + Duration::from_secs(300)).await;
+            panic!("the test hangs");
+        };
+        self.time.run(smol::future::or(future, limit))
+    }
+
+    pub(super) fn pass(&self, seconds: u64) {
+        self.run(self.time.timer().sleep_until(self.time.now() + Duration::from_secs(seconds)));
+    }
+}
+
+pub(super) fn address(id: u64) -> String {
+    format!("10.0.0.{id}:7100")
+}
+
+fn records(disk: Disk) -> io::Result<RecordStore<Bytes, Disk>> {
+    let mut config = quorate_wal::Config::default();
+    config.seed = Some(1);
+    Ok(RecordStore::open_inline(disk, config).map_err(io::Error::other)?.0)
+}
+
+/// No file system accepts this path, so a part fails if it bypasses its disk.
+const NO_PATH: &str = "da\0ta";
