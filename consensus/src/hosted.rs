@@ -1,5 +1,7 @@
 //! A Paxos register that runs from one call, on a directory and TCP. Start with [`Register`].
 
+mod part;
+
 use std::collections::BTreeMap;
 use std::fmt;
 use std::marker::PhantomData;
@@ -7,7 +9,9 @@ use std::marker::PhantomData;
 use bytes::Bytes;
 use quorate_core::{Certainty, Instant, Reply, RequestId};
 use quorate_host::{Application, Caller, Environment, OnRollback, Running};
-pub use quorate_host::{Config, NodeId, RequestError, StartError, Status, StopError};
+pub use quorate_host::{
+    Config, Host, HostConfig, NodeId, RequestError, StartError, Status, StopError,
+};
 #[cfg(feature = "tls")]
 pub use quorate_host::{TlsConfig, TlsStage};
 use serde::Serialize;
@@ -75,14 +79,23 @@ impl<T: Serialize + DeserializeOwned + Send> Register<T> {
     ///
     /// See [`StartError`]. Values may have at most 7 MiB.
     pub async fn start_with(
-        mut config: Config,
+        config: Config,
         tune: impl FnOnce(&mut paxos::Config),
     ) -> Result<Self, StartError> {
+        let settings = Self::settings(&config, tune);
+        Self::launch(config, settings).await
+    }
+
+    fn settings(config: &Config, tune: impl FnOnce(&mut paxos::Config)) -> paxos::Config {
         let mut settings = paxos::Config::new(config.node);
         settings.max_requests = config.max_requests;
         settings.max_outputs = settings.max_outputs.max(config.max_requests.saturating_mul(2));
         tune(&mut settings);
         settings.id = config.node;
+        settings
+    }
+
+    async fn launch(mut config: Config, settings: paxos::Config) -> Result<Self, StartError> {
         if settings.max_value_bytes > VALUE_BYTES_MAX {
             let reason = format!("a message has room for {VALUE_BYTES_MAX} bytes");
             return Err(StartError::Invalid { key: "max_value_bytes", reason });
@@ -91,7 +104,7 @@ impl<T: Serialize + DeserializeOwned + Send> Register<T> {
         config.on_rollback = OnRollback::Rebuild;
         config.fork_remedy = Some(FORK_REMEDY);
         let protocol = config.name_with_peers("register");
-        let running = Running::start(config, &protocol, move |boot| {
+        let running = Running::start_anywhere(config, &protocol, move |boot| {
             boot.reject_former_directories()?;
             let voters = Majority::new(boot.config.peers.keys().copied())?;
             let mut core =

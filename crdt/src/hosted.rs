@@ -19,6 +19,7 @@ mod follow;
 mod future_times;
 mod members;
 mod named;
+mod part;
 mod replicated;
 mod service;
 mod storable;
@@ -26,7 +27,9 @@ mod stored;
 mod value;
 mod view;
 
-pub use quorate_host::{Config, NodeId, RequestError, StartError, Status, StopError};
+pub use quorate_host::{
+    Config, Host, HostConfig, NodeId, RequestError, StartError, Status, StopError,
+};
 #[cfg(feature = "tls")]
 pub use quorate_host::{TlsConfig, TlsStage};
 

@@ -120,6 +120,12 @@ impl Environment {
         &self.runtime
     }
 
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn part(&self) -> Option<&Part> {
+        self.part.as_ref()
+    }
+
     /// Replaces the peers and their addresses until the next start, and refuses all other nodes.
     /// This node may be among them. The core is not told.
     pub fn set_peers(&self, peers: &BTreeMap<NodeId, String>) {
@@ -219,6 +225,10 @@ impl Environment {
             warnings.remove(DISK_FULL);
         }
 
+        if let Some(reason) = self.hold_reason() {
+            warnings.insert("hold", format!("the part is held: {reason}"));
+        }
+
         let stats = self.tcp.stats();
         Status {
             node: self.node,
@@ -260,6 +270,10 @@ impl Environment {
         let Some(pins) = self.gate.peers.lock().pins.clone() else { return };
         let error = pins.save(directory).err();
         self.set_warning("pins", error.map(|it| format!("the file PEERS cannot be saved: {it}")));
+    }
+
+    pub(crate) fn hold_reason(&self) -> Option<String> {
+        self.part.as_ref()?.hold_reason()
     }
 
     pub(crate) fn has_warning(&self, topic: &str) -> bool {

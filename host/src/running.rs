@@ -15,7 +15,7 @@ use quorate_transport::any_runtime::AnyRuntime;
 use tokio::sync::{Semaphore, oneshot};
 
 use crate::launch::{Owner, Started};
-use crate::{Caller, Host, RequestError, Status, StopError};
+use crate::{Caller, Environment, Host, RequestError, Status, StopError};
 
 pub use self::part::Family;
 pub use self::start::SendProtocol;
@@ -78,9 +78,7 @@ impl<P, A> Running<P, A> {
         &self,
         command: impl FnOnce(&mut P, &mut A, Instant, Caller<T>) + Send + 'static,
     ) -> Result<T, RequestError> {
-        if let Some(part) = &self.shared.node.environment.part {
-            part.wait_for_release().await.map_err(|reason| RequestError::NotReady { reason })?;
-        }
+        self.released().await?;
 
         let turn = Arc::clone(&self.shared.turns).acquire_owned().await;
         let turn = turn.map_err(|_| RequestError::Stopped)?;
@@ -135,6 +133,12 @@ impl<P, A> Running<P, A> {
     #[must_use]
     pub fn runtime(&self) -> &AnyRuntime {
         self.shared.node.environment.runtime()
+    }
+
+    #[doc(hidden)]
+    #[must_use]
+    pub fn environment(&self) -> &Environment {
+        &self.shared.node.environment
     }
 
     /// Stops the node for all clones, and waits until its port and its directory are free.

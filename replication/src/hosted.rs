@@ -5,15 +5,19 @@ mod authority;
 mod callers;
 mod combined;
 mod error;
+mod part;
 mod replica;
 mod start;
 mod status;
 mod store;
 mod stores;
+mod watch;
 
 pub use crate::primary::Index;
 pub use error::{AppendError, ReadError};
-pub use quorate_host::{Config, NodeId, RequestError, StartError, Status, StopError};
+pub use quorate_host::{
+    Config, Host, HostConfig, NodeId, RequestError, StartError, Status, StopError,
+};
 #[cfg(feature = "tls")]
 pub use quorate_host::{TlsConfig, TlsStage};
 pub use replica::{Appended, Replica};

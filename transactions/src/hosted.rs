@@ -11,7 +11,9 @@ mod salvage;
 mod snapshots;
 mod tally;
 
-pub use quorate_host::{Config, NodeId, RequestError, StartError, Status, StopError};
+pub use quorate_host::{
+    Config, Host, HostConfig, NodeId, RequestError, StartError, Status, StopError,
+};
 #[cfg(feature = "tls")]
 pub use quorate_host::{TlsConfig, TlsStage};
 

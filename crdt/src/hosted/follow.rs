@@ -4,7 +4,6 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use quorate_core::Certainty as _;
-use quorate_host::quorate_transport::tcp::AddressError;
 use quorate_membership::{Change, Changes, Cluster};
 
 use super::members::{self, Listing, Members};
@@ -61,7 +60,7 @@ impl Replicated {
     }
 
     async fn list_announced(&self, node: u64, address: &str) -> Result<(), RequestError> {
-        AddressError::check(address).map_err(RequestError::refused)?;
+        self.check_address(address)?;
         let listing = Listing::Added(address.to_owned());
         let change = move |members: &mut Members| {
             if members.get(&node).is_none_or(|it| *it != Listing::Removed && *it != listing) {

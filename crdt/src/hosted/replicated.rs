@@ -5,9 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::channel::oneshot;
-use quorate_core::Timer as _;
 use quorate_host::Running;
-use quorate_host::quorate_transport::Tokio;
 use quorate_host::quorate_transport::tcp::AddressError;
 
 use super::members::{self, Listing, Members};
@@ -51,23 +49,43 @@ impl Replicated {
     ///
     /// See [`StartError`]. Messages may have at most 3 MiB, and entries their default size.
     pub async fn start_with(
-        mut config: Config,
+        config: Config,
         tune: impl FnOnce(&mut crate::Config),
     ) -> Result<Self, StartError> {
-        let defaults = crate::Config::new(config.node, config.peers.keys().copied());
-        let mut tuned = defaults.clone();
+        let tuned = Self::settings(&config, tune);
+        Self::launch(config, tuned).await
+    }
+
+    pub(super) fn settings(
+        config: &Config,
+        tune: impl FnOnce(&mut crate::Config),
+    ) -> crate::Config {
+        let mut tuned = crate::Config::new(config.node, config.peers.keys().copied());
         // Each write has a record and a delivery, and messages need room too.
         tuned.max_outputs = tuned.max_outputs.max(config.max_requests.saturating_mul(4));
         tune(&mut tuned);
+        tuned
+    }
+
+    pub(super) async fn launch(
+        mut config: Config,
+        tuned: crate::Config,
+    ) -> Result<Self, StartError> {
+        let defaults = crate::Config::new(config.node, config.peers.keys().copied());
         check_limit("max_message_bytes", tuned.max_message_bytes, MESSAGE_BYTES_MAX)?;
         check_limit("max_entry_bytes", tuned.max_entry_bytes, defaults.max_entry_bytes)?;
         let crate::Config { node, members, peers, .. } = defaults;
         let settings = crate::Config { node, members, peers, ..tuned };
 
         config.on_rollback = quorate_host::OnRollback::Merge;
-        let running = Running::start(config, "crdt", |boot| Ok(Service::start(settings, boot)?));
+        let running =
+            Running::start_anywhere(config, "crdt", |boot| Ok(Service::start(settings, boot)?));
         let running = running.await?;
-        running.spawn(service::keep_checking_times);
+        running.each_second(|core, service| {
+            // A clock may be set without any write.
+            service.check_times(core);
+            service.check_refill(core);
+        });
         Ok(Self { running })
     }
 
@@ -110,7 +128,8 @@ impl Replicated {
     /// [`RequestError`] if the node has stopped.
     pub async fn names(&self, prefix: &str) -> Result<Vec<String>, RequestError> {
         let prefix = prefix.to_owned();
-        let mut names = self.running.with(move |core, _, _| core.value().names(&prefix)).await?;
+        let mut names =
+            service::read(&self.running, move |core, _| core.value().names(&prefix)).await?;
         names.retain(|name| name != members::NAME);
         Ok(names)
     }
@@ -153,7 +172,7 @@ impl Replicated {
     ///
     /// [`RequestError`] if the node has stopped.
     pub async fn members(&self) -> Result<BTreeMap<NodeId, String>, RequestError> {
-        self.running.with(|_, service, _| service.members.clone()).await
+        service::read(&self.running, |_, service| service.members.clone()).await
     }
 
     /// Adds a member, or changes its address. The other members learn of it from this one. The new
@@ -170,7 +189,7 @@ impl Replicated {
         address: impl ToString,
     ) -> Result<(), RequestError> {
         let address = address.to_string();
-        AddressError::check(&address).map_err(RequestError::refused)?;
+        self.check_address(&address)?;
         self.list(node, Listing::Added(address)).await
     }
 
@@ -234,11 +253,18 @@ impl Replicated {
     /// Waits on the runtime of the node, because the caller may have none. A stop ends the wait.
     pub(super) async fn pause(&self, time: Duration) {
         let (sleeping, ended) = oneshot::channel::<()>();
-        self.running.spawn(|_| async move {
-            Tokio.sleep_until(Tokio.now() + time).await;
+        self.running.spawn(|running| async move {
+            running.runtime().sleep(time).await;
             drop(sleeping);
         });
         _ = ended.await;
+    }
+
+    pub(super) fn check_address(&self, address: &str) -> Result<(), RequestError> {
+        match self.running.environment().part() {
+            Some(part) => part.check_address(address).map_err(RequestError::refused),
+            None => AddressError::check(address).map_err(RequestError::refused),
+        }
     }
 
     async fn list(&self, node: NodeId, listing: Listing) -> Result<(), RequestError> {

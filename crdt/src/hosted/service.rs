@@ -2,15 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
-use std::time::Duration;
 
-use quorate_clocks::{SystemSource, TimeSource as _};
-use quorate_core::{Instant, NodeId, Timer as _, WriteId};
-use quorate_host::quorate_transport::Tokio;
+use quorate_core::{Instant, NodeId, Wall, WriteId};
 use quorate_host::{Application, Boot, Environment, RequestError, Running};
 
-use super::Named;
 use super::members::{self, Members};
+use super::{Named, part};
 use crate::{Config, Event, Record, Replicator, Timestamp};
 
 pub(super) type Core = Replicator<Named>;
@@ -21,6 +18,10 @@ pub(super) struct Service {
     environment: Environment,
     /// The members with their addresses, including this node unless it was removed.
     pub(super) members: BTreeMap<NodeId, String>,
+    /// Whether this is a new host that no member has added. `members` has all hosts meanwhile.
+    is_outsider: bool,
+    /// Whether the node has started without values, and has not caught up with any peer since.
+    pub(super) is_refilling: bool,
     /// Oldest first.
     writers: VecDeque<Writer>,
     is_disk_full: bool,
@@ -42,7 +43,7 @@ pub(super) async fn write<R: Send + 'static>(
         if let Err(error) = service.check_writable() {
             return caller.answer(Err(error));
         }
-        let time = wall_time();
+        let time = service.wall_time();
         match catch_unwind(AssertUnwindSafe(|| change(core, now, time))) {
             // A write without a change waits too: its result may depend on an earlier one.
             Ok(Ok(result)) => {
@@ -58,16 +59,12 @@ pub(super) async fn write<R: Send + 'static>(
     Ok(written.await?.unwrap_or_else(|panic| resume_unwind(panic)))
 }
 
-/// Keeps the warning about times in the future current. A clock may be set without any write.
-pub(super) async fn keep_checking_times(node: Node) {
-    loop {
-        Tokio.sleep_until(Tokio.now() + TIME_CHECK_INTERVAL).await;
-        _ = node.post(|core, service, _| service.check_times(core));
-    }
-}
-
-fn wall_time() -> Timestamp {
-    Timestamp::floor(SystemSource::default().wall())
+/// Runs `read`, unless this node has no values because it is no member yet.
+pub(super) async fn read<R: Send + 'static>(
+    node: &Node,
+    read: impl FnOnce(&mut Core, &Service) -> R + Send + 'static,
+) -> Result<R, RequestError> {
+    node.with(|core, service, _| service.check_added().map(|()| read(core, service))).await?
 }
 
 impl Service {
@@ -83,13 +80,16 @@ impl Service {
             *own = format!("{host}:{}", environment.status().address.port());
         }
         let mut core = Core::new(settings, records, seed, now);
+        let is_empty = core.value().names("").iter().all(|name| name == members::NAME);
         core.write_named(now, Timestamp::MIN, members::NAME, |members| {
-            members::list_configured(members, &config.peers);
+            members::list_configured(members, &part::configured_members(&config, is_empty));
         })?;
         let mut service = Self {
             config,
             environment,
             members: BTreeMap::new(),
+            is_outsider: false,
+            is_refilling: is_empty,
             writers: VecDeque::new(),
             is_disk_full: false,
             diverged_peers: BTreeSet::new(),
@@ -99,11 +99,33 @@ impl Service {
         Ok((core, service))
     }
 
+    pub(super) fn check_refill(&mut self, core: &Core) {
+        if !self.is_refilling || self.is_outsider {
+            return;
+        }
+        let peers = self.members.keys().filter(|node| **node != self.config.node).count();
+        self.is_refilling = peers > 0 && core.peers_ahead().len() >= peers;
+    }
+
+    pub(super) fn check_added(&self) -> Result<(), RequestError> {
+        if self.is_outsider {
+            let reason = "this host is no member yet: add it at one, and keep that one running";
+            return Err(RequestError::NotReady { reason: reason.to_owned() });
+        }
+        Ok(())
+    }
+
+    fn wall_time(&self) -> Timestamp {
+        let nanos = self.environment.runtime().time_since_1970().as_nanos();
+        Timestamp::floor(Wall(u64::try_from(nanos).unwrap_or(u64::MAX)))
+    }
+
     fn is_removed(&self) -> bool {
         !self.members.contains_key(&self.config.node) || self.environment.rejected_by().is_some()
     }
 
-    fn check_writable(&self) -> Result<(), RequestError> {
+    pub(super) fn check_writable(&self) -> Result<(), RequestError> {
+        self.check_added()?;
         if self.is_disk_full {
             return Err(RequestError::DiskFull);
         }
@@ -121,8 +143,8 @@ impl Service {
         }
     }
 
-    fn check_times(&self, core: &mut Core) {
-        self.environment.set_warning("clock", core.check_times(wall_time()));
+    pub(super) fn check_times(&self, core: &mut Core) {
+        self.environment.set_warning("clock", core.check_times(self.wall_time()));
     }
 
     fn report_divergence(&self) {
@@ -132,17 +154,27 @@ impl Service {
         self.environment.set_warning("divergence", warning);
     }
 
-    fn update_members(&mut self, core: &mut Core, now: Instant) {
+    pub(super) fn update_members(&mut self, core: &mut Core, now: Instant) {
         let read = |listed: &Members| {
             (members::addresses(listed, &self.config.peers), members::removed(listed))
         };
-        let (members, removed) = match core.read_named(members::NAME, read) {
+        let (mut members, removed) = match core.read_named(members::NAME, read) {
             Ok(found) => found,
             Err(error) => {
                 let warning = format!("the members stay as they are, because {error}");
                 return self.environment.set_warning("members", Some(warning));
             }
         };
+
+        if let Some(part) = &self.config.part {
+            self.is_outsider =
+                !members.contains_key(&part.node()) && !removed.contains(&part.node());
+            if self.is_outsider {
+                // Any host may be the member that brings the list.
+                members.extend(part.hosts());
+            }
+        }
+
         self.environment.set_peers(&members);
         core.value_mut().has_new_members = false;
         core.value_mut().is_alone = members.len() + removed.len() <= 1;
@@ -166,6 +198,7 @@ impl Application<Core> for Service {
         if core.value().has_new_members {
             self.update_members(core, now);
         }
+        self.check_refill(core);
         self.answer_durable(core);
     }
 
@@ -194,6 +227,3 @@ impl Application<Core> for Service {
 }
 
 const REMOVED: &str = "this node was removed: call `add_member` at a member, or use a new id";
-
-/// A check costs a lookup in an index that is usually empty.
-const TIME_CHECK_INTERVAL: Duration = Duration::from_secs(1);

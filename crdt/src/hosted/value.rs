@@ -5,6 +5,7 @@ use std::marker::PhantomData;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::Arc;
 
+use super::changes::Subscriber;
 use super::service::{self, Node};
 use super::{Changes, RequestError, Storable};
 
@@ -57,7 +58,7 @@ impl<T: Storable> Value<T> {
         read: impl FnOnce(&T) -> R + Send + 'static,
     ) -> Result<R, RequestError> {
         let name = self.name.clone()?;
-        let result = self.node.with(move |core, _, _| {
+        let result = service::read(&self.node, move |core, _| {
             catch_unwind(AssertUnwindSafe(|| core.read_named(&name, read)))
         });
         result.await?.unwrap_or_else(|panic| resume_unwind(panic))
@@ -75,15 +76,39 @@ impl<T: Storable> Value<T> {
     /// | counters and registers | the new value |
     pub fn changes(&self) -> Changes<T::Change> {
         let (subscriber, changes) = Changes::channel();
-        let for_node = subscriber.clone();
-        let posted = self.name.clone().and_then(|name| {
-            self.node.post(move |core, _, _| core.value_mut().subscribe::<T>(&name, for_node))
+        if !self.node.is_held() {
+            Self::subscribe(&self.node, self.name.clone(), &subscriber);
+            return changes;
+        }
+
+        // The empty value of a held part must not pass for its content.
+        let name = self.name.clone();
+        self.node.spawn(|node| async move {
+            let name = node.released().await.and(name);
+            Self::subscribe(&node, name, &subscriber);
         });
-        if let Err(error) = posted {
+        changes
+    }
+
+    fn subscribe(
+        node: &Node,
+        name: Result<Arc<str>, RequestError>,
+        subscriber: &Subscriber<T::Change>,
+    ) {
+        let fail = |subscriber: &Subscriber<T::Change>, error: RequestError| {
             let notify = subscriber.failure(error.into());
             notify();
+        };
+        let for_node = subscriber.clone();
+        let posted = name.and_then(|name| {
+            node.post(move |core, service, _| match service.check_added() {
+                Ok(()) => core.value_mut().subscribe::<T>(&name, for_node),
+                Err(error) => fail(&for_node, error),
+            })
+        });
+        if let Err(error) = posted {
+            fail(subscriber, error);
         }
-        changes
     }
 }
 

@@ -118,6 +118,12 @@ impl Part {
         host.hosts().into_iter().filter_map(with_address).collect()
     }
 
+    /// Returns the address of a present or removed host.
+    #[must_use]
+    pub fn address_of(&self, node: NodeId) -> Option<String> {
+        self.0.host.addresses_of(node).into_iter().next()
+    }
+
     /// Returns the port of the host, unless it has none, or has the runtime of its user.
     #[must_use]
     pub fn system_port(&self) -> Option<SocketAddr> {
@@ -174,6 +180,12 @@ impl Part {
     #[must_use]
     pub fn hold_reason(&self) -> Option<String> {
         self.0.hold.reason()
+    }
+
+    /// Returns whether the part stays held, because this node is none of its fixed members.
+    #[must_use]
+    pub fn is_outsider(&self) -> bool {
+        self.0.hold.is_outsider()
     }
 
     /// Waits up to 10 s while the part is held, and then fails with the reason.

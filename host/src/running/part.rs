@@ -1,23 +1,37 @@
 //! A core as a part of a host.
 
 use std::convert::Infallible;
+use std::thread;
+use std::time::Duration;
 
 use futures::channel::oneshot;
-use futures::future::{BoxFuture, FutureExt as _, ready};
+use futures::future::{BoxFuture, FutureExt as _, ready, select};
 use quorate_core::{Protocol, Wire};
 use quorate_transport::Application;
 use quorate_wal::data_dir::OnRollback;
 
 use super::SendProtocol;
+use crate::environment::DISK_FULL;
 use crate::host::{Capture, Kind, MemberChange, Members, Opening, Operations, Part};
-use crate::settings::Value;
-use crate::{Boot, BoxError, Config, Host, PartStatus, Running, StartError};
+use crate::settings::{Reader, Value};
+use crate::{Boot, BoxError, Config, Host, PartStatus, RequestError, Running, StartError};
 
 /// The additions of a typed handle to the [`Operations`] that all cores have.
 #[doc(hidden)]
 pub trait Family<P, A>: Send + Sync + 'static {
     /// Completes the status, on the thread of the core.
     fn describe(_: &mut P, _: &mut A, _: &mut PartStatus) {}
+
+    /// See [`Operations::metrics`]. Runs on the thread of the core.
+    #[must_use]
+    fn metrics(_: &mut P, _: &mut A) -> String {
+        String::new()
+    }
+
+    /// See [`Operations::ping`], for code of the user that runs on another thread than the core.
+    fn ping(&self) -> BoxFuture<'_, ()> {
+        ready(()).boxed()
+    }
 
     /// Runs on the thread of the core, before the host stops it.
     fn prepare_stop(_: &mut P, _: &mut A) {}
@@ -60,7 +74,10 @@ impl<P: SendProtocol, A: Application<P> + 'static> Running<P, A> {
     {
         let opening =
             host.open_part(name, Kind { name: protocol, members: Members::Fixed }).await?;
-        let config = Config::of_part(opening.part(), opening.part().settings())?;
+        let mut table = opening.part().settings();
+        let config = Config::of_part(opening.part(), &mut table)?;
+        table.check_rest()?;
+
         let config = Config { on_rollback: OnRollback::Refuse, ..config };
         Self::start_anywhere(config, protocol, build).await?.attach(opening, ()).await
     }
@@ -78,10 +95,52 @@ impl<P: SendProtocol, A: Application<P> + 'static> Running<P, A> {
     }
 }
 
+#[doc(hidden)]
 impl<P, A> Running<P, A> {
+    /// Waits up to 10 s while the part is held. Each read that is no `request` must call this.
+    pub async fn released(&self) -> Result<(), RequestError> {
+        let Some(part) = self.environment().part() else { return Ok(()) };
+        part.wait_for_release().await.map_err(|reason| RequestError::NotReady { reason })
+    }
+
+    #[must_use]
+    pub fn is_held(&self) -> bool {
+        self.environment().hold_reason().is_some()
+    }
+
+    /// Waits while the part is held, however long that takes.
+    pub async fn until_release(&self) {
+        while self.released().await.is_err() {
+            // At a host that is no member, the call fails at once.
+            self.runtime().sleep(Duration::from_secs(1)).await;
+        }
+    }
+
+    /// Like `spawn`, for a future with code of the user. In real time it gets a thread, on which
+    /// the tokio runtime of the caller is the current one.
+    pub fn spawn_for_user<F: Future<Output = ()> + Send + 'static>(
+        &self,
+        task: impl FnOnce(Self) -> F,
+    ) -> Result<(), StartError> {
+        if self.runtime().is_simulated() {
+            self.spawn(task);
+            return Ok(());
+        }
+
+        let weak = Self { owner: None, host: None, ..self.clone() };
+        let task = select(self.shared.node.ending.clone(), task(weak).boxed()).map(drop);
+        let of_caller = tokio::runtime::Handle::try_current();
+        let run = move || match of_caller {
+            Ok(runtime) => runtime.block_on(task),
+            Err(_) => futures::executor::block_on(task),
+        };
+        let thread = thread::Builder::new().name("quorate-user".to_owned());
+        thread.spawn(run).map(drop).map_err(StartError::Thread)
+    }
+
     /// Like `with`, but waits neither for a turn nor for the release of the part. Fails if the core
     /// has stopped.
-    fn at_once<T: Send + 'static>(
+    pub fn at_once<T: Send + 'static>(
         &self,
         command: impl FnOnce(&mut P, &mut A) -> T + Send + 'static,
     ) -> oneshot::Receiver<T> {
@@ -91,10 +150,21 @@ impl<P, A> Running<P, A> {
     }
 }
 
-impl Config {
-    /// Returns the settings of a core on a host. `settings` are those that its family has left.
+impl PartStatus {
+    /// Makes the part unready unless it is connected to a majority of its members.
     #[doc(hidden)]
-    pub fn of_part(part: &Part, mut settings: crate::settings::Reader) -> Result<Self, StartError> {
+    pub fn require_majority(&mut self) {
+        if 2 * self.unreachable.len() >= self.members.len() {
+            self.set_unready("it reaches no majority of its members");
+        }
+    }
+}
+
+impl Config {
+    /// Returns the settings of a core on a host. The family takes its own keys from
+    /// `settings` afterwards, and ends with `check_rest`.
+    #[doc(hidden)]
+    pub fn of_part(part: &Part, settings: &mut Reader) -> Result<Self, StartError> {
         let mut config = Self::new(part.node(), part.place().path(), part.peers().clone());
         config.cluster = part.cluster().to_owned();
         config.accept_lost_records = part.config().accept_lost_records || part.recovery().is_some();
@@ -103,14 +173,13 @@ impl Config {
         // A directory from before the host may name another cluster.
         settings.set("cluster", &mut config.cluster, Value::text)?;
         settings.set("max_requests", &mut config.max_requests, Value::count)?;
-        settings.check_rest()?;
         Ok(config)
     }
 }
 
 impl<P: 'static, A: 'static, F: Family<P, A>> Operations for CoreOperations<Running<P, A>, F> {
     fn ping(&self) -> BoxFuture<'_, ()> {
-        self.running.at_once(|_, _| ()).map(drop).boxed()
+        self.running.at_once(|_, _| ()).then(|_| self.family.ping()).boxed()
     }
 
     fn status(&self, mut status: PartStatus) -> BoxFuture<'_, PartStatus> {
@@ -121,6 +190,9 @@ impl<P: 'static, A: 'static, F: Family<P, A>> Operations for CoreOperations<Runn
         status.warnings.extend(network.warnings);
         if let Some(impairment) = self.running.impairment() {
             status.set_unready(impairment);
+        }
+        if self.running.environment().has_warning(DISK_FULL) {
+            status.set_unready("its disk is full");
         }
 
         let mut copy = status.clone();
@@ -139,7 +211,8 @@ impl<P: 'static, A: 'static, F: Family<P, A>> Operations for CoreOperations<Runn
             ("bad_frames", "Messages that were invalid, or of another cluster", status.bad_frames),
         ];
         let texts = counters.map(|(name, help, count)| crate::host::counter(name, help, count));
-        ready(texts.concat()).boxed()
+        let of_family = self.running.at_once(F::metrics);
+        of_family.map(move |text| texts.concat() + &text.unwrap_or_default()).boxed()
     }
 
     fn change(&self, change: MemberChange) -> BoxFuture<'_, Result<(), String>> {

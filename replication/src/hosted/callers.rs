@@ -4,16 +4,16 @@ use std::collections::{BTreeMap, VecDeque};
 
 use quorate_core::{Bytes, Instant};
 use quorate_host::{Application, Caller, Environment};
-use tokio::sync::watch;
 
 use super::combined::Combined;
 use super::status::View;
 use super::{AppendError, Appended};
 use crate::Copies;
+use crate::hosted::watch;
 use crate::primary::{self, Delivery, Index, LogStore, Role, Roles, Status};
 
 pub(super) struct Callers {
-    config: primary::Config,
+    pub(super) config: primary::Config,
     store: LogStore,
     pub(super) environment: Environment,
     pub(super) view: watch::Sender<View>,

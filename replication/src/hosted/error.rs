@@ -43,6 +43,12 @@ pub enum ReadError {
     /// The replica is [forked](primary::Role::Forked), and its history ends before the entry.
     #[error("{0}: read at another replica, and see the status of this one")]
     Forked(Fork),
+    /// The host holds the part: see [`RequestError::NotReady`].
+    #[error("the part has not started: {reason}")]
+    NotReady {
+        /// The cause, and the remedy.
+        reason: String,
+    },
 }
 
 impl AppendError {

@@ -7,14 +7,14 @@ use std::time::Duration;
 use futures::FutureExt as _;
 use quorate_core::{Bytes, Instant, NodeId};
 use quorate_host::{Config, RequestError, Running, StartError, StopError};
-use tokio::sync::{oneshot, watch};
+use tokio::sync::oneshot;
 
 use super::authority::consult;
 use super::callers::{Callers, Queued};
 use super::combined::Combined;
 use super::start::{Authority, start};
 use super::status::View;
-use super::{AppendError, ReadError, ReplicaConfig, ReplicaStatus};
+use super::{AppendError, ReadError, ReplicaConfig, ReplicaStatus, watch};
 use crate::Copies;
 use crate::primary::{self, Answer, Entries, Index, LogStore, Role, Roles};
 
@@ -112,12 +112,7 @@ impl Replica {
         E: Display + 'static,
     {
         let replica = start(config, tune, Authority::External).await?;
-        let parts = replica.command(|_, it, _| (it.proposal.subscribe(), it.environment.clone()));
-        // Otherwise the replica has failed already, and `stopped` returns the reason.
-        if let Ok((proposal, environment)) = parts.await {
-            let task = |running| consult(running, proposal, environment, authority).map(drop);
-            replica.running.spawn(task);
-        }
+        replica.running.spawn(|running| consult(running, authority).map(drop));
         Ok(replica)
     }
 
@@ -145,11 +140,15 @@ impl Replica {
     ///
     /// See [`ReadError`].
     pub async fn read(&self, first: Index) -> Result<Entries, ReadError> {
+        if let Err(RequestError::NotReady { reason }) = self.running.released().await {
+            return Err(ReadError::NotReady { reason });
+        }
+
         let mut view = self.view.clone();
         loop {
             let status = view.borrow_and_update().log;
             let end = status.commit_index.min(status.durable).next();
-            if view.has_changed().is_err() {
+            if view.is_closed() {
                 return Err(ReadError::Stopped);
             } else if matches!(status.role, Role::Removed | Role::Foreign) {
                 return Err(ReadError::NotAReplica);
@@ -157,7 +156,7 @@ impl Replica {
                 return Err(ReadError::Compacted { first: status.first });
             } else if first < end {
                 let answer = self.log.read_async(first..end, READ_BYTES).await;
-                let is_running = view.has_changed().is_ok();
+                let is_running = !view.is_closed();
                 match answer {
                     // A take-over may have replaced the entries by uncommitted ones meanwhile.
                     Ok(Answer::Entries(entries))
@@ -335,6 +334,7 @@ impl Replica {
         &self,
         command: impl FnOnce(&mut Combined, &mut Callers, Instant) -> T + Send + 'static,
     ) -> Result<T, RequestError> {
+        self.running.released().await?;
         let (sender, result) = oneshot::channel();
         self.running.post(|core, callers, now| _ = sender.send(command(core, callers, now)))?;
         result.await.map_err(|_| RequestError::Stopped)
@@ -353,13 +353,14 @@ impl Replica {
         limit: Duration,
         find: impl Fn(&View) -> Option<T> + Send + Sync + 'static,
     ) -> Result<T, RequestError> {
-        let mut view = self.view.clone();
+        self.running.released().await?;
+
+        let found = self.view.clone().wait_for(find);
         let (sender, outcome) = oneshot::channel();
-        self.running.spawn(|_| async move {
-            match tokio::time::timeout(limit, view.wait_for(|view| find(view).is_some())).await {
-                Ok(Ok(view)) => _ = sender.send(find(&view)),
-                Ok(Err(_stopped)) => {}
-                Err(_elapsed) => _ = sender.send(None),
+        self.running.spawn(|running| async move {
+            // Otherwise the replica has stopped.
+            if let Ok(found) = running.runtime().within(limit, found).await.transpose() {
+                _ = sender.send(found);
             }
         });
         let found = outcome.await.map_err(|_| RequestError::unknown("the replica has stopped"))?;

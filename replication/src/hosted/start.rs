@@ -7,14 +7,13 @@ use std::time::Duration;
 use quorate_consensus::{Majority, paxos};
 use quorate_host::{Boot, BoxError, Config, Environment, OnRollback, Running, StartError};
 use quorate_wal::data_dir::DataDir;
-use tokio::sync::watch;
-use tokio::task::spawn_blocking;
 
 use super::Replica;
 use super::callers::Callers;
 use super::combined::{Combined, Write};
 use super::status::View;
 use super::stores::Stores;
+use crate::hosted::watch;
 use crate::primary::{self, Index, LogStore, Problem, Roles};
 
 /// The settings that [`Replica::start_with`] lets its caller change.
@@ -55,16 +54,29 @@ struct Parts {
     environment: Environment,
 }
 
+impl ReplicaConfig {
+    pub(super) fn tuned(config: &Config, tune: impl FnOnce(&mut Self)) -> Self {
+        let log = config.place().system_path().map_or_else(LogStore::config, fitted_log_config);
+        let mut tuned = Self { replica: primary::Config::new(config.node), log };
+        tune(&mut tuned);
+        tuned
+    }
+}
+
 pub(super) async fn start(
-    mut config: Config,
+    config: Config,
     tune: impl FnOnce(&mut ReplicaConfig),
     authority: Authority,
 ) -> Result<Replica, StartError> {
-    let mut tuned = ReplicaConfig {
-        replica: primary::Config::new(config.node),
-        log: fitted_log_config(&config.data),
-    };
-    tune(&mut tuned);
+    let tuned = ReplicaConfig::tuned(&config, tune);
+    launch(config, tuned, authority).await
+}
+
+pub(super) async fn launch(
+    mut config: Config,
+    tuned: ReplicaConfig,
+    authority: Authority,
+) -> Result<Replica, StartError> {
     let settings = primary::Config { id: config.node, ..tuned.replica };
     settings
         .check()
@@ -87,12 +99,11 @@ pub(super) async fn start(
     let running = Running::start_on_logs(
         config,
         &protocol,
-        move |place, _| {
-            let path = place.path();
+        move |place, runtime| {
             if authority == Authority::NewRegister {
-                Stores::set_register_aside(path)?;
+                Stores::set_register_aside(place)?;
             }
-            let stores = Stores::open(path, tuned.log.clone(), accepts_loss)?;
+            let stores = Stores::open(place, runtime, tuned.log.clone(), accepts_loss)?;
             _ = log_sender.send(stores.log.clone());
             let logs = stores.logs();
             Ok((stores, logs))
@@ -111,7 +122,7 @@ pub(super) async fn start(
 
     running.spawn(|running| async move {
         loop {
-            tokio::time::sleep(settings.heartbeat_interval).await;
+            running.runtime().sleep(settings.heartbeat_interval).await;
             _ = running.post(|core, callers, now| callers.tick(core, now));
         }
     });
@@ -125,13 +136,15 @@ pub(super) async fn start(
 async fn inspect(log: LogStore, environment: Environment) {
     loop {
         let log = log.clone();
-        let Ok(mut problems) = spawn_blocking(move || log.inspect()).await else { return };
+        let Ok(mut problems) = environment.runtime().blocking(move || log.inspect()).await else {
+            return;
+        };
 
         // The host reports these itself.
         problems.retain(|it| !matches!(it, Problem::Deleted { .. } | Problem::Damaged(_)));
         let texts: Vec<_> = problems.iter().take(PROBLEMS_MAX).map(Problem::to_string).collect();
         environment.set_warning("log", (!texts.is_empty()).then(|| texts.join("; ")));
-        tokio::time::sleep(INSPECT_INTERVAL).await;
+        environment.runtime().sleep(INSPECT_INTERVAL).await;
     }
 }
 

@@ -1,16 +1,18 @@
 //! The handle of a hosted store.
 
 mod callers;
+mod part;
 
 use std::fmt;
 use std::sync::Arc;
 
 use quorate_core::{Bytes, BytesMut, Wire as _};
-use quorate_host::{Config, OnRollback, Running, StartError, StopError};
-use tokio::sync::watch;
+use quorate_host::internal::Part;
+use quorate_host::{Config, OnRollback, RequestError, Running, StartError, StopError};
 
 use self::callers::{Call, Callers, Operation};
 use crate::Copies;
+use crate::hosted::watch;
 use crate::leaderless::{self, Condition, ConfigError, Context, Failed, Found, Record, Refused};
 
 /// One replica of a key-value store without a leader, with threads of its own. Cheap to clone. The
@@ -55,12 +57,22 @@ impl Store {
     ///
     /// See [`StartError`].
     pub async fn start_with(
-        mut config: Config,
+        config: Config,
         tune: impl FnOnce(&mut leaderless::Config),
     ) -> Result<Self, StartError> {
-        let settings = Arc::new(settings(&config, tune)?);
+        let settings = settings(&config, tune)?;
+        Self::launch(config, settings).await
+    }
+
+    async fn launch(mut config: Config, settings: leaderless::Config) -> Result<Self, StartError> {
+        if let Err(ConfigError::Invalid { key, rule }) = settings.check() {
+            return Err(StartError::Invalid { key, reason: rule.to_owned() });
+        }
+
+        let settings = Arc::new(settings);
         let mut own = leaderless::Config::clone(&settings);
-        let (sender, condition) = watch::channel(Condition::Refilling);
+        let sender = watch::Sender::new(Condition::Refilling);
+        let condition = sender.subscribe();
 
         // An empty log would lack the writes of which this replica has the only copy.
         for peer in config.peers.keys() {
@@ -101,9 +113,10 @@ impl Store {
     ///
     /// If the replica has stopped, or knows that it is [outdated](Condition::Outdated).
     pub async fn ready(&self) -> Result<(), Failed> {
-        let mut condition = self.condition.clone();
-        condition.has_changed().map_err(|_| Failed::Stopped)?;
-        match condition.wait_for(|it| *it != Condition::Refilling).await.as_deref() {
+        self.running.released().await.map_err(|error| self.failure(&error))?;
+
+        let refilled = |it: &Condition| (*it != Condition::Refilling).then_some(*it);
+        match self.condition.clone().wait_for(refilled).await {
             Ok(Condition::Outdated) => Err(Refused::Outdated.into()),
             Ok(_) => Ok(()),
             Err(_) => Err(Failed::Stopped),
@@ -184,7 +197,7 @@ impl Store {
                 Ok(page.map(|(key, found)| (key, found.values)).collect())
             }
         });
-        page.await.unwrap_or(Err(Failed::Stopped))
+        page.await.map_err(|error| self.failure(&error))?
     }
 
     /// Returns the keys and values that only an old copy of the directory had. Requests do not find
@@ -196,7 +209,7 @@ impl Store {
     /// If the replica has stopped.
     pub async fn set_aside(&self) -> Result<Vec<(Bytes, Vec<Bytes>)>, Failed> {
         let listed = self.running.with(|core, _, _| core.set_aside().collect());
-        listed.await.map_err(|_| Failed::Stopped)
+        listed.await.map_err(|error| self.failure(&error))
     }
 
     /// Drops the values that are [set aside](Self::set_aside). After a crash, they may be back.
@@ -209,7 +222,7 @@ impl Store {
             core.discard_set_aside();
             callers.report_rollback(core);
         });
-        discarded.await.map_err(|_| Failed::Stopped)
+        discarded.await.map_err(|error| self.failure(&error))
     }
 
     /// Returns the state of the replica. Does not wait behind requests.
@@ -242,6 +255,15 @@ impl Store {
         self.running.stopped().await
     }
 
+    fn failure(&self, error: &RequestError) -> Failed {
+        let is_outsider = self.running.environment().part().is_some_and(Part::is_outsider);
+        match error {
+            RequestError::NotReady { .. } if is_outsider => Refused::NoMember.into(),
+            RequestError::NotReady { .. } => Refused::Held.into(),
+            _ => Failed::Stopped,
+        }
+    }
+
     async fn call(
         &self,
         key: &[u8],
@@ -253,7 +275,7 @@ impl Store {
         let outcome = self.running.request(move |core, callers, called_at, caller| {
             callers.call(core, Call { key, operation, copies, called_at, caller });
         });
-        outcome.await.unwrap_or(Err(Failed::Stopped))
+        outcome.await.map_err(|error| self.failure(&error))?
     }
 }
 
@@ -269,7 +291,7 @@ impl fmt::Display for StoreStatus {
     }
 }
 
-/// Checks the settings before the directory gets an owner.
+/// Returns the tuned settings, unless they name other replicas.
 fn settings(
     config: &Config,
     tune: impl FnOnce(&mut leaderless::Config),
@@ -282,9 +304,6 @@ fn settings(
     if settings.id != defaults.id || settings.replicas != defaults.replicas {
         let reason = "keep `id` and `replicas`, which follow from `node` and `peers`".to_owned();
         return Err(StartError::Invalid { key: "replicas", reason });
-    }
-    if let Err(ConfigError::Invalid { key, rule }) = settings.check() {
-        return Err(StartError::Invalid { key, reason: rule.to_owned() });
     }
     Ok(settings)
 }

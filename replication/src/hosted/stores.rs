@@ -1,13 +1,13 @@
 //! The log and the records of the register, as one storage.
 
-use std::path::Path;
-use std::{fs, io};
+use std::io;
 
 use futures::future::{OptionFuture, join};
 use parking_lot::Mutex;
 use quorate_consensus::paxos;
-use quorate_core::{Disk, Storage, StorageError, WriteId};
+use quorate_core::{Disk, Runtime as _, Storage, StorageError, WriteId};
 use quorate_host::BoxError;
+use quorate_host::internal::{AnyRuntime, Place};
 use quorate_wal::{Directory, IoThread, OpenError, RecordStore, Wal};
 
 use super::combined::Write;
@@ -20,7 +20,9 @@ pub struct Stores<D: Disk + 'static = Directory> {
     pub log: LogStore<D>,
     register: RecordStore<paxos::Record, D>,
     counts: Mutex<Counts>,
-    /// `None` in a simulation, where dropping the stores is a crash.
+    /// False where dropping the stores stands for a crash.
+    closes_logs: bool,
+    /// `None` in a simulation.
     register_thread: Option<IoThread<D>>,
 }
 
@@ -34,13 +36,15 @@ struct Counts {
 
 impl Stores {
     pub(super) fn open(
-        path: &Path,
-        log_config: quorate_wal::Config,
+        place: &Place,
+        runtime: &AnyRuntime,
+        mut log_config: quorate_wal::Config,
         accepts_loss: bool,
     ) -> Result<Self, BoxError> {
         let mut config = LogStore::config();
         config.segment_bytes = REGISTER_SEGMENT_BYTES;
-        let directory = || Directory::new(path.join("roles"));
+        config.seed = runtime.simulated_random();
+        let directory = || place.join("roles").create();
         let (register, _) = match RecordStore::open_marked(directory()?, config.clone()) {
             Err(OpenError::SyncedRecordsLost { .. }) if accepts_loss => {
                 RecordStore::open_ignoring_mark(directory()?, config)?
@@ -48,17 +52,21 @@ impl Stores {
             opened => opened?,
         };
 
-        let log = LogStore::open_for_mending(|| Directory::new(path.join("log")), log_config)?;
-        let mut stores = Self::new(log, register);
-        stores.register_thread = Some(stores.register.wal().spawn_io_thread()?);
+        let directory = || place.join("log").create();
+        let open = if runtime.is_simulated() { LogStore::open_inline } else { LogStore::open_on };
+        log_config.seed = log_config.seed.or_else(|| runtime.simulated_random());
+        let mut stores =
+            Self::new(LogStore::open_past_damage(directory, log_config, open)?, register);
+        stores.closes_logs = true;
+        if !runtime.is_simulated() {
+            stores.register_thread = Some(stores.register.wal().spawn_io_thread()?);
+        }
         Ok(stores)
     }
 
     /// Makes the next opening begin an empty register. Nothing is deleted.
-    pub(super) fn set_register_aside(path: &Path) -> io::Result<()> {
-        let mut places = (1..u64::MAX).map(|number| path.join(format!("set-aside-roles-{number}")));
-        let place = places.find(|place| !place.exists()).unwrap_or_default();
-        match fs::rename(path.join("roles"), place) {
+    pub(super) fn set_register_aside(place: &Place) -> io::Result<()> {
+        match place.move_entry("roles", place, &place.unused_name("set-aside-roles")?) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
             // Creating the new directory makes this durable.
             renamed => renamed,
@@ -70,7 +78,7 @@ impl<D: Disk> Stores<D> {
     /// Combines two stores without writes in this run.
     #[must_use]
     pub fn new(log: LogStore<D>, register: RecordStore<paxos::Record, D>) -> Self {
-        Self { log, register, counts: Mutex::default(), register_thread: None }
+        Self { log, register, counts: Mutex::default(), closes_logs: false, register_thread: None }
     }
 
     /// Returns the log of the register, and that of the entries.
@@ -154,7 +162,7 @@ impl<D: Disk> Storage<Write> for Stores<D> {
 impl<D: Disk> Drop for Stores<D> {
     /// Frees the directory, although the handles of the user still have clones of the log.
     fn drop(&mut self) {
-        if self.register_thread.is_some() {
+        if self.closes_logs {
             self.log.close();
             // After a failure, the next opening only takes longer.
             _ = self.register.wal().clone().close();

@@ -105,6 +105,15 @@ pub enum Refused {
          while its peers run, or once with `accept_lost_records`"
     )]
     Outdated,
+    /// The part has an empty directory, and its host has not let it start within 10 s.
+    #[error("the part is held, because its directory is empty: its status has the remedy")]
+    Held,
+    /// The part runs at a host that is none of its replicas.
+    #[error(
+        "the members of the part are fixed, and this host is none: use one of them, and give a \
+         new machine the id of the one that it replaces"
+    )]
+    NoMember,
 }
 
 /// Why a request has failed. [`Certainty::is_definite`] tells whether nothing was written.
@@ -135,7 +144,7 @@ impl Certainty for Refused {
     }
 
     fn is_permanent(&self) -> bool {
-        !matches!(self, Self::Full | Self::DiskFull | Self::Refilling | Self::Outdated)
+        !matches!(self, Self::Full | Self::DiskFull | Self::Refilling | Self::Outdated | Self::Held)
     }
 }
 

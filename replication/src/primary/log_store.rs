@@ -158,10 +158,19 @@ impl<D: Disk + 'static> LogStore<D> {
     /// See [`OpenError`].
     pub fn open_for_mending(
         disk: impl Fn() -> io::Result<D>,
+        config: Config,
+    ) -> Result<Self, OpenError> {
+        Self::open_past_damage(disk, config, Self::open_on)
+    }
+
+    /// Like `open_for_mending`. `open` decides whether the store has a thread.
+    pub(crate) fn open_past_damage(
+        disk: impl Fn() -> io::Result<D>,
         mut config: Config,
+        open: fn(D, Config) -> Result<Self, OpenError>,
     ) -> Result<Self, OpenError> {
         let failed = |source| quorate_wal::OpenError::Io { doing: "open the directory", source };
-        let open = |config| Self::open_on(disk().map_err(failed)?, config);
+        let open = |config| open(disk().map_err(failed)?, config);
         let wants_refusal = config.recovery == Recovery::Strict || config.verify_sealed;
         let damage = match open(config.clone()) {
             Err(OpenError::Log(quorate_wal::OpenError::Corrupt(damage)))

@@ -1,5 +1,7 @@
 //! The handle of one node.
 
+mod part;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
@@ -42,11 +44,18 @@ impl<R: Resource> Participant<R> {
     ///
     /// See [`StartError`]. Work may have at most 7 MiB.
     pub async fn start_with(
-        mut config: Config,
+        config: Config,
         tune: impl FnOnce(&mut two_phase::Config),
     ) -> Result<Self, StartError> {
         let mut settings = two_phase::Config::new(config.node);
         tune(&mut settings);
+        Self::launch(config, settings).await
+    }
+
+    async fn launch(
+        mut config: Config,
+        mut settings: two_phase::Config,
+    ) -> Result<Self, StartError> {
         settings.node = config.node;
         if settings.max_work_bytes > WORK_BYTES_MAX {
             let reason = format!("a message has room for {WORK_BYTES_MAX} bytes");
@@ -56,7 +65,7 @@ impl<R: Resource> Participant<R> {
         // No peer has a copy of the resource.
         config.on_rollback = OnRollback::Refuse;
         let nodes = Arc::new(config.peers.keys().copied().collect());
-        let running = Running::start(config, "two-phase-commit", move |boot| {
+        let running = Running::start_anywhere(config, "two-phase-commit", move |boot| {
             boot.pin_directories()?;
             settings.seed = boot.seed;
             let waiting = Waiting {
@@ -96,10 +105,11 @@ impl<R: Resource> Participant<R> {
         &self,
         work: impl IntoIterator<Item = (NodeId, R::Work)>,
     ) -> Result<(), TransactError> {
+        let nodes = self.nodes();
         let mut encoded = Vec::new();
         // One more piece than nodes proves a repeat, and the iterator may be endless.
-        for (node, work) in work.into_iter().take(self.nodes.len() + 1) {
-            if !self.nodes.contains(&node) {
+        for (node, work) in work.into_iter().take(nodes.len() + 1) {
+            if !nodes.contains(&node) {
                 return Err(RequestError::refused(format!("{node} is not among the peers")).into());
             }
             encoded.push((node, quorate_codec::encode(&work).map_err(RequestError::refused)?));
@@ -111,7 +121,7 @@ impl<R: Resource> Participant<R> {
             if waiting.is_disk_full {
                 return caller.answer(Err(RequestError::DiskFull));
             }
-            if let Err(error) = waiting.check_directory() {
+            if let Err(error) = waiting.check_directory().and_then(|()| waiting.check_host()) {
                 return caller.answer(Err(error));
             }
             match ledger.begin(now, encoded) {
@@ -213,7 +223,9 @@ impl<R: Resource> Participant<R> {
     /// are free. Dropping the last handle writes no snapshot, and blocks.
     pub async fn stop(&self) {
         // An error means that the node has stopped already.
-        _ = self.running.with(|ledger, _, _| ledger.prepare_stop()).await;
+        if !self.running.is_held() {
+            _ = self.running.with(|ledger, _, _| ledger.prepare_stop()).await;
+        }
         self.running.stop().await;
     }
 

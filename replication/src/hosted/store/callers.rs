@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use quorate_core::{Bytes, Instant, Reply, RequestId};
 use quorate_host::{Application, Caller, Environment};
-use tokio::sync::watch;
 
 use crate::Copies;
+use crate::hosted::watch;
 use crate::leaderless::{Condition, Context, Failed, Found, Refused, Store};
 
 /// The host limits the number of all callers.

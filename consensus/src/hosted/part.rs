@@ -1,0 +1,66 @@
+//! A register as a part of a host.
+
+use quorate_host::PartStatus;
+use quorate_host::internal::{Family, Kind, Members, Value, gauge};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use super::{Config, Host, LOST_QUORUM, Register, StartError, Waiting};
+use crate::paxos;
+
+impl<T: Serialize + DeserializeOwned + Send> Register<T> {
+    /// Starts a voter as the part `name` of `host`. The members are fixed at the bootstrap, so a
+    /// new machine takes the id of the one that it replaces.
+    ///
+    /// Its table in the settings may have `timeout`, `max_value_bytes` and `max_requests`.
+    ///
+    /// # Errors
+    ///
+    /// See [`StartError`].
+    pub async fn on(host: &Host, name: &str) -> Result<Self, StartError> {
+        Self::on_with(host, name, |_| {}).await
+    }
+
+    /// Like [`on`](Self::on), and lets `tune` change the defaults. The table has priority.
+    ///
+    /// # Errors
+    ///
+    /// See [`StartError`].
+    pub async fn on_with(
+        host: &Host,
+        name: &str,
+        tune: impl FnOnce(&mut paxos::Config),
+    ) -> Result<Self, StartError> {
+        let opening =
+            host.open_part(name, Kind { name: "register", members: Members::Fixed }).await?;
+        let mut table = opening.part().settings();
+        let config = Config::of_part(opening.part(), &mut table)?;
+
+        let mut settings = Self::settings(&config, tune);
+        table.set("timeout", &mut settings.timeout, Value::duration)?;
+        table.set("max_value_bytes", &mut settings.max_value_bytes, Value::bytes)?;
+        table.check_rest()?;
+
+        let register = Self::launch(config, settings).await?;
+        Ok(Self { running: register.running.attach(opening, RegisterPart).await?, ..register })
+    }
+}
+
+struct RegisterPart;
+
+impl Family<paxos::Register, Waiting> for RegisterPart {
+    fn describe(core: &mut paxos::Register, _: &mut Waiting, status: &mut PartStatus) {
+        status.summary = if core.is_voter() { "voter" } else { "no voter yet" }.to_owned();
+        if core.has_lost_quorum() {
+            status.set_unready(LOST_QUORUM);
+        }
+        if !core.is_voter() {
+            status.set_unready("its directory is new or restored, so it needs all voters");
+        }
+        status.require_majority();
+    }
+
+    fn metrics(_: &mut paxos::Register, waiting: &mut Waiting) -> String {
+        gauge("register_requests", "Requests in progress", waiting.callers.len() as u64)
+    }
+}

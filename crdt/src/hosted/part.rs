@@ -1,0 +1,146 @@
+//! Named values as a part of a host.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+use quorate_host::PartStatus;
+use quorate_host::internal::{Family, Kind, MemberChange, Members, Value, gauge};
+
+use super::service::{Core, Service};
+use super::{Config, Host, NodeId, Replicated, RequestError, StartError};
+use crate::crdt::Value as _;
+
+impl Replicated {
+    /// Starts a node as the part `name` of `host`. At a later host, requests fail as
+    /// [`NotReady`](RequestError::NotReady) until a member has [added](Self::add_member) it. A part
+    /// without values is ready once it has caught up with one peer.
+    ///
+    /// Its table in the settings may have `sync_interval`, `ack_timeout`, `audit_interval`,
+    /// `max_buffered_bytes`, `max_message_bytes`, `max_entry_bytes` and `max_requests`.
+    ///
+    /// # Errors
+    ///
+    /// See [`StartError`].
+    pub async fn on(host: &Host, name: &str) -> Result<Self, StartError> {
+        Self::on_with(host, name, |_| {}).await
+    }
+
+    /// Like [`on`](Self::on), and lets `tune` change the defaults. The table has priority.
+    ///
+    /// # Errors
+    ///
+    /// See [`StartError`].
+    pub async fn on_with(
+        host: &Host,
+        name: &str,
+        tune: impl FnOnce(&mut crate::Config),
+    ) -> Result<Self, StartError> {
+        let opening =
+            host.open_part(name, Kind { name: "replicated", members: Members::Managed }).await?;
+        let mut table = opening.part().settings();
+        let config = Config::of_part(opening.part(), &mut table)?;
+
+        let mut settings = Self::settings(&config, tune);
+        table.set("sync_interval", &mut settings.sync_interval, Value::duration)?;
+        table.set("ack_timeout", &mut settings.ack_timeout, Value::duration)?;
+        table.set("audit_interval", &mut settings.audit_interval, Value::duration)?;
+        table.set("max_buffered_bytes", &mut settings.max_buffered_bytes, Value::bytes)?;
+        table.set("max_message_bytes", &mut settings.max_message_bytes, Value::bytes)?;
+        table.set("max_entry_bytes", &mut settings.max_entry_bytes, Value::bytes)?;
+        table.check_rest()?;
+
+        let node = Self::launch(config, settings).await?;
+        let family = ReplicatedPart(node.clone());
+        Ok(Self { running: node.running.attach(opening, family).await? })
+    }
+}
+
+/// Returns the peers that a start adds to the list of members.
+pub(super) fn configured_members(config: &Config, is_empty: bool) -> BTreeMap<NodeId, String> {
+    let mut peers = config.peers.clone();
+    let Some(part) = &config.part else { return peers };
+    if !part.members().contains(&config.node) {
+        return BTreeMap::new();
+    }
+
+    // A host does not become a member by running the part.
+    peers.retain(|node, _| part.members().contains(node));
+    if is_empty && peers.len() == 1 {
+        // Only later members can refill this node.
+        return config.peers.clone();
+    }
+    peers
+}
+
+struct ReplicatedPart(Replicated);
+
+impl ReplicatedPart {
+    async fn apply(&self, change: MemberChange) -> Result<(), RequestError> {
+        let members = self.0.members().await?;
+        match change {
+            MemberChange::Add { node, address } if !members.contains_key(&node) => {
+                self.0.add_member(node, address).await
+            }
+            MemberChange::Remove { node, is_forced } if members.contains_key(&node) => {
+                if !is_forced && node != self.0.status().node {
+                    self.catch_up_with(node).await?;
+                }
+                self.0.remove_member(node).await
+            }
+            // Hosts know a new address anyway, and peers without a host need the listed one.
+            MemberChange::Add { .. } | MemberChange::Remove { .. } => Ok(()),
+        }
+    }
+
+    /// Waits until this node has all changes of `peer`.
+    async fn catch_up_with(&self, peer: NodeId) -> Result<(), RequestError> {
+        for _ in 0..CATCH_UP_CHECKS {
+            let ahead = self.0.running.with(|core, _, _| core.peers_ahead()).await?;
+            if !ahead.contains(&peer) && self.0.status().connected.contains(&peer) {
+                return Ok(());
+            }
+            self.0.pause(CATCH_UP_INTERVAL).await;
+        }
+        Err(RequestError::refused(format!(
+            "{peer} may have the only copy of some writes: run it without load, or use force"
+        )))
+    }
+}
+
+impl Family<Core, Service> for ReplicatedPart {
+    fn describe(core: &mut Core, service: &mut Service, status: &mut PartStatus) {
+        status.summary = format!("{} keys", core.value().store().entries().len());
+        if let Err(RequestError::NotReady { reason } | RequestError::Refused { reason }) =
+            service.check_writable()
+        {
+            status.members.remove(&service.config.node);
+            status.set_unready(reason);
+        }
+
+        service.check_refill(core);
+        if service.is_refilling {
+            status.set_unready("it has started empty, and has not caught up with a peer yet");
+        }
+    }
+
+    fn metrics(core: &mut Core, _: &mut Service) -> String {
+        let keys = core.value().store().entries().len() as u64;
+        let ahead = core.peers_ahead().len() as u64;
+        gauge("replicated_keys", "Keys and elements of all values", keys)
+            + &gauge("replicated_peers_ahead", "Peers whose changes may be missing here", ahead)
+    }
+
+    fn change(&self, change: MemberChange) -> BoxFuture<'_, Result<(), String>> {
+        Box::pin(async { self.apply(change).await.map_err(|error| error.to_string()) })
+    }
+
+    fn handle_new_hosts(&self) {
+        // A node that has stopped needs no peers.
+        _ = self.0.running.post(|core, service, now| service.update_members(core, now));
+    }
+}
+
+/// Together 5 s, which is many times the default `sync_interval`.
+const CATCH_UP_CHECKS: u32 = 250;
+const CATCH_UP_INTERVAL: Duration = Duration::from_millis(20);

@@ -1,0 +1,128 @@
+//! A replica of a log as a part of a host.
+
+use std::fmt::Display;
+
+use futures::FutureExt as _;
+use quorate_host::PartStatus;
+use quorate_host::internal::{Family, Kind, Members, Opening, Value, gauge};
+
+use super::authority::consult;
+use super::callers::Callers;
+use super::combined::Combined;
+use super::start::{Authority, launch};
+use super::{Config, Host, Replica, ReplicaConfig, StartError};
+use crate::primary::{Role, Roles};
+
+impl Replica {
+    /// Starts a replica as the part `name` of `host`. The members are fixed at the bootstrap, so a
+    /// new machine takes the id of the one that it replaces.
+    ///
+    /// Its table in the settings may have `min_in_sync`, `heartbeat_interval`, `primary_timeout`,
+    /// `max_lag`, `append_timeout`, `max_entry_bytes`, `max_cache_bytes` and `max_requests`.
+    ///
+    /// # Errors
+    ///
+    /// See [`StartError`].
+    pub async fn on(host: &Host, name: &str) -> Result<Self, StartError> {
+        Self::on_with(host, name, |_| {}).await
+    }
+
+    /// Like [`on`](Self::on), and lets `tune` change the defaults. The table has priority.
+    ///
+    /// # Errors
+    ///
+    /// See [`StartError`].
+    pub async fn on_with(
+        host: &Host,
+        name: &str,
+        tune: impl FnOnce(&mut ReplicaConfig),
+    ) -> Result<Self, StartError> {
+        let opening = host.open_part(name, KIND).await?;
+        Self::start_part(&opening, tune, Authority::Register).await?.attach(opening).await
+    }
+
+    /// Like [`on_with`](Self::on_with), with an `authority` as for
+    /// [`start_with_authority`](Self::start_with_authority).
+    ///
+    /// Its futures run on a thread of their own, within the tokio runtime of the caller if there is
+    /// one. If it owns the handle of another part, only [`Host::stop`] ends the host.
+    ///
+    /// # Errors
+    ///
+    /// See [`StartError`].
+    pub async fn on_with_authority<F, E>(
+        host: &Host,
+        name: &str,
+        tune: impl FnOnce(&mut ReplicaConfig),
+        authority: impl FnMut(Roles) -> F + Send + 'static,
+    ) -> Result<Self, StartError>
+    where
+        F: Future<Output = Result<Roles, E>> + Send + 'static,
+        E: Display + 'static,
+    {
+        let opening = host.open_part(name, KIND).await?;
+        let replica = Self::start_part(&opening, tune, Authority::External).await?;
+        replica.running.spawn_for_user(|running| consult(running, authority).map(drop))?;
+        replica.attach(opening).await
+    }
+
+    async fn start_part(
+        opening: &Opening,
+        tune: impl FnOnce(&mut ReplicaConfig),
+        authority: Authority,
+    ) -> Result<Self, StartError> {
+        let mut table = opening.part().settings();
+        let config = Config::of_part(opening.part(), &mut table)?;
+
+        let mut tuned = ReplicaConfig::tuned(&config, tune);
+        let settings = &mut tuned.replica;
+        table.set("min_in_sync", &mut settings.min_in_sync, Value::count)?;
+        table.set("heartbeat_interval", &mut settings.heartbeat_interval, Value::duration)?;
+        table.set("primary_timeout", &mut settings.primary_timeout, Value::duration)?;
+        table.set("max_lag", &mut settings.max_lag, Value::duration)?;
+        table.set("append_timeout", &mut settings.append_timeout, Value::duration)?;
+        table.set("max_entry_bytes", &mut settings.max_entry_bytes, Value::bytes)?;
+        table.set("max_cache_bytes", &mut settings.max_cache_bytes, Value::bytes)?;
+        table.check_rest()?;
+
+        launch(config, tuned, authority).await
+    }
+
+    async fn attach(self, opening: Opening) -> Result<Self, StartError> {
+        Ok(Self { running: self.running.attach(opening, ReplicaPart).await?, ..self })
+    }
+}
+
+struct ReplicaPart;
+
+impl Family<Combined, Callers> for ReplicaPart {
+    fn describe(_: &mut Combined, callers: &mut Callers, status: &mut PartStatus) {
+        let view = callers.view.borrow();
+        status.summary = view.log.to_string();
+        if let Some(problem) = view.problem(callers.config.min_in_sync) {
+            status.set_unready(problem);
+        }
+
+        let Some(roles) = &view.roles else { return };
+        if view.log.role == Role::Backup && !roles.in_sync.contains(&callers.config.id) {
+            status.set_unready("it copies the log, and is not in sync yet");
+        }
+        // Without a majority, the primary cannot take a lost backup out of the in-sync set.
+        if roles.in_sync.iter().any(|node| status.unreachable.contains_key(node)) {
+            status.require_majority();
+        }
+    }
+
+    fn metrics(core: &mut Combined, _: &mut Callers) -> String {
+        let log = core.replica.status();
+        let in_sync = core.replica.roles().map_or(0, |roles| roles.in_sync.len());
+        [
+            gauge("replica_is_primary", "Whether it leads", (log.role == Role::Primary).into()),
+            gauge("replica_commit_index", "The last committed entry", log.commit_index.0),
+            gauge("replica_in_sync", "Replicas that are in sync", in_sync as u64),
+        ]
+        .concat()
+    }
+}
+
+const KIND: Kind = Kind { name: "replica", members: Members::Fixed };

@@ -1,0 +1,131 @@
+//! A participant as a part of a host, whose peers follow the hosts.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use quorate_host::PartStatus;
+use quorate_host::internal::{Family, Kind, Members, Value, gauge};
+
+use super::{Participant, Waiting};
+use crate::hosted::{Config, Host, Ledger, NodeId, RequestError, Resource, StartError};
+use crate::two_phase;
+
+impl<R: Resource> Participant<R> {
+    /// Starts a node as the part `name` of `host`. Its peers are all hosts, including later ones.
+    ///
+    /// A removed host gets no new transactions, but can finish its open ones. The status warns of
+    /// each transaction whose coordinator was removed.
+    ///
+    /// Its table in the settings may have `vote_timeout`, `max_transactions`, `max_bytes`,
+    /// `max_work_bytes`, `checkpoint_after` and `max_requests`.
+    ///
+    /// # Errors
+    ///
+    /// See [`StartError`].
+    pub async fn on(host: &Host, name: &str) -> Result<Self, StartError> {
+        Self::on_with(host, name, |_| {}).await
+    }
+
+    /// Like [`on`](Self::on), and lets `tune` change the defaults. The table has priority.
+    ///
+    /// # Errors
+    ///
+    /// See [`StartError`].
+    pub async fn on_with(
+        host: &Host,
+        name: &str,
+        tune: impl FnOnce(&mut two_phase::Config),
+    ) -> Result<Self, StartError> {
+        let opening =
+            host.open_part(name, Kind { name: "participant", members: Members::AllHosts }).await?;
+        let mut table = opening.part().settings();
+        let config = Config::of_part(opening.part(), &mut table)?;
+
+        let mut settings = two_phase::Config::new(config.node);
+        tune(&mut settings);
+        table.set("vote_timeout", &mut settings.vote_timeout, Value::duration)?;
+        table.set("max_transactions", &mut settings.max_transactions, Value::count)?;
+        table.set("max_bytes", &mut settings.max_bytes, Value::bytes)?;
+        table.set("max_work_bytes", &mut settings.max_work_bytes, Value::bytes)?;
+        table.set("checkpoint_after", &mut settings.checkpoint_after, Value::count)?;
+        table.check_rest()?;
+
+        let participant = Self::launch(config, settings).await?;
+        participant.running.each_second(follow_hosts);
+        let family = ParticipantPart(participant.clone());
+        Ok(Self { running: participant.running.attach(opening, family).await?, ..participant })
+    }
+
+    /// Returns the nodes that a new transaction may have.
+    pub(super) fn nodes(&self) -> Arc<BTreeSet<NodeId>> {
+        match self.running.environment().part() {
+            Some(part) => Arc::new(part.hosts().into_keys().collect()),
+            None => Arc::clone(&self.nodes),
+        }
+    }
+}
+
+impl Waiting {
+    /// Fails at a removed host, whose transactions would stay in doubt once it is switched off.
+    pub(super) fn check_host(&self) -> Result<(), RequestError> {
+        if self.environment.part().is_some_and(|part| !part.hosts().contains_key(&part.node())) {
+            return Err(RequestError::refused("this host was removed: use another one"));
+        }
+        Ok(())
+    }
+}
+
+struct ParticipantPart<R: Resource>(Participant<R>);
+
+impl<R: Resource> Family<Ledger<R>, Waiting> for ParticipantPart<R> {
+    fn describe(ledger: &mut Ledger<R>, waiting: &mut Waiting, status: &mut PartStatus) {
+        status.summary = format!("{} transactions in doubt", ledger.promised().count());
+        let usable = waiting.check_directory().and_then(|()| waiting.check_host());
+        if let Err(RequestError::Refused { reason }) = usable {
+            status.set_unready(reason);
+        }
+    }
+
+    fn metrics(ledger: &mut Ledger<R>, waiting: &mut Waiting) -> String {
+        let in_doubt = ledger.promised().count() as u64;
+        let incidents = waiting.incidents.len() as u64;
+        gauge("participant_in_doubt", "Promises without a decision", in_doubt)
+            + &gauge("participant_incidents", "Transactions that need an operator", incidents)
+    }
+
+    fn prepare_stop(ledger: &mut Ledger<R>, _: &mut Waiting) {
+        ledger.prepare_stop();
+    }
+
+    fn handle_new_hosts(&self) {
+        // If the queue is full, the next second has another try.
+        _ = self.0.running.post(|ledger, waiting, _| follow_hosts(ledger, waiting));
+    }
+}
+
+fn follow_hosts<R: Resource>(ledger: &mut Ledger<R>, waiting: &mut Waiting) {
+    let environment = &waiting.environment;
+    let Some(part) = environment.part() else { return };
+    let mut peers = part.hosts();
+
+    let coordinators = ledger.promised().map(|(id, _)| id.coordinator);
+    let removed: BTreeSet<NodeId> = coordinators.filter(|it| !peers.contains_key(it)).collect();
+    let warning = removed.first().map(|node| {
+        format!(
+            "transactions are in doubt, and their coordinator {node} is no host any more: run it \
+             until `in_doubt` is empty, or call `resolve`"
+        )
+    });
+    environment.set_warning("removed coordinator", warning);
+
+    // A removed host that still runs may have a decision, or may wait for one.
+    let status = environment.status();
+    for node in removed.union(&status.connected) {
+        peers.entry(*node).or_insert_with(|| part.address_of(*node).unwrap_or_default());
+    }
+    peers.remove(&status.node);
+    let present: BTreeSet<_> = status.connected.iter().chain(status.unreachable.keys()).collect();
+    if !peers.keys().eq(present) {
+        environment.set_peers(&peers);
+    }
+}
