@@ -5,9 +5,9 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::{Args, Parser, Subcommand};
-use quorate::{ClientConfig, Config, ConfigError, NodeId};
+use quorate::{ClientConfig, Config, ConfigError, HostConfig, NodeId};
 
-/// Operates a cluster of quorate nodes
+/// Operates a cluster of quorate nodes, or of hosts with their parts
 #[derive(Debug, Parser)]
 #[command(name = "quorate", version, after_help = EXIT_CODES)]
 pub(crate) struct Arguments {
@@ -67,6 +67,9 @@ pub(crate) enum Command {
     Backup {
         /// The file, or - for the standard output
         file: PathBuf,
+        /// For hosts: leave out the parts and the members that fail, and list them
+        #[arg(long)]
+        force: bool,
         #[command(flatten)]
         cluster: Cluster,
     },
@@ -76,6 +79,8 @@ pub(crate) enum Command {
         file: PathBuf,
     },
     /// Make the empty directory of a node a cluster of one, with the state in a backup
+    ///
+    /// With a backup of hosts, run this for each host, and then start them.
     Restore {
         /// The file, or - for the standard input
         file: PathBuf,
@@ -89,7 +94,12 @@ pub(crate) enum Command {
     ///
     /// Stop all nodes first. Writes that only the lost disks had are gone, and the former members
     /// cannot return with their data.
+    ///
+    /// For hosts, pass --part or --all. Run this for the survivor, and for each empty host.
     Recover {
+        /// Recover all parts of a host
+        #[arg(long, conflicts_with = "parts")]
+        all: bool,
         /// Recover although other nodes answer, and stop their cluster even if it works
         #[arg(long)]
         force: bool,
@@ -123,12 +133,15 @@ pub(crate) struct Cluster {
     /// The settings of a client; by default, client.toml if it exists
     #[arg(long, short, value_name = "FILE")]
     config: Option<PathBuf>,
-    /// The addresses of the nodes for clients, separated by commas. They replace those in the file
+    /// The addresses of hosts, or of nodes for clients, with commas. They replace those in the file
     #[arg(long, short, value_delimiter = ',', env = "QUORATE_CLIENT_ADDRESSES")]
     addresses: Vec<String>,
     /// How long a request is tried, such as 30s; by default, 10s
     #[arg(long, value_parser = timeout)]
     timeout: Option<Duration>,
+    /// For hosts: only these parts, separated by commas
+    #[arg(long = "part", short, value_name = "NAME", value_delimiter = ',')]
+    pub(crate) parts: Vec<String>,
 }
 
 // The node on whose directory a command works.
@@ -137,6 +150,9 @@ pub(crate) struct StoppedNode {
     /// The settings of the node, which must be stopped
     #[arg(long, short, value_name = "FILE")]
     config: PathBuf,
+    /// For hosts: only these parts, separated by commas
+    #[arg(long = "part", short, value_name = "NAME", value_delimiter = ',')]
+    pub(crate) parts: Vec<String>,
 }
 
 // The certificates that `certs` issues.
@@ -163,18 +179,27 @@ pub(crate) struct Order {
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum SettingsError {
     #[error("cannot read the settings of a client")]
-    OfClient(#[source] ConfigError),
+    Client(#[source] ConfigError),
     #[error("cannot read the settings of a node")]
-    OfNode(#[source] ConfigError),
+    Node(#[source] ConfigError),
+    #[error("cannot read the settings of a host")]
+    Host(#[source] quorate_host::ConfigError),
 }
 
 impl Cluster {
-    pub(crate) fn config(self) -> Result<ClientConfig, Box<dyn Error>> {
+    /// Returns the settings for one cluster of Raft, which may be a part.
+    pub(crate) fn single_config(&self) -> Result<ClientConfig, Box<dyn Error>> {
+        let mut config = self.config()?;
+        config.part = single_part(&self.parts)?.or(config.part);
+        Ok(config)
+    }
+
+    pub(crate) fn config(&self) -> Result<ClientConfig, Box<dyn Error>> {
         let default = Some(PathBuf::from(CLIENT_FILE)).filter(|path| Path::exists(path));
-        let mut addresses = self.addresses;
+        let mut addresses = self.addresses.clone();
         addresses.retain(|address| !address.trim().is_empty());
-        let mut config = match self.config.or(default) {
-            Some(path) => ClientConfig::from_file(path).map_err(SettingsError::OfClient)?,
+        let mut config = match self.config.clone().or(default) {
+            Some(path) => ClientConfig::from_file(path).map_err(SettingsError::Client)?,
             None if addresses.is_empty() => return Err(NO_CLUSTER.into()),
             None => {
                 check_no_overrides()?;
@@ -190,9 +215,36 @@ impl Cluster {
 }
 
 impl StoppedNode {
-    pub(crate) fn config(&self) -> Result<Config, SettingsError> {
-        Config::from_file(&self.config).map_err(SettingsError::OfNode)
+    pub(crate) fn config(&self) -> Result<Config, Box<dyn Error>> {
+        let is_host = self.host_config().is_ok_and(|host| host.data.join("host.owner").exists());
+        if is_host || !self.parts.is_empty() {
+            return Err(NOT_FOR_HOSTS.into());
+        }
+        Ok(Config::from_file(&self.config).map_err(SettingsError::Node)?)
     }
+
+    /// Like `config`, but `--part` selects the directory of a part.
+    pub(crate) fn single_config(&self) -> Result<Config, Box<dyn Error>> {
+        let Some(name) = single_part(&self.parts)? else { return self.config() };
+        let host = self.host_config()?;
+        let elsewhere = host.parts.get(&name).and_then(|part| part.data.clone());
+        let data = elsewhere.unwrap_or_else(|| host.data.join(&name));
+        if !data.is_dir() {
+            return Err(format!("the host has no part `{name}`").into());
+        }
+        Ok(Config::new(host.node, data, host.peers))
+    }
+
+    pub(crate) fn host_config(&self) -> Result<HostConfig, SettingsError> {
+        HostConfig::from_file(&self.config).map_err(SettingsError::Host)
+    }
+}
+
+fn single_part(parts: &[String]) -> Result<Option<String>, &'static str> {
+    if parts.len() > 1 {
+        return Err("this command works on one part");
+    }
+    Ok(parts.first().cloned())
 }
 
 /// Refuses variables that only override a file. If they were ignored, the call could be made in
@@ -243,6 +295,9 @@ const CLIENT_FILE: &str = "client.toml";
 
 /// A DNS name has at most 253 bytes, and the name of a node adds up to 22.
 const DOMAIN_BYTES_MAX: usize = 231;
+
+const NOT_FOR_HOSTS: &str = "this is a host: `recover` and `skip` need --part, `restore` needs a \
+                             backup of hosts, and the setting `bootstrap` replaces `found`";
 
 const NO_CLUSTER: &str = "name the nodes: pass --addresses HOST:PORT,.. or --config FILE";
 

@@ -6,9 +6,11 @@ use std::io::{self, IsTerminal as _, Read, Write as _};
 use std::path::Path;
 
 use bytesize::ByteSize;
-use quorate::{Backup, BackupError, BackupInfo, Client, ClientConfig, Config, verify_backup};
+use quorate::{Backup, BackupError, BackupInfo, Client, ClientConfig, verify_backup};
 use serde_json::json;
 
+use crate::arguments::StoppedNode;
+use crate::hosts;
 use crate::offline::{NEXT_STEPS, check_peers_stopped};
 use crate::report::{Outcome, Report, bar, spinner};
 use crate::status::of_one_cluster;
@@ -18,15 +20,22 @@ pub(crate) fn is_pipe(file: &Path) -> bool {
     file == Path::new("-")
 }
 
+pub(crate) fn check_destination(file: &Path) -> Outcome<()> {
+    if !is_pipe(file) {
+        return check_replaceable(file);
+    }
+    if io::stdout().is_terminal() {
+        return Err("the standard output is a terminal: name a file, or use a pipe".into());
+    }
+    Ok(())
+}
+
 pub(crate) async fn take(config: ClientConfig, file: &Path) -> Outcome {
     if is_pipe(file) {
-        if io::stdout().is_terminal() {
-            return Err("the standard output is a terminal: name a file, or use a pipe".into());
-        }
         let info = pipe(begin(config).await?).await?;
         return Ok(report("wrote", info));
     }
-    check_replaceable(file)?;
+
     // Dropping the future deletes the unfinished file.
     tokio::select! {
         saved = save(&config, file) => Ok(report("saved", saved?)),
@@ -35,15 +44,24 @@ pub(crate) async fn take(config: ClientConfig, file: &Path) -> Outcome {
 }
 
 pub(crate) fn verify(file: &Path) -> Outcome {
-    Ok(report("verified", verify_backup(open(file, "verifying")?)?))
+    match recognize(open(file, "verifying")?)? {
+        Source::OfNode(source) => Ok(report("verified", verify_backup(source)?)),
+        Source::OfHosts(source) => hosts::verify(source),
+    }
 }
 
-pub(crate) async fn restore(config: &Config, file: &Path, is_forced: bool) -> Outcome {
+pub(crate) async fn restore(node: &StoppedNode, file: &Path, is_forced: bool) -> Outcome {
+    let source = match recognize(open(file, "restoring")?)? {
+        Source::OfNode(source) => source,
+        Source::OfHosts(source) => return hosts::restore(node, file, source),
+    };
+
+    let config = &node.config()?;
     let info = if is_forced {
-        quorate::force_restore(config, open(file, "restoring")?)?
+        quorate::force_restore(config, source)?
     } else {
         check_peers_stopped(config).await?;
-        quorate::restore(config, open(file, "restoring")?)?
+        quorate::restore(config, source)?
     };
 
     let mut report = report("restored", info);
@@ -52,11 +70,28 @@ pub(crate) async fn restore(config: &Config, file: &Path, is_forced: bool) -> Ou
     Ok(report)
 }
 
+/// The bytes of a backup, from its beginning.
+enum Source {
+    OfNode(Box<dyn Read>),
+    OfHosts(Box<dyn Read>),
+}
+
+fn recognize(mut source: impl Read + 'static) -> Outcome<Source> {
+    let mut head = Vec::new();
+    let read = source.by_ref().take(HEAD_BYTES).read_to_end(&mut head);
+    read.map_err(|error| format!("cannot read the backup: {error}"))?;
+
+    let is_of_hosts = quorate_host::internal::is_backup(&head);
+    let whole = Box::new(io::Cursor::new(head).chain(source));
+    Ok(if is_of_hosts { Source::OfHosts(whole) } else { Source::OfNode(whole) })
+}
+
 /// Refuses to replace a file that has other content than a backup.
 fn check_replaceable(file: &Path) -> Outcome<()> {
     let has_content = file.metadata().is_ok_and(|found| found.is_file() && found.len() > 0);
     if has_content
         && let Ok(existing) = File::open(file)
+        && let Source::OfNode(existing) = recognize(existing)?
         && let Err(BackupError::NoBackup) = verify_backup(existing.take(HEAD_BYTES))
     {
         return Err(
@@ -108,7 +143,7 @@ async fn pipe(mut backup: Backup) -> Outcome<BackupInfo> {
 }
 
 #[cfg(unix)]
-async fn interrupted() -> io::Result<()> {
+pub(crate) async fn interrupted() -> io::Result<()> {
     use tokio::signal::unix::{SignalKind, signal};
 
     let mut terminate = signal(SignalKind::terminate())?;
@@ -119,7 +154,7 @@ async fn interrupted() -> io::Result<()> {
 }
 
 #[cfg(not(unix))]
-async fn interrupted() -> io::Result<()> {
+pub(crate) async fn interrupted() -> io::Result<()> {
     tokio::signal::ctrl_c().await
 }
 
@@ -139,9 +174,7 @@ fn open(file: &Path, doing: &'static str) -> Outcome<Box<dyn Read>> {
 
 fn report(verb: &str, BackupInfo { identity, last, time, bytes, .. }: BackupInfo) -> Report {
     let cluster = identity.to_string();
-    let mut date = String::new();
-    // This fails for a time after the year 9999, which leaves the text empty.
-    _ = std::fmt::write(&mut date, format_args!("{}", humantime::format_rfc3339_seconds(time)));
+    let date = date_of(time);
     let text = format!(
         "{verb} a backup of {}: cluster {cluster}, up to entry {last}, taken at {date}",
         ByteSize(bytes)
@@ -154,6 +187,13 @@ fn report(verb: &str, BackupInfo { identity, last, time, bytes, .. }: BackupInfo
         "bytes": bytes,
     });
     Report::good(text, json)
+}
+
+pub(crate) fn date_of(time: std::time::SystemTime) -> String {
+    let mut date = String::new();
+    // This fails for a time after the year 9999, which leaves the text empty.
+    _ = std::fmt::write(&mut date, format_args!("{}", humantime::format_rfc3339_seconds(time)));
+    date
 }
 
 /// So many bytes show whether a file is a backup.

@@ -4,6 +4,7 @@ mod arguments;
 mod backups;
 mod certs;
 mod health;
+mod hosts;
 mod members;
 mod offline;
 mod report;
@@ -14,6 +15,7 @@ use std::process::ExitCode;
 use clap::Parser as _;
 
 use arguments::{Arguments, Command};
+use hosts::Target;
 use report::{Outcome, Stream};
 
 #[tokio::main(flavor = "current_thread")]
@@ -26,26 +28,43 @@ async fn main() -> ExitCode {
 
 async fn run(command: Command) -> Outcome {
     match command {
-        Command::Status(cluster) => status::run(&cluster.config()?).await,
-        Command::Health(cluster) => health::run(&cluster.config()?).await,
-        Command::Add { node, address, cluster } => {
-            members::add(&cluster.config()?, node, &address).await
-        }
+        Command::Status(cluster) => match Target::find(&cluster).await? {
+            Target::Nodes(config) => status::run(&config).await,
+            Target::Hosts(hosts) => hosts.status().await,
+        },
+        Command::Health(cluster) => match Target::find(&cluster).await? {
+            Target::Nodes(config) => health::run(&config).await,
+            Target::Hosts(hosts) => hosts.health().await,
+        },
+        Command::Add { node, address, cluster } => match Target::find(&cluster).await? {
+            Target::Nodes(config) => members::add(&config, node, &address).await,
+            Target::Hosts(hosts) => hosts.add(node, address).await,
+        },
         Command::AddReader { node, address, cluster } => {
-            members::add_reader(&cluster.config()?, node, &address).await
+            members::add_reader(&cluster.single_config()?, node, &address).await
         }
-        Command::Remove { node, force, cluster } => {
-            members::remove(&cluster.config()?, node, force).await
+        Command::Remove { node, force, cluster } => match Target::find(&cluster).await? {
+            Target::Nodes(config) => members::remove(&config, node, force).await,
+            Target::Hosts(hosts) => hosts.remove(node, force).await,
+        },
+        Command::Transfer { node, cluster } => {
+            members::transfer(&cluster.single_config()?, node).await
         }
-        Command::Transfer { node, cluster } => members::transfer(&cluster.config()?, node).await,
-        Command::Backup { file, cluster } => backups::take(cluster.config()?, &file).await,
+        Command::Backup { file, force, cluster } => {
+            backups::check_destination(&file)?;
+            match Target::find(&cluster).await? {
+                Target::Nodes(config) => backups::take(*config, &file).await,
+                Target::Hosts(hosts) => hosts.backup(&file, force).await,
+            }
+        }
         Command::Verify { file } => backups::verify(&file),
-        Command::Restore { file, force, node } => {
-            backups::restore(&node.config()?, &file, force).await
+        Command::Restore { file, force, node } => backups::restore(&node, &file, force).await,
+        Command::Recover { all, force, node } if all || !node.parts.is_empty() => {
+            hosts::recover(&node, force).await
         }
-        Command::Recover { force, node } => offline::recover(&node.config()?, force).await,
+        Command::Recover { force, node, .. } => offline::recover(&node.config()?, force).await,
         Command::Found(node) => offline::found(&node.config()?),
-        Command::Skip { index, node } => offline::skip(&node.config()?, index),
+        Command::Skip { index, node } => offline::skip(&node.single_config()?, index),
         Command::Certs(order) => certs::run(&order),
     }
 }

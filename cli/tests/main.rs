@@ -5,6 +5,7 @@
 mod backups;
 mod certs;
 mod conformance;
+mod hosts;
 mod members;
 mod shards;
 mod site;

@@ -44,7 +44,7 @@ impl<S: Machine> Node<S> {
 }
 
 impl AnyNode {
-    fn backup(&self) -> BoxFuture<'_, Result<Backup, BackupError>> {
+    pub(super) fn backup(&self) -> BoxFuture<'_, Result<Backup, BackupError>> {
         Box::pin(async {
             let pieces = self.encode_backup(Duration::MAX).await?;
             let runtime = self.config.runtime().clone();

@@ -197,6 +197,10 @@ impl Backend for AnyNode {
         _ = self.handle().with(|relay, _, now| relay.handle_release(now));
     }
 
+    fn begin_backup(&self) -> Option<BoxFuture<'_, Result<crate::Backup, crate::BackupError>>> {
+        Some(self.backup())
+    }
+
     fn begin_stop(&self) {
         self.begin_stop();
     }

@@ -6,7 +6,10 @@ use std::time::Duration;
 
 use futures::channel::oneshot;
 use futures::future::{BoxFuture, FutureExt as _};
-use quorate_host::internal::{Kind, MemberChange, Members, Opening, Operations};
+use futures::stream;
+use quorate_host::internal::{
+    Capture, Kind, MemberChange, Members, Opening, Operations, Part, Recovery,
+};
 use quorate_host::{Host, PartStatus};
 
 use super::service::{Backend, ClientService};
@@ -38,9 +41,21 @@ pub async fn open_part(
     kind: &'static str,
     tune: impl FnOnce(&mut Config),
 ) -> Result<(Opening, Config), StartError> {
+    let can_recover = kind != "shards";
     let kind = Kind { name: kind, members: Members::Managed };
     let opening = host.open_part(name, kind).await.map_err(StartError::Host)?;
     let config = Config::of_part(opening.part(), tune)?;
+
+    let part = opening.part().clone();
+    let own_config = config.clone();
+    let repair = move || {
+        finish_restore(&part, &own_config)?;
+        if can_recover && part.recovery() == Some(Recovery::Survivor) {
+            crate::recover_alone(&own_config)?;
+        }
+        Ok(())
+    };
+    blocking(config.runtime(), repair).await?;
 
     // A sole founder needs no connection to bootstrap, so a hold would not stop it. It is held only
     // if other hosts have run the part, so it has lost its data, and must never bootstrap again.
@@ -49,6 +64,14 @@ pub async fn open_part(
         blocking(config.runtime(), move || directory::write_rejoin(&own_config)).await?;
     }
     Ok((opening, config))
+}
+
+/// Makes a cluster of one from the backup that a restore of the host has left, if any. Blocks.
+fn finish_restore(part: &Part, config: &Config) -> Result<(), StartError> {
+    let imported = part.import_state(|backup| {
+        crate::restore(config, backup).map(drop).map_err(std::io::Error::other)
+    });
+    imported.map_err(|source| StartError::Folder { path: config.data.clone(), source })
 }
 
 /// Tells a part when its hold has ended.
@@ -132,6 +155,18 @@ impl<B: Backend> Operations for NodeOperations<B> {
             }
         };
         changing.map(|result| result.map_err(|error| error.to_string())).boxed()
+    }
+
+    fn capture(&self) -> BoxFuture<'_, Result<Capture, String>> {
+        Box::pin(async {
+            let backup = self.backend.begin_backup().ok_or("a sharded cluster has no backups")?;
+            let backup = backup.await.map_err(|error| error.to_string())?;
+            let pieces = stream::try_unfold(backup, |mut backup| async {
+                let piece = backup.next_piece().await.map_err(|error| error.to_string())?;
+                Ok(piece.map(|piece| (piece, backup)))
+            });
+            Ok(Capture { pieces: Box::pin(pieces), pause: None })
+        })
     }
 
     fn stop(&self) -> BoxFuture<'_, ()> {

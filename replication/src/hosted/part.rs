@@ -4,7 +4,7 @@ use std::fmt::Display;
 
 use futures::FutureExt as _;
 use quorate_host::PartStatus;
-use quorate_host::internal::{Family, Kind, Members, Opening, Value, gauge};
+use quorate_host::internal::{Family, Kind, Members, Opening, Recovery, Value, gauge};
 
 use super::authority::consult;
 use super::callers::Callers;
@@ -38,7 +38,11 @@ impl Replica {
         tune: impl FnOnce(&mut ReplicaConfig),
     ) -> Result<Self, StartError> {
         let opening = host.open_part(name, KIND).await?;
-        Self::start_part(&opening, tune, Authority::Register).await?.attach(opening).await
+        let authority = match opening.part().recovery() {
+            Some(Recovery::Survivor) => Authority::NewRegister,
+            Some(Recovery::Empty) | None => Authority::Register,
+        };
+        Self::start_part(&opening, tune, authority).await?.attach(opening).await
     }
 
     /// Like [`on_with`](Self::on_with), with an `authority` as for

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use futures::{AsyncWrite, AsyncWriteExt as _};
-use quorate_core::NodeId;
+use quorate_core::{NodeId, Runtime as _};
 use quorate_transport::any_runtime::AnyRuntime;
 use quorate_transport::rpc;
 
@@ -13,6 +13,8 @@ use super::{AdminError, Request, Selection, Statuses, call, connect};
 use crate::HostStatus;
 use crate::host::backup::fetch_piece;
 use crate::host::bootstrap::Survey;
+use crate::host::dial::ChannelNetwork;
+use crate::host::preamble::Preamble;
 use crate::host::{MemberChange, check_address};
 use crate::runtime::background_runtime;
 use crate::security::Security;
@@ -62,6 +64,13 @@ impl AdminClient {
         let errors = surveys.into_iter().filter_map(Result::err).zip(addresses);
         let errors: Vec<_> = errors.map(|(error, address)| format!("{address}: {error}")).collect();
         Err(AdminError::failed(format!("no host answers: {}", errors.join("; "))))
+    }
+
+    /// Returns whether a host listens at `address`. Needs no certificate.
+    pub async fn is_host(address: &str, timeout: Duration) -> bool {
+        let Ok(runtime) = background_runtime() else { return false };
+        let runtime = runtime.with_network(ChannelNetwork::of_client(&runtime, Preamble::ADMIN));
+        matches!(runtime.within(timeout, runtime.connect(address)).await, Some(Ok(_)))
     }
 
     pub async fn statuses(

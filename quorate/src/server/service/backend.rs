@@ -2,12 +2,14 @@
 
 use std::net::SocketAddr;
 
+use futures::future::BoxFuture;
+
 use super::Authorizer;
 use crate::node::dispatcher::Progress;
 use crate::protocol::batch::Batch;
 use crate::protocol::calls::{Answer, Call};
 use crate::server::files::Files;
-use crate::{ClientError, Config, ReadError, Status, StopError};
+use crate::{Backup, BackupError, ClientError, Config, ReadError, Status, StopError};
 
 /// A [`Node`](crate::Node), or a node of `quorate-shards`.
 pub(crate) trait Backend: Send + Sync + 'static {
@@ -47,6 +49,11 @@ pub(crate) trait Backend: Send + Sync + 'static {
 
     /// Handles the report that the host lets the node connect with its peers.
     fn handle_release(&self);
+
+    /// Returns `None` for a kind of node without backups.
+    fn begin_backup(&self) -> Option<BoxFuture<'_, Result<Backup, BackupError>>> {
+        None
+    }
 
     /// Begins an orderly stop.
     fn begin_stop(&self);

@@ -1,0 +1,108 @@
+//! The commands `backup`, `verify` and `restore` for hosts.
+
+use std::fs::{self, File};
+use std::io::{self, BufReader, Read, Seek as _, Write};
+use std::path::Path;
+use std::thread;
+
+use bytesize::ByteSize;
+use futures::io::AllowStdIo;
+use quorate::Host;
+use quorate_host::BackupInfo;
+use quorate_host::internal::{Place, verify_backup};
+use quorate_host::quorate_core::Disk as _;
+use serde_json::json;
+
+use super::{Hosts, names};
+use crate::arguments::StoppedNode;
+use crate::backups::{date_of, interrupted, is_pipe};
+use crate::report::{Outcome, Report, bar};
+
+/// Writes each byte to both of its writers.
+struct Tee<A, B>(A, B);
+
+impl Hosts {
+    pub(crate) async fn backup(mut self, file: &Path, is_forced: bool) -> Outcome {
+        self.selection.is_forced = is_forced;
+        if is_pipe(file) {
+            return Ok(report("wrote", self.write_verified(io::stdout()).await?));
+        }
+
+        // The rename would replace a link, a pipe or a device instead of writing to it.
+        if fs::symlink_metadata(file).is_ok_and(|found| !found.is_file()) {
+            return Err(format!("{} exists, and is no regular file", file.display()).into());
+        }
+        let file = std::path::absolute(file)?;
+        let directory = file.parent().unwrap_or(&file);
+        let mut partial = tempfile::Builder::new().suffix(".partial").tempfile_in(directory)?;
+
+        // Returning early deletes the unfinished file.
+        let info = tokio::select! {
+            written = self.write_verified(&mut partial) => written?,
+            Ok(()) = interrupted() => return Err("the backup was interrupted".into()),
+        };
+        partial.as_file().sync_all()?;
+        partial.persist(&file)?;
+        Place::from(directory).open()?.sync_dir()?;
+        Ok(report("saved", info))
+    }
+
+    /// Checks the backup while it is written, because a pipe cannot be read again.
+    async fn write_verified(&self, out: impl Write) -> Outcome<BackupInfo> {
+        let (reader, writer) = io::pipe()?;
+        let verifier = thread::Builder::new().spawn(|| verify_backup(reader))?;
+
+        let out = AllowStdIo::new(bar("saving", None).wrap_write(Tee(out, writer)));
+        self.client.backup(self.selection.clone(), out).await?;
+        Ok(verifier.join().map_err(|_| "the check of the backup has panicked")??)
+    }
+}
+
+pub(crate) fn verify(source: impl Read) -> Outcome {
+    Ok(report("verified", verify_backup(source)?))
+}
+
+pub(crate) fn restore(node: &StoppedNode, file: &Path, mut source: impl Read) -> Outcome {
+    let config = node.host_config()?;
+    let id = config.node;
+
+    // A restore reads the backup twice.
+    let backup = if !is_pipe(file) && file.is_file() {
+        File::open(file)?
+    } else {
+        let mut copy = tempfile::tempfile()?;
+        io::copy(&mut source, &mut copy)?;
+        copy.rewind()?;
+        copy
+    };
+
+    let info = Host::builder(config).restore(BufReader::new(backup), &names(node))?;
+    let mut report = report("restored", info);
+    report.text +=
+        &format!("\n{id} has its share. Restore the other hosts too, and then start all");
+    Ok(report)
+}
+
+fn report(verb: &str, BackupInfo { time, parts, omissions, .. }: BackupInfo) -> Report {
+    let date = date_of(time);
+    let mut text = format!("{verb} a backup that was taken at {date}");
+    for (name, bytes) in &parts {
+        text += &format!("\n{name}: {}", ByteSize(*bytes));
+    }
+    for omission in &omissions {
+        text += &format!("\nit lacks {omission}");
+    }
+    Report::good(text, json!({ "time": date, "parts": parts, "omissions": omissions }))
+}
+
+impl<A: Write, B: Write> Write for Tee<A, B> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.0.write_all(bytes)?;
+        self.1.write_all(bytes)?;
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.0.flush()
+    }
+}

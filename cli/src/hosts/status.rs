@@ -1,0 +1,141 @@
+//! The commands `status` and `health` for hosts: a row for each part at each host.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use quorate::{ClusterId, NodeId};
+use quorate_host::{HostStatus, PartStatus};
+use serde_json::{Value, json};
+
+use super::Hosts;
+use crate::report::{Outcome, Report, table};
+
+/// The status of each host, or the reason why it has given none.
+struct Overview(BTreeMap<NodeId, Result<HostStatus, String>>);
+
+impl Hosts {
+    pub(crate) async fn status(self) -> Outcome {
+        let overview = self.overview().await?;
+        let mut problems = overview.failures();
+        problems.extend(overview.warnings());
+        Ok(overview.report(problems))
+    }
+
+    /// Unlike `status`, this passes in spite of warnings.
+    pub(crate) async fn health(self) -> Outcome {
+        let overview = self.overview().await?;
+        Ok(overview.report(overview.failures()))
+    }
+
+    async fn overview(&self) -> Outcome<Overview> {
+        let mut overview = Overview(self.client.statuses().await?);
+        self.selection.check(overview.parts().iter().map(|(_, part)| &part.name))?;
+        for host in overview.0.values_mut().flatten() {
+            host.parts.retain(|part| self.selection.includes(&part.name));
+        }
+        Ok(overview)
+    }
+}
+
+impl Overview {
+    fn report(&self, problems: Vec<String>) -> Report {
+        let cluster =
+            self.hosts().find_map(|host| host.identity).map(|id| ClusterId(id).to_string());
+        let mut rows = vec![["PART", "KIND", "NODE", "STATE", "SUMMARY"].map(str::to_owned)];
+        rows.extend(self.parts().into_iter().map(|(node, part)| row_of(node, part)));
+        let text = format!(
+            "cluster {}: {} of {} hosts answer\n\n{}\n{}",
+            cluster.as_deref().unwrap_or("without an identity"),
+            self.hosts().count(),
+            self.0.len(),
+            table(&rows),
+            problems.join("\n")
+        );
+
+        let hosts: Vec<Value> =
+            self.0.iter().map(|(node, answer)| json_of(*node, answer)).collect();
+        let json = json!({ "cluster": cluster, "problems": problems, "hosts": hosts });
+        Report { text, json, is_good: problems.is_empty() }
+    }
+
+    /// Returns the hosts that do not answer, and the parts that cannot serve.
+    fn failures(&self) -> Vec<String> {
+        let mut failures = Vec::new();
+        for (node, answer) in &self.0 {
+            if let Err(reason) = answer {
+                failures.push(format!("{node} does not answer: {reason}"));
+            }
+        }
+
+        let parts = self.parts().into_iter();
+        let unready = parts
+            .filter_map(|(node, it)| Some((node, format!("{}: {}", it.name, it.reason.as_ref()?))));
+        failures.extend(group(unready));
+        failures
+    }
+
+    fn warnings(&self) -> Vec<String> {
+        // Each part at each host would repeat that a host is down.
+        let is_news = |peer: &NodeId| !matches!(self.0.get(peer), Some(Err(_)));
+        let lines = |unreachable: &BTreeMap<NodeId, String>, warnings: &[String]| {
+            let peers = unreachable.iter().filter(|(peer, _)| is_news(peer));
+            let peers = peers.map(|(peer, reason)| format!("{peer} is unreachable: {reason}"));
+            peers.chain(warnings.iter().cloned()).collect::<Vec<_>>()
+        };
+
+        let mut all = Vec::new();
+        for host in self.hosts() {
+            for line in lines(&host.unreachable, &host.warnings) {
+                all.push((host.node, line));
+            }
+            for part in &host.parts {
+                for line in lines(&part.unreachable, &part.warnings) {
+                    all.push((host.node, format!("{}: {line}", part.name)));
+                }
+            }
+        }
+        group(all)
+    }
+
+    fn hosts(&self) -> impl Iterator<Item = &HostStatus> {
+        self.0.values().flatten()
+    }
+
+    /// Returns the parts by their names, and then by their hosts.
+    fn parts(&self) -> Vec<(NodeId, &PartStatus)> {
+        let parts = self.hosts().flat_map(|host| host.parts.iter().map(|part| (host.node, part)));
+        let mut parts: Vec<_> = parts.collect();
+        parts.sort_by_key(|(_, part)| &part.name);
+        parts
+    }
+}
+
+/// Returns each problem once, after all the nodes that have it.
+fn group(problems: impl IntoIterator<Item = (NodeId, String)>) -> Vec<String> {
+    let mut nodes: BTreeMap<String, BTreeSet<NodeId>> = BTreeMap::new();
+    for (node, problem) in problems {
+        nodes.entry(problem).or_default().insert(node);
+    }
+
+    let mut lines = Vec::new();
+    for (problem, nodes) in nodes {
+        let names: Vec<String> = nodes.iter().map(NodeId::to_string).collect();
+        lines.push(format!("{}: {problem}", names.join(", ")));
+    }
+    lines
+}
+
+fn row_of(node: NodeId, part: &PartStatus) -> [String; 5] {
+    let state = match (part.is_live, part.is_ready) {
+        (false, _) => "failed",
+        (true, false) => "not ready",
+        (true, true) => "ready",
+    };
+    [&part.name, &part.kind, &node.to_string(), state, &part.summary].map(str::to_owned)
+}
+
+fn json_of(node: NodeId, answer: &Result<HostStatus, String>) -> Value {
+    match answer {
+        Ok(status) => json!({ "node": node, "status": status }),
+        Err(error) => json!({ "node": node, "error": error }),
+    }
+}

@@ -1,0 +1,226 @@
+//! The commands for hosts, with mTLS and parts of six kinds.
+
+use std::fs;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use futures::future::join_all;
+use quorate::{Host, HostConfig, Node, NodeId};
+use quorate_consensus::hosted::Register;
+use quorate_crdt::OrSet;
+use quorate_crdt::hosted::{Replicated, Value};
+use quorate_harness::wait_async::until;
+use quorate_replication::Copies;
+use quorate_replication::hosted::{Index, Replica, Store};
+use quorate_transactions::hosted::{Participant, Resource};
+use serde::{Deserialize, Serialize};
+
+use crate::site::{Site, Words};
+
+struct Service {
+    host: Host,
+    words: Node<Words>,
+    set: Value<OrSet<u64>>,
+    bank: Participant<Balance>,
+    register: Register<u64>,
+    log: Replica,
+    store: Store,
+}
+
+#[derive(Default, Deserialize, Serialize)]
+struct Balance(i64);
+
+impl Resource for Balance {
+    type Work = i64;
+
+    fn prepare(&self, _: &i64, _: &[i64]) -> bool {
+        true
+    }
+
+    fn commit(&mut self, amount: i64) {
+        self.0 += amount;
+    }
+}
+
+impl Service {
+    async fn start(site: &Site, id: usize, is_first: bool) -> Self {
+        let mut config = HostConfig::from_file(site.path(&format!("n{id}.toml"))).unwrap();
+        config.bootstrap = is_first;
+        let host = Host::start(config).await.unwrap();
+        Self {
+            words: Node::on(&host, "words").await.unwrap(),
+            set: Replicated::on(&host, "sets").await.unwrap().value("set"),
+            bank: Participant::on(&host, "bank").await.unwrap(),
+            register: Register::on(&host, "register").await.unwrap(),
+            log: Replica::on(&host, "log").await.unwrap(),
+            store: Store::on(&host, "store").await.unwrap(),
+            host,
+        }
+    }
+
+    async fn assert_has(&self, last: u64) {
+        assert!(self.words.read(move |words| words.0.contains(&last.to_string())).await.unwrap());
+        until(async || self.set.read(move |set| set.contains(&last)).await.unwrap()).await;
+        assert!(self.register.read().await.unwrap().value >= Some(last));
+        assert!(!self.log.read(Index(last)).await.unwrap().is_empty());
+        assert_eq!(self.store.get(last.to_string(), Copies::All).await.unwrap().values, ["value"]);
+    }
+}
+
+async fn prepare() -> Site {
+    let site = Site::new();
+    site.succeed("certs --domain shop.example --nodes 1,2,3,4 --out certs").await;
+    let tls = |name: &str| {
+        format!(
+            "[tls]\ndomain = 'shop.example'\nauthorities = 'certs/ca.pem'\n\
+             certificate = 'certs/{name}.pem'\nkey = 'certs/{name}.key'\n"
+        )
+    };
+
+    for id in 1..=4 {
+        let peers: String =
+            (1..=id.max(3)).map(|it| format!("{it} = '{}'\n", site.peer(it))).collect();
+        let settings = format!(
+            "node = {id}\ndata = 'data{id}'\n[peers]\n{peers}{}\
+             [parts.words]\nrequest_timeout = '1m'\n",
+            tls(&format!("n{id}"))
+        );
+        fs::write(site.path(&format!("n{id}.toml")), settings).unwrap();
+    }
+    let addresses = [1, 2].map(|id| site.peer(id));
+    fs::write(site.path("client.toml"), format!("addresses = {addresses:?}\n{}", tls("admin")))
+        .unwrap();
+    site
+}
+
+async fn start_all(site: &Site, is_first: bool) -> Vec<Service> {
+    join_all([1, 2, 3].map(|id| Service::start(site, id, is_first))).await
+}
+
+async fn wait_for_health(site: &Site) -> String {
+    site.until("health", |ran| ran.code == Some(0)).await.text()
+}
+
+async fn write(services: &[Service], number: u64) {
+    let service = &services[2];
+    service.words.write(number.to_string()).await.unwrap();
+    service.set.write(move |set| set.add(number)).await.unwrap();
+    service.register.write(number).await.unwrap();
+    service.store.put(number.to_string(), "value", Copies::All).await.unwrap();
+
+    let append = async |it: &Service| it.log.append("entry".into(), Copies::All).await.is_ok();
+    until(async || join_all(services.iter().map(append)).await.contains(&true)).await;
+}
+
+#[tokio::test]
+async fn a_backup_under_load_restores_all_parts_with_constant_money() {
+    let site = prepare().await;
+    let services = start_all(&site, true).await;
+    assert_eq!(wait_for_health(&site).await.matches("  ready").count(), 18);
+
+    let acknowledged = AtomicU64::new(0);
+    let writes = async {
+        for number in 1.. {
+            write(&services, number).await;
+            acknowledged.store(number, Ordering::Relaxed);
+        }
+    };
+    let transfers = services.iter().map(async |service| {
+        while service.bank.read(|_| ()).await.is_ok() {
+            _ = service.bank.transact([(NodeId(1), -3), (NodeId(2), 1), (NodeId(3), 2)]).await;
+        }
+    });
+    let back_up = async {
+        until(async || acknowledged.load(Ordering::Relaxed) >= 3).await;
+        let last = acknowledged.load(Ordering::Relaxed);
+        let balance = services[1].bank.read(|it| it.0).await.unwrap();
+        site.succeed("backup all.bak").await;
+        (last, balance)
+    };
+    let (last, balance) = tokio::select! {
+        before = back_up => before,
+        _ = futures::future::join(writes, join_all(transfers)) => panic!("the load has ended"),
+    };
+
+    services[2].host.stop().await;
+    site.fail("backup all.bak", "cannot back up `bank`: n3").await;
+    assert!(
+        site.succeed("backup some.bak --part bank --force").await.contains("lacks `bank` at n3")
+    );
+    site.fail("backup some.bak --part bnak", "is not among [bank, log,").await;
+    join_all(services.iter().map(|it| it.host.stop())).await;
+
+    site.fail("restore all.bak --config n1.toml", "has data of `bank`").await;
+    let file = fs::read(site.path("all.bak")).unwrap();
+    for id in 1..=3 {
+        fs::remove_dir_all(site.path(&format!("data{id}"))).unwrap();
+        site.succeed(&format!("restore all.bak --config n{id}.toml")).await;
+    }
+    assert_eq!(site.pipe("restore - --config n1.toml", file).await.code, Some(0));
+
+    let restored = start_all(&site, false).await;
+    site.until("status", |ran| ran.code == Some(0)).await;
+    join_all(restored.iter().map(|it| it.assert_has(last))).await;
+    for service in &restored {
+        until(async || service.bank.in_doubt().await.unwrap().is_empty()).await;
+    }
+    let balances = join_all(restored.iter().map(async |it| it.bank.read(|it| it.0).await.unwrap()));
+    let balances = balances.await;
+    assert!(balances[1] >= balance.max(1) && balances.iter().sum::<i64>() == 0, "{balances:?}");
+    write(&restored, last + 100).await;
+}
+
+#[tokio::test]
+async fn a_host_is_added_to_all_parts_that_can_grow_and_removed_again() {
+    let site = prepare().await;
+    let services = start_all(&site, true).await;
+    wait_for_health(&site).await;
+    write(&services, 1).await;
+
+    let add = format!("add 4 {}", site.peer(4));
+    site.fail(&add, "start n4 at").await;
+    let fourth = Service::start(&site, 4, false).await;
+    for _ in 0..2 {
+        let report = site.succeed(&add).await;
+        assert_eq!(report.matches("n4 is a member").count(), 2, "{report}");
+        assert_eq!(report.matches("members are fixed as n1, n2, n3").count(), 3, "{report}");
+    }
+    wait_for_health(&site).await;
+    assert_eq!(fourth.words.read(|words| words.0.clone()).await.unwrap(), ["1"]);
+    assert_eq!(fourth.set.read(OrSet::len).await, Ok(1));
+    until(async || services[2].bank.transact([(NodeId(4), 0)]).await.is_ok()).await;
+    site.succeed("transfer 2 --part words").await;
+
+    for _ in 0..2 {
+        assert_eq!(site.succeed("remove 4").await.matches("n4 is no member").count(), 2);
+    }
+    fourth.host.stop().await;
+    let status = site.until("status --json", |ran| ran.code == Some(0)).await.json();
+    assert_eq!(status["hosts"].as_array().unwrap().len(), 3);
+}
+
+#[tokio::test]
+async fn all_parts_are_recovered_from_one_survivor() {
+    let site = prepare().await;
+    let services = start_all(&site, true).await;
+    wait_for_health(&site).await;
+    write(&services, 1).await;
+    services[1].assert_has(1).await;
+
+    site.fail("recover --all --config n2.toml", "n1 still answers").await;
+    join_all(services.iter().map(|it| it.host.stop())).await;
+    site.fail("recover --config n2.toml", "this is a host").await;
+    for id in [1, 3] {
+        fs::remove_dir_all(site.path(&format!("data{id}"))).unwrap();
+    }
+    for id in 1..=3 {
+        site.succeed(&format!("recover --all --config n{id}.toml")).await;
+    }
+
+    let recovered = start_all(&site, false).await;
+    for id in [1, 3] {
+        site.succeed(&format!("add {id} {}", site.peer(id))).await;
+    }
+    wait_for_health(&site).await;
+    join_all(recovered.iter().map(|it| it.assert_has(1))).await;
+    write(&recovered, 2).await;
+}
