@@ -17,8 +17,12 @@ mod bootstrap;
 mod builder;
 mod catalog;
 mod config;
+#[cfg(test)]
+mod conformance;
 mod context;
 mod dial;
+#[cfg(fuzzing)]
+pub mod fuzzing;
 mod members;
 mod metrics;
 #[cfg(feature = "http")]

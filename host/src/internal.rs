@@ -9,6 +9,8 @@
 pub use quorate_transport::any_runtime::AnyRuntime;
 pub use quorate_wal::data_dir::Place;
 
+#[cfg(fuzzing)]
+pub use crate::host::fuzzing::decode_all;
 pub use crate::host::{
     AdminClient, Capture, Kind, MemberChange, Members, Opening, Operations, Part, Recovery,
     Selection, check_address, client_runtime, counter, gauge, is_backup, verify_backup,

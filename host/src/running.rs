@@ -20,17 +20,18 @@ use crate::{Caller, Environment, Host, RequestError, Status, StopError};
 pub use self::part::Family;
 pub use self::start::SendProtocol;
 
-/// A core `P` with its application `A`, which run on a directory and TCP. Cheap to clone. The
-/// [front page](crate) has an example.
+/// A core `P` with its application `A`, which run on a directory and TCP. Cheap to clone.
 ///
 /// The node has threads of its own, so its futures work on any runtime. Dropping the last clone
 /// stops it, and blocks until its port and its directory are free. [`stop`](Self::stop) does not
-/// block.
+/// block. A [part](Self::on) runs until it or its host is stopped.
 ///
 /// # Invariants
 ///
 /// - A request whose command has begun ends with the answer of its [`Caller`], or as `Unknown`.
 /// - A core gets only the records of its own node, protocol and cluster.
+///
+#[doc = include_str!("running.md")]
 pub struct Running<P, A> {
     shared: Arc<Shared<P, A>>,
     /// `None` in the tasks of the node itself.

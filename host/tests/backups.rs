@@ -93,6 +93,15 @@ fn a_pause_ends_although_the_collecting_host_has_failed() {
 }
 
 #[test]
+fn a_stored_backup_of_version_1_is_restored() {
+    let world = World::new(1);
+    let file = Cursor::new(include_bytes!("vectors/backup-v1.bin"));
+    let info = world.builder(config(1)).restore(file, &[]).unwrap();
+    assert_eq!(info.omissions, ["`notes` at n2: down"]);
+    assert_eq!(world.time.run(all(&world.start_notes(config(1)).1)), ["tea", "milk"]);
+}
+
+#[test]
 fn a_cut_or_corrupt_backup_changes_nothing() {
     let world = World::new(3);
     let file = backup(&world, &world.bootstrap()[0].0).unwrap();

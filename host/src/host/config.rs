@@ -167,6 +167,52 @@ impl PartConfig {
     }
 }
 
+/// Implements serde. The argument is the field `tls`. Builds without that field refuse its key.
+#[cfg(feature = "serde")]
+macro_rules! serde_config {
+    ($($tls:ident)?) => {
+        quorate_core::serde_settings! {
+            HostConfig,
+            defaults: Self::new(node, data, peers),
+            check: Self::check,
+            required { node: NodeId, data: PathBuf, peers: BTreeMap<NodeId, String> }
+            plain {
+                listen: Option<String>,
+                cluster: String,
+                bootstrap: bool,
+                trusts_network: bool,
+                http_address: Option<String>,
+                parts: BTreeMap<String, PartConfig>,
+                $($tls: Option<crate::TlsConfig>,)?
+            }
+        }
+    };
+}
+
+#[cfg(all(feature = "serde", feature = "tls"))]
+serde_config!(tls);
+#[cfg(all(feature = "serde", not(feature = "tls")))]
+serde_config!();
+
+#[cfg(feature = "serde")]
+quorate_core::serde_settings! {
+    PartConfig,
+    defaults: Self::default(),
+    check: quorate_core::settings::always_valid,
+    writable: |config: &Self| {
+        config.rest.check_rest().or(Err("only `from_file` has the keys of a handle: use `on_with`"))
+    },
+    plain {
+        members: Option<BTreeSet<NodeId>>,
+        bootstrap: bool,
+        accept_lost_records: bool,
+        data: Option<PathBuf>,
+        former_peers: BTreeMap<NodeId, String>,
+        former_listen: Option<String>,
+    }
+    skipped { rest }
+}
+
 pub(super) fn invalid(key: &'static str, reason: impl Into<String>) -> StartError {
     StartError::Invalid { key, reason: reason.into() }
 }

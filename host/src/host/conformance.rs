@@ -1,0 +1,99 @@
+//! Stored bytes of the private formats of a host.
+
+use quorate_core::{Bytes, BytesMut, NodeId, Wire};
+
+use super::admin::{Request, Statuses};
+use super::backup::{Begun, Form};
+use super::bootstrap::Survey;
+use super::catalog::{Catalog, text_of};
+use super::preamble::{Channel, Preamble};
+use super::{MemberChange, Selection};
+
+/// Decodes the joined `fields`, and checks that the value has these bytes.
+#[track_caller]
+fn read<T: Wire>(fields: &[&[u8]]) -> T {
+    let stored = Bytes::from(fields.concat());
+    let value = T::decode(&mut stored.clone()).unwrap();
+    let mut out = BytesMut::new();
+    value.encode(&mut out);
+    assert_eq!(out, stored);
+    value
+}
+
+/// Joins `fields`, after their length.
+fn item(fields: &[&[u8]]) -> Vec<u8> {
+    let mut out = BytesMut::new();
+    fields.concat().encode(&mut out);
+    out.into()
+}
+
+#[test]
+fn a_preamble_keeps_its_hash() {
+    let preamble = Preamble { channel: Channel::Peers, part: "poll".into() };
+    assert_eq!(preamble.hash(), 0x8b11_6af5_b044_1485);
+}
+
+#[test]
+fn requests_keep_their_bytes() {
+    let selection = Selection { is_forced: true, ..Selection::of(&["p"]) };
+    let add = MemberChange::Add { node: NodeId(2), address: "a:1".into() };
+    let remove = MemberChange::Remove { node: NodeId(2), is_forced: true };
+    let cases: [(&[&[u8]], Request); 10] = [
+        (&[b"\x01\x01"], Request::Survey { has_news: true }),
+        (&[b"\x02"], Request::Status),
+        (&[b"\x03"], Request::Statuses),
+        (
+            &[b"\x04\0", TWO, b"\x03a:1\0\0"],
+            Request::Change { change: add, selection: Selection::default() },
+        ),
+        (
+            &[b"\x05\x01", TWO, b"\x01\x01p"],
+            Request::ChangePart { change: remove, part: "p".into() },
+        ),
+        (&[b"\x06\x01\x02\x01p\x01"], Request::Backup { selection }),
+        (&[b"\x07\x01p"], Request::Capture { part: "p".into() }),
+        (&[b"\x08", TWO], Request::Resume { session: 2 }),
+        (&[b"\x09", TWO, THREE], Request::Piece { session: 2, number: 3 }),
+        (&[b"\x0a", TWO], Request::Close { session: 2 }),
+    ];
+    for (fields, request) in cases {
+        assert_eq!(read::<Request>(fields), request);
+    }
+}
+
+#[test]
+fn answers_keep_their_bytes() {
+    let file = item(&[b"1 poll node 1,2 active"]);
+    let catalog = item(&[CATALOG.as_bytes()]);
+    let survey: Survey = read(&[TWO, b"\x04shop\x01", &catalog, b"\x01", &item(&[&file])]);
+    assert!(survey.may_bootstrap && survey.catalog.hosts[&NodeId(3)].is_removed);
+    assert_eq!(survey.catalog.identity, Some(0xab));
+    assert_eq!(survey.active[0].kind, "node");
+    assert_eq!(read::<Begun>(&[TWO, b"\x01", &file]).form, Form::State);
+
+    let silent = [&b"\x01"[..], &item(&[THREE, b"\x04down"])].concat();
+    let part = item(&[b"\x01p\x01k\x01\0\x04busy\x04lead\x01\x08", TWO, &silent, b"\x01\x02\x01w"]);
+    let host = item(&[TWO, THREE, b"\0\0", &silent, b"\0", TWO, b"\x01", &part]);
+    let Statuses(statuses) = read(&[b"\x01", &host, &silent]);
+    let status = statuses[&NodeId(2)].as_ref().unwrap();
+    assert!(status.to_string().ends_with("; n3: down\np: busy; lead; n3: down; w"), "{status}");
+    assert!(status.parts[0].is_live && status.identity == Some(3) && status.refused == 2);
+}
+
+#[test]
+fn a_catalog_is_read_as_editors_save_it_but_not_if_it_is_cut() {
+    let edited = format!("\u{feff}{}", CATALOG.replace('\n', " \r\n"));
+    let utf16: Vec<u8> = edited.encode_utf16().flat_map(u16::to_le_bytes).collect();
+    for bytes in [edited.as_bytes(), &utf16] {
+        assert_eq!(Catalog::parse(&text_of(bytes)).unwrap().to_string(), CATALOG);
+    }
+    for end in 0..CATALOG.len() - 1 {
+        assert_eq!(Catalog::parse(&CATALOG[..end]), None);
+    }
+}
+
+const TWO: &[u8] = &2_u64.to_le_bytes();
+const THREE: &[u8] = &3_u64.to_le_bytes();
+
+const CATALOG: &str = "quorate-catalog 1\nidentity 00000000000000ab\npart poll 1,2\n\
+                       part sagas@2 2\nhost 3 1 removed -\nhost 4 2 added a:1\nend\n";
