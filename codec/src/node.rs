@@ -1,4 +1,4 @@
-//! The forms and migrations that only the crate `quorate` needs. No part of the interface.
+//! The forms and migrations that only our other crates need. No part of the interface.
 
 use bytes::Bytes;
 use serde::Serialize;
@@ -73,6 +73,28 @@ pub fn differs_from_echo<T: Serialize + DeserializeOwned>(command: &[u8], echo: 
     let Some(echoed) = read(echo) else { return false };
     let Some(written) = read(command) else { return false };
     written != echoed
+}
+
+/// Like [`differs_from_echo`], on a thread whose stack may be small.
+#[must_use]
+pub fn is_changed_in_echo<T: Serialize + DeserializeOwned>(value: &[u8], echo: &[u8]) -> bool {
+    let compare = || with_stack_for(echo, || Ok(differs_from_echo::<T>(value, echo)));
+    with_stack_for(value, compare).unwrap_or(false)
+}
+
+/// Like [`try_command`], for a value of a hosted handle.
+pub fn try_value<T: Serialize + DeserializeOwned>(
+    bytes: &[u8],
+) -> Result<Option<Bytes>, DecodeError> {
+    try_command::<T>(bytes, |_| None).map_err(DecodeError::of_any_type)
+}
+
+/// Like [`encode`](crate::encode), and keeps `Some(None)` unless release 0.1.1 must read the value.
+pub fn encode_for_peers<T: Serialize + DeserializeOwned>(
+    value: &T,
+    has_old_peer: bool,
+) -> Result<Bytes, EncodeError> {
+    encode_command(value, if has_old_peer { Prefixes::Allowed } else { Prefixes::WithSomes })
 }
 
 #[must_use]

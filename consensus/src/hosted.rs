@@ -7,7 +7,9 @@ use std::fmt;
 use std::marker::PhantomData;
 
 use bytes::Bytes;
+use quorate_codec::node::{encode_for_peers, is_changed_in_echo, try_value};
 use quorate_core::{Certainty, Instant, Reply, RequestId};
+use quorate_host::internal::Verdict;
 use quorate_host::{Application, Caller, Environment, OnRollback, Running};
 pub use quorate_host::{
     Config, Host, HostConfig, NodeId, RequestError, StartError, Status, StopError,
@@ -32,8 +34,13 @@ use crate::paxos::{self, Failed, Refused, State};
 ///
 /// If a majority has lost its directories, start these nodes once with
 /// [`accept_lost_records`](Config::accept_lost_records). They copy the newest remaining value.
+///
+/// During an upgrade, a write is refused if a connected peer with another
+/// [program](Config::program) could not read it. Peers of release 0.1.1 are not asked, and while
+/// there is one, `Some(None)` is stored as `None`.
 pub struct Register<T> {
     running: Running<paxos::Register, Waiting>,
+    max_value_bytes: usize,
     value: PhantomData<fn() -> T>,
 }
 
@@ -101,6 +108,8 @@ impl<T: Serialize + DeserializeOwned + Send> Register<T> {
             return Err(StartError::Invalid { key: "max_value_bytes", reason });
         }
 
+        let max_value_bytes = settings.max_value_bytes;
+        config.has_trials = true;
         config.on_rollback = OnRollback::Rebuild;
         config.fork_remedy = Some(FORK_REMEDY);
         let protocol = config.name_with_peers("register");
@@ -120,11 +129,12 @@ impl<T: Serialize + DeserializeOwned + Send> Register<T> {
         });
 
         let running = running.await?;
+        running.answer_trials(|_, value| Verdict::of(try_value::<T>(value)));
         running.each_second(|core, waiting| {
             let warning = core.has_lost_quorum().then(|| LOST_QUORUM.to_owned());
             waiting.environment.set_warning("quorum", warning);
         });
-        Ok(Self { running, value: PhantomData })
+        Ok(Self { running, max_value_bytes, value: PhantomData })
     }
 
     /// Returns the present value and its version.
@@ -146,7 +156,7 @@ impl<T: Serialize + DeserializeOwned + Send> Register<T> {
     /// successful read at this node shows whether the write has happened. If the node has restarted
     /// meanwhile, only a write or a compare-and-set settles that.
     pub async fn write(&self, value: T) -> Result<Version, RequestError> {
-        let value = self.prepare_write(&value)?;
+        let value = self.prepare_write(value).await?;
         Ok(self.request(|core, now| core.write(now, value)).await?.state.version)
     }
 
@@ -160,7 +170,7 @@ impl<T: Serialize + DeserializeOwned + Send> Register<T> {
         expected: Version,
         value: T,
     ) -> Result<Version, CompareError> {
-        let value = self.prepare_write(&value)?;
+        let value = self.prepare_write(value).await?;
         let answer = self.request(move |core, now| core.compare_and_set(now, expected, value));
         let Answer { state, differs } = answer.await?;
         if differs {
@@ -178,7 +188,7 @@ impl<T: Serialize + DeserializeOwned + Send> Register<T> {
     /// As for [`write`](Self::write). Repeating the call is always safe.
     #[doc(alias = "propose")]
     pub async fn set_if_empty(&self, value: T) -> Result<T, RequestError> {
-        let value = self.prepare_write(&value)?;
+        let value = self.prepare_write(value).await?;
         let answer = self.request(|core, now| core.compare_and_set(now, Version(0), value)).await?;
         value_of(&answer.state)
     }
@@ -204,12 +214,28 @@ impl<T: Serialize + DeserializeOwned + Send> Register<T> {
         self.running.stopped().await
     }
 
-    fn prepare_write(&self, value: &T) -> Result<Bytes, RequestError> {
+    async fn prepare_write(&self, value: T) -> Result<Bytes, RequestError> {
         // A write to a deleted log never ends. It would block the reads that rescue the value.
         if let Some(impairment) = self.running.impairment() {
             return Err(RequestError::refused(impairment));
         }
-        quorate_codec::encode(value).map_err(RequestError::refused)
+
+        let trials = self.running.environment().trials();
+        let encode =
+            move || encode_for_peers(&value, trials.has_old_peer()).map_err(RequestError::refused);
+        let mut bytes = encode()?;
+        if bytes.len() > self.max_value_bytes {
+            // The core refuses it at once.
+            return Ok(bytes);
+        }
+
+        if !trials.can_check_majority() {
+            // Otherwise the write would wait for a majority, and reach it unchecked.
+            self.request(|core, now| core.read(now)).await?;
+            bytes = encode()?;
+        }
+        trials.check(&bytes, None, is_changed_in_echo::<T>).await?;
+        Ok(bytes)
     }
 
     async fn request(
@@ -258,7 +284,7 @@ impl<T: Serialize + DeserializeOwned + Send> Register<T> {
 
 impl<T> Clone for Register<T> {
     fn clone(&self) -> Self {
-        Self { running: self.running.clone(), value: PhantomData }
+        Self { running: self.running.clone(), ..*self }
     }
 }
 

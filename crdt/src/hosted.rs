@@ -24,6 +24,7 @@ mod replicated;
 mod service;
 mod storable;
 mod stored;
+mod trial;
 mod value;
 mod view;
 

@@ -43,6 +43,12 @@ pub struct Config {
     /// [pin](crate::Boot::pin_directories) directories. An interrupted write needs no such
     /// permission. Default: `false`.
     pub accept_lost_records: bool,
+    /// Names the build of the program. While a peer has another one, typed handles check that it
+    /// can read each write. Default: a hash of the executable, and 0 in a simulation.
+    pub program: Option<u64>,
+    /// Whether the handle answers trials.
+    #[doc(hidden)]
+    pub has_trials: bool,
     /// Each typed handle sets this itself.
     #[doc(hidden)]
     pub on_rollback: OnRollback,
@@ -78,6 +84,8 @@ impl Config {
             cluster: "default".to_owned(),
             max_requests: 1024,
             accept_lost_records: false,
+            program: None,
+            has_trials: false,
             on_rollback: OnRollback::Ignore,
             fork_remedy: None,
             rollback_records: BTreeMap::new(),
@@ -161,9 +169,10 @@ macro_rules! serde_config {
                 cluster: String,
                 max_requests: usize,
                 accept_lost_records: bool,
+                program: Option<u64>,
                 $($tls: Option<crate::TlsConfig>,)?
             }
-            skipped { on_rollback, fork_remedy, rollback_records, part }
+            skipped { has_trials, on_rollback, fork_remedy, rollback_records, part }
         }
     };
 }

@@ -11,10 +11,11 @@ use quorate_transport::any_runtime::AnyRuntime;
 use quorate_transport::tcp::Tcp;
 use quorate_wal::data_dir::{OnRollback, Place, Run};
 
-use crate::gate::{PeerGate, Peers};
+use crate::gate::{NOT_ANSWERED, PeerGate, Peers};
 use crate::host::Part;
 use crate::pins::{self, Pin, Pins, Succession};
 use crate::security::Security;
+use crate::trials::Trials;
 use crate::{Config, StartError, Status, directory};
 
 /// The arguments for the constructor of a core, whose records have the type `R`.
@@ -38,7 +39,7 @@ pub struct Boot<R> {
 /// The peers and the status of a node. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Environment {
-    node: NodeId,
+    pub(crate) node: NodeId,
     runtime: AnyRuntime,
     pub(crate) part: Option<Part>,
     security: Security,
@@ -46,6 +47,9 @@ pub struct Environment {
     gate: Arc<PeerGate>,
     warnings: Arc<Mutex<BTreeMap<&'static str, String>>>,
     undecodable_frames: Arc<AtomicU64>,
+    trials: Arc<Trials>,
+    #[cfg(feature = "tracing")]
+    events: Arc<Mutex<crate::events::PeerEvents>>,
 }
 
 impl<R> Boot<R> {
@@ -104,6 +108,9 @@ impl Environment {
     ) -> Self {
         Self {
             node: config.node,
+            trials: Arc::new(Trials::new(runtime.clone(), tcp.clone(), Arc::clone(&gate))),
+            #[cfg(feature = "tracing")]
+            events: Arc::default(),
             runtime,
             part: config.part.clone(),
             security,
@@ -126,6 +133,27 @@ impl Environment {
         self.part.as_ref()
     }
 
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn tcp(&self) -> &Tcp {
+        &self.tcp
+    }
+
+    #[doc(hidden)]
+    #[must_use]
+    pub fn trials(&self) -> &Trials {
+        &self.trials
+    }
+
+    /// Logs the peers that were lost, or are back, since the last call.
+    #[doc(hidden)]
+    pub fn log_peer_changes(&self) {
+        #[cfg(feature = "tracing")]
+        if self.hold_reason().is_none() {
+            self.events.lock().log_changes(&self.status());
+        }
+    }
+
     /// Replaces the peers and their addresses until the next start, and refuses all other nodes.
     /// This node may be among them. The core is not told.
     pub fn set_peers(&self, peers: &BTreeMap<NodeId, String>) {
@@ -138,7 +166,7 @@ impl Environment {
         }
         known.retain(|node, _| peers.contains_key(node));
         for (node, address) in peers.iter().filter(|(node, _)| **node != self.node) {
-            known.entry(*node).or_insert_with(|| "it has not answered yet".to_owned());
+            known.entry(*node).or_insert_with(|| NOT_ANSWERED.to_owned());
             match &self.part {
                 Some(part) => part.set_peer(&self.tcp, *node, address),
                 None => self.tcp.set_peer(*node, address),

@@ -35,7 +35,7 @@ pub enum StartError {
         source: io::Error,
     },
     /// The directory belongs to another node, protocol or cluster. It is unchanged.
-    #[error("{path} belongs to `{found}`, not to `{expected}`: use the directory of this node")]
+    #[error("{path} belongs to `{found}`, not to `{expected}`: {}", owner_remedy(found, expected))]
     OtherOwner {
         /// The directory.
         path: PathBuf,
@@ -217,4 +217,25 @@ impl From<StorageError> for StopError {
     fn from(error: StorageError) -> Self {
         Self::Storage(Arc::new(error))
     }
+}
+
+/// Tells a wrong directory from a change of the voters, whose ids are a part of the protocol.
+fn owner_remedy(found: &str, expected: &str) -> &'static str {
+    let has_only_other_voters =
+        without_voters(found).is_some_and(|owner| Some(owner) == without_voters(expected));
+    if has_only_other_voters {
+        return "the members are fixed, so keep the ids in `peers`, and give a new machine the id \
+                of the one that it replaces";
+    }
+    "use the directory of this node"
+}
+
+/// Returns the id, the kind and the cluster of an owner with `Config::name_with_peers`.
+fn without_voters(owner: &str) -> Option<[&str; 3]> {
+    let (node, rest) = owner.split_once(' ')?;
+    let (protocol, cluster) = rest.split_once(' ')?;
+    let (kind, voters) = protocol.split_once('-')?;
+    let has_voters =
+        voters.starts_with("of-voters-") || voters.split('-').all(|id| id.parse::<u64>().is_ok());
+    has_voters.then_some([node, kind, cluster])
 }

@@ -2,11 +2,12 @@
 //!
 //! ```text
 //! credentials   protocol | space | cluster | 0 | u64 directory | u64 accepted at
-//!               | u8 count | u64 rejection, .. | u64 latest time of a directory
+//!               | u8 count | u64 rejection, .. | u64 latest time of a directory | u64 program
 //! ```
 //!
 //! Integers are little-endian. The transport cuts long credentials, so the fields after the count
-//! may be missing. Release 0.1.1 sends no latest time. Later versions may append further bytes.
+//! may be missing. Release 0.1.1 sends no latest time and no program. Only nodes that answer
+//! trials send a program. Later versions may append further bytes.
 //!
 //! A node sends its credentials before it knows who has dialed. So they list the nodes that it has
 //! rejected most recently, and such a node finds itself there at its next attempt. A rejection is a
@@ -49,6 +50,12 @@ pub(crate) struct Peers {
     pub(crate) run: Option<Arc<Run>>,
     /// Whether this start has created the directory, and the node exchanges claims.
     pub(crate) may_supersede: bool,
+    /// The hash of this program, if the node answers trials.
+    pub(crate) own_program: Option<u64>,
+    /// The program in the last hello of each peer. Release 0.1.1 names none.
+    pub(crate) programs: BTreeMap<NodeId, Option<u64>>,
+    /// The peers that have let a trial time out, and have not answered or connected since.
+    pub(crate) silent: BTreeSet<NodeId>,
 }
 
 /// The content of the credentials of a peer.
@@ -58,6 +65,7 @@ struct Credentials {
     rejects_this_node: bool,
     /// No directory that the peer knows was accepted later.
     latest_millis: Option<u64>,
+    program: Option<u64>,
 }
 
 impl PeerGate {
@@ -78,7 +86,8 @@ impl PeerGate {
         let mut numbers = numbers.iter().map(|bytes| u64::from_le_bytes(*bytes));
         let rejections: Vec<u64> = numbers.by_ref().take(usize::from(*count)).collect();
         let rejects_this_node = rejections.contains(&rejection(self.node, own));
-        Some(Credentials { pin, rejects_this_node, latest_millis: numbers.next() })
+        let latest_millis = numbers.next();
+        Some(Credentials { pin, rejects_this_node, latest_millis, program: numbers.next() })
     }
 }
 
@@ -128,6 +137,9 @@ impl Gate for PeerGate {
             out.extend_from_slice(&rejection.to_le_bytes());
         }
         out.extend_from_slice(&peers.pins.as_ref().map_or(0, Pins::latest_millis).to_le_bytes());
+        if let Some(program) = peers.own_program {
+            out.extend_from_slice(&program.to_le_bytes());
+        }
         out.freeze()
     }
 
@@ -140,7 +152,7 @@ impl Gate for PeerGate {
             peers.explain(peer, format_args!("it runs `{found}`, and this node `{}`", self.names));
             return false;
         };
-        let Credentials { pin, rejects_this_node, latest_millis } = theirs;
+        let Credentials { pin, rejects_this_node, latest_millis, program } = theirs;
         // If the peer is still unwelcome, it is listed again as the newest rejection.
         peers.rejected.retain(|it| *it != rejection(peer, pin));
 
@@ -169,6 +181,9 @@ impl Gate for PeerGate {
             // This node was added again, which a peer that is down cannot confirm.
             peers.rejecting.clear();
         }
+
+        peers.programs.insert(peer, program);
+        peers.silent.remove(&peer);
         let rejection = if is_by_age { REJECTS_AS_FORMER } else { REJECTS };
         peers.explain(peer, if rejects_this_node { rejection } else { CLOSED });
         !rejects_this_node
@@ -188,6 +203,7 @@ fn rejection(node: NodeId, pin: Pin) -> u64 {
     parts.into_iter().fold(0, |hash, part| SplitMix64::new(hash ^ part).next_u64())
 }
 
+pub(crate) const NOT_ANSWERED: &str = "it has not answered yet";
 const CLOSED: &str = "it has closed the connection: this node may not be among its peers";
 const REJECTS: &str = "it rejects this node, which was removed or has another directory";
 const OTHER_DIRECTORY: &str = "it has another directory than before: start it on the former one, \
@@ -215,6 +231,12 @@ mod tests {
         let stored = [HEAD, &[1], REJECTION, &3_u64.to_le_bytes()].concat();
         assert_eq!(sender.credentials(), stored);
         assert_eq!(read(&stored), (true, Some(3)));
+
+        sender.peers.lock().own_program = Some(6);
+        let with_program = [&stored[..], &6_u64.to_le_bytes()].concat();
+        assert_eq!(sender.credentials(), with_program);
+        assert_eq!(sender.read(&with_program, RECEIVER).unwrap().program, Some(6));
+        assert_eq!(sender.read(&stored, RECEIVER).unwrap().program, None);
     }
 
     #[test]

@@ -20,6 +20,7 @@ use crate::directory::{LOST_RECORDS, Opened, OwnDirectory};
 use crate::environment::DISK_FULL;
 use crate::listen::listen;
 use crate::storage::Borrowed;
+use crate::trials::CoreFrames;
 use crate::{Boot, Config, Environment, StartError, StopError};
 
 pub(crate) use self::thread::Owner;
@@ -180,13 +181,16 @@ impl<S> OpenNode<S> {
         let Self { config, environment, opened, .. } = self;
         let runtime = environment.runtime();
 
+        #[cfg(feature = "tracing")]
+        tracing::info!(node = config.node.0, path = %config.data.display(), "node has started");
+
         // A task of its own, so that neither the driver nor the sockets starve the other. Dropping
         // the handle ends the task.
         let (sockets, _handle) = sockets.remote_handle();
         runtime.spawn(sockets);
 
         let storage = Borrowed { storage: &opened.storage, gate: &self.barrier.gate };
-        let driver = drive(core, environment.tcp.clone(), storage, runtime.clone());
+        let driver = drive(core, CoreFrames::new(config, environment), storage, runtime.clone());
         run_until_rebuild(driver, config, environment).await
     }
 
@@ -202,6 +206,7 @@ impl<S> OpenNode<S> {
 
         environment.save_pins(&config.place());
         environment.update_warnings();
+        environment.log_peer_changes();
         if let Ok(Some(directory)) = DataDir::find(config.place()) {
             directory.keep_reserve();
         }
@@ -233,6 +238,10 @@ fn ending() -> (Ending, impl FnOnce(&Environment, Result<(), StopError>) + Send)
     let (sender, outcome) = futures::channel::oneshot::channel();
     let report = |environment: &Environment, outcome: Result<(), StopError>| {
         environment.set_warning("end", outcome.as_ref().err().map(ToString::to_string));
+        #[cfg(feature = "tracing")]
+        environment.runtime().enter(|| {
+            tracing::info!(node = environment.node.0, failed = outcome.is_err(), "node has ended");
+        });
         // All handles may be gone.
         _ = sender.send(outcome);
     };
@@ -286,4 +295,4 @@ impl<P: Protocol, A: Application<P>> Application<P> for Observed<A> {
 }
 
 /// Room for commands whose callers cannot wait for a turn.
-const POSTED_COMMANDS_MAX: usize = 1 << 20;
+pub const POSTED_COMMANDS_MAX: usize = 1 << 20;

@@ -6,6 +6,8 @@ mod config;
 mod directory;
 mod environment;
 mod error;
+#[cfg(feature = "tracing")]
+mod events;
 mod gate;
 mod host;
 #[cfg(feature = "http")]
@@ -21,6 +23,7 @@ mod security;
 mod settings;
 mod status;
 mod storage;
+mod trials;
 
 pub use caller::Caller;
 pub use config::Config;

@@ -11,10 +11,12 @@ use quorate_transport::tcp;
 
 use crate::gate::PeerGate;
 use crate::security::Security;
+use crate::trials::own_program;
 use crate::{Config, Environment, StartError};
 
 /// Opens the port. Returns the future that runs all sockets.
-pub(crate) fn listen(
+#[doc(hidden)]
+pub fn listen(
     config: &Config,
     protocol: &str,
     runtime: AnyRuntime,
@@ -31,6 +33,10 @@ pub(crate) fn listen(
     let settings = security.secure(settings);
 
     let gate = Arc::new(PeerGate::new(config.node, protocol, &config.cluster));
+    if config.has_trials {
+        let program = config.program.unwrap_or_else(|| own_program(&runtime));
+        gate.peers.lock().own_program = Some(program);
+    }
     let (tcp, sockets) =
         tcp::gated(runtime.clone(), settings, gate.clone()).map_err(|it| failed(it.source))?;
     let environment = Environment::new(config, runtime.clone(), security.clone(), tcp, gate);

@@ -5,6 +5,7 @@
 mod backups;
 mod bootstrap;
 mod directories;
+mod families;
 mod full_disk;
 mod notes;
 mod parts;

@@ -7,13 +7,15 @@ mod events;
 mod feed;
 mod joining;
 mod lookups;
+#[cfg(feature = "hosted")]
+mod part;
 pub(crate) mod refusals;
 mod route;
 mod worker;
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::sync::Arc;
-use std::thread::{self, JoinHandle};
+use std::thread;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use std::{fmt, io};
 
@@ -25,7 +27,7 @@ use crate::swim::LEAVE_WITHIN;
 use crate::{Change, Config, ConfigError, Instant, Member, NodeId, Stats, TooLarge};
 use cores::Cores;
 use lookups::Seed;
-use worker::Worker;
+use worker::{OwnThread, Worker};
 
 pub use changes::Changes;
 pub use events::Events;
@@ -95,10 +97,19 @@ pub use joining::NotJoined;
 /// ```
 pub struct Cluster {
     shared: Arc<Shared>,
-    thread: Option<JoinHandle<()>>,
+    driver: Box<dyn Driver>,
     address: SocketAddr,
-    /// The address at which the socket receives its own datagrams.
-    wake_address: SocketAddr,
+}
+
+/// The thread or the task that runs the cores.
+trait Driver: Send + Sync {
+    fn now(&self) -> Instant;
+
+    /// Makes it take the outputs of the cores.
+    fn wake(&self);
+
+    /// Returns whether it continues while the caller blocks.
+    fn runs_elsewhere(&self) -> bool;
 }
 
 /// The reason why a member was not started, or its seeds were not replaced. Nothing was sent.
@@ -144,8 +155,6 @@ struct Shared {
     cores: Mutex<Cores>,
     /// Notified whenever the thread has taken the outputs of the cores.
     drained: Condvar,
-    socket: UdpSocket,
-    started_at: std::time::Instant,
 }
 
 impl Cluster {
@@ -207,21 +216,24 @@ impl Cluster {
             config.generation = u64::try_from(time.as_millis()).unwrap_or_default();
         }
         let Config { address, probe_interval, .. } = config;
-        let mut cores = Cores::new(config, local)?;
+        let mut cores = Cores::new(config, local, quorate_core::system::random)?;
         cores.set_seeds(Instant::default(), seeds)?;
 
         socket.set_write_timeout(Some(probe_interval / 100))?;
         let wake_address = reachable(local);
-        let shared = Arc::new(Shared {
-            cores: Mutex::new(cores),
-            drained: Condvar::new(),
-            socket,
-            started_at: std::time::Instant::now(),
-        });
-        let worker = Worker { shared: shared.clone(), awake_at: SystemTime::now() };
+        let shared = Shared::new(cores);
+        let socket = Arc::new(socket);
+        let started_at = std::time::Instant::now();
+        let worker = Worker {
+            shared: shared.clone(),
+            socket: Arc::clone(&socket),
+            started_at,
+            awake_at: SystemTime::now(),
+        };
         let builder = thread::Builder::new().name("quorate-members".to_owned());
         let thread = Some(builder.spawn(move || worker.run(on_change))?);
-        Ok(Self { shared, thread, address, wake_address })
+        let driver = Box::new(OwnThread { thread, socket, wake_address, started_at });
+        Ok(Self { shared, driver, address })
     }
 
     /// Returns the members that are up, by id. The local node is one of them until it leaves.
@@ -311,7 +323,7 @@ impl Cluster {
     /// Returns the time since the start of this member, for a `Resolver` or a `FailureDetector`.
     #[must_use]
     pub fn now(&self) -> Instant {
-        self.shared.now()
+        self.driver.now()
     }
 
     /// Returns the counters.
@@ -331,44 +343,49 @@ impl Cluster {
         cores.commands += 1;
         // For later commands, the thread has been woken already.
         if cores.commands == 1 {
-            self.wake();
+            self.driver.wake();
         }
         result
     }
 
     /// Waits for the thread. The time is limited, because `on_change` may wait for the caller.
     fn wait_while(&self, time: Duration, condition: impl FnMut(&mut Cores) -> bool) {
-        if !self.is_own_thread() {
+        if self.driver.runs_elsewhere() {
             self.shared.drained.wait_while_for(&mut self.shared.cores.lock(), condition, time);
         }
-    }
-
-    fn wake(&self) {
-        // Without this datagram, the thread wakes up at its next deadline.
-        _ = self.shared.socket.send_to(&[], self.wake_address);
-    }
-
-    fn is_own_thread(&self) -> bool {
-        self.thread.as_ref().is_some_and(|it| it.thread().id() == thread::current().id())
     }
 }
 
 impl Shared {
-    fn now(&self) -> Instant {
-        Instant::default() + self.started_at.elapsed()
+    fn new(cores: Cores) -> Arc<Self> {
+        Arc::new(Self { cores: Mutex::new(cores), drained: Condvar::new() })
+    }
+
+    fn wake_readers(&self) {
+        let mut cores = self.cores.lock();
+        let mut wakers = std::mem::take(&mut cores.change_feed.to_wake);
+        wakers.append(&mut cores.event_feed.to_wake);
+        wakers.append(&mut cores.turn_feed.to_wake);
+        drop(cores);
+        for waker in wakers {
+            waker.wake();
+        }
+    }
+
+    fn end_streams(&self) {
+        let mut cores = self.cores.lock();
+        cores.change_feed.close();
+        cores.event_feed.close();
+        cores.turn_feed.close();
+        drop(cores);
+        self.wake_readers();
     }
 }
 
 impl Drop for Cluster {
     fn drop(&mut self) {
         self.shared.cores.lock().is_dropped = true;
-        self.wake();
-        if !self.is_own_thread()
-            && let Some(thread) = self.thread.take()
-        {
-            // A panic of the thread was printed already.
-            _ = thread.join();
-        }
+        self.driver.wake();
     }
 }
 

@@ -36,3 +36,5 @@ pub use swim::Swim;
 
 pub use bytes::Bytes;
 pub use quorate_core::{self, Instant, NameCollision, NodeId, ParseIdError};
+#[cfg(all(feature = "hosted", not(all(target_family = "wasm", target_os = "unknown"))))]
+pub use quorate_host::{Host, HostConfig, StartError};

@@ -50,6 +50,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_core::{Deadlines, FetchId, Instant, NodeId, OutputOf, Outputs, Protocol, WriteId};
 
+#[cfg(feature = "hosted")]
+pub use quorate_host::{Host, HostConfig};
+
 pub use self::config::{CommandError, Config, ConfigError, StartError};
 pub use self::definition::{Definition, DefinitionError};
 use self::definition::{Graph, hash};

@@ -102,6 +102,9 @@ pub enum CommandError {
     /// The driver has ended.
     #[error("the driver has ended")]
     Closed,
+    /// The core is a part with an empty directory, and its host has not let it start within 10 s.
+    #[error("the part is held, because its directory is empty: its status has the remedy")]
+    Held,
 }
 
 impl Certainty for CommandError {

@@ -1,15 +1,17 @@
 //! All named values as one CRDT, and the commands of its replicator. There is no I/O here.
 
-use std::any::{Any, TypeId};
+use std::any::{Any, TypeId, type_name};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
 
-use quorate_core::Instant;
+use quorate_core::{Bytes, Instant};
 use quorate_host::RequestError;
+use quorate_host::internal::Verdict;
 
 use super::changes::{Notification, Subscriber};
 use super::future_times::FutureTimes;
 use super::stored::{Content, Key};
+use super::trial::{self, Question, Reader, Staged};
 use super::view::{AnyView, Difference, View, Whole};
 use super::{Storable, members};
 use crate::crdt::{Crdt, Value};
@@ -36,11 +38,16 @@ pub struct Named {
     pub(super) has_new_members: bool,
     /// Whether the list has never had another node. This node may then be about to join a group.
     pub(super) is_alone: bool,
+    /// Whether the next write with data of the user goes into `staged`, for a trial.
+    pub(super) stages_writes: bool,
+    pub(super) staged: Option<Staged>,
 }
 
 #[derive(Default)]
 struct Views {
     by_name: BTreeMap<String, BTreeMap<TypeId, Box<dyn AnyView>>>,
+    /// All types that this run has used, by their names in Rust.
+    readers: BTreeMap<&'static str, Reader>,
     /// The number of names at which the views are checked for unneeded ones.
     sweep_at: usize,
 }
@@ -70,8 +77,42 @@ impl Replicator<Named> {
         name: &str,
         change: impl FnOnce(&mut T) -> R,
     ) -> Result<R, RequestError> {
-        self.write(now, |named| named.views.open(name).write(&mut named.whole, time, change))
-            .map_err(refusal)?
+        let write = |named: &mut Named| {
+            let (result, written) = named.views.open(name).write(&named.whole, time, change)?;
+            if named.stages_writes && name != members::NAME && written.has_user_data() {
+                named.staged = Some(Staged::new::<T>(written, &named.whole));
+            } else {
+                written.apply(&mut named.whole);
+            }
+            Ok(result)
+        };
+        self.write(now, write).map_err(refusal)?
+    }
+
+    pub(super) fn apply_staged(
+        &mut self,
+        now: Instant,
+        staged: Staged,
+    ) -> Result<(), RequestError> {
+        self.write(now, |named| staged.apply(&mut named.whole)).map_err(refusal)?
+    }
+
+    /// Reads the write of a peer with each type that this run has used for its name, or else with
+    /// the type that has the same name in Rust. Any other write may belong to a new feature.
+    #[must_use]
+    pub fn answer_trial(&self, question: &Bytes) -> Verdict {
+        let question = match Question::decode(question.clone()) {
+            Ok(question) => question,
+            Err(error) => return Verdict::Refused(error.to_string()),
+        };
+        let Views { by_name, readers, .. } = &self.value().views;
+        let readers: Vec<Reader> =
+            match question.entries.first().and_then(|(key, _)| by_name.get(&*key.name)) {
+                Some(views) => views.values().map(|view| view.reader()).collect(),
+                None => readers.get(&*question.type_name).copied().into_iter().collect(),
+            };
+        let mut verdicts = readers.into_iter().map(|read| read(&question));
+        verdicts.find(|verdict| *verdict != Verdict::Accepted).unwrap_or(Verdict::Accepted)
     }
 
     /// Returns a warning if an entry has a time well after the wall time `now`.
@@ -129,7 +170,10 @@ impl Views {
             self.sweep_at = 2 * self.by_name.len() + SWEEP_MIN;
         }
         let of_type = self.by_name.entry(name.to_owned()).or_default().entry(TypeId::of::<T>());
-        let view: &mut dyn Any = &mut **of_type.or_insert_with(|| Box::new(View::<T>::new(name)));
+        let view: &mut dyn Any = &mut **of_type.or_insert_with(|| {
+            self.readers.insert(type_name::<T>(), trial::read::<T>);
+            Box::new(View::<T>::new(name))
+        });
         view.downcast_mut().expect("each view is stored under its type")
     }
 }
@@ -159,6 +203,8 @@ impl Value for Named {
             notifications: VecDeque::new(),
             has_new_members: false,
             is_alone: false,
+            stages_writes: false,
+            staged: None,
         }
     }
 

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::channel::oneshot;
+use futures::channel::{mpsc, oneshot};
 use quorate_host::Running;
 use quorate_host::quorate_transport::tcp::AddressError;
 
@@ -78,9 +78,15 @@ impl Replicated {
         let settings = crate::Config { node, members, peers, ..tuned };
 
         config.on_rollback = quorate_host::OnRollback::Merge;
-        let running =
-            Running::start_anywhere(config, "crdt", |boot| Ok(Service::start(settings, boot)?));
+        config.has_trials = true;
+        let (questions, queue) = mpsc::unbounded();
+        let running = Running::start_anywhere(config, "crdt", |boot| {
+            Ok(Service::start(settings, boot, questions)?)
+        });
         let running = running.await?;
+
+        running.answer_trials(service::Core::answer_trial);
+        running.spawn(|running| service::keep_asking(running, queue));
         running.each_second(|core, service| {
             // A clock may be set without any write.
             service.check_times(core);

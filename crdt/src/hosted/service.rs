@@ -2,11 +2,16 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
+use std::thread;
+use std::time::Duration;
 
+use futures::channel::mpsc;
+use futures::{FutureExt as _, StreamExt as _};
 use quorate_core::{Instant, NodeId, Wall, WriteId};
-use quorate_host::{Application, Boot, Environment, RequestError, Running};
+use quorate_host::{Application, Boot, Caller, Environment, RequestError, Running};
 
 use super::members::{self, Members};
+use super::trial::{Questions, Staged};
 use super::{Named, part};
 use crate::{Config, Event, Record, Replicator, Timestamp};
 
@@ -24,6 +29,10 @@ pub(super) struct Service {
     pub(super) is_refilling: bool,
     /// Oldest first.
     writers: VecDeque<Writer>,
+    in_trial: Option<InTrial>,
+    /// The writes that wait for the end of that trial. Each has one of `max_requests` turns.
+    deferred: VecDeque<Deferred>,
+    questions: mpsc::UnboundedSender<Questions>,
     is_disk_full: bool,
     diverged_peers: BTreeSet<NodeId>,
 }
@@ -31,8 +40,17 @@ pub(super) struct Service {
 /// A caller that waits until `write` is durable.
 struct Writer {
     write: WriteId,
-    answer: Box<dyn FnOnce(Result<(), RequestError>) + Send>,
+    answer: Answer,
 }
+
+/// A caller that waits until the peers have read its write.
+struct InTrial {
+    staged: Staged,
+    answer: Answer,
+}
+
+type Answer = Box<dyn FnOnce(Result<(), RequestError>) + Send>;
+type Deferred = Box<dyn FnOnce(&mut Core, &mut Service, Instant) + Send>;
 
 /// Runs `change`, and waits until it is durable. Its panic reaches the caller.
 pub(super) async fn write<R: Send + 'static>(
@@ -40,20 +58,12 @@ pub(super) async fn write<R: Send + 'static>(
     change: impl FnOnce(&mut Core, Instant, Timestamp) -> Result<R, RequestError> + Send + 'static,
 ) -> Result<R, RequestError> {
     let written = node.request(|core, service, now, caller| {
-        if let Err(error) = service.check_writable() {
-            return caller.answer(Err(error));
-        }
-        let time = service.wall_time();
-        match catch_unwind(AssertUnwindSafe(|| change(core, now, time))) {
-            // A write without a change waits too: its result may depend on an earlier one.
-            Ok(Ok(result)) => {
-                let answer = |durable: Result<(), _>| caller.answer(durable.map(|()| Ok(result)));
-                let writer = Writer { write: core.last_write(), answer: Box::new(answer) };
-                service.writers.push_back(writer);
-                service.answer_durable(core);
-            }
-            Ok(Err(error)) => caller.answer(Err(error)),
-            Err(panic) => caller.answer(Ok(Err(panic))),
+        if service.in_trial.is_some() {
+            service.deferred.push_back(Box::new(|core, service, now| {
+                service.begin_write(core, now, change, caller);
+            }));
+        } else {
+            service.begin_write(core, now, change, caller);
         }
     });
     Ok(written.await?.unwrap_or_else(|panic| resume_unwind(panic)))
@@ -67,11 +77,29 @@ pub(super) async fn read<R: Send + 'static>(
     node.with(|core, service, _| service.check_added().map(|()| read(core, service))).await?
 }
 
+/// Runs the trials of the writes of this node.
+pub(super) async fn keep_asking(node: Node, mut queue: mpsc::UnboundedReceiver<Questions>) {
+    while let Some(questions) = queue.next().await {
+        let asked = AssertUnwindSafe(questions.ask(node.environment().trials())).catch_unwind();
+        let panicked = |_| Err(RequestError::refused("the code of its elements has panicked"));
+        let outcome = asked.await.unwrap_or_else(panicked);
+
+        // All later writes wait for this command.
+        let end = move |core: &mut Core, service: &mut Service, now| {
+            service.end_trial(core, now, outcome);
+        };
+        while node.post(end.clone()) == Err(RequestError::Full) {
+            node.runtime().sleep(Duration::from_millis(1)).await;
+        }
+    }
+}
+
 impl Service {
     /// Restores the values and the members.
     pub(super) fn start(
         settings: Config,
         boot: Boot<Record<Named>>,
+        questions: mpsc::UnboundedSender<Questions>,
     ) -> Result<(Core, Self), RequestError> {
         let Boot { mut config, records, seed, now, environment, .. } = boot;
         if let Some(own) = config.peers.get_mut(&config.node)
@@ -91,6 +119,9 @@ impl Service {
             is_outsider: false,
             is_refilling: is_empty,
             writers: VecDeque::new(),
+            in_trial: None,
+            deferred: VecDeque::new(),
+            questions,
             is_disk_full: false,
             diverged_peers: BTreeSet::new(),
         };
@@ -113,6 +144,58 @@ impl Service {
             return Err(RequestError::NotReady { reason: reason.to_owned() });
         }
         Ok(())
+    }
+
+    fn begin_write<R: Send + 'static>(
+        &mut self,
+        core: &mut Core,
+        now: Instant,
+        change: impl FnOnce(&mut Core, Instant, Timestamp) -> Result<R, RequestError>,
+        caller: Caller<thread::Result<R>>,
+    ) {
+        if let Err(error) = self.check_writable() {
+            return caller.answer(Err(error));
+        }
+
+        let time = self.wall_time();
+        core.value_mut().stages_writes = self.environment.trials().are_needed();
+        let changed = catch_unwind(AssertUnwindSafe(|| change(core, now, time)));
+        let staged = core.value_mut().staged.take();
+        let answer: Answer = match changed {
+            Ok(Ok(result)) => Box::new(|durable| caller.answer(durable.map(|()| Ok(result)))),
+            Ok(Err(error)) => return caller.answer(Err(error)),
+            Err(panic) => return caller.answer(Ok(Err(panic))),
+        };
+
+        match staged {
+            Some(staged) => {
+                // The receiver ends only with the node.
+                _ = self.questions.unbounded_send(staged.questions.clone());
+                self.in_trial = Some(InTrial { staged, answer });
+            }
+            // A write without a change waits too: its result may depend on an earlier one.
+            None => self.await_durable(core, answer),
+        }
+    }
+
+    fn end_trial(&mut self, core: &mut Core, now: Instant, outcome: Result<(), RequestError>) {
+        let Some(InTrial { staged, answer }) = self.in_trial.take() else { return };
+        let allowed = outcome.and_then(|()| self.check_writable());
+        match allowed.and_then(|()| core.apply_staged(now, staged)) {
+            Ok(()) => self.await_durable(core, answer),
+            Err(error) => answer(Err(error)),
+        }
+
+        while self.in_trial.is_none()
+            && let Some(write) = self.deferred.pop_front()
+        {
+            write(core, self, now);
+        }
+    }
+
+    fn await_durable(&mut self, core: &Core, answer: Answer) {
+        self.writers.push_back(Writer { write: core.last_write(), answer });
+        self.answer_durable(core);
     }
 
     fn wall_time(&self) -> Timestamp {

@@ -15,8 +15,9 @@ use super::Storable;
 use super::changes::{Notification, Subscriber};
 use super::storable::malformed;
 use super::stored::{Content, Key};
+use super::trial::{self, Reader};
 use crate::crdt::Value as _;
-use crate::dots::Dot;
+use crate::dots::{Context, Dot};
 use crate::kind::name_of_kind;
 use crate::store::{DeltaEntries, Entry, Store};
 use crate::{BoundedCounter, Timestamp};
@@ -39,6 +40,23 @@ pub(super) struct Difference<'a> {
     pub(super) removed: Vec<&'a Entry<Key, Content>>,
 }
 
+/// The effect of a write. Each of its dots that has no entry is removed.
+pub(super) struct Written {
+    pub(super) dots: Context,
+    pub(super) entries: DeltaEntries<Key, Content>,
+}
+
+impl Written {
+    pub(super) fn apply(self, whole: &mut Whole) {
+        whole.absorb(&self.dots, self.entries);
+    }
+
+    /// Returns false for plain counters and removals, which every program reads.
+    pub(super) fn has_user_data(&self) -> bool {
+        self.entries.iter().any(|entry| entry.payload.is_movable() || !entry.key.element.is_empty())
+    }
+}
+
 /// A view of any type.
 pub(super) trait AnyView: Any + Send {
     /// Applies a change that `whole` has already. Returns the notifications for the subscribers.
@@ -46,6 +64,8 @@ pub(super) trait AnyView: Any + Send {
 
     /// Returns whether the view has entries or subscribers.
     fn is_needed(&self) -> bool;
+
+    fn reader(&self) -> Reader;
 }
 
 impl<T: Storable> View<T> {
@@ -66,13 +86,13 @@ impl<T: Storable> View<T> {
         Ok(result)
     }
 
-    /// Runs `change`, and makes its changes in `whole`. After an error, nothing has changed.
+    /// Runs `change`, and returns its result with its effect on `whole`.
     pub(super) fn write<R>(
         &mut self,
-        whole: &mut Whole,
+        whole: &Whole,
         time: Timestamp,
         change: impl FnOnce(&mut T) -> R,
-    ) -> Result<R, RequestError> {
+    ) -> Result<(R, Written), RequestError> {
         let mut value = self.take(whole)?;
         let store = value.store_mut();
         store.enter(whole);
@@ -97,8 +117,7 @@ impl<T: Storable> View<T> {
 
         let stored = added.iter().map(|entry| self.stored_entry(entry));
         let stored = stored.collect::<Result<DeltaEntries<_, _>, _>>()?;
-        whole.absorb(&changes.dots, stored);
-        Ok(result)
+        Ok((result, Written { dots: changes.dots, entries: stored }))
     }
 
     /// Adds a subscriber. Returns its notification of the present content.
@@ -210,6 +229,10 @@ impl<T: Storable> AnyView for View<T> {
         guarded(|| self.apply(whole, difference)).unwrap_or_else(|error| {
             self.subscribers.drain(..).map(|it| it.failure(error.clone().into())).collect()
         })
+    }
+
+    fn reader(&self) -> Reader {
+        trial::read::<T>
     }
 
     fn is_needed(&self) -> bool {

@@ -173,6 +173,7 @@ impl Config {
         // A directory from before the host may name another cluster.
         settings.set("cluster", &mut config.cluster, Value::text)?;
         settings.set("max_requests", &mut config.max_requests, Value::count)?;
+        config.program = settings.take("program", Value::number)?;
         Ok(config)
     }
 }

@@ -4,7 +4,6 @@ use std::collections::VecDeque;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use quorate_core::system::random;
 use quorate_core::{Instant, NodeId, Output, Protocol as _};
 
 use super::changes::{Backlog, Changes};
@@ -33,7 +32,7 @@ pub(super) struct Cores {
     /// The earliest time for the next `Event::Unreadable`.
     report_unreadable_at: Instant,
     /// The outputs of the cores, which the thread carries out after the lock is released.
-    pub(super) datagrams: Vec<(SocketAddr, Vec<u8>)>,
+    pub(super) datagrams: Vec<Outgoing>,
     pub(super) changes: Vec<Change>,
     pub(super) change_feed: Feed<Backlog>,
     pub(super) event_feed: Feed<VecDeque<Event>>,
@@ -43,6 +42,15 @@ pub(super) struct Cores {
     /// The number of commands whose outputs the thread has not taken yet.
     pub(super) commands: usize,
     pub(super) is_dropped: bool,
+}
+
+/// A datagram to send.
+pub(super) struct Outgoing {
+    pub(super) to: SocketAddr,
+    /// The id of the receiver. A seed has one of the reserved ids.
+    #[cfg_attr(not(feature = "hosted"), expect(dead_code, reason = "only hosts route by id"))]
+    pub(super) node: Option<NodeId>,
+    pub(super) bytes: Vec<u8>,
 }
 
 /// The sender of the datagram that is being handled, and the address for answers to it.
@@ -61,8 +69,11 @@ struct KeyMismatch {
 
 impl Cores {
     /// Makes a member without seeds, whose socket is bound to `local`.
-    #[expect(clippy::disallowed_methods, reason = "this driver gives the seeds to the cores")]
-    pub(super) fn new(config: Config, local: SocketAddr) -> Result<Self, ConfigError> {
+    pub(super) fn new(
+        config: Config,
+        local: SocketAddr,
+        random: impl Fn() -> u64,
+    ) -> Result<Self, ConfigError> {
         let now = Instant::default();
         let mut swim = Swim::new(Config { keyring: None, ..config.clone() }, random(), now)?;
         let interval = config.probe_interval / 2;
@@ -228,7 +239,7 @@ impl Cores {
         }
         self.swim.stats.wrong_tags += 1;
         if let Some(refusal) = self.refusals.answer(now, bytes) {
-            self.datagrams.push((source, refusal));
+            self.datagrams.push(Outgoing { to: source, node: None, bytes: refusal });
         }
         if self.report_unreadable_at <= now {
             self.report_unreadable_at = now + Duration::from_secs(1);
@@ -251,7 +262,7 @@ impl Cores {
                         _ => self.address(to),
                     };
                     if let Some(address) = address {
-                        self.send(address, &message);
+                        self.send(to, address, &message);
                     }
                 }
                 Output::Deliver(change) => {
@@ -285,7 +296,7 @@ impl Cores {
             match output {
                 Output::Send { to, message } => {
                     if let Some(address) = self.address(to) {
-                        self.send(address, &message);
+                        self.send(to, address, &message);
                     }
                 }
                 Output::Deliver(change) => self.deliver(change),
@@ -298,7 +309,7 @@ impl Cores {
         member.or_else(|| self.swim.contact_address(node))
     }
 
-    fn send(&mut self, to: SocketAddr, message: &Message) {
+    fn send(&mut self, node: NodeId, to: SocketAddr, message: &Message) {
         let Some((to, bytes)) = self.route.to(to).zip(datagram::seal(&self.config, message)) else {
             self.swim.stats.socket_errors += 1;
             return;
@@ -306,7 +317,7 @@ impl Cores {
         if matches!(&message.0, Content::Swim(packet) if packet.begins_sweep()) {
             self.refusals.remember(&bytes, to);
         }
-        self.datagrams.push((to, bytes));
+        self.datagrams.push(Outgoing { to, node: Some(node), bytes });
     }
 
     fn report(&mut self, event: Event) {

@@ -218,7 +218,7 @@ fn is_name(word: &str) -> bool {
 }
 
 /// The number of ids that are reserved for seeds.
-const SEEDS_MAX: usize = 256;
+pub(super) const SEEDS_MAX: usize = 256;
 
 /// The number of addresses that are taken from one lookup.
 const ADDRESSES_MAX: usize = 16;

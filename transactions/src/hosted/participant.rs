@@ -7,6 +7,8 @@ use std::fmt;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::Arc;
 
+use quorate_codec::node::{is_changed_in_echo, try_value};
+use quorate_host::internal::Verdict;
 use quorate_host::{Application, Caller, Environment, OnRollback, Running};
 
 use super::{
@@ -26,6 +28,7 @@ use crate::{Decision, TransactionId};
 pub struct Participant<R: Resource> {
     running: Running<Ledger<R>, Waiting>,
     nodes: Arc<BTreeSet<NodeId>>,
+    max_work_bytes: usize,
 }
 
 impl<R: Resource> Participant<R> {
@@ -64,6 +67,8 @@ impl<R: Resource> Participant<R> {
 
         // No peer has a copy of the resource.
         config.on_rollback = OnRollback::Refuse;
+        config.has_trials = true;
+        let max_work_bytes = settings.max_work_bytes;
         let nodes = Arc::new(config.peers.keys().copied().collect());
         let running = Running::start_anywhere(config, "two-phase-commit", move |boot| {
             boot.pin_directories()?;
@@ -88,7 +93,10 @@ impl<R: Resource> Participant<R> {
             }
             Ok((ledger, waiting))
         });
-        Ok(Self { running: running.await?, nodes })
+
+        let running = running.await?;
+        running.answer_trials(|_, work| Verdict::of(try_value::<R::Work>(work)));
+        Ok(Self { running, nodes, max_work_bytes })
     }
 
     /// Applies one piece of work at each of these nodes, or none. This node may be one of them.
@@ -114,6 +122,15 @@ impl<R: Resource> Participant<R> {
             }
             encoded.push((node, quorate_codec::encode(&work).map_err(RequestError::refused)?));
         }
+
+        // A vote names no field, and does not notice an unknown one that looks empty.
+        let trials = self.running.environment().trials();
+        for (node, work) in &encoded {
+            if work.len() <= self.max_work_bytes {
+                trials.check(work, Some(*node), is_changed_in_echo::<R::Work>).await?;
+            }
+        }
+
         let ended = self.running.request(|ledger, waiting, now, caller| {
             if let Some(impairment) = waiting.environment.impairment() {
                 return caller.answer(Err(RequestError::refused(impairment)));
@@ -241,7 +258,7 @@ impl<R: Resource> Participant<R> {
 
 impl<R: Resource> Clone for Participant<R> {
     fn clone(&self) -> Self {
-        Self { running: self.running.clone(), nodes: Arc::clone(&self.nodes) }
+        Self { running: self.running.clone(), nodes: Arc::clone(&self.nodes), ..*self }
     }
 }
 

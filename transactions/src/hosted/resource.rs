@@ -7,7 +7,8 @@ use serde::de::DeserializeOwned;
 /// [`Participant`](super::Participant) keeps it durable. A new directory begins with the default.
 ///
 /// Both types may gain variants, and fields with `#[serde(default)]`. A node votes no for work that
-/// it cannot read.
+/// it cannot read. If its [program](super::Config::program) differs, the coordinator asks it first,
+/// and refuses the transaction with the name of the field.
 ///
 /// # Examples
 ///

@@ -1,5 +1,8 @@
 //! The driver of an executor, which runs its tasks as futures.
 
+#[cfg(feature = "hosted")]
+mod part;
+
 use std::collections::{BTreeMap, VecDeque};
 use std::convert::Infallible;
 use std::hash::{BuildHasher as _, RandomState};
@@ -12,7 +15,9 @@ use futures::channel::{mpsc, oneshot};
 use futures::future::{self, Either, FutureExt as _, select};
 use futures::stream::StreamExt as _;
 use quorate_core::{Instant, NodeId, Storage, StorageError, Timer};
-use quorate_transport::{Application, CallError, DriveError, Handle, Host, Network, drive};
+use quorate_transport::{
+    Application, CallError, CommandError as QueueError, DriveError, Handle, Host, Network, drive,
+};
 use thiserror::Error;
 
 use super::guard::{Guarded, Identity};
@@ -75,7 +80,15 @@ use super::{Progress, Record, Resolution, SagaId, StartError, StepError, Task};
 /// }
 /// ```
 #[derive(Clone, Debug)]
-pub struct Sagas(Handle<Executor, Dispatcher>);
+pub struct Sagas(Link);
+
+/// The queue for commands to the executor.
+#[derive(Clone, Debug)]
+enum Link {
+    Driver(Handle<Executor, Dispatcher>),
+    #[cfg(feature = "hosted")]
+    Part(quorate_host::Running<Executor, Dispatcher>),
+}
 
 /// Why [`Sagas`] cannot start. Nothing has run, and nothing was written.
 #[derive(Debug, Error)]
@@ -144,27 +157,13 @@ impl Sagas {
         act: impl Fn(Task) -> F + Send + Sync,
     ) -> Result<(Self, impl Future<Output = Result<(), DriveError>> + Send), OpenError> {
         let Config { attempt_timeout, max_open, rereads_log, .. } = config;
-        let (tasks, queue) = mpsc::unbounded();
-        let dispatcher = Dispatcher {
-            slots: Slots::new(&config),
-            tasks,
-            outcomes: BTreeMap::new(),
-            recorded: VecDeque::new(),
-            is_storage_full: false,
-        };
+        let (dispatcher, queue) = Dispatcher::new(&config);
         let (executor, identity) = restore(config, &storage, timer.now())?;
         let (host, handle) = Host::new(executor, dispatcher, max_open.max(BATCH_MAX));
-        let sagas = Self(handle.clone());
+        let link = Link::Driver(handle);
+        let sagas = Self(link.clone());
         let running = async move {
-            // Each task that has got a slot becomes a future with a timeout.
-            let attempts = queue.map(|task: Task| {
-                let begun = std::panic::catch_unwind(AssertUnwindSafe(|| act(task.clone())));
-                let timeout = timer.sleep_until(timer.now() + attempt_timeout);
-                await_attempt(begun.ok(), timeout).map(|result| Attempt { task, result })
-            });
-            // The slots limit the concurrency, so the buffer needs no limit of its own.
-            let results = attempts.buffer_unordered(usize::MAX).ready_chunks(BATCH_MAX);
-            let reported = results.for_each(|batch| report(batch, &handle, &timer)).boxed();
+            let reported = run_attempts(queue, &link, &timer, attempt_timeout, &act).boxed();
 
             // An executor sends no messages, so its transport is an empty network.
             let transport = Network::new().join(NodeId(0));
@@ -191,6 +190,9 @@ impl Sagas {
     ) -> Result<Outcome, CallError<StartError>> {
         let name = name.to_owned();
         let input = input.into();
+        #[cfg(feature = "hosted")]
+        self.check_release().await?;
+
         let (caller, outcome) = oneshot::channel();
         let call = self.0.with(move |executor, dispatcher, now| {
             let known = executor.start(now, id, &name, input)?;
@@ -201,7 +203,7 @@ impl Sagas {
             }
             Ok(())
         });
-        let answer = call?.await?;
+        let answer = call.await?;
         answer.map_err(CallError::Refused)?;
         outcome.await.map_err(|_| CallError::Ended)
     }
@@ -222,6 +224,9 @@ impl Sagas {
     ) -> Result<(), CallError<StartError>> {
         let name = name.to_owned();
         let input = input.into();
+        #[cfg(feature = "hosted")]
+        self.check_release().await?;
+
         self.run_durably(move |executor, now| executor.submit(now, id, &name, input).map(drop))
             .await
     }
@@ -261,7 +266,7 @@ impl Sagas {
     ///
     /// [`CallError`] if too many commands are waiting, or the driver has ended.
     pub async fn progress(&self, id: SagaId) -> Result<Option<Progress>, CallError<Infallible>> {
-        Ok(self.0.with(move |executor, _, _| executor.progress(id))?.await?)
+        Ok(self.0.with(move |executor, _, _| executor.progress(id)).await?)
     }
 
     /// Returns the state of each saga that runs or is parked, with its attempts and last errors.
@@ -271,7 +276,7 @@ impl Sagas {
     /// [`CallError`] if too many commands are waiting, or the driver has ended.
     #[doc(alias = "list")]
     pub async fn open(&self) -> Result<Vec<Progress>, CallError<Infallible>> {
-        Ok(self.0.with(|executor, _, _| executor.open().collect())?.await?)
+        Ok(self.0.with(|executor, _, _| executor.open().collect()).await?)
     }
 
     /// Returns the sagas that wait for an operator.
@@ -280,7 +285,7 @@ impl Sagas {
     ///
     /// [`CallError`] if too many commands are waiting, or the driver has ended.
     pub async fn parked(&self) -> Result<Vec<SagaId>, CallError<Infallible>> {
-        Ok(self.0.with(|executor, _, _| executor.parked().collect())?.await?)
+        Ok(self.0.with(|executor, _, _| executor.parked().collect()).await?)
     }
 
     /// Returns whether the disk is full. All sagas and their callers then wait, and continue when
@@ -290,7 +295,7 @@ impl Sagas {
     ///
     /// [`CallError`] if too many commands are waiting, or the driver has ended.
     pub async fn is_storage_full(&self) -> Result<bool, CallError<Infallible>> {
-        Ok(self.0.with(|_, dispatcher, _| dispatcher.is_storage_full)?.await?)
+        Ok(self.0.with(|_, dispatcher, _| dispatcher.is_storage_full).await?)
     }
 
     /// Runs a command that causes [`Event::Recorded`], and waits for that event.
@@ -304,13 +309,50 @@ impl Sagas {
             dispatcher.recorded.push_back(caller);
             Ok(())
         });
-        let answer = call?.await?;
+        let answer = call.await?;
         answer.map_err(CallError::Refused)?;
         recorded.await.map_err(|_| CallError::Ended)
     }
 }
 
+impl Link {
+    async fn with<T: Send + 'static>(
+        &self,
+        command: impl FnOnce(&mut Executor, &mut Dispatcher, Instant) -> T + Send + 'static,
+    ) -> Result<T, QueueError> {
+        match self {
+            Self::Driver(handle) => handle.with(command)?.await,
+            #[cfg(feature = "hosted")]
+            Self::Part(running) => running.with(command).await.map_err(part::queue_error),
+        }
+    }
+
+    fn post(
+        &self,
+        command: impl FnOnce(&mut Executor, &mut Dispatcher, Instant) + Send + 'static,
+    ) -> Result<(), QueueError> {
+        match self {
+            Self::Driver(handle) => handle.with(command).map(drop),
+            #[cfg(feature = "hosted")]
+            Self::Part(running) => running.post(command).map_err(part::queue_error),
+        }
+    }
+}
+
 impl Dispatcher {
+    /// Also returns the tasks that get a slot.
+    fn new(config: &Config) -> (Self, mpsc::UnboundedReceiver<Task>) {
+        let (tasks, queue) = mpsc::unbounded();
+        let dispatcher = Self {
+            slots: Slots::new(config),
+            tasks,
+            outcomes: BTreeMap::new(),
+            recorded: VecDeque::new(),
+            is_storage_full: false,
+        };
+        (dispatcher, queue)
+    }
+
     /// Adds a caller that waits for the outcome of `id`.
     fn await_outcome(&mut self, id: SagaId, caller: oneshot::Sender<Outcome>) {
         let waiting = self.outcomes.entry(id).or_default();
@@ -376,11 +418,7 @@ fn restore(
     storage: &impl Storage<Record>,
     now: Instant,
 ) -> Result<(Executor, Identity), OpenError> {
-    // The id of the generation is random, because two processes may start at the same time from the
-    // same records. Its highest bit is set, so that records have the same length in each run of a
-    // simulation.
-    let random = RandomState::new().hash_one(now) >> (u64::BITS - WRITER_RANDOM_BITS);
-    let writer = (1 << WRITER_RANDOM_BITS) | random;
+    let writer = writer_id(RandomState::new().hash_one(now));
     let mut identity = Identity { owner: config.owner, writer, version_1_records: 0 };
     // The records are streamed. A read error ends the stream, and is returned before any error that
     // the missing records cause.
@@ -404,9 +442,35 @@ fn restore(
     Ok((executor?, identity))
 }
 
+/// Returns the id of a generation. It is random, because two processes may start at the same time
+/// from the same records. Its highest bit is set, so that records have the same length in each run
+/// of a simulation.
+const fn writer_id(random: u64) -> u64 {
+    (1 << WRITER_RANDOM_BITS) | (random >> (u64::BITS - WRITER_RANDOM_BITS))
+}
+
+/// Runs the tasks of `queue` concurrently, and reports their results.
+async fn run_attempts<F: Future<Output = Result<Bytes, StepError>> + Send>(
+    queue: mpsc::UnboundedReceiver<Task>,
+    link: &Link,
+    timer: &impl Timer,
+    attempt_timeout: Duration,
+    act: &(impl Fn(Task) -> F + Sync),
+) {
+    // Each task that has got a slot becomes a future with a timeout.
+    let attempts = queue.map(|task: Task| {
+        let begun = std::panic::catch_unwind(AssertUnwindSafe(|| act(task.clone())));
+        let timeout = timer.sleep_until(timer.now() + attempt_timeout);
+        await_attempt(begun.ok(), timeout).map(|result| Attempt { task, result })
+    });
+    // The slots limit the concurrency, so the buffer needs no limit of its own.
+    let results = attempts.buffer_unordered(usize::MAX).ready_chunks(BATCH_MAX);
+    results.for_each(|batch| report(batch, link, timer)).boxed().await;
+}
+
 /// Reports results to the executor. A result must not be lost, so this waits while the queue of
 /// commands is full.
-async fn report(batch: Vec<Attempt>, handle: &Handle<Executor, Dispatcher>, timer: &impl Timer) {
+async fn report(batch: Vec<Attempt>, link: &Link, timer: &impl Timer) {
     let command = move |executor: &mut Executor, dispatcher: &mut Dispatcher, now| {
         for Attempt { task, result } in batch {
             dispatcher.slots.release(&task);
@@ -415,7 +479,7 @@ async fn report(batch: Vec<Attempt>, handle: &Handle<Executor, Dispatcher>, time
         }
         dispatcher.dispatch(executor);
     };
-    while let Err(quorate_transport::CommandError::Full { .. }) = handle.with(command.clone()) {
+    while let Err(QueueError::Full { .. }) = link.post(command.clone()) {
         timer.sleep_until(timer.now() + FULL_PAUSE).await;
     }
 }

@@ -164,6 +164,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("quorate-cli", &["quorate", "quorate-host"]),
     ("quorate-coordination", &["quorate-core", "quorate", "quorate-clocks", "quorate-host"]),
     ("quorate-codec", &[]),
+    ("quorate-membership", &["quorate-core", "quorate-host"]),
     ("quorate-host", &["quorate-core", "quorate-transport", "quorate-wal"]),
     ("quorate-consensus", &["quorate-core", "quorate-codec", "quorate-host"]),
     (

@@ -1,0 +1,73 @@
+//! Hosts that come and go.
+
+use std::time::Duration;
+
+use futures::FutureExt as _;
+use futures::future::select;
+use quorate_core::Timer as _;
+use quorate_crdt::OrSet;
+use quorate_host::NodeId;
+
+use super::{Service, assert_has, bootstrap};
+use crate::world::{World, config, config_among};
+
+#[test]
+fn a_new_host_has_no_values_until_it_is_added() {
+    let world = World::new(1);
+    let _services = bootstrap(&world);
+    let fourth = Service::start(&world, config_among(4, &[1, 2, 3, 4, 5]));
+    world.pass(5);
+    world.crash(1);
+    let host = world.start(config_among(1, &[1, 2, 3, 4]));
+    world.pass(5);
+    let first = world.time.run(Service::on(host));
+    world.pass(10);
+
+    assert_has(world.part(&fourth.host, "carts").reason.unwrap(), "no member yet");
+    assert_has(world.time.run(fourth.cart().read(OrSet::len)).unwrap_err(), "no member yet");
+    assert_has(world.time.run(fourth.cart().write(|_| ())).unwrap_err(), "no member yet");
+
+    world.time.run(first.carts.add_member(NodeId(4), "10.0.0.4:7100")).unwrap();
+    world.pass(10);
+    assert!(world.part(&fourth.host, "carts").is_ready);
+    assert_eq!(world.time.run(fourth.cart().read(OrSet::len)), Ok(1));
+    assert_eq!(world.time.run(fourth.carts.members()).unwrap().len(), 4);
+}
+
+#[test]
+fn a_coordinator_that_is_no_host_any_more_is_named_and_can_still_decide() {
+    let world = World::new(2);
+    let services = bootstrap(&world);
+    world.crash(2);
+    let transaction = services[2].bank.transact([(NodeId(1), 2), (NodeId(2), 2)]).boxed();
+    let timer = world.time.timer();
+    let soon = timer.sleep_until(timer.now() + Duration::from_millis(500)).boxed();
+    world.time.run(select(transaction, soon));
+    world.crash(3);
+    world.crash(1);
+
+    let first = Service::start(&world, config_among(1, &[1, 2]));
+    world.pass(2);
+    assert_has(world.part(&first.host, "bank"), "coordinator n3 is no host any more");
+    assert_has(world.time.run(first.bank.transact([(NodeId(3), 3)])).unwrap_err(), "not among");
+
+    let _third = Service::start(&world, config(3));
+    world.pass(40);
+    assert!(world.time.run(first.bank.in_doubt()).unwrap().is_empty());
+}
+
+#[test]
+fn gossip_spreads_keys_and_notices_a_crash_and_a_stop() {
+    let world = World::new(3);
+    let [first, second, third] = bootstrap(&world);
+    third.cluster.set("zone", "west".into()).unwrap();
+    world.pass(3);
+    assert_eq!(first.cluster.get(NodeId(3), "zone"), Some("west".into()));
+    assert_eq!(first.cluster.members()[2].address.to_string(), "10.0.0.3:7100");
+
+    world.crash(3);
+    world.pass(40);
+    assert_eq!(first.cluster.members().len(), 2);
+    world.time.run(second.host.stop());
+    assert_eq!(first.cluster.members().len(), 1);
+}
