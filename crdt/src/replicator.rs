@@ -368,6 +368,12 @@ where
         self.peers.values().any(|peer| peer.has(dots))
     }
 
+    /// Returns whether `node` is a peer that has not reported all of `dots`.
+    #[cfg(feature = "hosted")]
+    pub(crate) fn is_lacking(&self, node: NodeId, dots: &crate::dots::Context) -> bool {
+        self.peers.get(&node).is_some_and(|peer| !peer.has(dots))
+    }
+
     /// Returns the peers that have not reported yet, or that have changes which this node lacks.
     #[cfg(feature = "hosted")]
     pub(crate) fn peers_ahead(&self) -> Vec<NodeId> {

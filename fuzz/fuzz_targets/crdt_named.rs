@@ -1,4 +1,4 @@
-//! Decodes a delta of named values, and uses its values with their types.
+//! Decodes a delta or a trial of named values, and uses its values with their types.
 //!
 //! Each use ends with a result or an error, and a readable value shows what was written to it.
 
@@ -13,15 +13,19 @@ use quorate_crdt::{
     OrMap, OrSet, PnCounter, Replicator, RwSet, Timestamp,
 };
 use quorate_fuzz::check_decoder;
+use quorate_host::internal::TrialFrame;
 
 fuzz_target!(|input: &[u8]| {
     check_decoder::<Delta<Named>>(input, 128);
-    let Ok(delta) = Delta::decode(&mut Bytes::copy_from_slice(input)) else { return };
+    check_decoder::<TrialFrame>(input, 128);
     let now = Instant::default();
     // With a fixed seed, the input could use up the counters of this replica.
     let seed = crc32fast::hash(input).into();
     let core = &mut Replicator::<Named>::new(Config::new(NodeId(1), []), [], seed, now);
     use_all(core);
+    _ = core.answer_trial(&Bytes::copy_from_slice(input));
+
+    let Ok(delta) = Delta::decode(&mut Bytes::copy_from_slice(input)) else { return };
     _ = core.write(now, |named| named.apply(delta));
     _ = core.write(now, |named| named.collect(&[]));
     use_all(core);

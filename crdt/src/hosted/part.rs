@@ -1,6 +1,7 @@
 //! Named values as a part of a host.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
@@ -79,8 +80,12 @@ impl ReplicatedPart {
     async fn apply(&self, change: MemberChange) -> Result<(), RequestError> {
         let members = self.0.members().await?;
         match change {
-            MemberChange::Add { node, address } if !members.contains_key(&node) => {
-                self.0.add_member(node, address).await
+            MemberChange::Add { node, address } => {
+                // Hosts know a new address anyway, and peers without a host need the listed one.
+                if !members.contains_key(&node) {
+                    self.0.add_member(node, address).await?;
+                }
+                self.fill(node).await
             }
             MemberChange::Remove { node, is_forced } if members.contains_key(&node) => {
                 if !is_forced && node != self.0.status().node {
@@ -88,8 +93,28 @@ impl ReplicatedPart {
                 }
                 self.0.remove_member(node).await
             }
-            // Hosts know a new address anyway, and peers without a host need the listed one.
-            MemberChange::Add { .. } | MemberChange::Remove { .. } => Ok(()),
+            // The request is a repeat.
+            MemberChange::Remove { .. } => Ok(()),
+        }
+    }
+
+    /// Waits until `peer` has all changes that this node has now, unless it stays unreachable.
+    async fn fill(&self, peer: NodeId) -> Result<(), RequestError> {
+        let running = &self.0.running;
+        let seen = Arc::new(running.with(|core, _, _| core.value().store().seen().clone()).await?);
+        let mut failed_checks = 0;
+        loop {
+            let seen = Arc::clone(&seen);
+            if !running.with(move |core, _, _| core.is_lacking(peer, &seen)).await? {
+                return Ok(());
+            }
+            if let Some(reason) = running.status().unreachable.get(&peer) {
+                failed_checks += 1;
+                if failed_checks == CATCH_UP_CHECKS {
+                    return Err(RequestError::unknown(format!("{peer} gets no values: {reason}")));
+                }
+            }
+            self.0.pause(CATCH_UP_INTERVAL).await;
         }
     }
 
@@ -141,6 +166,6 @@ impl Family<Core, Service> for ReplicatedPart {
     }
 }
 
-/// Together 5 s, which is many times the default `sync_interval`.
-const CATCH_UP_CHECKS: u32 = 250;
+/// Together 10 s, which is many times the default `sync_interval`.
+const CATCH_UP_CHECKS: u32 = 500;
 const CATCH_UP_INTERVAL: Duration = Duration::from_millis(20);

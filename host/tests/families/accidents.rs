@@ -116,6 +116,45 @@ fn an_open_saga_continues_after_a_crash() {
     assert!(world.time.run(first.sagas.progress(SagaId(1))).unwrap().is_some());
 }
 
+#[test]
+fn all_kinds_are_restored_from_a_backup() {
+    let world = World::new(7);
+    let mut file = Vec::new();
+    let services = bootstrap(&world);
+    world.time.run(services[0].host.backup(&mut file)).unwrap();
+
+    let later = World::new(8);
+    let restored = [1, 2, 3].map(|id| {
+        later.builder(config(id)).restore(std::io::Cursor::new(&file), &[]).unwrap();
+        Service::start(&later, config(id))
+    });
+    later.pass(20);
+    later.time.run(write(&restored, 2));
+    later.pass(3);
+    later.time.run(restored[2].assert_complete(2));
+}
+
+#[test]
+fn all_kinds_recover_from_one_survivor() {
+    let world = World::new(9);
+    let _former = bootstrap(&world);
+    world.crash(3);
+    for id in [1, 2] {
+        world.lose(id, &PARTS);
+        world.lose(id, &["_host"]);
+    }
+
+    let services = [1, 2, 3].map(|id| {
+        world.builder(config(id)).recover(&[]).unwrap();
+        Service::start(&world, config(id))
+    });
+    world.pass(30);
+    for service in &services {
+        assert_eq!(unready_parts(&world, service), [""; 0]);
+        world.time.run(service.assert_copies(1));
+    }
+}
+
 #[cfg(feature = "tracing")]
 #[test]
 fn each_loss_and_return_of_a_peer_is_logged_once() {

@@ -71,3 +71,31 @@ fn gossip_spreads_keys_and_notices_a_crash_and_a_stop() {
     world.time.run(second.host.stop());
     assert_eq!(first.cluster.members().len(), 1);
 }
+
+#[test]
+fn all_kinds_follow_an_added_and_a_removed_host() {
+    let world = World::new(4);
+    let [first, _second, _third] = bootstrap(&world);
+    let fourth = Service::start(&world, config_among(4, &[1, 2, 3, 4]));
+    for _ in 0..2 {
+        world.time.run(first.host.add(NodeId(4), "10.0.0.4:7100")).unwrap();
+        assert_eq!(world.time.run(fourth.cart().read(OrSet::len)), Ok(1));
+    }
+    world.pass(10);
+    world.time.run(first.bank.transact([(NodeId(4), 1)])).unwrap();
+    assert_eq!(first.cluster.members().len(), 4);
+
+    world.time.run(fourth.cart().write(|cart| cart.add(2))).unwrap();
+    for _ in 0..2 {
+        world.time.run(first.host.remove(NodeId(4))).unwrap();
+    }
+    world.pass(40);
+    assert_eq!(world.time.run(first.cart().read(OrSet::len)), Ok(2));
+    assert_has(world.time.run(fourth.cart().write(|_| ())).unwrap_err(), "removed");
+    assert_has(world.time.run(fourth.bank.transact([(NodeId(1), 1)])).unwrap_err(), "removed");
+    assert_eq!(first.cluster.members().len(), 3);
+
+    world.crash(3);
+    world.pass(30);
+    assert_has(world.time.run(first.host.remove(NodeId(3))).unwrap_err(), "the only copy");
+}

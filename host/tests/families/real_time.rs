@@ -1,7 +1,6 @@
 //! Threads, sockets and directories of the system.
 
 use std::collections::BTreeMap;
-use std::net::TcpListener;
 use std::time::Duration;
 
 use futures::executor::block_on;
@@ -9,6 +8,7 @@ use futures::future::join_all;
 use quorate_consensus::hosted::Register;
 use quorate_crdt::OrSet;
 use quorate_crdt::hosted::Replicated;
+use quorate_harness::Site;
 use quorate_host::{Bytes, Config, Host, HostConfig, NodeId};
 use quorate_transactions::saga::{SagaId, Sagas};
 
@@ -55,7 +55,8 @@ async fn steps_have_their_own_thread_and_the_runtime_of_the_caller() {
 #[tokio::test]
 async fn values_move_onto_hosts_node_by_node() {
     let directory = tempfile::tempdir().unwrap();
-    let [former_peers, peers] = free_addresses();
+    let sites = [Site::new(), Site::new()];
+    let [former_peers, peers] = sites.each_ref().map(addresses);
     let former_data = |node: NodeId| directory.path().join(format!("former-{node}"));
     let mut nodes = BTreeMap::new();
     for node in NODES {
@@ -98,7 +99,8 @@ async fn values_move_onto_hosts_node_by_node() {
 #[tokio::test]
 async fn a_register_without_a_host_checks_writes_and_explains_other_voters() {
     let directory = tempfile::tempdir().unwrap();
-    let [peers, _] = free_addresses();
+    let site = Site::new();
+    let peers = addresses(&site);
     let config = |id: u64, count| {
         let data = directory.path().join(id.to_string());
         let mut config = Config::new(NodeId(id), data, peers.clone().into_iter().take(count));
@@ -114,10 +116,8 @@ async fn a_register_without_a_host_checks_writes_and_explains_other_voters() {
     assert_has(Register::<u8>::start(config(1, 3)).await.unwrap_err(), "the members are fixed");
 }
 
-fn free_addresses() -> [BTreeMap<NodeId, String>; 2] {
-    let bind = |node| (node, TcpListener::bind("127.0.0.1:0").unwrap());
-    let listeners = [NODES.map(bind), NODES.map(bind)];
-    listeners.map(|all| all.map(|(node, it)| (node, it.local_addr().unwrap().to_string())).into())
+fn addresses(site: &Site) -> BTreeMap<NodeId, String> {
+    NODES.map(|node| (node, site.address(node.0))).into()
 }
 
 const NODES: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
