@@ -80,9 +80,17 @@ impl Trials {
         }
     }
 
+    /// Waits until each peer has answered or refused a dial, within the first second of the node.
+    /// The first write of an upgraded node would otherwise find no peer to ask.
+    pub async fn wait_for_first_dials(&self) {
+        while self.awaits_first_dial() {
+            self.runtime.sleep(DIAL_CHECK_INTERVAL).await;
+        }
+    }
+
     /// Returns whether a write needs [`check`](Self::check).
     pub fn are_needed(&self) -> bool {
-        self.awaits_first_dial() || !self.readers().is_empty()
+        !self.readers().is_empty()
     }
 
     /// Returns whether a majority is connected, or needed no trials at its last connection.
@@ -109,10 +117,7 @@ impl Trials {
         only: Option<NodeId>,
         differs: fn(&[u8], &[u8]) -> bool,
     ) -> Result<(), RequestError> {
-        // The first write of an upgraded node would otherwise find no peer to ask.
-        while self.awaits_first_dial() {
-            self.runtime.sleep(DIAL_CHECK_INTERVAL).await;
-        }
+        self.wait_for_first_dials().await;
 
         let mut readers = self.readers();
         readers.retain(|reader| only.is_none_or(|only| only == *reader));

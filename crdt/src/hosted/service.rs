@@ -29,8 +29,10 @@ pub(super) struct Service {
     pub(super) is_refilling: bool,
     /// Oldest first.
     writers: VecDeque<Writer>,
+    /// Whether the programs of the peers are still unknown after the start.
+    is_dialing: bool,
     in_trial: Option<InTrial>,
-    /// The writes that wait for the end of that trial. Each has one of `max_requests` turns.
+    /// The writes that wait for the dials or that trial. Each has one of `max_requests` turns.
     deferred: VecDeque<Deferred>,
     questions: mpsc::UnboundedSender<Questions>,
     is_disk_full: bool,
@@ -58,7 +60,7 @@ pub(super) async fn write<R: Send + 'static>(
     change: impl FnOnce(&mut Core, Instant, Timestamp) -> Result<R, RequestError> + Send + 'static,
 ) -> Result<R, RequestError> {
     let written = node.request(|core, service, now, caller| {
-        if service.in_trial.is_some() {
+        if service.is_dialing || service.in_trial.is_some() {
             service.deferred.push_back(Box::new(|core, service, now| {
                 service.begin_write(core, now, change, caller);
             }));
@@ -79,18 +81,28 @@ pub(super) async fn read<R: Send + 'static>(
 
 /// Runs the trials of the writes of this node.
 pub(super) async fn keep_asking(node: Node, mut queue: mpsc::UnboundedReceiver<Questions>) {
+    node.environment().trials().wait_for_first_dials().await;
+    post_surely(&node, |core, service, now| {
+        service.is_dialing = false;
+        service.resume_writes(core, now);
+    })
+    .await;
+
     while let Some(questions) = queue.next().await {
         let asked = AssertUnwindSafe(questions.ask(node.environment().trials())).catch_unwind();
         let panicked = |_| Err(RequestError::refused("the code of its elements has panicked"));
         let outcome = asked.await.unwrap_or_else(panicked);
+        post_surely(&node, move |core, service, now| service.end_trial(core, now, outcome)).await;
+    }
+}
 
-        // All later writes wait for this command.
-        let end = move |core: &mut Core, service: &mut Service, now| {
-            service.end_trial(core, now, outcome);
-        };
-        while node.post(end.clone()) == Err(RequestError::Full) {
-            node.runtime().sleep(Duration::from_millis(1)).await;
-        }
+/// Posts a command for which all later writes wait, even if the queue is full at first.
+async fn post_surely(
+    node: &Node,
+    command: impl FnOnce(&mut Core, &mut Service, Instant) + Clone + Send + 'static,
+) {
+    while node.post(command.clone()) == Err(RequestError::Full) {
+        node.runtime().sleep(Duration::from_millis(1)).await;
     }
 }
 
@@ -119,6 +131,7 @@ impl Service {
             is_outsider: false,
             is_refilling: is_empty,
             writers: VecDeque::new(),
+            is_dialing: true,
             in_trial: None,
             deferred: VecDeque::new(),
             questions,
@@ -185,7 +198,10 @@ impl Service {
             Ok(()) => self.await_durable(core, answer),
             Err(error) => answer(Err(error)),
         }
+        self.resume_writes(core, now);
+    }
 
+    fn resume_writes(&mut self, core: &mut Core, now: Instant) {
         while self.in_trial.is_none()
             && let Some(write) = self.deferred.pop_front()
         {

@@ -33,6 +33,9 @@ impl<T: Storable> Value<T> {
     /// [`RequestError`]: `Refused` for an element that is too large or does not read back, and
     /// `Unreadable` if the name has a value of another type. After `Unknown`, repeating an addition
     /// to a counter or a log may count it twice.
+    ///
+    /// While a peer runs [another program](super::Element), a write is also `Refused` if that peer
+    /// cannot read it, and `Full` if a concurrent reset or a new id has overtaken its check.
     pub async fn write<R: Send + 'static>(
         &self,
         change: impl FnOnce(&mut T) -> R + Send + 'static,
