@@ -6,8 +6,8 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::AsyncWriteExt as _;
 use futures::future::{AbortHandle, Abortable, BoxFuture, pending};
+use futures::{AsyncReadExt as _, AsyncWriteExt as _};
 use parking_lot::Mutex;
 use quorate_core::Runtime as _;
 use quorate_transport::any_runtime::{AnyListener, AnyRuntime, AnyStream};
@@ -87,12 +87,13 @@ impl Router {
 
         let router = Arc::clone(self);
         self.runtime.spawn(async move {
-            let routing = async { router.route(stream.await?, from).await };
+            let mut is_answered = false;
+            let routing = async { router.route(stream.await?, from, &mut is_answered).await };
             let routing = router.runtime.within(PREAMBLE_WITHIN, routing);
-            let answer = Abortable::new(routing, registration).await.ok().flatten().flatten();
+            _ = Abortable::new(routing, registration).await;
 
             router.state.lock().unrouted.remove(&arrival);
-            if answer != Some(Answer::Accepted) {
+            if !is_answered {
                 router.count_refusal();
             }
         });
@@ -106,8 +107,13 @@ impl Router {
         self.state.lock().refused
     }
 
-    /// Returns the answer that the dialer has got, or `None` if it has left.
-    async fn route(&self, mut stream: AnyStream, from: SocketAddr) -> Option<Answer> {
+    /// Answers the preamble, and counts a refusal. Returns `None` if the dialer has left.
+    async fn route(
+        &self,
+        mut stream: AnyStream,
+        from: SocketAddr,
+        is_answered: &mut bool,
+    ) -> Option<Answer> {
         let preamble = Preamble::read(&mut stream).await;
         stream.route_hash = preamble.as_ref().map_or(0, Preamble::hash);
         let place = preamble.ok_or(Answer::Unreadable).and_then(|it| self.reserve(&it));
@@ -115,8 +121,15 @@ impl Router {
         let answer = place.as_ref().err().copied().unwrap_or(Answer::Accepted);
         stream.write_all(&answer.encode()).await.ok()?;
         stream.flush().await.ok()?;
+        *is_answered = true;
+
         if let Ok(place) = place {
             place.send((stream, from));
+        } else {
+            self.count_refusal();
+            // Closing a socket with unread bytes resets it, and the dialer would lose the answer.
+            stream.close().await.ok()?;
+            _ = futures::io::copy(stream.take(DRAIN_BYTES_MAX), &mut futures::io::sink()).await;
         }
         Some(answer)
     }
@@ -158,5 +171,8 @@ const UNROUTED_MAX: usize = 256;
 
 /// The connections that wait for one part, for example while it reads its log.
 const BACKLOG: usize = 128;
+
+/// More than the hello of a peer or of TLS.
+const DRAIN_BYTES_MAX: u64 = 16 << 10;
 
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
