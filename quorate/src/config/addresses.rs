@@ -11,19 +11,19 @@ use crate::node::start::{PROTOCOL, SHARDED_PROTOCOL};
 /// Explains the `cause` of a failed dial that has reached another kind of port: that for HTTP, or
 /// that for `others`. The transport only knows that the first bytes are wrong.
 pub(crate) fn explain_other_port(cause: String, others: &str) -> String {
-    let begins_with = |bytes: [u8; 4]| {
-        cause.contains(&format!("a frame has {} bytes", u32::from_le_bytes(bytes)))
-    };
+    let http = format!("a frame has {} bytes", u32::from_le_bytes(*b"HTTP"));
     let names = |protocol: u64| cause.contains(&format!("{protocol:#x}"));
     if names(PROTOCOL) && names(SHARDED_PROTOCOL) {
         "one of the two nodes is sharded, and the other is not".to_owned()
     } else if names(PROTOCOL) || names(SHARDED_PROTOCOL) {
         format!("this port is for {others}, or belongs to another program")
-    } else if begins_with(*b"QRTH") {
-        "this port belongs to a host: a client must set `part`, and a node without a host must \
-         dial the address in the part's `former_peers`"
-            .to_owned()
-    } else if begins_with(*b"HTTP") {
+    } else if cause.contains("ended after 5 bytes of a frame") {
+        // A host refuses with `QRTH` and one more byte, which is less than the head of a frame.
+        format!("this port belongs to a host: {AT_HOST_REMEDY}")
+    } else if cause.contains("the peer does not use TLS") {
+        // TLS hides the first bytes of the answer.
+        format!("{cause}; or this port belongs to a host: {AT_HOST_REMEDY}")
+    } else if cause.contains(&http) {
         "this port is for HTTP".to_owned()
     } else {
         cause
@@ -77,6 +77,9 @@ pub(crate) fn warnings(config: &Config, local: SocketAddr) -> Vec<String> {
     }
     warnings
 }
+
+const AT_HOST_REMEDY: &str = "a client must set `part`, and a node without a host must dial the \
+                              address in the part's `former_peers`";
 
 #[cfg(test)]
 mod tests {

@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use quorate::internal::{attach, open_part};
-use quorate::{Host, Node, NodeId, OnDisk, Query as _, recover_alone, restore};
+use quorate::{Host, Machine, Node, NodeId, OnDisk, Query as _, recover_alone, restore};
 use quorate_coordination::{ConsistentCore, WorkQueue};
+use quorate_host::internal::AnyRuntime;
 use quorate_redb::Redb;
 use quorate_sim::Bandwidth;
 
@@ -64,7 +65,7 @@ fn founders_that_have_lost_their_directories_stay_held() {
         }
 
         let [(host, handle), _second, _third] = [1, 2, 3].map(|id| start(&world, id, kind));
-        assert!(world.run(handle.add(1)).is_err(), "{kind:?}");
+        assert!(!can_write(&world, &handle), "{kind:?}");
         assert!(world.run(host.status()).to_string().contains("it is held"));
     }
 }
@@ -90,9 +91,12 @@ fn a_sole_founder_that_has_lost_its_directory_founds_no_second_cluster() {
         world.pass(1);
         world.isolate(1);
         let first = world.run(kind.open(&host)).unwrap();
-        assert!(world.run(first.add(1)).is_err(), "{kind:?}");
+        assert!(!can_write(&world, &first), "{kind:?}");
 
+        // The stop discards the write, which is still waiting.
+        world.run(first.stop());
         world.network.heal();
+        let first = world.run(kind.open(&host)).unwrap();
         assert_eq!(world.run(first.count()).unwrap(), 1, "{kind:?}");
     }
 }
@@ -100,27 +104,35 @@ fn a_sole_founder_that_has_lost_its_directory_founds_no_second_cluster() {
 #[test]
 fn a_large_snapshot_on_a_slow_link_causes_no_election_in_another_part() {
     let mut world = World::new(3);
-    world.parts.entry("large".into()).or_default().members = Some([NodeId(1)].into());
+    for name in ["source", "large"] {
+        world.parts.entry(name.into()).or_default().members = Some([NodeId(1)].into());
+    }
     world.parts.entry("small".into()).or_default().members = Some([NodeId(1), NodeId(2)].into());
     let hosts = [1, 2, 3].map(|id| world.start(id));
     world.pass(6);
-    let open = |name| [0, 1].map(|at| world.run(Node::<Text>::on(&hosts[at], name)).unwrap());
-    let large = open("large");
-    let small = open("small");
 
-    let mut length = 0;
-    while world.run(large[0].status()).unwrap().raft.snapshot_index.0 == 0 {
-        length = world.run(large[0].write("x".repeat(1_000_000))).unwrap();
-    }
+    // A restore is the quickest way to a log that begins with a snapshot.
+    let large = world.run(async {
+        let source = Node::<Text>::on(&hosts[0], "source").await.unwrap();
+        for _ in 0..4 {
+            source.write("x".repeat(1_000_000)).await.unwrap();
+        }
+        let (opening, config) = open_part(&hosts[0], "large", "node", |_| {}).await.unwrap();
+        restore(&config, &backup_of(&source).await[..]).unwrap();
+        let first = attach(Node::<Text>::start(config).await.unwrap(), opening, None).await;
+        [first.unwrap(), Node::on(&hosts[1], "large").await.unwrap()]
+    });
+
+    let small = [0, 1].map(|at| world.run(Node::<Text>::on(&hosts[at], "small")).unwrap());
     world.run(small[0].write("x".into())).unwrap();
     let changes = || small.each_ref().map(|node| world.run(node.status()).unwrap().leader_changes);
     let before = changes();
 
     let began_at = world.time.now();
-    world.network.throttle(NodeId(1), NodeId(2), Bandwidth::new(1_000_000));
+    world.network.throttle(NodeId(1), NodeId(2), Bandwidth::new(400_000));
     world.run(large[0].add(NodeId(2), address(2))).unwrap();
-    assert_eq!(world.run(large[1].read(|text| Length.run(text))), Ok(length));
-    assert!(world.time.now() > began_at + Duration::from_secs(20), "the link was not slow");
+    assert_eq!(world.run(large[1].read(|text| Length.run(text))), Ok(4_000_000));
+    assert!(world.time.now() > began_at + Duration::from_secs(10), "the link was not slow");
     world.run(small[0].write("x".into())).unwrap();
     assert_eq!(changes(), before);
 }
@@ -134,11 +146,7 @@ fn restore_and_recovery_use_the_disk_of_the_part() {
 
     world.run(async {
         original.write(7).await.unwrap();
-        let mut backup = original.backup().await.unwrap();
-        let mut file = Vec::new();
-        while let Some(piece) = backup.next_piece().await.unwrap() {
-            file.extend(piece);
-        }
+        let file = backup_of(original).await;
         original.stop().await;
 
         for name in ["copy", "disk"] {
@@ -176,4 +184,19 @@ fn start(world: &World, id: u64, kind: Kind) -> (Host, Handle) {
     let host = world.start(id);
     let handle = world.run(kind.open(&host)).unwrap();
     (host, handle)
+}
+
+async fn backup_of<S: Machine>(node: &Node<S>) -> Vec<u8> {
+    let mut backup = node.backup().await.unwrap();
+    let mut file = Vec::new();
+    while let Some(piece) = backup.next_piece().await.unwrap() {
+        file.extend(piece);
+    }
+    file
+}
+
+/// Waits twice as long as a bootstrap and an election can take.
+fn can_write(world: &World, handle: &Handle) -> bool {
+    let runtime = AnyRuntime::new(world.network.runtime(NodeId(1)));
+    matches!(world.run(runtime.within(Duration::from_secs(10), handle.add(1))), Some(Ok(())))
 }
