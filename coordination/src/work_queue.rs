@@ -484,7 +484,7 @@ fn start_part(
 
         // A part serves its clients without a handle too, so this task ends only with the node.
         runtime.spawn(keep_up(node.clone(), Arc::clone(&runtime)));
-        let member = Member::of_part(attach(node, opening, None).await?);
+        let member = Member::without_task(attach(node, opening, None).await?);
         Ok(Link::new(Route::Member(member), runtime))
     })
 }

@@ -136,17 +136,26 @@ fn only_parts_that_hang_or_have_panicked_are_not_live() {
         dead_shards.write("key", "poison".into()).await.unwrap_err();
         assert!(dead.stopped().await.is_err() && dead_shards.stopped().await.is_err());
 
-        // This backlog lasts longer than the 5 s that the host allows.
-        let backlog = join_all((0..60).map(|_| busy.write(Some(100))));
         let hanging = join(hung.write(None), hung_shards.write("key", None));
         let observing = async {
             smol::unblock(|| MEETING.wait()).await;
             healthy.add(0).await.unwrap();
-            let status = host.status().await;
+
+            // This backlog lasts longer than the 5 s that the host allows.
+            busy.write(Some(0)).await.unwrap();
+            let before = busy.status().await.unwrap().applied;
+            let backlog = join_all((0..30).map(|_| busy.write(Some(200))));
+            let checking = async {
+                while busy.status().await.unwrap().applied.0 < before.0 + 2 {
+                    busy.runtime().sleep(Duration::from_millis(10)).await;
+                }
+                host.status().await
+            };
+            let (_, status) = join(backlog, checking).await;
             MEETING.wait();
             status
         };
-        let (_, status) = join(join(backlog, hanging), observing).await;
+        let (_, status) = join(hanging, observing).await;
 
         let failed = status.parts.iter().filter(|part| !part.is_live).map(|part| &part.name);
         assert!(failed.eq(["dead", "dead-s", "hung", "hung-s"]), "{status}");

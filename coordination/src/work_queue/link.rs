@@ -57,10 +57,10 @@ impl Member {
         let (alive, dropped) = oneshot::channel();
         let task = select(dropped, poll_fn(move |cx| polled.lock().poll_unpin(cx))).map(drop);
         let owned = OwnedTask { ticks, _alive: alive };
-        (Self { node, has_caught_up: AtomicBool::new(false), _task: Some(owned) }, task.boxed())
+        (Self { _task: Some(owned), ..Self::without_task(node) }, task.boxed())
     }
 
-    pub(super) const fn of_part(node: Node<QueueStore>) -> Self {
+    pub(super) const fn without_task(node: Node<QueueStore>) -> Self {
         Self { node, has_caught_up: AtomicBool::new(false), _task: None }
     }
 
