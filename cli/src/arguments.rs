@@ -95,11 +95,12 @@ pub(crate) enum Command {
     /// Stop all nodes first. Writes that only the lost disks had are gone, and the former members
     /// cannot return with their data.
     ///
-    /// For hosts, pass --part or --all. Run this for the survivor, and for each empty host.
+    /// For hosts, run this at each one with the same --from. With only --part, a single host
+    /// accepts that it has lost the only copy of these parts.
     Recover {
-        /// Recover all parts of a host
-        #[arg(long, conflicts_with = "parts")]
-        all: bool,
+        /// For hosts: the survivor, whose data continue
+        #[arg(long, value_name = "NODE", value_parser = node_id)]
+        from: Option<NodeId>,
         /// Recover although other nodes answer, and stop their cluster even if it works
         #[arg(long)]
         force: bool,
@@ -296,8 +297,9 @@ const CLIENT_FILE: &str = "client.toml";
 /// A DNS name has at most 253 bytes, and the name of a node adds up to 22.
 const DOMAIN_BYTES_MAX: usize = 231;
 
-const NOT_FOR_HOSTS: &str = "this is a host: `recover` and `skip` need --part, `restore` needs a \
-                             backup of hosts, and the setting `bootstrap` replaces `found`";
+const NOT_FOR_HOSTS: &str = "this is a host: `recover` needs --from or --part, `skip` needs \
+                             --part, `restore` needs a backup of hosts, and the setting \
+                             `bootstrap` replaces `found`";
 
 const NO_CLUSTER: &str = "name the nodes: pass --addresses HOST:PORT,.. or --config FILE";
 

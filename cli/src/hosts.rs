@@ -67,12 +67,17 @@ impl Hosts {
     }
 }
 
-pub(crate) async fn recover(node: &StoppedNode, is_forced: bool) -> Outcome {
+pub(crate) async fn recover(
+    node: &StoppedNode,
+    survivor: Option<NodeId>,
+    is_forced: bool,
+) -> Outcome {
     let config = node.host_config()?;
     let mut others = config.peers.clone();
     others.remove(&config.node);
 
-    if !is_forced {
+    // A survivor replaces the cluster of the others, even one that works.
+    if survivor == Some(config.node) && !is_forced {
         let security = security_of(config.tls.as_ref())?;
         for (peer, address) in others {
             if AdminClient::connect(&[address], &security, None, PROBE_WITHIN).await.is_ok() {
@@ -82,11 +87,11 @@ pub(crate) async fn recover(node: &StoppedNode, is_forced: bool) -> Outcome {
     }
 
     let id = config.node;
-    Host::builder(config).recover(&names(node))?;
-    let text = format!(
-        "{id} recovers at its next start. Run this for the survivor and for each empty host, start \
-         them, and `add` the empty ones"
-    );
+    Host::builder(config).recover(survivor, &names(node))?;
+    let mut text = format!("{id} recovers at its next start");
+    if survivor.is_some() {
+        text += ". Run this for each host, start them, and `add` the empty ones";
+    }
     Ok(Report::good(text, json!({ "node": id })))
 }
 

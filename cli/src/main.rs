@@ -59,8 +59,8 @@ async fn run(command: Command) -> Outcome {
         }
         Command::Verify { file } => backups::verify(&file),
         Command::Restore { file, force, node } => backups::restore(&node, &file, force).await,
-        Command::Recover { all, force, node } if all || !node.parts.is_empty() => {
-            hosts::recover(&node, force).await
+        Command::Recover { from, force, node } if from.is_some() || !node.parts.is_empty() => {
+            hosts::recover(&node, from, force).await
         }
         Command::Recover { force, node, .. } => offline::recover(&node.config()?, force).await,
         Command::Found(node) => offline::found(&node.config()?),

@@ -206,14 +206,15 @@ async fn all_parts_are_recovered_from_one_survivor() {
     write(&services, 1).await;
     services[1].assert_has(1).await;
 
-    site.fail("recover --all --config n2.toml", "n1 still answers").await;
+    site.fail("recover --from 2 --config n2.toml", "n1 still answers").await;
     join_all(services.iter().map(|it| it.host.stop())).await;
     site.fail("recover --config n2.toml", "this is a host").await;
     for id in [1, 3] {
         fs::remove_dir_all(site.path(&format!("data{id}"))).unwrap();
     }
+    site.fail("recover --from 1 --config n1.toml", "the survivor has no data").await;
     for id in 1..=3 {
-        site.succeed(&format!("recover --all --config n{id}.toml")).await;
+        site.succeed(&format!("recover --from 2 --config n{id}.toml")).await;
     }
 
     let recovered = start_all(&site, false).await;

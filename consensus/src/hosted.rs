@@ -130,7 +130,12 @@ impl<T: Serialize + DeserializeOwned + Send> Register<T> {
 
         let running = running.await?;
         running.answer_trials(|_, value| Verdict::of(try_value::<T>(value)));
-        running.each_second(|core, waiting| {
+        running.each_second(|core, waiting, now| {
+            if core.has_lost_quorum() && core.is_voter() {
+                // Only messages show that the others have recovered, and a part that is not ready
+                // may get no requests. The next second has another try.
+                _ = core.read(now);
+            }
             let warning = core.has_lost_quorum().then(|| LOST_QUORUM.to_owned());
             waiting.environment.set_warning("quorum", warning);
         });

@@ -5,7 +5,7 @@
 //! preamble, router, dial    a connection names its part, and is handed to it
 //! part, opening, part_file  the view that a handle has of its host
 //! catalog, survey           the list of parts and addresses, which the hosts exchange
-//! bootstrap                 decides when a part with an empty directory may start
+//! bootstrap, reconcile      decide when a part with an empty directory may start
 //! tunnel, storages          the port of the service, and the storage of the user
 //! admin, status, metrics    the services for operators
 //! members, backup, restore  their requests that concern several hosts
@@ -32,6 +32,7 @@ mod operations;
 mod part;
 mod part_file;
 mod preamble;
+mod reconcile;
 mod restore;
 mod root;
 mod router;
@@ -58,7 +59,7 @@ use quorate_transport::rpc;
 use self::backup::Sessions;
 use self::context::Context;
 use self::restore::Recoveries;
-use self::survey::Surveys;
+use self::survey::Surveyor;
 use crate::StartError;
 
 pub use self::admin::{AdminClient, AdminError, Selection};
@@ -122,17 +123,19 @@ type Ended = future::Shared<oneshot::Receiver<()>>;
 struct Shared {
     context: Arc<Context>,
     registry: Mutex<Registry>,
-    surveys: Surveys,
+    surveyor: Surveyor,
     sessions: Sessions,
     recoveries: Mutex<Recoveries>,
     /// `None` once the host has ended.
     admin: Mutex<Option<rpc::Server>>,
-    /// The parts that had a directory when the host started.
-    stored_parts: BTreeSet<String>,
+    /// Orders the writes of the catalog, and of the files `PART`.
+    write_lock: Arc<tokio::sync::Mutex<()>>,
 }
 
 #[derive(Default)]
 struct Registry {
+    /// The parts that had a directory when the host started, and still have it.
+    stored: BTreeSet<String>,
     /// The parts whose start has not returned yet.
     opening: BTreeSet<String>,
     /// Parts that have ended stay here, so that the status names them.
@@ -210,7 +213,7 @@ impl Host {
     }
 
     /// Stops all parts, and waits until the port and the directory are free. Leaders hand over
-    /// first. A part that has not stopped after 30 s is left behind, and keeps its directory locked.
+    /// first. A part that has not stopped after 30 s is left behind, with its directory locked.
     pub async fn stop(&self) {
         self.alive.close_channel();
         self.stopped().await;
@@ -232,6 +235,13 @@ impl Shared {
             Some(reason) => Err(format!("the part is held: {reason}")),
             None => Ok(attached),
         }
+    }
+
+    /// Returns the parts that have a directory, but do not run yet.
+    fn unopened_parts(&self) -> BTreeSet<String> {
+        let Registry { stored, opening, attached, .. } = &*self.registry.lock();
+        let is_unopened = |name: &&String| !attached.contains_key(*name);
+        stored.iter().filter(is_unopened).chain(opening).cloned().collect()
     }
 
     fn attached(&self) -> Vec<Attached> {

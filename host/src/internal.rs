@@ -23,4 +23,4 @@ pub use crate::running::{Family, SendProtocol};
 pub use crate::runtime::{ambient_runtime, current_runtime};
 pub use crate::security::{Access, Right, Security};
 pub use crate::settings::{Reader, Value};
-pub use crate::trials::{TrialFrame, Trials, Verdict};
+pub use crate::trials::{TrialFrame, Trials, Verdict, own_program};

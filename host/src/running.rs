@@ -48,12 +48,12 @@ struct Shared<P, A> {
 impl<P: 'static, A: 'static> Running<P, A> {
     /// Runs `command` on the thread of the node once a second, until the node stops.
     #[doc(hidden)]
-    pub fn each_second(&self, command: fn(&mut P, &mut A)) {
+    pub fn each_second(&self, command: fn(&mut P, &mut A, Instant)) {
         self.spawn(|running| async move {
             loop {
                 running.runtime().sleep(Duration::from_secs(1)).await;
                 // If the queue is full, the next second has another try.
-                _ = running.post(move |core, application, _| command(core, application));
+                _ = running.post(command);
             }
         });
     }

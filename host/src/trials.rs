@@ -4,7 +4,7 @@
 //! ```text
 //! the peer                                   the write
 //! has this program, or release 0.1.1         needs no trial
-//! has not answered its first dial yet        waits, during the first second of this node
+//! has not answered its first dial yet        waits, up to 1 s after the first write
 //! has no connection                          passes, because it must stay available
 //! has another program                        waits for the verdict
 //! gives no verdict within 2 s                passes, and later ones do not wait for this peer
@@ -15,7 +15,7 @@ mod program;
 
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use futures::StreamExt as _;
@@ -32,7 +32,7 @@ use crate::gate::{NOT_ANSWERED, PeerGate};
 use crate::{Config, Environment, RequestError, Running};
 
 pub use self::frame::{TrialFrame, Verdict};
-pub(crate) use self::program::own_program;
+pub use self::program::own_program;
 
 /// The trials of one node, in both directions.
 #[doc(hidden)]
@@ -41,14 +41,15 @@ pub struct Trials {
     runtime: AnyRuntime,
     tcp: Tcp,
     gate: Arc<PeerGate>,
-    started_at: Instant,
+    /// The start of the node would not do: the replay of its log may take longer than the dials.
+    first_write_at: OnceLock<Instant>,
     /// Keeps a burst of writes from overflowing the queues of the readers.
     turns: Semaphore,
     /// The open questions of this node, by their readers and numbers.
     asked: Mutex<BTreeMap<(NodeId, u64), oneshot::Sender<Verdict>>>,
-    received: Mutex<mpsc::Sender<Question>>,
+    question_sender: Mutex<mpsc::Sender<Question>>,
     /// `None` once a task answers the questions.
-    unanswered: Mutex<Option<mpsc::Receiver<Question>>>,
+    question_receiver: Mutex<Option<mpsc::Receiver<Question>>>,
 }
 
 #[derive(Debug)]
@@ -67,20 +68,20 @@ pub(crate) struct CoreFrames<'a> {
 #[doc(hidden)]
 impl Trials {
     pub(crate) fn new(runtime: AnyRuntime, tcp: Tcp, gate: Arc<PeerGate>) -> Self {
-        let (received, unanswered) = mpsc::channel(RECEIVED_MAX);
+        let (question_sender, question_receiver) = mpsc::channel(RECEIVED_MAX);
         Self {
-            started_at: runtime.now(),
+            first_write_at: OnceLock::new(),
             runtime,
             tcp,
             gate,
             turns: Semaphore::new(ASKED_MAX),
             asked: Mutex::default(),
-            received: Mutex::new(received),
-            unanswered: Mutex::new(Some(unanswered)),
+            question_sender: Mutex::new(question_sender),
+            question_receiver: Mutex::new(Some(question_receiver)),
         }
     }
 
-    /// Waits until each peer has answered or refused a dial, within the first second of the node.
+    /// Waits until each peer has answered or refused a dial, up to 1 s after the first write.
     /// The first write of an upgraded node would otherwise find no peer to ask.
     pub async fn wait_for_first_dials(&self) {
         while self.awaits_first_dial() {
@@ -100,7 +101,10 @@ impl Trials {
         let is_covered = |peer: &&NodeId| {
             peers.programs.get(peer).is_some_and(is_trusted) || self.tcp.is_connected(**peer)
         };
-        2 * peers.reasons.keys().filter(is_covered).count() >= peers.reasons.len()
+        // Both numbers include this node.
+        let covered = peers.reasons.keys().filter(is_covered).count() + 1;
+        let members = peers.reasons.len() + 1;
+        2 * covered > members
     }
 
     /// Returns whether a peer has run release 0.1.1 at its last connection.
@@ -159,7 +163,7 @@ impl Trials {
         match body {
             Body::Question(write) => {
                 // If the queue is full, the writer takes this node for a silent one.
-                _ = self.received.lock().try_send(Question { writer: from, number, write });
+                _ = self.question_sender.lock().try_send(Question { writer: from, number, write });
             }
             Body::Answer(verdict) => {
                 self.gate.peers.lock().silent.remove(&from);
@@ -186,7 +190,8 @@ impl Trials {
     }
 
     fn awaits_first_dial(&self) -> bool {
-        if self.runtime.now() >= self.started_at + FIRST_DIAL_WITHIN {
+        let now = self.runtime.now();
+        if now >= *self.first_write_at.get_or_init(|| now) + FIRST_DIAL_WITHIN {
             return false;
         }
         // The hello of a peer arrives before its connection is usable.
@@ -202,7 +207,8 @@ impl<P: 'static, A: 'static> Running<P, A> {
     /// Answers the trials of peers with `read`, on the thread of the core.
     #[doc(hidden)]
     pub fn answer_trials(&self, read: fn(&P, &Bytes) -> Verdict) {
-        let Some(mut questions) = self.environment().trials().unanswered.lock().take() else {
+        let Some(mut questions) = self.environment().trials().question_receiver.lock().take()
+        else {
             return;
         };
         self.spawn(|running| async move {

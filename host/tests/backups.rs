@@ -139,7 +139,7 @@ fn a_restore_replaces_no_data_and_one_restored_host_is_an_old_copy() {
 
     // The consent holds for one start.
     world.crash(3);
-    world.builder(config(3)).recover(&["notes"]).unwrap();
+    world.builder(config(3)).recover(None, &["notes"]).unwrap();
     let (third, notes) = world.start_notes(config(3));
     world.pass(5);
     assert!(world.part(&third, "notes").is_ready && notes.status().connected.len() == 2);
@@ -199,4 +199,23 @@ fn changes_of_the_hosts_reach_a_host_that_was_down_and_can_be_repeated() {
     let (third, _) = world.start_notes(config(3));
     world.pass(1);
     assert_eq!(hosts_of(&third), [2, 3, 4].map(NodeId));
+}
+
+#[test]
+fn a_stored_part_that_no_host_has_opened_is_not_left_out_until_it_is_deleted() {
+    let world = World::new(8);
+    let _former = world.bootstrap();
+    let hosts = [1, 2, 3].map(|id| {
+        world.crash(id);
+        world.start(config(id))
+    });
+    assert!(backup(&world, &hosts[0]).unwrap_err().to_string().contains("is not open"));
+    let error = world.time.run(hosts[0].remove(NodeId(3))).unwrap_err();
+    assert!(error.to_string().contains("notes: failed"), "{error}");
+
+    for id in 1..=3 {
+        world.disk(id, "notes").wipe();
+    }
+    world.pass(6);
+    backup(&world, &hosts[0]).unwrap();
 }

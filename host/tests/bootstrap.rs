@@ -120,7 +120,7 @@ fn a_machine_is_replaced_under_its_id_and_a_new_id_is_refused() {
 
     let (fourth, outsider) = world.start_notes(config_among(4, &[1, 2, 4]));
     let error = world.time.run(add(&outsider, "lost")).unwrap_err().to_string();
-    assert!(error.contains("fixed as n1, n2, n3, so n4 is none"), "{error}");
+    assert!(error.contains("fixed as n1, n2, n3, without n4"), "{error}");
     assert!(world.part(&fourth, "notes").is_ready);
 
     let mut moved = config_among(3, &[1, 2, 3, 4]);
@@ -194,4 +194,56 @@ fn parts_share_a_plain_transport() {
     });
     assert_reaches(&world, &hosts[0][1], &hosts[2][1]);
     assert!(world.time.run(all(&hosts[2][0])).is_empty());
+}
+
+#[test]
+fn an_old_copy_of_a_host_asks_its_peers_before_a_sole_member_bootstraps() {
+    let world = World::new(11);
+    let _former = world.bootstrap();
+    let old_catalog = world.disk(1, "_host").content("host.catalog").unwrap();
+    let mut settings = config(1);
+    settings.parts.entry("added".into()).or_default().members = Some([NodeId(1)].into());
+    world.crash(1);
+    let _added = world.open(&world.start(settings.clone()), "added").unwrap();
+    world.pass(10);
+
+    world.lose(1, &["added"]);
+    world.disk(1, "_host").install("host.catalog", &old_catalog);
+    let error = world.open(&world.start(settings), "added").unwrap_err().to_string();
+    assert!(error.contains("no reachable host has its data"), "{error}");
+}
+
+#[test]
+fn a_part_can_be_opened_again_wherever_its_first_opening_was_dropped() {
+    let world = World::new(12);
+    let hosts = world.bootstrap();
+    for polls in 1.. {
+        let name = format!("part-{polls}");
+        let mut opening = Box::pin(notes::open(&hosts[0].0, &name));
+        let has_ended = (0..polls).any(|_| {
+            world.pass(1);
+            futures::FutureExt::now_or_never(&mut opening).is_some()
+        });
+        if has_ended {
+            return assert!(polls > 1);
+        }
+
+        drop(opening);
+        world.pass(1);
+        assert_eq!(world.time.run(add(&world.open(&hosts[0].0, &name).unwrap(), "one")), Ok(1));
+    }
+}
+
+#[test]
+fn the_full_disk_of_a_held_part_holds_no_other_part() {
+    let world = World::new(13);
+    let (host, notes) = world.start_notes(first_config(1));
+    let full = world.open(&host, "full").unwrap();
+    world.disk(1, "full").set_capacity(0);
+
+    let _others = [2, 3].map(|id| world.start(config(id)));
+    assert_eq!(world.time.run(add(&notes, "one")), Ok(1));
+    assert_held(&world, &host, ("full", &full), "cannot be written");
+    world.disk(1, "full").clear_capacity();
+    assert_eq!(world.time.run(add(&full, "one")), Ok(1));
 }

@@ -28,7 +28,7 @@ use stream::{Half, Stream};
 /// A runtime with the clock and the tasks of `R`, whose connections run over a [`Transport`].
 ///
 /// The address of node 3 is `n3`, with any port or none. Its connections seem to come from
-/// `[100::3]:1`. There is one listener. As with TCP, only a write notices that a peer has restarted.
+/// `[100::3]:1`. There is one listener. As with TCP, only a write notices a restart of the peer.
 #[doc(hidden)]
 #[derive(Clone, Debug)]
 pub struct Streams<R> {

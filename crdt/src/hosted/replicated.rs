@@ -87,7 +87,7 @@ impl Replicated {
 
         running.answer_trials(service::Core::answer_trial);
         running.spawn(|running| service::keep_asking(running, queue));
-        running.each_second(|core, service| {
+        running.each_second(|core, service, _| {
             // A clock may be set without any write.
             service.check_times(core);
             service.check_refill(core);

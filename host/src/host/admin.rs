@@ -111,7 +111,7 @@ impl Shared {
             Ok(match request {
                 Request::Survey { has_news } => {
                     if has_news {
-                        self.surveys.ask_soon();
+                        self.surveyor.ask_soon();
                     }
                     encode(&self.own_survey())
                 }

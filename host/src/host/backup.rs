@@ -40,7 +40,7 @@ pub struct Capture {
 
 /// The answer to `Request::Capture`.
 #[derive(Debug)]
-pub(super) struct Begun {
+pub(super) struct CaptureReply {
     pub(super) session: u64,
     pub(super) form: Form,
     pub(super) file: PartFile,
@@ -50,7 +50,7 @@ pub(super) struct Begun {
 struct Source {
     host: Arc<Shared>,
     node: NodeId,
-    begun: Begun,
+    capture: CaptureReply,
 }
 
 struct Collector {
@@ -104,20 +104,23 @@ impl Shared {
         };
 
         // A task of its own, so that a slow reader prolongs no pause. It ends with the stream.
-        let (task, handle) = collect.remote_handle();
+        let (task, cancel_on_drop) = collect.remote_handle();
         self.context.runtime.spawn(task);
-        pieces.chain(stream::once(handle).filter_map(|()| ready(None))).boxed()
+        pieces.chain(stream::once(cancel_on_drop).filter_map(|()| ready(None))).boxed()
     }
 
-    pub(super) async fn begin_capture(self: &Arc<Self>, name: &str) -> Result<Begun, String> {
+    pub(super) async fn begin_capture(
+        self: &Arc<Self>,
+        name: &str,
+    ) -> Result<CaptureReply, String> {
         let attached = self.running_part(name)?;
         let capture = attached.operations.capture().await?;
         let form = if capture.pause.is_some() { Form::Logs } else { Form::State };
-        let file = attached.part.file(false);
+        let file = attached.part.active_file();
 
         // An image keeps the logs of its part open, and so their directory locked.
         let ended = async move { drop(attached.operations.stopped().await) };
-        Ok(Begun { session: self.open_session(capture, ended), form, file })
+        Ok(CaptureReply { session: self.open_session(capture, ended), form, file })
     }
 }
 
@@ -134,6 +137,11 @@ impl Collector {
         let mut parts: BTreeMap<&str, BTreeSet<NodeId>> = BTreeMap::new();
         for (key, members) in &catalog.parts {
             parts.entry(key.split('@').next().unwrap_or(key)).or_default().extend(members);
+        }
+        // After a failed write, a part may run without being listed.
+        let view = self.host.view();
+        for part in view.answers.values().chain([&view.own]).flat_map(|host| &host.active) {
+            parts.entry(&part.name).or_default();
         }
         selection.check(parts.keys().copied())?;
         parts.retain(|name, _| selection.includes(name));
@@ -162,6 +170,9 @@ impl Collector {
             // Only the silent host itself could say that it no longer runs the part.
             let is_silent = |node: &&NodeId| matches!(self.statuses.0.get(node), Some(Err(_)));
             members.extend(first_members.iter().filter(is_silent));
+
+            let hosts = self.statuses.0.values().flatten();
+            members.extend(hosts.filter(|it| it.unopened.contains(name)).map(|it| it.node));
         }
         members
     }
@@ -173,7 +184,7 @@ impl Collector {
         }
         let sources = self.begin(name, &members).await?;
 
-        // Later sources wait while the first ones are copied, and must not expire.
+        // Later sources wait while the first ones are copied. Repeating `resume` keeps them open.
         let runtime = self.host.context.runtime.clone();
         let keep_open = async {
             loop {
@@ -217,14 +228,14 @@ impl Collector {
         while sources.is_empty() && !candidates.is_empty() {
             let node = candidates.remove(0);
             match Source::begin(&self.host, node, name).await {
-                Ok(source) if source.begun.form == Form::State => return Ok(vec![source]),
+                Ok(source) if source.capture.form == Form::State => return Ok(vec![source]),
                 Ok(source) => sources.push(source),
                 Err(reason) => _ = missing.insert(node, reason),
             }
         }
         let others = join_all(candidates.iter().map(|node| Source::begin(&self.host, *node, name)));
-        for (node, begun) in candidates.iter().zip(others.await) {
-            match begun {
+        for (node, capture) in candidates.iter().zip(others.await) {
+            match capture {
                 Ok(source) => sources.push(source),
                 Err(reason) => _ = missing.insert(*node, reason),
             }
@@ -245,7 +256,7 @@ impl Collector {
     }
 
     async fn copy(&mut self, source: &Source, members: &BTreeSet<NodeId>) -> Result<(), String> {
-        let Begun { session, form, ref file } = source.begun;
+        let CaptureReply { session, form, ref file } = source.capture;
         let section =
             Section { node: source.node, form, file: file.clone(), members: members.clone() };
         self.write(Block::Section(section)).await?;
@@ -271,12 +282,12 @@ impl Collector {
 impl Source {
     async fn begin(host: &Arc<Shared>, node: NodeId, name: &str) -> Result<Self, String> {
         let request = Request::Capture { part: name.to_owned() };
-        let begun = host.call(node, &request, CAPTURE_WITHIN).await?;
-        Ok(Self { host: Arc::clone(host), node, begun })
+        let capture = host.call(node, &request, CAPTURE_WITHIN).await?;
+        Ok(Self { host: Arc::clone(host), node, capture })
     }
 
     async fn resume(&self) -> Result<(), String> {
-        let request = Request::Resume { session: self.begun.session };
+        let request = Request::Resume { session: self.capture.session };
         let resumed = self.host.call(self.node, &request, KEEP_OPEN_INTERVAL).await;
         resumed.map_err(|reason| format!("{}: {reason}", self.node))
     }
@@ -286,7 +297,7 @@ impl Drop for Source {
     fn drop(&mut self) {
         let host = Arc::clone(&self.host);
         let node = self.node;
-        let request = Request::Close { session: self.begun.session };
+        let request = Request::Close { session: self.capture.session };
         self.host.context.runtime.spawn(async move {
             // After a failure, the session expires.
             _ = host.call::<()>(node, &request, KEEP_OPEN_INTERVAL).await;

@@ -49,7 +49,7 @@ pub(super) enum Decision {
     /// The part stays held. The text has the cause and the remedy.
     Wait(String),
     /// The part stays held for good, and that is no problem.
-    NoMember(String),
+    Outsider(String),
 }
 
 impl View {
@@ -69,7 +69,7 @@ impl View {
         catalog
     }
 
-    /// Returns why the host does not have the list of parts, unless it does.
+    /// Returns why this host has not joined a cluster yet. One that has is *established*.
     pub(super) fn why_not_established(&self) -> Option<String> {
         if self.own.catalog.identity.is_some() {
             return None;
@@ -120,7 +120,7 @@ impl View {
             ));
         }
 
-        // Only an established directory shows that its host never had the part.
+        // A host without an identity may have been wiped, so its catalog proves nothing.
         if let Some(reason) = self.why_not_established() {
             return Decision::Wait(reason);
         }
@@ -147,7 +147,7 @@ impl View {
                 return self.decide_for_outsider(part, &theirs.members);
             }
             Members::Fixed => *part.members == theirs.members,
-            // Former members that ask none of the present ones could bootstrap a second cluster.
+            // Unless one of their peers has the data, founders could bootstrap a second cluster.
             Members::Managed if part.members.contains(&self.own.node) => {
                 self.running(part.name).any(|(peer, _)| part.peers.contains(&peer))
             }
@@ -166,8 +166,8 @@ impl View {
         if part.kind.members != Members::Fixed {
             return Decision::Wait(format!("no reachable host runs it: start one of {members}"));
         }
-        Decision::NoMember(format!(
-            "its members are fixed as {members}, so {} is none: use one of these hosts, and give a \
+        Decision::Outsider(format!(
+            "its members are fixed as {members}, without {}: use one of these hosts, and give a \
              new machine the id of the one that it replaces",
             self.own.node
         ))

@@ -72,8 +72,8 @@ impl HostBuilder {
     /// `quorate_sim::kit::transport` checks a transport.
     ///
     /// The transport must reach each host by its id, so the addresses in [`HostConfig::peers`] are
-    /// ignored. The host repeats lost frames, and gives each part reliable streams. TLS works inside
-    /// these. Without it, the transport must keep strangers out. Remote clients and the tool
+    /// ignored. The host repeats lost frames, and gives each part reliable streams. TLS works
+    /// inside these. Without it, the transport must keep strangers out. Remote clients and the tool
     /// `quorate` need [`HostConfig::listen`].
     pub fn transport(self, transport: impl Transport + 'static) -> Self {
         let add: AddTransport = Box::new(|runtime| {

@@ -3,7 +3,7 @@
 use quorate_core::{Bytes, BytesMut, NodeId, Wire};
 
 use super::admin::{Request, Statuses};
-use super::backup::{Begun, Form};
+use super::backup::{CaptureReply, Form};
 use super::bootstrap::Survey;
 use super::catalog::{Catalog, text_of};
 use super::preamble::{Channel, Preamble};
@@ -69,11 +69,11 @@ fn answers_keep_their_bytes() {
     assert!(survey.may_bootstrap && survey.catalog.hosts[&NodeId(3)].is_removed);
     assert_eq!(survey.catalog.identity, Some(0xab));
     assert_eq!(survey.active[0].kind, "node");
-    assert_eq!(read::<Begun>(&[TWO, b"\x01", &file]).form, Form::State);
+    assert_eq!(read::<CaptureReply>(&[TWO, b"\x01", &file]).form, Form::State);
 
     let silent = [&b"\x01"[..], &item(&[THREE, b"\x04down"])].concat();
     let part = item(&[b"\x01p\x01k\x01\0\x04busy\x04lead\x01\x08", TWO, &silent, b"\x01\x02\x01w"]);
-    let host = item(&[TWO, THREE, b"\0\0", &silent, b"\0", TWO, b"\x01", &part]);
+    let host = item(&[TWO, THREE, b"\0\0", &silent, b"\0", TWO, b"\x01", &part, b"\x01\x02\x01u"]);
     let Statuses(statuses) = read(&[b"\x01", &host, &silent]);
     let status = statuses[&NodeId(2)].as_ref().unwrap();
     assert!(status.to_string().ends_with("; n3: down\np: busy; lead; n3: down; w"), "{status}");

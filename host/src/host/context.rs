@@ -9,7 +9,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use quorate_core::NodeId;
 use quorate_transport::any_runtime::AnyRuntime;
-use quorate_wal::data_dir::Place;
+use quorate_wal::data_dir::{PART, Place};
 
 use super::HostConfig;
 use super::builder::OpenDisk;
@@ -117,6 +117,11 @@ impl Disks {
             Some(path) => Ok(path.into()),
             None => self.open(name, self.data.join(name)),
         }
+    }
+
+    /// A directory that cannot be read counts as present. Blocks.
+    pub(super) fn has_part(&self, name: &str) -> bool {
+        !matches!(self.of_part(name).map(|place| place.has(PART)), Ok(Ok(false)))
     }
 
     fn open(&self, name: &str, path: PathBuf) -> Result<Place, StartError> {

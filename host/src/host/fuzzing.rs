@@ -8,7 +8,7 @@ use quorate_wal::Memory;
 use quorate_wal::data_dir::{DataDir, Place};
 
 use super::admin::{Request, Statuses};
-use super::backup::{Begun, verify_backup};
+use super::backup::{CaptureReply, verify_backup};
 use super::bootstrap::Survey;
 use super::catalog::{Catalog, text_of};
 use super::check_address;
@@ -23,7 +23,7 @@ pub fn decode_all(input: &[u8]) {
     round_trip::<Request>(input);
     round_trip::<Survey>(input);
     round_trip::<Statuses>(input);
-    round_trip::<Begun>(input);
+    round_trip::<CaptureReply>(input);
 
     let text = text_of(input);
     _ = check_address(&text);

@@ -129,7 +129,8 @@ impl Shared {
         let members =
             statuses.of_part(name).filter(|(host, it)| it.is_live && it.members.contains(host));
         let best = members.max_by_key(|(host, part)| (part.is_ready, *host != node));
-        let (member, _) = best.ok_or("none of its members answers")?;
+        let (member, _) =
+            best.ok_or("no member runs it; delete the directory of a retired part")?;
         let request = Request::ChangePart { part: name.to_owned(), change: change.clone() };
         self.call(member, &request, Duration::MAX).await
     }
@@ -171,7 +172,7 @@ impl Shared {
     /// Stores the change here, and waits until the hosts that answer have it too. The operator may
     /// turn this one off next.
     async fn store_change(self: &Arc<Self>, change: &MemberChange) -> Result<(), String> {
-        self.change_host(change)
+        self.change_host(change.clone())
             .await
             .map_err(|error| format!("cannot store the change: {error}"))?;
         let peers = self.view().answers.into_keys();

@@ -8,6 +8,7 @@ use futures::future::{BoxFuture, FutureExt as _, select};
 use parking_lot::Mutex;
 use quorate_core::{NodeId, Runtime as _};
 use quorate_wal::data_dir::{Contents, DataDir, Place};
+use scopeguard::ScopeGuard;
 
 use super::bootstrap::{Decision, Hold, View};
 use super::context::{Context, failed};
@@ -45,7 +46,7 @@ enum Stored {
 
 #[doc(hidden)]
 impl Host {
-    /// Prepares the part `name`. Waits for no peer. A part that has ended can be opened again.
+    /// Prepares the part `name`. A part that has ended can be opened again.
     #[must_use]
     pub fn open_part<'a>(
         &'a self,
@@ -66,9 +67,14 @@ impl Host {
                 former_port = Some(runtime.resolve(address).await.map_err(failed)?);
             }
 
+            let is_stored = self.shared.registry.lock().stored.contains(name);
+            if !is_stored && kind.members != Members::Stateless {
+                self.shared.first_survey().await;
+            }
+
             let view = self.shared.view();
-            let is_recovering = self.shared.recoveries.lock().take(name);
-            let plan = Plan { context, name: name.to_owned(), kind, config, view, is_recovering };
+            let recovery = self.shared.recoveries.lock().take(name);
+            let plan = Plan { context, name: name.to_owned(), kind, config, view, recovery };
             let part = runtime.blocking(move || plan.prepare(former_port)).await;
             Ok(Opening { part: part.map_err(StartError::Thread)??, reservation })
         })
@@ -83,7 +89,8 @@ impl Opening {
     }
 
     /// Registers the started handle, and releases it if the answers of the peers allow that.
-    /// Returns the host, which the handle of the user keeps running. `operations` must not have it.
+    /// Returns the host, which the handle of the user keeps running. `operations` must not own a
+    /// `Host`, because that cycle would keep it running for good.
     pub fn attach(
         self,
         operations: impl Operations,
@@ -114,12 +121,18 @@ impl Opening {
         // The hosts may have changed during the start.
         part.refresh_addresses();
         operations.handle_new_hosts();
-        host.shared.settle().await;
-        host.shared.surveys.announce();
 
-        let attached = Attached { part, operations };
-        host.shared.context.runtime.spawn(async move {
-            select(pin!(attached.regrow()), attached.operations.stopped()).await;
+        // If this future is dropped, the user gets no handle, and must be able to try again.
+        let runtime = &host.shared.context.runtime;
+        let stop_on_drop = scopeguard::guard(operations, |operations| {
+            runtime.spawn(async move { operations.stop().await });
+        });
+        host.shared.reconcile().await;
+        host.shared.surveyor.announce();
+
+        let attached = Attached { part, operations: ScopeGuard::into_inner(stop_on_drop) };
+        runtime.spawn(async move {
+            select(pin!(attached.add_members_after_restore()), attached.operations.stopped()).await;
         });
         Ok(host)
     }
@@ -157,7 +170,7 @@ struct Plan {
     kind: Kind,
     config: PartConfig,
     view: View,
-    is_recovering: bool,
+    recovery: Option<Recovery>,
 }
 
 impl Plan {
@@ -165,15 +178,20 @@ impl Plan {
     fn prepare(self, former_port: Option<std::net::SocketAddr>) -> Result<Part, StartError> {
         let is_stateless = self.kind.members == Members::Stateless;
         let place = self.context.disks.of_part(&self.name)?;
-        let stored = self.inspect(&place)?;
+        let stored = self.read_directory(&place)?;
         let is_empty = matches!(stored, Stored::Nothing | Stored::Held(_)) && !is_stateless;
         let members = self.members(&stored);
-        let is_outsider = !members.contains(&self.view.own.node);
+        let is_member = members.contains(&self.view.own.node);
 
-        // No peer can refill a part without peers, so its recovery begins it anew.
-        let has_consent =
-            self.config.bootstrap || (self.is_recovering && self.kind.members == Members::Local);
-        let recovery = if is_empty { Recovery::Empty } else { Recovery::Survivor };
+        // No peer can refill a local part, so its recovery begins it anew.
+        let is_local = self.kind.members == Members::Local;
+        let has_consent = self.config.bootstrap || (is_local && self.recovery.is_some());
+        let may_bootstrap = is_member && has_consent;
+        let is_held = is_empty && !may_bootstrap;
+
+        // The surviving host may have been no member of this part.
+        let recovery =
+            self.recovery.map(|role| if is_empty { Recovery::AcceptsLoss } else { role });
 
         let part = Part(Arc::new(PartState {
             host: Arc::clone(&self.context),
@@ -185,8 +203,8 @@ impl Plan {
             members,
             place: place.clone(),
             former_port,
-            hold: Arc::new(Hold::new(is_empty && (is_outsider || !has_consent))),
-            recovery: self.is_recovering.then_some(recovery),
+            hold: Arc::new(Hold::new(is_held)),
+            recovery,
             regrowing: Mutex::default(),
             dialed: Mutex::default(),
         }));
@@ -197,19 +215,19 @@ impl Plan {
             return Ok(part);
         }
 
-        // A part without peers needs no connection to bootstrap, so a hold would not stop it.
-        let is_alone = part.peers().len() == 1 && self.kind.members != Members::Local;
+        // A sole member needs no connection to bootstrap, so a hold would not stop it.
+        let is_alone = part.peers().len() == 1 && !is_local;
         if is_alone && part.0.hold.is_held() {
             match self.view.decide(&part.candidate()) {
                 Decision::Release => part.release(),
-                Decision::Wait(why) | Decision::NoMember(why) => {
+                Decision::Wait(why) | Decision::Outsider(why) => {
                     return Err(refusal(&self.name, why));
                 }
             }
         }
 
         // Without this file, the next start would take the directory for one with data.
-        let file = part.file(true);
+        let file = PartFile { is_held: true, ..part.active_file() };
         let directory = DataDir::create(&place).map_err(failed(&place))?;
         if matches!(stored, Stored::Held(former) if former != file) {
             // The handle has stored members that were only a guess.
@@ -219,8 +237,8 @@ impl Plan {
         Ok(part)
     }
 
-    /// Refuses the directory of another part. Changes nothing, except that it finishes a restore.
-    fn inspect(&self, place: &Place) -> Result<Stored, StartError> {
+    /// Finishes a restore. Refuses the directory of another part, and leaves it unchanged.
+    fn read_directory(&self, place: &Place) -> Result<Stored, StartError> {
         let Some(directory) = DataDir::find(place).map_err(failed(place))? else {
             return Ok(Stored::Nothing);
         };

@@ -182,7 +182,7 @@ impl Part {
         self.0.hold.reason()
     }
 
-    /// Returns whether the part stays held, because this node is none of its fixed members.
+    /// Returns whether the part stays held, because this node is not among its fixed members.
     #[must_use]
     pub fn is_outsider(&self) -> bool {
         self.0.hold.is_outsider()
@@ -208,19 +208,19 @@ impl Part {
         }
     }
 
-    pub(super) fn file(&self, is_held: bool) -> PartFile {
+    pub(super) fn active_file(&self) -> PartFile {
         let PartState { name, kind, members, .. } = &*self.0;
         PartFile {
             name: name.clone(),
             kind: kind.name.to_owned(),
             members: members.clone(),
-            is_held,
+            is_held: false,
         }
     }
 
     pub(super) async fn save_as_active(&self) -> io::Result<()> {
         let part = self.clone();
-        self.0.runtime.blocking(move || part.file(false).save(&part.0.place)).await?
+        self.0.runtime.blocking(move || part.active_file().save(&part.0.place)).await?
     }
 
     pub(super) fn candidate(&self) -> Candidate<'_> {

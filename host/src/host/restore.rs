@@ -6,7 +6,7 @@
 //! NAME/RESTORE.logs    an image, from which the host makes the logs of the part
 //! NAME/RESTORE.state   a backup of `quorate`, from which the part makes a cluster of one
 //! NAME/REGROW          the members that this cluster of one has yet to add, such as `2,3`
-//! host.recover         the names of the parts to recover, one in each line; `*` for all
+//! host.recover         lines with a part, or `*` for all, and `survivor` or `loss`
 //! ```
 
 mod resume;
@@ -82,31 +82,41 @@ impl HostBuilder {
         }
     }
 
-    /// Makes the next start continue with the data that are left, after most disks were lost: for
-    /// the named `parts`, or for all if there are none. Writes that only the lost disks had are gone.
+    /// Makes the next start continue with the data that are left: for the named `parts`, or for all
+    /// if there are none. Writes that only the lost disks had are gone. Blocks.
     ///
-    /// Stop all hosts, and keep the directories of only one. Call this for that host and for each
-    /// empty one, start them, and [add](crate::Host::add) the empty ones. If that start fails, call
-    /// this again.
+    /// If most disks are lost, stop all hosts, and keep only the directory of the `survivor`. Call
+    /// this for each host, start them, and [add](crate::Host::add) the empty ones.
+    ///
+    /// Without a `survivor`, this host only accepts that it has lost data of which no peer has a
+    /// copy, as those of a `Participant`. The other hosts keep running.
     ///
     /// # Errors
     ///
-    /// [`AdminError`] if the host runs, or has no such part.
-    pub fn recover(self, parts: &[&str]) -> Result<(), AdminError> {
+    /// [`AdminError`] if the host runs, has no such part, or is a survivor without data.
+    pub fn recover(self, survivor: Option<NodeId>, parts: &[&str]) -> Result<(), AdminError> {
+        if let Some(unknown) = survivor.filter(|node| !self.config.peers.contains_key(node)) {
+            return Err(AdminError::failed(format!("{unknown} is not among the `peers`")));
+        }
         for name in parts {
             check_part_name(name)?;
         }
         let (config, disks) = self.into_disks()?;
         let root = Root::open(&config, &disks)?;
+        let is_survivor = survivor == Some(config.node);
+        if is_survivor && root.stored_parts.is_empty() {
+            return Err(AdminError::failed("the survivor has no data: check its id, and `data`"));
+        }
         if root.catalog.identity.is_some() {
             let known = root.catalog.names_at(config.node);
             Selection::of(parts).check(known).map_err(AdminError::failed)?;
         }
 
         let directory = DataDir::new(disks.of_host()?.open()?);
+        let role = if is_survivor { SURVIVOR } else { "loss" };
         let mut text = directory.read(RECOVER)?.unwrap_or_default();
         for name in if parts.is_empty() { &[ALL_PARTS] } else { parts } {
-            text.extend_from_slice(format!("{name}\n").as_bytes());
+            text.extend_from_slice(format!("{name} {role}\n").as_bytes());
         }
         Ok(directory.replace(RECOVER, &text)?)
     }
@@ -211,3 +221,4 @@ const UNFINISHED: &str = "RESTORE.new";
 const REGROW: &str = "REGROW";
 const RECOVER: &str = "host.recover";
 const ALL_PARTS: &str = "*";
+const SURVIVOR: &str = "survivor";

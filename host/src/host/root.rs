@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::io;
 
 use quorate_wal::DirectoryLock;
-use quorate_wal::data_dir::{Contents, DataDir, HOST_OWNER, PART, Place};
+use quorate_wal::data_dir::{Contents, DataDir, HOST_OWNER, Place};
 
 use super::catalog::Catalog;
 use super::config::invalid;
@@ -37,13 +37,8 @@ impl Root {
         }
 
         let catalog = Catalog::read(&files).map_err(failed(&place))?;
-        let mut stored_parts = BTreeSet::new();
-        for name in catalog.names_at(config.node) {
-            // Opening the part reports an unreadable directory, and the other parts can run.
-            if disks.of_part(name).is_ok_and(|place| place.has(PART).unwrap_or(false)) {
-                stored_parts.insert(name.to_owned());
-            }
-        }
+        let stored = catalog.names_at(config.node).filter(|name| disks.has_part(name));
+        let stored_parts = stored.map(str::to_owned).collect();
         Ok(Self { lock, files, catalog, stored_parts })
     }
 }

@@ -22,8 +22,8 @@ use super::context::{Context, Disks, Network, failed};
 use super::restore::Recoveries;
 use super::root::Root;
 use super::router::{NO_ADDRESS, Router};
-use super::survey::Surveys;
-use super::{Ended, Host, HostBuilder, HostConfig, Shared, admin};
+use super::survey::Surveyor;
+use super::{Ended, Host, HostBuilder, HostConfig, Registry, Shared, admin};
 use crate::StartError;
 use crate::runtime::background_runtime;
 use crate::security::Security;
@@ -46,15 +46,15 @@ pub(super) fn start(builder: HostBuilder) -> BoxFuture<'static, Result<Host, Sta
         let Root { lock, catalog, stored_parts, .. } = root;
         *context.catalog.lock() = catalog;
 
-        let surveys = Surveys::default();
+        let surveyor = Surveyor::default();
         let shared = Arc::new(Shared {
             context,
-            registry: Mutex::default(),
-            surveys,
+            registry: Mutex::new(Registry { stored: stored_parts, ..Registry::default() }),
+            surveyor,
             admin: Mutex::default(),
             sessions: Sessions::default(),
             recoveries: Mutex::new(recoveries),
-            stored_parts,
+            write_lock: Arc::default(),
         });
         services.push(admin::serve(&shared).boxed());
         services.push(Arc::clone(&shared).keep_surveying().boxed());
@@ -74,7 +74,9 @@ pub(super) fn start(builder: HostBuilder) -> BoxFuture<'static, Result<Host, Sta
         if !runtime.is_simulated() {
             STARTED.lock().push((Arc::downgrade(&host.alive), host.ended.clone()));
         }
-        host.shared.first_survey().await;
+        if host.shared.context.catalog.lock().identity.is_none() {
+            host.shared.first_survey().await;
+        }
         Ok(host)
     })
 }
@@ -211,7 +213,8 @@ async fn run(shared: Arc<Shared>, services: Services, mut stop: UnboundedReceive
         let parts = shared.attached();
         let stops = join_all(parts.iter().map(|it| it.operations.stop()));
         shared.context.runtime.within(STOP_WITHIN, stops).await;
-        shared.surveys.end_writes().await;
+        shared.finish_writes().await;
+        shared.surveyor.clear();
     };
     select(pin!(stop_parts), services.collect::<()>()).await;
 }

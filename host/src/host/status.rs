@@ -32,6 +32,8 @@ pub struct HostStatus {
     pub refused: u64,
     /// The parts, in the order of their names.
     pub parts: Vec<PartStatus>,
+    /// The parts that have a directory here, but whose `on` has not returned a handle.
+    pub unopened: BTreeSet<String>,
 }
 
 /// The state of one part at one host. Its `Display` is one line for a log.
@@ -47,7 +49,7 @@ pub struct PartStatus {
     /// count, because restarts would make it worse.
     pub is_live: bool,
     /// Whether the part can serve requests. A part with fixed members also counts as ready at a
-    /// host that is none of them.
+    /// host that is not among them.
     pub is_ready: bool,
     /// Why the part is not live or not ready.
     pub reason: Option<String>,
@@ -87,6 +89,8 @@ impl PartStatus {
 impl Shared {
     pub(super) async fn status(&self) -> HostStatus {
         let context = &self.context;
+        // First, so that a part that is opened meanwhile is in at least one of the two lists.
+        let unopened = self.unopened_parts();
         let parts = self.part_statuses(|_| true).await;
         let with_address = |node| Some((node, context.addresses_of(node).into_iter().next()?));
         let refused_by_admin = self.admin.lock().as_ref().map_or(0, |it| it.stats().refused);
@@ -97,10 +101,11 @@ impl Shared {
             identity,
             address: context.address,
             hosts: context.hosts().into_iter().filter_map(with_address).collect(),
-            unreachable: self.surveys.unreachable(),
+            unreachable: self.surveyor.unreachable(),
             warnings: self.warnings(&parts),
             refused: context.router.refused() + refused_by_admin,
             parts,
+            unopened,
         }
     }
 
@@ -135,10 +140,10 @@ impl Shared {
         warnings.extend(self.view().why_not_established());
 
         let is_unopened = |name: &&String| !parts.iter().any(|part| part.name == **name);
-        for name in self.stored_parts.iter().filter(is_unopened) {
+        for name in self.unopened_parts().iter().filter(is_unopened) {
             warnings.push(format!(
                 "the part `{name}` has data here, but the program has not opened it: open it, or \
-                 delete its directory before the next start"
+                 delete its directory"
             ));
         }
         for name in context.config.parts.keys().filter(is_unopened) {

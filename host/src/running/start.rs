@@ -93,6 +93,8 @@ where
     }
 }
 
+type WithLogs<S> = (S, Vec<Wal>);
+
 /// The starts of the typed handles, which also work for the `Config` of a part.
 #[doc(hidden)]
 impl<P: SendProtocol, A: Application<P> + 'static> Running<P, A> {
@@ -148,7 +150,7 @@ impl<P: SendProtocol, A: Application<P> + 'static> Running<P, A> {
     pub async fn start_on_logs<S>(
         config: Config,
         protocol: &str,
-        mut open: impl FnMut(&Place, &AnyRuntime) -> Result<(S, Vec<Wal>), BoxError> + Send + 'static,
+        mut open: impl FnMut(&Place, &AnyRuntime) -> Result<WithLogs<S>, BoxError> + Send + 'static,
         build: impl FnOnce(Boot<P::Record>) -> Result<(P, A), BoxError> + Send + 'static,
     ) -> Result<Self, StartError>
     where

@@ -156,7 +156,11 @@ async fn reload(certificates: Arc<Certificates>, runtime: &AnyRuntime) {
     let reload = move || {
         if certificates.reload() {
             #[cfg(feature = "tracing")]
-            tracing::info!(target: "quorate", certificate = %certificates.config.certificate.display(), "certificates renewed");
+            tracing::info!(
+                target: "quorate",
+                certificate = %certificates.config.certificate.display(),
+                "certificates renewed"
+            );
         }
     };
     // The next interval has another try.

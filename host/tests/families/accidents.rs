@@ -145,7 +145,7 @@ fn all_kinds_recover_from_one_survivor() {
     }
 
     let services = [1, 2, 3].map(|id| {
-        world.builder(config(id)).recover(&[]).unwrap();
+        world.builder(config(id)).recover(Some(NodeId(3)), &[]).unwrap();
         Service::start(&world, config(id))
     });
     world.pass(30);

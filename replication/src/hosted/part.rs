@@ -40,7 +40,7 @@ impl Replica {
         let opening = host.open_part(name, KIND).await?;
         let authority = match opening.part().recovery() {
             Some(Recovery::Survivor) => Authority::NewRegister,
-            Some(Recovery::Empty) | None => Authority::Register,
+            Some(Recovery::AcceptsLoss) | None => Authority::Register,
         };
         Self::start_part(&opening, tune, authority).await?.attach(opening).await
     }

@@ -99,7 +99,7 @@ impl Store {
         let running = running.await?;
 
         // The peer that remembers a later state of the directory may return at any time.
-        running.each_second(|core, callers| {
+        running.each_second(|core, callers, _| {
             callers.check_directory(core);
             callers.report_rollback(core);
         });

@@ -110,7 +110,7 @@ pub enum Refused {
     Held,
     /// The part runs at a host that is none of its replicas.
     #[error(
-        "the members of the part are fixed, and this host is none: use one of them, and give a \
+        "the members of the part are fixed, without this host: use one of them, and give a \
          new machine the id of the one that it replaces"
     )]
     NoMember,

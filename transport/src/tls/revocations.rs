@@ -5,7 +5,7 @@
 //!
 //! ```text
 //! list          signed part | algorithm | signature
-//! signed part   version, optional | algorithm | issuer | dates | entries, optional | [0] extensions
+//! signed part   version, optional | algorithm | issuer | dates | entries, optional | extensions
 //! entry         serial number | date | extensions, optional
 //! ```
 

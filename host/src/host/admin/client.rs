@@ -29,8 +29,8 @@ pub struct AdminClient {
 
 #[doc(hidden)]
 impl AdminClient {
-    /// Picks one of the hosts that answer within `timeout`. Fails if they belong to several clusters,
-    /// or to another one than `identity`.
+    /// Picks one of the hosts that answer within `timeout`. Fails if they belong to several
+    /// clusters, or to another one than `identity`.
     pub async fn connect(
         addresses: &[String],
         security: &Security,
@@ -124,4 +124,4 @@ const SEVERAL_CLUSTERS: &str = "the addresses and `identity` belong to several c
                                 address for its status, and name those of one";
 
 /// A host waits so long for the surveys and the statuses of its peers.
-const COLLECT_WITHIN: Duration = Duration::from_secs(14);
+const COLLECT_WITHIN: Duration = Duration::from_secs(20);

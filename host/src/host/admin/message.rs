@@ -4,7 +4,7 @@
 //! survey                      u64 node | cluster | bool bootstrap | catalog | list of PART lines
 //! status                      u64 node | u64 identity or 0 | address or "" | list of hosts
 //!                             | list of unreachable | list of warnings | u64 refused
-//!                             | list of parts
+//!                             | list of parts | list of the names of unopened parts
 //! statuses                    list of status | list of unreachable
 //! capture                     u64 session | u8 form | PART line
 //!
@@ -21,7 +21,7 @@ use std::collections::BTreeMap;
 use quorate_core::{Bytes, BytesMut, DecodeError, NodeId, Wire, varint};
 
 use super::{Statuses, encode};
-use crate::host::backup::{Begun, Form};
+use crate::host::backup::{CaptureReply, Form};
 use crate::host::bootstrap::Survey;
 use crate::host::catalog::Catalog;
 use crate::host::part_file::PartFile;
@@ -48,7 +48,7 @@ impl Wire for Survey {
     }
 }
 
-impl Wire for Begun {
+impl Wire for CaptureReply {
     fn encode(&self, out: &mut BytesMut) {
         self.session.encode(out);
         self.form.encode(out);
@@ -92,6 +92,7 @@ impl Wire for HostStatus {
         put_list(self.warnings.iter().cloned(), out);
         self.refused.encode(out);
         put_list(self.parts.iter().cloned(), out);
+        put_list(self.unopened.iter().cloned(), out);
     }
 
     fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
@@ -104,6 +105,7 @@ impl Wire for HostStatus {
             warnings: take_list(input, take_text)?,
             refused: u64::decode(input)?,
             parts: take_list(input, PartStatus::decode)?,
+            unopened: take_list(input, take_text)?,
         })
     }
 }

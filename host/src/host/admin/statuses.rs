@@ -35,14 +35,20 @@ impl Shared {
             self.call(*node, &Request::Status, STATUS_WITHIN).await
         });
         let answers = join_all(answers).await;
-        self.settle().await;
+        self.reconcile().await;
         Statuses(hosts.into_iter().zip(answers).collect())
     }
 }
 
 impl Statuses {
+    /// Returns the parts that run, or have data, at any host.
     pub(crate) fn part_names(&self) -> BTreeSet<&str> {
-        self.0.values().flatten().flat_map(|host| &host.parts).map(|part| &*part.name).collect()
+        let mut names = BTreeSet::new();
+        for host in self.0.values().flatten() {
+            names.extend(host.parts.iter().map(|part| part.name.as_str()));
+            names.extend(host.unopened.iter().map(String::as_str));
+        }
+        names
     }
 
     /// Returns the part `name` at each host that has it.
@@ -55,6 +61,11 @@ impl Statuses {
 
     pub(crate) fn live_part(&self, node: NodeId, name: &str) -> Result<&PartStatus, String> {
         let host = self.0.get(&node).ok_or("no host has this id")?.as_ref()?;
+        if host.unopened.contains(name) {
+            return Err(
+                "it has data, but is not open; delete the directory of a retired part".into()
+            );
+        }
         let part = host.parts.iter().find(|it| it.name == name).ok_or("the part is not open")?;
         if part.is_live { Ok(part) } else { Err(part.reason.clone().unwrap_or_default()) }
     }

@@ -1,6 +1,6 @@
 //! Finishes a restore or a recovery, when its part is opened.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, BufReader, Read};
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use quorate_core::{Disk as _, File as _, NodeId};
 use quorate_wal::DirectoryFile;
 use quorate_wal::data_dir::{DataDir, Place};
 
-use super::{ALL_PARTS, LOGS, RECOVER, REGROW, STATE, clear};
+use super::{ALL_PARTS, LOGS, RECOVER, REGROW, STATE, SURVIVOR, clear};
 use crate::host::catalog::{members_text, parse_members, text_of};
 use crate::host::{Attached, MemberChange, Part};
 
@@ -19,14 +19,14 @@ use crate::host::{Attached, MemberChange, Part};
 pub enum Recovery {
     /// It has the data with which the cluster continues.
     Survivor,
-    /// It has lost its data, and the operator accepts that.
-    Empty,
+    /// The operator accepts that it lacks data.
+    AcceptsLoss,
 }
 
 /// The parts that this start of a host recovers.
 #[derive(Default)]
 pub(crate) struct Recoveries {
-    wanted: BTreeSet<String>,
+    wanted: BTreeMap<String, Recovery>,
     taken: BTreeSet<String>,
 }
 
@@ -41,14 +41,24 @@ impl Recoveries {
     pub(crate) fn take_from(directory: &DataDir) -> io::Result<Self> {
         let Some(bytes) = directory.read(RECOVER)? else { return Ok(Self::default()) };
         directory.remove(RECOVER)?;
-        let wanted = text_of(&bytes).split_whitespace().map(str::to_owned).collect();
+
+        let mut wanted = BTreeMap::new();
+        for (name, role) in text_of(&bytes).lines().filter_map(|line| line.split_once(' ')) {
+            // A later command overrides the earlier ones.
+            if name == ALL_PARTS {
+                wanted.clear();
+            }
+            let role = if role == SURVIVOR { Recovery::Survivor } else { Recovery::AcceptsLoss };
+            wanted.insert(name.to_owned(), role);
+        }
         Ok(Self { wanted, taken: BTreeSet::new() })
     }
 
-    /// Returns `true` once for each part that is to be recovered.
-    pub(crate) fn take(&mut self, name: &str) -> bool {
-        let is_wanted = self.wanted.contains(name) || self.wanted.contains(ALL_PARTS);
-        is_wanted && self.taken.insert(name.to_owned())
+    /// Returns the role of a part that is to be recovered, but only once.
+    pub(crate) fn take(&mut self, name: &str) -> Option<Recovery> {
+        let role = *self.wanted.get(name).or_else(|| self.wanted.get(ALL_PARTS))?;
+        let is_first = self.taken.insert(name.to_owned());
+        is_first.then_some(role)
     }
 }
 
@@ -89,7 +99,7 @@ impl Part {
 
 impl Attached {
     /// Adds the other members to a restored cluster of one. Ends at once for all other parts.
-    pub(crate) async fn regrow(&self) {
+    pub(crate) async fn add_members_after_restore(&self) {
         let part = &self.part;
         while let Some(node) = self.next_to_regrow() {
             // A host that the operator has removed meanwhile is skipped.

@@ -44,7 +44,7 @@ impl Host {
     ///
     /// Each connection is a call without an end, with TLS inside it. So stop the host before a
     /// graceful shutdown of the server, and let a proxy limit neither its time nor its size. The
-    /// bytes pass the runtime of the server, so handlers that block all its threads delay heartbeats.
+    /// bytes pass the runtime of the server, so handlers that block it delay heartbeats.
     ///
     /// # Errors
     ///

@@ -33,8 +33,8 @@ impl Host {
     /// Returns a service that lets peers, clients and the tool in through the HTTP port of the
     /// program. Their address for this host is then such as `http://shop-2:8080/quorate`.
     ///
-    /// Each connection is a WebSocket over HTTP/1.1, with TLS inside it. A proxy must pass upgrades,
-    /// and must allow 10 s of silence. Incoming bytes depend on the runtime of the service, so
+    /// Each connection is a WebSocket over HTTP/1.1, with TLS inside it. A proxy must pass
+    /// upgrades, and allow 10 s of silence. Incoming bytes depend on the runtime of the service, so
     /// handlers that block all its threads delay heartbeats.
     ///
     /// # Errors

@@ -51,7 +51,7 @@ impl<R: Resource> Participant<R> {
         table.check_rest()?;
 
         let participant = Self::launch(config, settings).await?;
-        participant.running.each_second(follow_hosts);
+        participant.running.each_second(|ledger, waiting, _| follow_hosts(ledger, waiting));
         let family = ParticipantPart(participant.clone());
         Ok(Self { running: participant.running.attach(opening, family).await?, ..participant })
     }
