@@ -12,7 +12,7 @@ pub(super) struct MessageStream<R, W> {
     outgoing: W,
     /// The rest of the last incoming message.
     unread: Bytes,
-    /// Whether `outgoing` has failed while it took a message.
+    /// Whether `outgoing` has failed. A failed sink may panic if it is used again.
     is_broken: bool,
 }
 
@@ -21,8 +21,18 @@ impl<R, W> MessageStream<R, W> {
         Self { incoming, outgoing, unread: Bytes::new(), is_broken: false }
     }
 
-    fn check(&self) -> io::Result<()> {
-        if self.is_broken { Err(io::ErrorKind::BrokenPipe.into()) } else { Ok(()) }
+    /// Polls `outgoing`, unless it has failed before. TLS writes and flushes again after an error.
+    fn poll_outgoing(
+        &mut self,
+        poll: impl FnOnce(&mut W) -> Poll<io::Result<()>>,
+    ) -> Poll<io::Result<()>> {
+        if self.is_broken {
+            return Poll::Ready(Err(io::ErrorKind::BrokenPipe.into()));
+        }
+
+        let outcome = ready!(poll(&mut self.outgoing));
+        self.is_broken = outcome.is_err();
+        Poll::Ready(outcome)
     }
 }
 
@@ -64,8 +74,7 @@ impl<R: Unpin, W: Sink<Bytes, Error = io::Error> + Unpin> AsyncWrite for Message
         cx: &mut Context<'_>,
         from: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        self.check()?;
-        ready!(self.outgoing.poll_ready_unpin(cx))?;
+        ready!(self.poll_outgoing(|sink| sink.poll_ready_unpin(cx)))?;
 
         let mut message = Vec::new();
         for slice in from {
@@ -81,12 +90,11 @@ impl<R: Unpin, W: Sink<Bytes, Error = io::Error> + Unpin> AsyncWrite for Message
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        self.check()?;
-        self.outgoing.poll_flush_unpin(cx)
+        self.poll_outgoing(|sink| sink.poll_flush_unpin(cx))
     }
 
     fn poll_close(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        self.outgoing.poll_close_unpin(cx)
+        self.poll_outgoing(|sink| sink.poll_close_unpin(cx))
     }
 }
 
@@ -132,5 +140,16 @@ mod tests {
         assert!(block_on(stream.flush()).is_err());
         assert!(block_on(stream.write(b"unsent")).is_err());
         assert_eq!(stream.outgoing.0, ["sent"]);
+    }
+
+    #[test]
+    fn a_failed_tunnel_fails_each_later_call() {
+        let (sender, _) = futures::channel::mpsc::channel::<Bytes>(1);
+        let mut stream = MessageStream::new((), sender.sink_map_err(io::Error::other));
+        for _ in 0..2 {
+            assert!(block_on(stream.write(b"lost")).is_err());
+        }
+        assert!(block_on(stream.flush()).is_err());
+        assert!(block_on(stream.close()).is_err());
     }
 }
