@@ -69,7 +69,7 @@ impl HostBuilder {
     }
 
     /// Sends everything through `transport`, in frames of at most 32 KiB, and opens no port.
-    /// `quorate_sim::kit::transport` checks a transport.
+    /// `quorate_sim::kit::transport::check_up_to` checks a transport.
     ///
     /// The transport must reach each host by its id, so the addresses in [`HostConfig::peers`] are
     /// ignored. The host repeats lost frames, and gives each part reliable streams. TLS works

@@ -18,11 +18,20 @@ use super::{Checked, Report, Stop, done, ensure, expect, poll_once, real_time, w
 /// has arrived, because a connection may take a while to be established.
 ///
 /// If the transport needs a runtime, enter it before the call, as for a [`timer`](super::timer).
-pub fn check<T: Transport>(mut make: impl FnMut() -> [(NodeId, T); 2]) -> Report {
+pub fn check<T: Transport>(make: impl FnMut() -> [(NodeId, T); 2]) -> Report {
+    check_up_to(LARGE_BYTES, make)
+}
+
+/// Like [`check`], for a transport that limits its frames, such as one on UDP. The large frame has
+/// `max_frame_bytes`, and the others up to 1,000 bytes. A host of `quorate-host` needs 32 KiB.
+pub fn check_up_to<T: Transport>(
+    max_frame_bytes: usize,
+    mut make: impl FnMut() -> [(NodeId, T); 2],
+) -> Report {
     let mut report = Report::new("transport");
     for (name, case) in cases() {
         report.run(name, || {
-            let [one, two] = make().map(|(id, transport)| End { id, transport });
+            let [one, two] = make().map(|(id, transport)| End { id, transport, max_frame_bytes });
             connect(&one, &two)?;
             connect(&two, &one)?;
             case([one, two])
@@ -34,6 +43,7 @@ pub fn check<T: Transport>(mut make: impl FnMut() -> [(NodeId, T); 2]) -> Report
 struct End<T> {
     id: NodeId,
     transport: T,
+    max_frame_bytes: usize,
 }
 
 type TransportCase<T> = (&'static str, fn([End<T>; 2]) -> Checked);
@@ -142,7 +152,7 @@ fn an_empty_frame_arrives<T: Transport>([one, two]: [End<T>; 2]) -> Checked {
 }
 
 fn a_large_frame_arrives_whole<T: Transport>([one, two]: [End<T>; 2]) -> Checked {
-    let bytes: Vec<u8> = (0..LARGE_BYTES).map(|at| (at % 251).to_le_bytes()[0]).collect();
+    let bytes: Vec<u8> = (0..one.max_frame_bytes).map(|at| (at % 251).to_le_bytes()[0]).collect();
     let frame = Bytes::from(bytes);
     one.send(two.id, frame.clone())?;
     two.expect_frame(&frame).map(drop)

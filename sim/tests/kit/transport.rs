@@ -122,6 +122,13 @@ fn a_transport_without_a_fault_passes() {
 }
 
 #[test]
+fn a_limited_transport_passes_up_to_its_limit() {
+    let check = |bytes| kit::transport::check_up_to(bytes, || pair(Fault::CutsFrames));
+    check(65_536).expect_passed();
+    expect_failed(&check(65_537), &["a_large_frame_arrives_whole"]);
+}
+
+#[test]
 fn each_mistake_of_a_transport_is_detected() {
     let faults: [(Fault, &[&str]); 10] = [
         (Fault::DropsFrames, &["many_frames_under_way_arrive"]),
