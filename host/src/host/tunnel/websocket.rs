@@ -37,6 +37,9 @@ impl Host {
     /// upgrades, and allow 10 s of silence. Incoming bytes depend on the runtime of the service, so
     /// handlers that block all its threads delay heartbeats.
     ///
+    /// Turn on `TCP_NODELAY` for the sockets of the server, or writes are slower. In axum, serve
+    /// `listener.tap_io(|socket| _ = socket.set_nodelay(true))`.
+    ///
     /// # Errors
     ///
     /// [`StartError::Invalid`] unless the host requires TLS or
