@@ -1,14 +1,13 @@
 //! A server process that ends with the process that has started it.
 
 use std::fs::{self, File};
-use std::io::Write as _;
+use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
-use std::{env, io, thread};
 
 use tempfile::TempDir;
 
-use crate::wait;
+use crate::{find_program, wait};
 
 /// A shell that runs the server, and signals it when the input of the shell ends.
 #[derive(Debug)]
@@ -88,19 +87,7 @@ impl Drop for Daemon {
 
 /// Looks for `program` on the path and then in `directories`, or reports the skipped test.
 pub(super) fn find(program: &str, package: &str, directories: Vec<PathBuf>) -> Option<PathBuf> {
-    let path = env::var_os("PATH").unwrap_or_default();
-    let mut files = env::split_paths(&path).chain(directories).map(|it| it.join(program));
-    if cfg!(unix)
-        && let Some(file) = files.find(|file| file.is_file())
-    {
-        return Some(file.canonicalize().unwrap_or(file));
-    }
-    let reason = format!("{program} is missing: install the package {package}");
-    assert!(env::var_os("REQUIRE_POSTGRES").is_none(), "{reason}");
-    // The test harness would hide the output of `eprintln`.
-    let test = thread::current().name().unwrap_or_default().to_owned();
-    _ = io::stderr().write_all(format!("skipped {test}: {reason}\n").as_bytes());
-    None
+    find_program(program, package, "REQUIRE_POSTGRES", &directories)
 }
 
 #[cfg(unix)]

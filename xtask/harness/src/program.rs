@@ -1,0 +1,33 @@
+//! Programs that a test can use if they are installed.
+
+use std::io::{self, Write as _};
+use std::path::PathBuf;
+use std::{env, thread};
+
+/// Looks for `program` on the path and then in `directories`, or reports the skipped test.
+///
+/// # Panics
+///
+/// If the program is missing although the environment has the variable `required_by`.
+#[must_use]
+pub fn find_program(
+    program: &str,
+    package: &str,
+    required_by: &str,
+    directories: &[PathBuf],
+) -> Option<PathBuf> {
+    let path = env::var_os("PATH").unwrap_or_default();
+    let mut files = env::split_paths(&path).chain(directories.to_vec()).map(|it| it.join(program));
+    if cfg!(unix)
+        && let Some(file) = files.find(|file| file.is_file())
+    {
+        return Some(file);
+    }
+
+    let reason = format!("{program} is missing: install the package {package}");
+    assert!(env::var_os(required_by).is_none(), "{reason}");
+    // The test harness would hide the output of `eprintln`.
+    let test = thread::current().name().unwrap_or_default().to_owned();
+    _ = io::stderr().write_all(format!("skipped {test}: {reason}\n").as_bytes());
+    None
+}
