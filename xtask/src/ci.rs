@@ -142,6 +142,7 @@ impl Step {
         command
             .env("REQUIRE_POSTGRES", "1")
             .env("REQUIRE_BROWSER", "1")
+            .env("REQUIRE_NGINX", "1")
             .env("REQUIRE_PROMTOOL", "1");
         // Examples that read their input must not wait for a terminal.
         command.stdin(Stdio::null());

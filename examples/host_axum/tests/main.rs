@@ -1,0 +1,110 @@
+//! Operates three processes of the shop, with the settings beside the example.
+
+// The sockets of a process are read from `/proc`.
+#![cfg(target_os = "linux")]
+#![expect(clippy::unwrap_used, reason = "a panic in a function of a test fails that test")]
+
+mod http;
+mod length;
+mod load;
+mod site;
+mod sockets;
+
+use std::fs::{self, File};
+use std::process::Command;
+
+use quorate_harness::{find_program, wait};
+
+use crate::load::Load;
+use crate::site::{NODES, Site};
+
+#[test]
+#[ignore = "campaign"]
+fn nothing_is_lost_by_kills_and_a_restore() {
+    kill_and_restore(Site::new(None));
+}
+
+#[test]
+#[ignore = "campaign"]
+fn nothing_is_lost_behind_nginx() {
+    if let Some(nginx) = find_program("nginx", "nginx", "REQUIRE_NGINX", &["/usr/sbin".into()]) {
+        kill_and_restore(Site::new(Some(&nginx)));
+    }
+}
+
+fn kill_and_restore(mut site: Site) {
+    for id in NODES {
+        site.start(id, true);
+    }
+    assert_monitored(&site);
+
+    let load = Load::new(NODES.map(|id| site.address(id)));
+    load.during(|load| {
+        for id in NODES {
+            load.progress();
+            site.kill(id);
+            site.start(id, false);
+        }
+        load.progress();
+    });
+    assert_monitored(&site);
+    load.assert_kept(&load.tallies());
+
+    let before_backup = load.during(|load| {
+        load.progress();
+        let tallies = load.tallies();
+        site.quorate("backup shop.bak").unwrap();
+        load.progress();
+        tallies
+    });
+    for id in NODES {
+        site.kill(id);
+    }
+    fs::remove_dir_all(site.path("data")).unwrap();
+
+    for id in NODES {
+        site.quorate(&format!("restore shop.bak --config n{id}.toml")).unwrap();
+    }
+    for id in NODES {
+        site.start(id, false);
+    }
+    assert_monitored(&site);
+    load.assert_kept(&before_backup);
+
+    load.during(Load::progress);
+    site.terminate_all();
+}
+
+/// Checks that each process has one port, and shows all its parts there.
+fn assert_monitored(site: &Site) {
+    let status = wait::until(60, || site.quorate("status")).unwrap();
+    for id in NODES {
+        assert_eq!(sockets::listening(site.process(id)), [("tcp", site.own_address(id).port())]);
+
+        let metrics = http::get(site.address(id), "/metrics").unwrap();
+        for part in ["poll", "carts", "bank", "members"] {
+            let cells = [part, &format!("n{id}"), "ready"];
+            let is_row = |row: &str| cells.iter().all(|cell| row.split(' ').any(|it| it == *cell));
+            assert!(status.lines().any(is_row), "{cells:?}: {status}");
+            assert!(metrics.contains(&format!("part=\"{part}\"")), "{part}: {metrics}");
+        }
+        assert_valid_metrics(site, &metrics);
+
+        let all_members = || match http::get(site.address(id), "/members")? {
+            members if members == "n1\nn2\nn3\n" => Ok(()),
+            members => Err(members),
+        };
+        wait::until(60, all_members).unwrap();
+    }
+}
+
+fn assert_valid_metrics(site: &Site, metrics: &str) {
+    let Some(promtool) = find_program("promtool", "prometheus", "REQUIRE_PROMTOOL", &[]) else {
+        return;
+    };
+
+    fs::write(site.path("metrics"), metrics).unwrap();
+    let input = File::open(site.path("metrics")).unwrap();
+    let output = Command::new(promtool).args(["check", "metrics"]).stdin(input).output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+}
