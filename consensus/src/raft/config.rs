@@ -112,7 +112,8 @@ pub struct Config {
     /// The greatest size of one piece of a snapshot. Default: 256 KiB. A leader sends up to four
     /// pieces before the first is acknowledged, and smaller ones on a slow link.
     pub snapshot_chunk_bytes: usize,
-    /// The number of entries that a node may lack when it becomes a voter. Default: 1024.
+    /// The number of entries that a node may lack when it becomes a voter. Default: 1024. A node
+    /// that has lost its log must also have been refilled.
     pub promote_max_lag: u64,
     /// The zone of each node, such as its data center. Default: empty. Witnesses, learners and
     /// voters that are missing here count for no zone.

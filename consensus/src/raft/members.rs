@@ -130,8 +130,8 @@ impl Raft {
         let after = change.apply(before)?;
         self.config.check_zones(&after)?;
         let new = after.voters.difference(&before.voters);
-        let lag = new.map(|node| self.lag_of(*node)).max().unwrap_or(0);
-        if self.config.promote_max_lag < lag {
+        let lagging = new.filter(|node| !self.is_caught_up(**node));
+        if let Some(lag) = lagging.map(|node| self.lag_of(*node)).max() {
             return Err(ChangeError::NotCaughtUp { lag });
         }
         Ok(self.append_membership(after))
@@ -175,6 +175,15 @@ impl Raft {
             return Err(ChangeError::InFlight { since });
         }
         Ok(())
+    }
+
+    /// Returns whether `node` has enough entries to become a voter.
+    fn is_caught_up(&self, node: NodeId) -> bool {
+        // A node that has lost its log does not vote until a leader has refilled it. If the
+        // majority needed it before that, no leader could be elected again.
+        let peer = self.lead().and_then(|lead| lead.peers.get(&node));
+        let is_refilled = peer.is_none_or(|peer| peer.refill_to <= peer.match_index);
+        is_refilled && self.lag_of(node) <= self.config.promote_max_lag
     }
 
     /// Returns the number of entries that `node` lacks, or [`u64::MAX`] if this node does not know
@@ -265,7 +274,7 @@ impl Raft {
         if current.promote.is_empty() || current.is_joint() || self.check_change().is_err() {
             return;
         }
-        let is_ready = |node: &&NodeId| self.lag_of(**node) <= self.config.promote_max_lag;
+        let is_ready = |node: &&NodeId| self.is_caught_up(**node);
         let Some(&node) = current.promote.iter().find(is_ready) else { return };
         if let Ok(after) = Change::Promote(node).apply(current) {
             self.append_membership(after);

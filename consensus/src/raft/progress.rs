@@ -28,6 +28,8 @@ pub(super) struct Progress {
     pub(super) match_index: Index,
     /// The next entry to send.
     pub(super) next_index: Index,
+    /// If the follower has reported lost entries: it votes again once it has this one.
+    pub(super) refill_to: Index,
     /// Replies to older rounds are ignored. The node sent them before it was removed and added
     /// again, and may have lost the entries that they acknowledge.
     pub(super) first_round: u64,
@@ -93,6 +95,7 @@ impl Progress {
         Box::new(Self {
             match_index: Index::ZERO,
             next_index,
+            refill_to: Index::ZERO,
             first_round: 0,
             echoed_round: 0,
             heard_at: now,

@@ -22,6 +22,7 @@ impl Raft {
         let to = self.log.last_index();
         let Some(peer) = self.peer_mut(from, 0) else { return };
         peer.handle_lost(lost);
+        peer.refill_to = to;
         self.is_flush_due = true;
         self.send(from, Body::Refill { to });
     }
