@@ -186,12 +186,17 @@ impl<S> OpenNode<S> {
 
         // A task of its own, so that neither the driver nor the sockets starve the other. Dropping
         // the handle ends the task.
-        let (sockets, _handle) = sockets.remote_handle();
+        let (sockets, handle) = sockets.remote_handle();
         runtime.spawn(sockets);
 
         let storage = Borrowed { storage: &opened.storage, gate: &self.barrier.gate };
         let driver = drive(core, CoreFrames::new(config, environment), storage, runtime.clone());
-        run_until_rebuild(driver, config, environment).await
+        tokio::select! {
+            biased;
+            driven = run_until_rebuild(driver, config, environment) => driven,
+            // The sockets only end in a panic. Without them, the node would stay cut off.
+            () = handle => Err(StopError::Panicked),
+        }
     }
 
     /// Notes how far the log is synced, and which directories the peers have. Blocks.

@@ -12,6 +12,7 @@ mod parts;
 mod peers;
 mod port;
 mod requests;
+mod runtimes;
 mod salvage;
 #[cfg(feature = "toml")]
 mod settings;

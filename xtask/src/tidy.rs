@@ -50,8 +50,9 @@ pub fn findings(root: &Path) -> Result<Vec<String>, String> {
 }
 
 /// Returns whether the file implements `Protocol`.
-fn is_protocol(text: &str) -> bool {
-    text.lines().any(|line| line.starts_with("impl") && line.contains(" Protocol for "))
+fn is_protocol(path: &str, text: &str) -> bool {
+    let is_impl = |line: &str| line.starts_with("impl") && line.contains(" Protocol for ");
+    path.rsplit('.').next() == Some("rs") && text.lines().any(is_impl)
 }
 
 /// Asserts that `rule` reports exactly the violations with the texts `expected`, in this order.

@@ -135,7 +135,7 @@ impl ReplicatedPart {
 
 impl Family<Core, Service> for ReplicatedPart {
     fn describe(core: &mut Core, service: &mut Service, status: &mut PartStatus) {
-        status.summary = format!("{} keys", core.value().store().entries().len());
+        status.summary = format!("{} keys and elements", core.value().store().entries().len());
         if let Err(RequestError::NotReady { reason } | RequestError::Refused { reason }) =
             service.check_writable()
         {

@@ -114,8 +114,8 @@ impl View {
         if self.surveys().any(|survey| survey.catalog.parts.contains_key(&key)) {
             return Decision::Wait(format!(
                 "its directory is empty, and no reachable host has its data: start such a host, \
-                 mount the disk, or restore a backup; to begin anew, set `bootstrap = true` under \
-                 [parts.{}] for one start",
+                 mount the disk, or restore a backup; only if all its data is lost for good, set \
+                 `bootstrap = true` under [parts.{}] for one start",
                 part.name
             ));
         }

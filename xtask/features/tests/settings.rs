@@ -109,7 +109,10 @@ fn settings_of_nodes_are_valid_or_refused() {
     host.tls = Some(quorate_host::TlsConfig::new("d", "a", "c", "k"));
     let mut node = quorate::Config::new(N1, "d", [(N1, ADDRESS)]);
     node.tls = host.tls.clone();
+    let mut parts = quorate::HostConfig::new(N1, "d", [(N1, ADDRESS)]);
+    parts.tls = host.tls.clone();
 
+    check(required.clone(), parts, drop);
     check(required.clone(), host, drop);
     check(required, node, drop);
     check(json!({"addresses": [ADDRESS]}), quorate::ClientConfig::new([ADDRESS]), drop);

@@ -54,7 +54,7 @@ fn check_page(tree: &Tree, package: Package<'_>, findings: &mut Vec<String>) {
 
 /// A crate with a protocol has four kinds of tests, with the same names in every crate.
 fn check_tests(tree: &Tree, Package { dir, path, .. }: Package<'_>, findings: &mut Vec<String>) {
-    if !tree.below(&format!("{dir}/src")).any(|(_, text)| super::is_protocol(text)) {
+    if !tree.below(&format!("{dir}/src")).any(|(path, text)| super::is_protocol(path, text)) {
         return;
     }
     for kind in ["scripts", "properties", "simulation", "conformance"] {

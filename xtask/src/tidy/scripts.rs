@@ -10,7 +10,7 @@ pub(super) fn check(tree: &Tree) -> Vec<String> {
         let sources: Vec<_> = tree.below(&format!("{}/src", package.dir)).collect();
         let protocols = sources
             .iter()
-            .filter(|(path, text)| super::is_protocol(text) && !HIDDEN.contains(path));
+            .filter(|(path, text)| super::is_protocol(path, text) && !HIDDEN.contains(path));
         let scripts: String =
             tree.below(&format!("{}/tests/scripts", package.dir)).map(|(_, text)| text).collect();
         for (path, text) in protocols {

@@ -21,7 +21,7 @@ fn check_file(name: &str, text: &str, findings: &mut Vec<String>) {
     }
     // Comparisons only wrap the protocols of other libraries.
     let is_ours = name.contains("/src/") && !name.starts_with("benches/peers/");
-    if is_ours && super::is_protocol(text) && !text.contains("Source:") {
+    if is_ours && super::is_protocol(name, text) && !text.contains("Source:") {
         findings.push(format!("{name}:1: name the paper of the protocol in a `Source:` line"));
     }
     for (index, line) in text.lines().enumerate() {
