@@ -96,7 +96,7 @@ pub use self::tunnel::websocket::HttpService;
 /// ```text
 /// answers of the peers                        consequence
 /// one of them runs the part                   it joins, and its protocol fills the directory
-/// no member has ever had the part             it bootstraps, once all members have said so
+/// no member has ever had the part             it bootstraps, once all members and most hosts agree
 /// the part has existed, and none runs it      it stays held, and the status names the remedy
 /// ```
 ///

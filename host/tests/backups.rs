@@ -219,3 +219,47 @@ fn a_stored_part_that_no_host_has_opened_is_not_left_out_until_it_is_deleted() {
     world.pass(6);
     backup(&world, &hosts[0]).unwrap();
 }
+
+#[test]
+fn hosts_refuse_a_mix_of_two_backups() {
+    let world = World::new(20);
+    let hosts = world.bootstrap();
+    let older = backup(&world, &hosts[0].0).unwrap();
+    world.pass(1);
+    let newer = backup(&world, &hosts[0].0).unwrap();
+
+    let later = World::new(21);
+    restore(&later, 1, &newer).unwrap();
+    let _first = later.start_notes(config(1));
+    restore(&later, 2, &older).unwrap();
+    let error = later.open(&later.start(config(2)), "notes").unwrap_err().to_string();
+    assert!(error.contains("n1 has restored it from a newer backup"), "{error}");
+
+    later.crash(2);
+    restore(&later, 2, &newer).unwrap();
+    let _second = later.start_notes(config(2));
+
+    // A host that starts alone learns of the mistake later.
+    later.crash(1);
+    later.crash(2);
+    restore(&later, 3, &older).unwrap();
+    let (third, _notes) = later.start_notes(config(3));
+    let _first = later.start_notes(config(1));
+    later.pass(10);
+    assert!(later.time.run(third.status()).to_string().contains("a newer backup"));
+}
+
+#[test]
+fn a_change_that_cannot_finish_is_refused() {
+    let world = World::new(22);
+    let hosts = world.bootstrap();
+    let first = &hosts[0].0;
+    world.time.run(hosts[1].1.stop());
+    let error = world.time.run(first.add(NodeId(2), "10.0.0.2:7100")).unwrap_err().to_string();
+    assert!(error.contains("at n2, it was stopped"), "{error}");
+
+    world.crash(3);
+    let error = world.time.run(first.remove(NodeId(2))).unwrap_err().to_string();
+    assert!(error.contains("start or remove n3"), "{error}");
+    assert_eq!(world.time.run(first.status()).hosts.len(), 3);
+}

@@ -247,3 +247,28 @@ fn the_full_disk_of_a_held_part_holds_no_other_part() {
     world.disk(1, "full").clear_capacity();
     assert_eq!(world.time.run(add(&full, "one")), Ok(1));
 }
+
+#[test]
+fn hosts_with_disjoint_members_for_a_part_do_not_bootstrap_it_twice() {
+    let world = World::new(20);
+    let _former = world.bootstrap();
+    for id in 1..=3 {
+        world.crash(id);
+    }
+    let start = |id, members: &[u64]| {
+        let mut settings = config(id);
+        let members = members.iter().copied().map(NodeId).collect();
+        settings.parts.entry("added".into()).or_default().members = Some(members);
+        world.start(settings)
+    };
+
+    let first = start(1, &[1]);
+    let refusal = || world.open(&first, "added").unwrap_err().to_string();
+    assert!(refusal().contains("needs most hosts"), "{}", refusal());
+
+    let others = [2, 3].map(|id| start(id, &[2, 3]));
+    world.pass(10);
+    assert!(refusal().contains("of n2 name n2, n3 as its `members`"), "{}", refusal());
+    let added = world.open(&others[0], "added").unwrap();
+    assert_held(&world, &others[0], ("added", &added), "of n1 name n1 as its `members`");
+}

@@ -24,6 +24,8 @@ pub(super) struct Survey {
     pub(super) catalog: Catalog,
     /// Its parts that have a directory, and are not held.
     pub(super) active: Vec<PartFile>,
+    /// The parts whose `members` its settings name.
+    pub(super) planned: BTreeMap<String, BTreeSet<NodeId>>,
 }
 
 /// The knowledge of one host.
@@ -120,18 +122,55 @@ impl View {
             ));
         }
 
+        self.decide_bootstrap(part)
+    }
+
+    /// Returns a reason if a peer has restored the part from another backup than this host.
+    pub(super) fn why_backups_differ(&self, name: &str) -> Option<String> {
+        let own = self.own.catalog.restored.get(name)?;
+        self.answers.values().find_map(|answer| {
+            let theirs = answer.catalog.restored.get(name).filter(|theirs| *theirs != own)?;
+            let age = if theirs < own { "an older" } else { "a newer" };
+            Some(format!(
+                "{} has restored it from {age} backup: restore the same one at all hosts, or \
+                 start this one on an empty directory",
+                answer.node
+            ))
+        })
+    }
+
+    /// Decides for a part that no reachable host has heard of.
+    fn decide_bootstrap(&self, part: &Candidate<'_>) -> Decision {
         // A host without an identity may have been wiped, so its catalog proves nothing.
         if let Some(reason) = self.why_not_established() {
             return Decision::Wait(reason);
         }
         let established = self.surveys().filter(|survey| survey.catalog.identity.is_some());
-        let established = established.map(|survey| survey.node).collect();
+        let established: BTreeSet<NodeId> = established.map(|survey| survey.node).collect();
         let missing: BTreeSet<NodeId> = part.members.difference(&established).copied().collect();
         if !missing.is_empty() {
             return Decision::Wait(format!(
                 "a new part needs all members: start {}",
                 list(&missing)
             ));
+        }
+        if part.kind.members == Members::Local {
+            return Decision::Release;
+        }
+
+        // Hosts with different settings could bootstrap the part twice, with disjoint members.
+        for answer in self.answers.values() {
+            if let Some(theirs) = answer.planned.get(part.name).filter(|it| *it != part.members) {
+                return Decision::Wait(format!(
+                    "the settings of {} name {} as its `members`: name the same at all hosts",
+                    answer.node,
+                    list(theirs)
+                ));
+            }
+        }
+        if established.len() * 2 <= self.hosts.len() {
+            let missing = list(&(&self.hosts - &established));
+            return Decision::Wait(format!("a new part needs most hosts: start {missing}"));
         }
         Decision::Release
     }

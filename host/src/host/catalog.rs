@@ -8,6 +8,7 @@
 //! part poll 1,2,3                 a part, and its members at the bootstrap
 //! part sagas@2 2                  a part without peers, at host 2
 //! host 4 1 added shop-4:7100      id, number of the change, `added` or `removed`, address or `-`
+//! restored poll 1798761600000     the time of the backup from which this host has restored a part
 //! end
 //! ```
 
@@ -27,6 +28,8 @@ pub(super) struct Catalog {
     /// The keys are those of `key_of`.
     pub(super) parts: BTreeMap<String, BTreeSet<NodeId>>,
     pub(super) hosts: BTreeMap<NodeId, HostEntry>,
+    /// In milliseconds since 1970. It concerns only one host, and is not merged.
+    pub(super) restored: BTreeMap<String, u64>,
 }
 
 /// Of two entries for a host, the greater one counts.
@@ -64,6 +67,9 @@ impl Catalog {
                         address: if address == "-" { String::new() } else { address.to_owned() },
                     };
                     catalog.hosts.insert(NodeId(node.parse().ok()?), entry);
+                }
+                ["restored", name, time] if is_part_name(name) => {
+                    catalog.restored.insert(name.to_owned(), time.parse().ok()?);
                 }
                 _ => return None,
             }
@@ -118,6 +124,9 @@ impl fmt::Display for Catalog {
             let state = if *is_removed { "removed" } else { "added" };
             let address = if address.is_empty() { "-" } else { address };
             writeln!(f, "host {} {change} {state} {address}", node.0)?;
+        }
+        for (name, time) in &self.restored {
+            writeln!(f, "restored {name} {time}")?;
         }
         writeln!(f, "end")
     }

@@ -65,7 +65,9 @@ fn requests_keep_their_bytes() {
 fn answers_keep_their_bytes() {
     let file = item(&[b"1 poll node 1,2 active"]);
     let catalog = item(&[CATALOG.as_bytes()]);
-    let survey: Survey = read(&[TWO, b"\x04shop\x01", &catalog, b"\x01", &item(&[&file])]);
+    let plans = b"\x01\x04\x01p\x013";
+    let survey: Survey = read(&[TWO, b"\x04shop\x01", &catalog, b"\x01", &item(&[&file]), plans]);
+    assert_eq!(survey.planned["p"], [NodeId(3)].into());
     assert!(survey.may_bootstrap && survey.catalog.hosts[&NodeId(3)].is_removed);
     assert_eq!(survey.catalog.identity, Some(0xab));
     assert_eq!(survey.active[0].kind, "node");

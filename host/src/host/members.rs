@@ -1,5 +1,6 @@
 //! Adds and removes a host in all parts. Each step can be repeated.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,6 +10,7 @@ use quorate_core::NodeId;
 use super::admin::{AdminError, Request, Selection, Statuses};
 use super::bootstrap::list;
 use super::context::Network;
+use super::status::STOPPED;
 use super::tunnel::check_address;
 use super::{Host, MemberChange, Members, Shared};
 
@@ -58,7 +60,12 @@ impl Shared {
                 self.store_change(&change).await?;
                 statuses = self.statuses().await;
             }
-            MemberChange::Remove { node, .. } => self.check_removal(*node, &statuses)?,
+            MemberChange::Remove { node, is_forced } => {
+                self.check_removal(*node, &statuses)?;
+                if !*is_forced {
+                    self.check_majority_without(*node, &statuses)?;
+                }
+            }
         }
 
         let mut names = statuses.part_names();
@@ -122,7 +129,10 @@ impl Shared {
         let node = change.node();
         if let MemberChange::Add { .. } = change {
             // The part would wait for this member for good.
-            statuses.live_part(node, name).map_err(|reason| format!("at {node}, {reason}"))?;
+            let part = statuses.live_part(node, name).map_err(|why| format!("at {node}, {why}"))?;
+            if part.reason.as_deref() == Some(STOPPED) {
+                return Err(format!("at {node}, {STOPPED}"));
+            }
         }
 
         // A node that is removed stops before it can answer, so any other one is better.
@@ -165,6 +175,21 @@ impl Shared {
         let mut parts = statuses.0.values().flatten().flat_map(|host| &host.parts);
         if !was_host && !parts.any(|part| part.members.contains(&node)) {
             return Err(format!("{node} is no host: the hosts are {}", list(&hosts)));
+        }
+        Ok(())
+    }
+
+    /// A part with Raft makes this check too, but other parts would have removed the host by then.
+    fn check_majority_without(&self, node: NodeId, statuses: &Statuses) -> Result<(), String> {
+        let answers = |host: &NodeId| statuses.0.get(host).is_some_and(Result::is_ok);
+        let mut remaining = self.context.hosts();
+        remaining.remove(&node);
+
+        let silent: BTreeSet<NodeId> =
+            remaining.iter().copied().filter(|it| !answers(it)).collect();
+        if answers(&node) && silent.len() * 2 >= remaining.len() {
+            let silent = list(&silent);
+            return Err(format!("no majority would run without {node}: start or remove {silent}"));
         }
         Ok(())
     }

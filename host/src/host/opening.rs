@@ -15,7 +15,7 @@ use super::context::{Context, failed};
 use super::part::PartState;
 use super::part_file::PartFile;
 use super::preamble::check_part_name;
-use super::restore::{Recovery, import_restored};
+use super::restore::{Recovery, import_restored, is_restoring};
 use super::{Attached, Host, Kind, Members, Operations, Part, PartConfig};
 use crate::StartError;
 use crate::config::check_name;
@@ -68,7 +68,8 @@ impl Host {
             }
 
             let is_stored = self.shared.registry.lock().stored.contains(name);
-            if !is_stored && kind.members != Members::Stateless {
+            let was_restored = context.catalog.lock().restored.contains_key(name);
+            if (!is_stored || was_restored) && kind.members != Members::Stateless {
                 self.shared.first_survey().await;
             }
 
@@ -178,6 +179,7 @@ impl Plan {
     fn prepare(self, former_port: Option<std::net::SocketAddr>) -> Result<Part, StartError> {
         let is_stateless = self.kind.members == Members::Stateless;
         let place = self.context.disks.of_part(&self.name)?;
+        let must_match_backup = self.check_backup(&place)?;
         let stored = self.read_directory(&place)?;
         let is_empty = matches!(stored, Stored::Nothing | Stored::Held(_)) && !is_stateless;
         let members = self.members(&stored);
@@ -205,6 +207,7 @@ impl Plan {
             former_port,
             hold: Arc::new(Hold::new(is_held)),
             recovery,
+            must_match_backup,
             regrowing: Mutex::default(),
             dialed: Mutex::default(),
         }));
@@ -235,6 +238,20 @@ impl Plan {
         }
         file.save(&place).map_err(failed(&place))?;
         Ok(part)
+    }
+
+    /// Refuses a mix of backups, in which a transaction could have only some of its effects.
+    /// Returns whether the rule applies: to a shared part that has not run since its restore.
+    fn check_backup(&self, place: &Place) -> Result<bool, StartError> {
+        let is_missing = DataDir::find(place).map_err(failed(place))?.is_none();
+        let is_first_start = is_missing || is_restoring(place).map_err(failed(place))?;
+        if !is_first_start || self.kind.members == Members::Local {
+            return Ok(false);
+        }
+        match self.view.why_backups_differ(&self.name) {
+            Some(reason) => Err(refusal(&self.name, reason)),
+            None => Ok(true),
+        }
     }
 
     /// Finishes a restore. Refuses the directory of another part, and leaves it unchanged.

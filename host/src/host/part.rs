@@ -39,6 +39,8 @@ pub(super) struct PartState {
     pub(super) former_port: Option<SocketAddr>,
     pub(super) hold: Arc<Hold>,
     pub(super) recovery: Option<Recovery>,
+    /// Whether it is a problem if a peer has restored another backup.
+    pub(super) must_match_backup: bool,
     /// The members that a restored cluster of one has yet to add.
     pub(super) regrowing: Mutex<Vec<NodeId>>,
     pub(super) dialed: Mutex<Dialed>,

@@ -13,6 +13,7 @@ mod resume;
 
 use std::collections::BTreeSet;
 use std::io::{self, Read, Seek};
+use std::time::UNIX_EPOCH;
 
 use quorate_core::{Disk as _, File as _, NodeId};
 use quorate_wal::data_dir::{DataDir, Place};
@@ -65,6 +66,9 @@ impl HostBuilder {
 
         // First, so that after an interruption no part of the backup can bootstrap without data.
         root.catalog.merge(&outline.catalog);
+        let time = outline.info.time.duration_since(UNIX_EPOCH).unwrap_or_default();
+        let millis = u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
+        root.catalog.restored.extend(outline.info.parts.keys().map(|name| (name.clone(), millis)));
         root.catalog.save(&disks.of_host()?)?;
 
         backup.rewind()?;
@@ -146,13 +150,17 @@ fn check_restorable(
 
     let Some(directory) = DataDir::find(place)? else { return Ok(()) };
     let is_held = PartFile::read(&directory)?.is_some_and(|file| file.is_held);
-    let is_restoring = place.has(LOGS)? || place.has(STATE)?;
-    if has_data(&directory)? && !is_held && !is_restoring {
+    if has_data(&directory)? && !is_held && !is_restoring(place)? {
         let path = place.path().display();
         let reason = format!("{path} has data of `{name}`: move it away, or name other parts");
         return Err(AdminError::failed(reason));
     }
     Ok(())
+}
+
+/// Returns whether the directory has a backup that its part has yet to import.
+pub(super) fn is_restoring(place: &Place) -> io::Result<bool> {
+    Ok(place.has(LOGS)? || place.has(STATE)?)
 }
 
 fn is_for(section: &Section, config: &HostConfig) -> bool {

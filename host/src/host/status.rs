@@ -137,7 +137,14 @@ impl Shared {
 
         let mut warnings: Vec<String> = context.warnings.lock().values().cloned().collect();
         warnings.extend(context.security.warning());
-        warnings.extend(self.view().why_not_established());
+        let view = self.view();
+        warnings.extend(view.why_not_established());
+
+        // The start of a part can only compare with the peers that answer at that time.
+        for part in self.active_parts().iter().filter(|part| part.0.must_match_backup) {
+            let name = part.name();
+            warnings.extend(view.why_backups_differ(name).map(|why| format!("`{name}`: {why}")));
+        }
 
         let is_unopened = |name: &&String| !parts.iter().any(|part| part.name == **name);
         for name in self.unopened_parts().iter().filter(is_unopened) {
@@ -187,7 +194,7 @@ impl Attached {
             status.is_live = false;
             status.set_unready(reason);
         } else if self.end().is_some() {
-            status.set_unready("the program has stopped it");
+            status.set_unready(STOPPED);
         } else if part.0.hold.is_outsider() {
             status.members.remove(&part.node());
             status.summary = "no member".to_owned();
@@ -240,6 +247,9 @@ fn write_problems(
     }
     Ok(())
 }
+
+pub(super) const STOPPED: &str = "it was stopped, or removed from its cluster: restart the host, \
+                                  after a removal on an empty directory";
 
 /// The same limit as for a single `Node`.
 pub(super) const LIVE_WITHIN: Duration = Duration::from_secs(5);

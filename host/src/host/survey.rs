@@ -117,8 +117,16 @@ impl Shared {
         let active = self.active_parts().iter().map(|part| part.active_file()).collect();
 
         let config = &self.context.config;
-        let cluster = config.cluster.clone();
-        Survey { node: config.node, cluster, may_bootstrap: config.bootstrap, catalog, active }
+        let parts = config.parts.iter();
+        let planned = parts.filter_map(|(name, it)| Some((name.clone(), it.members.clone()?)));
+        Survey {
+            node: config.node,
+            cluster: config.cluster.clone(),
+            may_bootstrap: config.bootstrap,
+            catalog,
+            active,
+            planned: planned.collect(),
+        }
     }
 
     pub(super) fn view(&self) -> View {

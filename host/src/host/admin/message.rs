@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! survey                      u64 node | cluster | bool bootstrap | catalog | list of PART lines
+//!                             | list of plans
 //! status                      u64 node | u64 identity or 0 | address or "" | list of hosts
 //!                             | list of unreachable | list of warnings | u64 refused
 //!                             | list of parts | list of the names of unopened parts
@@ -10,6 +11,7 @@
 //!
 //! part                        name | kind | bool live | bool ready | reason or "" | summary
 //!                             | list of u64 members | list of unreachable | list of warnings
+//! plan                        name | members in the settings, such as "1,2"
 //! host, unreachable           u64 node | text
 //! list                        varint count | items, each with its length as a varint
 //! ```
@@ -23,7 +25,7 @@ use quorate_core::{Bytes, BytesMut, DecodeError, NodeId, Wire, varint};
 use super::{Statuses, encode};
 use crate::host::backup::{CaptureReply, Form};
 use crate::host::bootstrap::Survey;
-use crate::host::catalog::Catalog;
+use crate::host::catalog::{Catalog, members_text, parse_members};
 use crate::host::part_file::PartFile;
 use crate::{HostStatus, PartStatus};
 
@@ -34,6 +36,7 @@ impl Wire for Survey {
         self.may_bootstrap.encode(out);
         self.catalog.to_string().encode(out);
         put_list(self.active.iter().map(PartFile::to_string), out);
+        put_list(self.planned.iter().map(|(name, it)| (name.clone(), members_text(it))), out);
     }
 
     fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
@@ -44,6 +47,11 @@ impl Wire for Survey {
             may_bootstrap: bool::decode(input)?,
             catalog: Catalog::parse(&String::decode(input)?).ok_or_else(|| invalid("catalog"))?,
             active: take_list(input, take_file)?,
+            planned: take_list(input, |item| {
+                let name = take_text(item)?;
+                let members = parse_members(&take_text(item)?).ok_or_else(|| invalid("members"))?;
+                Ok((name, members))
+            })?,
         })
     }
 }

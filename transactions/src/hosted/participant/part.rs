@@ -103,7 +103,7 @@ impl<R: Resource> Family<Ledger<R>, Waiting> for ParticipantPart<R> {
     }
 }
 
-fn follow_hosts<R: Resource>(ledger: &mut Ledger<R>, waiting: &mut Waiting) {
+fn follow_hosts<R: Resource>(ledger: &Ledger<R>, waiting: &Waiting) {
     let environment = &waiting.environment;
     let Some(part) = environment.part() else { return };
     let mut peers = part.hosts();
