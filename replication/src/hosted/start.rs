@@ -202,7 +202,8 @@ fn build(
 }
 
 const FORK_REMEDY: &str = "move all directories away but the one whose log is to continue, and \
-                           start its node once with `Replica::recover`";
+                           start its node once with `Replica::recover`; for a part of a host, run \
+                           `quorate recover`";
 
 const INSPECT_INTERVAL: Duration = Duration::from_secs(1);
 

@@ -53,7 +53,8 @@ impl View {
             return Some(
                 "the authority has not answered yet: a register needs a majority of the nodes, \
                  and all of them for a new directory; if most directories are lost, start the \
-                 node with the best one by `Replica::recover`",
+                 node with the best one by `Replica::recover`; for a part of a host, run \
+                 `quorate recover`",
             );
         };
         match self.log.role {
