@@ -7,6 +7,7 @@
 //! | `cases`, `cluster`, `program` | run clusters |
 //! | `contents`, `snapshots`, `load` | write and compare their keys |
 //! | `accidents` | the accidents of operators, with today's programs |
+//! | `moves` | the move of released clusters onto hosts |
 //! | `api` | the check of the public API |
 //! | `examples`, `mixed`, `directories`, `stored`, `upgrade`, `gossip`, `systems` | the checks |
 
@@ -24,6 +25,7 @@ mod gossip;
 mod load;
 mod manifest;
 mod mixed;
+mod moves;
 mod program;
 mod release;
 mod snapshots;
@@ -65,6 +67,8 @@ enum Part {
     Directories,
     /// Upgrades released clusters one node at a time, under writes.
     Upgrades,
+    /// Moves released clusters onto hosts one node at a time, under writes.
+    Moves,
     /// Opens directories and upgrades clusters of the released systems.
     Systems,
     /// Lets the released programs write those directories for `stored` that are missing.
@@ -97,6 +101,7 @@ pub fn run(root: &Path, choice: &Choice) -> Result<(), String> {
             Part::Mixed => mixed::check(&builder, &report),
             Part::Directories => directories::check(&builder, &report)?,
             Part::Upgrades => upgrade::check(&builder, &report)?,
+            Part::Moves => moves::check(&builder, &report)?,
             Part::Systems => systems::check(&builder, &report),
             Part::Record => {
                 stored::record(&builder, &report)?;
@@ -107,12 +112,13 @@ pub fn run(root: &Path, choice: &Choice) -> Result<(), String> {
     report.finish()
 }
 
-const CHECKS: [Part; 8] = [
+const CHECKS: [Part; 9] = [
     Part::Api,
     Part::Stored,
     Part::Accidents,
     Part::Directories,
     Part::Upgrades,
+    Part::Moves,
     Part::Mixed,
     Part::Examples,
     Part::Systems,

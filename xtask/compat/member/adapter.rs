@@ -31,6 +31,22 @@ pub(crate) type Contents = BTreeMap<String, String>;
 
 pub(crate) type Result<T = ()> = std::result::Result<T, Box<dyn std::error::Error + Send + Sync>>;
 
+/// Awaits `on` with the host and the name of the part if this process has a host, and else `alone`.
+/// The releases never compile `on`.
+macro_rules! start_handle {
+    ($alone:expr, |$host:ident, $name:ident| $on:expr) => {{
+        #[cfg(feature = "unreleased")]
+        let started = match ($crate::host::running(), $crate::host::PART) {
+            (Some($host), $name) => $on.await,
+            (None, _) => $alone.await,
+        };
+        #[cfg(not(feature = "unreleased"))]
+        let started = $alone.await;
+        started
+    }};
+}
+pub(crate) use start_handle;
+
 /// Answers `report` with what an operator sees: why the node has stopped, or else its status.
 pub(crate) async fn report<S: Display, E: Display>(
     words: &[&str],

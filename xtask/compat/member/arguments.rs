@@ -1,6 +1,7 @@
 //! The command line. Its options are those of `kv node`.
 
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 
 use clap::Parser;
 use quorate::NodeId;
@@ -37,6 +38,18 @@ pub(crate) struct Arguments {
     /// Turns `creates_directory` off.
     #[arg(long)]
     pub(crate) needs_directory: bool,
+    /// Runs the entry point as a part. `peers` and `data` are then those of its host.
+    #[arg(long)]
+    pub(crate) on_host: bool,
+    /// Sets the field of this name in the settings of the host.
+    #[arg(long)]
+    pub(crate) bootstrap: bool,
+    /// Sets `data` in the settings of the part.
+    #[arg(long)]
+    pub(crate) part_data: Option<PathBuf>,
+    /// Sets the field of this name in the settings of the part.
+    #[arg(long, value_delimiter = ',', value_parser = parse_peer)]
+    pub(crate) former_peers: Vec<(NodeId, String)>,
 }
 
 impl Arguments {

@@ -5,7 +5,7 @@ use std::cmp::Ordering;
 use quorate_coordination::{Compare, ConsistentCore, Lock, Txn};
 use tokio::sync::Mutex;
 
-use crate::adapter::{Adapter, Contents, FILLER_BYTES, FILLER_KEY, Result};
+use crate::adapter::{Adapter, Contents, FILLER_BYTES, FILLER_KEY, Result, start_handle};
 use crate::arguments::Arguments;
 use crate::raft;
 
@@ -16,7 +16,10 @@ pub(crate) struct Keys {
 
 impl Adapter for Keys {
     async fn start(arguments: &Arguments) -> Result<Self> {
-        let core = ConsistentCore::start(arguments.raft_config()).await?;
+        let config = arguments.raft_config();
+        let core = start_handle!(ConsistentCore::start(config), |host, name| ConsistentCore::on(
+            host, name
+        ))?;
         Ok(Self { core, held: Mutex::new(None) })
     }
 

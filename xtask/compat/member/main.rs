@@ -6,6 +6,8 @@
 mod adapter;
 mod arguments;
 mod consistent_core;
+#[cfg(feature = "unreleased")]
+mod host;
 #[cfg(not(feature = "only-0-1-0"))]
 mod newer;
 mod node;
@@ -42,12 +44,11 @@ async fn run(arguments: &Arguments) -> Result {
         std::process::exit(0);
     })?;
 
-    if arguments.recover && arguments.entry_point != "replica" {
-        quorate::recover_alone(&arguments.raft_config())?;
-    }
-    #[cfg(not(feature = "only-0-1-0"))]
-    if let Some(backup) = &arguments.restore {
-        quorate::restore(&arguments.raft_config(), std::fs::File::open(backup)?)?;
+    if arguments.on_host {
+        #[cfg(feature = "unreleased")]
+        host::start(arguments).await?;
+    } else {
+        repair(arguments)?;
     }
 
     match arguments.entry_point.as_str() {
@@ -58,4 +59,16 @@ async fn run(arguments: &Arguments) -> Result {
         #[cfg(feature = "only-0-1-0")]
         other => Err(format!("0.1.0 has no entry point {other}").into()),
     }
+}
+
+/// Recovers or restores the directory of a handle without a host, if the arguments ask for that.
+fn repair(arguments: &Arguments) -> Result {
+    if arguments.recover && arguments.entry_point != "replica" {
+        quorate::recover_alone(&arguments.raft_config())?;
+    }
+    #[cfg(not(feature = "only-0-1-0"))]
+    if let Some(backup) = &arguments.restore {
+        quorate::restore(&arguments.raft_config(), std::fs::File::open(backup)?)?;
+    }
+    Ok(())
 }

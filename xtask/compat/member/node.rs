@@ -2,7 +2,7 @@
 
 use quorate::{Node, StateMachine};
 
-use crate::adapter::{Adapter, Contents, Result};
+use crate::adapter::{Adapter, Contents, Result, start_handle};
 use crate::arguments::Arguments;
 use crate::raft;
 use crate::table::{Change, Table};
@@ -11,7 +11,11 @@ pub(crate) struct InMemory(Node<Table>);
 
 impl Adapter for InMemory {
     async fn start(arguments: &Arguments) -> Result<Self> {
-        Ok(Self(Node::<Table>::start(arguments.raft_config()).await?))
+        let config = arguments.raft_config();
+        let node = start_handle!(Node::<Table>::start(config), |host, name| Node::<Table>::on(
+            host, name
+        ))?;
+        Ok(Self(node))
     }
 
     async fn write(&self, key: &str, value: Option<&str>) -> Result {

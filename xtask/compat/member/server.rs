@@ -49,9 +49,17 @@ async fn answer(adapter: &impl Adapter, words: &[&str]) -> Result<String> {
         ["fill"] => adapter.fill().await?,
         ["contents"] => return Ok(serde_json::to_string(&adapter.contents().await?)?),
         ["use-up-handles"] => return write_without_handles(adapter).await,
-        _ => return adapter.answer(words).await,
+        _ => return answer_other(adapter, words).await,
     }
     Ok(String::new())
+}
+
+async fn answer_other(adapter: &impl Adapter, words: &[&str]) -> Result<String> {
+    #[cfg(feature = "unreleased")]
+    if let Some(answer) = crate::host::answer(words).await? {
+        return Ok(answer);
+    }
+    adapter.answer(words).await
 }
 
 /// Holds all file handles of the process, and writes until the report names them. One request does
@@ -68,7 +76,7 @@ async fn write_without_handles(adapter: &impl Adapter) -> Result<String> {
             tokio::time::sleep(Duration::from_millis(300)).await;
         }
 
-        let report = adapter.answer(&["report"]).await?;
+        let report = answer_other(adapter, &["report"]).await?;
         if report.contains("file handles") || failures > FAILURES_MAX {
             return Ok(report);
         }

@@ -7,15 +7,18 @@ mod damage;
 mod mix_ups;
 mod old_copies;
 mod only_copy;
+mod parts;
 mod replica;
 mod room;
 mod trial;
+
+use std::collections::BTreeMap;
 
 use self::trial::Trial;
 use super::build::Builder;
 use super::cases::{Case, Report};
 use super::entry_point;
-use super::program::Program;
+use super::program::{Hosting, Program};
 use super::release::Release;
 
 /// How an entry point treats a directory that has gone back.
@@ -84,22 +87,49 @@ const ACCIDENTS: &[Accident] = &[
     Accident { name: "deleted-roles", applies_to: replica::only, run: replica::deleted_roles },
 ];
 
+/// The entry points that also run as parts. An accident then strikes the directory of the host, and
+/// the status of the host must name it. The others share their code with one of these.
+const ON_HOSTS: [&str; 4] = ["node", "replica", "participant", "replicated"];
+
+const ACCIDENTS_OF_PARTS: &[Accident] = &[
+    Accident { name: "emptied-part", applies_to: all, run: parts::emptied_part },
+    Accident { name: "unmounted-parts", applies_to: all, run: parts::unmounted_parts },
+    Accident { name: "only-part", applies_to: all, run: parts::only_part },
+];
+
 pub(super) fn check(builder: &Builder<'_>, report: &Report<'_>) -> Result<(), String> {
-    let today = builder.today()?;
-    for accident in ACCIDENTS {
-        report.run_clusters(builder, &cases(report, accident), |case, cluster| {
-            let defense = defense_of(case.entry_point.name).ok_or("it has no defense")?;
-            let program = Program { entry_point: case.entry_point, build: &today };
-            (accident.run)(&mut Trial::start(cluster, program, defense)?)
-        });
+    let alone = ACCIDENTS.iter().map(|accident| (accident, Hosting::Alone));
+    let hosted = ACCIDENTS.iter().chain(ACCIDENTS_OF_PARTS).map(|it| (it, Hosting::Hosted));
+
+    // All cases share one queue, so that no accident waits for the slowest case of another.
+    let mut queue = Vec::new();
+    let mut plans = BTreeMap::new();
+    for (accident, hosting) in alone.chain(hosted) {
+        for case in cases(report, accident, hosting) {
+            plans.insert(case.name.clone(), (accident, hosting));
+            queue.push(case);
+        }
     }
+
+    let today = builder.today()?;
+    report.run_clusters(builder, &queue, |case, cluster| {
+        let (accident, hosting) = plans[&case.name];
+        let defense = defense_of(case.entry_point.name).ok_or("it has no defense")?;
+        let program = Program { hosting, ..Program::new(case.entry_point, &today) };
+        (accident.run)(&mut Trial::start(cluster, program, defense)?)
+    });
     Ok(())
 }
 
-fn cases(report: &Report<'_>, accident: &Accident) -> Vec<Case> {
+fn cases(report: &Report<'_>, accident: &Accident, hosting: Hosting) -> Vec<Case> {
     let mut cases = Vec::new();
     for entry_point in entry_point::ALL {
-        let name = format!("accident {} at {}", accident.name, entry_point.name);
+        let place = match hosting {
+            Hosting::Alone => "",
+            _ if ON_HOSTS.contains(&entry_point.name) => " on a host",
+            _ => continue,
+        };
+        let name = format!("accident {} at {}{place}", accident.name, entry_point.name);
         let defense = defense_of(entry_point.name);
         if defense.is_some_and(|it| (accident.applies_to)(entry_point.name, it))
             && report.wants(&name)

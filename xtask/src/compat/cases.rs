@@ -142,11 +142,11 @@ impl Builds {
     }
 
     pub(super) fn released(&self, case: &Case) -> Program<'_> {
-        Program { entry_point: case.entry_point, build: &self.released[&case.release] }
+        Program::new(case.entry_point, &self.released[&case.release])
     }
 
     pub(super) const fn today(&self, case: &Case) -> Program<'_> {
-        Program { entry_point: case.entry_point, build: &self.today }
+        Program::new(case.entry_point, &self.today)
     }
 }
 

@@ -12,7 +12,7 @@ use serde::Deserialize;
 
 use super::entry_point::{EntryPoint, KV, Kind};
 use super::files;
-use super::program::Program;
+use super::program::{Hosting, Program};
 use super::release::Release;
 
 /// Nodes that are numbered from 1. Dropping it kills all of them.
@@ -23,7 +23,7 @@ pub(super) struct Cluster<'a> {
     /// The parent of the directories and the output of the nodes.
     pub(super) directory: PathBuf,
     pub(super) database: Option<Server>,
-    /// For each node, its port for peers and that for clients.
+    /// For each node, its ports for peers, for clients, and for the host onto which it moves.
     ports: BTreeMap<u64, Ports>,
 }
 
@@ -63,7 +63,7 @@ impl<'a> Cluster<'a> {
     /// Gives `count` nodes new addresses, and starts them. Those after the third wait to be added.
     pub(super) fn start_all(&mut self, count: u64, program: Program<'a>) -> Result<(), String> {
         for node in 1..=count {
-            self.ports.insert(node, Ports::reserve(2).map_err(|error| error.to_string())?);
+            self.ports.insert(node, Ports::reserve(3).map_err(|error| error.to_string())?);
         }
         for node in 1..=count {
             self.start(node, program)?;
@@ -94,7 +94,7 @@ impl<'a> Cluster<'a> {
         original: u64,
         program: Program<'a>,
     ) -> Result<(), String> {
-        self.ports.insert(CLONE, Ports::reserve(2).map_err(|error| error.to_string())?);
+        self.ports.insert(CLONE, Ports::reserve(3).map_err(|error| error.to_string())?);
         self.spawn(CLONE, program, self.command(CLONE, original, program))
     }
 
@@ -195,7 +195,7 @@ impl<'a> Cluster<'a> {
 
     /// Returns the address of a node for clients.
     pub(super) fn endpoint(&self, node: u64) -> String {
-        self.ports[&node].addresses()[1].to_string()
+        self.ports[&node].addresses()[CLIENT_PORT].to_string()
     }
 
     /// Returns the directory of a node.
@@ -203,19 +203,26 @@ impl<'a> Cluster<'a> {
         self.directory.join(format!("n{node}"))
     }
 
+    /// Returns the directory of the host onto which a node moves.
+    pub(super) fn moved_data(&self, node: u64) -> PathBuf {
+        self.directory.join(format!("host-of-n{node}"))
+    }
+
     /// Returns the command for a process with the ports and the directory of `node`, and this `id`.
     fn command(&self, node: u64, id: u64, program: Program<'a>) -> Command {
         let mut command = program.node();
-        let mut peers = Vec::new();
-        for peer in self.ports.keys().filter(|peer| **peer != CLONE) {
-            let address = self.peer_address(if *peer == id { node } else { *peer });
-            peers.push(format!("{peer}={address}"));
+        let has_moved = matches!(program.hosting, Hosting::Moving | Hosting::Moved);
+        let port = if has_moved { MOVED_PORT } else { PEER_PORT };
+        command.args(["--id", &id.to_string(), "--peers", &self.peers(node, id, port)]);
+        if program.hosting == Hosting::Moving {
+            command.args(["--former-peers", &self.peers(node, id, PEER_PORT)]);
+            command.arg("--part-data").arg(self.data(node));
         }
 
-        command.args(["--id", &id.to_string(), "--peers", &peers.join(",")]);
         command.args(["--client", &self.endpoint(node), "--data"]);
         match &self.database {
             Some(server) => command.arg(server.url("postgres")),
+            None if has_moved => command.arg(self.moved_data(node)),
             None => command.arg(self.data(node)),
         };
         if id <= FOUNDERS_MAX {
@@ -225,6 +232,16 @@ impl<'a> Cluster<'a> {
             command.arg("--joins");
         }
         command
+    }
+
+    /// Lists one `port` of each node. The process `node` takes the place of `id`.
+    fn peers(&self, node: u64, id: u64, port: usize) -> String {
+        let mut peers = Vec::new();
+        for peer in self.ports.keys().filter(|peer| **peer != CLONE) {
+            let process = if *peer == id { node } else { *peer };
+            peers.push(format!("{peer}={}", self.ports[&process].addresses()[port]));
+        }
+        peers.join(",")
     }
 
     fn spawn(
@@ -252,8 +269,8 @@ impl<'a> Cluster<'a> {
         Ok(())
     }
 
-    fn peer_address(&self, node: u64) -> String {
-        self.ports[&node].addresses()[0].to_string()
+    pub(super) fn peer_address(&self, node: u64) -> String {
+        self.ports[&node].addresses()[PEER_PORT].to_string()
     }
 
     fn log(&self, node: u64) -> PathBuf {
@@ -263,6 +280,10 @@ impl<'a> Cluster<'a> {
 
 /// The number under which a second process with the id of a member runs.
 pub(super) const CLONE: u64 = 99;
+
+const PEER_PORT: usize = 0;
+const CLIENT_PORT: usize = 1;
+const MOVED_PORT: usize = 2;
 
 const FOUNDERS_MAX: u64 = 3;
 

@@ -34,6 +34,12 @@ impl EntryPoint {
         matches!(self.kind, Kind::Raft | Kind::Shards)
     }
 
+    /// Returns whether its adapter can start it as a part.
+    pub(super) fn runs_on_hosts(self) -> bool {
+        let has_directory = matches!(self.kind, Kind::Raft | Kind::Shards | Kind::Hosted);
+        has_directory && self != KV && self.name != "node-on-redb"
+    }
+
     /// Returns whether the peers of a node rebuild its lost directory.
     pub(super) fn can_rebuild(self) -> bool {
         // The resource of a participant is not replicated.

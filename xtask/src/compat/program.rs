@@ -14,9 +14,38 @@ use super::entry_point::{EntryPoint, KV};
 pub(super) struct Program<'a> {
     pub(super) entry_point: EntryPoint,
     pub(super) build: &'a Build,
+    pub(super) hosting: Hosting,
 }
 
-impl Program<'_> {
+/// The way in which a program starts its handle.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(super) enum Hosting {
+    /// Without a host.
+    Alone,
+    /// On a host that has the directory and the port of the node.
+    Hosted,
+    /// Like `Hosted`, with `bootstrap`.
+    Bootstrapping,
+    /// On a host with a new directory and a new port. The part keeps the former ones.
+    Moving,
+    /// On that host, without the former directory and port.
+    Moved,
+}
+
+impl<'a> Program<'a> {
+    /// Returns the program that starts its handle without a host.
+    pub(super) const fn new(entry_point: EntryPoint, build: &'a Build) -> Self {
+        Self { entry_point, build, hosting: Hosting::Alone }
+    }
+
+    /// Returns this program for the first start of a cluster.
+    pub(super) const fn bootstrapping(self) -> Self {
+        match self.hosting {
+            Hosting::Hosted => Self { hosting: Hosting::Bootstrapping, ..self },
+            _ => self,
+        }
+    }
+
     /// Returns the beginning of the command that runs a node until its standard input ends.
     pub(super) fn node(self) -> Command {
         if self.entry_point == KV {
@@ -26,6 +55,13 @@ impl Program<'_> {
         } else {
             let mut command = Command::new(self.build.executable("member"));
             command.arg(self.entry_point.name);
+            match self.hosting {
+                Hosting::Alone => {}
+                Hosting::Hosted | Hosting::Moved => _ = command.arg("--on-host"),
+                Hosting::Bootstrapping | Hosting::Moving => {
+                    command.args(["--on-host", "--bootstrap"]);
+                }
+            }
             command
         }
     }
@@ -57,7 +93,8 @@ impl fmt::Display for Program<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.build.release {
             Some(release) => write!(f, "the program of {release}"),
-            None => write!(f, "today's program"),
+            None if self.hosting == Hosting::Alone => write!(f, "today's program"),
+            None => write!(f, "today's program on a host ({:?})", self.hosting),
         }
     }
 }
@@ -74,6 +111,9 @@ fn ask_member(endpoint: &str, words: &[&str]) -> io::Result<String> {
         None => Err(io::Error::other(answer)),
     }
 }
+
+/// The name that `member` gives its part.
+pub(super) const PART: &str = "table";
 
 /// Longer than the request timeout of a node, and than the ttl of a lock.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);

@@ -28,7 +28,7 @@ pub(super) fn check(builder: &Builder<'_>, report: &Report<'_>) -> Result<(), St
         let stored: Contents = serde_json::from_str(&stored).map_err(|error| error.to_string())?;
         unpack(&path(builder, case, "tar.xz"), cluster)?;
 
-        let program = Program { entry_point: case.entry_point, build: &today };
+        let program = Program::new(case.entry_point, &today);
         cluster.start_all(node_count(case), program)?;
         expect_whole(cluster, &stored)?;
         Ok(format!("the nodes {:?} have exactly its {} keys", cluster.nodes(), stored.len()))

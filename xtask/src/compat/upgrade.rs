@@ -23,16 +23,18 @@ pub(super) fn check(builder: &Builder<'_>, report: &Report<'_>) -> Result<(), St
         cluster.start_all(3, released)?;
         match case.entry_point.kind {
             Kind::Gossip => gossip::upgrade(cluster, today),
-            _ => upgrade(cluster, released, today),
+            _ => under_load(cluster, released, today, replace_nodes),
         }
     });
     Ok(())
 }
 
-fn upgrade<'a>(
+/// Runs `replace` while clients write, and checks that no write is lost.
+pub(super) fn under_load<'a>(
     cluster: &mut Cluster<'a>,
     released: Program<'a>,
     today: Program<'a>,
+    replace: fn(&mut Cluster<'a>, &Load<'_>, Program<'a>, Program<'a>) -> Result<(), String>,
 ) -> Result<String, String> {
     // An emptied node then needs a snapshot, and these keys are only in the snapshot.
     let written = contents::write_early_keys(cluster)?;
@@ -48,7 +50,7 @@ fn upgrade<'a>(
             _ => Ok(None),
         });
 
-        let replaced = replace_nodes(cluster, &load, released, today);
+        let replaced = replace(cluster, &load, released, today);
         load.stop();
         replaced?;
         checker.join().map_err(|_| "a client has panicked")?
@@ -103,7 +105,7 @@ fn replace_nodes<'a>(
             // These members have no directory. Both versions must start on the migrated schema.
             restart.is_emptied &= cluster.entry_point.kind != Kind::Database;
             if !restart.is_emptied || cluster.entry_point.can_rebuild() {
-                restart.run(cluster, load).map_err(|why| format!("{}: {why}", restart.name()))?;
+                restart.run(cluster, load)?;
             }
         }
 
@@ -121,24 +123,43 @@ struct Phase<'a> {
     restarts: Vec<Restart<'a>>,
 }
 
-struct Restart<'a> {
-    node: u64,
-    program: Program<'a>,
-    is_emptied: bool,
+pub(super) struct Restart<'a> {
+    pub(super) node: u64,
+    pub(super) program: Program<'a>,
+    pub(super) is_emptied: bool,
 }
 
 impl<'a> Restart<'a> {
     /// Kills the node, starts it again, and waits until writes pass in both directions.
-    fn run(&self, cluster: &mut Cluster<'a>, load: &Load<'_>) -> Result<(), String> {
-        let Self { node, program, is_emptied } = *self;
+    pub(super) fn run(&self, cluster: &mut Cluster<'a>, load: &Load<'_>) -> Result<(), String> {
+        let directory = cluster.data(self.node);
+        let empty = || if self.is_emptied { files::remove_directory(&directory) } else { Ok(()) };
+        self.run_with(cluster, load, empty)
+    }
+
+    /// Like [`run`](Self::run), but only `while_stopped` changes the directory.
+    pub(super) fn run_with(
+        &self,
+        cluster: &mut Cluster<'a>,
+        load: &Load<'_>,
+        while_stopped: impl FnOnce() -> Result<(), String>,
+    ) -> Result<(), String> {
+        self.restart(cluster, load, while_stopped).map_err(|why| format!("{}: {why}", self.name()))
+    }
+
+    fn restart(
+        &self,
+        cluster: &mut Cluster<'a>,
+        load: &Load<'_>,
+        while_stopped: impl FnOnce() -> Result<(), String>,
+    ) -> Result<(), String> {
+        let Self { node, program, .. } = *self;
         let is_raft = cluster.entry_point.kind == Kind::Raft;
         let committed = if is_raft { cluster.commit_index()? } else { 0 };
 
         wait_for_writes(cluster, load)?;
         cluster.kill(node);
-        if is_emptied {
-            files::remove_directory(&cluster.data(node))?;
-        }
+        while_stopped()?;
         cluster.start(node, program)?;
 
         wait_for_writes(cluster, load)?;

@@ -3,7 +3,7 @@
 use quorate::NodeId;
 use quorate_transactions::hosted::{Participant, Resource};
 
-use crate::adapter::{Adapter, Contents, Result, report};
+use crate::adapter::{Adapter, Contents, Result, report, start_handle};
 use crate::arguments::Arguments;
 use crate::table::{Change, Table};
 
@@ -14,7 +14,9 @@ pub(super) struct Copies {
 
 impl Adapter for Copies {
     async fn start(arguments: &Arguments) -> Result<Self> {
-        let participant = Participant::start(super::host_config(arguments)).await?;
+        let config = super::host_config(arguments);
+        let participant =
+            start_handle!(Participant::start(config), |host, name| Participant::on(host, name))?;
         Ok(Self { participant, nodes: arguments.peers().into_keys().collect() })
     }
 

@@ -2,7 +2,7 @@
 
 use quorate_consensus::hosted::Register;
 
-use crate::adapter::{Adapter, Contents, Result, report};
+use crate::adapter::{Adapter, Contents, Result, report, start_handle};
 use crate::arguments::Arguments;
 use crate::table::{Change, Table};
 
@@ -10,7 +10,8 @@ pub(super) struct OneValue(Register<Table>);
 
 impl Adapter for OneValue {
     async fn start(arguments: &Arguments) -> Result<Self> {
-        Ok(Self(Register::start(super::host_config(arguments)).await?))
+        let config = super::host_config(arguments);
+        Ok(Self(start_handle!(Register::start(config), |host, name| Register::on(host, name))?))
     }
 
     async fn write(&self, key: &str, value: Option<&str>) -> Result {

@@ -6,7 +6,9 @@ use std::time::Duration;
 use quorate_replication::Copies;
 use quorate_replication::hosted::{Index, Replica, ReplicaConfig};
 
-use crate::adapter::{Adapter, Contents, FILLER_BYTES, FILLER_KEY, Result, report, write_filler};
+use crate::adapter::{
+    Adapter, Contents, FILLER_BYTES, FILLER_KEY, Result, report, start_handle, write_filler,
+};
 use crate::arguments::Arguments;
 use crate::table::Change;
 
@@ -31,11 +33,13 @@ impl Adapter for Log {
 
         let config = super::host_config(arguments);
         #[cfg(feature = "unreleased")]
-        if arguments.recover {
+        if arguments.recover && !arguments.on_host {
             let replica = Replica::recover(config, tune).await?;
             return Ok(Self { replica, node: arguments.node() });
         }
-        let replica = Replica::start_with(config, tune).await?;
+        let replica = start_handle!(Replica::start_with(config, tune), |host, name| {
+            Replica::on_with(host, name, tune)
+        })?;
         Ok(Self { replica, node: arguments.node() })
     }
 

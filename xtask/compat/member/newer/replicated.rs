@@ -3,7 +3,7 @@
 use quorate_crdt::OrMap;
 use quorate_crdt::hosted::{Replicated, Value};
 
-use crate::adapter::{Adapter, Contents, Result, report};
+use crate::adapter::{Adapter, Contents, Result, report, start_handle};
 use crate::arguments::Arguments;
 use crate::table::Change;
 
@@ -14,7 +14,9 @@ pub(super) struct Map {
 
 impl Adapter for Map {
     async fn start(arguments: &Arguments) -> Result<Self> {
-        let node = Replicated::start(super::host_config(arguments)).await?;
+        let config = super::host_config(arguments);
+        let node =
+            start_handle!(Replicated::start(config), |host, name| Replicated::on(host, name))?;
         let map = node.value("table");
         Ok(Self { node, map })
     }

@@ -7,7 +7,7 @@ use quorate_redb::Redb;
 use quorate_shards::{KeyRange, Layout, Shards};
 use serde::{Deserialize, Serialize};
 
-use crate::adapter::{Adapter, Contents, FILLER_KEY, Result};
+use crate::adapter::{Adapter, Contents, FILLER_KEY, Result, start_handle};
 use crate::arguments::Arguments;
 use crate::raft;
 
@@ -15,9 +15,14 @@ pub(super) struct Ranges(Shards<Cell>);
 
 impl Adapter for Ranges {
     async fn start(arguments: &Arguments) -> Result<Self> {
+        let tune = |config: &mut quorate::Config| config.max_range_bytes = 2000;
         let mut config = arguments.raft_config();
-        config.max_range_bytes = 2000;
-        let shards = Shards::start(config, Layout::ordered(), Redb::new()).await?;
+        tune(&mut config);
+
+        let layout = Layout::ordered();
+        let shards = start_handle!(Shards::start(config, layout, Redb::new()), |host, name| {
+            Shards::on_with(host, name, layout, Redb::new(), tune)
+        })?;
         shards.serve::<Get>();
         Ok(Self(shards))
     }

@@ -2,21 +2,26 @@
 
 use std::time::Duration;
 
-use quorate_replication::Copies;
 use quorate_replication::hosted::Store;
+use quorate_replication::{Copies, leaderless};
 
-use crate::adapter::{Adapter, Contents, Result, report};
+use crate::adapter::{Adapter, Contents, Result, report, start_handle};
 use crate::arguments::Arguments;
 
 pub(super) struct Quorums(Store);
 
 impl Adapter for Quorums {
     async fn start(arguments: &Arguments) -> Result<Self> {
-        let store = Store::start_with(super::host_config(arguments), |config| {
+        let tune = |config: &mut leaderless::Config| {
             // Below the default, so that a replica soon gets the writes that it has missed.
             config.exchange_interval = Duration::from_secs(1);
-        });
-        Ok(Self(store.await?))
+        };
+
+        let config = super::host_config(arguments);
+        let store = start_handle!(Store::start_with(config, tune), |host, name| {
+            Store::on_with(host, name, tune)
+        })?;
+        Ok(Self(store))
     }
 
     async fn write(&self, key: &str, value: Option<&str>) -> Result {

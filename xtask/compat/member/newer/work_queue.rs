@@ -5,7 +5,7 @@ use std::time::Duration;
 use quorate_coordination::{QueueLimits, Received, WorkQueue};
 use tokio::task::JoinSet;
 
-use crate::adapter::{Adapter, Contents, Result, write_filler};
+use crate::adapter::{Adapter, Contents, Result, start_handle, write_filler};
 use crate::arguments::Arguments;
 use crate::raft;
 
@@ -13,7 +13,9 @@ pub(super) struct Queues(WorkQueue<String>);
 
 impl Adapter for Queues {
     async fn start(arguments: &Arguments) -> Result<Self> {
-        let queue = WorkQueue::start(arguments.raft_config()).await?;
+        let config = arguments.raft_config();
+        let queue =
+            start_handle!(WorkQueue::start(config), |host, name| WorkQueue::on(host, name))?;
         Ok(Self(queue.with_visibility_timeout(VISIBILITY_TIMEOUT)))
     }
 

@@ -28,6 +28,11 @@ pub(super) fn kills(trial: &mut Trial<'_, '_>) -> Result<String, String> {
 
 pub(super) fn emptied(trial: &mut Trial<'_, '_>) -> Result<String, String> {
     trial.restart_empty(3)?;
+    expect_refill(trial)
+}
+
+/// Follows n3, which has started without its data, until it works again.
+pub(super) fn expect_refill(trial: &mut Trial<'_, '_>) -> Result<String, String> {
     if trial.defense != Defense::Refuse {
         trial.expect_all_writes()?;
         return Ok("the peers rebuild the node".to_owned());
@@ -245,7 +250,7 @@ pub(super) fn corrupt_record(trial: &mut Trial<'_, '_>) -> Result<String, String
 pub(super) fn wrong_clock(trial: &mut Trial<'_, '_>) -> Result<String, String> {
     trial.kill_all_when_idle();
     for node in 1..=3 {
-        let path = trial.cluster.data(node).join("PEERS");
+        let path = trial.handle_data(node).join("PEERS");
         let mut moved = String::new();
         for line in files::read(&path)?.lines() {
             let (directory, millis) = line.rsplit_once(' ').ok_or("a line has no time")?;

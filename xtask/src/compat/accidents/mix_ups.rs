@@ -7,9 +7,16 @@ use crate::compat::files;
 /// All nodes start without their volumes, and have `creates_directory` turned off.
 pub(super) fn wrong_paths(trial: &mut Trial<'_, '_>) -> Result<String, String> {
     unmount_all(trial)?;
-    for node in 1..=3 {
-        trial.restart_with(node, "--needs-directory")?;
-        trial.expect_report(node, &["creates_directory"])?;
+    if trial.is_on_hosts() {
+        // Hosts need no setting for this.
+        trial.start_nodes(&[1, 2, 3])?;
+        trial.expect_all_held("correct `data`")?;
+        trial.cluster.kill_all();
+    } else {
+        for node in 1..=3 {
+            trial.restart_with(node, "--needs-directory")?;
+            trial.expect_report(node, &["creates_directory"])?;
+        }
     }
 
     for node in 1..=3 {
@@ -25,7 +32,7 @@ pub(super) fn wrong_paths(trial: &mut Trial<'_, '_>) -> Result<String, String> {
 pub(super) fn other_cluster(trial: &mut Trial<'_, '_>) -> Result<String, String> {
     unmount_all(trial)?;
     let own_writes = std::mem::take(&mut trial.acknowledged);
-    trial.start_nodes(&[1, 2, 3])?;
+    trial.bootstrap()?;
     trial.put("foreign")?;
     trial.expect_all_writes()?;
     trial.kill_all_when_idle();
@@ -35,7 +42,8 @@ pub(super) fn other_cluster(trial: &mut Trial<'_, '_>) -> Result<String, String>
     trial.restore_snapshot(2)?;
     trial.start_nodes(&[1, 2, 3])?;
     for node in [1, 2] {
-        trial.expect_report(node, &["from different clusters", "OtherCluster"])?;
+        let refusals = ["from different clusters", "OtherCluster", "n3 belongs to another cluster"];
+        trial.expect_report(node, &refusals)?;
     }
     if trial.defense != Defense::Refuse {
         let put_at = |node| trial.cluster.request(node, &["put", "beside", "it"]);
@@ -53,18 +61,21 @@ pub(super) fn other_cluster(trial: &mut Trial<'_, '_>) -> Result<String, String>
     Ok("the peers refuse the directory, and the right one works".to_owned())
 }
 
-/// n3 loses its disk, and is restored from a backup while the other nodes work.
+/// A node loses its disk, and is restored from a backup while the other nodes work.
 pub(super) fn restore(trial: &mut Trial<'_, '_>) -> Result<String, String> {
+    // Hosts restore a `Node` only at its lowest member.
+    let (node, stopped) =
+        if trial.is_on_hosts() { (1, "it has failed: ") } else { (3, "stopped: ") };
     let backup = trial.take_backup()?;
     trial.put("late")?;
-    trial.cluster.kill(3);
-    files::remove_directory(&trial.cluster.data(3))?;
-    trial.put("without-n3")?;
+    trial.cluster.kill(node);
+    files::remove_directory(&trial.cluster.data(node))?;
+    trial.put("without-it")?;
 
-    trial.restart_with(3, &format!("--restore={backup}"))?;
-    trial.expect_report(3, &["stopped: "])?;
+    trial.restart_with(node, &format!("--restore={backup}"))?;
+    trial.expect_report(node, &[stopped])?;
 
-    trial.restart_empty(3)?;
+    trial.restart_empty(node)?;
     trial.put("last")?;
     trial.expect_all_writes()?;
     Ok("the restored node yields, and the majority keeps its writes".to_owned())

@@ -243,7 +243,7 @@ fn repair(trial: &mut Trial<'_, '_>, node: u64) -> Result<(), String> {
 }
 
 fn delete_histories(trial: &Trial<'_, '_>) -> Result<(), String> {
-    for path in [1, 2, 3].map(|node| trial.cluster.data(node).join("HISTORY")) {
+    for path in [1, 2, 3].map(|node| trial.handle_data(node).join("HISTORY")) {
         fs::remove_file(&path).map_err(|error| files::describe(&path, &error))?;
     }
     Ok(())

@@ -12,7 +12,7 @@ pub(super) fn corrupt_record(trial: &mut Trial<'_, '_>) -> Result<String, String
     trial.expect_all_writes()?;
     trial.cluster.kill(3);
 
-    let data = trial.cluster.data(3);
+    let data = trial.handle_data(3);
     let path = segments_in(&data).into_iter().next().ok_or("n3 has no segment")?;
     let mut bytes = fs::read(&path).map_err(|error| files::describe(&path, &error))?;
     let value = value_of("first");

@@ -63,6 +63,7 @@ pub(super) fn forked_roles(trial: &mut Trial<'_, '_>) -> Result<String, String> 
     trial.put("forked")?;
     trial.start_nodes(&[1])?;
     trial.expect_report(1, &["start its node once with `Replica::recover`"])?;
+    trial.expect_report(1, &["`quorate recover`"])?;
 
     trial.kill_all_when_idle();
     trial.restart_empty(2)?;
@@ -77,7 +78,7 @@ pub(super) fn forked_roles(trial: &mut Trial<'_, '_>) -> Result<String, String> 
 /// n3 loses its last segment, and starts before the only other replica that has those entries.
 pub(super) fn last_segment(trial: &mut Trial<'_, '_>) -> Result<String, String> {
     trial.cluster.kill(2);
-    let log = trial.cluster.data(3).join("log");
+    let log = trial.handle_data(3).join("log");
     while segments_in(&log).len() < 2 {
         contents::put(trial.cluster, &mut trial.acknowledged, "long", &"x".repeat(200_000))?;
     }
@@ -103,7 +104,7 @@ pub(super) fn corrupt_entry(trial: &mut Trial<'_, '_>) -> Result<String, String>
     trial.put("second")?;
     trial.expect_all_writes()?;
 
-    let path = segments_in(&trial.cluster.data(3).join("log")).pop().ok_or("n3 has no segment")?;
+    let path = segments_in(&trial.handle_data(3).join("log")).pop().ok_or("n3 has no segment")?;
     let bytes = fs::read(&path).map_err(|error| files::describe(&path, &error))?;
     let value = value_of("first");
     let offset = bytes.windows(value.len()).position(|it| it == value.as_bytes());
@@ -131,6 +132,7 @@ pub(super) fn last_directory(trial: &mut Trial<'_, '_>) -> Result<String, String
     }
     trial.start_nodes(&[1, 2, 3])?;
     trial.expect_report(3, &["`Replica::recover`"])?;
+    trial.expect_report(3, &["`quorate recover`"])?;
 
     trial.restart_with(3, "--recover")?;
     trial.put("recovered")?;
@@ -147,7 +149,7 @@ pub(super) fn last_directory(trial: &mut Trial<'_, '_>) -> Result<String, String
 /// The segments of the register are deleted at a stopped node.
 pub(super) fn deleted_roles(trial: &mut Trial<'_, '_>) -> Result<String, String> {
     trial.kill_all_when_idle();
-    for segment in segments_in(&trial.cluster.data(3).join("roles")) {
+    for segment in segments_in(&trial.handle_data(3).join("roles")) {
         fs::remove_file(&segment).map_err(|error| files::describe(&segment, &error))?;
     }
     trial.start_nodes(&[1, 2, 3])?;

@@ -10,7 +10,7 @@ use super::Defense;
 use crate::compat::cluster::{Cluster, TIMEOUT_SECONDS};
 use crate::compat::contents::{self, Contents, Match};
 use crate::compat::files;
-use crate::compat::program::Program;
+use crate::compat::program::{Hosting, PART, Program};
 
 pub(super) struct Trial<'a, 'b> {
     pub(super) cluster: &'a mut Cluster<'b>,
@@ -26,7 +26,7 @@ impl<'a, 'b> Trial<'a, 'b> {
         program: Program<'b>,
         defense: Defense,
     ) -> Result<Self, String> {
-        cluster.start_all(3, program)?;
+        cluster.start_all(3, program.bootstrapping())?;
         let mut trial = Self { cluster, program, defense, acknowledged: Contents::new() };
         trial.put("first")?;
         trial.expect_all_writes()?;
@@ -55,6 +55,22 @@ impl<'a, 'b> Trial<'a, 'b> {
     pub(super) fn start_nodes(&mut self, nodes: &[u64]) -> Result<(), String> {
         for node in nodes {
             self.cluster.start(*node, self.program)?;
+        }
+        Ok(())
+    }
+
+    /// Starts all nodes as for the first time.
+    pub(super) fn bootstrap(&mut self) -> Result<(), String> {
+        (1..=3).try_for_each(|node| self.cluster.start(node, self.program.bootstrapping()))
+    }
+
+    /// Checks that all hosts hold their part for this `reason`, and that a write fails.
+    pub(super) fn expect_all_held(&mut self, reason: &str) -> Result<(), String> {
+        for node in 1..=3 {
+            self.expect_report(node, &[reason])?;
+        }
+        if self.try_put(1, "doomed") {
+            return Err("a held part has acknowledged a write".to_owned());
         }
         Ok(())
     }
@@ -108,7 +124,7 @@ impl<'a, 'b> Trial<'a, 'b> {
 
     /// Leaves the stopped `node` without claims of its peers, as if it had run 0.1.1.
     pub(super) fn forget_claims(&self, node: u64) -> Result<(), String> {
-        let path = self.cluster.data(node).join("HISTORY");
+        let path = self.handle_data(node).join("HISTORY");
         let file = fs::File::options().write(true).open(&path);
         file.and_then(|it| it.set_len(RUNS_BYTES)).map_err(|error| files::describe(&path, &error))
     }
@@ -118,6 +134,16 @@ impl<'a, 'b> Trial<'a, 'b> {
         let path = self.cluster.directory.join("backup").display().to_string();
         self.cluster.insist(&["backup", &path])?;
         Ok(path)
+    }
+
+    pub(super) fn is_on_hosts(&self) -> bool {
+        self.program.hosting != Hosting::Alone
+    }
+
+    /// Returns the directory of the handle, which is below that of its host if it has one.
+    pub(super) fn handle_data(&self, node: u64) -> PathBuf {
+        let data = self.cluster.data(node);
+        if self.is_on_hosts() { data.join(PART) } else { data }
     }
 
     pub(super) fn snapshot(&self, node: u64) -> PathBuf {
@@ -163,7 +189,7 @@ impl<'a, 'b> Trial<'a, 'b> {
         })?;
 
         if self.defense == Defense::Rebuild
-            && segments_in(&self.cluster.data(node).join("set-aside-1")).is_empty()
+            && segments_in(&self.handle_data(node).join("set-aside-1")).is_empty()
         {
             return Err(format!("n{node} has not kept its old log"));
         }
