@@ -16,6 +16,7 @@ mod runtimes;
 mod salvage;
 #[cfg(feature = "toml")]
 mod settings;
+mod simulation;
 mod site;
 #[cfg(feature = "tls")]
 mod tls;

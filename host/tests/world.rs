@@ -19,8 +19,12 @@ pub(crate) struct World {
 
 impl World {
     pub(crate) fn new(seed: u64) -> Self {
+        Self::with_knobs(seed, &Knobs::calm())
+    }
+
+    pub(crate) fn with_knobs(seed: u64, knobs: &Knobs) -> Self {
         let time = VirtualTime::new();
-        let network = Network::new(&time, 5, seed, &Knobs::calm());
+        let network = Network::new(&time, 5, seed, knobs);
         Self { time, network, disks: Arc::default() }
     }
 
@@ -70,6 +74,11 @@ impl World {
     pub(crate) fn lose(&self, id: u64, names: &[&str]) {
         self.crash(id);
         self.disks.lock().retain(|(node, name), _| *node != id || !names.contains(&&**name));
+    }
+
+    /// Gives a machine that is down another disk.
+    pub(crate) fn mount(&self, id: u64, name: &str, disk: Disk) {
+        self.disks.lock().insert((id, name.to_owned()), disk);
     }
 
     pub(crate) fn disk(&self, id: u64, name: &str) -> Disk {

@@ -236,6 +236,7 @@ const FAMILIES: &[Family] = &[
     Family { name: "testing", package: "quorate-testing", dir: "testing", filter: "", seeds: 50 },
     Family { name: "node", package: "quorate", dir: "quorate", filter: "", seeds: 10 },
     Family { name: "node", package: "quorate-redb", dir: "redb", filter: "", seeds: 10 },
+    Family { name: "host", package: "quorate-host", dir: "host", filter: "", seeds: 32 },
     Family { name: "shards", package: "quorate-shards", dir: "shards", filter: "", seeds: 24 },
     Family {
         name: "kv",
