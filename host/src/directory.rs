@@ -178,7 +178,7 @@ pub(crate) fn accept_loss(config: &Config, environment: &Environment) -> Result<
         return Err(StartError::LostRecords { path: config.data.clone() });
     }
     let warning = "the log may have lost records: unset `accept_lost_records` after the next write";
-    environment.set_warning(LOST_RECORDS, Some(warning.to_owned()));
+    environment.set_warning(LOST_RECORDS, (!environment.is_recovering()).then(|| warning.into()));
     Ok(())
 }
 

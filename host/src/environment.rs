@@ -304,6 +304,13 @@ impl Environment {
         self.part.as_ref()?.hold_reason()
     }
 
+    /// Returns whether a host accepts lost records for this one start, so no setting must be unset.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_recovering(&self) -> bool {
+        self.part.as_ref().is_some_and(|part| part.recovery().is_some())
+    }
+
     pub(crate) fn has_warning(&self, topic: &str) -> bool {
         self.warnings.lock().contains_key(topic)
     }

@@ -10,7 +10,7 @@ use quorate_core::{Disk as _, Timer as _};
 use quorate_host::{AdminError, Host, NodeId};
 
 use crate::notes::{Node, add, all, send};
-use crate::world::{World, config, config_among};
+use crate::world::{World, config, config_among, first_config};
 
 fn backup(world: &World, host: &Host) -> Result<Vec<u8>, AdminError> {
     let mut file = Vec::new();
@@ -262,4 +262,73 @@ fn a_change_that_cannot_finish_is_refused() {
     let error = world.time.run(first.remove(NodeId(2))).unwrap_err().to_string();
     assert!(error.contains("start or remove n3"), "{error}");
     assert_eq!(world.time.run(first.status()).hosts.len(), 3);
+}
+
+#[test]
+fn a_restored_node_serves_only_once_most_hosts_have_the_backup() {
+    let start = |world: &World, settings| {
+        let host = world.start(settings);
+        let node = world.time.run(quorate::Node::<Sum>::on(&host, "sum")).unwrap();
+        (host, node)
+    };
+    let world = World::new(23);
+    let former = [1, 2, 3].map(|id| start(&world, first_config(id)));
+    world.pass(10);
+    world.time.run(former[0].1.write(1)).unwrap();
+    let file = backup(&world, &former[0].0).unwrap();
+    world.time.run(former[0].1.write(2)).unwrap();
+
+    // Only one host is restored. It must neither serve, nor make the others yield.
+    for id in 1..=3 {
+        world.crash(id);
+    }
+    world.lose(1, &["sum", "_host"]);
+    restore(&world, 1, &file).unwrap();
+    let (host, node) = start(&world, config(1));
+    assert_eq!(world.time.run(node.write(10)), Err(quorate::WriteError::NoLeader));
+    assert!(world.time.run(node.read(|sum| sum.0)).is_err());
+    assert!(world.part(&host, "sum").to_string().contains("waits for most hosts"));
+
+    world.crash(1);
+    let hosts = [1, 2, 3].map(|id| {
+        let started = start(&world, config(id));
+        world.pass(10);
+        started
+    });
+    assert_eq!(world.time.run(hosts[1].1.write(4)), Ok(7));
+    assert!(world.part(&hosts[0].0, "sum").to_string().contains("former cluster runs at n2, n3"));
+
+    let later = World::new(24);
+    let restored = [1, 3].map(|id| {
+        restore(&later, id, &file).unwrap();
+        start(&later, config(id))
+    });
+    assert_eq!(later.time.run(restored[0].1.write(100)), Ok(101));
+}
+
+#[test]
+fn a_second_survivor_is_refused() {
+    let world = World::new(25);
+    let _former = world.bootstrap();
+    for id in 1..=3 {
+        world.crash(id);
+        world.builder(config(id)).recover(Some(NodeId(id)), &[]).unwrap();
+    }
+
+    let _first = world.start_notes(config(1));
+    let error = world.open(&world.start(config(2)), "notes").unwrap_err().to_string();
+    assert!(error.contains("n1 is its survivor too"), "{error}");
+}
+
+#[derive(Clone, Default, serde::Deserialize, serde::Serialize)]
+struct Sum(u64);
+
+impl quorate::StateMachine for Sum {
+    type Command = u64;
+    type Answer = u64;
+
+    fn apply(&mut self, amount: u64) -> u64 {
+        self.0 += amount;
+        self.0
+    }
 }

@@ -10,6 +10,7 @@ use quorate_core::NodeId;
 
 use super::catalog::{Catalog, key_of};
 use super::part_file::PartFile;
+use super::restore::ALL_PARTS;
 use super::{Kind, Members};
 
 pub(super) use self::hold::Hold;
@@ -26,6 +27,8 @@ pub(super) struct Survey {
     pub(super) active: Vec<PartFile>,
     /// The parts whose `members` its settings name.
     pub(super) planned: BTreeMap<String, BTreeSet<NodeId>>,
+    /// The parts that its present run has recovered from its own data.
+    pub(super) survivors: BTreeSet<String>,
 }
 
 /// The knowledge of one host.
@@ -36,13 +39,15 @@ pub(super) struct View {
     pub(super) answers: BTreeMap<NodeId, Survey>,
 }
 
-/// A part that has started on an empty directory.
+/// A part that has started on an empty directory, or from a backup.
 pub(super) struct Candidate<'a> {
     pub(super) name: &'a str,
     pub(super) kind: Kind,
     pub(super) members: &'a BTreeSet<NodeId>,
     /// The nodes that its protocol asks before it bootstraps.
     pub(super) peers: BTreeSet<NodeId>,
+    /// Whether it is a restored cluster of one.
+    pub(super) is_restored: bool,
 }
 
 #[derive(Debug, Eq, PartialEq)]
@@ -103,6 +108,9 @@ impl View {
     }
 
     pub(super) fn decide(&self, part: &Candidate<'_>) -> Decision {
+        if part.is_restored {
+            return self.decide_restore(part);
+        }
         let is_shared = part.kind.members != Members::Local;
         if is_shared && let Some((peer, theirs)) = self.running(part.name).next() {
             return self.decide_join(part, peer, theirs);
@@ -116,8 +124,8 @@ impl View {
         if self.surveys().any(|survey| survey.catalog.parts.contains_key(&key)) {
             return Decision::Wait(format!(
                 "its directory is empty, and no reachable host has its data: start such a host, \
-                 mount the disk, or restore a backup; only if all its data is lost for good, set \
-                 `bootstrap = true` under [parts.{}] for one start",
+                 mount the disk, or restore a backup at all hosts; only if all its data is lost \
+                 for good, set `bootstrap = true` under [parts.{}] for one start",
                 part.name
             ));
         }
@@ -137,6 +145,33 @@ impl View {
                 answer.node
             ))
         })
+    }
+
+    pub(super) fn other_survivor(&self, name: &str) -> Option<NodeId> {
+        let survives =
+            |it: &&Survey| it.survivors.contains(name) || it.survivors.contains(ALL_PARTS);
+        self.answers.values().find(survives).map(|answer| answer.node)
+    }
+
+    /// A restored cluster replaces the former one. One host must not decide that for the others,
+    /// which may have newer writes.
+    fn decide_restore(&self, part: &Candidate<'_>) -> Decision {
+        let remedy = "restore the same backup at all hosts and start them; to keep their data \
+                      instead, start this host on an empty directory";
+        let running: BTreeSet<NodeId> = self.running(part.name).map(|(node, _)| node).collect();
+        if !running.is_empty() {
+            let running = list(&running);
+            return Decision::Wait(format!("its former cluster runs at {running}: {remedy}"));
+        }
+
+        let members = part.members & &self.hosts;
+        let own = self.own.catalog.restored.get(part.name);
+        let surveys = self.surveys().filter(|survey| members.contains(&survey.node));
+        let agreeing = surveys.filter(|survey| survey.catalog.restored.get(part.name) == own);
+        if agreeing.count() * 2 > members.len() {
+            return Decision::Release;
+        }
+        Decision::Wait(format!("its restore waits for most hosts: {remedy}"))
     }
 
     /// Decides for a part that no reachable host has heard of.

@@ -66,7 +66,9 @@ fn answers_keep_their_bytes() {
     let file = item(&[b"1 poll node 1,2 active"]);
     let catalog = item(&[CATALOG.as_bytes()]);
     let plans = b"\x01\x04\x01p\x013";
-    let survey: Survey = read(&[TWO, b"\x04shop\x01", &catalog, b"\x01", &item(&[&file]), plans]);
+    let lists = [&b"\x01"[..], &item(&[&file]), plans, b"\x01\x02\x01*"].concat();
+    let survey: Survey = read(&[TWO, b"\x04shop\x01", &catalog, &lists]);
+    assert!(survey.survivors.contains("*"));
     assert_eq!(survey.planned["p"], [NodeId(3)].into());
     assert!(survey.may_bootstrap && survey.catalog.hosts[&NodeId(3)].is_removed);
     assert_eq!(survey.catalog.identity, Some(0xab));

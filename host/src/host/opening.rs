@@ -15,7 +15,7 @@ use super::context::{Context, failed};
 use super::part::PartState;
 use super::part_file::PartFile;
 use super::preamble::check_part_name;
-use super::restore::{Recovery, import_restored, is_restoring};
+use super::restore::{Recovery, import_restored, is_restoring, read_regrowing};
 use super::{Attached, Host, Kind, Members, Operations, Part, PartConfig};
 use crate::StartError;
 use crate::config::check_name;
@@ -69,12 +69,20 @@ impl Host {
 
             let is_stored = self.shared.registry.lock().stored.contains(name);
             let was_restored = context.catalog.lock().restored.contains_key(name);
-            if (!is_stored || was_restored) && kind.members != Members::Stateless {
+            let recovery = self.shared.recoveries.lock().take(name);
+            let needs_peers = !is_stored || was_restored || recovery.is_some();
+            if needs_peers && kind.members != Members::Stateless {
                 self.shared.first_survey().await;
             }
 
             let view = self.shared.view();
-            let recovery = self.shared.recoveries.lock().take(name);
+            if recovery == Some(Recovery::Survivor)
+                && let Some(other) = view.other_survivor(name)
+            {
+                let reason = format!("{other} is its survivor too: name the same one at all hosts");
+                return Err(refusal(name, reason));
+            }
+
             let plan = Plan { context, name: name.to_owned(), kind, config, view, recovery };
             let part = runtime.blocking(move || plan.prepare(former_port)).await;
             Ok(Opening { part: part.map_err(StartError::Thread)??, reservation })
@@ -189,7 +197,11 @@ impl Plan {
         let is_local = self.kind.members == Members::Local;
         let has_consent = self.config.bootstrap || (is_local && self.recovery.is_some());
         let may_bootstrap = is_member && has_consent;
-        let is_held = is_empty && !may_bootstrap;
+        let regrowing = match stored {
+            Stored::Active(_) => read_regrowing(&place).map_err(failed(&place))?,
+            _ => Vec::new(),
+        };
+        let is_held = (is_empty && !may_bootstrap) || regrowing.contains(&self.view.own.node);
 
         // The surviving host may have been no member of this part.
         let recovery =
@@ -208,12 +220,9 @@ impl Plan {
             hold: Arc::new(Hold::new(is_held)),
             recovery,
             must_match_backup,
-            regrowing: Mutex::default(),
+            regrowing: Mutex::new(regrowing),
             dialed: Mutex::default(),
         }));
-        if matches!(stored, Stored::Active(_)) {
-            part.read_regrowing().map_err(failed(&place))?;
-        }
         if !is_empty {
             return Ok(part);
         }

@@ -227,7 +227,8 @@ impl Part {
 
     pub(super) fn candidate(&self) -> Candidate<'_> {
         let PartState { name, kind, members, peers, .. } = &*self.0;
-        Candidate { name, kind: *kind, members, peers: peers.keys().copied().collect() }
+        let peers = peers.keys().copied().collect();
+        Candidate { name, kind: *kind, members, peers, is_restored: self.is_restore_unconfirmed() }
     }
 
     fn addresses_to_dial(&self, node: NodeId, own: &str) -> String {

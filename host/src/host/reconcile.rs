@@ -94,6 +94,7 @@ impl Shared {
                         .hold
                         .explain(&format!("its directory cannot be written: {error}"), false);
                 })?;
+                part.note_regrown(part.node()).await?;
                 part.release();
                 self.surveyor.announce();
                 #[cfg(feature = "tracing")]

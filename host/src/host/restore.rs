@@ -5,7 +5,8 @@
 //! ```text
 //! NAME/RESTORE.logs    an image, from which the host makes the logs of the part
 //! NAME/RESTORE.state   a backup of `quorate`, from which the part makes a cluster of one
-//! NAME/REGROW          the members that this cluster of one has yet to add, such as `2,3`
+//! NAME/REGROW          the members that this cluster of one has yet to add, such as `2,3`;
+//!                      the own id stays among them until the other hosts agree to the restore
 //! host.recover         lines with a part, or `*` for all, and `survivor` or `loss`
 //! ```
 
@@ -31,7 +32,7 @@ use crate::runtime::background_runtime;
 use crate::{AdminError, BackupInfo, HostBuilder, HostConfig, StartError};
 
 pub use self::resume::Recovery;
-pub(super) use self::resume::{Recoveries, import_restored};
+pub(super) use self::resume::{Recoveries, import_restored, read_regrowing};
 
 impl HostBuilder {
     /// Restores the share of this host from a [backup](crate::Host::backup): the named `parts`, or
@@ -41,7 +42,8 @@ impl HostBuilder {
     /// needs room for the data twice, until the parts have started.
     ///
     /// A `Node` begins as a cluster of one at its lowest member, which adds the other hosts as
-    /// voters. All other parts need hosts with the same ids as before, at any addresses.
+    /// voters. It serves once most of them run with the same backup. All other parts need hosts
+    /// with the same ids as before, at any addresses.
     ///
     /// # Errors
     ///
@@ -228,5 +230,5 @@ const STATE: &str = "RESTORE.state";
 const UNFINISHED: &str = "RESTORE.new";
 const REGROW: &str = "REGROW";
 const RECOVER: &str = "host.recover";
-const ALL_PARTS: &str = "*";
+pub(super) const ALL_PARTS: &str = "*";
 const SURVIVOR: &str = "survivor";

@@ -126,6 +126,7 @@ impl Shared {
             catalog,
             active,
             planned: planned.collect(),
+            survivors: self.recoveries.lock().survivors(),
         }
     }
 

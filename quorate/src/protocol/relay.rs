@@ -135,6 +135,8 @@ pub struct Relay {
     applied: Index,
     /// Whether the state was asked for its progress, and has not answered yet.
     is_progress_requested: bool,
+    /// Whether the host has restored this node, and most other hosts may still have newer data.
+    is_restore_unconfirmed: bool,
     /// Whether the queue of the state is full.
     is_state_busy: bool,
     /// Whether all members read version 2 of the formats.

@@ -59,7 +59,8 @@ pub async fn open_part(
 
     // A sole founder needs no connection to bootstrap, so a hold would not stop it. It is held only
     // if other hosts have run the part, so it has lost its data, and must never bootstrap again.
-    if config.founders.len() == 1 && config.hold_reason().is_some() {
+    let is_empty = config.hold_reason().is_some() && !opening.part().is_restore_unconfirmed();
+    if config.founders.len() == 1 && is_empty {
         let own_config = config.clone();
         blocking(config.runtime(), move || directory::write_rejoin(&own_config)).await?;
     }

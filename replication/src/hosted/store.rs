@@ -85,7 +85,7 @@ impl Store {
         let protocol = config.name_with_peers("store");
         let running = Running::start_streaming(config, &protocol, move |boot, records| {
             own.has_lost_records |= boot.config.accept_lost_records;
-            if own.has_lost_records {
+            if own.has_lost_records && !boot.environment.is_recovering() {
                 let warning = "each start refills the replica: unset `accept_lost_records`";
                 boot.environment.set_warning("refill", Some(warning.to_owned()));
             }

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! survey                      u64 node | cluster | bool bootstrap | catalog | list of PART lines
-//!                             | list of plans
+//!                             | list of plans | list of the names of recovered parts
 //! status                      u64 node | u64 identity or 0 | address or "" | list of hosts
 //!                             | list of unreachable | list of warnings | u64 refused
 //!                             | list of parts | list of the names of unopened parts
@@ -37,6 +37,7 @@ impl Wire for Survey {
         self.catalog.to_string().encode(out);
         put_list(self.active.iter().map(PartFile::to_string), out);
         put_list(self.planned.iter().map(|(name, it)| (name.clone(), members_text(it))), out);
+        put_list(self.survivors.iter().cloned(), out);
     }
 
     fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
@@ -52,6 +53,7 @@ impl Wire for Survey {
                 let members = parse_members(&take_text(item)?).ok_or_else(|| invalid("members"))?;
                 Ok((name, members))
             })?,
+            survivors: take_list(input, take_text)?,
         })
     }
 }

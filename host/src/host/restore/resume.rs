@@ -54,6 +54,12 @@ impl Recoveries {
         Ok(Self { wanted, taken: BTreeSet::new() })
     }
 
+    /// Returns the parts that continue from the data of this host, or `*` for all.
+    pub(crate) fn survivors(&self) -> BTreeSet<String> {
+        let wanted = self.wanted.iter().filter(|(_, role)| **role == Recovery::Survivor);
+        wanted.map(|(name, _)| name.clone()).collect()
+    }
+
     /// Returns the role of a part that is to be recovered, but only once.
     pub(crate) fn take(&mut self, name: &str) -> Option<Recovery> {
         let role = *self.wanted.get(name).or_else(|| self.wanted.get(ALL_PARTS))?;
@@ -91,6 +97,12 @@ impl Part {
         directory.remove(STATE)
     }
 
+    /// Returns whether the part is a restored cluster of one that is still held.
+    #[must_use]
+    pub fn is_restore_unconfirmed(&self) -> bool {
+        self.0.regrowing.lock().contains(&self.node())
+    }
+
     #[must_use]
     pub fn recovery(&self) -> Option<Recovery> {
         self.0.recovery
@@ -101,9 +113,11 @@ impl Attached {
     /// Adds the other members to a restored cluster of one. Ends at once for all other parts.
     pub(crate) async fn add_members_after_restore(&self) {
         let part = &self.part;
+        while self.next_to_regrow().is_some() && part.wait_for_release().await.is_err() {}
+
         while let Some(node) = self.next_to_regrow() {
             // A host that the operator has removed meanwhile is skipped.
-            if let Some(address) = part.hosts().remove(&node).filter(|_| node != part.node()) {
+            if let Some(address) = part.hosts().remove(&node) {
                 let adding = self.operations.change(MemberChange::Add { node, address });
                 if part.runtime().within(ADD_WITHIN, adding).await != Some(Ok(())) {
                     // A host that is down must not keep the others waiting.
@@ -113,10 +127,10 @@ impl Attached {
                 }
             }
 
-            part.0.regrowing.lock().retain(|member| *member != node);
-            let own = part.clone();
             // After a failure, the next start adds this member again, which changes nothing.
-            _ = part.runtime().blocking(move || own.save_regrowing()).await;
+            if part.note_regrown(node).await.is_err() {
+                part.0.regrowing.lock().retain(|member| *member != node);
+            }
         }
     }
 
@@ -126,24 +140,31 @@ impl Attached {
 }
 
 impl Part {
-    pub(crate) fn read_regrowing(&self) -> io::Result<()> {
-        if let Some(bytes) = DataDir::new(self.place().open()?).read(REGROW)? {
-            self.0
-                .regrowing
-                .lock()
-                .extend(parse_members(text_of(&bytes).trim()).unwrap_or_default());
+    /// Stores that `node` needs no adding. For the own node, that confirms the restore.
+    pub(crate) async fn note_regrown(&self, node: NodeId) -> io::Result<()> {
+        let mut members: BTreeSet<NodeId> = self.0.regrowing.lock().iter().copied().collect();
+        if !members.remove(&node) {
+            return Ok(());
         }
+
+        let place = self.place();
+        let save = move || {
+            let directory = DataDir::new(place.open()?);
+            if members.is_empty() {
+                return directory.remove(REGROW);
+            }
+            directory.replace(REGROW, members_text(&members).as_bytes())
+        };
+        self.runtime().blocking(save).await??;
+        self.0.regrowing.lock().retain(|member| *member != node);
         Ok(())
     }
+}
 
-    fn save_regrowing(&self) -> io::Result<()> {
-        let members: BTreeSet<NodeId> = self.0.regrowing.lock().iter().copied().collect();
-        let directory = DataDir::new(self.place().open()?);
-        if members.is_empty() {
-            return directory.remove(REGROW);
-        }
-        directory.replace(REGROW, members_text(&members).as_bytes())
-    }
+/// Returns the members that a restored cluster of one has yet to add. Blocks.
+pub(crate) fn read_regrowing(place: &Place) -> io::Result<Vec<NodeId>> {
+    let bytes = DataDir::new(place.open()?).read(REGROW)?.unwrap_or_default();
+    Ok(parse_members(text_of(&bytes).trim()).into_iter().flatten().collect())
 }
 
 fn read(place: &Place, name: &str) -> io::Result<impl Read + use<>> {

@@ -63,6 +63,7 @@ impl Bootstrap {
 impl Relay {
     /// Begins the wait for a former cluster again: no member could call a part that was held.
     pub(crate) const fn handle_release(&mut self, now: Instant) {
+        self.is_restore_unconfirmed = false;
         if let Some(bootstrap) = &mut self.bootstrap {
             bootstrap.released_at = Some(now);
         }

@@ -98,7 +98,11 @@ impl Relay {
             }
             return;
         }
-        let Some(raft) = self.raft_mut() else {
+
+        // A cluster of one needs no connections, so the hold of its host alone would not stop it.
+        // Writes wait too, for the barrier.
+        let is_held = self.is_restore_unconfirmed;
+        let Some(raft) = self.raft_mut().filter(|_| !is_held) else {
             self.reads.waiting.push(open);
             return;
         };

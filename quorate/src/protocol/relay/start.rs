@@ -5,6 +5,7 @@ use std::collections::VecDeque;
 use quorate_consensus::raft::{self, Raft, Record, Recovered, RestoreError};
 use quorate_consensus::{Index, LogId, Membership, Term};
 use quorate_core::{Instant, NodeId, SplitMix64, StorageError};
+use quorate_host::internal::Part;
 
 use super::bootstrap::Bootstrap;
 use super::checks::Checks;
@@ -180,6 +181,7 @@ impl Relay {
             Raft::new(raft_config(&config), founders, 0, now).map_err(RestoreError::from)?;
         }
         let mut relay = Self {
+            is_restore_unconfirmed: config.part.as_ref().is_some_and(Part::is_restore_unconfirmed),
             config,
             limits,
             program,

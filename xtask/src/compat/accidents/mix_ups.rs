@@ -65,7 +65,7 @@ pub(super) fn other_cluster(trial: &mut Trial<'_, '_>) -> Result<String, String>
 pub(super) fn restore(trial: &mut Trial<'_, '_>) -> Result<String, String> {
     // Hosts restore a `Node` only at its lowest member.
     let (node, stopped) =
-        if trial.is_on_hosts() { (1, "it has failed: ") } else { (3, "stopped: ") };
+        if trial.is_on_hosts() { (1, "its former cluster runs") } else { (3, "stopped: ") };
     let backup = trial.take_backup()?;
     trial.put("late")?;
     trial.cluster.kill(node);
@@ -78,7 +78,7 @@ pub(super) fn restore(trial: &mut Trial<'_, '_>) -> Result<String, String> {
     trial.restart_empty(node)?;
     trial.put("last")?;
     trial.expect_all_writes()?;
-    Ok("the restored node yields, and the majority keeps its writes".to_owned())
+    Ok("the restored node serves nothing, and the majority keeps its writes".to_owned())
 }
 
 /// Stops all nodes, and leaves their directories only as snapshots.
