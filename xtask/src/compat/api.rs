@@ -59,6 +59,8 @@ fn document(builder: &Builder<'_>, workspace: &Path, output: &Path) -> Result<()
 
     // The format is unstable. `cargo semver-checks` uses the same variable and flags.
     cargo.env("RUSTC_BOOTSTRAP", "1").env("RUSTDOCFLAGS", RUSTDOC_FLAGS);
+    // Build scripts watch that variable, so in the shared directory all tests would be built again.
+    cargo.env("CARGO_BUILD_BUILD_DIR", builder.target.join("compat/api-build"));
     succeed(&mut cargo).map_err(|why| format!("cannot document {}: {why}", workspace.display()))
 }
 

@@ -33,6 +33,8 @@ impl Server {
         let mut directories = Vec::from_iter(versions.map(|version| version.path().join("bin")));
         directories.sort_by(|a, b| b.cmp(a));
         let initdb = find("initdb", "postgresql", directories)?;
+        // The other programs lie beside the target of a link.
+        let initdb = fs::canonicalize(&initdb).unwrap_or(initdb);
         let home = Home::new();
         let mut command = home.command(&initdb);
         command.args([
