@@ -299,6 +299,8 @@ fn a_restored_node_serves_only_once_most_hosts_have_the_backup() {
     assert!(world.part(&hosts[0].0, "sum").to_string().contains("former cluster runs at n2, n3"));
 
     let later = World::new(24);
+    // A restore needs a clock that is past the backup.
+    later.pass(60);
     let restored = [1, 3].map(|id| {
         restore(&later, id, &file).unwrap();
         start(&later, config(id))

@@ -154,10 +154,19 @@ fn all_kinds_survive_crashes_and_repeat_from_a_seed() {
 
         let metrics = world.time.run(services[0].host.metrics());
         assert_has(&metrics, "quorate_store_keys{part=\"store\"} 2");
+        assert_documented(&metrics);
         let files = PARTS.map(|name| files_of(&world.disk(1, name)));
         (world.time.now(), world.network.stats(), metrics, woken.into_inner(), files)
     };
     assert!(run() == run());
+}
+
+fn assert_documented(metrics: &str) {
+    let manual = include_str!("../../docs/monitoring.md");
+    for line in metrics.lines().filter_map(|line| line.strip_prefix("# TYPE quorate_")) {
+        let (name, _) = line.split_once(' ').unwrap();
+        assert!(manual.contains(name), "the manual lacks {name}");
+    }
 }
 
 #[test]

@@ -133,6 +133,7 @@ async fn the_manual_lists_each_metric_and_the_alerts_use_no_other() {
     exported.sort();
 
     let manual = read("docs/monitoring.md");
+    let (manual, _) = manual.split_once("\n## Hosts").expect("hosts have a section, and a test");
     let rows = manual.lines().filter(|line| line.starts_with("| `quorate_"));
     let mut listed = names_in(&rows.filter_map(|row| row.split('|').nth(1)).collect::<String>());
     listed.sort();
