@@ -132,12 +132,6 @@ pub enum RequestError {
     /// The node has stopped. Its method `stopped` returns the reason.
     #[error("the node has stopped: start it again")]
     Stopped,
-    /// The part has an empty directory, and its host has not let it start within 10 s.
-    #[error("the part has not started: {reason}")]
-    NotReady {
-        /// The cause, and the remedy.
-        reason: String,
-    },
     /// The request cannot succeed as it is, for example because its value is too large.
     #[error("the request is refused: {reason}")]
     Refused {
@@ -154,6 +148,12 @@ pub enum RequestError {
     #[error("the outcome is unknown: {reason}")]
     Unknown {
         /// The cause.
+        reason: String,
+    },
+    /// The part has an empty directory, and its host has not let it start within 10 s.
+    #[error("the part has not started: {reason}")]
+    NotReady {
+        /// The cause, and the remedy.
         reason: String,
     },
 }

@@ -237,6 +237,11 @@ impl<P: 'static, A: 'static, F: Family<P, A>> Operations for CoreOperations<Runn
     }
 
     fn stopped(&self) -> BoxFuture<'_, Result<(), String>> {
-        Box::pin(async { self.running.stopped().await.map_err(|error| error.to_string()) })
+        Box::pin(async {
+            self.running.stopped().await.map_err(|error| match std::error::Error::source(&error) {
+                Some(cause) => format!("{error}: {cause}"),
+                None => error.to_string(),
+            })
+        })
     }
 }
