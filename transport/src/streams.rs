@@ -137,7 +137,9 @@ impl Shared {
 
         // A waker may run any code, so wake after the lock is released.
         drop(state);
-        wakers.into_iter().for_each(Waker::wake);
+        for waker in wakers {
+            waker.wake();
+        }
         output
     }
 }

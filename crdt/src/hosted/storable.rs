@@ -26,7 +26,7 @@ use crate::{
 /// The type may gain variants, and fields with `#[serde(default)]`. Upgrade all nodes before you
 /// use them: an old program relays such a value, but reads it as `Unreadable`. So a write is
 /// refused if a connected peer with another [program](super::Config::program) could not read it.
-/// That needs a peer newer than 0.1.1, which has used the name or the type since its start.
+/// The check needs a peer newer than 0.1.1, which has used the name or the type since its start.
 ///
 /// Keys of an [`RwSet`], an [`LwwMap`] and an [`OrMap`] that are equal should serialize equally.
 /// Otherwise, a removal or a reset may lose against a concurrent write with the other spelling.

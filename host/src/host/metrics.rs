@@ -1,6 +1,6 @@
 //! Joins the metrics of all parts into one text, in the format 0.0.4 of Prometheus.
 //!
-//! That format allows one `HELP` and one `TYPE` line for a name, with all its samples after them.
+//! Prometheus allows one `HELP` and one `TYPE` line for a name, with all its samples after them.
 //! The registries of `prometheus-client` repeat these lines when they are nested.
 
 use std::collections::BTreeMap;

@@ -20,9 +20,9 @@ pub struct Kind {
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 #[expect(clippy::exhaustive_enums, reason = "each rule of the host must handle a new case")]
 pub enum Members {
-    /// Those of its bootstrap, for good. At any other host, the part stays held.
+    /// The members of the bootstrap never change. At any other host, the part stays held.
     Fixed,
-    /// Those of its bootstrap, until its own protocol changes them.
+    /// The protocol of the part adds and removes members.
     Managed,
     /// All hosts, including those that are added later.
     AllHosts,
