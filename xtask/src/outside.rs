@@ -30,6 +30,7 @@ pub fn run(root: &Path) -> Result<(), String> {
     let result = result.and_then(|()| outside.within("disk").run_readme(&root.join("redb")));
     let result = result.and_then(|()| outside.within("rooms").run_readme(&root.join("shards")));
     let result = result.and_then(|()| outside.within("orders").run_replication(root));
+    let result = result.and_then(|()| outside.within("carts").run_host(root));
     let result = result.and_then(|()| outside.within("trips").run_postgres(root));
     // An error here only leaves files in the folder for temporary files.
     _ = fs::remove_dir_all(&outside.folder);
@@ -154,6 +155,17 @@ impl Outside {
     fn run_readme(&self, root: &Path) -> Result<(), String> {
         self.create(root)?;
         self.run_twice(|votes| format!("votes for tea: {votes}, seen by node 3: {votes}\n"))
+    }
+
+    fn run_host(&self, root: &Path) -> Result<(), String> {
+        self.create(&root.join("host"))?;
+        for run in 1..=2 {
+            let status = shell::output(&mut self.cargo(&["run", "--quiet"]))?;
+            if !status.contains("carts: ready") {
+                return Err(format!("run {run} of the program of the host printed {status:?}"));
+            }
+        }
+        Ok(())
     }
 
     fn run_replication(&self, root: &Path) -> Result<(), String> {

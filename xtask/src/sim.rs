@@ -1,10 +1,16 @@
 //! Runs the simulations with new seeds.
 
+use std::collections::BTreeSet;
+use std::num::NonZero;
+use std::ops::Range;
 use std::path::Path;
 use std::process::Command;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::thread;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use crate::metadata::Metadata;
+use crate::programs::{self, Program};
 use crate::shell;
 use crate::tree::Tree;
 
@@ -41,6 +47,8 @@ pub fn run(root: &Path, family: Option<&str>, hunt: Hunt) -> Result<(), String> 
             return Err(format!("{}: {}.rs does not read SEEDS", family.name, family.test()));
         }
     }
+    let programs = build(root, &chosen)?;
+
     let started = Instant::now();
     let time = Duration::from_secs(60 * hunt.minutes.unwrap_or_default());
     let first = hunt.start.unwrap_or_else(fresh);
@@ -48,10 +56,11 @@ pub fn run(root: &Path, family: Option<&str>, hunt: Hunt) -> Result<(), String> 
     loop {
         let end = start.checked_add(hunt.seeds).ok_or("the last seed is beyond 64 bits")?;
         println!("seeds {start}..{end}");
-        let failures: Vec<_> = chosen
-            .iter()
-            .filter_map(|family| family.check(root, start, end, hunt.collects).err())
-            .collect();
+        let failures = check_all(&chosen, |family| {
+            let program = programs.iter().find(|it| it.folder() == root.join(family.dir));
+            let program = program.ok_or(format!("{}: cargo has built no tests", family.name))?;
+            family.check(program, start..end, hunt.collects)
+        });
         if !failures.is_empty() {
             let folder = Metadata::read(root)?.target_directory.join("sim");
             let place = folder.display();
@@ -70,6 +79,39 @@ pub fn run(root: &Path, family: Option<&str>, hunt: Hunt) -> Result<(), String> 
 pub fn names() -> impl Iterator<Item = &'static str> {
     // The simulations of a family may be in several crates.
     FAMILIES.chunk_by(|one, next| one.name == next.name).map(|parts| parts[0].name)
+}
+
+/// Builds the tests of all `families` at once. One by one, each would build the libraries again
+/// with its own features.
+fn build(root: &Path, families: &[&Family]) -> Result<Vec<Program>, String> {
+    println!("building the simulations");
+    let mut command = shell::cargo(root);
+    command.args(["test", "--release", "--all-features", "--test", "main", "--no-run"]);
+    for package in BTreeSet::from_iter(families.iter().map(|it| it.package)) {
+        command.args(["-p", package]);
+    }
+    programs::build(&mut command)
+}
+
+/// Checks one family on each processor, since most end with one long test. Returns the failures.
+fn check_all(
+    families: &[&Family],
+    check: impl Fn(&Family) -> Result<(), String> + Sync,
+) -> Vec<String> {
+    let next = AtomicUsize::new(0);
+    let work = || {
+        let mut failures = Vec::new();
+        while let Some(family) = families.get(next.fetch_add(1, Ordering::Relaxed)) {
+            failures.extend(check(family).err());
+        }
+        failures
+    };
+
+    let processors = thread::available_parallelism().map_or(1, NonZero::get);
+    thread::scope(|scope| {
+        let workers: Vec<_> = (0..processors).map(|_| scope.spawn(work)).collect();
+        workers.into_iter().flat_map(|it| it.join().expect("a check does not panic")).collect()
+    })
 }
 
 /// Returns milliseconds since 1970, so that runs at different times have different seeds.
@@ -118,15 +160,21 @@ impl Family {
         files.any(|(_, text)| text.contains("check_seeds") || text.contains(".run();"))
     }
 
-    fn check(&self, root: &Path, start: u64, end: u64, collects: bool) -> Result<(), String> {
-        println!("--- {}", self.name);
-        let mut command = self.command(root);
-        command.env_remove("SEED").env_remove("PLAN").env("SEEDS", format!("{start}..{end}"));
+    #[expect(clippy::disallowed_methods, reason = "a person waits for this")]
+    fn check(&self, program: &Program, seeds: Range<u64>, collects: bool) -> Result<(), String> {
+        let mut command = self.command(program);
+        command.env_remove("SEED").env_remove("PLAN").env("SEEDS", format!("{seeds:?}"));
         if collects {
             command.env("COLLECT", "1");
         }
-        let (is_good, output) = shell::shown(&mut command).map_err(|error| error.to_string())?;
-        if is_good {
+
+        println!("--- {}", self.name);
+        let began = Instant::now();
+        let ended = command.output().map_err(|error| format!("{}: {error}", self.name))?;
+        let output = String::from_utf8_lossy(&[ended.stdout, ended.stderr].concat()).into_owned();
+        println!("{output}--- {}: {:.1} s", self.name, began.elapsed().as_secs_f64());
+
+        if ended.status.success() {
             let is_empty = shell::tests_run(&output) == 0;
             let what = format!("{}: no test is called {}", self.name, self.filter);
             return if is_empty { Err(what) } else { Ok(()) };
@@ -138,13 +186,12 @@ impl Family {
         Err(format!("{}: a law is broken\n  {}", self.name, lines.join("\n  ")))
     }
 
-    fn command(&self, root: &Path) -> Command {
-        let mut command = shell::cargo(root);
-        command.args(["test", "--release", "-p", self.package, "--all-features", "--test", "main"]);
+    fn command(&self, program: &Program) -> Command {
+        let mut command = program.command();
         command.arg(format!("simulation::{}", self.filter));
         // These simulations count the lost appends of each kind.
         if self.name == "primary" {
-            command.args(["--", "--show-output"]);
+            command.arg("--show-output");
         }
         command
     }
