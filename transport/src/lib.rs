@@ -64,6 +64,9 @@ pub use streams::Streams;
 pub use thread_timer::ThreadTimer;
 #[cfg(feature = "tls")]
 pub use tls::files::{Certificates, CertificatesError, TlsConfig};
+#[cfg(all(fuzzing, feature = "tls"))]
+#[doc(hidden)]
+pub use tls::revocations::fuzz_revocations;
 #[cfg(any(feature = "tls", feature = "rustls-0_23-no-provider"))]
 pub use tls::{Tls, TlsError, TlsStage};
 pub use trace::TraceContext;

@@ -17,7 +17,7 @@ mod load;
 mod pem;
 mod renewals;
 #[cfg(feature = "tls")]
-mod revocations;
+pub(crate) mod revocations;
 mod stage;
 mod stream;
 mod trust;

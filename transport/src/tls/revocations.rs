@@ -117,6 +117,17 @@ fn to_der(item: AnyRef<'_>) -> der::Result<Vec<u8>> {
     Ok(der)
 }
 
+/// Reads `file` with and without its `authority`, and looks both up as certificates.
+#[cfg(fuzzing)]
+pub fn fuzz_revocations(file: &[u8], authority: &[u8]) {
+    let chain = [authority, file].map(CertificateDer::from);
+    for known in [&chain[..1], &[]] {
+        if let Ok(lists) = Revocations::parse(file, known) {
+            std::hint::black_box(lists.has_any(&chain));
+        }
+    }
+}
+
 const MALFORMED: &str = "it is empty, damaged or of another kind; give it CRLs in PEM or DER";
 const NOT_SIGNED: &str =
     "a list is not signed by the authority that it names; fetch it again, or remove it";
