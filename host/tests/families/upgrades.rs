@@ -104,6 +104,23 @@ fn a_register_keeps_some_none() {
 }
 
 #[test]
+fn a_participant_keeps_some_none_in_its_work_and_its_snapshot() {
+    let world = World::new(7);
+    let open =
+        |host: &Host| world.time.run(Participant::<Last<Option<()>>>::on(host, "part")).unwrap();
+    let hosts = [1, 2, 3].map(|id| start(&world, id));
+    let nodes = hosts.each_ref().map(open);
+    world.pass(10);
+    world.time.run(nodes[0].transact([(NodeId(2), Some(()))])).unwrap();
+    assert_eq!(world.time.run(nodes[1].read(|last| last.0)), Ok(Some(Some(()))));
+
+    // A stop writes a snapshot.
+    world.time.run(hosts[1].stop());
+    let restarted = open(&start(&world, 2));
+    assert_eq!(world.time.run(restarted.read(|last| last.0)), Ok(Some(Some(()))));
+}
+
+#[test]
 fn a_set_refuses_an_element_that_a_running_peer_would_not_read() {
     let world = World::new(4);
     let [_former, old, _unused] = [1, 2, 3].map(|id| replicated(&world, id));
