@@ -6,11 +6,12 @@ use std::time::Duration;
 
 use quorate_harness::Site;
 use quorate_harness::wait_async::until;
-use quorate_host::{Config, StartError, TlsConfig};
+use quorate_host::{Config, NodeId, StartError, TlsConfig};
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair};
 
 use crate::notes::{all, send, start};
 use crate::site::node_config;
+use crate::world::{World, first_config};
 
 pub(crate) type Authority = CertifiedIssuer<'static, KeyPair>;
 
@@ -81,4 +82,35 @@ async fn a_start_warns_of_a_certificate_that_peers_refuse() {
 
     let status = start(config).await.unwrap().status();
     assert!(status.warnings.concat().contains("none of `tls.authorities`"), "{status}");
+}
+
+#[test]
+fn a_transport_of_the_user_admits_only_hosts_of_the_same_authority() {
+    let directory = tempfile::tempdir().unwrap();
+    let world = World::new(1);
+    let start_host = |id: u64, authority: &Authority| {
+        let name = format!("n{id}");
+        let mut config = first_config(id);
+        let mut tls = issue(&directory.path().join(&name), authority, &[&name, "node"]);
+        tls.reload_interval = Duration::MAX;
+        config.tls = Some(tls);
+
+        let builder = world.builder(config).transport(world.network.join(NodeId(id)));
+        let host = world.time.run(builder.start()).unwrap();
+        world.open(&host, "notes").unwrap()
+    };
+
+    let ours = authority();
+    let [first, _second, third] = [1, 2, 3].map(|id| start_host(id, &ours));
+    world.pass(10);
+    send(&third, 1, "tea");
+    world.pass(1);
+
+    world.crash(3);
+    drop(third);
+    let foreign = start_host(3, &authority());
+    world.pass(10);
+    send(&foreign, 1, "forged");
+    world.pass(1);
+    assert_eq!(world.time.run(all(&first)), ["tea"]);
 }

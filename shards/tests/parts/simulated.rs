@@ -102,6 +102,25 @@ fn a_sole_founder_that_has_lost_its_directory_founds_no_second_cluster() {
 }
 
 #[test]
+fn each_kind_follows_the_replacement_of_a_host() {
+    for kind in KINDS {
+        let world = World::new(6);
+        let [first, second, third] = [1, 2, 3].map(|id| start(&world, id, kind));
+        world.run(first.1.add(0)).unwrap();
+
+        let fourth = start(&world, 4, kind);
+        world.run(first.0.add(NodeId(4), &address(4))).unwrap();
+        world.run(first.0.remove(NodeId(3))).unwrap();
+
+        // Hosts 1 and 4 are a majority only after both changes.
+        world.crash(3, third);
+        world.crash(2, second);
+        world.run(fourth.1.add(1)).unwrap();
+        assert_eq!(world.run(first.1.count()).unwrap(), 2, "{kind:?}");
+    }
+}
+
+#[test]
 fn a_large_snapshot_on_a_slow_link_causes_no_election_in_another_part() {
     let mut world = World::new(3);
     for name in ["source", "large"] {

@@ -24,12 +24,13 @@ pub(super) struct World {
 impl World {
     pub(super) fn new(seed: u64) -> Self {
         let time = VirtualTime::new();
-        let network = Network::new(&time, 3, seed, &Knobs::calm());
+        let network = Network::new(&time, 4, seed, &Knobs::calm());
         Self { time, network, parts: BTreeMap::new(), is_plain: false, disks: Arc::default() }
     }
 
     pub(super) fn start(&self, id: u64) -> Host {
-        let peers = [1, 2, 3].map(|id| (NodeId(id), address(id)));
+        // Only a fourth host has itself in its settings.
+        let peers = (1..=id.max(3)).map(|id| (NodeId(id), address(id)));
         let mut config = HostConfig::new(NodeId(id), NO_PATH, peers);
         config.bootstrap = true;
         config.parts = self.parts.clone();
