@@ -274,6 +274,9 @@ impl Environment {
         self.gate.peers.lock().run = Some(Arc::clone(run));
         if config.on_rollback != OnRollback::Ignore {
             self.tcp.set_witness(run.clone());
+            if let Some(part) = &self.part {
+                part.set_witness(run.clone());
+            }
         }
         if let Some(remedy) = config.fork_remedy {
             run.stand_back_after_forks(remedy);

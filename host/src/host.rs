@@ -6,6 +6,7 @@
 //! part, opening, part_file  the view that a handle has of its host
 //! catalog, survey           the list of parts and addresses, which the hosts exchange
 //! bootstrap, reconcile      decide when a part with an empty directory may start
+//! claims                    notices an old copy of a part that has no peers
 //! tunnel, storages          the port of the service, and the storage of the user
 //! admin, status, metrics    the services for operators
 //! members, backup, restore  their requests that concern several hosts
@@ -16,6 +17,7 @@ mod backup;
 mod bootstrap;
 mod builder;
 mod catalog;
+mod claims;
 mod config;
 #[cfg(test)]
 mod conformance;

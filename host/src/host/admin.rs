@@ -115,14 +115,20 @@ impl Shared {
                     }
                     encode(&self.own_survey())
                 }
+                Request::Claim { part, witness, recalled } => {
+                    encode(&self.renew_claim(&part, witness, recalled)?)
+                }
+
                 Request::Status => encode(&self.status().await),
                 Request::Statuses => encode(&self.statuses().await),
+
                 Request::Change { change, selection } => {
                     encode(&self.change(change, &selection).await?)
                 }
                 Request::ChangePart { part, change } => {
                     encode(&self.change_part(&part, change).await?)
                 }
+
                 Request::Backup { selection } => {
                     let capture = Capture { pieces: self.backup(selection), pause: None };
                     encode(&self.open_session(capture, pending()))

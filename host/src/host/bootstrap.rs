@@ -7,6 +7,7 @@ mod hold;
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_core::NodeId;
+use quorate_core::witness::Claim;
 
 use super::catalog::{Catalog, key_of};
 use super::part_file::PartFile;
@@ -98,6 +99,11 @@ impl View {
         let running = self.running(name).map(|(_, part)| &part.members);
         let listed = self.surveys().filter_map(|survey| survey.catalog.parts.get(name));
         running.chain(listed).next().cloned()
+    }
+
+    /// Returns the claim that each host remembers of the part with this key.
+    pub(super) fn recalled_claims(&self, key: &str) -> BTreeMap<NodeId, Claim> {
+        self.surveys().filter_map(|it| Some((it.node, *it.catalog.claims.get(key)?))).collect()
     }
 
     /// Returns the peers that run the part `name`.

@@ -9,6 +9,7 @@
 //! part sagas@2 2                  a part without peers, at host 2
 //! host 4 1 added shop-4:7100      id, number of the change, `added` or `removed`, address or `-`
 //! restored poll 1798761600000     the time of the backup from which this host has restored a part
+//! claim sagas@2 81 0 3 77 4096 0  the fields of the last `Claim` that this host has seen of a part
 //! end
 //! ```
 
@@ -16,6 +17,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::{fmt, io};
 
 use quorate_core::NodeId;
+use quorate_core::witness::Claim;
 use quorate_wal::data_dir::{DataDir, Place};
 
 use super::preamble::is_part_name;
@@ -30,6 +32,16 @@ pub(super) struct Catalog {
     pub(super) hosts: BTreeMap<NodeId, HostEntry>,
     /// In milliseconds since 1970. It concerns only one host, and is not merged.
     pub(super) restored: BTreeMap<String, u64>,
+    /// The last claim of each local part, by its key. Not merged: only the part can tell which of
+    /// two claims is the later one.
+    pub(super) claims: BTreeMap<String, Claim>,
+}
+
+/// A part without peers, at the host `node`.
+pub(super) struct LocalPart<'a> {
+    pub(super) key: &'a str,
+    pub(super) name: &'a str,
+    pub(super) node: NodeId,
 }
 
 /// Of two entries for a host, the greater one counts.
@@ -51,7 +63,7 @@ impl Catalog {
         let lines = text.trim().strip_prefix(HEADER)?.strip_suffix("\nend")?;
         let mut catalog = Self::default();
         for line in lines.lines() {
-            let words: Vec<&str> = line.split_whitespace().take(6).collect();
+            let words: Vec<&str> = line.split_whitespace().take(9).collect();
             match words[..] {
                 [] => {}
                 ["identity", number] => {
@@ -71,6 +83,16 @@ impl Catalog {
                 ["restored", name, time] if is_part_name(name) => {
                     catalog.restored.insert(name.to_owned(), time.parse().ok()?);
                 }
+                ["claim", key, directory, timeline, run, run_id, first, second] if is_key(key) => {
+                    let claim = Claim {
+                        directory: directory.parse().ok()?,
+                        timeline: timeline.parse().ok()?,
+                        run: run.parse().ok()?,
+                        run_id: run_id.parse().ok()?,
+                        positions: [first.parse().ok()?, second.parse().ok()?],
+                    };
+                    catalog.claims.insert(key.to_owned(), claim);
+                }
                 _ => return None,
             }
         }
@@ -88,6 +110,20 @@ impl Catalog {
                 self.hosts.insert(*node, theirs.clone());
             }
         }
+    }
+
+    /// Notes that this host has restored the part `name` from the backup of that time.
+    pub(super) fn note_restore(&mut self, name: &str, wall_millis: u64) {
+        self.restored.insert(name.to_owned(), wall_millis);
+        // The operator wants this old copy.
+        self.claims.retain(|key, _| key.split('@').next() != Some(name));
+    }
+
+    pub(super) fn local_parts(&self) -> impl Iterator<Item = LocalPart<'_>> {
+        self.parts.keys().filter_map(|key| {
+            let (name, node) = key.split_once('@')?;
+            Some(LocalPart { key, name, node: NodeId(node.parse().ok()?) })
+        })
     }
 
     pub(super) fn is_foreign_to(&self, other: &Self) -> bool {
@@ -127,6 +163,10 @@ impl fmt::Display for Catalog {
         }
         for (name, time) in &self.restored {
             writeln!(f, "restored {name} {time}")?;
+        }
+        for (key, claim) in &self.claims {
+            let Claim { directory, timeline, run, run_id, positions: [first, second] } = claim;
+            writeln!(f, "claim {key} {directory} {timeline} {run} {run_id} {first} {second}")?;
         }
         writeln!(f, "end")
     }

@@ -1,5 +1,6 @@
 //! Stored bytes of the private formats of a host.
 
+use quorate_core::witness::Claim;
 use quorate_core::{Bytes, BytesMut, NodeId, Wire};
 
 use super::admin::{Request, Statuses};
@@ -59,6 +60,19 @@ fn requests_keep_their_bytes() {
     for (fields, request) in cases {
         assert_eq!(read::<Request>(fields), request);
     }
+}
+
+#[test]
+fn a_claim_keeps_its_line_and_its_request() {
+    let recalled = Claim { directory: 1, timeline: 2, run: 3, run_id: 4, positions: [5, 6] };
+    let text = "quorate-catalog 1\nclaim p@3 1 2 3 4 5 6\nend\n";
+    let catalog = Catalog::parse(text).unwrap();
+    assert_eq!(catalog.claims["p@3"], recalled);
+    assert_eq!(catalog.to_string(), text);
+
+    let numbers = [1, 2, 3, 4, 5, 6].map(u64::to_le_bytes);
+    let request = read::<Request>(&[b"\x0b\x01p", TWO, numbers.as_flattened()]);
+    assert_eq!(request, Request::Claim { part: "p".into(), witness: NodeId(2), recalled });
 }
 
 #[test]

@@ -11,6 +11,7 @@ use quorate_wal::data_dir::{Contents, DataDir, Place};
 use scopeguard::ScopeGuard;
 
 use super::bootstrap::{Decision, Hold, View};
+use super::catalog::key_of;
 use super::context::{Context, failed};
 use super::part::PartState;
 use super::part_file::PartFile;
@@ -70,7 +71,8 @@ impl Host {
             let is_stored = self.shared.registry.lock().stored.contains(name);
             let was_restored = context.catalog.lock().restored.contains_key(name);
             let recovery = self.shared.recoveries.lock().take(name);
-            let needs_peers = !is_stored || was_restored || recovery.is_some();
+            let is_local = kind.members == Members::Local;
+            let needs_peers = !is_stored || is_local || was_restored || recovery.is_some();
             if needs_peers && kind.members != Members::Stateless {
                 self.shared.first_survey().await;
             }
@@ -222,6 +224,8 @@ impl Plan {
             must_match_backup,
             regrowing: Mutex::new(regrowing),
             dialed: Mutex::default(),
+            recalled: self.view.recalled_claims(&key_of(&self.name, self.kind, self.view.own.node)),
+            directory: Mutex::default(),
         }));
         if !is_empty {
             return Ok(part);

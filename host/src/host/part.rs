@@ -8,6 +8,7 @@ use std::{fmt, io};
 
 use parking_lot::Mutex;
 use quorate_core::NodeId;
+use quorate_core::witness::{Claim, Witness};
 use quorate_transport::any_runtime::AnyRuntime;
 use quorate_transport::tcp::Tcp;
 use quorate_wal::data_dir::Place;
@@ -44,6 +45,10 @@ pub(super) struct PartState {
     /// The members that a restored cluster of one has yet to add.
     pub(super) regrowing: Mutex<Vec<NodeId>>,
     pub(super) dialed: Mutex<Dialed>,
+    /// The claim that each host remembered of a local part when it was opened.
+    pub(super) recalled: BTreeMap<NodeId, Claim>,
+    /// Makes and checks the claims about the directory, once that is open.
+    pub(super) directory: Mutex<Option<Arc<dyn Witness>>>,
 }
 
 /// The peers that a part dials, so that a new address of their host reaches it.

@@ -42,15 +42,25 @@ impl Shared {
 
     /// Adds, moves or removes a host, durably. The others copy the change.
     pub(super) async fn change_host(self: &Arc<Self>, change: MemberChange) -> io::Result<()> {
-        let host = Arc::clone(self);
-        let written = self.write_exclusively(async move {
-            let mut catalog = host.context.catalog.lock().clone();
+        let edited = self.edit_catalog(|catalog| {
             let entry = catalog.hosts.entry(change.node()).or_default();
             entry.change = entry.change.saturating_add(1);
             entry.is_removed = matches!(change, MemberChange::Remove { .. });
             if let MemberChange::Add { address, .. } = change {
                 entry.address = address;
             }
+        });
+        edited.await
+    }
+
+    pub(super) async fn edit_catalog(
+        self: &Arc<Self>,
+        edit: impl FnOnce(&mut Catalog) + Send + 'static,
+    ) -> io::Result<()> {
+        let host = Arc::clone(self);
+        let written = self.write_exclusively(async move {
+            let mut catalog = host.context.catalog.lock().clone();
+            edit(&mut catalog);
             host.save_catalog(catalog).await
         });
         written.await
@@ -115,10 +125,13 @@ impl Shared {
 
     /// Makes `catalog` durable, and then shows it. The caller holds `write_lock`.
     async fn save_catalog(&self, catalog: Catalog) -> io::Result<()> {
-        if *self.context.catalog.lock() == catalog {
+        let former = self.context.catalog.lock().clone();
+        if former == catalog {
             return Ok(());
         }
-        let has_new_hosts = self.context.catalog.lock().hosts != catalog.hosts;
+        let has_new_hosts = former.hosts != catalog.hosts;
+        // Claims change with each write of their part, so announcing them would never end.
+        let has_news = catalog != Catalog { claims: catalog.claims.clone(), ..former };
 
         let context = Arc::clone(&self.context);
         let save = move || -> io::Result<()> {
@@ -134,7 +147,9 @@ impl Shared {
                 attached.operations.handle_new_hosts();
             }
         }
-        self.surveyor.announce();
+        if has_news {
+            self.surveyor.announce();
+        }
         Ok(())
     }
 }

@@ -70,7 +70,9 @@ impl HostBuilder {
         root.catalog.merge(&outline.catalog);
         let time = outline.info.time.duration_since(UNIX_EPOCH).unwrap_or_default();
         let millis = u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
-        root.catalog.restored.extend(outline.info.parts.keys().map(|name| (name.clone(), millis)));
+        for name in outline.info.parts.keys() {
+            root.catalog.note_restore(name, millis);
+        }
         root.catalog.save(&disks.of_host()?)?;
 
         backup.rewind()?;

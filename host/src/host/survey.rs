@@ -90,6 +90,7 @@ impl Shared {
                 }
             }
             self.reconcile().await;
+            self.collect_claims().await;
             self.forget_deleted_parts().await;
 
             let pause = exponential_backoff(PAUSE_MIN, PAUSE_MAX, quiet_rounds);
@@ -241,9 +242,9 @@ const FOREIGN: &str = "it belongs to another cluster with the same name: correct
 const FIRST_SURVEY_WITHIN: Duration = Duration::from_secs(1);
 
 /// Enough for all handshakes on a slow link.
-const ANSWER_WITHIN: Duration = Duration::from_secs(5);
+pub(super) const ANSWER_WITHIN: Duration = Duration::from_secs(5);
 
 const PAUSE_MIN: Duration = Duration::from_millis(50);
 
-/// Changes are announced, so these rounds only notice hosts that have failed.
+/// Changes are announced, so these rounds only collect claims, and notice hosts that have failed.
 const PAUSE_MAX: Duration = Duration::from_secs(5);

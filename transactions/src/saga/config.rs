@@ -108,7 +108,8 @@ pub enum StartError {
     /// `max_open`, `max_known` or `max_bytes` is reached.
     #[error("too many sagas are open or known: try again later")]
     Full,
-    /// The part has an empty directory, and its host has not let it start within 10 s.
+    /// The part has an empty directory, and its host has not let it start within 10 s. Or its
+    /// directory is an old copy.
     #[error("the part has not started: {reason}")]
     NotReady {
         /// The cause, and the remedy.

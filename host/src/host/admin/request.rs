@@ -12,13 +12,15 @@
 //! u8 8 | u64 session               resumes the part, and keeps the session
 //! u8 9 | u64 session | u64 number                                               bytes, or none
 //! u8 10 | u64 session              closes the session
+//! u8 11 | part | u64 node | claim  checks the claim that this node remembers    claim
 //!
 //! change      u8 0 | u64 node | address, or u8 1 | u64 node | bool is forced
 //! selection   list of names | bool is forced
 //! ```
 
 use bytes::{Buf as _, BufMut as _};
-use quorate_core::{Bytes, BytesMut, DecodeError, Wire};
+use quorate_core::witness::Claim;
+use quorate_core::{Bytes, BytesMut, DecodeError, NodeId, Wire};
 
 use super::Selection;
 use super::message::{put_list, take_list, take_node};
@@ -37,6 +39,7 @@ pub(crate) enum Request {
     Resume { session: u64 },
     Piece { session: u64, number: u64 },
     Close { session: u64 },
+    Claim { part: String, witness: NodeId, recalled: Claim },
 }
 
 impl Request {
@@ -57,6 +60,7 @@ impl Wire for Request {
             }
             Self::Status => out.put_u8(2),
             Self::Statuses => out.put_u8(3),
+
             Self::Change { change, selection } => {
                 out.put_u8(4);
                 change.encode(out);
@@ -67,6 +71,7 @@ impl Wire for Request {
                 change.encode(out);
                 part.encode(out);
             }
+
             Self::Backup { selection } => {
                 out.put_u8(6);
                 selection.encode(out);
@@ -87,6 +92,13 @@ impl Wire for Request {
             Self::Close { session } => {
                 out.put_u8(10);
                 session.encode(out);
+            }
+
+            Self::Claim { part, witness, recalled } => {
+                out.put_u8(11);
+                part.encode(out);
+                witness.0.encode(out);
+                recalled.encode(out);
             }
         }
     }
@@ -109,6 +121,11 @@ impl Wire for Request {
             8 => Self::Resume { session: u64::decode(input)? },
             9 => Self::Piece { session: u64::decode(input)?, number: u64::decode(input)? },
             10 => Self::Close { session: u64::decode(input)? },
+            11 => Self::Claim {
+                part: String::decode(input)?,
+                witness: take_node(input)?,
+                recalled: Claim::decode(input)?,
+            },
             found => return Err(DecodeError::UnknownKind { field: "request", found }),
         })
     }

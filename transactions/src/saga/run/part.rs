@@ -1,12 +1,15 @@
 //! Sagas as a part of a host.
 
+use std::pin::pin;
+use std::time::Duration;
+
 use bytes::Bytes;
 use futures::channel::{mpsc, oneshot};
-use futures::future::{BoxFuture, FutureExt as _, join};
+use futures::future::{BoxFuture, FutureExt as _, join, select};
 use futures::lock::Mutex;
 use futures::{SinkExt as _, StreamExt as _};
 use quorate_host::internal::{Family, Kind, Members, POSTED_COMMANDS_MAX, Value, gauge};
-use quorate_host::{Host, PartStatus, RequestError, Running, StartError};
+use quorate_host::{Host, OnRollback, PartStatus, RequestError, Running, StartError};
 use quorate_transport::CallError;
 
 use super::{Dispatcher, Link, QueueError, Sagas, run_attempts, writer_id};
@@ -14,7 +17,9 @@ use crate::saga::{self, Config, Executor, StepError, Task};
 
 impl Sagas {
     /// Runs sagas as the part `name` of `host`. Each host has its own sagas and log, which no peer
-    /// copies. So a part whose directory is lost stays held, and runs no step.
+    /// copies. So a part whose directory is lost stays held, and runs no step. An old copy of the
+    /// directory runs none either, once it reaches a host that has seen a later state. The hosts
+    /// look every 5 s.
     ///
     /// `act` is called as by [`over`](Self::over). Its futures share one thread, on which the tokio
     /// runtime of the caller is the current one, if there is one. If `act` owns the handle of
@@ -35,7 +40,10 @@ impl Sagas {
     ) -> Result<Self, StartError> {
         let opening = host.open_part(name, KIND).await?;
         let mut table = opening.part().settings();
-        let of_part = quorate_host::Config::of_part(opening.part(), &mut table)?;
+        let mut of_part = quorate_host::Config::of_part(opening.part(), &mut table)?;
+        // An old copy would repeat steps, or compensate those of sagas that have succeeded.
+        of_part.on_rollback = OnRollback::Refuse;
+
         table.set("attempt_timeout", &mut config.attempt_timeout, Value::duration)?;
         table.set("min_pause", &mut config.min_pause, Value::duration)?;
         table.set("max_pause", &mut config.max_pause, Value::duration)?;
@@ -65,7 +73,12 @@ impl Sagas {
             let attempts = async move {
                 running.until_release().await;
                 let timer = running.runtime().clone();
-                run_attempts(queue, &Link::Part(running), &timer, attempt_timeout, &act).await;
+                let link = Link::Part(running.clone());
+                let attempts = run_attempts(queue, &link, &timer, attempt_timeout, &act);
+
+                // In this order, a copy that was found at the start begins no attempt.
+                select(pin!(until_rollback(&running)), pin!(attempts)).await;
+                dismiss_callers(&running).await;
             };
             join(attempts, pinged.map(drop).collect::<()>()).map(drop)
         })?;
@@ -73,12 +86,29 @@ impl Sagas {
     }
 
     pub(super) async fn check_release(&self) -> Result<(), CallError<saga::StartError>> {
-        if let Link::Part(running) = &self.0
-            && let Err(RequestError::NotReady { reason }) = running.released().await
-        {
-            return Err(CallError::Refused(saga::StartError::NotReady { reason }));
+        let Link::Part(running) = &self.0 else { return Ok(()) };
+        let obstacle = match running.released().await {
+            Err(RequestError::NotReady { reason }) => Some(reason),
+            _ => running.environment().rollback(),
+        };
+        match obstacle {
+            Some(reason) => Err(CallError::Refused(saga::StartError::NotReady { reason })),
+            None => Ok(()),
         }
-        Ok(())
+    }
+}
+
+/// Waits until the directory is known to be an old copy.
+async fn until_rollback(running: &Running<Executor, Dispatcher>) {
+    while running.environment().rollback().is_none() {
+        running.runtime().sleep(ROLLBACK_CHECK_INTERVAL).await;
+    }
+}
+
+/// Ends the waits for outcomes that will not come, also of callers that were still queued.
+async fn dismiss_callers(running: &Running<Executor, Dispatcher>) {
+    while running.at_once(|_, dispatcher| dispatcher.outcomes.clear()).await.is_ok() {
+        running.runtime().sleep(ROLLBACK_CHECK_INTERVAL).await;
     }
 }
 
@@ -124,3 +154,5 @@ const KIND: Kind = Kind { name: "sagas", members: Members::Local };
 
 /// A record has 16 MiB.
 const OUTPUT_BYTES_MAX: usize = 15 << 20;
+
+const ROLLBACK_CHECK_INTERVAL: Duration = Duration::from_secs(1);

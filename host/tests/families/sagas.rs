@@ -1,0 +1,164 @@
+//! Old copies of the directory of `Sagas`, which no peer replicates.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
+
+use quorate_host::{Bytes, Certainty as _, Host};
+use quorate_transactions::saga::{SagaId, Sagas, StepError};
+
+use super::{assert_has, files_of, trips};
+use crate::world::{World, config, first_config};
+
+/// Host 1 with its sagas, whose steps end at once or never.
+struct Machine {
+    host: Host,
+    sagas: Sagas,
+    attempts: Arc<AtomicU32>,
+}
+
+#[derive(Clone, Copy, PartialEq)]
+enum Steps {
+    End,
+    Hang,
+}
+
+impl Machine {
+    fn start(world: &World, steps: Steps) -> Self {
+        let attempts = Arc::new(AtomicU32::new(0));
+        let counter = Arc::clone(&attempts);
+        let act = move |_| {
+            counter.fetch_add(1, Ordering::Relaxed);
+            async move {
+                if steps == Steps::Hang {
+                    std::future::pending::<()>().await;
+                }
+                Ok::<_, StepError>(Bytes::new())
+            }
+        };
+
+        let host = world.start(config(1));
+        let sagas = world.time.run(Sagas::on(&host, "sagas", trips(), act)).unwrap();
+        world.pass(12);
+        Self { host, sagas, attempts }
+    }
+
+    fn attempts(&self) -> u32 {
+        self.attempts.load(Ordering::Relaxed)
+    }
+
+    #[track_caller]
+    fn assert_refused(&self, world: &World) {
+        assert_has(world.part(&self.host, "sagas").reason.unwrap(), "old copy");
+        let error = world.time.run(self.sagas.start(SagaId(9), "trip", "")).unwrap_err();
+        assert!(error.is_definite());
+        assert_has(error, "accept_lost_records");
+    }
+}
+
+/// Copies these `directories` of host 1 while a saga is open, and lets that saga end. Returns the
+/// other hosts, and a function that stops host 1 and puts the copies back.
+fn copy_and_continue(world: &World, directories: &[&str]) -> ([Host; 2], impl Fn()) {
+    let peers = [2, 3].map(|id| world.start(first_config(id)));
+    let first = Machine::start(world, Steps::Hang);
+    world.time.run(first.sagas.submit(SagaId(1), "trip", "")).unwrap();
+    world.crash(1);
+    let copies: Vec<_> = directories.iter().map(|name| files_of(&world.disk(1, name))).collect();
+
+    assert_eq!(Machine::start(world, Steps::End).attempts(), 1);
+    let go_back = move || {
+        world.lose(1, directories);
+        for (directory, files) in directories.iter().zip(&copies) {
+            for (name, bytes) in files {
+                world.disk(1, directory).install(name, bytes);
+            }
+        }
+    };
+    (peers, go_back)
+}
+
+#[test]
+fn an_old_copy_runs_no_step_until_an_operator_accepts_it() {
+    let world = World::new(1);
+    let (_peers, go_back) = copy_and_continue(&world, &["sagas", "_host"]);
+    for _ in 0..2 {
+        go_back();
+        let copy = Machine::start(&world, Steps::End);
+        copy.assert_refused(&world);
+        assert_eq!(copy.attempts(), 0);
+        world.crash(1);
+    }
+
+    // The consent lasts beyond the next start.
+    world.builder(config(1)).recover(None, &["sagas"]).unwrap();
+    for id in [2, 3] {
+        let accepted = Machine::start(&world, Steps::End);
+        world.time.run(accepted.sagas.start(SagaId(id), "trip", "")).unwrap();
+        world.crash(1);
+    }
+}
+
+#[test]
+fn the_own_host_notices_an_old_copy_without_its_peers() {
+    let world = World::new(2);
+    let (_peers, go_back) = copy_and_continue(&world, &["sagas"]);
+    world.crash(2);
+    world.crash(3);
+    go_back();
+
+    let copy = Machine::start(&world, Steps::End);
+    copy.assert_refused(&world);
+    assert_eq!(copy.attempts(), 0);
+}
+
+#[test]
+fn a_witness_that_returns_stops_a_running_copy() {
+    let world = World::new(3);
+    let (_peers, go_back) = copy_and_continue(&world, &["sagas", "_host"]);
+    world.crash(2);
+    world.crash(3);
+    go_back();
+    let copy = Machine::start(&world, Steps::Hang);
+
+    let waiting = copy.sagas.start(SagaId(2), "trip", "");
+    let witness = world.builder(config(2)).start();
+    let (outcome, _witness) = world.time.run(futures::future::join(waiting, witness));
+    assert!(!outcome.unwrap_err().is_definite());
+    copy.assert_refused(&world);
+
+    let attempts = copy.attempts();
+    world.pass(120);
+    assert_eq!(copy.attempts(), attempts);
+}
+
+#[test]
+fn the_newest_directory_still_works_after_an_old_copy_was_refused() {
+    let world = World::new(4);
+    let (_peers, go_back) = copy_and_continue(&world, &["sagas"]);
+    let newest = world.disk(1, "sagas");
+    go_back();
+    Machine::start(&world, Steps::End).assert_refused(&world);
+
+    world.crash(1);
+    world.mount(1, "sagas", newest);
+    let first = Machine::start(&world, Steps::End);
+    world.time.run(first.sagas.start(SagaId(2), "trip", "")).unwrap();
+}
+
+#[test]
+fn a_restore_at_all_hosts_needs_no_further_consent() {
+    let world = World::new(5);
+    let _former = [2, 3].map(|id| world.start(first_config(id)));
+    let first = Machine::start(&world, Steps::End);
+    let mut file = Vec::new();
+    world.time.run(first.host.backup(&mut file)).unwrap();
+    world.time.run(first.sagas.start(SagaId(1), "trip", "")).unwrap();
+    world.pass(12);
+
+    for id in [1, 2, 3] {
+        world.lose(id, &["sagas"]);
+        world.builder(config(id)).restore(std::io::Cursor::new(&file), &["sagas"]).unwrap();
+    }
+    let _peers = [2, 3].map(|id| world.start(config(id)));
+    let restored = Machine::start(&world, Steps::End);
+    world.time.run(restored.sagas.start(SagaId(2), "trip", "")).unwrap();
+}
