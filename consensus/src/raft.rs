@@ -241,6 +241,8 @@ struct Lead {
     /// The index of a blank entry that was appended after this node's disk had failed. Once a
     /// quorum of other nodes has written it, the cluster can do without this node.
     disk_test: Option<Index>,
+    /// When a candidate of another zone has last reached this leader.
+    other_zone_campaigned_at: Option<Instant>,
 }
 
 /// A write that storage has not finished.
@@ -330,6 +332,7 @@ impl Raft {
             }
             Body::ReadRequest(request) => self.handle_read_request(from, request),
             Body::ReadReply { request, index } => self.handle_read_reply(request, index),
+            Body::TimeoutNow if self.lead().is_some() => self.handle_offer_to_lead(from),
             Body::TimeoutNow => self.handle_timeout_now(from),
             Body::LogLost { from: lost } => self.handle_log_lost(from, lost),
             Body::Refill { to } => self.handle_refill(from, to),
@@ -388,6 +391,9 @@ impl Protocol for Raft {
             self.reply_to_stale(from, &body);
         } else if self.ignores_campaign(from, &body) {
             self.stats.ignored_candidates += 1;
+            if matches!(body, Body::VoteRequest { .. }) {
+                self.note_cut_off_candidate(from);
+            }
         } else {
             if is_later {
                 self.enter_term(term, None);

@@ -158,6 +158,14 @@ fn raft_keeps_its_laws_while_zones_are_lost_and_replaced() {
 }
 
 #[test]
+fn raft_keeps_its_laws_and_hands_over_only_to_reach_a_zone() {
+    let name = "raft_keeps_its_laws_and_hands_over_only_to_reach_a_zone";
+    for run in [raft::zones::cut_off_from_the_leader::<Memory>, raft::zones::deaf] {
+        check_seeds(env!("CARGO_PKG_NAME"), name, 0..4, |seed| run(seed).map(World::into_trace));
+    }
+}
+
+#[test]
 fn raft_keeps_its_laws_and_repeats_little_on_a_slow_link() {
     let name = "raft_keeps_its_laws_and_repeats_little_on_a_slow_link";
     check_seeds(env!("CARGO_PKG_NAME"), name, 0..SLOW_LINKS, |seed| {

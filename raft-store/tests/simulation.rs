@@ -95,9 +95,16 @@ fn kv_nodes_keep_the_laws_of_raft_across_bridges() {
 #[test]
 fn kv_nodes_keep_the_laws_of_raft_while_zones_are_lost() {
     let name = "kv_nodes_keep_the_laws_of_raft_while_zones_are_lost";
-    check_seeds(env!("CARGO_PKG_NAME"), name, campaign::seeds(HUNTED_SEEDS), |seed| {
-        raft::zones::lost_and_replaced::<Node>(seed).map(World::into_trace)
-    });
+    let runs = [
+        raft::zones::lost_and_replaced::<Node>,
+        raft::zones::cut_off_from_the_leader,
+        raft::zones::deaf,
+    ];
+    for run in runs {
+        check_seeds(env!("CARGO_PKG_NAME"), name, campaign::seeds(HUNTED_SEEDS), |seed| {
+            run(seed).map(World::into_trace)
+        });
+    }
 }
 
 #[test]

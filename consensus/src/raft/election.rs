@@ -302,6 +302,7 @@ impl Raft {
             woken_at: now,
             uncommitted_bytes: 0,
             disk_test: None,
+            other_zone_campaigned_at: None,
         };
         self.set_state(State::Lead(Box::new(lead)));
         self.set_leader(Some(id));

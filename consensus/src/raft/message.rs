@@ -158,7 +158,8 @@ pub enum Body {
         /// The commit index, or `None` if the receiver of the request is not the leader.
         index: Option<Index>,
     },
-    /// Asks a follower to start an election at once, to transfer leadership to it.
+    /// Asks a follower to start an election at once, to transfer leadership to it. From a
+    /// follower to its leader: an offer to take over, because the follower hears another zone.
     TimeoutNow,
     /// Reports that the disk of a follower lost entries that it had acknowledged.
     LogLost {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use quorate_core::{Instant, NodeId};
 
-use super::{Config, ConfigError, Raft};
+use super::{Body, Config, ConfigError, Raft};
 use crate::quorum::check_spread;
 use crate::{Index, Membership, QuorumError};
 
@@ -24,7 +24,8 @@ impl Raft {
     /// ```
     ///
     /// Zones only delay commits. Elections, rounds and leases use the quorums of the membership, so
-    /// a cluster keeps its leader and its reads while a zone is gone.
+    /// a cluster keeps its leader and its reads while a zone is gone. If only the leader is cut off
+    /// from a zone that it needs, it hands over to a follower that hears that zone.
     ///
     /// # Errors
     ///
@@ -46,6 +47,52 @@ impl Raft {
         self.config = config;
         self.commit();
         Ok(())
+    }
+
+    /// Handles a candidate that does not hear the present leader. If the leader is cut off from the
+    /// whole zone of the candidate, it keeps its quorum, but commits nothing. So a follower offers
+    /// to take over.
+    pub(super) fn note_cut_off_candidate(&mut self, candidate: NodeId) {
+        let Some(leader) = self.leader else { return };
+        let Config { zones, min_zones, .. } = &self.config;
+        let is_of_other_zone =
+            zones.get(&candidate).is_some_and(|it| zones.get(&leader) != Some(it));
+        if *min_zones <= 1 || !is_of_other_zone || !self.memberships.current().may_lead(candidate) {
+            return;
+        }
+
+        let now = self.now;
+        if let Some(lead) = self.lead_mut() {
+            lead.other_zone_campaigned_at = Some(now);
+        } else if self.may_lead() && self.has_working_disk() {
+            self.send(leader, Body::TimeoutNow);
+        }
+    }
+
+    /// Hands over to `follower` if this leader hears too few zones.
+    pub(super) fn handle_offer_to_lead(&mut self, follower: NodeId) {
+        let Some(lead) = self.lead() else { return };
+
+        // Within this time, each voter without a leader campaigns.
+        let patience = 2 * self.config.election_timeout.end;
+        let is_recent = |at: Instant| self.now < at + patience;
+
+        // Pretend that each node which answers has entry 1.
+        let reached = |node| match lead.peers.get(&node) {
+            Some(peer) if !is_recent(peer.heard_at) => Index::ZERO,
+            Some(_) | None => Index(1),
+        };
+        let has_enough_zones = self.limit_to_zones(Index(1), &reached) == Index(1);
+
+        // A zone that sends but receives nothing would not answer the successor either, and a
+        // leader without a commit answers no reads.
+        let hears_candidates = lead.other_zone_campaigned_at.is_some_and(is_recent);
+
+        if has_enough_zones || hears_candidates || self.check_transfer(Some(follower)).is_err() {
+            self.stats.ignored_stale += 1;
+            return;
+        }
+        self.begin_transfer(follower, None);
     }
 
     /// Returns the greatest index up to `index` that voters in enough zones have reached. In a

@@ -31,17 +31,8 @@ struct Run<S: RaftStorage> {
 /// Loses the smaller zone, lowers `min_zones`, gives the zone a voter again, and raises the number.
 /// Nodes of the other zone restart meanwhile, so the leader changes.
 pub(crate) fn lost_and_replaced<S: RaftStorage>(seed: u64) -> Played<S> {
-    let mut plan = busy(4, seed);
-    plan.knobs.think = Duration::from_millis(40);
-    plan.knobs.loss = Ratio::percent(2);
-    let world = World::new(Cluster::<S>::new(Power::Zoned), plan).with_law(RaftLaws::default());
-    let mut remote = NodeId(2);
-    let mut run = Run {
-        world: world.with_workload(write_or_read),
-        random: SplitMix64::new(seed),
-        zones: [NodeId(1), remote, NodeId(3)].map(|id| (id, zone_of(id))).into(),
-        min_zones: 2,
-    };
+    let mut run = Run::new(seed, Ratio::percent(2));
+    let mut remote = REMOTE;
     let replaced_in = run.random.below(ROUNDS - 1);
     for round in 0..ROUNDS {
         run.demand_a_write("in two zones")?;
@@ -62,7 +53,60 @@ pub(crate) fn lost_and_replaced<S: RaftStorage>(seed: u64) -> Played<S> {
     Ok(run.world)
 }
 
+/// Cuts only the leader off from the smaller zone, so that another node must take over.
+pub(crate) fn cut_off_from_the_leader<S: RaftStorage>(seed: u64) -> Played<S> {
+    let mut run = Run::new(seed, Ratio::percent(2));
+    let leader = run.elect_in_larger_zone()?;
+    run.world.cut(leader, REMOTE);
+    run.world.cut(REMOTE, leader);
+    run.demand_a_write("through the other node of the zone")?;
+    Ok(run.world)
+}
+
+/// Lets the smaller zone send, but receive nothing. A new leader would only end the reads.
+pub(crate) fn deaf<S: RaftStorage>(seed: u64) -> Played<S> {
+    let mut run = Run::new(seed, Ratio::percent(0));
+    let leader = run.elect_in_larger_zone()?;
+    let term_of = |run: &Run<S>| run.world.node(leader).map(|node| node.core.status().term);
+    let term = term_of(&run);
+
+    run.world.cut(NodeId(1), REMOTE);
+    run.world.cut(NodeId(3), REMOTE);
+    run.world.run_for(Duration::from_secs(10))?;
+    if term_of(&run) != term {
+        return Err(run.stalled(format!("{leader} has handed over in vain")));
+    }
+    Ok(run.world)
+}
+
 impl<S: RaftStorage> Run<S> {
+    fn new(seed: u64, loss: Ratio) -> Self {
+        let mut plan = busy(4, seed);
+        plan.knobs.think = Duration::from_millis(40);
+        plan.knobs.loss = loss;
+        let world = World::new(Cluster::<S>::new(Power::Zoned), plan).with_law(RaftLaws::default());
+        Self {
+            world: world.with_workload(write_or_read),
+            random: SplitMix64::new(seed),
+            zones: [NodeId(1), REMOTE, NodeId(3)].map(|id| (id, zone_of(id))).into(),
+            min_zones: 2,
+        }
+    }
+
+    /// Returns a leader other than `REMOTE` that has committed an entry.
+    fn elect_in_larger_zone(&mut self) -> Result<NodeId, Violation> {
+        loop {
+            self.demand_a_write("in two zones")?;
+            if let [leader] = leading(&self.world)[..]
+                && leader != REMOTE
+            {
+                return Ok(leader);
+            }
+            self.world.crash(REMOTE)?;
+            self.world.restart(REMOTE)?;
+        }
+    }
+
     /// Names the zone of `new`, makes it a voter, and removes `old`. Returns once the
     /// removal is committed.
     fn replace(&mut self, old: NodeId, new: NodeId) -> Result<(), Violation> {
@@ -142,6 +186,9 @@ impl<S: RaftStorage> Run<S> {
         self.world.violation(ViolationKind::Progress, "writes go on", why)
     }
 }
+
+/// The founder in the smaller zone.
+const REMOTE: NodeId = NodeId(2);
 
 /// The node that is no founder.
 const NEW: NodeId = NodeId(4);
