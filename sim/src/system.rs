@@ -105,6 +105,12 @@ pub trait System: Sized + Sync + 'static {
         _ = (node, event, done);
     }
 
+    /// Runs after each timeout of the core, for work that a real node does by its clock.
+    #[doc(hidden)]
+    fn after_timeout(&self, node: &mut Node<Self>) {
+        _ = node;
+    }
+
     /// Returns the role of `core`, which pictures show as a band in the lane of the node. The
     /// default is no role.
     fn badge(&self, core: &Self::Core) -> Badge {

@@ -450,6 +450,7 @@ impl<S: System> World<S> {
             let why = format!("{} leaves a deadline that has passed after handle_timeout", live.id);
             return Err(Broken::new(ViolationKind::Contract, "contract", why));
         }
+        self.system.after_timeout(live);
         self.stats.timeouts += 1;
         self.stats.events += 1;
         self.note(Kind::Timeout, node, || TraceEvent::TimedOut);

@@ -188,6 +188,8 @@ impl Family {
 
     fn command(&self, program: &Program) -> Command {
         let mut command = program.command();
+        // For the command that repeats a failure.
+        command.env("CARGO_PKG_NAME", self.package);
         command.arg(format!("simulation::{}", self.filter));
         // These simulations count the lost appends of each kind.
         if self.name == "primary" {

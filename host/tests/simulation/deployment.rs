@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use quorate_core::{Instant, Runtime as _, SplitMix64};
+use quorate_core::{Disk as _, Instant, Runtime as _, SplitMix64};
 use quorate_host::{AdminError, BoxError, Host, HostBuilder, NodeId};
 use quorate_sim::{Disk, Knobs, Ratio};
 use quorate_transport::any_runtime::AnyRuntime;
@@ -156,8 +156,20 @@ impl Deployment {
             self.disks(id).iter().for_each(Disk::clear_capacity);
             if self.processes.get(&id).is_some_and(|it| it.lock().start_error.is_some()) {
                 self.crash(id);
+                self.accept_garbled_tails(id);
             }
             self.start(id);
+        }
+    }
+
+    /// A power failure may leave garbage in a sector, which looks like a corrupt record. Without
+    /// Raft, the part then needs the consent of an operator. That excuses no lost write here.
+    fn accept_garbled_tails(&mut self, id: u64) {
+        for part in ["set", "register", "bank"] {
+            if self.world.disk(id, part).open("DOUBT").is_ok() {
+                self.note(format!("n{id} accepts the garbled tail of `{part}`"));
+                self.builder(id).recover(None, &[part]).unwrap();
+            }
         }
     }
 
@@ -165,6 +177,12 @@ impl Deployment {
     pub(super) fn heal_and_check(&mut self) -> Result<(), String> {
         self.ledger.lock().check_positions()?;
         self.heal();
+        // Only a start finds a garbled tail, and ends at the first one.
+        for _ in PARTS {
+            self.world.pass(2);
+            self.heal();
+        }
+
         let lost_account = self.ledger.lock().lost_account;
         if let Some(id) = lost_account {
             self.crash(id);

@@ -135,8 +135,7 @@ impl Clients {
             false
         });
         match self.node.ended() {
-            // It would be stopped. Here it takes part again if it is added again.
-            None | Some(Err(StopError::Removed)) => {}
+            None => {}
             Some(Err(
                 error @ (StopError::Replaced | StopError::Superseded | StopError::Forked { .. }),
             )) => {
@@ -197,6 +196,9 @@ impl<M: Machines> System for Cluster<M> {
 
     fn event(&self, node: &mut Node<Self>, event: Event, done: &mut Done<u64>) {
         match &event {
+            // A real node would end. This one takes part again if it is added again, and may then
+            // lead, so its state must keep applying.
+            Event::Removed => return,
             Event::Identified(_) => node.application.identity = node.core.status().identity,
             Event::DirectoriesDue(numbers) => {
                 node.storage.store_numbers(numbers);

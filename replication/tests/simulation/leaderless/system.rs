@@ -14,7 +14,7 @@ use quorate_replication::Copies;
 use quorate_replication::leaderless::{self, Config, Found, Message, Record, Store};
 use quorate_sim::{Boot, Disk, Done, Invoked, Node, OpId, Refused, Remedy, System};
 use quorate_wal::data_dir::{DataDir, OnRollback, Run, RunConfig};
-use quorate_wal::{Preallocate, RecordStore, Wal};
+use quorate_wal::{OpenError, Preallocate, RecordStore, Wal};
 
 use super::laws::{Begun, Ledger};
 use super::scaled::{Printed, Scaled};
@@ -112,7 +112,17 @@ impl System for Stores {
         if boot.accepts_loss() {
             note_rollback(boot.disk(), files.clone())?;
         }
-        let (storage, _) = RecordStore::open_inline(boot.disk(), files).map_err(Refused::new)?;
+
+        // A new log needs room, which the operator frees.
+        let open = || RecordStore::open_inline(boot.disk(), files.clone());
+        let opened = open().or_else(|error| match error {
+            OpenError::Io { doing: "create the log", .. } => {
+                boot.disk().clear_capacity();
+                open()
+            }
+            other => Err(other),
+        });
+        let (storage, _) = opened.map_err(Refused::new)?;
         if self.scenario == Scenario::Claims {
             claims::guard(boot, boot.disk(), vec![storage.wal().clone()], Remedy::AcceptLoss)?;
         }

@@ -231,6 +231,16 @@ impl System for Replicas {
         }
     }
 
+    /// A corrupt entry stops the deliveries, so they cannot drive its mending.
+    fn after_timeout(&self, node: &mut Node<Self>) {
+        let is_behind = node.application.delivered < node.core.replica.status().commit_index;
+        if self.scenario == Scenario::LostDisks && node.id == VICTIM && is_behind {
+            node.storage.log.protect(&mut node.core.replica);
+            // A misread looks like a replaced file until the next inspection.
+            while matches!(node.storage.log.inspect()[..], [Problem::Deleted { .. }]) {}
+        }
+    }
+
     fn reconfigure(&self, node: &mut Node<Self>, random: &mut SplitMix64) -> Option<String> {
         let now = node.now();
         let other = NodeId(1 + random.below(3));
