@@ -24,8 +24,8 @@ impl Raft {
     /// ```
     ///
     /// Zones only delay commits. Elections, rounds and leases use the quorums of the membership, so
-    /// a cluster keeps its leader and its reads while a zone is gone. If only the leader is cut off
-    /// from a zone that it needs, it hands over to a follower that hears that zone.
+    /// a cluster keeps its leader and its reads while a zone is gone. With `min_zones` = 2, a
+    /// leader that is cut off from the other zones hands over to a follower that hears one.
     ///
     /// # Errors
     ///
@@ -57,7 +57,8 @@ impl Raft {
         let Config { zones, min_zones, .. } = &self.config;
         let is_of_other_zone =
             zones.get(&candidate).is_some_and(|it| zones.get(&leader) != Some(it));
-        if *min_zones <= 1 || !is_of_other_zone || !self.memberships.current().may_lead(candidate) {
+        // If more zones are needed, one candidate does not show that a follower reaches them all.
+        if *min_zones != 2 || !is_of_other_zone || !self.memberships.current().may_lead(candidate) {
             return;
         }
 
@@ -77,15 +78,15 @@ impl Raft {
         let patience = 2 * self.config.election_timeout.end;
         let is_recent = |at: Instant| self.now < at + patience;
 
-        // Pretend that each node which answers has entry 1.
+        // The zones suffice if an entry that all answering nodes have would be committed.
         let reached = |node| match lead.peers.get(&node) {
             Some(peer) if !is_recent(peer.heard_at) => Index::ZERO,
             Some(_) | None => Index(1),
         };
         let has_enough_zones = self.limit_to_zones(Index(1), &reached) == Index(1);
 
-        // A zone that sends but receives nothing would not answer the successor either, and a
-        // leader without a commit answers no reads.
+        // If this leader hears the candidates too, their zone probably receives nothing. A
+        // successor could not commit either, and would therefore answer no reads.
         let hears_candidates = lead.other_zone_campaigned_at.is_some_and(is_recent);
 
         if has_enough_zones || hears_candidates || self.check_transfer(Some(follower)).is_err() {
