@@ -275,7 +275,7 @@ impl Environment {
         if config.on_rollback != OnRollback::Ignore {
             self.tcp.set_witness(run.clone());
             if let Some(part) = &self.part {
-                part.set_witness(run.clone());
+                part.check_and_set_directory(run.clone());
             }
         }
         if let Some(remedy) = config.fork_remedy {

@@ -103,7 +103,8 @@ pub enum CommandError {
     #[error("the driver has ended")]
     Closed,
     /// The core is a part with an empty directory, and its host has not let it start within 10 s.
-    #[error("the part is held, because its directory is empty: its status has the remedy")]
+    /// Or its directory is an old copy.
+    #[error("the part is held, because its directory is empty or old: its status has the remedy")]
     Held,
 }
 

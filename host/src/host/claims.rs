@@ -4,7 +4,7 @@
 //! hosts are the witnesses, including its own:
 //!
 //! ```text
-//! after each survey   a witness shows the claim in its catalog, and gets the present one for it
+//! after each survey   a witness sends its stored claim; the part checks it, and returns a new one
 //! at a start          the part checks the claims in the surveys, before it runs code of the user
 //! ```
 //!
@@ -15,15 +15,16 @@ use std::sync::Arc;
 
 use futures::future::join_all;
 use quorate_core::NodeId;
-use quorate_core::witness::{Claim, Witness};
+use quorate_core::witness::{Claim, Verdict, Witness};
 
 use super::admin::Request;
+use super::catalog::key_of;
 use super::survey::ANSWER_WITHIN;
 use super::{Part, Shared};
 
 impl Part {
     /// Checks the directory that has just been opened against the claims that the hosts remember.
-    pub(crate) fn set_witness(&self, directory: Arc<dyn Witness>) {
+    pub(crate) fn check_and_set_directory(&self, directory: Arc<dyn Witness>) {
         for (witness, claim) in &self.0.recalled {
             directory.check(*witness, *claim);
         }
@@ -32,6 +33,18 @@ impl Part {
 }
 
 impl Shared {
+    /// Checks the running parts against surveys that came too late for their start.
+    pub(super) fn check_claims(&self) {
+        let view = self.view();
+        for part in self.active_parts() {
+            let Some(directory) = part.0.directory.lock().clone() else { continue };
+            let key = key_of(part.name(), part.0.kind, part.node());
+            for (witness, claim) in view.recalled_claims(&key) {
+                directory.check(witness, claim);
+            }
+        }
+    }
+
     /// Stores the present claim of each local part at a reachable host.
     pub(super) async fn collect_claims(self: &Arc<Self>) {
         let view = self.view();
@@ -67,10 +80,16 @@ impl Shared {
         let directory = self.running_part(name)?.part.0.directory.lock().clone();
         let directory = directory.ok_or("the part makes no claims")?;
 
-        // The claim of an old copy would replace the evidence against it.
-        directory.check(witness, recalled);
+        let verdict = directory.check(witness, recalled);
         if directory.rollback().is_some() {
-            return Err("its directory is an old copy".to_owned());
+            return match verdict {
+                // The copy may have made that claim, and the newest directory would fail it.
+                Verdict::Confirmed => Ok(Claim::default()),
+                // The witness must keep its evidence.
+                Verdict::FallsShort | Verdict::OtherDirectory => {
+                    Err("its directory is an old copy".to_owned())
+                }
+            };
         }
         directory.claim().ok_or_else(|| "its start is not durable yet".to_owned())
     }

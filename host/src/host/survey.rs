@@ -86,6 +86,7 @@ impl Shared {
             let mut asking: FuturesUnordered<_> = peers.iter().map(|it| self.ask(*it)).collect();
             while let Some(has_changed) = asking.next().await {
                 if has_changed {
+                    self.check_claims();
                     self.reconcile().await;
                 }
             }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
-use quorate_host::{Bytes, Certainty as _, Host};
+use quorate_host::{Bytes, Certainty as _, Host, NodeId};
 use quorate_transactions::saga::{SagaId, Sagas, StepError};
 
 use super::{assert_has, files_of, trips};
@@ -52,6 +52,7 @@ impl Machine {
         let error = world.time.run(self.sagas.start(SagaId(9), "trip", "")).unwrap_err();
         assert!(error.is_definite());
         assert_has(error, "accept_lost_records");
+        assert!(world.time.run(self.sagas.cancel(SagaId(1))).unwrap_err().is_definite());
     }
 }
 
@@ -114,6 +115,7 @@ fn the_own_host_notices_an_old_copy_without_its_peers() {
 fn a_witness_that_returns_stops_a_running_copy() {
     let world = World::new(3);
     let (_peers, go_back) = copy_and_continue(&world, &["sagas", "_host"]);
+    let newest = world.disk(1, "sagas");
     world.crash(2);
     world.crash(3);
     go_back();
@@ -128,6 +130,28 @@ fn a_witness_that_returns_stops_a_running_copy() {
     let attempts = copy.attempts();
     world.pass(120);
     assert_eq!(copy.attempts(), attempts);
+
+    // The own host had stored claims of the copy.
+    world.crash(1);
+    world.mount(1, "sagas", newest);
+    let first = Machine::start(&world, Steps::End);
+    world.time.run(first.sagas.start(SagaId(3), "trip", "")).unwrap();
+}
+
+#[test]
+fn a_copy_stops_although_its_witness_cannot_call_it() {
+    let world = World::new(6);
+    let (_peers, go_back) = copy_and_continue(&world, &["sagas", "_host"]);
+    world.crash(2);
+    world.crash(3);
+    go_back();
+    let copy = Machine::start(&world, Steps::Hang);
+
+    let mut settings = config(2);
+    settings.peers.insert(NodeId(1), "10.0.0.1:7999".into());
+    let _witness = world.start(settings);
+    world.pass(12);
+    copy.assert_refused(&world);
 }
 
 #[test]

@@ -303,6 +303,14 @@ impl Sagas {
         &self,
         command: impl FnOnce(&mut Executor, Instant) -> Result<(), E> + Send + 'static,
     ) -> Result<(), CallError<E>> {
+        #[cfg(feature = "hosted")]
+        if let Link::Part(running) = &self.0
+            && running.environment().rollback().is_some()
+        {
+            // The command would be lost when the newest directory returns.
+            return Err(QueueError::Held.into());
+        }
+
         let (caller, recorded) = oneshot::channel();
         let call = self.0.with(move |executor, dispatcher, now| {
             command(executor, now)?;

@@ -1,6 +1,8 @@
 //! Sagas as a part of a host.
 
+use std::future::poll_fn;
 use std::pin::pin;
+use std::task::Poll;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -19,7 +21,7 @@ impl Sagas {
     /// Runs sagas as the part `name` of `host`. Each host has its own sagas and log, which no peer
     /// copies. So a part whose directory is lost stays held, and runs no step. An old copy of the
     /// directory runs none either, once it reaches a host that has seen a later state. The hosts
-    /// look every 5 s.
+    /// note its progress about every 5 s, so a smaller loss goes unnoticed.
     ///
     /// `act` is called as by [`over`](Self::over). Its futures share one thread, on which the tokio
     /// runtime of the caller is the current one, if there is one. If `act` owns the handle of
@@ -76,7 +78,7 @@ impl Sagas {
                 let link = Link::Part(running.clone());
                 let attempts = run_attempts(queue, &link, &timer, attempt_timeout, &act);
 
-                // In this order, a copy that was found at the start begins no attempt.
+                // `select` polls the check first, so a known copy begins no attempt.
                 select(pin!(until_rollback(&running)), pin!(attempts)).await;
                 dismiss_callers(&running).await;
             };
@@ -98,11 +100,19 @@ impl Sagas {
     }
 }
 
-/// Waits until the directory is known to be an old copy.
+/// Waits until the directory is known to be an old copy. Checks that at each poll.
 async fn until_rollback(running: &Running<Executor, Dispatcher>) {
-    while running.environment().rollback().is_none() {
-        running.runtime().sleep(ROLLBACK_CHECK_INTERVAL).await;
-    }
+    let check = poll_fn(|_| match running.environment().rollback() {
+        Some(_) => Poll::Ready(()),
+        None => Poll::Pending,
+    });
+    // The finding wakes no task.
+    let wake_regularly = async {
+        loop {
+            running.runtime().sleep(ROLLBACK_CHECK_INTERVAL).await;
+        }
+    };
+    select(check, pin!(wake_regularly)).await;
 }
 
 /// Ends the waits for outcomes that will not come, also of callers that were still queued.
