@@ -174,6 +174,9 @@ impl Replica {
 
     /// Removes the entries before `first` from this replica, as far as they are committed and
     /// delivered. [`Status::first`] shows the result. Call it at every replica.
+    ///
+    /// It also removes the next entry to deliver, if that is corrupt and no replica has a copy. A
+    /// [`Reset`](super::Delivery::Reset) then reports the gap.
     #[doc(alias = "retention")]
     pub fn compact(&mut self, now: Instant, first: Index) {
         self.observe(now);

@@ -27,6 +27,8 @@ pub(super) struct Local {
     /// The last generation whose primary had all committed entries of this log.
     pub(super) confirmed_in: Generation,
     pub(super) delivered: Index,
+    /// The last entry that was due for delivery, but is corrupt, and has no copy at any replica.
+    pub(super) undeliverable: Option<Position>,
     /// Reads the entries for deliveries.
     pub(super) reader: Reader,
     pub(super) outputs: Outputs<OutputOf<Replica>>,
@@ -76,6 +78,7 @@ impl Local {
             complete_write: WriteId(0),
             is_disk_full: false,
             delivered: applied,
+            undeliverable: None,
             reader: Reader::Idle,
             outputs: Outputs::default(),
             random: SplitMix64::new(seed),
@@ -140,7 +143,13 @@ impl Local {
     }
 
     pub(super) fn compact(&mut self, first: Index) {
-        let first = first.min(self.commit_index.min(self.delivered).next());
+        // Only a compaction gets the deliveries past such an entry.
+        let due = self.delivered.next();
+        let is_stuck =
+            self.undeliverable.is_some_and(|it| it.index == due && self.log.outline.holds(it));
+        let last_unneeded = if is_stuck { due } else { self.delivered };
+
+        let first = first.min(self.commit_index.min(last_unneeded).next());
         if first > self.log.outline.first() {
             self.write(Record::Compact { first });
         }

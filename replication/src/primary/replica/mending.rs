@@ -119,6 +119,9 @@ impl Mending {
 
     pub(super) fn advance(&mut self, local: &mut Local) {
         if let Some(search) = self.search.take_if(|search| search.candidates.is_empty()) {
+            if search.position.index == local.delivered.next() {
+                local.undeliverable = Some(search.position);
+            }
             self.outcome = Some(Outcome { position: search.position, copy: None });
         }
 

@@ -237,7 +237,18 @@ impl System for Replicas {
         if self.scenario == Scenario::LostDisks && node.id == VICTIM && is_behind {
             node.storage.log.protect(&mut node.core.replica);
             // A misread looks like a replaced file until the next inspection.
-            while matches!(node.storage.log.inspect()[..], [Problem::Deleted { .. }]) {}
+            let mut problems = node.storage.log.inspect();
+            while matches!(problems[..], [Problem::Deleted { .. }]) {
+                problems = node.storage.log.inspect();
+            }
+
+            // The others have compacted the entry. The operator follows the advice of the problem.
+            let now = node.now();
+            for problem in problems {
+                if let Problem::NoCopy { index } = problem {
+                    node.core.replica.compact(now, index.next());
+                }
+            }
         }
     }
 
