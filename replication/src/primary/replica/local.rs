@@ -143,7 +143,7 @@ impl Local {
     }
 
     pub(super) fn compact(&mut self, first: Index) {
-        // Only a compaction gets the deliveries past such an entry.
+        // Only a compaction gets the deliveries past a corrupt entry without a copy.
         let due = self.delivered.next();
         let is_stuck =
             self.undeliverable.is_some_and(|it| it.index == due && self.log.outline.holds(it));
