@@ -65,3 +65,6 @@ pub fn decode_result(mut bytes: Bytes) -> Result<Bytes, ClientError> {
         _ => Err(ClientError::Unknown),
     }
 }
+
+/// The name of the query that carries the requests of operators to a sharded node.
+pub const ADMIN_QUERY: &str = "quorate-shards-admin";

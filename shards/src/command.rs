@@ -3,9 +3,8 @@
 use bytes::Bytes;
 use quorate::internal::Ticket;
 
-use crate::directory::Edit;
-use crate::form::{choice, record};
-use crate::request::Asker;
+use crate::catalog::Edit;
+use crate::request::Requester;
 
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Command {
@@ -22,7 +21,7 @@ pub(crate) enum Command {
     SplitDone {
         epoch: u64,
     },
-    /// Only in the log of the directory.
+    /// Only in the log of the catalog.
     Edits {
         edits: Vec<Edit>,
     },
@@ -30,7 +29,7 @@ pub(crate) enum Command {
 
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Write {
-    pub(crate) asker: Asker,
+    pub(crate) requester: Requester,
     pub(crate) ticket: Ticket,
     pub(crate) key: Bytes,
     /// A command of the user, or [`SPAN_PREFIX`] and a [`SpanCommand`].
@@ -48,18 +47,6 @@ pub(crate) enum SpanCommand {
         end: Option<Bytes>,
     },
 }
-
-choice!(Command {
-    1 => Writes { time, writes },
-    2 => Split { epoch, key, child },
-    3 => SplitDone { epoch },
-    4 => Edits { edits },
-});
-record!(Write { asker, ticket, key, command });
-choice!(SpanCommand {
-    1 => RaiseHorizon { horizon },
-    2 => Delete { end },
-});
 
 /// No encoded command of a user begins like this.
 pub(crate) const SPAN_PREFIX: &[u8] = &[0xc1, 0xc1];

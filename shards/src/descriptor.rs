@@ -5,9 +5,7 @@ use quorate_consensus::groups::ReplicaId;
 use quorate_consensus::{Membership, NodeId};
 use quorate_partitioning::{KeyRange, RangeId};
 
-use crate::form::record;
-
-/// A range, as the directory of one node lists it.
+/// A range, as the catalog of one node lists it.
 #[derive(Clone, Debug, Eq, PartialEq)]
 #[non_exhaustive]
 #[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
@@ -34,11 +32,6 @@ pub(crate) struct Descriptor {
     /// Learners, and voters that are leaving.
     pub(crate) others: Vec<ReplicaId>,
 }
-
-record!(Descriptor { id, keys, epoch, voters, others });
-record!(NodeId { 0 });
-record!(RangeId { 0 });
-record!(RangeInfo { id, keys, nodes, is_changing });
 
 impl Descriptor {
     pub(crate) fn set_members(&mut self, members: &Membership) {

@@ -1,13 +1,16 @@
-//! The binary format of all values of this crate. Beside each type, `record!` or `choice!` lists
-//! its fields in their stored order.
+//! The binary format of all values of this crate. The submodules have the layout of each type.
 //!
 //! ```text
-//! u32, u64        varint                   option   u8 0, or u8 1 and the value
-//! u128            16 bytes, little-endian  list     varint count | value, ..
-//! bool            u8 0 or 1                record   its fields
-//! bytes, text     varint length | bytes    choice   u8 kind | the fields of that kind
+//! u32, u64        varint                   Option   u8 0, or u8 1 and the value
+//! u128            16 bytes, little-endian  Vec      varint count | value, ..
+//! bool            u8 0 or 1                struct   its fields
+//! Bytes, String   varint length | bytes    enum     u8 kind | the fields of that kind
 //! ```
 
+mod entries;
+mod messages;
+mod requests;
+mod stored;
 #[cfg(test)]
 mod tests;
 
@@ -35,67 +38,93 @@ pub(crate) trait Form: Sized {
     }
 }
 
-macro_rules! record {
-    ($name:ty { $($field:tt),* }) => {
-        impl $crate::form::Form for $name {
-            fn write(&self, out: &mut bytes::BytesMut) {
-                $($crate::form::Form::write(&self.$field, out);)*
-            }
+/// The types of other crates keep their `Wire` format.
+trait Foreign: Wire {}
 
-            fn read(input: &mut bytes::Bytes) -> Result<Self, quorate_core::DecodeError> {
-                Ok(Self { $($field: $crate::form::Form::read(input)?),* })
-            }
-        }
-    };
+impl Foreign for Bytes {}
+impl Foreign for String {}
+impl Foreign for CopyMessage {}
+impl Foreign for Table {}
+impl Foreign for groups::Message {}
+
+impl<T: Foreign> Form for T {
+    fn write(&self, out: &mut BytesMut) {
+        self.encode(out);
+    }
+
+    fn read(input: &mut Bytes) -> Result<Self, DecodeError> {
+        Self::decode(input)
+    }
 }
 
-macro_rules! choice {
-    ($name:ty { $($kind:literal => $variant:ident { $($field:ident),* },)* }) => {
-        impl $crate::form::Form for $name {
-            fn write(&self, out: &mut bytes::BytesMut) {
-                match self {
-                    $(Self::$variant { $($field),* } => {
-                        bytes::BufMut::put_u8(out, $kind);
-                        $($crate::form::Form::write($field, out);)*
-                    })*
-                }
-            }
+impl Form for Index {
+    fn write(&self, out: &mut BytesMut) {
+        self.0.write(out);
+    }
 
-            fn read(input: &mut bytes::Bytes) -> Result<Self, quorate_core::DecodeError> {
-                let field = stringify!($name);
-                match bytes::Buf::try_get_u8(input)? {
-                    $($kind => Ok(Self::$variant {
-                        $($field: $crate::form::Form::read(input)?),*
-                    }),)*
-                    found => Err(quorate_core::DecodeError::UnknownKind { field, found }),
-                }
-            }
-        }
-    };
+    fn read(input: &mut Bytes) -> Result<Self, DecodeError> {
+        u64::read(input).map(Self)
+    }
 }
 
-macro_rules! as_wire {
-    ($($name:ty),*) => {
-        $(impl Form for $name {
-            fn write(&self, out: &mut BytesMut) {
-                self.encode(out);
-            }
+impl Form for Term {
+    fn write(&self, out: &mut BytesMut) {
+        self.0.write(out);
+    }
 
-            fn read(input: &mut Bytes) -> Result<Self, DecodeError> {
-                Self::decode(input)
-            }
-        })*
-    };
+    fn read(input: &mut Bytes) -> Result<Self, DecodeError> {
+        u64::read(input).map(Self)
+    }
 }
 
-pub(crate) use {choice, record};
+/// ```text
+/// index: u64 | term: u64
+/// ```
+impl Form for LogId {
+    fn write(&self, out: &mut BytesMut) {
+        self.index.write(out);
+        self.term.write(out);
+    }
 
-as_wire!(Bytes, String, CopyMessage, Table, groups::Message);
-record!(Index { 0 });
-record!(Term { 0 });
-record!(LogId { index, term });
-record!(ReplicaId { node, number });
-record!(Ticket { sender, number, oldest, stamp });
+    fn read(input: &mut Bytes) -> Result<Self, DecodeError> {
+        Ok(Self { index: Form::read(input)?, term: Form::read(input)? })
+    }
+}
+
+/// ```text
+/// node: u32 | number: u32
+/// ```
+impl Form for ReplicaId {
+    fn write(&self, out: &mut BytesMut) {
+        self.node.write(out);
+        self.number.write(out);
+    }
+
+    fn read(input: &mut Bytes) -> Result<Self, DecodeError> {
+        Ok(Self { node: Form::read(input)?, number: Form::read(input)? })
+    }
+}
+
+/// ```text
+/// sender: u128 | number: u64 | oldest: u64 | stamp: u64
+/// ```
+impl Form for Ticket {
+    fn write(&self, out: &mut BytesMut) {
+        self.sender.write(out);
+        self.number.write(out);
+        self.oldest.write(out);
+        self.stamp.write(out);
+    }
+
+    fn read(input: &mut Bytes) -> Result<Self, DecodeError> {
+        Ok(Self {
+            sender: Form::read(input)?,
+            number: Form::read(input)?,
+            oldest: Form::read(input)?,
+            stamp: Form::read(input)?,
+        })
+    }
+}
 
 impl Form for KeyRange {
     fn write(&self, out: &mut BytesMut) {

@@ -1,25 +1,24 @@
-//! How a folder belongs to a cluster.
+//! How a directory belongs to a cluster.
 
-use crate::form::record;
 use crate::layout::Layout;
 
-/// Stored once, before the first replica of the folder starts.
+/// Stored once, before the first replica of the directory starts.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Identity {
     pub(crate) cluster: u64,
     pub(crate) name: Option<u64>,
     pub(crate) layout: Layout,
     /// A random number, which the log has too.
-    pub(crate) folder: u64,
-    /// The number of this folder's replica of the directory. Its other replicas have greater ones.
+    pub(crate) directory_id: u64,
+    /// The number of this directory's replica of the catalog. Its other replicas have greater ones.
     pub(crate) number: u32,
     /// Kept by the founders, for one that has missed it.
-    pub(crate) genesis: Option<Genesis>,
+    pub(crate) bootstrap: Option<Bootstrap>,
 }
 
 /// The first state of a cluster, which the lowest founder decides.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct Genesis {
+pub(crate) struct Bootstrap {
     pub(crate) founders: Vec<Founder>,
     /// The nodes of each range, with the first leader first.
     pub(crate) places: Vec<Vec<u32>>,
@@ -28,18 +27,16 @@ pub(crate) struct Genesis {
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Founder {
     pub(crate) node: u32,
-    pub(crate) folder: u64,
+    pub(crate) directory_id: u64,
     pub(crate) address: String,
     pub(crate) zone: Option<String>,
 }
 
-record!(Identity { cluster, name, layout, folder, number, genesis });
-record!(Genesis { founders, places });
-record!(Founder { node, folder, address, zone });
-
-impl Genesis {
-    pub(crate) fn has(&self, node: u32, folder: u64) -> bool {
-        self.founders.iter().any(|founder| founder.node == node && founder.folder == folder)
+impl Bootstrap {
+    pub(crate) fn has(&self, node: u32, directory_id: u64) -> bool {
+        self.founders
+            .iter()
+            .any(|founder| founder.node == node && founder.directory_id == directory_id)
     }
 }
 

@@ -2,11 +2,12 @@
 
 use std::fmt;
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use quorate::{ClientError, ConfigError};
+use quorate_core::DecodeError;
 use quorate_partitioning::{KeyHash as _, KeyRange, Xxh3};
 
-use crate::form::record;
+use crate::form::Form;
 
 /// How keys are divided into ranges. All nodes need the same layout, and it never changes.
 ///
@@ -24,8 +25,6 @@ pub struct Layout {
     /// Whether the keys hold the rows of transactions. The start of a node sets it.
     has_transactions: bool,
 }
-
-record!(Layout { hashed, replicas, has_transactions });
 
 impl Layout {
     /// Spreads the keys evenly over 1 to 65,536 `ranges`, which never split. Choose about ten for
@@ -98,11 +97,30 @@ impl Layout {
     }
 }
 
+/// ```text
+/// hashed: Option<u32> | replicas: u32 | has_transactions: bool
+/// ```
+impl Form for Layout {
+    fn write(&self, out: &mut BytesMut) {
+        self.hashed.write(out);
+        self.replicas.write(out);
+        self.has_transactions.write(out);
+    }
+
+    fn read(input: &mut Bytes) -> Result<Self, DecodeError> {
+        Ok(Self {
+            hashed: Form::read(input)?,
+            replicas: Form::read(input)?,
+            has_transactions: Form::read(input)?,
+        })
+    }
+}
+
 /// The serde form of a [`Layout`].
 #[cfg(feature = "serde")]
 #[derive(serde::Deserialize, serde::Serialize)]
 #[serde(deny_unknown_fields, rename = "Layout")]
-struct Form {
+struct Settings {
     ranges: Ranges,
     replicas: Option<u32>,
 }
@@ -119,7 +137,7 @@ enum Ranges {
 impl serde::Serialize for Layout {
     fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let ranges = self.hashed.map_or(Ranges::Ordered, Ranges::Hashed);
-        Form { ranges, replicas: Some(self.replicas) }.serialize(serializer)
+        Settings { ranges, replicas: Some(self.replicas) }.serialize(serializer)
     }
 }
 
@@ -127,7 +145,7 @@ impl serde::Serialize for Layout {
 #[cfg(feature = "serde")]
 impl<'de> serde::Deserialize<'de> for Layout {
     fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let form = Form::deserialize(deserializer)?;
+        let form = Settings::deserialize(deserializer)?;
         let mut layout = match form.ranges {
             Ranges::Hashed(ranges) => Self::hashed(ranges),
             Ranges::Ordered => Self::ordered(),

@@ -1,9 +1,10 @@
 #![doc = include_str!("../README.md")]
 
+mod admin;
+mod catalog;
 mod client;
 mod command;
 mod descriptor;
-mod directory;
 mod form;
 mod identity;
 mod layout;

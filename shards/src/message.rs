@@ -11,9 +11,9 @@ use quorate::internal::CopyMessage;
 use quorate_consensus::groups;
 use quorate_core::{DecodeError, Wire};
 
+use crate::catalog::{Edit, Operation};
 use crate::descriptor::Descriptor;
-use crate::directory::{Edit, Operation};
-use crate::form::{Form, choice, record};
+use crate::form::Form;
 use crate::identity::Identity;
 use crate::layout::Layout;
 use crate::request::{Outcome, Request};
@@ -24,7 +24,7 @@ pub struct Message {
     pub(crate) body: Body,
     /// 0 if the sender is empty.
     pub(crate) cluster: u64,
-    /// The number of the sender's folder.
+    /// The number of the sender's directory.
     pub(crate) number: u32,
     pub(crate) time: u64,
     /// The number of ranges that the sender leads.
@@ -44,7 +44,7 @@ pub(crate) enum Note {
     Hello {
         hello: Hello,
     },
-    /// The directory lists the empty receiver, and its last folder has this number.
+    /// The catalog lists the empty receiver, and its last directory has this number.
     Invite {
         number: u32,
         layout: Layout,
@@ -52,28 +52,28 @@ pub(crate) enum Note {
     Welcome {
         identity: Identity,
     },
-    /// The folder with this number has no replica left.
+    /// The directory with this number has no replica left.
     Dismiss {
         number: u32,
         is_removed: bool,
     },
-    Ask {
+    Request {
         id: u64,
         key: Bytes,
         request: Request,
     },
-    Tell {
+    Response {
         id: u64,
         outcome: Outcome,
     },
-    Where {
+    FindRoute {
         key: Bytes,
     },
     Route {
         descriptor: Descriptor,
         is_leader: bool,
     },
-    /// To the leader of the directory.
+    /// To the leader of the catalog.
     Propose {
         edit: Edit,
     },
@@ -93,12 +93,12 @@ pub(crate) enum Note {
 /// The greeting of an empty node. It repeats what it has heard, so a late one has no effect.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Hello {
-    pub(crate) folder: u64,
+    pub(crate) directory_id: u64,
     pub(crate) layout: Layout,
     pub(crate) zone: Option<String>,
     pub(crate) founders: Vec<u32>,
-    /// The folder of the lowest founder.
-    pub(crate) lowest_folder: Option<u64>,
+    /// The directory of the lowest founder.
+    pub(crate) lowest_directory_id: Option<u64>,
     /// The greatest number in an `Invite`.
     pub(crate) invited: Option<u32>,
 }
@@ -110,36 +110,17 @@ pub(crate) struct Order {
     pub(crate) operation: Operation,
 }
 
-record!(Message { body, cluster, number, time, leads, program });
-choice!(Body {
-    1 => Groups { message },
-    2 => Notes { notes },
-});
-choice!(Note {
-    1 => Hello { hello },
-    2 => Invite { number, layout },
-    3 => Welcome { identity },
-    4 => Dismiss { number, is_removed },
-    5 => Ask { id, key, request },
-    6 => Tell { id, outcome },
-    7 => Where { key },
-    8 => Route { descriptor, is_leader },
-    9 => Propose { edit },
-    10 => Order { start, order },
-    11 => Copy { from, to, message },
-});
-record!(Hello { folder, layout, zone, founders, lowest_folder, invited });
-record!(Order { epoch, operation });
-
 impl Note {
     /// Returns the approximate size.
     pub(crate) const fn cost_bytes(&self) -> usize {
         64 + match self {
-            Self::Ask { key, request: Request::Write { command, .. }, .. } => {
+            Self::Request { key, request: Request::Write { command, .. }, .. } => {
                 key.len() + command.len()
             }
-            Self::Ask { key, request: Request::Read { read }, .. } => key.len() + read.query.len(),
-            Self::Tell { outcome: Outcome::Done { result }, .. } => result.len(),
+            Self::Request { key, request: Request::Read { read }, .. } => {
+                key.len() + read.query.len()
+            }
+            Self::Response { outcome: Outcome::Done { result }, .. } => result.len(),
             Self::Copy { message: CopyMessage::Piece(piece), .. } => piece.data.len(),
             _ => 64,
         }
@@ -170,14 +151,14 @@ impl fmt::Display for Message {
 impl fmt::Display for Note {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Hello { hello } => write!(f, "Hello folder={:x}", hello.folder),
+            Self::Hello { hello } => write!(f, "Hello directory_id={:x}", hello.directory_id),
             Self::Invite { number, .. } => write!(f, "Invite after={number}"),
             Self::Welcome { identity } => write!(f, "Welcome number={}", identity.number),
             Self::Dismiss { number, .. } => write!(f, "Dismiss number={number}"),
-            Self::Ask { id, key, .. } => write!(f, "Ask {id:x} key={}", key.escape_ascii()),
-            Self::Tell { id, outcome: Outcome::Again } => write!(f, "Again {id:x}"),
-            Self::Tell { id, .. } => write!(f, "Tell {id:x}"),
-            Self::Where { key } => write!(f, "Where key={}", key.escape_ascii()),
+            Self::Request { id, key, .. } => write!(f, "Request {id:x} key={}", key.escape_ascii()),
+            Self::Response { id, outcome: Outcome::Again } => write!(f, "Again {id:x}"),
+            Self::Response { id, .. } => write!(f, "Response {id:x}"),
+            Self::FindRoute { key } => write!(f, "FindRoute key={}", key.escape_ascii()),
             Self::Route { descriptor, is_leader } => {
                 write!(f, "Route {} leads={is_leader}", descriptor.keys)
             }

@@ -22,7 +22,7 @@ use quorate_transport::{Application, Handle};
 
 use crate::layout::{KEY_BYTES_MAX, check_size};
 use crate::page::PAGE_KEYS_MAX;
-use crate::relay::{Delivery, Duty, Relay, Setup};
+use crate::relay::{Action, Delivery, Relay, Setup};
 use crate::request::{Extent, Read, Request};
 
 pub(crate) use remote::Remote;
@@ -169,20 +169,20 @@ impl Dispatcher {
 }
 
 impl Application<Relay> for Dispatcher {
-    fn deliver(&mut self, Delivery(duty): Delivery) {
-        match duty {
-            Duty::Work(works) => self.works.send(works),
-            Duty::Answer { id, result } => {
+    fn deliver(&mut self, Delivery(action): Delivery) {
+        match action {
+            Action::Work(works) => self.works.send(works),
+            Action::Answer { id, result } => {
                 self.open.fetch_sub(1, Ordering::Relaxed);
                 if let Some(caller) = self.callers.remove(&id) {
                     // The caller may have dropped its future.
                     _ = caller.send(result);
                 }
             }
-            Duty::Identify { cluster, name } => self.resources.set_identity(cluster, name),
-            Duty::Dial { node, address } => self.resources.set_address(node, &address),
-            Duty::EndDoubt => self.resources.end_doubt(),
-            Duty::Stop(error) => self.stop(Err(error)),
+            Action::Identify { cluster, name } => self.resources.set_identity(cluster, name),
+            Action::Dial { node, address } => self.resources.set_address(node, &address),
+            Action::EndDoubt => self.resources.end_doubt(),
+            Action::Stop(error) => self.stop(Err(error)),
         }
     }
 

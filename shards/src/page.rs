@@ -4,7 +4,7 @@ use bytes::Bytes;
 use quorate::internal::decode_answer;
 use quorate::{ClientError, Machine, Query};
 
-use crate::form::{Form, record};
+use crate::form::Form;
 
 /// The answers for some keys of a scan, all from one state of one range.
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -17,8 +17,6 @@ pub struct Page<A> {
     /// The first key of the next page, or `None` at the end of the scan.
     pub next: Option<Bytes>,
 }
-
-record!(Page<Bytes> { items, next });
 
 /// Returns a page, and the horizon of its range.
 pub(crate) fn read_page<S: Machine, Q: Query<S>>(

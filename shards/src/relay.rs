@@ -7,7 +7,7 @@
 //! | `serving` | proposing the writes and confirming the reads of all nodes |
 //! | `replicas`, `orders`, `copies` | the cores, their markers, splits and moves, and their data |
 //! | `forks` | stopping before a committed entry is discarded |
-//! | `steering` | the decisions of the directory's leader |
+//! | `steering` | the decisions of the catalog's leader |
 //! | `peers`, `status` | the other nodes, and the view of an operator |
 //!
 //! Source: Taft et al., "`CockroachDB`: The Resilient Geo-Distributed SQL Database" (2020).
@@ -36,14 +36,14 @@ use quorate_consensus::groups::{self, Groups, OfReplica, ReplicaId};
 use quorate_consensus::raft::{self, Raft};
 use quorate_core::{FetchId, Instant, NodeId, Output, OutputOf, Protocol, SplitMix64, WriteId};
 
-use crate::directory::Directory;
+use crate::catalog::Catalog;
 use crate::identity::Identity;
 use crate::message::{Body, Message, Note};
-use crate::request::Asker;
+use crate::request::Requester;
 use crate::state::{Report, Work};
 
+pub(crate) use output::Action;
 pub use output::Delivery;
-pub(crate) use output::Duty;
 pub use start::Limits;
 pub(crate) use start::{Setup, narrow};
 
@@ -58,11 +58,11 @@ pub struct Relay {
     ticks: u64,
     /// The cluster time at the start of this node. Each later time of a peer raises it.
     start_millis: u64,
-    /// The id of this node's folder.
-    folder: u64,
+    /// The id of this node's directory.
+    directory_id: u64,
     identity: Option<Identity>,
     joining: joining::Joining,
-    pub(crate) directory: Directory,
+    pub(crate) catalog: Catalog,
     pub(crate) groups: Groups,
     replicas: BTreeMap<u32, Box<replicas::Replica>>,
     /// The replicas of ranges, by their first keys.
@@ -88,7 +88,7 @@ pub struct Relay {
     works: Vec<Work>,
     /// The size of the work that the state has not finished.
     work_bytes: usize,
-    duties: VecDeque<Duty>,
+    actions: VecDeque<Action>,
 }
 
 impl Relay {
@@ -97,14 +97,16 @@ impl Relay {
         for report in reports {
             match report {
                 Report::Progress { bytes } => self.handle_progress(bytes),
-                Report::Outcome(asker, outcome) => self.tell(asker, outcome),
-                Report::Changed(root) => self.handle_changed(root),
-                Report::Directory(directory) => self.set_directory(directory),
-                Report::Large { number, epoch, middle } => self.wish_split(number, epoch, middle),
+                Report::Outcome(requester, outcome) => self.respond(requester, outcome),
+                Report::Changed(meta) => self.handle_changed(meta),
+                Report::Catalog(catalog) => self.set_catalog(catalog),
+                Report::Large { number, epoch, middle } => {
+                    self.request_split(number, epoch, middle)
+                }
                 Report::Exported { number, to, message } => self.send_copy(number, to, message),
                 Report::Imported { number, copy } => self.handle_imported(number, copy),
                 Report::Adopted(identity) => self.set_identity(identity),
-                Report::Stored(root) => self.handle_stored(root),
+                Report::Stored(meta) => self.handle_stored(meta),
                 Report::Deleted { number } => self.handle_deleted(number),
             }
         }
@@ -133,7 +135,7 @@ impl Relay {
         self.outbox.entry(to).or_default().push_back(note);
     }
 
-    fn give(&mut self, work: Work) {
+    fn queue_work(&mut self, work: Work) {
         self.work_bytes += work.cost_bytes();
         self.works.push(work);
     }
@@ -150,7 +152,7 @@ impl Relay {
         self.groups.get_mut(self.now, self.id_of(number))
     }
 
-    fn directory_number(&self) -> u32 {
+    fn catalog_number(&self) -> u32 {
         self.identity.as_ref().map_or(0, |identity| identity.number)
     }
 
@@ -170,9 +172,11 @@ impl Relay {
         match note {
             Note::Hello { .. } | Note::Invite { .. } | Note::Welcome { .. } => {}
             Note::Dismiss { number, is_removed } => self.handle_dismissal(number, is_removed),
-            Note::Ask { id, key, request } => self.serve(Asker { node: from, id }, key, request),
-            Note::Tell { id, outcome } => self.handle_outcome(from, id, outcome),
-            Note::Where { key } => self.handle_where(from, &key),
+            Note::Request { id, key, request } => {
+                self.serve(Requester { node: from, id }, key, request)
+            }
+            Note::Response { id, outcome } => self.handle_outcome(from, id, outcome),
+            Note::FindRoute { key } => self.handle_route_query(from, &key),
             Note::Route { descriptor, is_leader } => {
                 self.learn_route(&descriptor, is_leader.then_some(from));
             }
@@ -196,12 +200,12 @@ impl Relay {
         self.continue_copies();
         self.steer();
         if self.is_round() {
-            self.give(Work::Commit);
+            self.queue_work(Work::Commit);
             self.review_peers();
         }
         if self.is_in_doubt && self.groups.stats().in_doubt == 0 {
             self.is_in_doubt = false;
-            self.duties.push_back(Duty::EndDoubt);
+            self.actions.push_back(Action::EndDoubt);
         }
     }
 
@@ -210,7 +214,7 @@ impl Relay {
         let message = Message {
             body,
             cluster,
-            number: self.directory_number(),
+            number: self.catalog_number(),
             time: self.time(),
             leads: self.leading.len() as u64,
             program: self.setup.program(),
@@ -250,7 +254,7 @@ impl Protocol for Relay {
             return;
         };
         if self.identity.as_ref().is_none_or(|own| own.cluster != message.cluster) {
-            return self.handle_stranger(node, message);
+            return self.handle_foreign_message(node, message);
         }
         self.note_peer(node, &message);
         match message.body {
@@ -299,8 +303,8 @@ impl Protocol for Relay {
 
     fn poll_output(&mut self) -> Option<OutputOf<Self>> {
         loop {
-            if let Some(duty) = self.duties.pop_front() {
-                return Some(Output::Deliver(Delivery(duty)));
+            if let Some(action) = self.actions.pop_front() {
+                return Some(Output::Deliver(Delivery(action)));
             }
             if let Some(notes) = self.outbox.remove(&self.setup.node) {
                 for note in notes {
@@ -330,7 +334,7 @@ impl Protocol for Relay {
                 }
                 None if self.asking.is_review_due => self.review_requests(),
                 None if self.works.is_empty() => return self.next_notes(),
-                None => self.duties.push_back(Duty::Work(std::mem::take(&mut self.works))),
+                None => self.actions.push_back(Action::Work(std::mem::take(&mut self.works))),
             }
         }
     }

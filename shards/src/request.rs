@@ -3,8 +3,6 @@
 use bytes::Bytes;
 use quorate::internal::Ticket;
 
-use crate::form::{choice, record};
-
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Request {
     Write { ticket: Ticket, command: Bytes },
@@ -29,15 +27,15 @@ pub(crate) enum Extent {
         end: Option<Bytes>,
         max_keys: u64,
     },
-    /// A page of the directory, which the first node answers.
+    /// A page of the catalog, which the first node answers.
     Ranges,
-    /// Waits until the directory of this node is current.
-    Directory,
+    /// Waits until the catalog of this node is current.
+    Catalog,
 }
 
 /// The node that waits for an outcome, and its number for the request.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(crate) struct Asker {
+pub(crate) struct Requester {
     pub(crate) node: u32,
     pub(crate) id: u64,
 }
@@ -52,25 +50,6 @@ pub(crate) enum Outcome {
     /// This attempt had no effect. An earlier one may have had.
     Again,
 }
-
-choice!(Request {
-    1 => Write { ticket, command },
-    2 => Read { read },
-});
-record!(Read { name, query, extent });
-choice!(Extent {
-    1 => Key {},
-    2 => StaleKey { max_age_micros },
-    3 => Scan { end, max_keys },
-    4 => Ranges {},
-    5 => Directory {},
-});
-record!(Asker { node, id });
-choice!(Outcome {
-    1 => Done { result },
-    2 => Unknown {},
-    3 => Again {},
-});
 
 impl Read {
     pub(crate) fn of<S: quorate::Machine, Q: quorate::Query<S>>(

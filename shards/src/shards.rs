@@ -13,7 +13,7 @@ use quorate::{
     StopError,
 };
 
-use crate::directory::Listing;
+use crate::catalog::Listing;
 use crate::node::{self, Node, Remote};
 use crate::page::read_page;
 use crate::request::{Extent, Read};
@@ -27,7 +27,7 @@ use crate::{KeyRange, Layout, Page, RangeInfo};
 /// ```text
 /// write(key) --> any node --> the leader of the key's range --> a majority of its replicas
 ///                   ^
-///                   +-- the directory: one more Raft group, which lists the nodes and the ranges
+///                   +-- the catalog: one more Raft group, which lists the nodes and the ranges
 /// ```
 ///
 /// # Errors
@@ -197,7 +197,7 @@ impl<S: Machine> Shards<S> {
 
     /// Waits without a time limit until no range changes, and no replica should move.
     pub async fn settle(&self) -> Result<(), ClientError> {
-        self.node().current_directory().await?;
+        self.node().current_catalog().await?;
         while !self.node().inspect(|relay| relay.is_settled()).await? {
             self.node().runtime().sleep(self.node().setup.config.heartbeat_interval).await;
         }
@@ -206,8 +206,8 @@ impl<S: Machine> Shards<S> {
 
     /// Returns all ranges that this node knows, in the order of their keys.
     pub async fn ranges(&self) -> Result<Vec<RangeInfo>, ClientError> {
-        let directory = self.node().inspect(|relay| relay.directory.clone()).await?;
-        Ok(directory.ranges.values().map(Listing::info).collect())
+        let catalog = self.node().inspect(|relay| relay.catalog.clone()).await?;
+        Ok(catalog.ranges.values().map(Listing::info).collect())
     }
 
     /// Returns the state of this node, unless it has stopped. [`Status::shards`] counts the ranges.

@@ -17,12 +17,12 @@ use quorate_consensus::raft;
 use quorate_core::{Disk, FetchId, Instant, NodeId, OutputOf, Protocol, SplitMix64, WriteId};
 use quorate_raft_store::GroupStore;
 
+use crate::catalog::{Edit, Listing, Row};
 use crate::command::Command;
-use crate::directory::{Edit, Listing, Row};
 use crate::form::Form;
-use crate::relay::{Duty, Setup};
+use crate::relay::{Action, Setup};
 use crate::request::{Extent, Read, Request};
-use crate::state::{Report, Root, State, Work};
+use crate::state::{ReplicaMeta, Report, State, Work};
 use crate::{KeyRange, Layout, RangeInfo};
 
 pub use crate::message::Message;
@@ -57,7 +57,7 @@ pub struct Core<S: Machine> {
 #[derive(Clone, Debug)]
 pub struct Replica {
     pub number: u32,
-    /// 0 if it is empty, and 1 for the directory.
+    /// 0 if it is empty, and 1 for the catalog.
     pub range: u32,
     pub keys: KeyRange,
     pub applied: u64,
@@ -126,7 +126,7 @@ impl<S: Machine> Core<S> {
 
     /// Makes one attempt.
     pub fn add(&mut self, node: u32) {
-        if !self.relay.directory.members.contains_key(&node) {
+        if !self.relay.catalog.members.contains_key(&node) {
             self.relay.propose_edit(Edit::Add {
                 node,
                 address: format!("n{node}"),
@@ -144,14 +144,14 @@ impl<S: Machine> Core<S> {
     pub fn deliver(
         &mut self,
         now: Instant,
-        Delivery(duty): Delivery,
+        Delivery(action): Delivery,
     ) -> Option<(u64, Result<Bytes, ClientError>)> {
-        match duty {
-            Duty::Answer { id, result } => return Some((id, result.and_then(decode_result))),
-            Duty::Work(works) => self.works.push_back(works),
-            Duty::EndDoubt => self.has_doubt_ended = true,
-            Duty::Stop(error) => self.failure = Some(error),
-            Duty::Identify { .. } | Duty::Dial { .. } => {}
+        match action {
+            Action::Answer { id, result } => return Some((id, result.and_then(decode_result))),
+            Action::Work(works) => self.works.push_back(works),
+            Action::EndDoubt => self.has_doubt_ended = true,
+            Action::Stop(error) => self.failure = Some(error),
+            Action::Identify { .. } | Action::Dial { .. } => {}
         }
         self.schedule(now);
         None
@@ -177,8 +177,8 @@ impl<S: Machine> Core<S> {
     }
 
     #[must_use]
-    pub fn folder(&self) -> Option<u64> {
-        self.state.identity.as_ref().map(|identity| identity.folder)
+    pub fn directory_id(&self) -> Option<u64> {
+        self.state.identity.as_ref().map(|identity| identity.directory_id)
     }
 
     #[must_use]
@@ -199,16 +199,16 @@ impl<S: Machine> Core<S> {
     }
 
     pub fn ranges(&self) -> impl Iterator<Item = RangeInfo> {
-        self.relay.directory.ranges.values().map(Listing::info)
+        self.relay.catalog.ranges.values().map(Listing::info)
     }
 
     pub fn replicas(&self) -> impl Iterator<Item = Replica> {
-        self.state.roots.values().map(|root| Replica {
-            number: root.number,
-            range: root.descriptor.id,
-            keys: root.descriptor.keys.clone(),
-            applied: root.applied.index.0,
-            split: root.split.map(|(child, index)| (child, index.0)),
+        self.state.metas.values().map(|meta| Replica {
+            number: meta.number,
+            range: meta.descriptor.id,
+            keys: meta.descriptor.keys.clone(),
+            applied: meta.applied.index.0,
+            split: meta.split.map(|(child, index)| (child, index.0)),
         })
     }
 
@@ -294,7 +294,7 @@ impl<S: Machine> Protocol for Core<S> {
 
 impl<S: Machine> fmt::Debug for Core<S> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.relay.directory.fmt(f)
+        self.relay.catalog.fmt(f)
     }
 }
 
@@ -308,6 +308,6 @@ pub fn check_forms(bytes: &Bytes) {
     check::<Message>(bytes);
     check::<Command>(bytes);
     check::<Row>(bytes);
-    check::<Root>(bytes);
+    check::<ReplicaMeta>(bytes);
     _ = Table::from_bytes(bytes.clone());
 }

@@ -5,7 +5,7 @@
 //! |---|---|
 //! | `work`, `keys` | the interface to the relay, and the format of the store |
 //! | `apply`, `spans`, `queries` | entries, commands for many keys, and reads |
-//! | `replicas` | creating and deleting replicas, as the directory and splits require |
+//! | `replicas` | creating and deleting replicas, as the catalog and splits require |
 //! | `copies`, `upkeep` | copies between nodes; garbage and the sizes of ranges |
 
 mod apply;
@@ -32,25 +32,25 @@ use quorate_core::DecodeError;
 
 use self::copies::Import;
 use self::upkeep::Survey;
-use crate::directory::Directory;
+use crate::catalog::Catalog;
 use crate::form::Form;
 use crate::identity::Identity;
 use crate::relay::Setup;
 
 pub(crate) use queries::Queries;
-pub(crate) use work::{Report, Root, Work};
+pub(crate) use work::{ReplicaMeta, Report, Work};
 
 /// # Invariants
 ///
-/// - A commit has whole entries, with the roots and tables of all replicas that they have changed.
+/// - A commit has whole entries, with the metadata and tables of all replicas that they have changed.
 /// - Each key of a space belongs to one replica, or is listed as garbage.
 pub(crate) struct State<S: Machine> {
     setup: Setup,
     store: Buffered,
     pub(crate) queries: Arc<Queries<S>>,
     pub(crate) identity: Option<Identity>,
-    pub(crate) directory: Directory,
-    pub(crate) roots: BTreeMap<u32, Root>,
+    pub(crate) catalog: Catalog,
+    pub(crate) metas: BTreeMap<u32, ReplicaMeta>,
     /// The replicas of ranges, by their first keys.
     starts: BTreeMap<Bytes, u32>,
     /// The tables that were used since the last commit. Idle replicas keep theirs in the store.
@@ -86,8 +86,8 @@ impl<S: Machine> State<S> {
             store,
             queries: Arc::default(),
             identity: None,
-            directory: Directory::default(),
-            roots: BTreeMap::new(),
+            catalog: Catalog::default(),
+            metas: BTreeMap::new(),
             starts: BTreeMap::new(),
             tables: BTreeMap::new(),
             changed: BTreeSet::new(),
@@ -177,10 +177,10 @@ impl<S: Machine> State<S> {
             self.last_space = u32::from_bytes(stored).map_err(corrupt)?;
         }
         self.identity = Some(Identity::from_bytes(identity).map_err(corrupt)?);
-        for (_, root) in Vec::from_iter(self.store.data.with_prefix(keys::ROOTS)) {
-            self.register(Root::from_bytes(root).map_err(corrupt)?);
+        for (_, meta) in Vec::from_iter(self.store.data.with_prefix(keys::METAS)) {
+            self.register(ReplicaMeta::from_bytes(meta).map_err(corrupt)?);
         }
-        self.load_directory()
+        self.load_catalog()
     }
 
     fn perform_one(&mut self, work: Work) -> Result<(), StopError> {
@@ -193,9 +193,9 @@ impl<S: Machine> State<S> {
                     self.make_room();
                 }
             }
-            Work::Read { number, asker, key, read } => {
+            Work::Read { number, requester, key, read } => {
                 let outcome = self.read(number, key, &read);
-                self.reports.push(Report::Outcome(asker, outcome));
+                self.reports.push(Report::Outcome(requester, outcome));
             }
             Work::Export { number, to, request } => self.export(number, to, request)?,
             Work::EndExport { copy } => _ = self.exports.remove(&copy),
@@ -224,9 +224,9 @@ impl<S: Machine> State<S> {
         }
         let mut reports = std::mem::take(&mut self.uncommitted);
         for number in std::mem::take(&mut self.changed) {
-            let Some(root) = self.roots.get(&number) else { continue };
-            self.store.data.put(keys::root(number), root.to_bytes());
-            reports.push(Report::Stored(root.clone()));
+            let Some(meta) = self.metas.get(&number) else { continue };
+            self.store.data.put(keys::meta(number), meta.to_bytes());
+            reports.push(Report::Stored(meta.clone()));
             self.check_size(number);
         }
         self.is_commit_due = false;
@@ -241,7 +241,7 @@ impl<S: Machine> State<S> {
     }
 
     /// Returns the table of a replica, and loads it if necessary.
-    fn table(&mut self, number: u32) -> Result<&mut Table, StopError> {
+    fn load_table(&mut self, number: u32) -> Result<&mut Table, StopError> {
         if !self.tables.contains_key(&number)
             && let Some(stored) = self.store.data.get(keys::table(number))
         {
@@ -250,7 +250,7 @@ impl<S: Machine> State<S> {
         Ok(self.tables.entry(number).or_default())
     }
 
-    fn directory_number(&self) -> u32 {
+    fn catalog_number(&self) -> u32 {
         self.identity.as_ref().map_or(0, |identity| identity.number)
     }
 

@@ -133,7 +133,7 @@ fn suite(name: &'static str, cluster: Cluster) -> Suite<Cluster> {
         .spare(|_| 0)
         .adjust(|plan| {
             hurry::hurry(plan);
-            // A range of three replicas survives one lost folder.
+            // A range of three replicas survives one lost directory.
             plan.max_down = 1;
             // A founder that refuses to start would keep the others from founding.
             plan.faults.retain(|it| it.at.as_secs() >= 5 || it.kind.family() != Family::Rot);

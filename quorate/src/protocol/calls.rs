@@ -90,8 +90,9 @@ pub(crate) enum Mode {
 }
 
 impl Operation {
-    pub(crate) const fn needed_right(&self) -> Right {
+    pub(crate) fn needed_right(&self) -> Right {
         match self {
+            Self::Query { name, .. } if name == crate::internal::ADMIN_QUERY => Right::Admin,
             Self::Ping | Self::Stamp | Self::Query { .. } | Self::Status | Self::Health => {
                 Right::Reader
             }

@@ -7,21 +7,21 @@ use quorate::{ClientError, NodeId};
 use quorate_partitioning::RangeId;
 
 use super::*;
+use crate::catalog::{Edit, Listing, Member, Move, Operation, Row, Stage};
 use crate::client::{COMMAND_PREFIX, QUERY_NAME};
 use crate::command::{Command, SPAN_PREFIX, SpanCommand, Write};
 use crate::descriptor::{Descriptor, RangeInfo};
-use crate::directory::{Edit, Listing, Member, Move, Operation, Row, Stage};
-use crate::identity::{Founder, Genesis, Identity};
+use crate::identity::{Bootstrap, Founder, Identity};
 use crate::layout::Layout;
 use crate::message::{Body, Hello, Message, Note, Order};
 use crate::page::Page;
-use crate::request::{Asker, Extent, Outcome, Read, Request};
-use crate::state::Root;
+use crate::request::{Extent, Outcome, Read, Request, Requester};
+use crate::state::ReplicaMeta;
 
 #[test]
 fn entries_keep_their_format() {
     let write = Write {
-        asker: Asker { node: 3, id: 4 },
+        requester: Requester { node: 3, id: 4 },
         ticket: Ticket { sender: 5, number: 7, oldest: 6, stamp: 8 },
         key: "k".into(),
         command: "c".into(),
@@ -46,7 +46,7 @@ fn edits_keep_their_format() {
         &[b"\x01\x04\x01a\x01f"],
     );
     check(&Edit::Remove { node: 4 }, &[&[3, 4]]);
-    check(&Edit::Join { node: 4, number: 5, folder: 6, zone: None }, &[&[4, 4, 5, 6, 0]]);
+    check(&Edit::Join { node: 4, number: 5, directory_id: 6, zone: None }, &[&[4, 4, 5, 6, 0]]);
     let step = Move { start: "k".into(), epoch: 5, to: 4, old: Some(VOTER) };
     check(&Edit::Move { step }, &[&[5, 1, b'k', 5, 4, 1, 1, 2]]);
     check(&Edit::Abort { start: "k".into(), epoch: 5 }, &[&[6, 1, b'k', 5]]);
@@ -55,11 +55,11 @@ fn edits_keep_their_format() {
 }
 
 #[test]
-fn rows_of_the_directory_keep_their_format() {
+fn rows_of_the_catalog_keep_their_format() {
     check(&Row::Counter { next_number: 9 }, &[&[1, 9]]);
     for (stage, kind) in [(Stage::Added, 1), (Stage::Leaving, 2), (Stage::Removed, 3)] {
         let zone = Some("z".to_owned());
-        let member = Member { address: "a".into(), zone, folder: 6, number: 5, stage };
+        let member = Member { address: "a".into(), zone, directory_id: 6, number: 5, stage };
         check(&Row::Member { node: 4, member }, &[&[2, 4, 1, b'a', 1, 1, b'z', 6, 5, kind]]);
     }
     let replacement = Operation::Move { new: LEARNER, old: Some(VOTER), is_aborted: false };
@@ -77,8 +77,8 @@ fn rows_of_the_directory_keep_their_format() {
 }
 
 #[test]
-fn roots_and_identities_keep_their_format() {
-    let root = Root {
+fn metas_and_identities_keep_their_format() {
+    let meta = ReplicaMeta {
         number: 8,
         descriptor: descriptor(),
         applied: LogId { index: Index(20), term: Term(3) },
@@ -89,24 +89,24 @@ fn roots_and_identities_keep_their_format() {
         bytes: 70,
         birth: Some((LogId { index: Index(11), term: Term(2) }, vec![VOTER])),
     };
-    check(&root, &[&[8], DESCRIPTOR, &[20, 3, 1, 9, 19, 100, 50, 6, 70, 1, 11, 2, 1, 1, 2]]);
+    check(&meta, &[&[8], DESCRIPTOR, &[20, 3, 1, 9, 19, 100, 50, 6, 70, 1, 11, 2, 1, 1, 2]]);
 
-    let founder = Founder { node: 4, folder: 6, address: "a".into(), zone: None };
+    let founder = Founder { node: 4, directory_id: 6, address: "a".into(), zone: None };
     let identity = Identity {
         cluster: 90,
         name: Some(91),
         layout: Layout::hashed(64).with_replicas(5),
-        folder: 6,
+        directory_id: 6,
         number: 1,
-        genesis: Some(Genesis { founders: vec![founder], places: vec![vec![4]] }),
+        bootstrap: Some(Bootstrap { founders: vec![founder], places: vec![vec![4]] }),
     };
     check(&identity, &[&[90, 1, 91, 1, 64, 5, 0, 6, 1], &[1, 1, 4, 6, 1, b'a', 0, 1, 1, 4]]);
 }
 
 #[test]
-fn rows_of_the_directory_keep_their_keys() {
+fn rows_of_the_catalog_keep_their_keys() {
     let member =
-        Member { address: "a".into(), zone: None, folder: 6, number: 5, stage: Stage::Added };
+        Member { address: "a".into(), zone: None, directory_id: 6, number: 5, stage: Stage::Added };
     let listing = Listing { descriptor: descriptor(), operation: None };
     assert_eq!(Row::Counter { next_number: 9 }.key(), [1]);
     assert_eq!(Row::Member { node: 258, member }.key(), [2, 0, 0, 1, 2]);
@@ -153,7 +153,7 @@ fn layouts_keep_their_format_and_their_places() {
 #[test]
 fn frames_keep_their_format() {
     let frame = |body| Message { body, cluster: 90, number: 3, time: 100, leads: 7, program: 5 };
-    let notes = Body::Notes { notes: vec![Note::Where { key: "k".into() }] };
+    let notes = Body::Notes { notes: vec![Note::FindRoute { key: "k".into() }] };
     check(&frame(notes), &[&[2, 1, 7, 1, b'k'], &[90, 3, 100, 7, 5]]);
 
     // A frame of Raft groups without letters, from a node whose disk fails.
@@ -167,25 +167,26 @@ fn frames_keep_their_format() {
 fn notes_keep_their_format() {
     let layout = Layout::ordered();
     let hello = Hello {
-        folder: 9,
+        directory_id: 9,
         layout,
         zone: Some("z".into()),
         founders: vec![2, 4],
-        lowest_folder: Some(6),
+        lowest_directory_id: Some(6),
         invited: Some(7),
     };
     check(&Note::Hello { hello }, &[&[1, 9, 0, 3, 0, 1, 1, b'z', 2, 2, 4, 1, 6, 1, 7]]);
     check(&Note::Invite { number: 7, layout }, &[&[2, 7, 0, 3, 0]]);
-    let identity = Identity { cluster: 5, name: None, layout, folder: 9, number: 8, genesis: None };
+    let identity =
+        Identity { cluster: 5, name: None, layout, directory_id: 9, number: 8, bootstrap: None };
     check(&Note::Welcome { identity }, &[&[3, 5, 0, 0, 3, 0, 9, 8, 0]]);
     check(&Note::Dismiss { number: 8, is_removed: true }, &[&[4, 8, 1]]);
 
-    let ask = |request| Note::Ask { id: 9, key: "k".into(), request };
+    let ask = |request| Note::Request { id: 9, key: "k".into(), request };
     let ticket = Ticket { sender: 5, number: 7, oldest: 6, stamp: 8 };
     let write = ask(Request::Write { ticket, command: "c".into() });
     check(&write, &[&[5, 9, 1, b'k', 1], &5_u128.to_le_bytes(), &[7, 6, 8, 1, b'c']]);
     check(&ask(Request::Read { read: read() }), &[&[5, 9, 1, b'k', 2], READ]);
-    let tell = |outcome| Note::Tell { id: 9, outcome };
+    let tell = |outcome| Note::Response { id: 9, outcome };
     check(&tell(Outcome::Done { result: "r".into() }), &[&[6, 9, 1, 1, b'r']]);
     check(&tell(Outcome::Unknown), &[&[6, 9, 2]]);
     check(&tell(Outcome::Again), &[&[6, 9, 3]]);
@@ -208,7 +209,7 @@ fn the_requests_of_clients_and_their_answers_keep_their_format() {
     check(&Extent::StaleKey { max_age_micros: 300 }, &[&[2, 0xac, 2]]);
     check(&Extent::Scan { end: Some("z".into()), max_keys: 9 }, &[&[3, 1, 1, b'z', 9]]);
     check(&Extent::Ranges, &[&[4]]);
-    check(&Extent::Directory, &[&[5]]);
+    check(&Extent::Catalog, &[&[5]]);
 
     // A scan is answered with a page and the horizon, and a span command with its next key.
     let page = Page { items: vec![(key.clone(), Bytes::from("a"))], next: Some("n".into()) };

@@ -1,11 +1,11 @@
-//! Adds and removes nodes. An edit is repeated until the directory of this node shows its effect.
+//! Adds and removes nodes. An edit is repeated until the catalog of this node shows its effect.
 
 use std::time::Duration;
 
 use quorate::{ClientError, NodeId};
 
 use super::Node;
-use crate::directory::{Directory, Edit, NODES_MAX, Stage};
+use crate::catalog::{Catalog, Edit, NODES_MAX, Stage};
 use crate::layout::{KEY_BYTES_MAX, check_size};
 use crate::relay::narrow;
 use crate::request::{Extent, Read};
@@ -15,10 +15,10 @@ impl Node {
         let node = narrow(id).map_err(refused)?;
         check_size(address.as_bytes(), KEY_BYTES_MAX)?;
         self.setup.config.check_address(&address).map_err(|error| refused(error.to_string()))?;
-        let mut directory = self.current_directory().await?;
+        let mut catalog = self.current_catalog().await?;
         let mut former =
-            directory.members.get(&node).map(|it| it.address.clone()).unwrap_or_default();
-        let mut others = directory
+            catalog.members.get(&node).map(|it| it.address.clone()).unwrap_or_default();
+        let mut others = catalog
             .members
             .iter()
             .filter(|(other, it)| **other != node && it.stage != Stage::Removed);
@@ -27,15 +27,15 @@ impl Node {
         {
             return Err(refused(format!("n{other} runs at `{address}`: correct the address")));
         }
-        let is_new = directory.members.get(&node).is_none_or(|member| member.number == 0);
+        let is_new = catalog.members.get(&node).is_none_or(|member| member.number == 0);
         loop {
             // The caller may remove another node next, for which the new one must work.
             let has_joined =
                 !is_new || self.inspect(move |relay| relay.is_working(node)).await == Ok(true);
-            let member = directory.members.get(&node).cloned().unwrap_or_default();
+            let member = catalog.members.get(&node).cloned().unwrap_or_default();
             if member.stage != Stage::Added {
                 return Err(refused(format!("{id} was removed: give the machine a new id")));
-            } else if !directory.has_room_for(node) {
+            } else if !catalog.has_room_for(node) {
                 return Err(refused(format!("a cluster has at most {NODES_MAX} nodes")));
             } else if member.address == address && member.number > 0 && has_joined {
                 return Ok(());
@@ -43,7 +43,7 @@ impl Node {
                 return Err(refused(format!("another request has changed the address of {id}")));
             }
             former = member.address;
-            directory = self
+            catalog = self
                 .try_edit(Edit::Add { node, address: address.clone(), former: former.clone() })
                 .await?;
         }
@@ -52,31 +52,31 @@ impl Node {
     pub(super) async fn remove(&self, id: NodeId) -> Result<(), ClientError> {
         let node = narrow(id).map_err(refused)?;
         let layout = self.setup.layout;
-        let mut directory = self.current_directory().await?;
+        let mut catalog = self.current_catalog().await?;
         let can_spare = self.inspect(move |relay| relay.can_spare(node)).await?;
-        while directory.members.get(&node).ok_or(ClientError::NoMember { node: id })?.stage
+        while catalog.members.get(&node).ok_or(ClientError::NoMember { node: id })?.stage
             != Stage::Removed
         {
-            if !can_spare || !directory.can_spare(node, layout) {
+            if !can_spare || !catalog.can_spare(node, layout) {
                 let replicas = layout.replicas;
                 return Err(refused(format!(
                     "a range needs {replicas} nodes: add or start one first"
                 )));
             }
-            directory = self.try_edit(Edit::Leave { node }).await?;
+            catalog = self.try_edit(Edit::Leave { node }).await?;
         }
         Ok(())
     }
 
-    pub(crate) async fn current_directory(&self) -> Result<Directory, ClientError> {
-        self.read(&[], Read::without_query(Extent::Directory), Duration::MAX).await?;
-        self.inspect(|relay| relay.directory.clone()).await
+    pub(crate) async fn current_catalog(&self) -> Result<Catalog, ClientError> {
+        self.read(&[], Read::without_query(Extent::Catalog), Duration::MAX).await?;
+        self.inspect(|relay| relay.catalog.clone()).await
     }
 
-    async fn try_edit(&self, edit: Edit) -> Result<Directory, ClientError> {
+    async fn try_edit(&self, edit: Edit) -> Result<Catalog, ClientError> {
         _ = self.inspect(|relay| relay.propose_edit(edit)).await;
         self.runtime().sleep(self.setup.config.heartbeat_interval).await;
-        self.inspect(|relay| relay.directory.clone()).await.map_err(|_| ClientError::Unknown)
+        self.inspect(|relay| relay.catalog.clone()).await.map_err(|_| ClientError::Unknown)
     }
 }
 

@@ -15,13 +15,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::FutureExt as _;
 use futures::future::Shared;
-use quorate::internal::{Ranges, Ticket, max_command_bytes};
+use quorate::internal::{ADMIN_QUERY, Ranges, Ticket, max_command_bytes};
 use quorate::{ClientError, NodeId, Status, StopError};
 use quorate_core::{Instant, Timer as _};
 
 use super::{Checked, Node, Receiver};
+use crate::catalog::Listing;
 use crate::client::{COMMAND_PREFIX, QUERY_NAME};
-use crate::directory::Listing;
 use crate::form::Form;
 use crate::layout::KEY_BYTES_MAX;
 use crate::request::{Extent, Read};
@@ -43,7 +43,7 @@ impl Remote {
 
     /// An empty node refuses at once, so that the client tries another one.
     async fn check_joined(&self) -> Result<(), ClientError> {
-        let is_empty = self.0.inspect(|relay| relay.directory.ranges.is_empty()).await?;
+        let is_empty = self.0.inspect(|relay| relay.catalog.ranges.is_empty()).await?;
         if is_empty { Err(ClientError::NoLeader) } else { Ok(()) }
     }
 
@@ -127,15 +127,23 @@ impl Ranges for Remote {
         query: Bytes,
         patience: Duration,
     ) -> Result<Bytes, ClientError> {
+        if name == ADMIN_QUERY {
+            let request = Form::from_bytes(query).map_err(|error| ClientError::Refused {
+                reason: format!("the node cannot read the request, and may be older: {error}"),
+            })?;
+            self.check_joined().await?;
+            return self.0.administer(request).await;
+        }
+
         let decoded = Form::from_bytes(query).ok().filter(|_| name == QUERY_NAME);
         let (key, read): (Bytes, Read) = decoded.ok_or_else(other_client)?;
         self.check_joined().await?;
         if read.extent != Extent::Ranges {
             return self.0.read(&key, read, patience).await;
         }
-        let directory = self.0.inspect(|relay| relay.directory.clone()).await?;
-        let page = Vec::from_iter(directory.ranges_from(&key).take(PAGE_RANGES).map(Listing::info));
-        // The directory of this node is older than that which has answered for the last page.
+        let catalog = self.0.inspect(|relay| relay.catalog.clone()).await?;
+        let page = Vec::from_iter(catalog.ranges_from(&key).take(PAGE_RANGES).map(Listing::info));
+        // The catalog of this node is older than that which has answered for the last page.
         if page.first().is_none_or(|range| range.keys.start != key) {
             return Err(ClientError::Full);
         }

@@ -9,13 +9,13 @@ use quorate::ClientError;
 use quorate::internal::Ticket;
 use quorate_core::{Instant, SplitMix64};
 
-use super::{Duty, Relay};
+use super::{Action, Relay};
 use crate::message::Note;
 use crate::request::{Extent, Outcome, Read, Request};
 
 #[derive(Debug)]
 pub(super) struct Asking {
-    /// Identifies this start in the tables of requests.
+    /// Identifies this start in the deduplication tables.
     sender: u128,
     /// Begins at random, so that no outcome for an earlier start fits.
     next_id: u64,
@@ -90,7 +90,7 @@ impl Relay {
             Outcome::Done { result } => Ok(result),
             Outcome::Unknown => Err(ClientError::Unknown),
             Outcome::Again => {
-                if open.attempt.is_some_and(|(node, _)| node == from) && !open.is_for_directory() {
+                if open.attempt.is_some_and(|(node, _)| node == from) && !open.is_for_catalog() {
                     open.attempt = None;
                     self.routes.forget_leader(&open.key, from);
                     self.dispatch(id, &mut open);
@@ -99,7 +99,7 @@ impl Relay {
                 return;
             }
         };
-        self.duties.push_back(Duty::Answer { id, result });
+        self.actions.push_back(Action::Answer { id, result });
     }
 
     pub(super) fn review_requests(&mut self) {
@@ -119,7 +119,7 @@ impl Relay {
             // No refusal is definite, because the network may have repeated the attempt.
             let may_be_in_log = open.was_sent && matches!(open.request, Request::Write { .. });
             let error = if may_be_in_log { ClientError::Unknown } else { ClientError::NoLeader };
-            self.duties.push_back(Duty::Answer { id, result: Err(error) });
+            self.actions.push_back(Action::Answer { id, result: Err(error) });
             false
         });
         self.asking.open = requests;
@@ -137,7 +137,7 @@ impl Relay {
         );
         let is_untried =
             !open.was_sent || open.attempt.is_some_and(|(node, _)| node == self.setup.node);
-        let is_local = open.is_for_directory()
+        let is_local = open.is_for_catalog()
             || (is_stale && is_untried && self.replica_for(&open.key).is_some());
         let target = if is_local { Some(self.setup.node) } else { self.routes.leader(&open.key) };
         let Some(target) = target.filter(|node| self.is_heard(*node)) else {
@@ -155,12 +155,15 @@ impl Relay {
         }
         open.was_sent = true;
         open.attempt = Some((target, self.now + open.patience));
-        self.send(target, Note::Ask { id, key: open.key.clone(), request: open.request.clone() });
+        self.send(
+            target,
+            Note::Request { id, key: open.key.clone(), request: open.request.clone() },
+        );
     }
 }
 
 impl Open {
-    const fn is_for_directory(&self) -> bool {
-        matches!(self.request, Request::Read { read: Read { extent: Extent::Directory, .. } })
+    const fn is_for_catalog(&self) -> bool {
+        matches!(self.request, Request::Read { read: Read { extent: Extent::Catalog, .. } })
     }
 }

@@ -73,7 +73,7 @@ impl Relay {
                 if exports.len() < EXPORTS_MAX || exports.contains_key(&request.copy) {
                     let export = Export { replica: number, receiver: from, asked_at: self.now };
                     exports.insert(request.copy, export);
-                    self.give(Work::Export { number, to: from, request });
+                    self.queue_work(Work::Export { number, to: from, request });
                 }
             }
             CopyMessage::Done { copy } => self.end_export(copy),
@@ -91,7 +91,7 @@ impl Relay {
                 let is_accepted = fetch.accept(self.now, &piece, &config);
                 // A replica whose log has the marker may have promised to apply a later split.
                 if is_accepted && self.needs_copy(number, marker) {
-                    self.give(Work::Import { number, piece });
+                    self.queue_work(Work::Import { number, piece });
                 } else {
                     self.end_fetch(number);
                 }
@@ -144,13 +144,13 @@ impl Relay {
 
     fn end_fetch(&mut self, number: u32) {
         let Some((fetch, _)) = self.copies.fetches.remove(&number) else { return };
-        self.give(Work::EndImport { number });
+        self.queue_work(Work::EndImport { number });
         self.send_copy(number, ReplicaId::of(fetch.source), CopyMessage::Done { copy: fetch.copy });
     }
 
     fn end_export(&mut self, copy: u64) {
         if self.copies.exports.remove(&copy).is_some() {
-            self.give(Work::EndExport { copy });
+            self.queue_work(Work::EndExport { copy });
         }
     }
 

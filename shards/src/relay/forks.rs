@@ -8,7 +8,7 @@ use quorate::internal::leader_lacks;
 use quorate_consensus::{LogId, raft};
 use quorate_core::NodeId;
 
-use super::{Duty, Relay};
+use super::{Action, Relay};
 
 impl Relay {
     /// Stops this node if `message` shows that the log of `leader` lacks a committed entry of the
@@ -22,7 +22,7 @@ impl Relay {
         let Some(entry) = self.required_commit(number, message) else { return false };
         let has_forked = leader_lacks(message, entry);
         if has_forked {
-            self.duties.push_back(Duty::Stop(StopError::Forked { entry, leader }));
+            self.actions.push_back(Action::Stop(StopError::Forked { entry, leader }));
         }
         has_forked
     }
@@ -37,7 +37,7 @@ impl Relay {
         }
 
         // After a restart, only the store knows which entries are committed.
-        let stored = self.replicas.get(&number)?.root.applied;
+        let stored = self.replicas.get(&number)?.meta.applied;
         if stored.index > status.commit_index {
             return Some(stored).filter(|stored| stored.term <= status.term);
         }

@@ -1,20 +1,20 @@
 //! How an empty node founds a cluster, or joins one.
 //!
 //! ```text
-//! founding   all founders exchange Hello --> the lowest one stores the genesis --> Welcome
-//! joining    Hello --> Invite --> Hello --> the directory gives the folder a number --> Welcome
+//! founding   all founders exchange Hello --> the lowest one stores the bootstrap --> Welcome
+//! joining    Hello --> Invite --> Hello --> the catalog gives the directory a number --> Welcome
 //! ```
 //!
-//! A node that has lost its folder joins like a new one, so it has no votes to remember.
+//! A node that has lost its directory joins like a new one, so it has no votes to remember.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorate::NodeId;
 use quorate_core::Instant;
 
-use super::{Duty, Relay, narrow};
-use crate::directory::{Edit, NODES_MAX, Stage, first_places};
-use crate::identity::{FOUNDING_NUMBER, Founder, Genesis, Identity};
+use super::{Action, Relay, narrow};
+use crate::catalog::{Edit, NODES_MAX, Stage, first_places};
+use crate::identity::{Bootstrap, FOUNDING_NUMBER, Founder, Identity};
 use crate::layout::Layout;
 use crate::message::{Body, Hello, Message, Note};
 use crate::state::Work;
@@ -50,35 +50,35 @@ impl Relay {
             return;
         }
         let mut hello = Hello {
-            folder: self.folder,
+            directory_id: self.directory_id,
             layout: self.setup.layout,
             zone: self.setup.config.zone.clone(),
             founders: self.setup.founders.clone(),
-            lowest_folder: None,
+            lowest_directory_id: None,
             invited: self.joining.invited,
         };
         self.joining.hellos.insert(self.setup.node, hello.clone());
-        hello.lowest_folder = self.lowest_folder();
+        hello.lowest_directory_id = self.lowest_directory_id();
         let mut nodes = self.joining.callers.clone();
         nodes.extend(self.setup.config.peers.keys().filter_map(|node| narrow(*node).ok()));
         for node in nodes {
             self.send(node, Note::Hello { hello: hello.clone() });
         }
-        if let Some(genesis) = self.draw_genesis() {
+        if let Some(bootstrap) = self.plan_bootstrap() {
             let cluster = self.random.next_u64().max(1);
             self.adopt(Identity {
                 cluster,
                 name: self.setup.config.cluster,
                 layout: self.setup.layout,
-                folder: self.folder,
+                directory_id: self.directory_id,
                 number: FOUNDING_NUMBER,
-                genesis: Some(genesis),
+                bootstrap: Some(bootstrap),
             });
         }
     }
 
     /// Handles a frame if this node or the sender is empty, or if their clusters differ.
-    pub(super) fn handle_stranger(&mut self, from: u32, message: Message) {
+    pub(super) fn handle_foreign_message(&mut self, from: u32, message: Message) {
         let is_empty = self.identity.is_none();
         if message.cluster != 0 && !is_empty {
             self.bad_frames += 1;
@@ -112,7 +112,7 @@ impl Relay {
     }
 
     pub(super) fn set_identity(&mut self, identity: Identity) {
-        self.duties.push_back(Duty::Identify { cluster: identity.cluster, name: identity.name });
+        self.actions.push_back(Action::Identify { cluster: identity.cluster, name: identity.name });
         self.identity = Some(identity);
         self.joining.other_layouts.clear();
     }
@@ -127,12 +127,16 @@ impl Relay {
     }
 
     fn handle_welcome(&mut self, from: u32, identity: Identity) {
-        // The lowest founder may have lost its folder since, and may found another cluster.
-        let lowest = identity.genesis.as_ref().and_then(|genesis| genesis.founders.first());
+        // The lowest founder may have lost its directory since, and may found another cluster.
+        let lowest = identity.bootstrap.as_ref().and_then(|bootstrap| bootstrap.founders.first());
         let is_late = lowest.is_some_and(|it| {
-            it.node == from && self.lowest_folder().is_some_and(|last| last != it.folder)
+            it.node == from
+                && self.lowest_directory_id().is_some_and(|last| last != it.directory_id)
         });
-        if identity.folder == self.folder && identity.layout == self.setup.layout && !is_late {
+        if identity.directory_id == self.directory_id
+            && identity.layout == self.setup.layout
+            && !is_late
+        {
             self.adopt(identity);
         }
     }
@@ -140,35 +144,36 @@ impl Relay {
     fn adopt(&mut self, identity: Identity) {
         if !self.joining.is_adopting {
             self.joining.is_adopting = true;
-            self.give(Work::Adopt(identity));
+            self.queue_work(Work::Adopt(identity));
         }
     }
 
     fn answer_hello(&mut self, node: u32, hello: Hello) {
         let Some(own) = &self.identity else { return };
-        let Some(member) =
-            self.directory.members.get(&node).filter(|it| it.stage != Stage::Removed)
+        let Some(member) = self.catalog.members.get(&node).filter(|it| it.stage != Stage::Removed)
         else {
             return;
         };
-        let Hello { folder, zone, layout, invited, .. } = hello;
+        let Hello { directory_id, zone, layout, invited, .. } = hello;
         let number = member.number;
-        if layout == own.layout && member.folder == folder {
-            let genesis =
-                own.genesis.clone().filter(|it| number == FOUNDING_NUMBER && it.has(node, folder));
+        if layout == own.layout && member.directory_id == directory_id {
+            let bootstrap = own
+                .bootstrap
+                .clone()
+                .filter(|it| number == FOUNDING_NUMBER && it.has(node, directory_id));
             self.send(
                 node,
-                Note::Welcome { identity: Identity { folder, number, genesis, ..*own } },
+                Note::Welcome { identity: Identity { directory_id, number, bootstrap, ..*own } },
             );
         } else if layout == own.layout && invited == Some(number) {
-            self.propose_edit(Edit::Join { node, number, folder, zone });
+            self.propose_edit(Edit::Join { node, number, directory_id, zone });
         } else {
             self.send(node, Note::Invite { number, layout: own.layout });
         }
     }
 
     /// Returns the first state, if this node is the lowest founder and all others are ready.
-    fn draw_genesis(&self) -> Option<Genesis> {
+    fn plan_bootstrap(&self) -> Option<Bootstrap> {
         // The members of a cluster that this node has forgotten call it within this time.
         let listens_since = self.joining.released_at.unwrap_or(self.started_at);
         let has_listened = listens_since + self.election_timeout() <= self.now;
@@ -182,21 +187,21 @@ impl Relay {
         for &node in &self.setup.founders {
             let hello =
                 self.joining.hellos.get(&node).filter(|it| it.founders == self.setup.founders)?;
-            if node != self.setup.node && hello.lowest_folder != Some(self.folder) {
+            if node != self.setup.node && hello.lowest_directory_id != Some(self.directory_id) {
                 return None;
             }
             let address = self.setup.config.peers.get(&NodeId(node.into()))?.clone();
             founders.push(Founder {
                 node,
-                folder: hello.folder,
+                directory_id: hello.directory_id,
                 address,
                 zone: hello.zone.clone(),
             });
         }
-        Some(Genesis { places: first_places(&founders, self.setup.layout)?, founders })
+        Some(Bootstrap { places: first_places(&founders, self.setup.layout)?, founders })
     }
 
-    fn lowest_folder(&self) -> Option<u64> {
-        Some(self.joining.hellos.get(self.setup.founders.first()?)?.folder)
+    fn lowest_directory_id(&self) -> Option<u64> {
+        Some(self.joining.hellos.get(self.setup.founders.first()?)?.directory_id)
     }
 }

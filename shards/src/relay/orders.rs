@@ -1,4 +1,4 @@
-//! Carries out the operations of the directory in one range. Each step needs an exact epoch, so a
+//! Carries out the operations of the catalog in one range. Each step needs an exact epoch, so a
 //! late order has no effect. The methods return whether they have more to do.
 //!
 //! ```text
@@ -12,8 +12,8 @@ use quorate_consensus::raft::Change;
 use quorate_partitioning::{Split, SplitConfig, SplitDecider};
 
 use super::Relay;
+use crate::catalog::{Edit, Operation};
 use crate::command::Command;
-use crate::directory::{Edit, Operation};
 use crate::form::Form as _;
 use crate::message::{Note, Order};
 
@@ -30,7 +30,7 @@ impl Relay {
         let Some((sender, Order { epoch, operation })) = replica.order.clone() else {
             return false;
         };
-        let descriptor = replica.root.descriptor.clone();
+        let descriptor = replica.meta.descriptor.clone();
         if operation.has_ended(epoch, &descriptor) {
             replica.order = None;
             self.send(sender, Note::Propose { edit: Edit::Report { descriptor } });
@@ -59,13 +59,13 @@ impl Relay {
         true
     }
 
-    /// Needs no order, so that the parent takes markers again while the directory has no quorum.
+    /// Needs no order, so that the parent takes markers again while the catalog has no quorum.
     pub(super) fn end_split(&mut self, number: u32) -> bool {
-        let root = &self.replicas[&number].root;
-        let Some((child, index)) = root.split else { return false };
+        let meta = &self.replicas[&number].meta;
+        let Some((child, index)) = meta.split else { return false };
         let has_committed = self.raft(child).is_some_and(|raft| raft.status().commit_index > index);
         if has_committed && self.is_current_leader(number) {
-            self.propose_command(number, &Command::SplitDone { epoch: root.descriptor.epoch });
+            self.propose_command(number, &Command::SplitDone { epoch: meta.descriptor.epoch });
         }
         true
     }
@@ -86,22 +86,22 @@ impl Relay {
         // The state reports large ranges, with their middle.
         if let Some(Split::At(key)) = load.decide(self.now, 0) {
             load.was_split(self.now);
-            let epoch = replica.root.descriptor.epoch;
-            self.wish_split(number, epoch, key);
+            let epoch = replica.meta.descriptor.epoch;
+            self.request_split(number, epoch, key);
         }
     }
 
-    pub(super) fn wish_split(&mut self, number: u32, epoch: u64, key: Bytes) {
+    pub(super) fn request_split(&mut self, number: u32, epoch: u64, key: Bytes) {
         if let Some(replica) = self.replicas.get_mut(&number) {
             replica.wish = Some((epoch, key));
             self.busy.insert(number);
         }
     }
 
-    pub(super) fn ask_for_split(&mut self, number: u32) -> bool {
+    pub(super) fn repeat_split_request(&mut self, number: u32) -> bool {
         let replica = &self.replicas[&number];
         let Some((epoch, key)) = replica.wish.clone() else { return false };
-        if epoch != replica.root.descriptor.epoch {
+        if epoch != replica.meta.descriptor.epoch {
             return false;
         }
         if self.is_heartbeat() && self.leading.contains(&number) {

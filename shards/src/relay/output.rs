@@ -9,10 +9,10 @@ use crate::state::Work;
 
 /// A task for the code around the relay.
 #[derive(Clone, Debug)]
-pub struct Delivery(pub(crate) Duty);
+pub struct Delivery(pub(crate) Action);
 
 #[derive(Clone, Debug)]
-pub(crate) enum Duty {
+pub(crate) enum Action {
     Work(Vec<Work>),
     /// A request has ended. Its bytes come from `encode_result`.
     Answer {
@@ -35,13 +35,13 @@ pub(crate) enum Duty {
 impl fmt::Display for Delivery {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.0 {
-            Duty::Work(works) => write!(f, "Work count={}", works.len()),
-            Duty::Answer { id, result: Ok(_) } => write!(f, "Answer {id:x}"),
-            Duty::Answer { id, result: Err(error) } => write!(f, "Answer {id:x}: {error}"),
-            Duty::Identify { cluster, .. } => write!(f, "Identify {cluster:x}"),
-            Duty::Dial { node, address } => write!(f, "Dial {node} at {address}"),
-            Duty::EndDoubt => f.write_str("EndDoubt"),
-            Duty::Stop(error) => write!(f, "Stop: {error}"),
+            Action::Work(works) => write!(f, "Work count={}", works.len()),
+            Action::Answer { id, result: Ok(_) } => write!(f, "Answer {id:x}"),
+            Action::Answer { id, result: Err(error) } => write!(f, "Answer {id:x}: {error}"),
+            Action::Identify { cluster, .. } => write!(f, "Identify {cluster:x}"),
+            Action::Dial { node, address } => write!(f, "Dial {node} at {address}"),
+            Action::EndDoubt => f.write_str("EndDoubt"),
+            Action::Stop(error) => write!(f, "Stop: {error}"),
         }
     }
 }

@@ -7,15 +7,15 @@ use quorate::{NodeId, StopError};
 use quorate_consensus::groups::ReplicaId;
 use quorate_core::Instant;
 
-use super::{Duty, Relay};
-use crate::directory::{Directory, Edit, Stage};
+use super::{Action, Relay};
+use crate::catalog::{Catalog, Edit, Stage};
 use crate::message::{Message, Note};
 
 /// The last frame of a node.
 #[derive(Debug)]
 pub(super) struct Peer {
     heard_at: Instant,
-    /// The last frame from the folder that the directory lists, or from a later one.
+    /// The last frame from the directory that the catalog lists, or from a later one.
     current_at: Instant,
     number: u32,
     leads: u64,
@@ -25,7 +25,7 @@ pub(super) struct Peer {
 impl Relay {
     /// Returns the nodes that may get replicas.
     pub(crate) fn usable_nodes(&self) -> BTreeSet<u32> {
-        self.directory
+        self.catalog
             .staying()
             .filter(|node| self.silence(*node) < self.setup.config.replace_after)
             .collect()
@@ -34,15 +34,15 @@ impl Relay {
     /// Returns whether enough working nodes remain for all replicas if `node` leaves.
     pub(crate) fn can_spare(&self, node: u32) -> bool {
         let others =
-            self.directory.staying().filter(|other| *other != node && self.is_working(*other));
-        self.directory.staying().all(|other| other != node)
+            self.catalog.staying().filter(|other| *other != node && self.is_working(*other));
+        self.catalog.staying().all(|other| other != node)
             || others.count() >= self.setup.layout.replicas as usize
     }
 
     pub(super) fn note_peer(&mut self, node: u32, message: &Message) {
         self.raise_time(message.time);
         let Message { number, leads, program, .. } = *message;
-        let is_former = self.directory.members.get(&node).is_some_and(|it| number < it.number);
+        let is_former = self.catalog.members.get(&node).is_some_and(|it| number < it.number);
         let known = self.peers.get(&node).map(|peer| peer.current_at);
         let current_at = if is_former { known.unwrap_or(self.started_at) } else { self.now };
         if known.is_some() || self.peers.len() < PEERS_MAX {
@@ -51,30 +51,30 @@ impl Relay {
         }
     }
 
-    pub(super) fn set_directory(&mut self, directory: Directory) {
-        for (&node, member) in &directory.members {
-            if self.directory.members.get(&node) == Some(member) {
+    pub(super) fn set_catalog(&mut self, catalog: Catalog) {
+        for (&node, member) in &catalog.members {
+            if self.catalog.members.get(&node) == Some(member) {
                 continue;
             }
             let address =
                 if member.stage == Stage::Removed { String::new() } else { member.address.clone() };
-            self.duties.push_back(Duty::Dial { node: NodeId(node.into()), address });
+            self.actions.push_back(Action::Dial { node: NodeId(node.into()), address });
             self.groups.watch(node);
         }
-        self.directory = directory;
+        self.catalog = catalog;
         self.steering.is_plan_old = true;
     }
 
     pub(super) fn review_peers(&mut self) {
-        for (node, member) in self.directory.members.clone() {
+        for (node, member) in self.catalog.members.clone() {
             let is_removed = member.stage == Stage::Removed;
             let number = if node == self.setup.node {
-                Some(self.directory_number())
+                Some(self.catalog_number())
             } else {
                 self.peers.get(&node).map(|peer| peer.number)
             };
             match number.filter(|_| self.is_heard(node)) {
-                // A former folder may have the missing vote of a range, so it runs while listed.
+                // A former directory may have the missing vote of a range, so it runs while listed.
                 Some(number)
                     if is_removed || (number < member.number && !self.has_lost_replicas(node)) =>
                 {
@@ -86,7 +86,7 @@ impl Relay {
                     self.propose_edit(Edit::Join {
                         node,
                         number,
-                        folder: self.folder,
+                        directory_id: self.directory_id,
                         zone: self.setup.config.zone.clone(),
                     });
                 }
@@ -98,8 +98,8 @@ impl Relay {
     }
 
     pub(super) fn handle_dismissal(&mut self, number: u32, is_removed: bool) {
-        if number == self.directory_number() {
-            self.duties.push_back(Duty::Stop(if is_removed {
+        if number == self.catalog_number() {
+            self.actions.push_back(Action::Stop(if is_removed {
                 StopError::Removed
             } else {
                 StopError::Superseded
@@ -108,15 +108,12 @@ impl Relay {
     }
 
     pub(super) fn has_lost_replicas(&self, node: u32) -> bool {
-        let directory = self.raft(self.directory_number()).map(|raft| raft.membership());
-        let voters = directory
+        let catalog = self.raft(self.catalog_number()).map(|raft| raft.membership());
+        let voters = catalog
             .into_iter()
             .flat_map(|it| it.voters.union(&it.outgoing))
             .map(|it| ReplicaId::of(*it));
-        self.directory
-            .replicas()
-            .chain(voters)
-            .any(|id| id.node == node && self.directory.is_lost(id))
+        self.catalog.replicas().chain(voters).any(|id| id.node == node && self.catalog.is_lost(id))
     }
 
     /// Returns whether the last frame of `node` came from another program than this one.
@@ -137,19 +134,17 @@ impl Relay {
         self.is_heard(node) && self.silence(node) < self.election_timeout()
     }
 
-    /// Returns whether the folder that has `replica` runs.
+    /// Returns whether the directory that has `replica` runs.
     pub(super) fn is_running(&self, replica: ReplicaId) -> bool {
-        let number = self
-            .peers
-            .get(&replica.node)
-            .map_or_else(|| self.directory_number(), |peer| peer.number);
-        let is_former = self.directory.is_lost(ReplicaId { number, ..replica });
+        let number =
+            self.peers.get(&replica.node).map_or_else(|| self.catalog_number(), |peer| peer.number);
+        let is_former = self.catalog.is_lost(ReplicaId { number, ..replica });
         self.is_heard(replica.node)
             && number <= replica.number
-            && (!is_former || self.directory.is_lost(replica))
+            && (!is_former || self.catalog.is_lost(replica))
     }
 
-    /// Returns the time since the last beat of the present folder of `node`.
+    /// Returns the time since the last beat of the present directory of `node`.
     fn silence(&self, node: u32) -> Duration {
         if node == self.setup.node {
             return Duration::ZERO;

@@ -15,12 +15,12 @@ use quorate_partitioning::SplitDecider;
 use super::Relay;
 use crate::identity::FOUNDING_NUMBER;
 use crate::message::Order;
-use crate::state::{Root, Work};
+use crate::state::{ReplicaMeta, Work};
 
 #[derive(Debug, Default)]
 pub(super) struct Replica {
     /// As of the last applied entry that was not a write.
-    pub(super) root: Root,
+    pub(super) meta: ReplicaMeta,
     /// The last entry that the store has committed.
     pub(super) stored: Index,
     /// The last such entry outside a split.
@@ -35,23 +35,23 @@ pub(super) struct Replica {
     pub(super) wish: Option<(u64, Bytes)>,
     pub(super) load: Option<Box<SplitDecider>>,
     /// A new replica campaigns until then, without waiting for its election timeout.
-    eager_until: Instant,
+    campaigns_until: Instant,
 }
 
 impl Relay {
     pub(super) fn raft_config(&self, number: u32) -> Config {
         let mut config = self.setup.raft(number);
         // The leader of a range answers all of its writes, so no follower waits for their commit.
-        config.announce_commits = number == self.directory_number();
+        config.announce_commits = number == self.catalog_number();
         config
     }
 
     /// Returns the core of a replica without a marker in the log.
-    pub(super) fn first_raft(&mut self, root: &Root) -> Result<Raft, RestoreError> {
-        let config = self.raft_config(root.number);
+    pub(super) fn first_raft(&mut self, meta: &ReplicaMeta) -> Result<Raft, RestoreError> {
+        let config = self.raft_config(meta.number);
         let seed = self.random.next_u64();
-        let applied = root.applied.index;
-        let Some((last, voters)) = &root.birth else {
+        let applied = meta.applied.index;
+        let Some((last, voters)) = &meta.birth else {
             return Raft::restore(config, [], Recovered { applied, damaged: None }, seed, self.now);
         };
         let membership = Arc::new(Membership::of(voters.iter().map(|voter| voter.member())));
@@ -59,45 +59,46 @@ impl Relay {
         Raft::after_snapshot(config, (meta, Bytes::new()), applied, seed, self.now)
     }
 
-    pub(super) fn run_replica(&mut self, root: Root, raft: Raft) {
-        let number = root.number;
-        if number != self.directory_number() {
-            self.starts.insert(root.descriptor.keys.start.clone(), number);
+    pub(super) fn run_replica(&mut self, meta: ReplicaMeta, raft: Raft) {
+        let number = meta.number;
+        if number != self.catalog_number() {
+            self.starts.insert(meta.descriptor.keys.start.clone(), number);
         }
         self.groups.insert(self.now, raft);
         self.replicas.insert(number, Box::default());
-        self.handle_changed(root);
+        self.handle_changed(meta);
     }
 
-    pub(super) fn handle_stored(&mut self, root: Root) {
-        let mut eager_until = None;
-        if !self.replicas.contains_key(&root.number) {
-            eager_until = self.is_first_leader(&root).then(|| self.now + self.election_timeout());
-            let raft = self.first_raft(&root).expect("the start has checked the configuration");
-            self.run_replica(root.clone(), raft);
+    pub(super) fn handle_stored(&mut self, meta: ReplicaMeta) {
+        let mut campaigns_until = None;
+        if !self.replicas.contains_key(&meta.number) {
+            campaigns_until =
+                self.is_first_leader(&meta).then(|| self.now + self.election_timeout());
+            let raft = self.first_raft(&meta).expect("the start has checked the configuration");
+            self.run_replica(meta.clone(), raft);
         }
 
-        let Some(replica) = self.replicas.get_mut(&root.number) else { return };
-        replica.eager_until = eager_until.unwrap_or(replica.eager_until);
-        replica.stored = root.applied.index;
+        let Some(replica) = self.replicas.get_mut(&meta.number) else { return };
+        replica.campaigns_until = campaigns_until.unwrap_or(replica.campaigns_until);
+        replica.stored = meta.applied.index;
         // Otherwise a majority could skip the split, and one disk would hold the child's data.
-        if root.split.is_none() {
-            replica.markable = root.applied.index;
+        if meta.split.is_none() {
+            replica.markable = meta.applied.index;
         }
-        self.attend(root.number);
+        self.attend(meta.number);
     }
 
-    pub(super) fn handle_changed(&mut self, root: Root) {
-        if root.number != self.directory_number() {
-            self.learn_route(&root.descriptor, None);
+    pub(super) fn handle_changed(&mut self, meta: ReplicaMeta) {
+        if meta.number != self.catalog_number() {
+            self.learn_route(&meta.descriptor, None);
         }
         // The child of a split has no quorum until the followers have applied it.
-        if root.split.is_some() && self.leading.contains(&root.number) {
-            self.start_round(root.number);
+        if meta.split.is_some() && self.leading.contains(&meta.number) {
+            self.start_round(meta.number);
         }
-        if let Some(replica) = self.replicas.get_mut(&root.number) {
-            self.busy.insert(root.number);
-            replica.root = root;
+        if let Some(replica) = self.replicas.get_mut(&meta.number) {
+            self.busy.insert(meta.number);
+            replica.meta = meta;
         }
     }
 
@@ -111,7 +112,7 @@ impl Relay {
 
     pub(super) fn handle_deleted(&mut self, number: u32) {
         let Some(replica) = self.replicas.remove(&number) else { return };
-        self.starts.remove(&replica.root.descriptor.keys.start);
+        self.starts.remove(&replica.meta.descriptor.keys.start);
         self.leading.remove(&number);
         self.serving.reads.retain(|(of, _), _| *of != number);
         self.groups.remove(self.id_of(number));
@@ -124,7 +125,7 @@ impl Relay {
                     Work::Apply { number, entries, is_leader: self.leading.contains(&number) };
                 let Some(replica) = self.replicas.get_mut(&number) else { return };
                 replica.unmarked_bytes += work.cost_bytes();
-                self.give(work);
+                self.queue_work(work);
                 if self.work_bytes > self.setup.limits.work_bytes
                     && let Some(raft) = self.raft_mut(number)
                 {
@@ -153,11 +154,11 @@ impl Relay {
     pub(super) fn handle_event(&mut self, number: u32, event: Event) {
         let Event::LeaderChanged { leader, .. } = event else { return };
         let leader = leader.map(|leader| ReplicaId::of(leader).node);
-        if number == self.directory_number() {
+        if number == self.catalog_number() {
             self.leader_changes += u64::from(leader.is_some());
             return;
         }
-        let Some(descriptor) = self.replicas.get(&number).map(|it| it.root.descriptor.clone())
+        let Some(descriptor) = self.replicas.get(&number).map(|it| it.meta.descriptor.clone())
         else {
             return;
         };
@@ -179,7 +180,7 @@ impl Relay {
             self.mark(number),
             self.follow_order(number),
             self.end_split(number),
-            self.ask_for_split(number),
+            self.repeat_split_request(number),
         ];
         if unfinished.contains(&true) {
             self.busy.insert(number);
@@ -190,7 +191,7 @@ impl Relay {
     pub(super) fn is_current_leader(&self, number: u32) -> bool {
         self.replicas.get(&number).zip(self.raft(number)).is_some_and(|(replica, raft)| {
             let status = raft.status();
-            let applied = replica.root.applied;
+            let applied = replica.meta.applied;
             status.role == Role::Leader
                 && applied.term == status.term
                 && applied >= replica.proposed
@@ -216,19 +217,19 @@ impl Relay {
         }
     }
 
-    fn is_first_leader(&self, root: &Root) -> bool {
-        let Some((_, voters)) = &root.birth else { return false };
-        if root.number <= FOUNDING_NUMBER + self.setup.layout.first_ranges() {
-            return voters.first() == Some(&self.id_of(root.number));
+    fn is_first_leader(&self, meta: &ReplicaMeta) -> bool {
+        let Some((_, voters)) = &meta.birth else { return false };
+        if meta.number <= FOUNDING_NUMBER + self.setup.layout.first_ranges() {
+            return voters.first() == Some(&self.id_of(meta.number));
         }
-        let parent = self.starts.range::<Bytes, _>(..&root.descriptor.keys.start).next_back();
+        let parent = self.starts.range::<Bytes, _>(..&meta.descriptor.keys.start).next_back();
         parent.is_some_and(|(_, parent)| self.leading.contains(parent))
     }
 
     /// The other replicas may not exist yet, so the campaign is repeated.
     fn campaign_early(&mut self, number: u32) -> bool {
         let now = self.now;
-        if self.replicas[&number].eager_until <= now {
+        if self.replicas[&number].campaigns_until <= now {
             return false;
         }
         let Some(raft) = self.raft_mut(number) else { return false };
@@ -274,7 +275,7 @@ impl Relay {
     fn needs_marker(&self, number: u32) -> bool {
         self.replicas.get(&number).zip(self.raft(number)).is_some_and(|(replica, raft)| {
             let marker = raft.status().snapshot_index;
-            let has_changed = marker < replica.root.applied.index;
+            let has_changed = marker < replica.meta.applied.index;
             let has_grown = replica.unmarked_bytes >= self.setup.limits.marker_bytes;
             marker < replica.markable && (has_changed || has_grown)
         })

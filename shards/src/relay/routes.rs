@@ -1,5 +1,5 @@
-//! Finds the leader for a key. Routes are hints from the directory, the replicas of this node, and
-//! other nodes. They never expire, because the directory may have no quorum.
+//! Finds the leader for a key. Routes are hints from the catalog, the replicas of this node, and
+//! other nodes. They never expire, because the catalog may have no quorum.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
@@ -65,7 +65,7 @@ impl Relay {
 
     /// Asks the nodes that may have `key` for their routes.
     pub(super) fn search(&mut self, key: &Bytes) {
-        let Some(listing) = self.directory.locate(key) else { return };
+        let Some(listing) = self.catalog.locate(key) else { return };
         self.routes.insert(&listing.descriptor);
         let Some(route) = self.routes.nearest(key).filter(|it| it.next_search <= self.ticks) else {
             return;
@@ -77,7 +77,7 @@ impl Relay {
         let members = route.descriptor.voters.iter().chain(&route.descriptor.others).copied();
         for node in BTreeSet::from_iter(members.chain(listing.replicas()).map(|it| it.node)) {
             if self.is_heard(node) {
-                self.send(node, Note::Where { key: key.clone() });
+                self.send(node, Note::FindRoute { key: key.clone() });
             }
         }
     }
@@ -89,12 +89,12 @@ impl Relay {
         })
     }
 
-    pub(super) fn handle_where(&mut self, from: u32, key: &[u8]) {
+    pub(super) fn handle_route_query(&mut self, from: u32, key: &[u8]) {
         if let Some(number) = self.replica_for(key).filter(|it| self.leading.contains(it)) {
-            let descriptor = self.replicas[&number].root.descriptor.clone();
+            let descriptor = self.replicas[&number].meta.descriptor.clone();
             return self.send(from, Note::Route { descriptor, is_leader: true });
         }
-        if let Some(listing) = self.directory.locate(key) {
+        if let Some(listing) = self.catalog.locate(key) {
             self.routes.insert(&listing.descriptor);
         }
         if let Some(descriptor) = self.routes.nearest(key).map(|route| route.descriptor.clone()) {
@@ -106,6 +106,6 @@ impl Relay {
     pub(super) fn replica_for(&self, key: &[u8]) -> Option<u32> {
         let (_, number) =
             self.starts.range::<[u8], _>((Bound::Unbounded, Bound::Included(key))).next_back()?;
-        self.replicas.get(number)?.root.descriptor.contains(key).then_some(*number)
+        self.replicas.get(number)?.meta.descriptor.contains(key).then_some(*number)
     }
 }

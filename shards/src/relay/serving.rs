@@ -10,14 +10,14 @@ use super::Relay;
 use crate::command::{Command, Write};
 use crate::form::Form as _;
 use crate::message::Note;
-use crate::request::{Asker, Extent, Outcome, Read, Request};
+use crate::request::{Extent, Outcome, Read, Request, Requester};
 use crate::state::Work;
 
 #[derive(Debug, Default)]
 pub(super) struct Serving {
     /// The writes of the next entry of each replica.
     pub(super) batches: BTreeMap<u32, Batch>,
-    pub(super) reads: BTreeMap<(u32, ReadId), (Asker, Bytes, Read)>,
+    pub(super) reads: BTreeMap<(u32, ReadId), (Requester, Bytes, Read)>,
 }
 
 #[derive(Debug, Default)]
@@ -27,10 +27,10 @@ pub(super) struct Batch {
 }
 
 impl Relay {
-    pub(super) fn serve(&mut self, asker: Asker, key: Bytes, request: Request) {
+    pub(super) fn serve(&mut self, requester: Requester, key: Bytes, request: Request) {
         let number = match request {
-            Request::Read { read: Read { extent: Extent::Directory, .. } } => {
-                Some(self.directory_number())
+            Request::Read { read: Read { extent: Extent::Catalog, .. } } => {
+                Some(self.catalog_number())
             }
             Request::Read { read: Read { extent: Extent::StaleKey { .. }, .. } } => {
                 self.replica_for(&key)
@@ -40,15 +40,15 @@ impl Relay {
         let is_overloaded =
             self.groups.is_busy() || self.work_bytes > 2 * self.setup.limits.work_bytes;
         let Some(number) = number.filter(|_| !is_overloaded) else {
-            return self.tell(asker, Outcome::Again);
+            return self.respond(requester, Outcome::Again);
         };
         self.observe_load(number, &key);
         match request {
-            Request::Read { read } => self.begin_read(number, asker, key, read),
+            Request::Read { read } => self.begin_read(number, requester, key, read),
             Request::Write { ticket, command } => {
                 let batch = self.serving.batches.entry(number).or_default();
                 batch.bytes += WRITE_BYTES + key.len() + command.len();
-                batch.writes.push(Write { asker, ticket, key, command });
+                batch.writes.push(Write { requester, ticket, key, command });
                 if batch.bytes >= super::FRAME_BYTES
                     && let Some(batch) = self.serving.batches.remove(&number)
                 {
@@ -73,26 +73,26 @@ impl Relay {
             && let Command::Writes { writes, .. } = command
         {
             for write in writes {
-                self.tell(write.asker, Outcome::Again);
+                self.respond(write.requester, Outcome::Again);
             }
         }
     }
 
     pub(super) fn end_read(&mut self, number: u32, id: ReadId, is_confirmed: bool) {
         match self.serving.reads.remove(&(number, id)) {
-            Some((asker, key, read)) if is_confirmed => {
-                self.give(Work::Read { number, asker, key, read });
+            Some((requester, key, read)) if is_confirmed => {
+                self.queue_work(Work::Read { number, requester, key, read });
             }
-            Some((asker, ..)) => self.tell(asker, Outcome::Again),
+            Some((requester, ..)) => self.respond(requester, Outcome::Again),
             None => {}
         }
     }
 
-    pub(super) fn tell(&mut self, asker: Asker, outcome: Outcome) {
-        self.send(asker.node, Note::Tell { id: asker.id, outcome });
+    pub(super) fn respond(&mut self, requester: Requester, outcome: Outcome) {
+        self.send(requester.node, Note::Response { id: requester.id, outcome });
     }
 
-    fn begin_read(&mut self, number: u32, asker: Asker, key: Bytes, read: Read) {
+    fn begin_read(&mut self, number: u32, requester: Requester, key: Bytes, read: Read) {
         let now = self.now;
         let policy = match read.extent {
             Extent::StaleKey { max_age_micros } => ReadPolicy::Stale {
@@ -106,8 +106,8 @@ impl Relay {
             raft.read(now, policy).or_else(|_| raft.read(now, ReadPolicy::Lease)).ok()
         });
         match id {
-            Some(id) => _ = self.serving.reads.insert((number, id), (asker, key, read)),
-            None => self.tell(asker, Outcome::Again),
+            Some(id) => _ = self.serving.reads.insert((number, id), (requester, key, read)),
+            None => self.respond(requester, Outcome::Again),
         }
     }
 }

@@ -15,7 +15,7 @@ use quorate_raft_store::GroupStore;
 
 use super::Relay;
 use super::asking::Asking;
-use crate::directory::NODES_MAX;
+use crate::catalog::NODES_MAX;
 use crate::identity::Identity;
 use crate::layout::Layout;
 use crate::state::State;
@@ -118,8 +118,8 @@ impl Setup {
         Ok(Raft::new(self.raft(number), Membership::default(), seed, now)?)
     }
 
-    fn check(&self, identity: &Identity, folder: u64) -> Result<(), StartError> {
-        if identity.folder != folder {
+    fn check(&self, identity: &Identity, directory_id: u64) -> Result<(), StartError> {
+        if identity.directory_id != directory_id {
             return Err(self.mismatch());
         }
         if identity.layout != self.layout {
@@ -145,7 +145,7 @@ impl Setup {
 }
 
 impl Relay {
-    /// The state of `log` is the id of the folder.
+    /// The state of `log` is the id of the directory.
     pub(crate) fn start<S: Machine>(
         setup: Setup,
         store: Buffered,
@@ -157,8 +157,8 @@ impl Relay {
             StopError::Store(error) => StartError::Store(error),
             other => StartError::Store(Arc::new(io::Error::other(other))),
         })?;
-        let folder = log.wal().state().try_get_u64_le().map_err(|_| setup.mismatch())?;
-        let mut relay = Self::new(setup, folder, seed, now);
+        let directory_id = log.wal().state().try_get_u64_le().map_err(|_| setup.mismatch())?;
+        let mut relay = Self::new(setup, directory_id, seed, now);
         relay.is_in_doubt = log.is_in_doubt();
         let Some(identity) = state.identity.clone() else {
             return if log.replicas().is_empty() {
@@ -167,41 +167,41 @@ impl Relay {
                 Err(relay.setup.mismatch())
             };
         };
-        relay.setup.check(&identity, folder)?;
+        relay.setup.check(&identity, directory_id)?;
         relay.set_identity(identity);
-        relay.set_directory(state.directory.clone());
+        relay.set_catalog(state.catalog.clone());
         // The store decides which replicas exist.
-        for id in log.replicas().into_iter().filter(|id| !state.roots.contains_key(&id.number)) {
+        for id in log.replicas().into_iter().filter(|id| !state.metas.contains_key(&id.number)) {
             relay.groups.remove(id);
         }
-        for root in state.roots.values() {
-            let config = relay.raft_config(root.number);
-            let restored = log.restore(config, root.applied.index, relay.random.next_u64(), now);
+        for meta in state.metas.values() {
+            let config = relay.raft_config(meta.number);
+            let restored = log.restore(config, meta.applied.index, relay.random.next_u64(), now);
             let restored = restored.map_err(|error| match error {
                 RestoreError::AppliedBeyondLog { .. } => relay.setup.mismatch(),
                 other => other.into(),
             })?;
             let marker =
                 restored.as_ref().map(|raft| raft.status().snapshot_index).unwrap_or_default();
-            if marker > root.applied.index {
+            if marker > meta.applied.index {
                 return Err(relay.setup.mismatch());
             }
             // A crash may have kept the first marker from the log.
-            let mut raft = match restored.filter(|_| root.birth.is_none() || marker.0 > 0) {
+            let mut raft = match restored.filter(|_| meta.birth.is_none() || marker.0 > 0) {
                 Some(raft) => raft,
-                None => relay.first_raft(root)?,
+                None => relay.first_raft(meta)?,
             };
             if relay.is_in_doubt {
                 raft.doubt();
             }
-            relay.raise_time(root.time);
-            relay.run_replica(root.clone(), raft);
-            relay.handle_stored(root.clone());
+            relay.raise_time(meta.time);
+            relay.run_replica(meta.clone(), raft);
+            relay.handle_stored(meta.clone());
         }
         Ok((relay, state))
     }
 
-    fn new(setup: Setup, folder: u64, seed: u64, now: Instant) -> Self {
+    fn new(setup: Setup, directory_id: u64, seed: u64, now: Instant) -> Self {
         let mut random = SplitMix64::new(seed);
         let mut config = groups::Config::new(setup.node);
         config.beat_interval = setup.config.heartbeat_interval;
@@ -219,10 +219,10 @@ impl Relay {
             now,
             next_tick_at: now,
             ticks: 0,
-            folder,
+            directory_id,
             identity: None,
             joining: Default::default(),
-            directory: Default::default(),
+            catalog: Default::default(),
             replicas: BTreeMap::new(),
             starts: BTreeMap::new(),
             leading: BTreeSet::new(),
@@ -240,7 +240,7 @@ impl Relay {
             outbox: BTreeMap::new(),
             works: Vec::new(),
             work_bytes: 0,
-            duties: VecDeque::new(),
+            actions: VecDeque::new(),
         }
     }
 }

@@ -5,13 +5,13 @@ use quorate::{ClusterId, NodeId, Reason, ShardCounts, Status};
 use quorate_consensus::groups::ReplicaId;
 
 use super::{Relay, narrow};
-use crate::directory::{Listing, Stage};
+use crate::catalog::{Listing, Stage};
 
 impl Relay {
-    /// The group of the directory stands for the cluster, with nodes in place of its replicas.
+    /// The group of the catalog stands for the cluster, with nodes in place of its replicas.
     pub(crate) fn status(&self) -> Status {
         let empty = self.setup.empty_raft(0, 0, self.now).expect("the start has made one");
-        let raft = self.raft(self.directory_number()).unwrap_or(&empty);
+        let raft = self.raft(self.catalog_number()).unwrap_or(&empty);
         let home = |member: NodeId| ReplicaId::of(member).home();
         let mut status = blank_status(raft.status());
         status.raft.id = self.setup.config.node;
@@ -27,15 +27,15 @@ impl Relay {
         status.identity = self.identity.as_ref().map(|identity| ClusterId(identity.cluster));
         status.applied = self
             .replicas
-            .get(&self.directory_number())
-            .map(|it| it.root.applied.index)
+            .get(&self.catalog_number())
+            .map(|it| it.meta.applied.index)
             .unwrap_or_default();
         status.leader_changes = self.leader_changes;
         status.is_disk_full = self.is_disk_full;
         status.bad_frames = self.bad_frames;
         status.shards = Some(self.counts());
         for (&id, member) in
-            self.directory.members.iter().filter(|(_, it)| it.stage != Stage::Removed)
+            self.catalog.members.iter().filter(|(_, it)| it.stage != Stage::Removed)
         {
             let node = NodeId(id.into());
             status.addresses.insert(node, member.address.clone());
@@ -54,7 +54,7 @@ impl Relay {
                     .push(format!("n{node} has {layout}: give all nodes the same layout"));
             }
         }
-        let mut stuck = self.directory.ranges.values().filter(|range| !self.has_quorum(range));
+        let mut stuck = self.catalog.ranges.values().filter(|range| !self.has_quorum(range));
         if let Some(first) = stuck.next() {
             status.warnings.push(format!(
                 "this node hears no majority of range {} and {} others: check the network, or \
@@ -69,9 +69,9 @@ impl Relay {
         status
     }
 
-    /// A directory without a quorum is no reason, because the ranges still serve.
+    /// A catalog without a quorum is no reason, because the ranges still serve.
     pub(crate) fn readiness(&self) -> Result<(), &'static str> {
-        if self.directory.ranges.is_empty() {
+        if self.catalog.ranges.is_empty() {
             Err("the node has not joined a cluster")
         } else if self.has_lost_replicas(self.setup.node) {
             Err("the replicas of a former directory are not replaced yet")
@@ -95,9 +95,9 @@ impl Relay {
 
         let stats = self.groups.stats();
         let mut counts = ShardCounts::default();
-        counts.ranges = self.directory.ranges.len() as u64;
-        counts.changing = self.directory.changing.len() as u64;
-        counts.degraded = self.directory.ranges.values().filter(is_degraded).count() as u64;
+        counts.ranges = self.catalog.ranges.len() as u64;
+        counts.changing = self.catalog.changing.len() as u64;
+        counts.degraded = self.catalog.ranges.values().filter(is_degraded).count() as u64;
         counts.replicas = self.starts.len() as u64;
         counts.leaders = self.leading.len() as u64;
         counts.leaderless = self.leaderless() as u64;

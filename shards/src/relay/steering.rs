@@ -1,5 +1,5 @@
-//! The work of the directory's leader. It records each operation before it sends orders, so a
-//! successor continues from the directory alone.
+//! The work of the catalog's leader. It records each operation before it sends orders, so a
+//! successor continues from the catalog alone.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,8 +8,8 @@ use quorate_consensus::raft::{Change, Members, Role};
 use quorate_partitioning::MoveLimit;
 
 use super::Relay;
+use crate::catalog::{Edit, Listing, Move, Operation, Stage};
 use crate::command::Command;
-use crate::directory::{Edit, Listing, Move, Operation, Stage};
 use crate::message::{Note, Order};
 
 #[derive(Debug, Default)]
@@ -24,21 +24,20 @@ pub(super) struct Steering {
 }
 
 impl Relay {
-    /// Sends `edit` to the leader of the directory. The caller repeats it until it sees the effect.
+    /// Sends `edit` to the leader of the catalog. The caller repeats it until it sees the effect.
     pub(crate) fn propose_edit(&mut self, edit: Edit) {
-        if let Some(leader) =
-            self.raft(self.directory_number()).and_then(|raft| raft.status().leader)
+        if let Some(leader) = self.raft(self.catalog_number()).and_then(|raft| raft.status().leader)
         {
             self.send(ReplicaId::of(leader).node, Note::Propose { edit });
         }
     }
 
-    /// Returns whether the directory of this node shows nothing that should change.
+    /// Returns whether the catalog of this node shows nothing that should change.
     pub(crate) fn is_settled(&self) -> bool {
-        let directory = &self.directory;
-        !directory.ranges.is_empty()
-            && directory.changing.is_empty()
-            && directory.wanted_moves(&self.usable_nodes(), self.setup.layout).is_empty()
+        let catalog = &self.catalog;
+        !catalog.ranges.is_empty()
+            && catalog.changing.is_empty()
+            && catalog.wanted_moves(&self.usable_nodes(), self.setup.layout).is_empty()
     }
 
     pub(super) fn handle_proposal(&mut self, edit: Edit) {
@@ -47,14 +46,14 @@ impl Relay {
         let max = if matches!(edit, Edit::Split { .. }) { EDITS_MAX / 2 } else { EDITS_MAX };
         if edits.len() < max
             && !edits.contains(&edit)
-            && self.directory.rows_after(&edit, self.setup.layout).is_some()
+            && self.catalog.rows_after(&edit, self.setup.layout).is_some()
         {
             edits.push(edit);
         }
     }
 
     pub(super) fn steer(&mut self) {
-        let number = self.directory_number();
+        let number = self.catalog_number();
         if self.raft(number).is_none_or(|raft| raft.status().role != Role::Leader) {
             self.steering = Steering::default();
             return;
@@ -78,16 +77,16 @@ impl Relay {
         }
         let mut edits = self.begin_moves();
         edits.append(&mut self.steering.edits);
-        edits.retain(|edit| self.directory.rows_after(edit, self.setup.layout).is_some());
+        edits.retain(|edit| self.catalog.rows_after(edit, self.setup.layout).is_some());
         if !edits.is_empty() {
             self.propose_command(number, &Command::Edits { edits });
         }
     }
 
     fn send_orders(&mut self) {
-        let directory = self.directory.clone();
-        for start in &directory.changing {
-            let listing = &directory.ranges[start];
+        let catalog = self.catalog.clone();
+        for start in &catalog.changing {
+            let listing = &catalog.ranges[start];
             let Some(operation) =
                 listing.operation.clone().filter(|it| *it != Operation::AwaitParent)
             else {
@@ -107,28 +106,28 @@ impl Relay {
 
     fn plan(&mut self) {
         // A plan delays the messages of this node by a time that grows with the ranges.
-        let rounds = 1 + self.directory.ranges.len() as u64 / 10_000;
+        let rounds = 1 + self.catalog.ranges.len() as u64 / 10_000;
         self.steering.next_plan = self.ticks + rounds * super::ROUND_TICKS;
-        let directory = self.directory.clone();
+        let catalog = self.catalog.clone();
         let usable = self.usable_nodes();
-        for start in &directory.changing {
-            let Listing { descriptor, operation } = &directory.ranges[start];
+        for start in &catalog.changing {
+            let Listing { descriptor, operation } = &catalog.ranges[start];
             if let Some(Operation::Move { new, .. }) = operation
-                && (!usable.contains(&new.node) || directory.is_lost(*new))
+                && (!usable.contains(&new.node) || catalog.is_lost(*new))
             {
                 self.handle_proposal(Edit::Abort { start: start.clone(), epoch: descriptor.epoch });
             }
         }
-        let group = self.replicas[&self.directory_number()].root.descriptor.clone();
+        let group = self.replicas[&self.catalog_number()].meta.descriptor.clone();
         let is_joint =
-            self.raft(self.directory_number()).is_some_and(|raft| raft.membership().is_joint());
-        for (&node, _) in directory.members.iter().filter(|(_, it)| it.stage == Stage::Leaving) {
+            self.raft(self.catalog_number()).is_some_and(|raft| raft.membership().is_joint());
+        for (&node, _) in catalog.members.iter().filter(|(_, it)| it.stage == Stage::Leaving) {
             if !is_joint && group.voters.iter().all(|voter| voter.node != node) {
                 self.handle_proposal(Edit::Remove { node });
             }
         }
         if self.steering.is_plan_old || self.steering.usable != usable {
-            self.steering.moves = directory.wanted_moves(&usable, self.setup.layout);
+            self.steering.moves = catalog.wanted_moves(&usable, self.setup.layout);
             self.steering.usable = usable;
             self.steering.is_plan_old = false;
         }
@@ -136,7 +135,7 @@ impl Relay {
 
     fn begin_moves(&mut self) -> Vec<Edit> {
         let mut counts = BTreeMap::<u32, u32>::new();
-        for listing in self.directory.changing.iter().map(|start| &self.directory.ranges[start]) {
+        for listing in self.catalog.changing.iter().map(|start| &self.catalog.ranges[start]) {
             // A move that cannot continue must not delay the repair of other ranges.
             if let Some(Operation::Move { new, .. }) = listing.operation
                 && self.is_running(new)
@@ -164,7 +163,7 @@ impl Relay {
     fn may_begin(&self, step: &Move) -> bool {
         self.is_working(step.to)
             && self
-                .directory
+                .catalog
                 .ranges
                 .get(&step.start)
                 .is_some_and(|it| it.operation.is_none() && self.has_quorum(it))
@@ -175,18 +174,18 @@ impl Relay {
         2 * voters.iter().filter(|voter| self.is_running(**voter)).count() > voters.len()
     }
 
-    /// Returns the members that the group of the directory should have, if it has others. Every
-    /// folder is one. Three of them vote, or five in a larger cluster.
+    /// Returns the members that the group of the catalog should have, if it has others. Every
+    /// directory is one. Three of them vote, or five in a larger cluster.
     fn wanted_members(&self) -> Option<Members> {
-        let raft = self.raft(self.directory_number())?;
+        let raft = self.raft(self.catalog_number())?;
         let present = raft.membership();
         let usable = self.usable_nodes();
         let members = self
-            .directory
+            .catalog
             .members
             .iter()
             .filter(|(_, it)| it.number > 0 && it.stage != Stage::Removed);
-        let folders =
+        let joined =
             Vec::from_iter(members.map(|(&node, it)| ReplicaId { node, number: it.number }));
         let is_ready = |id: &ReplicaId| {
             self.is_working(id.node)
@@ -194,14 +193,14 @@ impl Relay {
                     it.node == id.member() && it.match_index >= raft.status().commit_index
                 })
         };
-        let mut candidates = folders.clone();
+        let mut candidates = joined.clone();
         candidates.retain(|id| {
             usable.contains(&id.node) && (present.is_voter(id.member()) || is_ready(id))
         });
         // `false` comes first, so the present voters that work are preferred.
         candidates.sort_by_key(|id| (!present.is_voter(id.member()), !self.is_working(id.node)));
-        let count = if usable.len() >= 5 { 5 } else { self.directory.staying().count().min(3) };
-        let chosen = self.directory.spread(candidates, count);
+        let count = if usable.len() >= 5 { 5 } else { self.catalog.staying().count().min(3) };
+        let chosen = self.catalog.spread(candidates, count);
         let is_safe = chosen.len() == count
             && 2 * chosen.iter().filter(|id| self.is_working(id.node)).count() > count;
         let voters = if is_safe {
@@ -210,7 +209,7 @@ impl Relay {
             present.voters.clone()
         };
         let learners =
-            folders.iter().map(|id| id.member()).filter(|id| !voters.contains(id)).collect();
+            joined.iter().map(|id| id.member()).filter(|id| !voters.contains(id)).collect();
         (voters != present.voters || learners != present.learners).then(|| Members {
             voters,
             learners,

@@ -19,20 +19,20 @@ impl<S: Machine> State<S> {
     ) -> Result<(), StopError> {
         let index = entry.index;
         // A copy may be ahead of the log.
-        let Some(root) = self.roots.get_mut(&number).filter(|root| root.applied.index < index)
+        let Some(meta) = self.metas.get_mut(&number).filter(|meta| meta.applied.index < index)
         else {
             return Ok(());
         };
         assert!(
-            root.applied.index.next() == index,
+            meta.applied.index.next() == index,
             "replica {number} lacks entries before {index}"
         );
-        root.applied = entry.id();
-        self.range = root.descriptor.id;
+        meta.applied = entry.id();
+        self.range = meta.descriptor.id;
         self.index = index;
         self.changed.insert(number);
         match entry.payload {
-            Payload::Membership(members) => root.descriptor.set_members(&members),
+            Payload::Membership(members) => meta.descriptor.set_members(&members),
             Payload::Data(data) => {
                 let command = Command::from_bytes(data)
                     .map_err(|error| StopError::Unreadable { index, reason: error.to_string() })?;
@@ -40,19 +40,19 @@ impl<S: Machine> State<S> {
                     Command::Writes { time, writes } => {
                         return self.write(number, time, writes, is_leader);
                     }
-                    Command::Edits { edits } => self.edit_directory(&edits),
+                    Command::Edits { edits } => self.edit_catalog(&edits),
                     Command::Split { epoch, .. } | Command::SplitDone { epoch }
-                        if epoch != root.descriptor.epoch => {}
+                        if epoch != meta.descriptor.epoch => {}
                     Command::Split { key, child, .. } => self.split(number, &key, child)?,
                     Command::SplitDone { .. } => {
-                        root.split = None;
-                        root.descriptor.epoch += 1;
+                        meta.split = None;
+                        meta.descriptor.epoch += 1;
                     }
                 }
             }
             _ => {}
         }
-        self.reports.extend(self.roots.get(&number).cloned().map(Report::Changed));
+        self.reports.extend(self.metas.get(&number).cloned().map(Report::Changed));
         Ok(())
     }
 
@@ -63,26 +63,26 @@ impl<S: Machine> State<S> {
         writes: Vec<Write>,
         is_leader: bool,
     ) -> Result<(), StopError> {
-        self.table(number)?;
-        let Some((root, table)) = self.roots.get_mut(&number).zip(self.tables.get_mut(&number))
+        self.load_table(number)?;
+        let Some((meta, table)) = self.metas.get_mut(&number).zip(self.tables.get_mut(&number))
         else {
             return Ok(());
         };
         let memory = self.setup.limits.memory_millis;
         // The entries alone decide when senders are forgotten, so all replicas do the same.
-        let is_new_period = root.time / memory < time / memory;
-        root.time = root.time.max(time);
+        let is_new_period = meta.time / memory < time / memory;
+        meta.time = meta.time.max(time);
         let written_before = self.store.written_bytes();
-        for Write { asker, ticket, key, command } in writes {
+        for Write { requester, ticket, key, command } in writes {
             // A split may be earlier in the log.
-            let outcome = if root.descriptor.contains(&key) {
-                let time = root.time;
+            let outcome = if meta.descriptor.contains(&key) {
+                let time = meta.time;
                 let apply = || {
                     if let Some(rest) = command.strip_prefix(SPAN_PREFIX) {
-                        return spans::apply(&mut self.store, root, &key, command.slice_ref(rest));
+                        return spans::apply(&mut self.store, meta, &key, command.slice_ref(rest));
                     }
-                    self.store.set_horizon(root.horizon);
-                    let scope = keys::scope(root.space, &key);
+                    self.store.set_horizon(meta.horizon);
+                    let scope = keys::scope(meta.space, &key);
                     self.store.scoped(scope, |data| apply_command::<S>(data, &command))
                 };
                 let result = table
@@ -92,11 +92,11 @@ impl<S: Machine> State<S> {
             } else {
                 Outcome::Again
             };
-            if is_leader || asker.node == self.setup.node {
-                self.reports.push(Report::Outcome(asker, outcome));
+            if is_leader || requester.node == self.setup.node {
+                self.reports.push(Report::Outcome(requester, outcome));
             }
         }
-        root.bytes = root.bytes.saturating_add(self.store.written_bytes() - written_before);
+        meta.bytes = meta.bytes.saturating_add(self.store.written_bytes() - written_before);
         if is_new_period {
             table.forget_idle(time.saturating_sub(memory));
         }

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! stream   field with the head | field with a key, field with its value, ..
-//! head     version of the store | root | table of requests
+//! head     version of the store | metadata | deduplication table
 //! ```
 
 use bytes::{Bytes, BytesMut};
@@ -12,7 +12,7 @@ use quorate_consensus::groups::ReplicaId;
 use quorate_core::DecodeError;
 use quorate_partitioning::KeyRange;
 
-use super::{Report, Root, State, VERSION, keys};
+use super::{ReplicaMeta, Report, State, VERSION, keys};
 use crate::form::Form;
 
 /// A copy that is being written into a new space. That space is listed as garbage until the
@@ -21,7 +21,7 @@ use crate::form::Form;
 pub(super) struct Import {
     pub(super) space: u32,
     unread: BytesMut,
-    head: Option<(Root, Table)>,
+    head: Option<(ReplicaMeta, Table)>,
     key: Option<Bytes>,
 }
 
@@ -40,12 +40,12 @@ impl<S: Machine> State<S> {
         let PieceRequest { copy, offset, max_bytes } = request;
         if offset == 0
             && !self.exports.contains_key(&copy)
-            && let Some(root) = self.roots.get(&number).cloned()
+            && let Some(meta) = self.metas.get(&number).cloned()
         {
-            let last = root.applied.index;
-            let span = keys::span(root.space, &root.descriptor.keys);
+            let last = meta.applied.index;
+            let span = keys::span(meta.space, &meta.descriptor.keys);
             let mut head = BytesMut::new();
-            (VERSION, (root, self.table(number)?.clone())).to_bytes().write(&mut head);
+            (VERSION, (meta, self.load_table(number)?.clone())).to_bytes().write(&mut head);
             self.exports.insert(copy, (last, self.store.export(&span, keys::SPACE_BYTES, head)));
         }
         let max_bytes = max_bytes.min(self.setup.limits.piece_bytes);
@@ -75,7 +75,7 @@ impl<S: Machine> State<S> {
             Ok(()) => _ = self.imports.insert(number, import),
             Err(ImportError::Invalid) => {}
             Err(ImportError::OtherVersion(found)) => {
-                self.range = self.roots.get(&number).map_or(0, |root| root.descriptor.id);
+                self.range = self.metas.get(&number).map_or(0, |meta| meta.descriptor.id);
                 let reason = format!("a copy has version {found}; upgrade this program");
                 return Err(StopError::Unreadable { index: piece.last, reason });
             }
@@ -108,20 +108,20 @@ impl<S: Machine> State<S> {
         let Import { space, unread, head: Some((copied, table)), key: None } = import else {
             return Ok(());
         };
-        let Some(old) = self.roots.get(&number).cloned() else { return Ok(()) };
+        let Some(old) = self.metas.get(&number).cloned() else { return Ok(()) };
         let is_same_range = copied.descriptor.keys.start == old.descriptor.keys.start;
         if !unread.is_empty() || !is_same_range || copied.applied.index <= old.applied.index {
             return Ok(());
         }
-        let root = Root { number, space, birth: old.birth, ..copied };
+        let meta = ReplicaMeta { number, space, birth: old.birth, ..copied };
         self.store.data.delete(keys::garbage(&keys::in_space(space, &[])));
         self.discard(old.space, &old.descriptor.keys);
         self.tables.insert(number, table);
-        self.create(root.clone());
-        if number == self.directory_number() {
-            self.load_directory()?;
+        self.create(meta.clone());
+        if number == self.catalog_number() {
+            self.load_catalog()?;
         }
-        self.reports.push(Report::Changed(root));
+        self.reports.push(Report::Changed(meta));
         // The copy may have skipped splits.
         self.reconcile(&old.descriptor.keys);
         Ok(())
@@ -134,7 +134,7 @@ impl From<DecodeError> for ImportError {
     }
 }
 
-fn read_head(mut field: Bytes) -> Result<(Root, Table), ImportError> {
+fn read_head(mut field: Bytes) -> Result<(ReplicaMeta, Table), ImportError> {
     match u32::read(&mut field)? {
         VERSION => Ok(Form::from_bytes(field)?),
         found => Err(ImportError::OtherVersion(found)),

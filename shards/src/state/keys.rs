@@ -3,10 +3,10 @@
 //! ```text
 //! key                                               value
 //! 0                                                 version 1 | identity
-//! 1 | u32 replica                                   root
-//! 2 | u32 replica                                   table of requests
+//! 1 | u32 replica                                   metadata
+//! 2 | u32 replica                                   deduplication table
 //! 3 | u32 space | escaped key | 0 1 | key of Data   a value of the user
-//! 3 | u32 space | key of a row                      a row of the directory
+//! 3 | u32 space | key of a row                      a row of the catalog
 //! 4 | first key of some garbage                     the key after it
 //! 5                                                 the last space
 //! ```
@@ -18,8 +18,8 @@ use std::ops::Range;
 use bytes::Bytes;
 use quorate_partitioning::KeyRange;
 
-pub(super) fn root(number: u32) -> Vec<u8> {
-    [ROOTS, &number.to_be_bytes()].concat()
+pub(super) fn meta(number: u32) -> Vec<u8> {
+    [METAS, &number.to_be_bytes()].concat()
 }
 
 pub(super) fn table(number: u32) -> Vec<u8> {
@@ -79,7 +79,7 @@ fn escape(space: u32, key: &[u8], suffix: &[u8]) -> Vec<u8> {
 }
 
 pub(super) const IDENTITY: &[u8] = &[0];
-pub(super) const ROOTS: &[u8] = &[1];
+pub(super) const METAS: &[u8] = &[1];
 pub(super) const GARBAGE: &[u8] = &[4];
 pub(super) const LAST_SPACE: &[u8] = &[5];
 pub(super) const SPACE_BYTES: usize = 5;

@@ -40,23 +40,23 @@ impl<S: Machine> Default for Queries<S> {
 impl<S: Machine> State<S> {
     pub(super) fn read(&mut self, number: u32, key: Bytes, read: &Read) -> Outcome {
         // The read index of a parent is after its split, if the child has accepted a write.
-        let Some(root) = self.roots.get(&number).filter(|root| root.descriptor.contains(&key))
+        let Some(meta) = self.metas.get(&number).filter(|meta| meta.descriptor.contains(&key))
         else {
             return Outcome::Again;
         };
-        let horizon = root.horizon;
+        let horizon = meta.horizon;
         self.store.set_horizon(horizon);
         let result = match &read.extent {
-            Extent::Key | Extent::StaleKey { .. } => self.run_query(root.space, &key, read),
+            Extent::Key | Extent::StaleKey { .. } => self.run_query(meta.space, &key, read),
             Extent::Scan { end, max_keys } => {
                 let wanted = KeyRange { start: key, end: end.clone() };
-                let (keys, next_range) = root.descriptor.part_of(wanted);
-                let page = self.scan(root.space, &keys, *max_keys, read);
+                let (keys, next_range) = meta.descriptor.part_of(wanted);
+                let page = self.scan(meta.space, &keys, *max_keys, read);
                 page.map(|page| {
                     (Page { next: page.next.or(next_range), ..page }, horizon).to_bytes()
                 })
             }
-            Extent::Ranges | Extent::Directory => Ok(Bytes::new()),
+            Extent::Ranges | Extent::Catalog => Ok(Bytes::new()),
         };
         Outcome::Done { result: encode_result(&result) }
     }

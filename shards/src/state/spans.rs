@@ -4,25 +4,25 @@ use bytes::Bytes;
 use quorate::internal::{Buffered, encode_result};
 use quorate_partitioning::KeyRange;
 
-use super::{Root, keys};
+use super::{ReplicaMeta, keys};
 use crate::command::SpanCommand;
 use crate::form::Form as _;
 
 /// Returns the encoded result. Fails if this program cannot read the command.
 pub(super) fn apply(
     store: &mut Buffered,
-    root: &mut Root,
+    meta: &mut ReplicaMeta,
     key: &Bytes,
     command: Bytes,
 ) -> Result<Option<Bytes>, String> {
     let next = match SpanCommand::from_bytes(command).map_err(|error| error.to_string())? {
         SpanCommand::RaiseHorizon { horizon } => {
-            root.horizon = root.horizon.max(horizon);
-            root.descriptor.keys.end.clone()
+            meta.horizon = meta.horizon.max(horizon);
+            meta.descriptor.keys.end.clone()
         }
         SpanCommand::Delete { end } => {
-            let (own, next_range) = root.descriptor.part_of(KeyRange { start: key.clone(), end });
-            delete(store, root.space, &own).or(next_range)
+            let (own, next_range) = meta.descriptor.part_of(KeyRange { start: key.clone(), end });
+            delete(store, meta.space, &own).or(next_range)
         }
     };
     Ok(Some(encode_result(&Ok(next.to_bytes()))))

@@ -15,7 +15,7 @@ use crate::layout::Layout;
 #[test]
 fn keys_keep_their_format() {
     let cases: [(Vec<u8>, &[u8]); 6] = [
-        (keys::root(258), &[1, 0, 0, 1, 2]),
+        (keys::meta(258), &[1, 0, 0, 1, 2]),
         (keys::table(258), &[2, 0, 0, 1, 2]),
         (keys::in_space(258, b"row"), b"\x03\0\0\x01\x02row"),
         (keys::scope(258, b"a\0b"), b"\x03\0\0\x01\x02a\0\xffb\0\x01"),
@@ -57,7 +57,7 @@ fn a_store_of_another_version_or_with_an_unreadable_last_space_is_refused() {
 fn a_replica_is_exported_as_the_stored_copy() {
     let directory = tempfile::tempdir().unwrap();
     let mut state = open(directory.path(), &[(b"\x03\0\0\0\x06k\0\x01d", b"v")]).unwrap();
-    state.create(copied_root());
+    state.create(copied_meta());
     let request = PieceRequest { copy: 7, offset: 0, max_bytes: 1024 };
     let reports = state.perform(vec![Work::Export { number: 8, to: state.id_of(9), request }]);
     let Report::Exported { message, .. } = &reports.unwrap()[0] else { panic!("no export") };
@@ -68,9 +68,13 @@ fn a_replica_is_exported_as_the_stored_copy() {
 fn the_stored_copy_is_imported_and_one_of_another_version_stops_the_node() {
     let directory = tempfile::tempdir().unwrap();
     let mut state = open(directory.path(), &[]).unwrap();
-    state.create(Root { number: 8, descriptor: copied_root().descriptor, ..Root::default() });
+    state.create(ReplicaMeta {
+        number: 8,
+        descriptor: copied_meta().descriptor,
+        ..ReplicaMeta::default()
+    });
     state.perform(vec![Work::Import { number: 8, piece: piece(1) }]).unwrap();
-    assert_eq!(state.roots[&8], Root { space: 1, ..copied_root() });
+    assert_eq!(state.metas[&8], ReplicaMeta { space: 1, ..copied_meta() });
     assert_eq!(state.store.data.get(b"\x03\0\0\0\x01k\0\x01d").unwrap(), "v");
 
     let error = state.perform(vec![Work::Import { number: 8, piece: piece(2) }]).unwrap_err();
@@ -99,20 +103,20 @@ fn open(directory: &Path, pairs: &[(&[u8], &[u8])]) -> Result<State<Blank>, Stop
     State::open(Setup::new(config, Layout::ordered(), 0).unwrap(), store)
 }
 
-fn copied_root() -> Root {
-    Root {
+fn copied_meta() -> ReplicaMeta {
+    ReplicaMeta {
         number: 8,
         descriptor: Descriptor { id: 2, epoch: 5, ..Descriptor::default() },
         applied: LogId { index: Index(20), term: Term(3) },
         space: 6,
-        ..Root::default()
+        ..ReplicaMeta::default()
     }
 }
 
-/// Returns the whole copy of [`copied_root`], with an empty table and one pair.
+/// Returns the whole copy of [`copied_meta`], with an empty table and one pair.
 fn piece(version: u8) -> Piece {
-    let root = [8, 2, 0, 0, 5, 0, 0, 20, 3, 0, 0, 0, 6, 0, 0];
-    let data = [&[17, version][..], &root, &[0], b"\x04k\0\x01d\x01v"].concat().into();
+    let meta = [8, 2, 0, 0, 5, 0, 0, 20, 3, 0, 0, 0, 6, 0, 0];
+    let data = [&[17, version][..], &meta, &[0], b"\x04k\0\x01d\x01v"].concat().into();
     Piece { copy: 7, offset: 0, last: Index(20), is_last: true, data }
 }
 

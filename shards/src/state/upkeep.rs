@@ -14,7 +14,7 @@ pub(super) struct Survey {
     epoch: u64,
     rest: Range<Bytes>,
     bytes: u64,
-    /// The estimate in the root when the survey began.
+    /// The estimate in the metadata when the survey began.
     estimate: u64,
     /// Keys at about equal distances in bytes.
     samples: Vec<Bytes>,
@@ -54,7 +54,7 @@ impl<S: Machine> State<S> {
     pub(super) fn check_size(&mut self, number: u32) {
         // The margin keeps a range just below the limit from being measured after each write.
         let limit = self.max_range_bytes().saturating_add(self.max_range_bytes() / 8);
-        if self.setup.layout.is_ordered() && self.roots[&number].bytes > limit {
+        if self.setup.layout.is_ordered() && self.metas[&number].bytes > limit {
             self.unsurveyed.insert(number);
         }
     }
@@ -63,7 +63,7 @@ impl<S: Machine> State<S> {
         let Some(mut survey) = self.survey.take().or_else(|| self.begin_survey()) else { return };
         let max_bytes = self.max_range_bytes();
         let Survey { number, epoch, .. } = survey;
-        let Some(root) = self.roots.get_mut(&number).filter(|it| it.descriptor.epoch == epoch)
+        let Some(meta) = self.metas.get_mut(&number).filter(|it| it.descriptor.epoch == epoch)
         else {
             return;
         };
@@ -84,7 +84,7 @@ impl<S: Machine> State<S> {
         let first = survey.samples.first();
         let middle =
             survey.samples[survey.samples.len() / 2..].iter().find(|key| Some(*key) != first);
-        root.bytes = root.bytes.saturating_sub(survey.estimate);
+        meta.bytes = meta.bytes.saturating_sub(survey.estimate);
         match middle.cloned() {
             Some(middle) if survey.bytes > max_bytes => {
                 self.reports.push(Report::Large { number, epoch, middle });
@@ -93,7 +93,7 @@ impl<S: Machine> State<S> {
             None if survey.bytes > max_bytes => return,
             _ => {}
         }
-        root.bytes += survey.bytes;
+        meta.bytes += survey.bytes;
         if survey.bytes <= max_bytes {
             // Otherwise each start would measure the range again.
             self.changed.insert(number);
@@ -101,14 +101,14 @@ impl<S: Machine> State<S> {
     }
 
     fn begin_survey(&mut self) -> Option<Survey> {
-        self.unsurveyed.retain(|number| self.roots.contains_key(number));
-        let root = &self.roots[self.unsurveyed.first()?];
+        self.unsurveyed.retain(|number| self.metas.contains_key(number));
+        let meta = &self.metas[self.unsurveyed.first()?];
         Some(Survey {
-            number: root.number,
-            epoch: root.descriptor.epoch,
-            rest: keys::span(root.space, &root.descriptor.keys),
+            number: meta.number,
+            epoch: meta.descriptor.epoch,
+            rest: keys::span(meta.space, &meta.descriptor.keys),
             bytes: 0,
-            estimate: root.bytes,
+            estimate: meta.bytes,
             samples: Vec::new(),
             next_sample_at: 0,
         })

@@ -6,16 +6,15 @@ use quorate::internal::{CopyMessage, Piece, PieceRequest};
 use quorate_consensus::groups::ReplicaId;
 use quorate_consensus::{Entry, Index, LogId};
 
+use crate::catalog::Catalog;
 use crate::descriptor::Descriptor;
-use crate::directory::Directory;
-use crate::form::record;
 use crate::identity::Identity;
-use crate::request::{Asker, Outcome, Read};
+use crate::request::{Outcome, Read, Requester};
 
 #[derive(Clone, Debug)]
 pub(crate) enum Work {
     Adopt(Identity),
-    /// A leader answers all askers, and a follower those of its own node.
+    /// A leader answers all requesters, and a follower those of its own node.
     Apply {
         number: u32,
         entries: Vec<Entry>,
@@ -23,7 +22,7 @@ pub(crate) enum Work {
     },
     Read {
         number: u32,
-        asker: Asker,
+        requester: Requester,
         key: Bytes,
         read: Read,
     },
@@ -51,10 +50,10 @@ pub(crate) enum Report {
     Progress {
         bytes: usize,
     },
-    Outcome(Asker, Outcome),
+    Outcome(Requester, Outcome),
     /// The replica has applied an entry other than writes, or has switched to a copy.
-    Changed(Root),
-    Directory(Directory),
+    Changed(ReplicaMeta),
+    Catalog(Catalog),
     Large {
         number: u32,
         epoch: u64,
@@ -71,15 +70,15 @@ pub(crate) enum Report {
     },
     /// The last three are sent only when the store has committed them.
     Adopted(Identity),
-    Stored(Root),
+    Stored(ReplicaMeta),
     Deleted {
         number: u32,
     },
 }
 
-/// The state of a replica, without the data of its keys and its table of requests.
+/// The state of a replica, without the data of its keys and its deduplication table.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(crate) struct Root {
+pub(crate) struct ReplicaMeta {
     pub(crate) number: u32,
     pub(crate) descriptor: Descriptor,
     pub(crate) applied: LogId,
@@ -95,8 +94,6 @@ pub(crate) struct Root {
     /// If the replica began with data: the entry before its log, and its first voters.
     pub(crate) birth: Option<(LogId, Vec<ReplicaId>)>,
 }
-
-record!(Root { number, descriptor, applied, split, time, horizon, space, bytes, birth });
 
 impl Work {
     pub(crate) fn cost_bytes(&self) -> usize {

@@ -131,7 +131,7 @@ impl System for Cluster {
         _: &mut Done<usize>,
     ) -> Invoked {
         let now = node.now();
-        if node.core.folder().is_none() || node.core.failure.is_some() {
+        if node.core.directory_id().is_none() || node.core.failure.is_some() {
             return Invoked::BUSY;
         }
         node.core.add(u32::try_from(id.number() / 4).unwrap() % node.storage.nodes + 1);

@@ -13,16 +13,16 @@ use super::memory::Memory;
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Replicas {
-    /// The folder of each core that has run, or `None` once it was deleted. Ids are those of
-    /// one cluster: a founder that loses its folder before any other has heard it founds anew.
+    /// The directory of each core that has run, or `None` once it was deleted. Ids are those of
+    /// one cluster: a founder that loses its directory before any other has heard it founds anew.
     folders: BTreeMap<Option<u64>, BTreeMap<ReplicaId, Option<u64>>>,
     /// The greatest commit index of each range.
     commits: BTreeMap<u32, u64>,
     /// The child and the index of the last split of each range.
     splits: BTreeMap<u32, (u32, u64)>,
-    /// The folder of each node at its last start.
+    /// The directory of each node at its last start.
     booted: BTreeMap<NodeId, Bytes>,
-    /// The folders that were restored from a snapshot.
+    /// The directories that were restored from a snapshot.
     old_copies: BTreeSet<Bytes>,
     seen: BTreeSet<&'static str>,
 }
@@ -48,14 +48,20 @@ impl Law<Cluster> for Replicas {
         let groups = node.core.groups();
         let folders = self.folders.entry(node.core.cluster()).or_default();
         for (id, _) in groups.iter() {
-            if *folders.entry(id).or_insert_with(|| node.core.folder()) != node.core.folder() {
+            if *folders.entry(id).or_insert_with(|| node.core.directory_id())
+                != node.core.directory_id()
+            {
                 return Err(format!("{id} has started twice"));
             }
         }
         for (id, folder) in folders.iter_mut().filter(|(id, _)| id.home() == node.id) {
             if groups.get(*id).is_none() {
                 let cause = |former| {
-                    if Some(former) == node.core.folder() { "deletion" } else { "lost folder" }
+                    if Some(former) == node.core.directory_id() {
+                        "deletion"
+                    } else {
+                        "lost folder"
+                    }
                 };
                 self.seen.extend(folder.take().map(cause));
             }
@@ -104,8 +110,10 @@ impl Law<Cluster> for Replicas {
 /// all of them sleep under a leader.
 pub(super) fn is_at_rest(world: &World<Cluster>) -> Result<(), String> {
     let mut applied = BTreeMap::new();
-    for node in
-        world.nodes().iter().filter(|it| it.core.failure.is_none() && it.core.folder().is_some())
+    for node in world
+        .nodes()
+        .iter()
+        .filter(|it| it.core.failure.is_none() && it.core.directory_id().is_some())
     {
         let core = &node.core;
         let fail = |what| Err(format!("{} {what}", node.id));
@@ -124,7 +132,7 @@ pub(super) fn is_at_rest(world: &World<Cluster>) -> Result<(), String> {
         if !core.is_settled() {
             return fail("is not settled");
         } else if listed != held {
-            return fail("has other replicas than the directory lists");
+            return fail("has other replicas than the catalog lists");
         } else if core
             .replicas()
             .any(|it| *applied.entry(it.range).or_insert(it.applied) != it.applied)

@@ -37,7 +37,7 @@ impl Memory {
         COMMITS.with_borrow_mut(|commits| commits.remove(&node));
     }
 
-    /// Returns the store of `node`, which is empty if the node has another folder than before.
+    /// Returns the store of `node`, which is empty if the node has another directory than before.
     pub(super) fn of(node: NodeId, folder: Bytes) -> Self {
         STORES.with_borrow_mut(|stores| {
             if stores.get(&node).is_none_or(|content| content.folder != folder) {

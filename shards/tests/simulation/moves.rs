@@ -1,4 +1,4 @@
-//! Moves one replica from n3 to n4. The directory has its leader on n1, and the range on n2.
+//! Moves one replica from n3 to n4. The catalog has its leader on n1, and the range on n2.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -12,7 +12,7 @@ use quorate_shards::Layout;
 use quorate_sim::{FaultKind, Plan, ready};
 
 use super::cluster::Cluster;
-use super::scene::{DIRECTORY, RANGE, Scene, id};
+use super::scene::{CATALOG, RANGE, Scene, id};
 
 #[test]
 fn a_leader_follows_no_order_before_it_has_applied_its_last_change() {
@@ -53,7 +53,7 @@ fn a_late_order_has_no_effect_after_an_abort() {
 }
 
 #[test]
-fn the_next_leader_of_the_directory_continues_a_move() {
+fn the_next_leader_of_the_catalog_continues_a_move() {
     let mut scene = begin_move();
     scene.world.cut(id(1), id(2));
     scene.run_until(|scene| scene.ranges(3)[0].is_changing);
@@ -145,9 +145,9 @@ fn a_silent_node_loses_its_replicas() {
 }
 
 #[test]
-fn a_sleeping_directory_promotes_a_learner_in_place_of_a_silent_voter() {
+fn a_sleeping_catalog_promotes_a_learner_in_place_of_a_silent_voter() {
     let mut scene = with_spare_node(cluster_of(Layout::hashed(1).with_replicas(1)), 0);
-    // No edit wakes the directory, because the silent node has no replica of the range.
+    // No edit wakes the catalog, because the silent node has no replica of the range.
     let silent = if scene.ranges(1)[0].nodes == [id(3)] { 2 } else { 3 };
     scene.crash(silent);
     let voters = BTreeSet::from([1, 5 - silent, 4].map(id));
@@ -181,14 +181,14 @@ fn cluster_of(layout: Layout) -> Cluster {
 
 fn with_spare_node(cluster: Cluster, seed: u64) -> Scene {
     let mut scene = Scene::with_plan(cluster, Plan::calm(4).with_seed(seed));
-    scene.elect(DIRECTORY, 1);
+    scene.elect(CATALOG, 1);
     scene.with(1, |core| core.add(4));
-    scene.run_until(|scene| scene.core(4).folder().is_some());
+    scene.run_until(|scene| scene.core(4).directory_id().is_some());
     scene.run_to_rest();
     scene
 }
 
-/// Returns once the directory has recorded the move.
+/// Returns once the catalog has recorded the move.
 fn begin_move() -> Scene {
     begin_move_with(0)
 }
@@ -233,7 +233,7 @@ fn members(scene: &Scene) -> &Membership {
     scene.raft(2, RANGE).unwrap().membership()
 }
 
-/// The folder of n4 has the number 3.
+/// The directory of n4 has the number 3.
 const NEW: ReplicaId = ReplicaId { node: 4, number: 4 };
 /// The encoded notes about the move of the first range, at its epoch 1.
 const ORDER: &[u8] = &[10, 0, 1, 1, 4, 4, 1, 3, 2, 0];

@@ -30,7 +30,7 @@ impl Scene {
         let world = super::suite("scene", cluster).world(plan).without_story();
         let mut scene = Self { world };
         scene.run_for(1);
-        scene.run_until(|scene| (1..=3).all(|node| scene.core(node).folder().is_some()));
+        scene.run_until(|scene| (1..=3).all(|node| scene.core(node).directory_id().is_some()));
         scene.run_to_rest();
         scene
     }
@@ -156,6 +156,6 @@ pub(super) fn id(node: u32) -> NodeId {
     NodeId(node.into())
 }
 
-/// The numbers of the founders' replicas of the directory, and of the first range.
-pub(super) const DIRECTORY: u32 = 1;
+/// The numbers of the founders' replicas of the catalog, and of the first range.
+pub(super) const CATALOG: u32 = 1;
 pub(super) const RANGE: u32 = 2;

@@ -1,4 +1,4 @@
-//! Splits the first range at `m`. The directory has its leader on n1, and the parent on n2.
+//! Splits the first range at `m`. The catalog has its leader on n1, and the parent on n2.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use quorate_shards::Layout;
 use quorate_sim::ready;
 
 use super::cluster::Cluster;
-use super::scene::{DIRECTORY, RANGE, Scene, id};
+use super::scene::{CATALOG, RANGE, Scene, id};
 
 #[test]
 fn a_child_keeps_its_data_if_a_crash_leaves_only_its_first_record() {
@@ -35,7 +35,7 @@ fn a_child_keeps_its_data_if_a_crash_leaves_only_its_first_record() {
 }
 
 #[test]
-fn a_node_that_hears_of_a_split_from_the_directory_waits_for_its_origin() {
+fn a_node_that_hears_of_a_split_from_the_catalog_waits_for_its_origin() {
     let mut scene = with_parent();
     scene.world.cut(id(2), id(3));
     scene.tell(2, 1, WISH);
@@ -45,7 +45,7 @@ fn a_node_that_hears_of_a_split_from_the_directory_waits_for_its_origin() {
 }
 
 #[test]
-fn a_node_whose_directory_lags_creates_the_child() {
+fn a_node_whose_catalog_lags_creates_the_child() {
     let mut scene = with_parent();
     scene.world.cut(id(1), id(3));
     scene.tell(2, 1, WISH);
@@ -137,7 +137,7 @@ fn a_range_with_a_lost_replica_does_not_split() {
     let mut scene = with_parent();
     let before = scene.core(1).status().applied;
     scene.crash(3);
-    // The note that gives n3 the new folder 9, in place of that with the number 1.
+    // The note that gives n3 the new directory 9, in place of that with the number 1.
     scene.tell(2, 1, &[9, 4, 3, 1, 9, 0]);
     scene.run_until(|scene| scene.core(1).status().applied > before);
     scene.tell(2, 1, WISH);
@@ -157,12 +157,12 @@ fn with_parent() -> Scene {
         options.max_lag = Duration::from_millis(2);
     };
     let mut scene = Scene::new(cluster, 3);
-    scene.elect(DIRECTORY, 1);
+    scene.elect(CATALOG, 1);
     scene.elect(RANGE, 2);
     assert_eq!(scene.write(1, b"z"), Ok(1));
     scene
 }
 
 const CHILD: u32 = 3;
-/// The encoded note that asks the directory for the split, at the epoch 1.
+/// The encoded note that asks the catalog for the split, at the epoch 1.
 const WISH: &[u8] = &[9, 7, 1, 1, b'm'];

@@ -161,7 +161,7 @@ const ARROWS: &[(&str, &[&str])] = &[
         "quorate-replication",
         &["quorate-core", "quorate-clocks", "quorate-consensus", "quorate-host", "quorate-wal"],
     ),
-    ("quorate-cli", &["quorate", "quorate-host"]),
+    ("quorate-cli", &["quorate", "quorate-host", "quorate-shards"]),
     ("quorate-coordination", &["quorate-core", "quorate", "quorate-clocks", "quorate-host"]),
     ("quorate-codec", &[]),
     ("quorate-membership", &["quorate-core", "quorate-host"]),

@@ -44,7 +44,7 @@ fn scene(is_sharded: bool) -> Picture {
     let mut bars = Bars::new("keys in the replicas of a node", 120.0);
     let mut most = 0;
     for (node, core) in (1..).zip(&cluster.nodes) {
-        // Range 1 is the directory.
+        // Range 1 is the catalog.
         let is_held =
             |hash: &&[u8; 8]| core.replicas().any(|it| it.range > 1 && it.keys.contains(*hash));
         let keys = u32::try_from(hashes.iter().filter(is_held).count()).unwrap();

@@ -12,8 +12,7 @@ use quorate_consensus::groups::ReplicaId;
 use quorate_partitioning::RangeId;
 
 use crate::descriptor::{Descriptor, RangeInfo};
-use crate::form::{choice, record};
-use crate::identity::{FOUNDING_NUMBER, Genesis};
+use crate::identity::{Bootstrap, FOUNDING_NUMBER};
 use crate::layout::Layout;
 
 pub(crate) use edit::{Edit, NODES_MAX};
@@ -23,10 +22,10 @@ pub(crate) use placement::{Move, first_places};
 ///
 /// # Invariants
 ///
-/// - The ranges cover all keys, unless the directory is empty.
+/// - The ranges cover all keys, unless the catalog is empty.
 /// - No number is issued twice.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Directory {
+pub(crate) struct Catalog {
     next_number: u32,
     pub(crate) members: OrdMap<u32, Member>,
     /// By their first keys.
@@ -39,8 +38,8 @@ pub(crate) struct Directory {
 pub(crate) struct Member {
     pub(crate) address: String,
     pub(crate) zone: Option<String>,
-    pub(crate) folder: u64,
-    /// The number of its folder, or 0 before it has joined. Replicas with lower numbers are lost.
+    pub(crate) directory_id: u64,
+    /// The number of its directory, or 0 before it has joined. Replicas with lower numbers are lost.
     pub(crate) number: u32,
     pub(crate) stage: Stage,
 }
@@ -77,7 +76,7 @@ pub(crate) enum Operation {
     AwaitParent,
 }
 
-/// One stored value of the directory.
+/// One stored value of the catalog.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Row {
     Counter { next_number: u32 },
@@ -85,40 +84,21 @@ pub(crate) enum Row {
     Range { listing: Listing },
 }
 
-record!(Member { address, zone, folder, number, stage });
-choice!(Stage {
-    1 => Added {},
-    2 => Leaving {},
-    3 => Removed {},
-});
-record!(Listing { descriptor, operation });
-choice!(Operation {
-    1 => Move { new, old, is_aborted },
-    2 => Split { key, child },
-    3 => EndSplit {},
-    4 => AwaitParent {},
-});
-choice!(Row {
-    1 => Counter { next_number },
-    2 => Member { node, member },
-    3 => Range { listing },
-});
-
-impl Directory {
-    pub(crate) fn first_rows(genesis: &Genesis, layout: Layout) -> Vec<Row> {
+impl Catalog {
+    pub(crate) fn first_rows(bootstrap: &Bootstrap, layout: Layout) -> Vec<Row> {
         let first = FOUNDING_NUMBER + 1;
         let mut rows = vec![Row::Counter { next_number: first + layout.first_ranges() }];
-        for founder in genesis.founders.clone() {
+        for founder in bootstrap.founders.clone() {
             let member = Member {
                 address: founder.address,
                 zone: founder.zone,
-                folder: founder.folder,
+                directory_id: founder.directory_id,
                 number: FOUNDING_NUMBER,
                 stage: Stage::Added,
             };
             rows.push(Row::Member { node: founder.node, member });
         }
-        for (range, nodes) in (0..).zip(&genesis.places) {
+        for (range, nodes) in (0..).zip(&bootstrap.places) {
             let id = first + range;
             let voters = nodes.iter().map(|&node| ReplicaId { node, number: id }).collect();
             let descriptor = Descriptor {
@@ -160,7 +140,7 @@ impl Directory {
 
     /// Returns whether the replica of the range at `start` must be deleted, and never created.
     pub(crate) fn is_retired(&self, start: &[u8], replica: ReplicaId) -> bool {
-        // A split can be ahead of this copy of the directory.
+        // A split can be ahead of this copy of the catalog.
         let is_issued = replica.number < self.next_number;
         let is_listed = self.locate(start).is_some_and(|listing| match listing.operation {
             Some(Operation::Split { child, .. }) if child == replica.number => true,
@@ -169,7 +149,7 @@ impl Directory {
         is_issued && !is_listed
     }
 
-    /// Returns whether `replica` belongs to a former folder of its node.
+    /// Returns whether `replica` belongs to a former directory of its node.
     pub(crate) fn is_lost(&self, replica: ReplicaId) -> bool {
         self.members.get(&replica.node).is_none_or(|member| replica.number < member.number)
     }

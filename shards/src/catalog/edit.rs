@@ -1,11 +1,10 @@
-//! The commands of the directory. Each names what it expects, so a late one has no effect.
+//! The commands of the catalog. Each names what it expects, so a late one has no effect.
 
 use bytes::Bytes;
 use quorate_consensus::groups::ReplicaId;
 
-use super::{Directory, Listing, Member, Move, Operation, Row, Stage};
+use super::{Catalog, Listing, Member, Move, Operation, Row, Stage};
 use crate::descriptor::Descriptor;
-use crate::form::choice;
 use crate::layout::Layout;
 
 #[derive(Clone, Debug, PartialEq)]
@@ -22,11 +21,11 @@ pub(crate) enum Edit {
     Remove {
         node: u32,
     },
-    /// Gives the node a new folder, or only a new zone. `number` is that of its last folder.
+    /// Gives the node a new directory, or only a new zone. `number` is that of its last directory.
     Join {
         node: u32,
         number: u32,
-        folder: u64,
+        directory_id: u64,
         zone: Option<String>,
     },
     Move {
@@ -45,18 +44,7 @@ pub(crate) enum Edit {
     },
 }
 
-choice!(Edit {
-    1 => Add { node, address, former },
-    2 => Leave { node },
-    3 => Remove { node },
-    4 => Join { node, number, folder, zone },
-    5 => Move { step },
-    6 => Abort { start, epoch },
-    7 => Split { epoch, key },
-    8 => Report { descriptor },
-});
-
-impl Directory {
+impl Catalog {
     /// Returns the rows that `edit` changes, or `None` if it has no effect.
     pub(crate) fn rows_after(&self, edit: &Edit, layout: Layout) -> Option<Vec<Row>> {
         match edit {
@@ -80,13 +68,14 @@ impl Directory {
                 self.set_member(*node, Member { stage: Stage::Removed, ..member })
                     .filter(|_| is_drained)
             }
-            Edit::Join { node, number, folder, zone } => {
+            Edit::Join { node, number, directory_id, zone } => {
                 let former = self
                     .members
                     .get(node)
                     .filter(|it| it.number == *number && it.stage != Stage::Removed)?;
-                let member = Member { folder: *folder, zone: zone.clone(), ..former.clone() };
-                if former.folder == *folder {
+                let member =
+                    Member { directory_id: *directory_id, zone: zone.clone(), ..former.clone() };
+                if former.directory_id == *directory_id {
                     return self.set_member(*node, member);
                 }
                 self.issue(|number| Row::Member {
@@ -108,7 +97,7 @@ impl Directory {
             }
             Edit::Split { epoch, key } => {
                 let parent = self.idle_range(key, *epoch)?;
-                // The child of a lost replica would get a number that belongs to the new folder.
+                // The child of a lost replica would get a number that belongs to the new directory.
                 if !parent.may_split_at(key) || parent.voters.iter().any(|it| self.is_lost(*it)) {
                     return None;
                 }
@@ -184,5 +173,5 @@ impl Directory {
     }
 }
 
-/// Each node is a member of the directory's group, which also needs room for lost voters.
+/// Each node is a member of the catalog's group, which also needs room for lost voters.
 pub(crate) const NODES_MAX: usize = 240;

@@ -7,8 +7,7 @@ use quorate_consensus::NodeId;
 use quorate_consensus::groups::ReplicaId;
 use quorate_partitioning::{Assignment, Goal, Node, Plan, ZoneRule, plan};
 
-use super::{Directory, Listing, Operation};
-use crate::form::record;
+use super::{Catalog, Listing, Operation};
 use crate::identity::Founder;
 use crate::layout::Layout;
 
@@ -21,9 +20,7 @@ pub(crate) struct Move {
     pub(crate) old: Option<ReplicaId>,
 }
 
-record!(Move { start, epoch, to, old });
-
-impl Directory {
+impl Catalog {
     /// Returns the moves that spread the ranges over the nodes `usable`, with repairs first.
     pub(crate) fn wanted_moves(&self, usable: &BTreeSet<u32>, layout: Layout) -> Vec<Move> {
         let is_good = |id: &ReplicaId| usable.contains(&id.node) && !self.is_lost(*id);

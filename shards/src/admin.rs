@@ -1,0 +1,48 @@
+//! The requests of operators. They travel as a query whose name needs the right `Admin`.
+
+use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
+use quorate::ClientError;
+use quorate_core::DecodeError;
+
+use crate::form::Form;
+use crate::node::Node;
+
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) enum AdminRequest {
+    /// Skips the command at which the replicas of `range` have halted, if it is in entry `index`.
+    Skip { range: u64, index: u64 },
+}
+
+impl Node {
+    /// Returns the encoded answer.
+    pub(crate) async fn administer(&self, request: AdminRequest) -> Result<Bytes, ClientError> {
+        match request {
+            AdminRequest::Skip { range, index } => {
+                let reason = format!("range {range} has not halted at entry {index}");
+                Err(ClientError::Refused { reason })
+            }
+        }
+    }
+}
+
+/// ```text
+/// 1 Skip   range: u64 | index: u64
+/// ```
+impl Form for AdminRequest {
+    fn write(&self, out: &mut BytesMut) {
+        match self {
+            Self::Skip { range, index } => {
+                out.put_u8(1);
+                range.write(out);
+                index.write(out);
+            }
+        }
+    }
+
+    fn read(input: &mut Bytes) -> Result<Self, DecodeError> {
+        Ok(match input.try_get_u8()? {
+            1 => Self::Skip { range: Form::read(input)?, index: Form::read(input)? },
+            found => return Err(DecodeError::UnknownKind { field: "AdminRequest", found }),
+        })
+    }
+}

@@ -1,0 +1,197 @@
+//! The frames between nodes.
+
+use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
+use quorate_core::DecodeError;
+
+use super::Form;
+use crate::message::{Body, Hello, Message, Note, Order};
+
+/// ```text
+/// body: Body | cluster: u64 | number: u32 | time: u64 | leads: u64 | program: u64
+/// ```
+impl Form for Message {
+    fn write(&self, out: &mut BytesMut) {
+        self.body.write(out);
+        self.cluster.write(out);
+        self.number.write(out);
+        self.time.write(out);
+        self.leads.write(out);
+        self.program.write(out);
+    }
+
+    fn read(input: &mut Bytes) -> Result<Self, DecodeError> {
+        Ok(Self {
+            body: Form::read(input)?,
+            cluster: Form::read(input)?,
+            number: Form::read(input)?,
+            time: Form::read(input)?,
+            leads: Form::read(input)?,
+            program: Form::read(input)?,
+        })
+    }
+}
+
+/// ```text
+/// 1 Groups   message: groups::Message
+/// 2 Notes    notes: Vec<Note>
+/// ```
+impl Form for Body {
+    fn write(&self, out: &mut BytesMut) {
+        match self {
+            Self::Groups { message } => {
+                out.put_u8(1);
+                message.write(out);
+            }
+            Self::Notes { notes } => {
+                out.put_u8(2);
+                notes.write(out);
+            }
+        }
+    }
+
+    fn read(input: &mut Bytes) -> Result<Self, DecodeError> {
+        Ok(match input.try_get_u8()? {
+            1 => Self::Groups { message: Form::read(input)? },
+            2 => Self::Notes { notes: Form::read(input)? },
+            found => return Err(DecodeError::UnknownKind { field: "Body", found }),
+        })
+    }
+}
+
+/// ```text
+///  1 Hello       hello: Hello
+///  2 Invite      number: u32 | layout: Layout
+///  3 Welcome     identity: Identity
+///  4 Dismiss     number: u32 | is_removed: bool
+///  5 Request     id: u64 | key: Bytes | request: Request
+///  6 Response    id: u64 | outcome: Outcome
+///  7 FindRoute   key: Bytes
+///  8 Route       descriptor: Descriptor | is_leader: bool
+///  9 Propose     edit: Edit
+/// 10 Order       start: Bytes | order: Order
+/// 11 Copy        from: u32 | to: u32 | message: CopyMessage
+/// ```
+impl Form for Note {
+    fn write(&self, out: &mut BytesMut) {
+        match self {
+            Self::Hello { hello } => {
+                out.put_u8(1);
+                hello.write(out);
+            }
+            Self::Invite { number, layout } => {
+                out.put_u8(2);
+                number.write(out);
+                layout.write(out);
+            }
+            Self::Welcome { identity } => {
+                out.put_u8(3);
+                identity.write(out);
+            }
+            Self::Dismiss { number, is_removed } => {
+                out.put_u8(4);
+                number.write(out);
+                is_removed.write(out);
+            }
+            Self::Request { id, key, request } => {
+                out.put_u8(5);
+                id.write(out);
+                key.write(out);
+                request.write(out);
+            }
+            Self::Response { id, outcome } => {
+                out.put_u8(6);
+                id.write(out);
+                outcome.write(out);
+            }
+            Self::FindRoute { key } => {
+                out.put_u8(7);
+                key.write(out);
+            }
+            Self::Route { descriptor, is_leader } => {
+                out.put_u8(8);
+                descriptor.write(out);
+                is_leader.write(out);
+            }
+            Self::Propose { edit } => {
+                out.put_u8(9);
+                edit.write(out);
+            }
+            Self::Order { start, order } => {
+                out.put_u8(10);
+                start.write(out);
+                order.write(out);
+            }
+            Self::Copy { from, to, message } => {
+                out.put_u8(11);
+                from.write(out);
+                to.write(out);
+                message.write(out);
+            }
+        }
+    }
+
+    fn read(input: &mut Bytes) -> Result<Self, DecodeError> {
+        Ok(match input.try_get_u8()? {
+            1 => Self::Hello { hello: Form::read(input)? },
+            2 => Self::Invite { number: Form::read(input)?, layout: Form::read(input)? },
+            3 => Self::Welcome { identity: Form::read(input)? },
+            4 => Self::Dismiss { number: Form::read(input)?, is_removed: Form::read(input)? },
+            5 => Self::Request {
+                id: Form::read(input)?,
+                key: Form::read(input)?,
+                request: Form::read(input)?,
+            },
+            6 => Self::Response { id: Form::read(input)?, outcome: Form::read(input)? },
+            7 => Self::FindRoute { key: Form::read(input)? },
+            8 => Self::Route { descriptor: Form::read(input)?, is_leader: Form::read(input)? },
+            9 => Self::Propose { edit: Form::read(input)? },
+            10 => Self::Order { start: Form::read(input)?, order: Form::read(input)? },
+            11 => Self::Copy {
+                from: Form::read(input)?,
+                to: Form::read(input)?,
+                message: Form::read(input)?,
+            },
+            found => return Err(DecodeError::UnknownKind { field: "Note", found }),
+        })
+    }
+}
+
+/// ```text
+/// directory_id: u64 | layout: Layout | zone: Option<String> | founders: Vec<u32>
+/// | lowest_directory_id: Option<u64> | invited: Option<u32>
+/// ```
+impl Form for Hello {
+    fn write(&self, out: &mut BytesMut) {
+        self.directory_id.write(out);
+        self.layout.write(out);
+        self.zone.write(out);
+        self.founders.write(out);
+        self.lowest_directory_id.write(out);
+        self.invited.write(out);
+    }
+
+    fn read(input: &mut Bytes) -> Result<Self, DecodeError> {
+        Ok(Self {
+            directory_id: Form::read(input)?,
+            layout: Form::read(input)?,
+            zone: Form::read(input)?,
+            founders: Form::read(input)?,
+            lowest_directory_id: Form::read(input)?,
+            invited: Form::read(input)?,
+        })
+    }
+}
+
+/// ```text
+/// epoch: u64 | operation: Operation
+/// ```
+impl Form for Order {
+    fn write(&self, out: &mut BytesMut) {
+        self.epoch.write(out);
+        self.operation.write(out);
+    }
+
+    fn read(input: &mut Bytes) -> Result<Self, DecodeError> {
+        Ok(Self { epoch: Form::read(input)?, operation: Form::read(input)? })
+    }
+}
