@@ -263,7 +263,8 @@ pub fn encode_request<T: Serialize + DeserializeOwned>(value: &T) -> Result<Byte
 }
 
 /// Also keeps values such as `Some(None)`, unless that makes the request too large.
-fn encode_with_somes<T: Serialize + DeserializeOwned>(value: &T) -> Result<Bytes, ClientError> {
+#[doc(hidden)]
+pub fn encode_with_somes<T: Serialize + DeserializeOwned>(value: &T) -> Result<Bytes, ClientError> {
     match encode_within_limit(value, Prefixes::WithSomes) {
         Err(ClientError::TooLarge { .. }) => encode_request(value),
         result => result,

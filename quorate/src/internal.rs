@@ -9,16 +9,21 @@ use quorate_consensus::raft;
 use quorate_core::NodeId;
 
 use crate::protocol::calls::refusal;
-use crate::{ClientError, Config, PeerProblem, Reason};
+use crate::server::directory;
+use crate::state::machine::erased;
+use crate::state::work;
+use crate::{ClientError, Config, Machine, PeerProblem, Reason, StartError};
 
 pub use crate::admin::backup::restore_after;
 pub use crate::admin::status::blank_status;
-pub use crate::client::{decode_answer, encode_request, read_bytes, settle_echoes, write_bytes};
+pub use crate::client::{
+    decode_answer, encode_request, encode_with_somes, read_bytes, settle_echoes, write_bytes,
+};
 pub use crate::node::part::attach;
 pub use crate::node::remote::admit_command;
 pub use crate::node::start::fitted_log_config;
 pub use crate::protocol::relay::{
-    CopyMessage, Fetch, Piece, PieceRequest, has_entries, leader_lacks,
+    CopyMessage, Fetch, Piece, PieceRequest, TrialResult, has_entries, leader_lacks,
 };
 pub use crate::server::Server;
 pub use crate::server::directory::{check_sharded, has_lost_log, write_sharded};
@@ -44,6 +49,30 @@ pub fn max_command_bytes(config: &Config) -> usize {
 #[must_use]
 pub const fn peer_problem(node: NodeId, reason: Reason) -> PeerProblem {
     PeerProblem { node, reason }
+}
+
+/// Reads the command of another program, without applying it.
+#[must_use]
+pub fn run_trial<S: Machine>(command: &[u8]) -> TrialResult {
+    work::run_trial(erased::machine::<S>(), command)
+}
+
+/// Checks whether another program, which has answered with `echo`, has read all of `command`.
+#[must_use]
+pub fn compare_with_echo<S: Machine>(command: &[u8], echo: &[u8]) -> TrialResult {
+    work::compare_with_echo(erased::machine::<S>(), command, echo)
+}
+
+/// Returns the text of the file `SKIP`. Blocks.
+pub fn read_skip_note(config: &Config) -> Result<Option<String>, StartError> {
+    directory::read(config, directory::SKIP)
+}
+
+/// Replaces the file `SKIP`.
+pub async fn write_skip_note(config: &Config, note: String) -> Result<(), StartError> {
+    let own_config = config.clone();
+    let write = move || directory::write(&own_config, directory::SKIP, note);
+    crate::server::blocking(config.runtime(), write).await
 }
 
 /// Returns `u8 0 | value`, or `u8 1 | refusal`.

@@ -234,7 +234,7 @@ async fn keep_up<B: Backend>(backend: Arc<B>, sockets: Sockets, files: Arc<Files
     futures::join!(report_changes, stop_for_rebuild, files.keep_measuring(), reload, release);
 }
 
-async fn blocking<T: Send + 'static>(
+pub(crate) async fn blocking<T: Send + 'static>(
     runtime: &AnyRuntime,
     work: impl FnOnce() -> Result<T, StartError> + Send + 'static,
 ) -> Result<T, StartError> {

@@ -18,8 +18,7 @@ impl Node {
     pub(crate) async fn administer(&self, request: AdminRequest) -> Result<Bytes, ClientError> {
         match request {
             AdminRequest::Skip { range, index } => {
-                let reason = format!("range {range} has not halted at entry {index}");
-                Err(ClientError::Refused { reason })
+                Ok(self.skip(range, quorate::Index(index)).await?.to_bytes())
             }
         }
     }

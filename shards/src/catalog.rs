@@ -1,6 +1,7 @@
 //! The nodes and the ranges of a cluster: the state of one more group, of which every node has a
 //! replica.
 
+mod balance;
 mod edit;
 mod placement;
 
@@ -14,6 +15,7 @@ use quorate_partitioning::RangeId;
 use crate::descriptor::{Descriptor, RangeInfo};
 use crate::identity::{Bootstrap, FOUNDING_NUMBER};
 use crate::layout::Layout;
+use crate::merge::MergeTarget;
 
 pub(crate) use edit::{Edit, NODES_MAX};
 pub(crate) use placement::{Move, first_places};
@@ -26,7 +28,10 @@ pub(crate) use placement::{Move, first_places};
 /// - No number is issued twice.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Catalog {
+    /// The next number for a directory, a replica or the child of a split.
     next_number: u32,
+    /// Whether logs and stores may have version 2 of the formats, which release 0.1.1 cannot read.
+    pub(crate) has_version_2: bool,
     pub(crate) members: OrdMap<u32, Member>,
     /// By their first keys.
     pub(crate) ranges: OrdMap<Bytes, Listing>,
@@ -39,7 +44,8 @@ pub(crate) struct Member {
     pub(crate) address: String,
     pub(crate) zone: Option<String>,
     pub(crate) directory_id: u64,
-    /// The number of its directory, or 0 before it has joined. Replicas with lower numbers are lost.
+    /// The number of its directory, or 0 before it has joined. Replicas with lower numbers
+    /// are lost.
     pub(crate) number: u32,
     pub(crate) stage: Stage,
 }
@@ -74,6 +80,12 @@ pub(crate) enum Operation {
     EndSplit,
     /// The child waits until its parent has ended the split.
     AwaitParent,
+    /// The source of a merge. The report of its target ends both operations.
+    Freeze {
+        target: MergeTarget,
+    },
+    /// The target of a merge.
+    Absorb,
 }
 
 /// One stored value of the catalog.
@@ -82,6 +94,7 @@ pub(crate) enum Row {
     Counter { next_number: u32 },
     Member { node: u32, member: Member },
     Range { listing: Listing },
+    Version2,
 }
 
 impl Catalog {
@@ -98,6 +111,7 @@ impl Catalog {
             };
             rows.push(Row::Member { node: founder.node, member });
         }
+
         for (range, nodes) in (0..).zip(&bootstrap.places) {
             let id = first + range;
             let voters = nodes.iter().map(|&node| ReplicaId { node, number: id }).collect();
@@ -116,7 +130,10 @@ impl Catalog {
     pub(crate) fn put(&mut self, row: Row) {
         match row {
             Row::Counter { next_number } => self.next_number = next_number,
-            Row::Member { node, member } => _ = self.members.insert(node, member),
+            Row::Version2 => self.has_version_2 = true,
+            Row::Member { node, member } => {
+                self.members.insert(node, member);
+            }
             Row::Range { listing } => {
                 let start = listing.descriptor.keys.start.clone();
                 match listing.operation {
@@ -128,6 +145,17 @@ impl Catalog {
         }
     }
 
+    /// Removes the source of the merge that `row` ends, if it ends one, and returns its row.
+    pub(crate) fn remove_absorbed(&mut self, row: &Row) -> Option<Row> {
+        let Row::Range { listing: Listing { descriptor, .. } } = row else { return None };
+        let former_end = self.ranges.get(&descriptor.keys.start)?.descriptor.keys.end.clone()?;
+        if !descriptor.contains(&former_end) {
+            return None;
+        }
+        self.changing.remove(&former_end);
+        Some(Row::Range { listing: self.ranges.remove(&former_end)? })
+    }
+
     pub(crate) fn locate(&self, key: &[u8]) -> Option<&Listing> {
         self.ranges.get_prev(key).map(|(_, listing)| listing)
     }
@@ -136,6 +164,11 @@ impl Catalog {
         self.ranges
             .range((Bound::Included(start.clone()), Bound::Unbounded))
             .map(|(_, listing)| listing)
+    }
+
+    /// Returns the range of `key`, and all later ones.
+    pub(crate) fn ranges_at(&self, key: &Bytes) -> impl Iterator<Item = &Listing> + use<'_> {
+        self.ranges_from(self.locate(key).map_or(key, |listing| &listing.descriptor.keys.start))
     }
 
     /// Returns whether the replica of the range at `start` must be deleted, and never created.
@@ -156,6 +189,14 @@ impl Catalog {
 
     pub(crate) fn replicas(&self) -> impl Iterator<Item = ReplicaId> {
         self.ranges.values().flat_map(Listing::replicas)
+    }
+
+    /// Returns the nodes that have joined, and were not removed.
+    pub(crate) fn joined(&self) -> impl Iterator<Item = u32> {
+        self.members
+            .iter()
+            .filter(|(_, member)| member.stage != Stage::Removed && member.number > 0)
+            .map(|(node, _)| *node)
     }
 
     /// Returns the nodes that have joined, and are not leaving.
@@ -196,8 +237,9 @@ impl Operation {
         match self {
             // The learner was added, and has become a voter or was removed.
             Self::Move { .. } => steps >= 2 && reported.others.is_empty(),
-            Self::Split { .. } | Self::EndSplit => steps >= 1,
-            Self::AwaitParent => false,
+            Self::Split { .. } | Self::EndSplit | Self::Absorb => steps >= 1,
+            // The report of the left neighbor ends these.
+            Self::AwaitParent | Self::Freeze { .. } => false,
         }
     }
 }
@@ -208,6 +250,7 @@ impl Row {
             Self::Counter { .. } => vec![1],
             Self::Member { node, .. } => [&[2][..], &node.to_be_bytes()].concat(),
             Self::Range { listing } => [&[3][..], &listing.descriptor.keys.start].concat(),
+            Self::Version2 => vec![4],
         }
     }
 

@@ -6,15 +6,17 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use quorate::internal::{
-    decode_answer, decode_result, encode_request, read_bytes, settle_echoes, write_bytes,
+    ADMIN_QUERY, decode_answer, decode_result, encode_with_somes, read_bytes, settle_echoes,
+    write_bytes,
 };
-use quorate::{ClientConfig, ClientError, ConfigError, Machine, Query};
+use quorate::{ClientConfig, ClientError, ConfigError, Index, Machine, NodeId, Query};
 
-use crate::form::Form as _;
+use crate::admin::AdminRequest;
+use crate::form::Form;
 use crate::layout::{KEY_BYTES_MAX, check_size};
 use crate::page::{read_answer, read_page};
 use crate::request::{Extent, Read};
-use crate::{KeyRange, Page, RangeInfo};
+use crate::{KeyRange, Page, RangeId, RangeInfo, RangeStatus};
 
 /// Calls a cluster of [`Shards`](crate::Shards) from another process. Its requests have the same
 /// meaning and errors.
@@ -42,11 +44,6 @@ pub struct Client<S> {
 
 #[expect(clippy::missing_errors_doc, reason = "the contract of `Shards` holds")]
 impl<S: Machine> Client<S> {
-    /// Makes a client, which connects with its first request. Fails for invalid addresses.
-    pub fn new(config: ClientConfig) -> Result<Self, ConfigError> {
-        Ok(Self { inner: quorate::Client::new(config)?, state: PhantomData })
-    }
-
     /// Like [`Shards::write`](crate::Shards::write). Concurrent writes share their calls.
     pub async fn write(
         &self,
@@ -59,7 +56,7 @@ impl<S: Machine> Client<S> {
             (key.clone(), command).write(&mut out);
             write_bytes(&self.inner, out.freeze())
         };
-        let result = settle_echoes::<S::Command, _, _>(encode_request(&command)?, send).await?;
+        let result = settle_echoes::<S::Command, _, _>(encode_with_somes(&command)?, send).await?;
         decode_answer(&decode_result(result)?)
     }
 
@@ -95,18 +92,30 @@ impl<S: Machine> Client<S> {
         let (page, _) = read_page::<S, Q>(self.ask(&keys.start, read).await?)?;
         Ok(page)
     }
+}
+
+/// These methods need no type of the state: a tool for any application uses `Client<()>`.
+#[expect(clippy::missing_errors_doc, reason = "the contract of `Shards` holds")]
+impl<S> Client<S> {
+    /// Makes a client, which connects with its first request. Fails for invalid addresses.
+    pub fn new(config: ClientConfig) -> Result<Self, ConfigError> {
+        Ok(Self { inner: quorate::Client::new(config)?, state: PhantomData })
+    }
 
     /// Like [`Shards::ranges`](crate::Shards::ranges).
     pub async fn ranges(&self) -> Result<Vec<RangeInfo>, ClientError> {
-        let mut ranges = Vec::new();
-        let mut next = Some(Bytes::new());
-        while let Some(start) = next {
-            let page: Vec<RangeInfo> =
-                read_answer(self.ask(&start, Read::without_query(Extent::Ranges)).await?)?;
-            next = page.last().and_then(|range| range.keys.end.clone()).filter(|end| *end > start);
-            ranges.extend(page);
-        }
-        Ok(ranges)
+        self.list(Extent::Ranges, |range| range).await
+    }
+
+    /// Like [`Shards::range_statuses`](crate::Shards::range_statuses).
+    pub async fn range_statuses(&self) -> Result<Vec<RangeStatus>, ClientError> {
+        self.list(Extent::Statuses, |status: &RangeStatus| &status.range).await
+    }
+
+    /// Like [`Shards::skip`](crate::Shards::skip). Needs the right `Admin`.
+    pub async fn skip(&self, range: RangeId, index: Index) -> Result<Vec<NodeId>, ClientError> {
+        let request = AdminRequest::Skip { range: range.0, index: index.0 };
+        read_answer(read_bytes(&self.inner, ADMIN_QUERY, request.to_bytes()).await?)
     }
 
     /// Returns a client on the same connections for `status`, `health`, `add` and `remove`.
@@ -117,6 +126,25 @@ impl<S: Machine> Client<S> {
 
     pub(crate) async fn ask(&self, key: &[u8], read: Read) -> Result<Bytes, ClientError> {
         read_bytes(&self.inner, QUERY_NAME, (owned(key)?, read).to_bytes()).await
+    }
+
+    /// Reads all pages of a list with one item for each range.
+    async fn list<T: Form>(
+        &self,
+        extent: Extent,
+        range_of: fn(&T) -> &RangeInfo,
+    ) -> Result<Vec<T>, ClientError> {
+        let mut items = Vec::new();
+        let mut next = Some(Bytes::new());
+        while let Some(start) = next {
+            let read = Read::without_query(extent.clone());
+            let page: Vec<T> = read_answer(self.ask(&start, read).await?)?;
+
+            let end = page.last().and_then(|item| range_of(item).keys.end.clone());
+            next = end.filter(|end| *end > start);
+            items.extend(page);
+        }
+        Ok(items)
     }
 }
 

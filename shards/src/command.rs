@@ -1,30 +1,29 @@
-//! The data of an entry. Commands over several keys will be further kinds.
+//! The data of an entry.
 
 use bytes::Bytes;
 use quorate::internal::Ticket;
 
 use crate::catalog::Edit;
+use crate::halt::Position;
+use crate::merge::{MergePiece, MergeTarget};
 use crate::request::Requester;
 
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Command {
     /// `time` is the cluster time of the leader.
-    Writes {
-        time: u64,
-        writes: Vec<Write>,
-    },
-    Split {
-        epoch: u64,
-        key: Bytes,
-        child: u32,
-    },
-    SplitDone {
-        epoch: u64,
-    },
+    Writes { time: u64, writes: Vec<Write> },
+    /// Ends the range before `key`. The replicas of the rest get the number `child`.
+    Split { epoch: u64, key: Bytes, child: u32 },
+    /// The child has committed an entry, so a majority has its data.
+    SplitDone { epoch: u64 },
     /// Only in the log of the catalog.
-    Edits {
-        edits: Vec<Edit>,
-    },
+    Edits { edits: Vec<Edit> },
+    /// The last change of the source of a merge.
+    Freeze { epoch: u64, target: MergeTarget },
+    /// The answer is the cursor of the next piece, or `None` once the merge has ended.
+    Absorb { requester: Requester, piece: Box<MergePiece> },
+    /// Each replica hashes its data at this entry. `last_skip` is that of the leader.
+    Check { last_skip: Option<Position> },
 }
 
 #[derive(Clone, Debug, PartialEq)]

@@ -10,13 +10,13 @@ use quorate_partitioning::{KeyRange, RangeId};
 #[non_exhaustive]
 #[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
 pub struct RangeInfo {
-    /// The id of the range. The lower half of a split keeps it.
+    /// The id of the range. The lower half of a split or a merge keeps it.
     pub id: RangeId,
     /// Its keys. In a hashed layout, the bounds are hashes of 8 bytes.
     pub keys: KeyRange,
     /// The nodes whose replicas vote.
     pub nodes: Vec<NodeId>,
-    /// Whether the range splits, or moves a replica.
+    /// Whether the range splits, merges, or moves a replica.
     pub is_changing: bool,
 }
 
@@ -26,7 +26,8 @@ pub(crate) struct Descriptor {
     /// The number of its first replicas.
     pub(crate) id: u32,
     pub(crate) keys: KeyRange,
-    /// Rises by one with each applied membership, `Split` and `SplitDone`. 0 in an empty replica.
+    /// Rises with each applied change of the members or the keys. Of two ranges that have had the
+    /// same key, the later one has the greater epoch. 0 in an empty replica.
     pub(crate) epoch: u64,
     pub(crate) voters: Vec<ReplicaId>,
     /// Learners, and voters that are leaving.

@@ -8,6 +8,8 @@
 //! ```
 
 mod entries;
+mod health;
+mod merges;
 mod messages;
 mod requests;
 mod stored;
@@ -15,7 +17,7 @@ mod stored;
 mod tests;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use quorate::internal::{CopyMessage, Table, Ticket};
+use quorate::internal::{CopyMessage, Table, Ticket, TrialResult};
 use quorate_consensus::groups::{self, ReplicaId};
 use quorate_consensus::{Index, LogId, Term};
 use quorate_core::{DecodeError, Wire, varint};
@@ -45,6 +47,7 @@ impl Foreign for Bytes {}
 impl Foreign for String {}
 impl Foreign for CopyMessage {}
 impl Foreign for Table {}
+impl Foreign for TrialResult {}
 impl Foreign for groups::Message {}
 
 impl<T: Foreign> Form for T {
@@ -224,4 +227,4 @@ impl<A: Form, B: Form> Form for (A, B) {
 }
 
 /// The longest list is that of the first ranges.
-const ITEMS_MAX: u64 = 1 << 16;
+pub(crate) const ITEMS_MAX: u64 = 1 << 16;

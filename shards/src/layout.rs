@@ -34,8 +34,8 @@ impl Layout {
         Self { hashed: Some(ranges), replicas: 3, has_transactions: false }
     }
 
-    /// Keeps the keys in their order, for scans. The cluster begins with one range, and splits
-    /// ranges by their [size](quorate::Config::max_range_bytes) and
+    /// Keeps the keys in their order, for scans. The cluster begins with one range, and splits and
+    /// merges ranges by their [size](quorate::Config::max_range_bytes) and
     /// [load](quorate::Config::max_range_rate).
     #[must_use]
     pub const fn ordered() -> Self {
@@ -94,6 +94,12 @@ impl Layout {
             Some(_) => [&Xxh3.hash(key).to_be_bytes(), key].concat().into(),
             None => Bytes::copy_from_slice(key),
         })
+    }
+
+    /// Returns the key of the user for the result of [`place`](Self::place).
+    pub(crate) fn user_key(self, placed: &Bytes) -> Bytes {
+        let hash_bytes = if self.is_ordered() { 0 } else { size_of::<u64>() };
+        placed.slice(hash_bytes.min(placed.len())..)
     }
 }
 

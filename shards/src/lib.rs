@@ -6,12 +6,16 @@ mod client;
 mod command;
 mod descriptor;
 mod form;
+mod halt;
 mod identity;
 mod layout;
+mod merge;
 mod message;
 mod node;
 mod page;
+mod range_status;
 mod relay;
+mod replica_meta;
 mod request;
 mod shards;
 #[doc(hidden)]
@@ -19,6 +23,7 @@ pub mod simulated;
 mod state;
 #[cfg(feature = "transactions")]
 pub mod transactions;
+mod vitals;
 
 pub use client::Client;
 pub use descriptor::RangeInfo;
@@ -28,4 +33,5 @@ pub use quorate::{
     self, Bytes, Certainty, ClientConfig, ClientError, Config, Host, HostConfig, NodeId, StartError,
 };
 pub use quorate_partitioning::{KeyRange, RangeId};
+pub use range_status::{HaltedReplica, RangeStatus};
 pub use shards::Shards;

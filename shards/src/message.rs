@@ -1,22 +1,23 @@
 //! The frames between nodes.
 //!
-//! Their version is the digit of `quorshd1` in the hello, and nodes with different digits do not
-//! connect. Within a version, the format grows by new kinds. A receiver drops and counts a whole
-//! frame with an unknown kind, so a new kind of note must be sent in a frame of its own.
+//! A receiver drops and counts a whole frame with an unknown kind. Each frame therefore says which
+//! version its sender reads, and the notes of version 2 are sent only to nodes that read them.
 
 use std::fmt;
 
 use bytes::{Bytes, BytesMut};
-use quorate::internal::CopyMessage;
+use quorate::internal::{CopyMessage, TrialResult};
 use quorate_consensus::groups;
 use quorate_core::{DecodeError, Wire};
 
 use crate::catalog::{Edit, Operation};
 use crate::descriptor::Descriptor;
 use crate::form::Form;
+use crate::halt::{Position, ReplicaProgress};
 use crate::identity::Identity;
 use crate::layout::Layout;
 use crate::request::{Outcome, Request};
+use crate::vitals::Vitals;
 
 /// A frame between two nodes.
 #[derive(Clone, Debug, PartialEq)]
@@ -28,7 +29,9 @@ pub struct Message {
     pub(crate) number: u32,
     pub(crate) time: u64,
     /// The number of ranges that the sender leads.
-    pub(crate) leads: u64,
+    pub(crate) leads: u32,
+    /// The newest version of the formats that the sender reads.
+    pub(crate) version: u32,
     /// The program of the sender, as in [`quorate::Config::program`].
     pub(crate) program: u64,
 }
@@ -88,6 +91,39 @@ pub(crate) enum Note {
         to: u32,
         message: CopyMessage,
     },
+
+    // The notes of version 2.
+    Vitals {
+        vitals: Box<Vitals>,
+    },
+    /// Encoded notes that a third node carries around a cut link.
+    Forward {
+        from: u32,
+        to: u32,
+        notes: Bytes,
+    },
+    /// Asks whether the program of the receiver reads `command` without a loss.
+    Trial {
+        id: u64,
+        command: Bytes,
+    },
+    TrialReply {
+        id: u64,
+        program: u64,
+        result: TrialResult,
+    },
+    /// Between the replicas with these numbers.
+    Progress {
+        from: u32,
+        to: u32,
+        wants_reply: bool,
+        progress: ReplicaProgress,
+    },
+    /// The order of an operator, to the replica `to`.
+    Skip {
+        to: u32,
+        at: Position,
+    },
 }
 
 /// The greeting of an empty node. It repeats what it has heard, so a late one has no effect.
@@ -111,8 +147,20 @@ pub(crate) struct Order {
 }
 
 impl Note {
+    pub(crate) const fn needs_version_2(&self) -> bool {
+        matches!(
+            self,
+            Self::Vitals { .. }
+                | Self::Forward { .. }
+                | Self::Trial { .. }
+                | Self::TrialReply { .. }
+                | Self::Progress { .. }
+                | Self::Skip { .. }
+        )
+    }
+
     /// Returns the approximate size.
-    pub(crate) const fn cost_bytes(&self) -> usize {
+    pub(crate) fn cost_bytes(&self) -> usize {
         64 + match self {
             Self::Request { key, request: Request::Write { command, .. }, .. } => {
                 key.len() + command.len()
@@ -122,6 +170,11 @@ impl Note {
             }
             Self::Response { outcome: Outcome::Done { result }, .. } => result.len(),
             Self::Copy { message: CopyMessage::Piece(piece), .. } => piece.data.len(),
+            Self::Forward { notes, .. } => notes.len(),
+            Self::Trial { command, .. } => command.len(),
+            Self::Request { request: Request::Absorb { .. }, .. }
+            | Self::TrialReply { .. }
+            | Self::Vitals { .. } => self.to_bytes().len(),
             _ => 64,
         }
     }
@@ -167,6 +220,14 @@ impl fmt::Display for Note {
                 write!(f, "Order start={} epoch={}", start.escape_ascii(), order.epoch)
             }
             Self::Copy { from, to, message } => write!(f, "{message} ({from} to {to})"),
+            Self::Vitals { vitals } => write!(f, "Vitals lagging={}", vitals.lags.len()),
+            Self::Forward { from, to, .. } => write!(f, "Forward from=n{from} to=n{to}"),
+            Self::Trial { id, .. } => write!(f, "Trial {id:x}"),
+            Self::TrialReply { id, .. } => write!(f, "TrialReply {id:x}"),
+            Self::Progress { from, to, progress, .. } => {
+                write!(f, "Progress next={} ({from} to {to})", progress.next.index)
+            }
+            Self::Skip { to, at } => write!(f, "Skip replica={to} index={}", at.index),
         }
     }
 }

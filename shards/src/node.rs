@@ -2,17 +2,18 @@
 
 mod members;
 mod remote;
+mod skips;
 mod start;
 mod worker;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures::FutureExt as _;
-use futures::channel::oneshot;
+use futures::channel::{mpsc, oneshot};
 use parking_lot::Mutex;
 use quorate::internal::{Resources, Ticket, decode_result, max_command_bytes};
 use quorate::{ClientError, NodeId, StopError};
@@ -35,6 +36,7 @@ pub(crate) struct Node {
     torn_bytes: u64,
     admit: fn(&[u8], NodeId) -> Result<(), ClientError>,
     open: Arc<AtomicUsize>,
+    has_version_2: Arc<AtomicBool>,
     slow_writes: Mutex<remote::SlowWrites>,
 }
 
@@ -52,6 +54,8 @@ struct Dispatcher {
     works: worker::Queue,
     callers: BTreeMap<u64, oneshot::Sender<Result<Bytes, ClientError>>>,
     open: Arc<AtomicUsize>,
+    has_version_2: Arc<AtomicBool>,
+    skip_notes: mpsc::Sender<String>,
     resources: Arc<Resources>,
     end: Option<oneshot::Sender<Result<(), StopError>>>,
     bad_frames: u64,
@@ -115,7 +119,32 @@ impl Node {
 
     pub(crate) fn stop(&self) {
         // An error means that the node has ended.
-        _ = self.handle.with(|_, dispatcher, _| dispatcher.stop(Ok(())));
+        _ = self.handle.with(|relay, _, now| relay.begin_stop(now));
+    }
+
+    /// Returns whether logs may have version 2 of the formats. If not, asks the catalog for it.
+    pub(crate) fn use_version_2(&self) -> bool {
+        let has_version_2 = self.has_version_2.load(Ordering::Relaxed);
+        if !has_version_2 {
+            _ = self.handle.with(|relay, _, _| relay.use_version_2());
+        }
+        has_version_2
+    }
+
+    /// Fails unless the programs of all running members read all `commands`.
+    async fn try_commands(&self, commands: Vec<Bytes>) -> Result<(), ClientError> {
+        let (callers, receivers): (Vec<_>, Vec<_>) =
+            commands.iter().map(|_| oneshot::channel()).unzip();
+        self.begin(commands.len(), move |relay, dispatcher, now| {
+            for (command, caller) in commands.into_iter().zip(callers) {
+                dispatcher.callers.insert(relay.try_command(now, command), caller);
+            }
+        })?;
+
+        for receiver in receivers {
+            receiver.await.unwrap_or(Err(ClientError::Full))?;
+        }
+        Ok(())
     }
 
     fn begin_writes(&self, writes: Vec<Checked>) -> Result<Vec<Receiver>, ClientError> {
@@ -182,6 +211,11 @@ impl Application<Relay> for Dispatcher {
             Action::Identify { cluster, name } => self.resources.set_identity(cluster, name),
             Action::Dial { node, address } => self.resources.set_address(node, &address),
             Action::EndDoubt => self.resources.end_doubt(),
+            Action::UseVersion2 => self.has_version_2.store(true, Ordering::Relaxed),
+            Action::Log(change) => self.resources.log_change(&change),
+            // The order is repeated until the note is written.
+            Action::WriteSkipNote(note) => drop(self.skip_notes.try_send(note)),
+            Action::Finish => self.stop(Ok(())),
             Action::Stop(error) => self.stop(Err(error)),
         }
     }

@@ -4,27 +4,46 @@
 //! |---|---|
 //! | `start`, `joining` | restoring a node; founding and joining a cluster |
 //! | `asking`, `routes` | passing requests to leaders, until they have an outcome |
+//! | `trials`, `version` | compatibility checks of commands, and the version of the cluster |
 //! | `serving` | proposing the writes and confirming the reads of all nodes |
-//! | `replicas`, `orders`, `copies` | the cores, their markers, splits and moves, and their data |
+//! | `replicas`, `copies` | the cores, their markers, and their data |
+//! | `orders`, `merges` | splits, moves and merges in one range |
+//! | `halts`, `checks` | replicas that stop at a command, or that differ |
 //! | `forks` | stopping before a committed entry is discarded |
-//! | `steering` | the decisions of the catalog's leader |
-//! | `peers`, `status` | the other nodes, and the view of an operator |
+//! | `steering`, `planning` | the decisions of the catalog's leader |
+//! | `peers`, `forwarding` | the other nodes, and the way around a cut link |
+//! | `vitals`, `health`, `leadership` | the progress of nodes and replicas, and hand-overs |
+//! | `status`, `events` | the view of an operator |
+//!
+//! A *marker* is a Raft snapshot without data: it says that the store has all earlier entries. A
+//! *copy* transfers the data. Three *ticks* are a heartbeat, and seven heartbeats a *round*.
 //!
 //! Source: Taft et al., "`CockroachDB`: The Resilient Geo-Distributed SQL Database" (2020).
 
 mod asking;
+mod checks;
 mod copies;
+mod events;
 mod forks;
+mod forwarding;
+mod halts;
+mod health;
 mod joining;
+mod leadership;
+mod merges;
 mod orders;
 mod output;
 mod peers;
+mod planning;
 mod replicas;
 mod routes;
 mod serving;
 mod start;
 mod status;
 mod steering;
+mod trials;
+mod version;
+mod vitals;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::convert::Infallible;
@@ -37,6 +56,7 @@ use quorate_consensus::raft::{self, Raft};
 use quorate_core::{FetchId, Instant, NodeId, Output, OutputOf, Protocol, SplitMix64, WriteId};
 
 use crate::catalog::Catalog;
+use crate::halt::RunningWrite;
 use crate::identity::Identity;
 use crate::message::{Body, Message, Note};
 use crate::request::Requester;
@@ -46,6 +66,7 @@ pub(crate) use output::Action;
 pub use output::Delivery;
 pub use start::Limits;
 pub(crate) use start::{Setup, narrow};
+pub(crate) use trials::Reader;
 
 /// The core of a sharded node.
 #[derive(Debug)]
@@ -79,6 +100,12 @@ pub struct Relay {
     serving: serving::Serving,
     copies: copies::Copies,
     steering: steering::Steering,
+    health: health::Health,
+    checks: checks::Checks,
+    /// The replicas that compare their progress with the other members.
+    inquiries: BTreeMap<u32, halts::Inquiry>,
+    running_write: RunningWrite,
+    versions: version::Versions,
     is_in_doubt: bool,
     is_disk_full: bool,
     pub(crate) bad_frames: u64,
@@ -101,8 +128,18 @@ impl Relay {
                 Report::Changed(meta) => self.handle_changed(meta),
                 Report::Catalog(catalog) => self.set_catalog(catalog),
                 Report::Large { number, epoch, middle } => {
-                    self.request_split(number, epoch, middle)
+                    self.request_split(number, epoch, middle);
                 }
+                Report::Failed { number, time } => self.handle_failure(number, time),
+                Report::Paused { number } => self.pause(number),
+                Report::Resumed { number } => self.resume(number),
+                Report::Measured { number, bytes } => self.handle_size(number, bytes),
+                Report::Checked { number, index, hash } => self.handle_checked(number, index, hash),
+                Report::MergePiece { number, piece } => self.send_merge_piece(number, piece),
+                Report::Tried { requester, result } => self.answer_trial(requester, result),
+                Report::Compared { reader, id, result } => self.handle_verdict(reader, id, result),
+                Report::CommitBegun => self.health.commit_began_at = Some(self.now),
+                Report::CommitEnded => self.health.commit_began_at = None,
                 Report::Exported { number, to, message } => self.send_copy(number, to, message),
                 Report::Imported { number, copy } => self.handle_imported(number, copy),
                 Report::Adopted(identity) => self.set_identity(identity),
@@ -132,10 +169,17 @@ impl Relay {
     }
 
     fn send(&mut self, to: u32, note: Note) {
+        if note.needs_version_2() && !(self.is_new(to) && self.is_reachable(to)) {
+            // A silent node may return with release 0.1.1, which would drop the whole frame.
+            return;
+        }
         self.outbox.entry(to).or_default().push_back(note);
     }
 
     fn queue_work(&mut self, work: Work) {
+        if self.work_bytes == 0 {
+            self.health.progress_at = self.now;
+        }
         self.work_bytes += work.cost_bytes();
         self.works.push(work);
     }
@@ -160,6 +204,10 @@ impl Relay {
         self.setup.config.election_timeout.start
     }
 
+    fn round(&self) -> Duration {
+        self.setup.config.heartbeat_interval.saturating_mul(ROUND_HEARTBEATS)
+    }
+
     const fn is_heartbeat(&self) -> bool {
         self.ticks.is_multiple_of(HEARTBEAT_TICKS as u64)
     }
@@ -170,10 +218,11 @@ impl Relay {
 
     fn handle_note(&mut self, from: u32, note: Note) {
         match note {
+            // Late: both nodes have joined by now.
             Note::Hello { .. } | Note::Invite { .. } | Note::Welcome { .. } => {}
             Note::Dismiss { number, is_removed } => self.handle_dismissal(number, is_removed),
             Note::Request { id, key, request } => {
-                self.serve(Requester { node: from, id }, key, request)
+                self.serve(Requester { node: from, id }, key, request);
             }
             Note::Response { id, outcome } => self.handle_outcome(from, id, outcome),
             Note::FindRoute { key } => self.handle_route_query(from, &key),
@@ -185,6 +234,22 @@ impl Relay {
             Note::Copy { from: number, to, message } => {
                 self.handle_copy(ReplicaId { node: from, number }, to, message);
             }
+            Note::Vitals { vitals } => self.handle_vitals(from, *vitals),
+            Note::Forward { from: origin, to, notes } => {
+                self.handle_forward(from, origin, to, notes);
+            }
+            Note::Trial { id, command } => self.handle_trial(Requester { node: from, id }, command),
+            Note::TrialReply { id, program, result } => {
+                self.handle_verdict(Reader { node: from, program }, id, result);
+            }
+            Note::Progress { from: number, to, wants_reply, progress } => {
+                let member = ReplicaId { node: from, number };
+                if wants_reply {
+                    self.reply_with_progress(to, member);
+                }
+                self.handle_member_progress(to, member, progress);
+            }
+            Note::Skip { to, at } => self.handle_skip_order(to, at),
         }
     }
 
@@ -194,15 +259,28 @@ impl Relay {
         if self.identity.is_none() {
             return self.greet();
         }
+
         for number in std::mem::take(&mut self.busy) {
             self.attend(number);
         }
+        self.review_versions();
         self.continue_copies();
         self.steer();
+        self.continue_hand_over();
+
         if self.is_round() {
             self.queue_work(Work::Commit);
+            self.sample_health();
             self.review_peers();
+            self.balance_leaders();
+            self.schedule_checks();
         }
+        if self.is_heartbeat() {
+            self.publish_vitals();
+            self.continue_inquiries();
+            self.propose_check();
+        }
+
         if self.is_in_doubt && self.groups.stats().in_doubt == 0 {
             self.is_in_doubt = false;
             self.actions.push_back(Action::EndDoubt);
@@ -216,7 +294,8 @@ impl Relay {
             cluster,
             number: self.catalog_number(),
             time: self.time(),
-            leads: self.leading.len() as u64,
+            leads: u32::try_from(self.leading.len()).unwrap_or(u32::MAX),
+            version: version::NEWEST,
             program: self.setup.program(),
         };
         Output::Send { to, message }
@@ -235,7 +314,9 @@ impl Relay {
         if !waiting.is_empty() {
             self.outbox.insert(to, waiting);
         }
-        Some(self.frame(NodeId(to.into()), Body::Notes { notes }))
+
+        let (next_hop, notes) = self.route_notes(to, notes);
+        Some(self.frame(NodeId(next_hop.into()), Body::Notes { notes }))
     }
 }
 
@@ -256,13 +337,17 @@ impl Protocol for Relay {
         if self.identity.as_ref().is_none_or(|own| own.cluster != message.cluster) {
             return self.handle_foreign_message(node, message);
         }
+
         self.note_peer(node, &message);
         match message.body {
             Body::Groups { mut message } => {
                 // Leaders repeat dropped entries, as they do lost ones.
                 let is_behind = self.work_bytes > self.setup.limits.commit_bytes;
                 message.retain(|number, to, message| {
-                    if self.check_fork(from, to, message) || (is_behind && has_entries(message)) {
+                    if self.check_fork(from, to, message) {
+                        return false;
+                    }
+                    if has_entries(message) && (is_behind || !self.reserve_log(to, message)) {
                         return false;
                     }
                     self.admit(ReplicaId { node, number }, to, message)
@@ -316,6 +401,7 @@ impl Protocol for Relay {
                 self.propose_batch(number, batch);
                 continue;
             }
+
             match self.groups.poll_output() {
                 Some(Output::Send { to, message }) => {
                     return Some(self.frame(to, Body::Groups { message }));
@@ -332,6 +418,7 @@ impl Protocol for Relay {
                 Some(Output::Event(OfReplica { replica: id, output: event })) => {
                     self.handle_event(id.number, event);
                 }
+                // Work and notes come last, so that they form large batches.
                 None if self.asking.is_review_due => self.review_requests(),
                 None if self.works.is_empty() => return self.next_notes(),
                 None => self.actions.push_back(Action::Work(std::mem::take(&mut self.works))),
@@ -346,7 +433,8 @@ impl Protocol for Relay {
 
 const HEARTBEAT_TICKS: u32 = 3;
 /// The interval of commits and plans: about a second with the default heartbeat.
-const ROUND_TICKS: u64 = 21;
+const ROUND_HEARTBEATS: u32 = 7;
+const ROUND_TICKS: u64 = (ROUND_HEARTBEATS * HEARTBEAT_TICKS) as u64;
 /// A longer frame would delay beats on a slow link.
 const FRAME_BYTES: usize = 32 << 10;
 /// After the year 10,000. A time near the greatest number could not rise any more.

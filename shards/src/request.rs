@@ -3,10 +3,13 @@
 use bytes::Bytes;
 use quorate::internal::Ticket;
 
+use crate::merge::MergePiece;
+
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Request {
     Write { ticket: Ticket, command: Bytes },
     Read { read: Read },
+    Absorb { piece: Box<MergePiece> },
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -31,6 +34,8 @@ pub(crate) enum Extent {
     Ranges,
     /// Waits until the catalog of this node is current.
     Catalog,
+    /// Like `Ranges`, with the size and the health of each.
+    Statuses,
 }
 
 /// The node that waits for an outcome, and its number for the request.
@@ -49,6 +54,12 @@ pub(crate) enum Outcome {
     Unknown,
     /// This attempt had no effect. An earlier one may have had.
     Again,
+}
+
+impl Requester {
+    /// A bit of the id: all members read values such as `Some(None)`, so the write may store them.
+    /// Release 0.1.1 never sets it, and passes it on unchanged.
+    pub(crate) const KEEPS_SOMES: u64 = 1 << 63;
 }
 
 impl Read {

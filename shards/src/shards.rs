@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::join_all;
-use quorate::internal::{Running, decode_answer, encode_request, open_part};
+use quorate::internal::{Running, decode_answer, encode_with_somes, open_part};
 use quorate::store::Store;
 use quorate::{
-    ClientError, Config, Health, Host, Machine, NodeId, Query, ReadError, StartError, Status,
-    StopError,
+    ClientError, Config, Health, Host, Index, Machine, NodeId, Query, ReadError, StartError,
+    Status, StopError,
 };
 
 use crate::catalog::Listing;
@@ -18,7 +18,7 @@ use crate::node::{self, Node, Remote};
 use crate::page::read_page;
 use crate::request::{Extent, Read};
 use crate::state::Queries;
-use crate::{KeyRange, Layout, Page, RangeInfo};
+use crate::{KeyRange, Layout, Page, RangeId, RangeInfo, RangeStatus};
 
 /// One node of a cluster in which each key has its own state `S`. Every node accepts every key.
 ///
@@ -109,7 +109,7 @@ impl<S: Machine> Shards<S> {
         command: S::Command,
     ) -> Result<S::Answer, ClientError> {
         let answer = async move {
-            let write = self.node().check(key.as_ref(), encode_request(&command)?)?;
+            let write = self.node().check(key.as_ref(), encode_with_somes(&command)?)?;
             self.node().write(vec![write])?.remove(0).await
         };
         decode_answer(&self.running.backend.observe_write(answer).await?)
@@ -128,7 +128,7 @@ impl<S: Machine> Shards<S> {
             if checked.len() == max {
                 return Err(ClientError::Refused { reason: format!("pass at most {max} writes") });
             }
-            checked.push(self.node().check(key.as_ref(), encode_request(&command)?)?);
+            checked.push(self.node().check(key.as_ref(), encode_with_somes(&command)?)?);
         }
         let mut answers = Vec::new();
         for answer in self.node().write(checked)? {
@@ -195,7 +195,8 @@ impl<S: Machine> Shards<S> {
         }
     }
 
-    /// Waits without a time limit until no range changes, and no replica should move.
+    /// Waits without a time limit until no range changes or should change, and no replica on a
+    /// running node lags or has halted.
     pub async fn settle(&self) -> Result<(), ClientError> {
         self.node().current_catalog().await?;
         while !self.node().inspect(|relay| relay.is_settled()).await? {
@@ -210,13 +211,31 @@ impl<S: Machine> Shards<S> {
         Ok(catalog.ranges.values().map(Listing::info).collect())
     }
 
+    /// Like [`ranges`](Self::ranges), with the size, the leader and the health of each.
+    pub async fn range_statuses(&self) -> Result<Vec<RangeStatus>, ClientError> {
+        self.node().inspect(|relay| relay.range_statuses(&Bytes::new(), usize::MAX)).await
+    }
+
+    /// Leaves out the command at which the replicas of `range` have halted. The status and
+    /// [`RangeStatus::halted`] name the range and the `index`.
+    ///
+    /// The command has no effect, and its request ends as [`Unknown`](ClientError::Unknown). The
+    /// other writes in its entry are applied. If a running replica has applied the command, nothing
+    /// is skipped: the halted replicas get a copy from that one, also without this call.
+    ///
+    /// Returns the nodes on which `apply` has not returned. Kill and start them. After `Unknown`,
+    /// the order stays in force, and the range continues once a majority of its nodes runs.
+    pub async fn skip(&self, range: RangeId, index: Index) -> Result<Vec<NodeId>, ClientError> {
+        self.node().skip(range.0, index).await
+    }
+
     /// Returns the state of this node, unless it has stopped. [`Status::shards`] counts the ranges.
     pub async fn status(&self) -> Result<Status, ReadError> {
         self.running.backend.status().await
     }
 
-    /// Returns whether this node runs, and whether it is ready. A ready node has joined, has no
-    /// lost replicas, and knows the leaders of at least half of its ranges.
+    /// Returns whether this node runs, and whether it is ready. A ready node has joined and
+    /// caught up, has a working store, and knows the leaders of at least half of its ranges.
     pub async fn health(&self) -> Health {
         self.running.backend.health().await
     }
@@ -227,7 +246,8 @@ impl<S: Machine> Shards<S> {
         self.running.backend.metrics().await
     }
 
-    /// Stops the node, and waits until its ports and files are closed.
+    /// Hands the leadership of its ranges over, stops the node, and waits until its ports and files
+    /// are closed. Ranges stay available if [`critical`](quorate::ShardCounts::critical) is 0.
     pub async fn stop(&self) {
         self.node().stop();
         _ = self.stopped().await;

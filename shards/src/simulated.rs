@@ -49,8 +49,12 @@ pub struct Core<S: Machine> {
     step_at: Option<Instant>,
     /// Whether the state stands still, as during a long commit.
     pub is_state_paused: bool,
+    /// Runs before the state works, so that a test can give each node its own program.
+    pub before_step: fn(&Config),
     pub has_doubt_ended: bool,
     pub failure: Option<StopError>,
+    /// The lines of its log.
+    pub changes: Vec<String>,
 }
 
 /// A replica as the state of its node has it.
@@ -63,6 +67,12 @@ pub struct Replica {
     pub applied: u64,
     /// The child and the index of a split that has not ended.
     pub split: Option<(u32, u64)>,
+    pub epoch: u64,
+    pub is_frozen: bool,
+    pub is_absorbing: bool,
+    pub has_halted: bool,
+    pub has_diverged: bool,
+    pub skips: usize,
 }
 
 impl<S: Machine> Core<S> {
@@ -90,6 +100,8 @@ impl<S: Machine> Core<S> {
             is_state_paused: false,
             has_doubt_ended: false,
             failure: None,
+            before_step: |_| {},
+            changes: Vec::new(),
         })
     }
 
@@ -140,6 +152,19 @@ impl<S: Machine> Core<S> {
         self.relay.propose_edit(Edit::Leave { node });
     }
 
+    /// Makes one attempt to merge the range of `key` with the next one.
+    pub fn merge(&mut self, key: &[u8]) {
+        self.relay.force_merge(key);
+    }
+
+    /// Orders a skip for each known halt that has `message`.
+    pub fn skip(&mut self, message: &str) {
+        let halts = self.relay.reported_halts().filter(|(_, it)| it.halt.message == message);
+        for it in Vec::from_iter(halts.map(|(_, it)| it.clone())) {
+            self.relay.order_skip(it.range, it.halt.at);
+        }
+    }
+
     /// Returns the id and the encoded answer of a request that has ended.
     pub fn deliver(
         &mut self,
@@ -151,7 +176,13 @@ impl<S: Machine> Core<S> {
             Action::Work(works) => self.works.push_back(works),
             Action::EndDoubt => self.has_doubt_ended = true,
             Action::Stop(error) => self.failure = Some(error),
-            Action::Identify { .. } | Action::Dial { .. } => {}
+            Action::Log(change) => self.changes.push(change),
+            // These concern the sockets, the files and the handles of a real node.
+            Action::Identify { .. }
+            | Action::Dial { .. }
+            | Action::UseVersion2
+            | Action::WriteSkipNote(_)
+            | Action::Finish => {}
         }
         self.schedule(now);
         None
@@ -208,7 +239,13 @@ impl<S: Machine> Core<S> {
             range: meta.descriptor.id,
             keys: meta.descriptor.keys.clone(),
             applied: meta.applied.index.0,
-            split: meta.split.map(|(child, index)| (child, index.0)),
+            split: meta.split.map(|split| (split.child, split.index.0)),
+            epoch: meta.descriptor.epoch,
+            is_frozen: meta.is_frozen(),
+            is_absorbing: meta.merge.is_some() && !meta.is_frozen(),
+            has_halted: meta.halt.is_some(),
+            has_diverged: meta.has_diverged(),
+            skips: meta.skips.len(),
         })
     }
 
@@ -223,6 +260,7 @@ impl<S: Machine> Core<S> {
 
     fn step(&mut self, now: Instant) -> Result<(), StopError> {
         self.relay.handle_reports(now, std::mem::take(&mut self.reports));
+        (self.before_step)(&self.options.config);
         while let Some(works) = self.works.pop_front() {
             self.reports.extend(self.state.perform(works)?);
         }
@@ -308,6 +346,9 @@ pub fn check_forms(bytes: &Bytes) {
     check::<Message>(bytes);
     check::<Command>(bytes);
     check::<Row>(bytes);
+    check::<crate::RangeStatus>(bytes);
+    check::<crate::admin::AdminRequest>(bytes);
+    check::<crate::merge::MergeState>(bytes);
     check::<ReplicaMeta>(bytes);
     _ = Table::from_bytes(bytes.clone());
 }

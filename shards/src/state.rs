@@ -5,45 +5,54 @@
 //! |---|---|
 //! | `work`, `keys` | the interface to the relay, and the format of the store |
 //! | `apply`, `spans`, `queries` | entries, commands for many keys, and reads |
-//! | `replicas` | creating and deleting replicas, as the catalog and splits require |
-//! | `copies`, `upkeep` | copies between nodes; garbage and the sizes of ranges |
+//! | `halts`, `checks` | replicas that stop at a command; the hashes by which replicas are compared |
+//! | `replicas`, `merges` | creating, deleting, splitting and merging replicas |
+//! | `copies` | snapshot transfers between nodes |
+//! | `garbage`, `sizes` | work in the background |
 
 mod apply;
+mod checks;
 mod copies;
+mod garbage;
+mod halts;
 mod keys;
+mod merges;
 mod queries;
 mod replicas;
+mod sizes;
 mod spans;
 #[cfg(test)]
 mod tests;
-mod upkeep;
 mod work;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
-use bytes::Bytes;
-use quorate::internal::{Buffered, Export, Table, message_of};
+use bytes::{Bytes, BytesMut};
+use quorate::internal::{Buffered, Export, Table, compare_with_echo, message_of, run_trial};
 use quorate::{Index, Machine, StopError};
 use quorate_consensus::groups::ReplicaId;
 use quorate_core::DecodeError;
 
 use self::copies::Import;
-use self::upkeep::Survey;
 use crate::catalog::Catalog;
 use crate::form::Form;
+use crate::halt::RunningWrite;
 use crate::identity::Identity;
 use crate::relay::Setup;
+use crate::request::Outcome;
 
+pub(crate) use crate::replica_meta::ReplicaMeta;
 pub(crate) use queries::Queries;
-pub(crate) use work::{ReplicaMeta, Report, Work};
+pub(crate) use work::{Report, Work};
 
 /// # Invariants
 ///
-/// - A commit has whole entries, with the metadata and tables of all replicas that they have changed.
-/// - Each key of a space belongs to one replica, or is listed as garbage.
+/// - A commit has whole writes, with the metadata and the tables of the replicas that they changed.
+/// - Each key of a space belongs to a replica, or is listed as garbage. Two replicas share keys of
+///   a space only if one of them is frozen.
 pub(crate) struct State<S: Machine> {
     setup: Setup,
     store: Buffered,
@@ -70,12 +79,18 @@ pub(crate) struct State<S: Machine> {
     /// A space that is issued twice would lose its data.
     pub(crate) last_space: u32,
     may_have_garbage: bool,
-    /// The replicas that may be too large.
-    unsurveyed: BTreeSet<u32>,
-    survey: Option<Survey>,
+    sizes: sizes::Sizes,
+    checks: VecDeque<checks::Check>,
+    /// The committed entries of the replicas that have halted, or that wait before a merge.
+    backlogs: BTreeMap<u32, halts::Backlog>,
+    /// The halted replicas that may try their write once more, because the program may be new.
+    may_retry: BTreeSet<u32>,
+    pub(crate) running_write: RunningWrite,
     /// The range and the entry that an error names.
     range: u32,
     index: Index,
+    /// Whether the replica that applies that entry leads.
+    is_leader: bool,
     reports: Vec<Report>,
 }
 
@@ -99,10 +114,14 @@ impl<S: Machine> State<S> {
             imports: BTreeMap::new(),
             last_space: 0,
             may_have_garbage: true,
-            unsurveyed: BTreeSet::new(),
-            survey: None,
+            sizes: sizes::Sizes::default(),
+            checks: VecDeque::new(),
+            backlogs: BTreeMap::new(),
+            may_retry: BTreeSet::new(),
+            running_write: RunningWrite::default(),
             range: 0,
             index: Index::ZERO,
+            is_leader: false,
             reports: Vec::new(),
         };
         state.guarded(Self::load)?;
@@ -132,8 +151,10 @@ impl<S: Machine> State<S> {
                     state.begin_commit();
                 }
             }
-            state.continue_survey();
-            Ok(())
+
+            state.continue_measurement();
+            state.continue_check();
+            state.resume_waiting()
         })
     }
 
@@ -141,9 +162,12 @@ impl<S: Machine> State<S> {
         self.is_commit_due
             || self.committing.is_some()
             || self.may_have_garbage
-            || !self.unsurveyed.is_empty()
+            || self.sizes.has_work()
+            || !self.checks.is_empty()
+            || self.waiting_replicas().next().is_some()
     }
 
+    /// Runs `work`, and returns its reports, or the failure that stops the whole node.
     fn guarded(
         &mut self,
         work: impl FnOnce(&mut Self) -> Result<(), StopError>,
@@ -151,6 +175,7 @@ impl<S: Machine> State<S> {
         let result = catch_unwind(AssertUnwindSafe(|| work(self)));
         // No answer may depend on a failure of the store.
         self.store.check()?;
+
         let range = self.range;
         match result {
             Ok(Ok(())) => Ok(std::mem::take(&mut self.reports)),
@@ -168,17 +193,26 @@ impl<S: Machine> State<S> {
     fn load(&mut self) -> Result<(), StopError> {
         let Some(mut identity) = self.store.data.get(keys::IDENTITY) else { return Ok(()) };
         let version = u32::read(&mut identity).map_err(corrupt)?;
-        if version != VERSION {
+        if !(VERSION..=VERSION_2).contains(&version) {
             let reason = format!("the store has version {version}");
             let error = io::Error::new(io::ErrorKind::Unsupported, reason);
             return Err(StopError::Store(Arc::new(error)));
         }
+
         if let Some(stored) = self.store.data.get(keys::LAST_SPACE) {
             self.last_space = u32::from_bytes(stored).map_err(corrupt)?;
         }
         self.identity = Some(Identity::from_bytes(identity).map_err(corrupt)?);
-        for (_, meta) in Vec::from_iter(self.store.data.with_prefix(keys::METAS)) {
-            self.register(ReplicaMeta::from_bytes(meta).map_err(corrupt)?);
+
+        for (_, stored) in Vec::from_iter(self.store.data.with_prefix(keys::METAS)) {
+            let mut meta = ReplicaMeta::from_bytes(stored).map_err(corrupt)?;
+            if let Some(mut extension) = self.store.data.get(keys::extension(meta.number)) {
+                meta.read_extension(&mut extension).map_err(corrupt)?;
+            }
+            // After a rollback, release 0.1.1 may have passed the write without ending the halt.
+            let next_index = meta.applied.index.next();
+            meta.halt.take_if(|halt| halt.at.index != next_index);
+            self.register(meta);
         }
         self.load_catalog()
     }
@@ -187,23 +221,68 @@ impl<S: Machine> State<S> {
         match work {
             Work::Adopt(identity) => self.adopt(identity),
             Work::Apply { number, entries, is_leader } => {
-                for entry in entries {
-                    self.applied_bytes += entry.cost_bytes();
-                    self.apply(number, entry, is_leader)?;
-                    self.make_room();
-                }
+                self.apply_all(number, entries, is_leader)?;
+            }
+            // The replica has not applied all entries up to the read index.
+            Work::Read { number, requester, .. } if self.is_paused(number) => {
+                self.reports.push(Report::Outcome(requester, Outcome::Again));
             }
             Work::Read { number, requester, key, read } => {
                 let outcome = self.read(number, key, &read);
                 self.reports.push(Report::Outcome(requester, outcome));
             }
+
             Work::Export { number, to, request } => self.export(number, to, request)?,
-            Work::EndExport { copy } => _ = self.exports.remove(&copy),
+            Work::EndExport { copy } => {
+                self.exports.remove(&copy);
+            }
             Work::Import { number, piece } => self.import(number, &piece)?,
             Work::EndImport { number } => self.end_import(number),
-            Work::Commit => self.is_commit_due |= !self.changed.is_empty() || self.store.cost() > 0,
+            Work::ReadMergePiece { number, first } => self.read_merge_piece(number, first)?,
+
+            Work::Trial { requester, command } => {
+                self.reports.push(Report::Tried { requester, result: run_trial::<S>(&command) });
+            }
+            Work::CompareEcho { reader, id, command, echo } => {
+                let result = compare_with_echo::<S>(&command, &echo);
+                self.reports.push(Report::Compared { reader, id, result });
+            }
+            Work::Consent { number, at, consent } => self.consent_to_skip(number, at, consent),
+            Work::Skip { number, skip } => self.skip(number, skip)?,
+            Work::Diverged { number, check } => self.handle_divergence(number, check),
+
+            Work::Commit => {
+                self.is_commit_due |= !self.changed.is_empty() || self.store.cost() > 0;
+                self.sizes.schedule_changed();
+            }
         }
         Ok(())
+    }
+
+    /// Stores the fields of a replica that release 0.1.1 lacks. Call it after each change of them.
+    fn save_extension(&mut self, number: u32) {
+        let meta = &self.metas[&number];
+        let mut extension = BytesMut::new();
+        meta.write_extension(&mut extension);
+        self.store.data.put(keys::extension(number), extension);
+        self.changed.insert(number);
+
+        // That release would serve the keys of a frozen replica.
+        if meta.merge.is_some() {
+            self.save_version(VERSION_2);
+        }
+    }
+
+    fn save_version(&mut self, version: u32) {
+        if let Some(identity) = self.identity.clone() {
+            self.store.data.put(keys::IDENTITY, (version, identity).to_bytes());
+        }
+    }
+
+    fn report_change(&mut self, number: u32) {
+        if let Some(meta) = self.metas.get(&number) {
+            self.reports.push(Report::Changed(meta.clone()));
+        }
     }
 
     /// Waits for the disk if the buffer fills faster than the last one is committed.
@@ -222,6 +301,7 @@ impl<S: Machine> State<S> {
         for (number, table) in std::mem::take(&mut self.tables) {
             self.store.data.put(keys::table(number), table.to_bytes());
         }
+
         let mut reports = std::mem::take(&mut self.uncommitted);
         for number in std::mem::take(&mut self.changed) {
             let Some(meta) = self.metas.get(&number) else { continue };
@@ -229,15 +309,30 @@ impl<S: Machine> State<S> {
             reports.push(Report::Stored(meta.clone()));
             self.check_size(number);
         }
+
         self.is_commit_due = false;
         self.applied_bytes = 0;
         self.store.begin_commit();
         self.committing = Some(reports);
+        self.reports.push(Report::CommitBegun);
     }
 
     fn end_commit(&mut self) {
         self.store.end_commit();
-        self.reports.extend(self.committing.take().unwrap_or_default());
+        if let Some(reports) = self.committing.take() {
+            for report in &reports {
+                // The relay would drop the size of a new child before it has that replica.
+                if let Report::Stored(meta) = report
+                    && meta.birth.as_ref().is_some_and(|birth| birth.last == meta.applied)
+                    && meta.bytes > 0
+                    && self.metas.contains_key(&meta.number)
+                {
+                    self.sizes.schedule(meta.number);
+                }
+            }
+            self.reports.extend(reports);
+            self.reports.push(Report::CommitEnded);
+        }
     }
 
     /// Returns the table of a replica, and loads it if necessary.
@@ -265,3 +360,5 @@ fn corrupt(error: DecodeError) -> StopError {
 
 /// The version of the keys and values of a store, and so of its copies.
 const VERSION: u32 = 1;
+/// Takes the place of [`VERSION`] once release 0.1.1 must refuse the store or the copy.
+const VERSION_2: u32 = 2;

@@ -167,15 +167,3 @@ fn a_running_node_reports_that_its_directory_is_gone() {
         assert!(node.status().await.unwrap().warnings.concat().contains("directory was deleted"));
     });
 }
-
-#[test]
-fn a_panic_in_apply_names_its_range() {
-    run(async {
-        let cluster = Cluster::new(1, Layout::hashed(2)).await;
-        let node = &cluster.nodes[&1];
-        // The hash of this key is in the upper range.
-        assert_eq!(node.write("a", "poison".to_owned()).await, Err(ClientError::Unknown));
-        let error = node.stopped().await.unwrap_err().to_string();
-        assert!(error.ends_with("has panicked: in range 3: no poison"), "{error}");
-    });
-}

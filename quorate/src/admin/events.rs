@@ -86,6 +86,10 @@ fn problems_of(status: &Status) -> BTreeSet<String> {
     problems
 }
 
+pub(crate) fn report_sharded_change(node: NodeId, change: &str) {
+    info!(target: TARGET, node = node.0, change, "cluster changed");
+}
+
 /// A wrong path looks like a first start, so only the operator can tell them apart.
 pub(crate) fn report_empty_start(config: &Config) {
     let path = std::path::absolute(&config.data).unwrap_or_else(|_| config.data.clone());

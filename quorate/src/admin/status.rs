@@ -83,7 +83,7 @@ pub struct Status {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub created_at: Option<SystemTime>,
     /// The ranges of a node of `quorate-shards`. Its `raft`, `membership`, `followers` and
-    /// `applied` are those of the directory.
+    /// `applied` are those of the catalog.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub shards: Option<ShardCounts>,
 }
@@ -94,9 +94,9 @@ pub struct Status {
 pub struct ShardCounts {
     /// The ranges of the cluster.
     pub ranges: u64,
-    /// The ranges that split or move a replica.
+    /// The ranges that split, merge or move a replica.
     pub changing: u64,
-    /// The ranges with a replica that is lost, or on a silent node.
+    /// The ranges with a voter that is lost, silent or halted, that lags, or that is being copied.
     pub degraded: u64,
     /// The replicas on this node.
     pub replicas: u64,
@@ -106,6 +106,21 @@ pub struct ShardCounts {
     pub leaderless: u64,
     /// The replicas on this node that sleep.
     pub sleeping: u64,
+    /// The ranges with a replica that has halted at a command, or that differs from the others.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub halted: u64,
+    /// The committed entries that the voters on this node lack, as their leaders have reported.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub lag: u64,
+    /// The ranges, counting the catalog, that have no healthy majority without this node. Stop the
+    /// node only at 0. A node of version 0.1.1 reports `None`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub critical: Option<u64>,
+}
+
+#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference")]
+const fn is_zero(count: &u64) -> bool {
+    *count == 0
 }
 
 /// Returns a status without members, problems and counts.

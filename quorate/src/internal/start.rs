@@ -12,6 +12,7 @@ use quorate_host::internal::Opening;
 use quorate_transport::{Application, Host};
 
 use super::{Buffered, Ranges, Sharded};
+use crate::admin::meter::{Stopwatch, Timed};
 use crate::node::Ending;
 use crate::node::dispatcher::Progress;
 use crate::node::start::SHARDED_PROTOCOL;
@@ -144,6 +145,22 @@ impl Resources {
     /// Lets the host notice a command that hangs on the calling thread.
     pub fn watch_this_thread(&self) {
         self.progress.pulse.watch_this_thread();
+    }
+
+    /// Times the applying of entries for the metrics.
+    pub fn observe_apply<T>(&self, apply: impl FnOnce() -> T) -> T {
+        let stopwatch = Stopwatch::start();
+        let result = apply();
+        self.progress.meter.time(Timed::Apply, stopwatch);
+        result
+    }
+
+    /// Logs a change of the nodes, the ranges or the leaders. The text has no key.
+    #[cfg_attr(not(feature = "tracing"), expect(clippy::missing_const_for_fn, reason = "it logs"))]
+    pub fn log_change(&self, change: &str) {
+        #[cfg(feature = "tracing")]
+        crate::admin::events::report_sharded_change(self.config.node, change);
+        _ = change;
     }
 
     pub fn end_doubt(&self) {

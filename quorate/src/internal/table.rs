@@ -7,7 +7,7 @@ use quorate_core::{DecodeError, Wire};
 
 use crate::protocol::requests::{Group, Key, Known, Request, Requests};
 
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct Table(Requests);
 
 /// Identifies a write on all of its routes.
@@ -41,6 +41,16 @@ impl Table {
             Known::Applied(answer) => answer,
             Known::TooOld => None,
         })
+    }
+
+    /// Adds the writes that the table of another range remembers.
+    pub fn absorb(&mut self, other: Self) {
+        self.0.absorb(other.0);
+    }
+
+    /// Forgets enough to be encoded in `max_bytes`. Repeats of forgotten writes end as unknown.
+    pub fn shrink_to(&mut self, max_bytes: usize) {
+        self.0.shrink_to(max_bytes);
     }
 
     /// Forgets the senders that have not written since `time`.

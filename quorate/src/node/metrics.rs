@@ -92,8 +92,11 @@ fn register_shards(registry: &mut Registry, status: &Status) {
     let Some(counts) = status.shards else { return };
     let gauges = [
         ("ranges", "Ranges of the cluster", counts.ranges),
-        ("changing_ranges", "Ranges that split or move a replica", counts.changing),
-        ("degraded_ranges", "Ranges with a lost or silent replica", counts.degraded),
+        ("changing_ranges", "Ranges that split, merge or move a replica", counts.changing),
+        ("degraded_ranges", "Ranges with a voter that is down or behind", counts.degraded),
+        ("halted_ranges", "Ranges with a halted replica", counts.halted),
+        ("critical_ranges", "Ranges whose majority needs this node", counts.critical.unwrap_or(0)),
+        ("lagging_entries", "Committed entries that the voters of this node lack", counts.lag),
         ("replicas", "Replicas on this node", counts.replicas),
         ("leading_replicas", "Replicas on this node that lead", counts.leaders),
         ("leaderless_replicas", "Replicas on this node that know no leader", counts.leaderless),

@@ -79,7 +79,7 @@ pub use copies::{CopyMessage, Fetch, Piece, PieceRequest, StoreOrder};
 pub use forks::leader_lacks;
 pub(crate) use members::ChangeRequest;
 pub use message::Message;
-pub(crate) use message::TrialResult;
+pub use message::TrialResult;
 pub use output::{Delivery, Event};
 pub(crate) use probes::PROBES_IN_TIMEOUT;
 pub(crate) use rivals::Rival;

@@ -21,6 +21,8 @@
 //! request    varint number | varint sequence | u8 0, or u8 1 and the answer as `Bytes`
 //! ```
 
+mod merging;
+
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
 

@@ -336,7 +336,7 @@ fn contents(config: &Config) -> Result<Contents, StartError> {
 }
 
 /// Returns the text of a file without the marks and spaces that editors add.
-fn read(config: &Config, name: &str) -> Result<Option<String>, StartError> {
+pub(crate) fn read(config: &Config, name: &str) -> Result<Option<String>, StartError> {
     let Some(bytes) = read_bytes(config, name)? else { return Ok(None) };
     Ok(Some(String::from_utf8_lossy(&bytes).trim_start_matches('\u{feff}').trim().to_owned()))
 }
@@ -347,7 +347,11 @@ fn read_bytes(config: &Config, name: &str) -> Result<Option<Vec<u8>>, StartError
 }
 
 /// Replaces a file atomically and durably.
-fn write(config: &Config, name: &str, content: impl AsRef<[u8]>) -> Result<(), StartError> {
+pub(crate) fn write(
+    config: &Config,
+    name: &str,
+    content: impl AsRef<[u8]>,
+) -> Result<(), StartError> {
     open(config)?.replace(name, content.as_ref()).map_err(failed(config.data.join(name)))
 }
 
@@ -385,7 +389,7 @@ const STORE: &str = "STORE";
 pub(crate) const RESTORED: &str = "RESTORED";
 const RECOVERING: &str = "RECOVERING";
 const APPLIED: &str = "APPLIED";
-const SKIP: &str = "SKIP";
+pub(crate) const SKIP: &str = "SKIP";
 const REJOIN: &str = "REJOIN";
 
 const LAST_RESORT: &str = "stop all nodes, and run `quorate recover` at the node with the newest \

@@ -149,7 +149,7 @@ impl Report {
 }
 
 /// Checks whether this program reads the `command` of another one without a loss.
-fn run_trial(machine: &dyn AnyMachine, command: &[u8]) -> TrialResult {
+pub(crate) fn run_trial(machine: &dyn AnyMachine, command: &[u8]) -> TrialResult {
     let tried = attempt(|| {
         machine.try_command(command)?;
         Ok::<_, codec::DecodeError>(machine.echo(command))
@@ -162,7 +162,11 @@ fn run_trial(machine: &dyn AnyMachine, command: &[u8]) -> TrialResult {
 }
 
 /// Checks whether `echo`, the encoding of another program, has the same value as `command`.
-fn compare_with_echo(machine: &dyn AnyMachine, command: &[u8], echo: &[u8]) -> TrialResult {
+pub(crate) fn compare_with_echo(
+    machine: &dyn AnyMachine,
+    command: &[u8],
+    echo: &[u8],
+) -> TrialResult {
     let compared = attempt(|| {
         if machine.differs_from_echo(command, echo) {
             return Err(LOOKS_EMPTY);

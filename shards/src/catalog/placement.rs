@@ -21,8 +21,9 @@ pub(crate) struct Move {
 }
 
 impl Catalog {
-    /// Returns the moves that spread the ranges over the nodes `usable`, with repairs first.
-    pub(crate) fn wanted_moves(&self, usable: &BTreeSet<u32>, layout: Layout) -> Vec<Move> {
+    /// Returns the moves that give each range all its replicas, on `usable` nodes and in as many
+    /// zones as possible. Replacements of failed replicas come first.
+    pub(crate) fn repairs(&self, usable: &BTreeSet<u32>, layout: Layout) -> Vec<Move> {
         let is_good = |id: &ReplicaId| usable.contains(&id.node) && !self.is_lost(*id);
         let listings = Vec::from_iter(self.ranges.values());
         let lists = listings
@@ -30,13 +31,15 @@ impl Catalog {
             .map(|it| future_voters(it).filter(is_good).map(ReplicaId::home).collect());
         let members = self.members.iter().filter(|(node, _)| usable.contains(node));
         let zones = members.map(|(node, member)| (*node, &member.zone)).collect();
-        let Some(plan) = plan_for(&Assignment::new(0, lists), zones, layout) else {
+        let Some(plan) = plan_for(&Assignment::new(0, lists), zones, layout, ANY_SHARE) else {
             return Vec::new();
         };
+
         let mut moves = Vec::new();
         for step in plan.moves() {
             let range = &listings[step.partition.0 as usize].descriptor;
             let voters = || range.voters.iter().copied();
+            // A lost replica on the new node must go first, because a node has only one.
             let old = voters()
                 .find(|it| it.home() == step.to)
                 .or_else(|| voters().find(|it| !is_good(it)))
@@ -71,7 +74,7 @@ impl Catalog {
 
 pub(crate) fn first_places(founders: &[Founder], layout: Layout) -> Option<Vec<Vec<u32>>> {
     let zones = founders.iter().map(|founder| (founder.node, &founder.zone)).collect();
-    let plan = plan_for(&Assignment::empty(layout.first_ranges()), zones, layout)?;
+    let plan = plan_for(&Assignment::empty(layout.first_ranges()), zones, layout, 0)?;
     Some(
         plan.target()
             .iter()
@@ -80,7 +83,8 @@ pub(crate) fn first_places(founders: &[Founder], layout: Layout) -> Option<Vec<V
     )
 }
 
-fn future_voters(listing: &Listing) -> impl Iterator<Item = ReplicaId> {
+/// Returns the voters that the range has after its operation.
+pub(super) fn future_voters(listing: &Listing) -> impl Iterator<Item = ReplicaId> {
     let leaving = match listing.operation {
         Some(Operation::Move { new, is_aborted: true, .. }) => Some(new),
         Some(Operation::Move { old, .. }) => old,
@@ -94,6 +98,7 @@ fn plan_for(
     current: &Assignment,
     zones: Vec<(u32, &Option<String>)>,
     layout: Layout,
+    slack: u32,
 ) -> Option<Plan> {
     // A zone gets the number of its first node.
     let mut numbers = BTreeMap::new();
@@ -102,10 +107,14 @@ fn plan_for(
         let zone = zone.as_ref().map_or(node, |name| *numbers.entry(name).or_insert(node));
         nodes.push(Node::new(u64::from(node)).in_zone(zone));
     }
+
     let replicas = u8::try_from(nodes.len().min(layout.replicas as usize)).ok()?;
-    plan(current, &nodes, &Goal { replicas, zones: ZoneRule::Spread, slack: 0 }).ok()
+    plan(current, &nodes, &Goal { replicas, zones: ZoneRule::Spread, slack }).ok()
 }
 
 fn narrow(node: NodeId) -> u32 {
     u32::try_from(node.0).expect("a plan has only the nodes that it was given")
 }
+
+/// With this slack, a plan moves no replica only to even out their numbers.
+const ANY_SHARE: u32 = 1 << 30;

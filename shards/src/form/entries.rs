@@ -12,7 +12,12 @@ use crate::command::{Command, SpanCommand, Write};
 /// 2 Split       epoch: u64 | key: Bytes | child: u32
 /// 3 SplitDone   epoch: u64
 /// 4 Edits       edits: Vec<Edit>
+/// 5 Freeze      epoch: u64 | target: MergeTarget
+/// 6 Absorb      requester: Requester | piece: Box<MergePiece>
 /// ```
+///
+/// `Check` is written as a `Split` of the epoch 0, with `last_skip` as its key. No range has that
+/// epoch, so release 0.1.1 passes over the entry, and a check does not prevent a rollback.
 impl Form for Command {
     fn write(&self, out: &mut BytesMut) {
         match self {
@@ -35,19 +40,40 @@ impl Form for Command {
                 out.put_u8(4);
                 edits.write(out);
             }
+            Self::Check { last_skip } => {
+                Self::Split { epoch: 0, key: last_skip.to_bytes(), child: 0 }.write(out);
+            }
+            Self::Freeze { epoch, target } => {
+                out.put_u8(5);
+                epoch.write(out);
+                target.write(out);
+            }
+            Self::Absorb { requester, piece } => {
+                out.put_u8(6);
+                requester.write(out);
+                piece.write(out);
+            }
         }
     }
 
     fn read(input: &mut Bytes) -> Result<Self, DecodeError> {
         Ok(match input.try_get_u8()? {
             1 => Self::Writes { time: Form::read(input)?, writes: Form::read(input)? },
-            2 => Self::Split {
-                epoch: Form::read(input)?,
-                key: Form::read(input)?,
-                child: Form::read(input)?,
-            },
+            2 => {
+                let epoch = u64::read(input)?;
+                let key = Bytes::read(input)?;
+                let child = u32::read(input)?;
+                match epoch {
+                    0 => Self::Check { last_skip: Form::from_bytes(key)? },
+                    _ => Self::Split { epoch, key, child },
+                }
+            }
             3 => Self::SplitDone { epoch: Form::read(input)? },
             4 => Self::Edits { edits: Form::read(input)? },
+            5 => Self::Freeze { epoch: Form::read(input)?, target: Form::read(input)? },
+            6 => {
+                Self::Absorb { requester: Form::read(input)?, piece: Box::new(Form::read(input)?) }
+            }
             found => return Err(DecodeError::UnknownKind { field: "Command", found }),
         })
     }
@@ -102,14 +128,16 @@ impl Form for SpanCommand {
 }
 
 /// ```text
-/// 1 Add      node: u32 | address: String | former: String
-/// 2 Leave    node: u32
-/// 3 Remove   node: u32
-/// 4 Join     node: u32 | number: u32 | directory_id: u64 | zone: Option<String>
-/// 5 Move     step: Move
-/// 6 Abort    start: Bytes | epoch: u64
-/// 7 Split    epoch: u64 | key: Bytes
-/// 8 Report   descriptor: Descriptor
+///  1 Add           node: u32 | address: String | former: String
+///  2 Leave         node: u32
+///  3 Remove        node: u32
+///  4 Join          node: u32 | number: u32 | directory_id: u64 | zone: Option<String>
+///  5 Move          step: Move
+///  6 Abort         start: Bytes | epoch: u64
+///  7 Split         epoch: u64 | key: Bytes
+///  8 Report        descriptor: Descriptor
+///  9 UseVersion2
+/// 10 Merge         target: MergeTarget | source_epoch: u64
 /// ```
 impl Form for Edit {
     fn write(&self, out: &mut BytesMut) {
@@ -153,6 +181,12 @@ impl Form for Edit {
                 out.put_u8(8);
                 descriptor.write(out);
             }
+            Self::UseVersion2 => out.put_u8(9),
+            Self::Merge { target, source_epoch } => {
+                out.put_u8(10);
+                target.write(out);
+                source_epoch.write(out);
+            }
         }
     }
 
@@ -175,6 +209,8 @@ impl Form for Edit {
             6 => Self::Abort { start: Form::read(input)?, epoch: Form::read(input)? },
             7 => Self::Split { epoch: Form::read(input)?, key: Form::read(input)? },
             8 => Self::Report { descriptor: Form::read(input)? },
+            9 => Self::UseVersion2,
+            10 => Self::Merge { target: Form::read(input)?, source_epoch: Form::read(input)? },
             found => return Err(DecodeError::UnknownKind { field: "Edit", found }),
         })
     }

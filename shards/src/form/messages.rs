@@ -7,27 +7,32 @@ use super::Form;
 use crate::message::{Body, Hello, Message, Note, Order};
 
 /// ```text
-/// body: Body | cluster: u64 | number: u32 | time: u64 | leads: u64 | program: u64
+/// body: Body | cluster: u64 | number: u32 | time: u64 | (version - 1) * 2^32 + leads: u64
+/// | program: u64
 /// ```
+///
+/// Release 0.1.1 takes the sum for the number of leaders, and only uses it to balance them.
 impl Form for Message {
     fn write(&self, out: &mut BytesMut) {
         self.body.write(out);
         self.cluster.write(out);
         self.number.write(out);
         self.time.write(out);
-        self.leads.write(out);
+        (u64::from(self.version - 1) << 32 | u64::from(self.leads)).write(out);
         self.program.write(out);
     }
 
+    #[expect(clippy::cast_possible_truncation, reason = "the cast takes the lower half")]
     fn read(input: &mut Bytes) -> Result<Self, DecodeError> {
-        Ok(Self {
-            body: Form::read(input)?,
-            cluster: Form::read(input)?,
-            number: Form::read(input)?,
-            time: Form::read(input)?,
-            leads: Form::read(input)?,
-            program: Form::read(input)?,
-        })
+        let body = Body::read(input)?;
+        let cluster = u64::read(input)?;
+        let number = u32::read(input)?;
+        let time = u64::read(input)?;
+        let sum = u64::read(input)?;
+        let program = u64::read(input)?;
+
+        let version = ((sum >> 32) as u32).saturating_add(1);
+        Ok(Self { body, cluster, number, time, leads: sum as u32, version, program })
     }
 }
 
@@ -59,19 +64,26 @@ impl Form for Body {
 }
 
 /// ```text
-///  1 Hello       hello: Hello
-///  2 Invite      number: u32 | layout: Layout
-///  3 Welcome     identity: Identity
-///  4 Dismiss     number: u32 | is_removed: bool
-///  5 Request     id: u64 | key: Bytes | request: Request
-///  6 Response    id: u64 | outcome: Outcome
-///  7 FindRoute   key: Bytes
-///  8 Route       descriptor: Descriptor | is_leader: bool
-///  9 Propose     edit: Edit
-/// 10 Order       start: Bytes | order: Order
-/// 11 Copy        from: u32 | to: u32 | message: CopyMessage
+///  1 Hello        hello: Hello
+///  2 Invite       number: u32 | layout: Layout
+///  3 Welcome      identity: Identity
+///  4 Dismiss      number: u32 | is_removed: bool
+///  5 Request      id: u64 | key: Bytes | request: Request
+///  6 Response     id: u64 | outcome: Outcome
+///  7 FindRoute    key: Bytes
+///  8 Route        descriptor: Descriptor | is_leader: bool
+///  9 Propose      edit: Edit
+/// 10 Order        start: Bytes | order: Order
+/// 11 Copy         from: u32 | to: u32 | message: CopyMessage
+/// 12 Vitals       vitals: Box<Vitals>
+/// 13 Forward      from: u32 | to: u32 | notes: Bytes
+/// 14 Trial        id: u64 | command: Bytes
+/// 15 TrialReply   id: u64 | program: u64 | result: TrialResult
+/// 16 Progress     from: u32 | to: u32 | wants_reply: bool | progress: ReplicaProgress
+/// 17 Skip         to: u32 | at: Position
 /// ```
 impl Form for Note {
+    #[expect(clippy::too_many_lines, reason = "one arm for each kind, as in the table above")]
     fn write(&self, out: &mut BytesMut) {
         match self {
             Self::Hello { hello } => {
@@ -127,6 +139,39 @@ impl Form for Note {
                 to.write(out);
                 message.write(out);
             }
+            Self::Vitals { vitals } => {
+                out.put_u8(12);
+                vitals.write(out);
+            }
+            Self::Forward { from, to, notes } => {
+                out.put_u8(13);
+                from.write(out);
+                to.write(out);
+                notes.write(out);
+            }
+            Self::Trial { id, command } => {
+                out.put_u8(14);
+                id.write(out);
+                command.write(out);
+            }
+            Self::TrialReply { id, program, result } => {
+                out.put_u8(15);
+                id.write(out);
+                program.write(out);
+                result.write(out);
+            }
+            Self::Progress { from, to, wants_reply, progress } => {
+                out.put_u8(16);
+                from.write(out);
+                to.write(out);
+                wants_reply.write(out);
+                progress.write(out);
+            }
+            Self::Skip { to, at } => {
+                out.put_u8(17);
+                to.write(out);
+                at.write(out);
+            }
         }
     }
 
@@ -151,6 +196,25 @@ impl Form for Note {
                 to: Form::read(input)?,
                 message: Form::read(input)?,
             },
+            12 => Self::Vitals { vitals: Box::new(Form::read(input)?) },
+            13 => Self::Forward {
+                from: Form::read(input)?,
+                to: Form::read(input)?,
+                notes: Form::read(input)?,
+            },
+            14 => Self::Trial { id: Form::read(input)?, command: Form::read(input)? },
+            15 => Self::TrialReply {
+                id: Form::read(input)?,
+                program: Form::read(input)?,
+                result: Form::read(input)?,
+            },
+            16 => Self::Progress {
+                from: Form::read(input)?,
+                to: Form::read(input)?,
+                wants_reply: Form::read(input)?,
+                progress: Form::read(input)?,
+            },
+            17 => Self::Skip { to: Form::read(input)?, at: Form::read(input)? },
             found => return Err(DecodeError::UnknownKind { field: "Note", found }),
         })
     }

@@ -5,11 +5,12 @@ use quorate_core::DecodeError;
 
 use super::Form;
 use crate::request::{Extent, Outcome, Read, Request, Requester};
-use crate::{NodeId, Page, RangeId, RangeInfo};
+use crate::{HaltedReplica, NodeId, Page, RangeId, RangeInfo, RangeStatus};
 
 /// ```text
-/// 1 Write   ticket: Ticket | command: Bytes
-/// 2 Read    read: Read
+/// 1 Write    ticket: Ticket | command: Bytes
+/// 2 Read     read: Read
+/// 3 Absorb   piece: Box<MergePiece>
 /// ```
 impl Form for Request {
     fn write(&self, out: &mut BytesMut) {
@@ -23,6 +24,10 @@ impl Form for Request {
                 out.put_u8(2);
                 read.write(out);
             }
+            Self::Absorb { piece } => {
+                out.put_u8(3);
+                piece.write(out);
+            }
         }
     }
 
@@ -30,6 +35,7 @@ impl Form for Request {
         Ok(match input.try_get_u8()? {
             1 => Self::Write { ticket: Form::read(input)?, command: Form::read(input)? },
             2 => Self::Read { read: Form::read(input)? },
+            3 => Self::Absorb { piece: Box::new(Form::read(input)?) },
             found => return Err(DecodeError::UnknownKind { field: "Request", found }),
         })
     }
@@ -56,6 +62,7 @@ impl Form for Read {
 /// 3 Scan       end: Option<Bytes> | max_keys: u64
 /// 4 Ranges
 /// 5 Catalog
+/// 6 Statuses
 /// ```
 impl Form for Extent {
     fn write(&self, out: &mut BytesMut) {
@@ -72,6 +79,7 @@ impl Form for Extent {
             }
             Self::Ranges => out.put_u8(4),
             Self::Catalog => out.put_u8(5),
+            Self::Statuses => out.put_u8(6),
         }
     }
 
@@ -82,6 +90,7 @@ impl Form for Extent {
             3 => Self::Scan { end: Form::read(input)?, max_keys: Form::read(input)? },
             4 => Self::Ranges,
             5 => Self::Catalog,
+            6 => Self::Statuses,
             found => return Err(DecodeError::UnknownKind { field: "Extent", found }),
         })
     }
@@ -179,6 +188,55 @@ impl Form for RangeInfo {
             keys: Form::read(input)?,
             nodes: Form::read(input)?,
             is_changing: Form::read(input)?,
+        })
+    }
+}
+
+/// ```text
+/// range: RangeInfo | leader: Option<NodeId> | bytes: Option<u64> | load: u64 | lag: u64
+/// | degraded: Vec<NodeId> | halted: Vec<HaltedReplica>
+/// ```
+impl Form for RangeStatus {
+    fn write(&self, out: &mut BytesMut) {
+        self.range.write(out);
+        self.leader.write(out);
+        self.bytes.write(out);
+        self.load.write(out);
+        self.lag.write(out);
+        self.degraded.write(out);
+        self.halted.write(out);
+    }
+
+    fn read(input: &mut Bytes) -> Result<Self, DecodeError> {
+        Ok(Self {
+            range: Form::read(input)?,
+            leader: Form::read(input)?,
+            bytes: Form::read(input)?,
+            load: Form::read(input)?,
+            lag: Form::read(input)?,
+            degraded: Form::read(input)?,
+            halted: Form::read(input)?,
+        })
+    }
+}
+
+/// ```text
+/// node: NodeId | index: Index | key: Option<Bytes> | reason: String
+/// ```
+impl Form for HaltedReplica {
+    fn write(&self, out: &mut BytesMut) {
+        self.node.write(out);
+        self.index.write(out);
+        self.key.write(out);
+        self.reason.write(out);
+    }
+
+    fn read(input: &mut Bytes) -> Result<Self, DecodeError> {
+        Ok(Self {
+            node: Form::read(input)?,
+            index: Form::read(input)?,
+            key: Form::read(input)?,
+            reason: Form::read(input)?,
         })
     }
 }

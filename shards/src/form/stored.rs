@@ -7,7 +7,7 @@ use super::Form;
 use crate::catalog::{Listing, Member, Operation, Row, Stage};
 use crate::descriptor::Descriptor;
 use crate::identity::{Bootstrap, Founder, Identity};
-use crate::state::ReplicaMeta;
+use crate::replica_meta::{Birth, PendingSplit, ReplicaMeta};
 
 /// ```text
 /// cluster: u64 | name: Option<u64> | layout: Layout | directory_id: u64 | number: u32
@@ -71,8 +71,8 @@ impl Form for Founder {
 }
 
 /// ```text
-/// number: u32 | descriptor: Descriptor | applied: LogId | split: Option<(u32, Index)> | time: u64
-/// | horizon: u64 | space: u32 | bytes: u64 | birth: Option<(LogId, Vec<ReplicaId>)>
+/// number: u32 | descriptor: Descriptor | applied: LogId | split: Option<PendingSplit> | time: u64
+/// | horizon: u64 | space: u32 | bytes: u64 | birth: Option<Birth>
 /// ```
 impl Form for ReplicaMeta {
     fn write(&self, out: &mut BytesMut) {
@@ -98,6 +98,7 @@ impl Form for ReplicaMeta {
             space: Form::read(input)?,
             bytes: Form::read(input)?,
             birth: Form::read(input)?,
+            ..Self::default()
         })
     }
 }
@@ -191,6 +192,8 @@ impl Form for Listing {
 /// 2 Split         key: Bytes | child: u32
 /// 3 EndSplit
 /// 4 AwaitParent
+/// 5 Freeze        target: MergeTarget
+/// 6 Absorb
 /// ```
 impl Form for Operation {
     fn write(&self, out: &mut BytesMut) {
@@ -208,6 +211,11 @@ impl Form for Operation {
             }
             Self::EndSplit => out.put_u8(3),
             Self::AwaitParent => out.put_u8(4),
+            Self::Freeze { target } => {
+                out.put_u8(5);
+                target.write(out);
+            }
+            Self::Absorb => out.put_u8(6),
         }
     }
 
@@ -221,15 +229,18 @@ impl Form for Operation {
             2 => Self::Split { key: Form::read(input)?, child: Form::read(input)? },
             3 => Self::EndSplit,
             4 => Self::AwaitParent,
+            5 => Self::Freeze { target: Form::read(input)? },
+            6 => Self::Absorb,
             found => return Err(DecodeError::UnknownKind { field: "Operation", found }),
         })
     }
 }
 
 /// ```text
-/// 1 Counter   next_number: u32
-/// 2 Member    node: u32 | member: Member
-/// 3 Range     listing: Listing
+/// 1 Counter    next_number: u32
+/// 2 Member     node: u32 | member: Member
+/// 3 Range      listing: Listing
+/// 4 Version2
 /// ```
 impl Form for Row {
     fn write(&self, out: &mut BytesMut) {
@@ -247,6 +258,7 @@ impl Form for Row {
                 out.put_u8(3);
                 listing.write(out);
             }
+            Self::Version2 => out.put_u8(4),
         }
     }
 
@@ -255,7 +267,58 @@ impl Form for Row {
             1 => Self::Counter { next_number: Form::read(input)? },
             2 => Self::Member { node: Form::read(input)?, member: Form::read(input)? },
             3 => Self::Range { listing: Form::read(input)? },
+            4 => Self::Version2,
             found => return Err(DecodeError::UnknownKind { field: "Row", found }),
         })
+    }
+}
+
+/// ```text
+/// child: u32 | index: Index
+/// ```
+impl Form for PendingSplit {
+    fn write(&self, out: &mut BytesMut) {
+        self.child.write(out);
+        self.index.write(out);
+    }
+
+    fn read(input: &mut Bytes) -> Result<Self, DecodeError> {
+        Ok(Self { child: Form::read(input)?, index: Form::read(input)? })
+    }
+}
+
+/// ```text
+/// last: LogId | voters: Vec<ReplicaId>
+/// ```
+impl Form for Birth {
+    fn write(&self, out: &mut BytesMut) {
+        self.last.write(out);
+        self.voters.write(out);
+    }
+
+    fn read(input: &mut Bytes) -> Result<Self, DecodeError> {
+        Ok(Self { last: Form::read(input)?, voters: Form::read(input)? })
+    }
+}
+
+/// The *extension* has the fields that release 0.1.1 lacks.
+///
+/// ```text
+/// merge: Option<MergeState> | halt: Option<Halt> | skips: Vec<Skip> | copied_until: Position
+/// ```
+impl ReplicaMeta {
+    pub(crate) fn write_extension(&self, out: &mut BytesMut) {
+        self.merge.write(out);
+        self.halt.write(out);
+        self.skips.write(out);
+        self.copied_until.write(out);
+    }
+
+    pub(crate) fn read_extension(&mut self, input: &mut Bytes) -> Result<(), DecodeError> {
+        self.merge = Form::read(input)?;
+        self.halt = Form::read(input)?;
+        self.skips = Form::read(input)?;
+        self.copied_until = Form::read(input)?;
+        Ok(())
     }
 }

@@ -15,8 +15,8 @@ use crate::identity::{Bootstrap, Founder, Identity};
 use crate::layout::Layout;
 use crate::message::{Body, Hello, Message, Note, Order};
 use crate::page::Page;
+use crate::replica_meta::{Birth, PendingSplit, ReplicaMeta};
 use crate::request::{Extent, Outcome, Read, Request, Requester};
-use crate::state::ReplicaMeta;
 
 #[test]
 fn entries_keep_their_format() {
@@ -82,12 +82,13 @@ fn metas_and_identities_keep_their_format() {
         number: 8,
         descriptor: descriptor(),
         applied: LogId { index: Index(20), term: Term(3) },
-        split: Some((9, Index(19))),
+        split: Some(PendingSplit { child: 9, index: Index(19) }),
         time: 100,
         horizon: 50,
         space: 6,
         bytes: 70,
-        birth: Some((LogId { index: Index(11), term: Term(2) }, vec![VOTER])),
+        birth: Some(Birth { last: LogId { index: Index(11), term: Term(2) }, voters: vec![VOTER] }),
+        ..ReplicaMeta::default()
     };
     check(&meta, &[&[8], DESCRIPTOR, &[20, 3, 1, 9, 19, 100, 50, 6, 70, 1, 11, 2, 1, 1, 2]]);
 
@@ -152,7 +153,15 @@ fn layouts_keep_their_format_and_their_places() {
 
 #[test]
 fn frames_keep_their_format() {
-    let frame = |body| Message { body, cluster: 90, number: 3, time: 100, leads: 7, program: 5 };
+    let frame = |body| Message {
+        body,
+        cluster: 90,
+        number: 3,
+        time: 100,
+        leads: 7,
+        version: 1,
+        program: 5,
+    };
     let notes = Body::Notes { notes: vec![Note::FindRoute { key: "k".into() }] };
     check(&frame(notes), &[&[2, 1, 7, 1, b'k'], &[90, 3, 100, 7, 5]]);
 

@@ -15,6 +15,7 @@ impl Node {
         let node = narrow(id).map_err(refused)?;
         check_size(address.as_bytes(), KEY_BYTES_MAX)?;
         self.setup.config.check_address(&address).map_err(|error| refused(error.to_string()))?;
+
         let mut catalog = self.current_catalog().await?;
         let mut former =
             catalog.members.get(&node).map(|it| it.address.clone()).unwrap_or_default();
@@ -27,6 +28,7 @@ impl Node {
         {
             return Err(refused(format!("n{other} runs at `{address}`: correct the address")));
         }
+
         let is_new = catalog.members.get(&node).is_none_or(|member| member.number == 0);
         loop {
             // The caller may remove another node next, for which the new one must work.
@@ -42,6 +44,7 @@ impl Node {
             } else if member.address != address && member.address != former {
                 return Err(refused(format!("another request has changed the address of {id}")));
             }
+
             former = member.address;
             catalog = self
                 .try_edit(Edit::Add { node, address: address.clone(), former: former.clone() })
@@ -54,6 +57,7 @@ impl Node {
         let layout = self.setup.layout;
         let mut catalog = self.current_catalog().await?;
         let can_spare = self.inspect(move |relay| relay.can_spare(node)).await?;
+
         while catalog.members.get(&node).ok_or(ClientError::NoMember { node: id })?.stage
             != Stage::Removed
         {

@@ -24,14 +24,28 @@ use crate::catalog::Listing;
 use crate::client::{COMMAND_PREFIX, QUERY_NAME};
 use crate::form::Form;
 use crate::layout::KEY_BYTES_MAX;
+use crate::relay::Relay;
 use crate::request::{Extent, Read};
 
 #[derive(Clone)]
 pub(crate) struct Remote(pub(crate) Arc<Node>);
 
-/// The writes that had not ended at their last reply, by sender and number, with the time of the
-/// first reply. A range without a leader must not delay the other writes of a batch.
-pub(super) type SlowWrites = BTreeMap<(u128, u64), (Shared<Receiver>, Instant)>;
+/// The writes that had not ended at their last reply, by sender and number. A range without a
+/// leader must not delay the other writes of a batch.
+pub(super) type SlowWrites = BTreeMap<(u128, u64), SlowWrite>;
+
+pub(super) struct SlowWrite {
+    outcome: Shared<Receiver>,
+    first_reply_at: Instant,
+}
+
+/// The outcomes of a batch.
+struct Outcomes {
+    /// In the order of the batch.
+    all: Vec<Shared<Receiver>>,
+    /// Those that this call has begun.
+    new: Vec<Shared<Receiver>>,
+}
 
 impl Remote {
     fn unpack(&self, command: &Bytes) -> Result<Checked, ClientError> {
@@ -47,23 +61,51 @@ impl Remote {
         if is_empty { Err(ClientError::NoLeader) } else { Ok(()) }
     }
 
-    /// Returns the outcomes of `writes`, and those of the new ones among them.
-    fn begin(&self, writes: &[(Ticket, Bytes)]) -> Result<[Vec<Shared<Receiver>>; 2], ClientError> {
+    /// Begins those of `writes` that are not running here already.
+    fn begin(&self, writes: &[(Ticket, Bytes)]) -> Result<Outcomes, ClientError> {
+        let mut running = Vec::new();
+        let mut unseen = Vec::new();
         let slow = self.0.slow_writes.lock();
-        let known =
-            Vec::from_iter(writes.iter().map(|(it, _)| slow.get(&(it.sender, it.number)).cloned()));
-        drop(slow);
-        let mut new = Vec::new();
-        for ((ticket, command), _) in writes.iter().zip(&known).filter(|(_, known)| known.is_none())
-        {
-            new.push(Checked { ticket: Some(*ticket), ..self.unpack(command)? });
+        for (ticket, command) in writes {
+            let outcome = slow.get(&(ticket.sender, ticket.number)).map(|it| it.outcome.clone());
+            if outcome.is_none() {
+                unseen.push(Checked { ticket: Some(*ticket), ..self.unpack(command)? });
+            }
+            running.push(outcome);
         }
-        let new = Vec::from_iter(self.0.begin_writes(new)?.into_iter().map(Receiver::shared));
+        drop(slow);
+
+        let new = Vec::from_iter(self.0.begin_writes(unseen)?.into_iter().map(Receiver::shared));
         let mut begun = new.iter().cloned();
-        let all = known
-            .into_iter()
-            .filter_map(|known| known.map(|(outcome, _)| outcome).or_else(|| begun.next()));
-        Ok([all.collect(), new])
+        let all =
+            running.into_iter().filter_map(|outcome| outcome.or_else(|| begun.next())).collect();
+        Ok(Outcomes { all, new })
+    }
+
+    /// Returns a stamp, unless this node is cut off or a member cannot read one of `writes`.
+    async fn vet(&self, writes: &[(Ticket, Bytes)]) -> Result<u64, ClientError> {
+        let look =
+            |relay: &mut Relay| relay.knows_leader().then(|| (relay.time(), relay.needs_trials()));
+        // After this error, the client tries another node.
+        let (stamp, needs_trials) = self.0.inspect(look).await?.ok_or(ClientError::NoLeader)?;
+
+        // A refusal concerns the whole batch, so it must come before any of its writes begins.
+        if needs_trials {
+            let commands = writes.iter().map(|(_, command)| Ok(self.unpack(command)?.command));
+            self.0.try_commands(commands.collect::<Result<_, ClientError>>()?).await?;
+        }
+        Ok(stamp)
+    }
+
+    /// Returns a page of the catalog. After a merge, `key` may lie inside its first range, which
+    /// is then cut, because clients of release 0.1.1 append the pages.
+    async fn ranges_at(&self, key: Bytes) -> Result<Bytes, ClientError> {
+        let catalog = self.0.inspect(|relay| relay.catalog.clone()).await?;
+        let mut page = Vec::from_iter(catalog.ranges_at(&key).take(PAGE_RANGES).map(Listing::info));
+        if let Some(first) = page.first_mut() {
+            first.keys.start = key;
+        }
+        Ok(page.to_bytes())
     }
 }
 
@@ -82,13 +124,9 @@ impl Ranges for Remote {
         writes: Vec<(Ticket, Bytes)>,
     ) -> Result<(u64, Vec<Option<Result<Bytes, ClientError>>>), ClientError> {
         let config = &self.0.setup.config;
-        // A node that is cut off refuses, so that the client tries another one.
-        let stamp = self
-            .0
-            .inspect(|relay| relay.knows_leader().then(|| relay.time()))
-            .await?
-            .ok_or(ClientError::NoLeader)?;
-        let [all, new] = self.begin(&writes)?;
+        let stamp = self.vet(&writes).await?;
+
+        let Outcomes { all, new } = self.begin(&writes)?;
         let awaited = if new.is_empty() { all.clone() } else { new };
         let wait = async {
             for outcome in awaited {
@@ -100,8 +138,9 @@ impl Ranges for Remote {
         let now = config.runtime().now();
         let mut slow = self.0.slow_writes.lock();
         if slow.len() > config.max_requests {
-            slow.retain(|_, (_, since)| now < *since + config.request_timeout);
+            slow.retain(|_, write| now < write.first_reply_at + config.request_timeout);
         }
+
         let mut results = Vec::new();
         let mut is_stuck = true;
         for ((Ticket { sender, number, .. }, _), outcome) in writes.into_iter().zip(all) {
@@ -110,8 +149,9 @@ impl Ranges for Remote {
                 slow.remove(&(sender, number));
                 is_stuck = false;
             } else {
-                let (_, since) = slow.entry((sender, number)).or_insert((outcome, now));
-                is_stuck &= *since + config.election_timeout.end <= now;
+                let write = SlowWrite { outcome, first_reply_at: now };
+                let since = slow.entry((sender, number)).or_insert(write).first_reply_at;
+                is_stuck &= now >= since + config.election_timeout.end;
             }
             // The client repeats a write that this node has not sent, or has lost by stopping.
             results
@@ -138,16 +178,15 @@ impl Ranges for Remote {
         let decoded = Form::from_bytes(query).ok().filter(|_| name == QUERY_NAME);
         let (key, read): (Bytes, Read) = decoded.ok_or_else(other_client)?;
         self.check_joined().await?;
-        if read.extent != Extent::Ranges {
-            return self.0.read(&key, read, patience).await;
+        match read.extent {
+            Extent::Ranges => self.ranges_at(key).await,
+            Extent::Statuses => {
+                self.0
+                    .inspect(move |relay| relay.range_statuses(&key, PAGE_RANGES).to_bytes())
+                    .await
+            }
+            _ => self.0.read(&key, read, patience).await,
         }
-        let catalog = self.0.inspect(|relay| relay.catalog.clone()).await?;
-        let page = Vec::from_iter(catalog.ranges_from(&key).take(PAGE_RANGES).map(Listing::info));
-        // The catalog of this node is older than that which has answered for the last page.
-        if page.first().is_none_or(|range| range.keys.start != key) {
-            return Err(ClientError::Full);
-        }
-        Ok(page.to_bytes())
     }
 
     async fn change(&self, node: NodeId, address: Option<String>) -> Result<(), ClientError> {

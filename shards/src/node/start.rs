@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use futures::channel::oneshot;
+use bytes::Buf as _;
+use futures::channel::{mpsc, oneshot};
 use parking_lot::Mutex;
 use quorate::internal::{self, Buffered, Running, Server, Sharded};
 use quorate::store::Store;
@@ -16,6 +17,7 @@ use quorate_wal::data_dir::Upkeep;
 
 use super::worker::{self, Inbox, Worker};
 use super::{Dispatcher, Node, Remote};
+use crate::halt::ReplicaWrite;
 use crate::layout::Layout;
 use crate::relay::{Relay, Setup};
 use crate::state::{Queries, State};
@@ -55,20 +57,27 @@ pub(crate) async fn start<S: Machine>(
     let (works, inbox) = worker::queue(&setup.config);
     let (end, ended) = oneshot::channel();
     let open = Arc::default();
+    let has_version_2 = Arc::default();
+    let (skip_notes, notes) = mpsc::channel(0);
     let dispatcher = Dispatcher {
         works,
         callers: BTreeMap::new(),
         open: Arc::clone(&open),
+        has_version_2: Arc::clone(&has_version_2),
+        skip_notes,
         resources: Arc::clone(&resources),
         end: Some(end),
         bad_frames: 0,
     };
     // Requests and the work of the state have their own limits, and no report may be lost.
     let (host, handle) = Host::new(relay, dispatcher, usize::MAX);
-    let worker = Worker::new(state, handle.clone(), setup.config.runtime().clone());
+    server.add_upkeep(super::skips::write_notes(setup.config.clone(), handle.clone(), notes));
+
+    let worker =
+        Worker::new(state, handle.clone(), setup.config.runtime().clone(), Arc::clone(&resources));
     let mut thread = None;
     match inbox {
-        Inbox::Thread(inbox) => thread = Some(worker.spawn(inbox, Arc::clone(&resources))?),
+        Inbox::Thread(inbox) => thread = Some(worker.spawn(inbox)?),
         Inbox::Task(inbox) => server.add_upkeep(worker.run_inline(inbox)),
     }
 
@@ -80,6 +89,7 @@ pub(crate) async fn start<S: Machine>(
         torn_bytes,
         admit: internal::admit_command::<S>,
         open,
+        has_version_2,
         slow_writes: Mutex::default(),
     };
     // The log locks the directory, so it closes last.
@@ -116,6 +126,12 @@ fn read_log<S: Machine>(
         // Three such amounts may lack a marker. The log keeps two segments without copying them.
         setup.limits.commit_bytes = segment_bytes as usize / 2;
         setup.limits.work_bytes = setup.limits.commit_bytes;
+    }
+
+    if let Some(note) = internal::read_skip_note(&setup.config)?
+        && let Ok(directory_id) = log.wal().state().try_get_u64_le()
+    {
+        setup.hanging_write = ReplicaWrite::from_note(&note, directory_id);
     }
     let has_lost_log = internal::has_lost_log(&setup.config)?;
 

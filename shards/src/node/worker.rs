@@ -23,6 +23,7 @@ pub(super) struct Worker<S: Machine> {
     state: State<S>,
     driver: Handle<Relay, Dispatcher>,
     runtime: AnyRuntime,
+    resources: Arc<Resources>,
     upkeep_at: Instant,
 }
 
@@ -62,17 +63,17 @@ impl<S: Machine> Worker<S> {
         state: State<S>,
         driver: Handle<Relay, Dispatcher>,
         runtime: AnyRuntime,
+        resources: Arc<Resources>,
     ) -> Self {
-        Self { state, driver, upkeep_at: runtime.now(), runtime }
+        Self { state, driver, upkeep_at: runtime.now(), runtime, resources }
     }
 
     pub(super) fn spawn(
         self,
         inbox: mpsc::Receiver<Vec<Work>>,
-        resources: Arc<Resources>,
     ) -> Result<JoinHandle<()>, StartError> {
         let work = move || {
-            resources.watch_this_thread();
+            self.resources.watch_this_thread();
             self.run(&inbox);
         };
         let builder = thread::Builder::new().name("quorate-state".to_owned());
@@ -123,6 +124,9 @@ impl<S: Machine> Worker<S> {
 
     fn perform(&mut self, works: Option<Vec<Work>>) -> Result<Vec<Report>, StopError> {
         let mut reports = match works {
+            Some(works) if works.iter().any(|work| matches!(work, Work::Apply { .. })) => {
+                self.resources.observe_apply(|| self.state.perform(works))?
+            }
             Some(works) => self.state.perform(works)?,
             None => Vec::new(),
         };

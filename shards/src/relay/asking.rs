@@ -7,11 +7,14 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate::ClientError;
 use quorate::internal::Ticket;
+use quorate_codec::node::{has_somes, somes_bytes};
 use quorate_core::{Instant, SplitMix64};
 
+use super::trials::Trial;
 use super::{Action, Relay};
+use crate::command::SPAN_PREFIX;
 use crate::message::Note;
-use crate::request::{Extent, Outcome, Read, Request};
+use crate::request::{Extent, Outcome, Read, Request, Requester};
 
 #[derive(Debug)]
 pub(super) struct Asking {
@@ -28,10 +31,29 @@ struct Open {
     key: Bytes,
     request: Request,
     deadline: Instant,
-    /// The receiver of the last attempt, and when to give that attempt up.
-    attempt: Option<(u32, Instant)>,
+    purpose: Purpose,
+    trial: Trial,
+    attempt: Option<Attempt>,
+    /// The time for one attempt. It doubles.
     patience: Duration,
     was_sent: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(super) enum Purpose {
+    Client,
+    /// Only the compatibility check of a write.
+    Trial,
+    /// A piece of the frozen replica `source`.
+    Merge {
+        source: u32,
+    },
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Attempt {
+    node: u32,
+    ends_at: Instant,
 }
 
 impl Asking {
@@ -44,6 +66,23 @@ impl Asking {
             is_review_due: false,
         }
     }
+
+    /// Returns the command and the trial of a write that no leader has seen.
+    pub(super) fn trial_of(&mut self, id: u64) -> Option<(Bytes, &mut Trial)> {
+        let open = self.open.get_mut(&id)?;
+        match &open.request {
+            Request::Write { command, .. } if !open.was_sent => {
+                Some((command.clone(), &mut open.trial))
+            }
+            _ => None,
+        }
+    }
+
+    /// The stamp is set at the first attempt.
+    fn next_ticket(&self) -> Ticket {
+        let oldest = self.open.keys().next().copied().unwrap_or(self.next_id);
+        Ticket { sender: self.sender, number: self.next_id, oldest, stamp: 0 }
+    }
 }
 
 impl Relay {
@@ -55,10 +94,15 @@ impl Relay {
         command: Bytes,
         ticket: Option<Ticket>,
     ) -> u64 {
-        let Asking { sender, next_id: number, ref open, .. } = self.asking;
-        let oldest = open.keys().next().copied().unwrap_or(number);
-        let ticket = ticket.unwrap_or(Ticket { sender, number, oldest, stamp: 0 });
+        let ticket = ticket.unwrap_or_else(|| self.asking.next_ticket());
         self.ask(now, key, Request::Write { ticket, command }, self.setup.config.request_timeout)
+    }
+
+    /// Checks whether all programs read `command`, and returns the id of the answer.
+    pub(crate) fn try_command(&mut self, now: Instant, command: Bytes) -> u64 {
+        self.observe(now);
+        let request = Request::Write { ticket: self.asking.next_ticket(), command };
+        self.open_request(Purpose::Trial, Bytes::new(), request, self.setup.config.request_timeout)
     }
 
     pub(crate) fn ask(
@@ -69,83 +113,107 @@ impl Relay {
         within: Duration,
     ) -> u64 {
         self.observe(now);
+        self.open_request(Purpose::Client, key, request, within)
+    }
+
+    pub(super) fn open_request(
+        &mut self,
+        purpose: Purpose,
+        key: Bytes,
+        request: Request,
+        within: Duration,
+    ) -> u64 {
         let id = self.asking.next_id;
         self.asking.next_id += 1;
+
         let mut open = Open {
             key,
             request,
-            deadline: now + within,
+            deadline: self.now + within,
+            purpose,
+            trial: Trial::default(),
             attempt: None,
             patience: self.election_timeout(),
             was_sent: false,
         };
-        self.dispatch(id, &mut open);
+        if purpose == Purpose::Trial {
+            self.asking.is_review_due = true;
+        } else {
+            self.dispatch(id, &mut open);
+        }
         self.asking.open.insert(id, open);
         id
     }
 
     pub(super) fn handle_outcome(&mut self, from: u32, id: u64, outcome: Outcome) {
-        let Some(mut open) = self.asking.open.remove(&id) else { return };
-        let result = match outcome {
-            Outcome::Done { result } => Ok(result),
-            Outcome::Unknown => Err(ClientError::Unknown),
+        let id = id & !Requester::KEEPS_SOMES;
+        match outcome {
+            Outcome::Done { result } => self.end_request(id, Ok(result)),
+            Outcome::Unknown => self.end_request(id, Err(ClientError::Unknown)),
             Outcome::Again => {
-                if open.attempt.is_some_and(|(node, _)| node == from) && !open.is_for_catalog() {
+                let Some(mut open) = self.asking.open.remove(&id) else { return };
+                // The catalog has no other route, so its reads wait for the end of their attempt.
+                if open.is_at(from) && !open.is_for_catalog() {
                     open.attempt = None;
                     self.routes.forget_leader(&open.key, from);
                     self.dispatch(id, &mut open);
                 }
                 self.asking.open.insert(id, open);
-                return;
             }
-        };
-        self.actions.push_back(Action::Answer { id, result });
+        }
+    }
+
+    pub(super) fn end_request(&mut self, id: u64, result: Result<Bytes, ClientError>) {
+        let Some(open) = self.asking.open.remove(&id) else { return };
+        match open.purpose {
+            Purpose::Client | Purpose::Trial => {
+                self.actions.push_back(Action::Answer { id, result });
+            }
+            Purpose::Merge { source } => self.handle_merge_answer(source, result),
+        }
     }
 
     pub(super) fn review_requests(&mut self) {
         self.asking.is_review_due = false;
         let mut requests = std::mem::take(&mut self.asking.open);
         let is_crowded = requests.len() > self.setup.config.max_requests / 2;
-        requests.retain(|&id, open| {
-            if self.now < open.deadline {
+
+        let mut ended = Vec::new();
+        for (&id, open) in &mut requests {
+            if self.now >= open.deadline {
+                ended.push((id, Err(open.failure())));
+            } else if open.purpose == Purpose::Trial {
+                if self.passes_trial(id, open) {
+                    ended.push((id, Ok(Bytes::new())));
+                }
+            } else {
                 self.dispatch(id, open);
                 // One range without a quorum must not take the room of all others.
-                let gives_way =
-                    is_crowded && open.attempt.is_none() && self.is_range_down(&open.key);
-                if !gives_way {
-                    return true;
+                if is_crowded && open.attempt.is_none() && self.is_range_down(&open.key) {
+                    ended.push((id, Err(open.failure())));
                 }
             }
-            // No refusal is definite, because the network may have repeated the attempt.
-            let may_be_in_log = open.was_sent && matches!(open.request, Request::Write { .. });
-            let error = if may_be_in_log { ClientError::Unknown } else { ClientError::NoLeader };
-            self.actions.push_back(Action::Answer { id, result: Err(error) });
-            false
-        });
+        }
+
         self.asking.open = requests;
+        for (id, result) in ended {
+            self.end_request(id, result);
+        }
     }
 
+    /// Sends the request, unless an attempt at the right node is running.
     fn dispatch(&mut self, id: u64, open: &mut Open) {
-        if let Some((node, _)) = open.attempt.take_if(|(_, until)| *until <= self.now) {
+        if let Some(expired) = open.attempt.take_if(|attempt| attempt.ends_at <= self.now) {
             // A search is short, and on a slow link its answer shows that the attempt has arrived.
-            self.routes.forget_leader(&open.key, node);
+            self.routes.forget_leader(&open.key, expired.node);
             open.patience = open.patience.saturating_mul(2);
         }
-        let is_stale = matches!(
-            open.request,
-            Request::Read { read: Read { extent: Extent::StaleKey { .. }, .. } }
-        );
-        let is_untried =
-            !open.was_sent || open.attempt.is_some_and(|(node, _)| node == self.setup.node);
-        let is_local = open.is_for_catalog()
-            || (is_stale && is_untried && self.replica_for(&open.key).is_some());
-        let target = if is_local { Some(self.setup.node) } else { self.routes.leader(&open.key) };
-        let Some(target) = target.filter(|node| self.is_heard(*node)) else {
-            return self.search(&open.key);
-        };
-        if open.attempt.is_some_and(|(node, _)| node == target) {
+
+        let Some(target) = self.target_of(open) else { return self.search(&open.key) };
+        if open.is_at(target) || !self.passes_trial(id, open) {
             return;
         }
+
         // By now, this node has heard the time of the leader.
         if let Request::Write { ticket, .. } = &mut open.request
             && ticket.sender == self.asking.sender
@@ -153,17 +221,65 @@ impl Relay {
         {
             ticket.stamp = self.time();
         }
+
         open.was_sent = true;
-        open.attempt = Some((target, self.now + open.patience));
+        open.attempt = Some(Attempt { node: target, ends_at: self.now + open.patience });
+        let id = if self.versions.are_all_new { id | Requester::KEEPS_SOMES } else { id };
         self.send(
             target,
             Note::Request { id, key: open.key.clone(), request: open.request.clone() },
         );
     }
+
+    fn target_of(&self, open: &Open) -> Option<u32> {
+        let own = self.setup.node;
+        if open.is_for_catalog() {
+            return Some(own);
+        }
+
+        // A stale read goes to the leader only after the replica of this node has refused it.
+        let is_stale = matches!(
+            open.request,
+            Request::Read { read: Read { extent: Extent::StaleKey { .. }, .. } }
+        );
+        let is_untried = !open.was_sent || open.is_at(own);
+        if is_stale && is_untried && self.replica_for(&open.key).is_some() {
+            return Some(own);
+        }
+        self.routes.leader(&open.key).filter(|leader| self.is_reachable(*leader))
+    }
+
+    /// Returns whether the other programs are known to read the request.
+    fn passes_trial(&mut self, id: u64, open: &mut Open) -> bool {
+        let Request::Write { command, .. } = &mut open.request else { return true };
+        if open.was_sent || command.starts_with(SPAN_PREFIX) {
+            return true;
+        }
+        if !self.continue_trial(id, command, &mut open.trial) {
+            return false;
+        }
+
+        // As for a `Node`, all members read `Some(None)` as `None` while one runs release 0.1.1.
+        if has_somes(command) && !self.use_version_2() && !self.versions.are_all_new {
+            *command = command.slice(somes_bytes(command)..);
+        }
+        true
+    }
 }
 
 impl Open {
+    fn is_at(&self, node: u32) -> bool {
+        self.attempt.is_some_and(|attempt| attempt.node == node)
+    }
+
     const fn is_for_catalog(&self) -> bool {
         matches!(self.request, Request::Read { read: Read { extent: Extent::Catalog, .. } })
+    }
+
+    /// Returns the error with which the request ends if it gets no outcome.
+    const fn failure(&self) -> ClientError {
+        // No refusal is definite, because the network may have repeated the attempt.
+        let may_be_in_log = self.was_sent && matches!(self.request, Request::Write { .. });
+        if may_be_in_log { ClientError::Unknown } else { ClientError::NoLeader }
     }
 }

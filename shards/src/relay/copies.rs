@@ -4,10 +4,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use quorate::internal::{CopyMessage, Fetch};
-use quorate_consensus::LogId;
+use quorate::internal::{CopyMessage, Fetch, Piece};
 use quorate_consensus::groups::ReplicaId;
 use quorate_consensus::raft::{Body, Message, PeerState, Role};
+use quorate_consensus::{Index, LogId, Term};
 use quorate_core::Instant;
 
 use super::Relay;
@@ -16,10 +16,16 @@ use crate::state::Work;
 
 #[derive(Debug, Default)]
 pub(super) struct Copies {
-    /// By the receiving replica, with the time of the last progress.
-    fetches: BTreeMap<u32, (Fetch, Instant)>,
+    /// By the receiving replica.
+    imports: BTreeMap<u32, Import>,
     /// The copies that this node sends, by their numbers.
     exports: BTreeMap<u64, Export>,
+}
+
+#[derive(Debug)]
+struct Import {
+    fetch: Fetch,
+    progress_at: Instant,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -33,6 +39,14 @@ impl Copies {
     pub(super) fn is_exported(&self, number: u32) -> bool {
         self.exports.values().any(|export| export.replica == number)
     }
+
+    pub(super) fn is_fetching(&self, number: u32) -> bool {
+        self.imports.contains_key(&number)
+    }
+
+    pub(super) fn has_room_for(&self, number: u32) -> bool {
+        self.imports.len() < IMPORTS_MAX && !self.is_fetching(number)
+    }
 }
 
 impl Relay {
@@ -44,79 +58,66 @@ impl Relay {
         if is_stale || !self.needs_copy(number, meta.last) {
             return true;
         }
+
         // A former leader can finish its copy, as long as it answers.
-        let patience = self.short_patience();
-        if let Some((fetch, _)) = self.copies.fetches.get(&number)
+        if let Some(Import { fetch, .. }) = self.copies.imports.get(&number)
             && fetch.source != from.member()
-            && fetch.is_stalled(self.now, patience)
+            && fetch.is_stalled(self.now, self.short_patience())
         {
             self.end_fetch(number);
         }
-        let fetches = &mut self.copies.fetches;
-        if fetches.len() < FETCHES_MAX && !fetches.contains_key(&number) {
-            let fetch = Fetch::new(
-                from.member(),
-                self.random.next_u64(),
-                meta.last,
-                self.setup.limits.piece_bytes,
-            );
-            fetches.insert(number, (fetch, self.now));
-            self.continue_fetch(number);
+        if self.copies.has_room_for(number) {
+            self.begin_fetch(number, from, meta.last);
         }
         false
     }
 
+    /// Fetches a copy for a halted replica.
+    pub(super) fn begin_repair(&mut self, number: u32, source: ReplicaId) {
+        self.begin_fetch(number, source, REPAIR);
+    }
+
     pub(super) fn handle_copy(&mut self, from: ReplicaId, number: u32, message: CopyMessage) {
-        let Copies { fetches, exports } = &mut self.copies;
+        let Copies { imports, exports } = &mut self.copies;
         match message {
+            // The receiver repeats its request, and a place may be free by then.
+            CopyMessage::Request(request)
+                if exports.len() >= EXPORTS_MAX && !exports.contains_key(&request.copy) => {}
             CopyMessage::Request(request) => {
-                if exports.len() < EXPORTS_MAX || exports.contains_key(&request.copy) {
-                    let export = Export { replica: number, receiver: from, asked_at: self.now };
-                    exports.insert(request.copy, export);
-                    self.queue_work(Work::Export { number, to: from, request });
-                }
+                let export = Export { replica: number, receiver: from, asked_at: self.now };
+                exports.insert(request.copy, export);
+                self.queue_work(Work::Export { number, to: from, request });
             }
             CopyMessage::Done { copy } => self.end_export(copy),
-            CopyMessage::Piece(piece) => {
-                // All copies to this node share its rate.
-                let mut config = self.setup.config.clone();
-                config.copy_bytes_per_second /= fetches.len().max(1);
-                let Some((fetch, progress_at)) =
-                    fetches.get_mut(&number).filter(|(it, _)| it.awaits(piece.copy, piece.offset))
-                else {
-                    return;
-                };
-                *progress_at = self.now;
-                let marker = fetch.marker;
-                let is_accepted = fetch.accept(self.now, &piece, &config);
-                // A replica whose log has the marker may have promised to apply a later split.
-                if is_accepted && self.needs_copy(number, marker) {
-                    self.queue_work(Work::Import { number, piece });
-                } else {
-                    self.end_fetch(number);
-                }
-            }
+            CopyMessage::Piece(piece) => self.handle_piece(number, piece),
+            // The source has dropped its view. The next marker begins a new copy.
             CopyMessage::Gone { copy, offset } => {
-                if fetches.get(&number).is_some_and(|(fetch, _)| fetch.awaits(copy, offset)) {
+                if imports.get(&number).is_some_and(|import| import.fetch.awaits(copy, offset)) {
                     self.end_fetch(number);
                 }
             }
+            // Only a `Node` sends this.
             CopyMessage::InMemory { .. } => self.bad_frames += 1,
         }
     }
 
     pub(super) fn handle_imported(&mut self, number: u32, copy: u64) {
-        if let Some((fetch, _)) = self.copies.fetches.get_mut(&number)
-            && fetch.copy == copy
-            && !fetch.has_last_piece
-        {
+        let Some(Import { fetch, .. }) = self.copies.imports.get_mut(&number) else { return };
+        if fetch.copy != copy {
+            return;
+        }
+
+        if !fetch.has_last_piece {
             fetch.note_written();
             self.continue_fetch(number);
+        } else if fetch.marker == REPAIR {
+            // Other copies last until their commit, or a repeated marker would begin a new one.
+            self.end_fetch(number);
         }
     }
 
     pub(super) fn continue_copies(&mut self) {
-        for number in Vec::from_iter(self.copies.fetches.keys().copied()) {
+        for number in Vec::from_iter(self.copies.imports.keys().copied()) {
             self.continue_fetch(number);
         }
         for (copy, export) in self.copies.exports.clone() {
@@ -130,20 +131,53 @@ impl Relay {
         self.send(to.node, Note::Copy { from, to: to.number, message });
     }
 
+    fn begin_fetch(&mut self, number: u32, source: ReplicaId, marker: LogId) {
+        let copy = self.random.next_u64();
+        let fetch = Fetch::new(source.member(), copy, marker, self.setup.limits.piece_bytes);
+        self.copies.imports.insert(number, Import { fetch, progress_at: self.now });
+        self.continue_fetch(number);
+    }
+
+    fn handle_piece(&mut self, number: u32, piece: Piece) {
+        // All copies to this node share its rate.
+        let mut config = self.setup.config.clone();
+        config.copy_bytes_per_second /= self.copies.imports.len().max(1);
+
+        let Some(import) = self.copies.imports.get_mut(&number) else { return };
+        if !import.fetch.awaits(piece.copy, piece.offset) {
+            return;
+        }
+        import.progress_at = self.now;
+        let marker = import.fetch.marker;
+        let is_accepted = import.fetch.accept(self.now, &piece, &config);
+
+        // A replica whose log has the marker may have promised to apply a later split.
+        if is_accepted && self.needs_copy(number, marker) {
+            self.queue_work(Work::Import { number, piece });
+        } else {
+            self.end_fetch(number);
+        }
+    }
+
     fn continue_fetch(&mut self, number: u32) {
-        let Some((fetch, progress_at)) = self.copies.fetches.get_mut(&number) else { return };
-        let request = fetch.poll_request(self.now, &self.setup.config);
-        let Fetch { source, marker, .. } = *fetch;
-        let progress_at = *progress_at;
-        if self.has_stalled(progress_at) || !self.needs_copy(number, marker) {
+        let Some(import) = self.copies.imports.get_mut(&number) else { return };
+        let request = import.fetch.poll_request(self.now, &self.setup.config);
+        let Import { fetch: Fetch { source, marker, .. }, progress_at } = *import;
+        let source = ReplicaId::of(source);
+
+        // No leader offers another source for a repair.
+        let has_lost_source = marker == REPAIR
+            && !self.is_running(source)
+            && self.now > progress_at + self.short_patience();
+        if self.has_stalled(progress_at) || has_lost_source || !self.needs_copy(number, marker) {
             self.end_fetch(number);
         } else if let Some(request) = request {
-            self.send_copy(number, ReplicaId::of(source), CopyMessage::Request(request));
+            self.send_copy(number, source, CopyMessage::Request(request));
         }
     }
 
     fn end_fetch(&mut self, number: u32) {
-        let Some((fetch, _)) = self.copies.fetches.remove(&number) else { return };
+        let Some(Import { fetch, .. }) = self.copies.imports.remove(&number) else { return };
         self.queue_work(Work::EndImport { number });
         self.send_copy(number, ReplicaId::of(fetch.source), CopyMessage::Done { copy: fetch.copy });
     }
@@ -164,6 +198,7 @@ impl Relay {
         if exports.any(|it| it.receiver == export.receiver && it.asked_at > export.asked_at) {
             return true;
         }
+
         let Some(raft) = self.raft(export.replica) else { return true };
         let status = raft.status();
         if status.role != Role::Leader {
@@ -184,14 +219,20 @@ impl Relay {
     }
 
     fn needs_copy(&self, number: u32, marker: LogId) -> bool {
-        self.replicas.get(&number).zip(self.raft(number)).is_some_and(|(replica, raft)| {
-            replica.stored < marker.index && raft.term_at(marker.index) != Some(marker.term)
-        })
+        let Some((replica, raft)) = self.replicas.get(&number).zip(self.raft(number)) else {
+            return false;
+        };
+        if marker == REPAIR {
+            return replica.meta.halt.is_some();
+        }
+        replica.stored < marker.index && raft.term_at(marker.index) != Some(marker.term)
     }
 }
 
+/// Takes the place of the marker in the copy for a halted replica. No entry has this id.
+const REPAIR: LogId = LogId { index: Index::ZERO, term: Term(0) };
 /// Each copy has one piece in transit, which delays the other messages.
-const FETCHES_MAX: usize = 4;
+const IMPORTS_MAX: usize = 4;
 /// Each one keeps a view of the store.
 const EXPORTS_MAX: usize = 32;
 /// A copy ends after so many election timeouts without progress: a minute by default. The pieces

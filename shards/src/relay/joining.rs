@@ -45,10 +45,16 @@ impl Relay {
         self.joining.released_at = Some(now);
     }
 
+    /// Returns the time since which peers can call this node.
+    pub(super) fn listens_since(&self) -> Instant {
+        self.joining.released_at.unwrap_or(self.started_at)
+    }
+
     pub(super) fn greet(&mut self) {
         if !self.is_heartbeat() || self.joining.is_adopting {
             return;
         }
+
         let mut hello = Hello {
             directory_id: self.directory_id,
             layout: self.setup.layout,
@@ -59,11 +65,13 @@ impl Relay {
         };
         self.joining.hellos.insert(self.setup.node, hello.clone());
         hello.lowest_directory_id = self.lowest_directory_id();
+
         let mut nodes = self.joining.callers.clone();
         nodes.extend(self.setup.config.peers.keys().filter_map(|node| narrow(*node).ok()));
         for node in nodes {
             self.send(node, Note::Hello { hello: hello.clone() });
         }
+
         if let Some(bootstrap) = self.plan_bootstrap() {
             let cluster = self.random.next_u64().max(1);
             self.adopt(Identity {
@@ -88,6 +96,7 @@ impl Relay {
             self.joining.callers.insert(from);
             self.note_cluster();
         }
+
         let Body::Notes { notes } = message.body else { return };
         for note in notes {
             if let Note::Hello { hello: Hello { layout, .. } } | Note::Invite { layout, .. } = note
@@ -96,6 +105,7 @@ impl Relay {
             }
             match note {
                 Note::Hello { hello } if !is_empty => self.answer_hello(from, hello),
+                // The status names the difference.
                 Note::Hello { hello: Hello { layout, .. } } | Note::Invite { layout, .. }
                     if layout != self.setup.layout => {}
                 Note::Hello { hello } if self.setup.founders.contains(&from) => {
@@ -106,6 +116,7 @@ impl Relay {
                     self.joining.invited = self.joining.invited.max(Some(number));
                 }
                 Note::Welcome { identity } if is_empty => self.handle_welcome(from, identity),
+                // All other notes need a common cluster.
                 _ => {}
             }
         }
@@ -154,9 +165,11 @@ impl Relay {
         else {
             return;
         };
+
         let Hello { directory_id, zone, layout, invited, .. } = hello;
         let number = member.number;
         if layout == own.layout && member.directory_id == directory_id {
+            // The catalog lists this directory, so it may begin.
             let bootstrap = own
                 .bootstrap
                 .clone()
@@ -166,6 +179,7 @@ impl Relay {
                 Note::Welcome { identity: Identity { directory_id, number, bootstrap, ..*own } },
             );
         } else if layout == own.layout && invited == Some(number) {
+            // The greeting answers the newest invitation, so it is not from a former directory.
             self.propose_edit(Edit::Join { node, number, directory_id, zone });
         } else {
             self.send(node, Note::Invite { number, layout: own.layout });
@@ -175,18 +189,19 @@ impl Relay {
     /// Returns the first state, if this node is the lowest founder and all others are ready.
     fn plan_bootstrap(&self) -> Option<Bootstrap> {
         // The members of a cluster that this node has forgotten call it within this time.
-        let listens_since = self.joining.released_at.unwrap_or(self.started_at);
-        let has_listened = listens_since + self.election_timeout() <= self.now;
+        let has_listened = self.now >= self.listens_since() + self.election_timeout();
         if self.setup.founders.first() != Some(&self.setup.node)
             || !has_listened
             || self.joining.has_seen_cluster
         {
             return None;
         }
+
         let mut founders = Vec::new();
         for &node in &self.setup.founders {
             let hello =
                 self.joining.hellos.get(&node).filter(|it| it.founders == self.setup.founders)?;
+            // The greeting may be a late one, to a former directory of this node.
             if node != self.setup.node && hello.lowest_directory_id != Some(self.directory_id) {
                 return None;
             }

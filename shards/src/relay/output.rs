@@ -29,6 +29,14 @@ pub(crate) enum Action {
         address: String,
     },
     EndDoubt,
+    /// The cluster has version 2 of the formats.
+    UseVersion2,
+    /// A change of the cluster, for the log. The text has no key.
+    Log(String),
+    /// Writes the file `SKIP`, because the state hangs and cannot store a consent.
+    WriteSkipNote(String),
+    /// An orderly stop has handed the ranges over.
+    Finish,
     Stop(StopError),
 }
 
@@ -41,6 +49,10 @@ impl fmt::Display for Delivery {
             Action::Identify { cluster, .. } => write!(f, "Identify {cluster:x}"),
             Action::Dial { node, address } => write!(f, "Dial {node} at {address}"),
             Action::EndDoubt => f.write_str("EndDoubt"),
+            Action::UseVersion2 => f.write_str("UseVersion2"),
+            Action::Log(change) => write!(f, "Log: {change}"),
+            Action::WriteSkipNote(_) => f.write_str("WriteSkipNote"),
+            Action::Finish => f.write_str("Finish"),
             Action::Stop(error) => write!(f, "Stop: {error}"),
         }
     }

@@ -18,7 +18,8 @@ pub(super) struct Peer {
     /// The last frame from the directory that the catalog lists, or from a later one.
     current_at: Instant,
     number: u32,
-    leads: u64,
+    pub(super) leads: u32,
+    pub(super) version: u32,
     program: u64,
 }
 
@@ -33,27 +34,43 @@ impl Relay {
 
     /// Returns whether enough working nodes remain for all replicas if `node` leaves.
     pub(crate) fn can_spare(&self, node: u32) -> bool {
+        if !self.catalog.staying().any(|other| other == node) {
+            return true;
+        }
         let others =
             self.catalog.staying().filter(|other| *other != node && self.is_working(*other));
-        self.catalog.staying().all(|other| other != node)
-            || others.count() >= self.setup.layout.replicas as usize
+        others.count() >= self.setup.layout.replicas as usize
     }
 
     pub(super) fn note_peer(&mut self, node: u32, message: &Message) {
         self.raise_time(message.time);
-        let Message { number, leads, program, .. } = *message;
+        let Message { number, leads, version, program, .. } = *message;
+        let known = self.peers.get(&node);
+        if known.is_none() && self.peers.len() >= PEERS_MAX {
+            return;
+        }
+
+        // The frames of a former directory must not keep the replicas of the present one in place.
         let is_former = self.catalog.members.get(&node).is_some_and(|it| number < it.number);
-        let known = self.peers.get(&node).map(|peer| peer.current_at);
-        let current_at = if is_former { known.unwrap_or(self.started_at) } else { self.now };
-        if known.is_some() || self.peers.len() < PEERS_MAX {
-            self.peers
-                .insert(node, Peer { heard_at: self.now, current_at, number, leads, program });
+        let current_at = if is_former {
+            known.map_or(self.started_at, |peer| peer.current_at)
+        } else {
+            self.now
+        };
+        let is_unchanged = self.is_heard(node)
+            && known.is_some_and(|peer| peer.program == program && peer.version == version);
+
+        self.peers
+            .insert(node, Peer { heard_at: self.now, current_at, number, leads, version, program });
+        if !is_unchanged {
+            self.review_versions();
         }
     }
 
     pub(super) fn set_catalog(&mut self, catalog: Catalog) {
-        for (&node, member) in &catalog.members {
-            if self.catalog.members.get(&node) == Some(member) {
+        let former = std::mem::replace(&mut self.catalog, catalog);
+        for (&node, member) in &self.catalog.members {
+            if former.members.get(&node) == Some(member) {
                 continue;
             }
             let address =
@@ -61,40 +78,46 @@ impl Relay {
             self.actions.push_back(Action::Dial { node: NodeId(node.into()), address });
             self.groups.watch(node);
         }
-        self.catalog = catalog;
+
+        if self.catalog.has_version_2 && !former.has_version_2 {
+            self.actions.push_back(Action::UseVersion2);
+        }
+        // Drops the routes of absorbed ranges, which no request may ever meet.
+        for start in &former.changing {
+            if let Some(listing) = self.catalog.ranges.get(start).cloned() {
+                self.learn_route(&listing.descriptor, None);
+            }
+        }
+        self.log_changes_since(&former);
+        self.review_versions();
         self.steering.is_plan_old = true;
     }
 
+    /// Stops the nodes that no longer belong to the cluster, and reports a new zone of this one.
     pub(super) fn review_peers(&mut self) {
         for (node, member) in self.catalog.members.clone() {
             let is_removed = member.stage == Stage::Removed;
-            let number = if node == self.setup.node {
-                Some(self.catalog_number())
-            } else {
-                self.peers.get(&node).map(|peer| peer.number)
+            let Some(number) = self.running_directory(node) else {
+                if is_removed {
+                    self.groups.forget(node);
+                }
+                continue;
             };
-            match number.filter(|_| self.is_heard(node)) {
-                // A former directory may have the missing vote of a range, so it runs while listed.
-                Some(number)
-                    if is_removed || (number < member.number && !self.has_lost_replicas(node)) =>
-                {
-                    self.send(node, Note::Dismiss { number, is_removed });
-                }
-                Some(number)
-                    if node == self.setup.node && member.zone != self.setup.config.zone =>
-                {
-                    self.propose_edit(Edit::Join {
-                        node,
-                        number,
-                        directory_id: self.directory_id,
-                        zone: self.setup.config.zone.clone(),
-                    });
-                }
-                None if is_removed => self.groups.forget(node),
-                _ => {}
+
+            // A former directory may have the missing vote of a range, so it runs while listed.
+            let is_superseded = number < member.number && !self.has_lost_replicas(node);
+            if is_removed || is_superseded {
+                self.send(node, Note::Dismiss { number, is_removed });
+            } else if node == self.setup.node && member.zone != self.setup.config.zone {
+                let zone = self.setup.config.zone.clone();
+                self.propose_edit(Edit::Join {
+                    node,
+                    number,
+                    directory_id: self.directory_id,
+                    zone,
+                });
             }
         }
-        self.share_leadership();
     }
 
     pub(super) fn handle_dismissal(&mut self, number: u32, is_removed: bool) {
@@ -118,7 +141,19 @@ impl Relay {
 
     /// Returns whether the last frame of `node` came from another program than this one.
     pub(super) fn has_other_program(&self, node: u32) -> bool {
-        self.peers.get(&node).is_some_and(|peer| peer.program != self.setup.program())
+        self.program_of(node).is_some_and(|program| program != self.setup.program())
+    }
+
+    /// Returns the last known program of `node`.
+    pub(super) fn program_of(&self, node: u32) -> Option<u64> {
+        if node == self.setup.node {
+            return Some(self.setup.program());
+        }
+        match self.vitals_of(node) {
+            // These vitals may have come around a cut link.
+            Some(vitals) if !self.is_heard(node) => Some(vitals.program),
+            _ => Some(self.peers.get(&node)?.program),
+        }
     }
 
     /// Returns whether frames of `node` arrive, even if its disk fails.
@@ -130,18 +165,28 @@ impl Relay {
                 .is_some_and(|it| self.now < it.heard_at + self.election_timeout())
     }
 
+    /// Returns whether the present directory of `node` runs, and can write its log.
     pub(crate) fn is_working(&self, node: u32) -> bool {
         self.is_heard(node) && self.silence(node) < self.election_timeout()
     }
 
     /// Returns whether the directory that has `replica` runs.
     pub(super) fn is_running(&self, replica: ReplicaId) -> bool {
-        let number =
-            self.peers.get(&replica.node).map_or_else(|| self.catalog_number(), |peer| peer.number);
+        let Some(number) = self.running_directory(replica.node) else { return false };
+        if replica.number < number {
+            // The replica is older than the running directory.
+            return false;
+        }
         let is_former = self.catalog.is_lost(ReplicaId { number, ..replica });
-        self.is_heard(replica.node)
-            && number <= replica.number
-            && (!is_former || self.catalog.is_lost(replica))
+        !is_former || self.catalog.is_lost(replica)
+    }
+
+    /// Returns the number of the directory with which `node` runs, if it is heard.
+    fn running_directory(&self, node: u32) -> Option<u32> {
+        if node == self.setup.node {
+            return Some(self.catalog_number());
+        }
+        if self.is_heard(node) { Some(self.peers.get(&node)?.number) } else { None }
     }
 
     /// Returns the time since the last beat of the present directory of `node`.
@@ -152,33 +197,7 @@ impl Relay {
         let current_at = self.peers.get(&node).map_or(self.started_at, |peer| peer.current_at);
         self.now.saturating_duration_since(current_at.min(self.groups.heard_at(node)))
     }
-
-    /// Hands some ranges to nodes that lead clearly fewer.
-    fn share_leadership(&mut self) {
-        let now = self.now;
-        let leads = self.leading.len() as u64;
-        let mut takers = self.usable_nodes();
-        takers.retain(|node| {
-            self.is_working(*node)
-                && self.peers.get(node).is_some_and(|it| it.leads + 2 + leads / 4 < leads)
-        });
-        if takers.is_empty() {
-            return;
-        }
-        let transfers = self.leading.iter().filter_map(|&number| {
-            let raft = self.raft(number)?;
-            let mut current = raft
-                .peers()
-                .filter(|it| it.is_heard && it.match_index >= raft.status().commit_index);
-            Some((number, current.find(|it| takers.contains(&ReplicaId::of(it.node).node))?.node))
-        });
-        for (number, to) in Vec::from_iter(transfers.take(1 + self.leading.len() / 16)) {
-            if let Some(raft) = self.raft_mut(number) {
-                // After a refusal, the next review tries again.
-                _ = raft.transfer_leadership(now, Some(to));
-            }
-        }
-    }
 }
 
+/// Frames may come from nodes that the catalog of this node does not list yet.
 const PEERS_MAX: usize = 4096;

@@ -13,9 +13,15 @@ use quorate_core::Instant;
 use quorate_partitioning::SplitDecider;
 
 use super::Relay;
+use super::checks::LastCheck;
+use super::halts::Failures;
+use super::merges::Transfer;
+use super::orders::{ReceivedOrder, SplitRequest};
+use crate::halt::{Consent, Position};
 use crate::identity::FOUNDING_NUMBER;
-use crate::message::Order;
+use crate::replica_meta::Birth;
 use crate::state::{ReplicaMeta, Work};
+use crate::vitals::Condition;
 
 #[derive(Debug, Default)]
 pub(super) struct Replica {
@@ -29,13 +35,36 @@ pub(super) struct Replica {
     unmarked_bytes: usize,
     /// The last change that this replica has proposed as a leader.
     pub(super) proposed: LogId,
-    /// The newest order, and the node that has sent it.
-    pub(super) order: Option<(u32, Order)>,
-    /// A key at which the range should split, and the epoch for which that holds.
-    pub(super) wish: Option<(u64, Bytes)>,
-    pub(super) load: Option<Box<SplitDecider>>,
     /// A new replica campaigns until then, without waiting for its election timeout.
     campaigns_until: Instant,
+
+    pub(super) order: Option<Box<ReceivedOrder>>,
+    pub(super) split_request: Option<SplitRequest>,
+    pub(super) split_decider: Option<Box<SplitDecider>>,
+    pub(super) transfer: Transfer,
+
+    /// The last entry that was passed to the state.
+    pub(super) delivered: Index,
+    /// The commit index at the last round.
+    pub(super) sampled_commit: Index,
+    /// The rounds that have ended under its present leadership.
+    pub(super) rounds_led: u32,
+    /// The measured size. `None` after a change of its keys.
+    pub(super) bytes: Option<u64>,
+    /// The requests in this round.
+    pub(super) requests: u64,
+    /// The recent requests in a second.
+    pub(super) load: u64,
+
+    /// Set while the state takes no entries of this replica.
+    pub(super) paused_at: Option<Instant>,
+    /// The first write that the store has not committed, and the stored consent to skip it.
+    pub(super) stored_next: Position,
+    pub(super) stored_consent: Option<Consent>,
+    pub(super) last_index_at_start: Index,
+    pub(super) failures: Option<Box<Failures>>,
+    pub(super) check: LastCheck,
+    pub(super) has_unchecked_skip: bool,
 }
 
 impl Relay {
@@ -51,9 +80,10 @@ impl Relay {
         let config = self.raft_config(meta.number);
         let seed = self.random.next_u64();
         let applied = meta.applied.index;
-        let Some((last, voters)) = &meta.birth else {
+        let Some(Birth { last, voters }) = &meta.birth else {
             return Raft::restore(config, [], Recovered { applied, damaged: None }, seed, self.now);
         };
+
         let membership = Arc::new(Membership::of(voters.iter().map(|voter| voter.member())));
         let meta = SnapshotMeta { last: *last, membership, writer: config.id };
         Raft::after_snapshot(config, (meta, Bytes::new()), applied, seed, self.now)
@@ -64,8 +94,16 @@ impl Relay {
         if number != self.catalog_number() {
             self.starts.insert(meta.descriptor.keys.start.clone(), number);
         }
+
+        let replica = Replica {
+            meta: meta.clone(),
+            bytes: Some(meta.bytes),
+            last_index_at_start: raft.status().last_index,
+            check: LastCheck { at: self.now, ..LastCheck::default() },
+            ..Replica::default()
+        };
         self.groups.insert(self.now, raft);
-        self.replicas.insert(number, Box::default());
+        self.replicas.insert(number, Box::new(replica));
         self.handle_changed(meta);
     }
 
@@ -85,21 +123,66 @@ impl Relay {
         if meta.split.is_none() {
             replica.markable = meta.applied.index;
         }
+
+        replica.stored_next = meta.next_write();
+        replica.stored_consent = meta.halt.as_ref().and_then(|halt| halt.consent);
+        if replica.stored_consent.is_some() {
+            self.begin_inquiry(meta.number);
+        }
         self.attend(meta.number);
     }
 
     pub(super) fn handle_changed(&mut self, meta: ReplicaMeta) {
-        if meta.number != self.catalog_number() {
+        let number = meta.number;
+        if number != self.catalog_number() {
             self.learn_route(&meta.descriptor, None);
         }
-        // The child of a split has no quorum until the followers have applied it.
-        if meta.split.is_some() && self.leading.contains(&meta.number) {
-            self.start_round(meta.number);
+        let Some(replica) = self.replicas.get_mut(&number) else { return };
+        let former = std::mem::replace(&mut replica.meta, meta);
+        let meta = &replica.meta;
+        self.busy.insert(number);
+
+        replica.delivered = replica.delivered.max(meta.applied.index);
+        if meta.copied_until != former.copied_until
+            || (former.has_diverged() && !meta.has_diverged())
+        {
+            replica.check.fingerprint = None;
         }
-        if let Some(replica) = self.replicas.get_mut(&meta.number) {
-            self.busy.insert(meta.number);
-            replica.meta = meta;
+        if meta.skips.last() != former.skips.last() {
+            replica.has_unchecked_skip |= meta.skips.last().is_some_and(|skip| !skip.is_refusal);
         }
+        if meta.descriptor.keys != former.descriptor.keys || former.descriptor.is_empty() {
+            replica.bytes = None;
+        }
+
+        // The child of a split and the target of a merge wait for the followers to apply this.
+        let is_urgent = meta.split.is_some() || meta.is_frozen();
+        let has_absorbed = former.descriptor.keys.end.is_some_and(|end| meta.serves(&end));
+        if self.leading.contains(&number) {
+            if is_urgent {
+                self.start_round(number);
+            }
+            if has_absorbed {
+                self.announce_route(number);
+            }
+        }
+        self.handle_halt(number);
+    }
+
+    pub(super) fn pause(&mut self, number: u32) {
+        let Some(replica) = self.replicas.get_mut(&number) else { return };
+        replica.paused_at = Some(self.now);
+        self.busy.insert(number);
+        if let Some(raft) = self.raft_mut(number) {
+            raft.hold_deliveries();
+        }
+    }
+
+    pub(super) fn resume(&mut self, number: u32) {
+        let Some(replica) = self.replicas.get_mut(&number) else { return };
+        replica.paused_at = None;
+        self.held.push_back(number);
+        self.release_held();
     }
 
     /// Starts a round, which wakes the group and tells its followers the commit index.
@@ -113,6 +196,8 @@ impl Relay {
     pub(super) fn handle_deleted(&mut self, number: u32) {
         let Some(replica) = self.replicas.remove(&number) else { return };
         self.starts.remove(&replica.meta.descriptor.keys.start);
+        self.inquiries.remove(&number);
+        self.checks.due.remove(&number);
         self.leading.remove(&number);
         self.serving.reads.retain(|(of, _), _| *of != number);
         self.groups.remove(self.id_of(number));
@@ -121,11 +206,16 @@ impl Relay {
     pub(super) fn handle_delivery(&mut self, number: u32, delivery: Delivery) {
         match delivery {
             Delivery::Committed(entries) => {
+                let Some(replica) = self.replicas.get_mut(&number) else { return };
+                if let Some(last) = entries.last() {
+                    replica.delivered = replica.delivered.max(last.index);
+                }
                 let work =
                     Work::Apply { number, entries, is_leader: self.leading.contains(&number) };
-                let Some(replica) = self.replicas.get_mut(&number) else { return };
                 replica.unmarked_bytes += work.cost_bytes();
                 self.queue_work(work);
+
+                // Backpressure: further entries wait in the log.
                 if self.work_bytes > self.setup.limits.work_bytes
                     && let Some(raft) = self.raft_mut(number)
                 {
@@ -140,12 +230,18 @@ impl Relay {
     }
 
     pub(super) fn handle_progress(&mut self, bytes: usize) {
-        let now = self.now;
         self.work_bytes -= bytes;
+        self.health.progress_at = self.now;
+        self.release_held();
+    }
+
+    fn release_held(&mut self) {
+        let now = self.now;
         while self.work_bytes <= self.setup.limits.work_bytes / 2
             && let Some(number) = self.held.pop_front()
         {
-            if let Some(raft) = self.raft_mut(number) {
+            let is_paused = self.replicas.get(&number).is_some_and(|it| it.paused_at.is_some());
+            if !is_paused && let Some(raft) = self.raft_mut(number) {
                 raft.resume_deliveries(now);
             }
         }
@@ -154,20 +250,32 @@ impl Relay {
     pub(super) fn handle_event(&mut self, number: u32, event: Event) {
         let Event::LeaderChanged { leader, .. } = event else { return };
         let leader = leader.map(|leader| ReplicaId::of(leader).node);
-        if number == self.catalog_number() {
-            self.leader_changes += u64::from(leader.is_some());
+        let is_catalog = number == self.catalog_number();
+        let Some(replica) = self.replicas.get_mut(&number) else { return };
+        replica.rounds_led = 0;
+
+        if is_catalog {
+            if let Some(leader) = leader {
+                self.leader_changes += 1;
+                self.log(format!("n{leader} leads the catalog"));
+            }
             return;
         }
-        let Some(descriptor) = self.replicas.get(&number).map(|it| it.meta.descriptor.clone())
-        else {
-            return;
-        };
-        if leader == Some(self.setup.node) {
-            self.leading.insert(number);
-        } else {
-            self.leading.remove(&number);
-        }
+
+        let descriptor = replica.meta.descriptor.clone();
+        replica.load = self.health.usage.get(&descriptor.id).map_or(0, |usage| usage.report.load);
         self.learn_route(&descriptor, leader);
+        if leader != Some(self.setup.node) {
+            self.leading.remove(&number);
+            return;
+        }
+
+        self.leading.insert(number);
+        self.log(format!("this node leads range {}", descriptor.id));
+        // Nodes without a replica would wait for the former leader until it is silent.
+        if self.all_vitals().any(|(_, vitals)| vitals.condition != Condition::Working) {
+            self.announce_route(number);
+        }
     }
 
     /// Continues the work of a replica that no message drives.
@@ -180,6 +288,9 @@ impl Relay {
             self.mark(number),
             self.follow_order(number),
             self.end_split(number),
+            self.continue_merge(number),
+            self.yield_if_paused(number),
+            self.check_after_skip(number),
             self.repeat_split_request(number),
         ];
         if unfinished.contains(&true) {
@@ -189,13 +300,17 @@ impl Relay {
 
     /// Returns whether the replica leads, and has applied all changes in its log.
     pub(super) fn is_current_leader(&self, number: u32) -> bool {
-        self.replicas.get(&number).zip(self.raft(number)).is_some_and(|(replica, raft)| {
-            let status = raft.status();
-            let applied = replica.meta.applied;
-            status.role == Role::Leader
-                && applied.term == status.term
-                && applied >= replica.proposed
-        })
+        let Some((replica, raft)) = self.replicas.get(&number).zip(self.raft(number)) else {
+            return false;
+        };
+        let status = raft.status();
+        if status.role != Role::Leader || replica.meta.halt.is_some() {
+            return false;
+        }
+
+        // An entry of its own term follows all changes of former leaders.
+        let applied = replica.meta.applied;
+        applied.term == status.term && applied >= replica.proposed
     }
 
     /// Proposes a change that the next one has to wait for.
@@ -217,8 +332,10 @@ impl Relay {
         }
     }
 
+    /// Returns whether a new replica should campaign at once: the bootstrap names the first
+    /// leaders, and a child follows its parent.
     fn is_first_leader(&self, meta: &ReplicaMeta) -> bool {
-        let Some((_, voters)) = &meta.birth else { return false };
+        let Some(Birth { voters, .. }) = &meta.birth else { return false };
         if meta.number <= FOUNDING_NUMBER + self.setup.layout.first_ranges() {
             return voters.first() == Some(&self.id_of(meta.number));
         }
@@ -232,6 +349,7 @@ impl Relay {
         if self.replicas[&number].campaigns_until <= now {
             return false;
         }
+
         let Some(raft) = self.raft_mut(number) else { return false };
         let status = raft.status();
         let is_undecided = status.leader.is_none() && status.vote.is_none();
@@ -241,7 +359,7 @@ impl Relay {
         is_undecided
     }
 
-    /// Returns whether a marker is still due.
+    /// Writes a marker, which lets the log drop earlier entries. Returns whether one is still due.
     fn mark(&mut self, number: u32) -> bool {
         if !self.needs_marker(number) {
             return false;
@@ -253,6 +371,7 @@ impl Relay {
         else {
             return false;
         };
+
         // A newer marker would make the copy of a follower too old, again and again. A piece on a
         // slow link makes that follower seem silent.
         let is_copied = raft
@@ -261,6 +380,7 @@ impl Relay {
         if is_copied && replica.unmarked_bytes < UNMARKED_BYTES_MAX {
             return true;
         }
+
         // A store may be ahead of the entries that its core knows to be committed.
         if raft.status().commit_index < replica.markable
             || raft.begin_snapshot(replica.markable).is_err()

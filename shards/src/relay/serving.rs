@@ -17,7 +17,15 @@ use crate::state::Work;
 pub(super) struct Serving {
     /// The writes of the next entry of each replica.
     pub(super) batches: BTreeMap<u32, Batch>,
-    pub(super) reads: BTreeMap<(u32, ReadId), (Requester, Bytes, Read)>,
+    pub(super) reads: BTreeMap<(u32, ReadId), OpenRead>,
+}
+
+/// A read whose replica confirms that its state is recent.
+#[derive(Debug)]
+pub(super) struct OpenRead {
+    requester: Requester,
+    key: Bytes,
+    read: Read,
 }
 
 #[derive(Debug, Default)]
@@ -37,15 +45,19 @@ impl Relay {
             }
             _ => self.replica_for(&key).filter(|number| self.leading.contains(number)),
         };
-        let is_overloaded =
-            self.groups.is_busy() || self.work_bytes > 2 * self.setup.limits.work_bytes;
-        let Some(number) = number.filter(|_| !is_overloaded) else {
+        let Some(number) = number.filter(|_| !self.is_overloaded()) else {
             return self.respond(requester, Outcome::Again);
         };
+
         self.observe_load(number, &key);
         match request {
             Request::Read { read } => self.begin_read(number, requester, key, read),
+            Request::Absorb { piece } => self.propose_merge_piece(number, requester, piece),
             Request::Write { ticket, command } => {
+                if let Some(result) = self.known_refusal(number, &key, ticket.stamp) {
+                    return self.respond(requester, Outcome::Done { result });
+                }
+
                 let batch = self.serving.batches.entry(number).or_default();
                 batch.bytes += WRITE_BYTES + key.len() + command.len();
                 batch.writes.push(Write { requester, ticket, key, command });
@@ -65,10 +77,12 @@ impl Relay {
         let latest = self.time().saturating_add(self.setup.limits.memory_millis / 2);
         let time =
             stamps.filter(|stamp| *stamp <= latest).fold(self.time(), u64::max).saturating_add(1);
+
         let command = Command::Writes { time, writes: batch.writes };
         let mut data = BytesMut::with_capacity(batch.bytes);
         command.write(&mut data);
         let index = self.raft_mut(number).and_then(|raft| raft.propose(now, data.freeze()).ok());
+
         if index.is_none()
             && let Command::Writes { writes, .. } = command
         {
@@ -79,13 +93,22 @@ impl Relay {
     }
 
     pub(super) fn end_read(&mut self, number: u32, id: ReadId, is_confirmed: bool) {
-        match self.serving.reads.remove(&(number, id)) {
-            Some((requester, key, read)) if is_confirmed => {
-                self.queue_work(Work::Read { number, requester, key, read });
-            }
-            Some((requester, ..)) => self.respond(requester, Outcome::Again),
-            None => {}
+        let Some(OpenRead { requester, key, read }) = self.serving.reads.remove(&(number, id))
+        else {
+            return;
+        };
+        if is_confirmed {
+            self.queue_work(Work::Read { number, requester, key, read });
+        } else {
+            self.respond(requester, Outcome::Again);
         }
+    }
+
+    /// Returns whether the log or the state is too far behind for further requests.
+    pub(super) fn is_overloaded(&self) -> bool {
+        self.groups.is_busy()
+            || self.work_bytes > 2 * self.setup.limits.work_bytes
+            || self.is_state_blocked()
     }
 
     pub(super) fn respond(&mut self, requester: Requester, outcome: Outcome) {
@@ -101,12 +124,15 @@ impl Relay {
             },
             _ => ReadPolicy::Lease,
         };
+
         // The state of a sleeping replica is old, so its stale read becomes a linearizable one.
         let id = self.raft_mut(number).and_then(|raft| {
             raft.read(now, policy).or_else(|_| raft.read(now, ReadPolicy::Lease)).ok()
         });
         match id {
-            Some(id) => _ = self.serving.reads.insert((number, id), (requester, key, read)),
+            Some(id) => {
+                self.serving.reads.insert((number, id), OpenRead { requester, key, read });
+            }
             None => self.respond(requester, Outcome::Again),
         }
     }

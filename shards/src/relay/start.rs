@@ -15,10 +15,13 @@ use quorate_raft_store::GroupStore;
 
 use super::Relay;
 use super::asking::Asking;
+use super::health::Health;
 use crate::catalog::NODES_MAX;
+use crate::halt::ReplicaWrite;
 use crate::identity::Identity;
 use crate::layout::Layout;
-use crate::state::State;
+use crate::state::{ReplicaMeta, State};
+use crate::vitals::Vitals;
 
 /// The checked settings of a node.
 #[derive(Clone, Debug)]
@@ -30,6 +33,8 @@ pub(crate) struct Setup {
     pub(crate) limits: Limits,
     /// The wall time of the start.
     pub(crate) start_millis: u64,
+    /// The write in the file `SKIP`, for which `apply` does not return.
+    pub(crate) hanging_write: Option<ReplicaWrite>,
 }
 
 /// The limits that only simulations and small disks change.
@@ -50,6 +55,8 @@ pub struct Limits {
     pub marker_bytes: usize,
     /// The time for which a range remembers an idle sender. All nodes need the same.
     pub memory_millis: u64,
+    /// Only a smaller range is the source of a merge, because its keys wait for the transfer.
+    pub merge_bytes: u64,
 }
 
 impl Default for Limits {
@@ -62,6 +69,7 @@ impl Default for Limits {
             trailing_entries: 100_000,
             marker_bytes: 4 << 10,
             memory_millis: 300_000,
+            merge_bytes: 8 << 20,
         }
     }
 }
@@ -77,6 +85,7 @@ impl Setup {
         let node = narrow(config.node).map_err(|reason| invalid("node", reason))?;
         let founders: Result<Vec<u32>, _> = config.founders.iter().copied().map(narrow).collect();
         let founders = founders.map_err(|reason| invalid("founders", reason))?;
+
         if founders.len() > NODES_MAX {
             return Err(invalid("founders", format!("name at most {NODES_MAX} nodes")).into());
         }
@@ -88,8 +97,16 @@ impl Setup {
                 invalid("replace_after", "it must exceed the election timeout".to_owned()).into()
             );
         }
-        let setup =
-            Self { config, node, founders, layout, limits: Limits::default(), start_millis };
+
+        let setup = Self {
+            config,
+            node,
+            founders,
+            layout,
+            limits: Limits::default(),
+            start_millis,
+            hanging_write: None,
+        };
         setup.empty_raft(0, 0, Instant::default())?;
         Ok(setup)
     }
@@ -158,8 +175,10 @@ impl Relay {
             other => StartError::Store(Arc::new(io::Error::other(other))),
         })?;
         let directory_id = log.wal().state().try_get_u64_le().map_err(|_| setup.mismatch())?;
+
         let mut relay = Self::new(setup, directory_id, seed, now);
         relay.is_in_doubt = log.is_in_doubt();
+        relay.running_write = Arc::clone(&state.running_write);
         let Some(identity) = state.identity.clone() else {
             return if log.replicas().is_empty() {
                 Ok((relay, state))
@@ -167,38 +186,52 @@ impl Relay {
                 Err(relay.setup.mismatch())
             };
         };
+
         relay.setup.check(&identity, directory_id)?;
         relay.set_identity(identity);
         relay.set_catalog(state.catalog.clone());
+
         // The store decides which replicas exist.
         for id in log.replicas().into_iter().filter(|id| !state.metas.contains_key(&id.number)) {
             relay.groups.remove(id);
         }
         for meta in state.metas.values() {
-            let config = relay.raft_config(meta.number);
-            let restored = log.restore(config, meta.applied.index, relay.random.next_u64(), now);
-            let restored = restored.map_err(|error| match error {
-                RestoreError::AppliedBeyondLog { .. } => relay.setup.mismatch(),
-                other => other.into(),
-            })?;
-            let marker =
-                restored.as_ref().map(|raft| raft.status().snapshot_index).unwrap_or_default();
-            if marker > meta.applied.index {
-                return Err(relay.setup.mismatch());
-            }
-            // A crash may have kept the first marker from the log.
-            let mut raft = match restored.filter(|_| meta.birth.is_none() || marker.0 > 0) {
-                Some(raft) => raft,
-                None => relay.first_raft(meta)?,
-            };
-            if relay.is_in_doubt {
-                raft.doubt();
-            }
+            let raft = relay.restore_raft(meta, log)?;
             relay.raise_time(meta.time);
             relay.run_replica(meta.clone(), raft);
             relay.handle_stored(meta.clone());
         }
+        relay.schedule_checks_with(relay.setup.node);
         Ok((relay, state))
+    }
+
+    fn restore_raft(
+        &mut self,
+        meta: &ReplicaMeta,
+        log: &GroupStore<impl Disk>,
+    ) -> Result<Raft, StartError> {
+        let config = self.raft_config(meta.number);
+        let restored =
+            match log.restore(config, meta.applied.index, self.random.next_u64(), self.now) {
+                Err(RestoreError::AppliedBeyondLog { .. }) => return Err(self.setup.mismatch()),
+                restored => restored?,
+            };
+
+        let marker = restored.as_ref().map(|raft| raft.status().snapshot_index).unwrap_or_default();
+        if marker > meta.applied.index {
+            // The store is older than the log, which has dropped the missing entries.
+            return Err(self.setup.mismatch());
+        }
+
+        let mut raft = match restored {
+            Some(raft) if meta.birth.is_none() || marker.0 > 0 => raft,
+            // A crash may have kept the first marker from the log.
+            _ => self.first_raft(meta)?,
+        };
+        if self.is_in_doubt {
+            raft.doubt();
+        }
+        Ok(raft)
     }
 
     fn new(setup: Setup, directory_id: u64, seed: u64, now: Instant) -> Self {
@@ -209,7 +242,14 @@ impl Relay {
         config.sleep_after = setup.config.heartbeat_interval * 2 / 3;
         config.silent_after = setup.config.election_timeout.start;
         config.lost_after = setup.config.replace_after;
+
+        let own = Vitals { start: seed, program: setup.program(), ..Vitals::default() };
         Self {
+            health: Health { own, is_news: true, ..Health::default() },
+            checks: Default::default(),
+            inquiries: BTreeMap::new(),
+            running_write: Arc::default(),
+            versions: Default::default(),
             groups: Groups::new(config, random.next_u64(), now),
             asking: Asking::new(&mut random),
             start_millis: setup.start_millis,

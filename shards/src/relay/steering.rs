@@ -19,6 +19,7 @@ pub(super) struct Steering {
     /// The moves of the last plan that have not begun, and the nodes that it has used.
     moves: Vec<Move>,
     usable: BTreeSet<u32>,
+    fit: BTreeSet<u32>,
     pub(super) is_plan_old: bool,
     next_plan: u64,
 }
@@ -32,17 +33,9 @@ impl Relay {
         }
     }
 
-    /// Returns whether the catalog of this node shows nothing that should change.
-    pub(crate) fn is_settled(&self) -> bool {
-        let catalog = &self.catalog;
-        !catalog.ranges.is_empty()
-            && catalog.changing.is_empty()
-            && catalog.wanted_moves(&self.usable_nodes(), self.setup.layout).is_empty()
-    }
-
     pub(super) fn handle_proposal(&mut self, edit: Edit) {
         let edits = &mut self.steering.edits;
-        // Wishes for splits must leave room for the reports that they may wait for.
+        // Requests for splits must leave room for the reports that they may wait for.
         let max = if matches!(edit, Edit::Split { .. }) { EDITS_MAX / 2 } else { EDITS_MAX };
         if edits.len() < max
             && !edits.contains(&edit)
@@ -58,6 +51,7 @@ impl Relay {
             self.steering = Steering::default();
             return;
         }
+
         if self.is_heartbeat() {
             self.send_orders();
         }
@@ -69,12 +63,16 @@ impl Relay {
                 raft.change_membership(now, Change::Set(members))
             });
         }
+
+        // A plan needs the effect of all earlier edits.
         if !self.is_current_leader(number) {
             return;
         }
         if self.steering.next_plan <= self.ticks {
             self.plan();
         }
+
+        // Of two operations for one range, the first wins. A move may be a repair.
         let mut edits = self.begin_moves();
         edits.append(&mut self.steering.edits);
         edits.retain(|edit| self.catalog.rows_after(edit, self.setup.layout).is_some());
@@ -87,14 +85,15 @@ impl Relay {
         let catalog = self.catalog.clone();
         for start in &catalog.changing {
             let listing = &catalog.ranges[start];
-            let Some(operation) =
-                listing.operation.clone().filter(|it| *it != Operation::AwaitParent)
-            else {
-                continue;
+            let operation = match &listing.operation {
+                // The child of a split has nothing to do.
+                None | Some(Operation::AwaitParent) => continue,
+                Some(operation) => operation.clone(),
             };
+
             let order = Order { epoch: listing.descriptor.epoch, operation };
             for replica in listing.replicas() {
-                if self.is_running(replica) {
+                if self.is_running(replica) || self.intermediary(replica.node).is_some() {
                     self.send(
                         replica.node,
                         Note::Order { start: start.clone(), order: order.clone() },
@@ -108,8 +107,23 @@ impl Relay {
         // A plan delays the messages of this node by a time that grows with the ranges.
         let rounds = 1 + self.catalog.ranges.len() as u64 / 10_000;
         self.steering.next_plan = self.ticks + rounds * super::ROUND_TICKS;
-        let catalog = self.catalog.clone();
+
         let usable = self.usable_nodes();
+        self.abort_failed_moves(&usable);
+        self.remove_drained_nodes();
+        self.begin_merges();
+
+        let fit = BTreeSet::from_iter(usable.iter().copied().filter(|node| self.is_fit(*node)));
+        if self.steering.is_plan_old || self.steering.usable != usable || self.steering.fit != fit {
+            self.steering.moves = self.wanted_moves(&usable);
+            self.steering.usable = usable;
+            self.steering.fit = fit;
+            self.steering.is_plan_old = false;
+        }
+    }
+
+    fn abort_failed_moves(&mut self, usable: &BTreeSet<u32>) {
+        let catalog = self.catalog.clone();
         for start in &catalog.changing {
             let Listing { descriptor, operation } = &catalog.ranges[start];
             if let Some(Operation::Move { new, .. }) = operation
@@ -118,18 +132,32 @@ impl Relay {
                 self.handle_proposal(Edit::Abort { start: start.clone(), epoch: descriptor.epoch });
             }
         }
-        let group = self.replicas[&self.catalog_number()].meta.descriptor.clone();
-        let is_joint =
-            self.raft(self.catalog_number()).is_some_and(|raft| raft.membership().is_joint());
-        for (&node, _) in catalog.members.iter().filter(|(_, it)| it.stage == Stage::Leaving) {
-            if !is_joint && group.voters.iter().all(|voter| voter.node != node) {
+    }
+
+    /// Removes the leaving nodes without a vote in the catalog. The edit checks their replicas.
+    fn remove_drained_nodes(&mut self) {
+        let number = self.catalog_number();
+        if self.raft(number).is_some_and(|raft| raft.membership().is_joint()) {
+            return;
+        }
+
+        let voters = self.replicas[&number].meta.descriptor.voters.clone();
+        for (node, member) in self.catalog.members.clone() {
+            if member.stage == Stage::Leaving && voters.iter().all(|voter| voter.node != node) {
                 self.handle_proposal(Edit::Remove { node });
             }
         }
-        if self.steering.is_plan_old || self.steering.usable != usable {
-            self.steering.moves = catalog.wanted_moves(&usable, self.setup.layout);
-            self.steering.usable = usable;
-            self.steering.is_plan_old = false;
+    }
+
+    fn begin_merges(&mut self) {
+        let operations =
+            self.catalog.changing.iter().map(|start| &self.catalog.ranges[start].operation);
+        let running = operations.filter(|operation| **operation == Some(Operation::Absorb)).count();
+
+        for merge in self.wanted_merges().into_iter().take(MERGES_MAX.saturating_sub(running)) {
+            if self.use_version_2() {
+                self.handle_proposal(merge);
+            }
         }
     }
 
@@ -139,11 +167,13 @@ impl Relay {
             // A move that cannot continue must not delay the repair of other ranges.
             if let Some(Operation::Move { new, .. }) = listing.operation
                 && self.is_running(new)
+                && self.reported_halts().all(|(_, halt)| halt.range != listing.descriptor.id)
                 && self.has_quorum(listing)
             {
                 *counts.entry(new.node).or_default() += 1;
             }
         }
+
         let mut total: u32 = counts.values().sum();
         let mut edits = Vec::new();
         for step in std::mem::take(&mut self.steering.moves) {
@@ -161,12 +191,8 @@ impl Relay {
     }
 
     fn may_begin(&self, step: &Move) -> bool {
-        self.is_working(step.to)
-            && self
-                .catalog
-                .ranges
-                .get(&step.start)
-                .is_some_and(|it| it.operation.is_none() && self.has_quorum(it))
+        let Some(listing) = self.catalog.ranges.get(&step.start) else { return false };
+        self.is_fit(step.to) && listing.operation.is_none() && self.has_quorum(listing)
     }
 
     pub(super) fn has_quorum(&self, listing: &Listing) -> bool {
@@ -180,13 +206,10 @@ impl Relay {
         let raft = self.raft(self.catalog_number())?;
         let present = raft.membership();
         let usable = self.usable_nodes();
-        let members = self
-            .catalog
-            .members
-            .iter()
-            .filter(|(_, it)| it.number > 0 && it.stage != Stage::Removed);
-        let joined =
-            Vec::from_iter(members.map(|(&node, it)| ReplicaId { node, number: it.number }));
+        let replica_of = |node| ReplicaId { node, number: self.catalog.members[&node].number };
+        let joined = Vec::from_iter(self.catalog.joined().map(replica_of));
+
+        // A learner becomes a voter only after it has caught up.
         let is_ready = |id: &ReplicaId| {
             self.is_working(id.node)
                 && raft.peers().any(|it| {
@@ -199,6 +222,8 @@ impl Relay {
         });
         // `false` comes first, so the present voters that work are preferred.
         candidates.sort_by_key(|id| (!present.is_voter(id.member()), !self.is_working(id.node)));
+
+        // A change must neither shrink the group nor leave it without a working majority.
         let count = if usable.len() >= 5 { 5 } else { self.catalog.staying().count().min(3) };
         let chosen = self.catalog.spread(candidates, count);
         let is_safe = chosen.len() == count
@@ -208,6 +233,7 @@ impl Relay {
         } else {
             present.voters.clone()
         };
+
         let learners =
             joined.iter().map(|id| id.member()).filter(|id| !voters.contains(id)).collect();
         (voters != present.voters || learners != present.learners).then(|| Members {
@@ -222,3 +248,5 @@ impl Relay {
 const PACE: MoveLimit = MoveLimit { per_node: 4, total: 64 };
 /// Further edits are dropped, and their senders repeat them.
 const EDITS_MAX: usize = 256;
+/// The keys of each source wait while its pieces share the links with those of the others.
+const MERGES_MAX: usize = 16;

@@ -1,117 +1,227 @@
 //! Applies committed entries.
 
 use bytes::Bytes;
-use quorate::internal::{KeyError, encode_request, encode_result};
-use quorate::{Data, Machine, StopError};
+use quorate::internal::{Buffered, KeyError, encode_request, encode_result};
+use quorate::{Machine, StopError};
 use quorate_consensus::{Entry, Payload};
 
-use super::{Report, State, keys, spans};
+use super::{ReplicaMeta, Report, State, keys, spans};
 use crate::command::{Command, SPAN_PREFIX, Write};
 use crate::form::Form as _;
-use crate::request::Outcome;
+use crate::halt::{Cause, Consent, Halt, Position, ReplicaWrite};
+use crate::request::{Outcome, Requester};
+
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Applied {
+    Wholly,
+    /// The replica has halted or must wait, so the entry has to be passed again.
+    NotYet,
+}
+
+/// Why this program cannot apply a write. Another program may be able to.
+struct Failure {
+    cause: Cause,
+    message: String,
+}
 
 impl<S: Machine> State<S> {
-    pub(super) fn apply(
-        &mut self,
-        number: u32,
-        entry: Entry,
-        is_leader: bool,
-    ) -> Result<(), StopError> {
+    pub(super) fn apply(&mut self, number: u32, entry: &Entry) -> Result<Applied, StopError> {
         let index = entry.index;
-        // A copy may be ahead of the log.
-        let Some(meta) = self.metas.get_mut(&number).filter(|meta| meta.applied.index < index)
-        else {
-            return Ok(());
-        };
+        let Some(meta) = self.metas.get(&number) else { return Ok(Applied::Wholly) };
+        if index <= meta.applied.index {
+            // A copy has covered it.
+            return Ok(Applied::Wholly);
+        }
         assert!(
             meta.applied.index.next() == index,
             "replica {number} lacks entries before {index}"
         );
-        meta.applied = entry.id();
+        if meta.halt.is_some() && !self.may_retry.remove(&number) {
+            return Ok(Applied::NotYet);
+        }
         self.range = meta.descriptor.id;
         self.index = index;
-        self.changed.insert(number);
-        match entry.payload {
-            Payload::Membership(members) => meta.descriptor.set_members(&members),
-            Payload::Data(data) => {
-                let command = Command::from_bytes(data)
-                    .map_err(|error| StopError::Unreadable { index, reason: error.to_string() })?;
-                match command {
-                    Command::Writes { time, writes } => {
-                        return self.write(number, time, writes, is_leader);
-                    }
-                    Command::Edits { edits } => self.edit_catalog(&edits),
-                    Command::Split { epoch, .. } | Command::SplitDone { epoch }
-                        if epoch != meta.descriptor.epoch => {}
-                    Command::Split { key, child, .. } => self.split(number, &key, child)?,
-                    Command::SplitDone { .. } => {
-                        meta.split = None;
-                        meta.descriptor.epoch += 1;
-                    }
-                }
+
+        let Payload::Data(data) = &entry.payload else {
+            let meta = self.advance(number, entry);
+            if let Payload::Membership(members) = &entry.payload {
+                meta.descriptor.set_members(members);
             }
-            _ => {}
+            self.report_change(number);
+            return Ok(Applied::Wholly);
+        };
+
+        // Only a newer version of this crate writes an entry that this one cannot read.
+        let command = Command::from_bytes(data.clone())
+            .map_err(|error| StopError::Unreadable { index, reason: error.to_string() })?;
+        match command {
+            Command::Writes { time, writes } => self.apply_writes(number, entry, time, writes),
+            Command::Absorb { piece, .. } if !self.prepare_space(number, &piece) => {
+                Ok(Applied::NotYet)
+            }
+            change => {
+                self.apply_change(number, entry, change)?;
+                self.report_change(number);
+                Ok(Applied::Wholly)
+            }
         }
-        self.reports.extend(self.metas.get(&number).cloned().map(Report::Changed));
+    }
+
+    /// Applies a command that runs no code of the user.
+    fn apply_change(
+        &mut self,
+        number: u32,
+        entry: &Entry,
+        command: Command,
+    ) -> Result<(), StopError> {
+        let meta = self.advance(number, entry);
+        match command {
+            // Stale: the range has changed since this was proposed.
+            Command::Split { epoch, .. }
+            | Command::SplitDone { epoch }
+            | Command::Freeze { epoch, .. }
+                if epoch != meta.descriptor.epoch => {}
+            Command::Split { key, child, .. } => self.split(number, &key, child)?,
+            Command::SplitDone { .. } => {
+                meta.split = None;
+                meta.descriptor.epoch += 1;
+            }
+            Command::Freeze { target, .. } => self.freeze(number, target),
+            Command::Absorb { requester, piece } => {
+                let outcome = self.absorb(number, *piece)?;
+                self.answer(requester, outcome);
+            }
+            Command::Check { last_skip } => self.begin_check(number, last_skip),
+            Command::Edits { edits } => self.edit_catalog(&edits),
+            Command::Writes { .. } => unreachable!("`apply` passes writes to `apply_writes`"),
+        }
         Ok(())
     }
 
-    fn write(
+    fn apply_writes(
         &mut self,
         number: u32,
+        entry: &Entry,
         time: u64,
         writes: Vec<Write>,
-        is_leader: bool,
-    ) -> Result<(), StopError> {
+    ) -> Result<Applied, StopError> {
         self.load_table(number)?;
-        let Some((meta, table)) = self.metas.get_mut(&number).zip(self.tables.get_mut(&number))
-        else {
-            return Ok(());
-        };
-        let memory = self.setup.limits.memory_millis;
-        // The entries alone decide when senders are forgotten, so all replicas do the same.
-        let is_new_period = meta.time / memory < time / memory;
-        meta.time = meta.time.max(time);
-        let written_before = self.store.written_bytes();
-        for Write { requester, ticket, key, command } in writes {
-            // A split may be earlier in the log.
-            let outcome = if meta.descriptor.contains(&key) {
-                let time = meta.time;
-                let apply = || {
-                    if let Some(rest) = command.strip_prefix(SPAN_PREFIX) {
-                        return spans::apply(&mut self.store, meta, &key, command.slice_ref(rest));
+        let meta = &self.metas[&number];
+        let first = meta.next_write();
+        let former_time = meta.time;
+
+        // A replica that resumes has applied the writes before its halt.
+        for (position, write) in (0..).zip(writes).skip(first.write as usize) {
+            let at = Position { index: entry.index, write: position };
+            match self.apply_write(ReplicaWrite { number, at }, &write, former_time.max(time)) {
+                Ok(outcome) => self.answer(write.requester, outcome),
+                Err(Failure { cause, message }) => {
+                    let mut halt = Halt::new(at, &write.key, cause, &message);
+                    if cause == Cause::Hang {
+                        halt.consent = Some(Consent::Operator);
                     }
-                    self.store.set_horizon(meta.horizon);
-                    let scope = keys::scope(meta.space, &key);
-                    self.store.scoped(scope, |data| apply_command::<S>(data, &command))
-                };
-                let result = table
-                    .apply_once(ticket, time, apply)
-                    .map_err(|reason| StopError::Unreadable { index: self.index, reason })?;
-                result.map_or(Outcome::Unknown, |result| Outcome::Done { result })
-            } else {
-                Outcome::Again
-            };
-            if is_leader || requester.node == self.setup.node {
-                self.reports.push(Report::Outcome(requester, outcome));
+                    self.reports.push(Report::Failed { number, time });
+                    self.set_halt(number, Some(halt));
+                    return Ok(Applied::NotYet);
+                }
             }
         }
-        meta.bytes = meta.bytes.saturating_add(self.store.written_bytes() - written_before);
-        if is_new_period {
-            table.forget_idle(time.saturating_sub(memory));
+
+        let meta = self.advance(number, entry);
+        meta.time = former_time.max(time);
+        if meta.halt.is_some() {
+            self.set_halt(number, None);
         }
-        Ok(())
+
+        // The entries alone decide when senders are forgotten, so all replicas do the same.
+        let memory = self.setup.limits.memory_millis;
+        if time / memory > former_time / memory {
+            self.load_table(number)?.forget_idle(time.saturating_sub(memory));
+        }
+        Ok(Applied::Wholly)
+    }
+
+    /// A failure leaves the data unchanged.
+    fn apply_write(
+        &mut self,
+        id: ReplicaWrite,
+        write: &Write,
+        time: u64,
+    ) -> Result<Outcome, Failure> {
+        let meta = self.metas.get_mut(&id.number).expect("`apply` has found the replica");
+        let table = self.tables.get_mut(&id.number).expect("`apply_writes` has loaded the table");
+        if !meta.serves(&write.key) {
+            // A split or a freeze is earlier in the log.
+            return Ok(Outcome::Again);
+        }
+        let written_before = self.store.written_bytes();
+        let changes_before = self.store.change_count();
+
+        let result = table.apply_once(write.ticket, time, || {
+            // The table remembers a skipped write, so that its repeats are left out too.
+            if let Some(skip) = meta.skips.last()
+                && skip.at == id.at
+            {
+                return Ok(match &meta.halt {
+                    Some(halt) if skip.is_refusal => Some(encode_result(&Err(halt.refusal()))),
+                    _ => None,
+                });
+            }
+            if self.setup.hanging_write == Some(id) {
+                return Err(Failure { cause: Cause::Hang, message: String::new() });
+            }
+
+            *self.running_write.lock() = Some((id, write.key.clone()));
+            let on_panic = |message| Failure { cause: Cause::Panic, message };
+            let result = self.store.atomically(|store| run::<S>(store, meta, write), on_panic);
+            *self.running_write.lock() = None;
+            result
+        })?;
+
+        let written = self.store.written_bytes() - written_before;
+        meta.bytes = meta.bytes.saturating_add(written);
+        self.sizes.note_write(id.number, written, self.store.change_count() - changes_before);
+        Ok(result.map_or(Outcome::Unknown, |result| Outcome::Done { result }))
+    }
+
+    /// Records that the replica has applied `entry`.
+    fn advance(&mut self, number: u32, entry: &Entry) -> &mut ReplicaMeta {
+        self.changed.insert(number);
+        let meta = self.metas.get_mut(&number).expect("`apply` has found the replica");
+        meta.applied = entry.id();
+        meta
+    }
+
+    /// A leader answers all requesters, and a follower those of its own node.
+    fn answer(&mut self, requester: Requester, outcome: Outcome) {
+        if self.is_leader || requester.node == self.setup.node {
+            self.reports.push(Report::Outcome(requester, outcome));
+        }
     }
 }
 
-/// Returns the encoded result, or `None` if the answer cannot be stored. Fails if this program
-/// cannot read the command or the state.
-fn apply_command<S: Machine>(data: &mut Data, command: &[u8]) -> Result<Option<Bytes>, String> {
+/// Runs the command of `write`. Returns the encoded result, or `None` if it cannot be stored.
+fn run<S: Machine>(
+    store: &mut Buffered,
+    meta: &mut ReplicaMeta,
+    write: &Write,
+) -> Result<Option<Bytes>, Failure> {
+    let Write { requester, key, command, .. } = write;
+    let unreadable = |message| Failure { cause: Cause::UnreadableCommand, message };
+    if let Some(rest) = command.strip_prefix(SPAN_PREFIX) {
+        return spans::apply(store, meta, key, command.slice_ref(rest)).map_err(unreadable);
+    }
+
     let command = quorate_codec::node::decode_command(command, S::migrated)
-        .map_err(|error| error.to_string())?;
-    match S::apply_to_key(data, command) {
+        .map_err(|error| unreadable(error.to_string()))?;
+    store.set_horizon(meta.horizon);
+    store.keep_somes(requester.id & Requester::KEEPS_SOMES != 0);
+
+    match store.scoped(keys::scope(meta.space, key), |data| S::apply_to_key(data, command)) {
         Ok(answer) => Ok(encode_request(&answer).ok().map(|answer| encode_result(&Ok(answer)))),
         Err(KeyError::Refused(error)) => Ok(Some(encode_result(&Err(error)))),
-        Err(KeyError::Unreadable(reason)) => Err(reason),
+        Err(KeyError::Unreadable(message)) => {
+            Err(Failure { cause: Cause::UnreadableState, message })
+        }
     }
 }

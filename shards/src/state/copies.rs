@@ -2,8 +2,10 @@
 //!
 //! ```text
 //! stream   field with the head | field with a key, field with its value, ..
-//! head     version of the store | metadata | deduplication table
+//! head     version | metadata | deduplication table | extension of the metadata, in version 2
 //! ```
+//!
+//! A copy has version 1 whenever release 0.1.1 can use it.
 
 use bytes::{Bytes, BytesMut};
 use quorate::internal::{CopyMessage, Piece, PieceRequest, Table, take_field};
@@ -12,7 +14,7 @@ use quorate_consensus::groups::ReplicaId;
 use quorate_core::DecodeError;
 use quorate_partitioning::KeyRange;
 
-use super::{ReplicaMeta, Report, State, VERSION, keys};
+use super::{ReplicaMeta, Report, State, VERSION, VERSION_2, keys};
 use crate::form::Form;
 
 /// A copy that is being written into a new space. That space is listed as garbage until the
@@ -22,6 +24,7 @@ pub(super) struct Import {
     pub(super) space: u32,
     unread: BytesMut,
     head: Option<(ReplicaMeta, Table)>,
+    /// A key whose value has not arrived.
     key: Option<Bytes>,
 }
 
@@ -41,13 +44,14 @@ impl<S: Machine> State<S> {
         if offset == 0
             && !self.exports.contains_key(&copy)
             && let Some(meta) = self.metas.get(&number).cloned()
+            && !meta.has_diverged()
         {
-            let last = meta.applied.index;
-            let span = keys::span(meta.space, &meta.descriptor.keys);
-            let mut head = BytesMut::new();
-            (VERSION, (meta, self.load_table(number)?.clone())).to_bytes().write(&mut head);
-            self.exports.insert(copy, (last, self.store.export(&span, keys::SPACE_BYTES, head)));
+            let span = keys::span(meta.space, &meta.stored_keys());
+            let head = self.head_of(&meta)?;
+            let export = self.store.export(&span, keys::SPACE_BYTES, head);
+            self.exports.insert(copy, (meta.applied.index, export));
         }
+
         let max_bytes = max_bytes.min(self.setup.limits.piece_bytes);
         let piece = self.exports.get_mut(&copy).and_then(|(last, export)| {
             let data = export.read_at(offset, max_bytes)?;
@@ -67,12 +71,16 @@ impl<S: Machine> State<S> {
             self.discard(space, &KeyRange::default());
             self.imports.insert(number, Import { space, ..Import::default() });
         }
+
         let Some(mut import) = self.imports.remove(&number) else { return Ok(()) };
         self.may_have_garbage = true;
         import.unread.extend_from_slice(&piece.data);
         match self.write_fields(&mut import) {
             Ok(()) if piece.is_last => self.switch(number, import)?,
-            Ok(()) => _ = self.imports.insert(number, import),
+            Ok(()) => {
+                self.imports.insert(number, import);
+            }
+            // Its space is still listed as garbage.
             Err(ImportError::Invalid) => {}
             Err(ImportError::OtherVersion(found)) => {
                 self.range = self.metas.get(&number).map_or(0, |meta| meta.descriptor.id);
@@ -91,6 +99,25 @@ impl<S: Machine> State<S> {
         self.exports.len()
     }
 
+    /// Returns the first field of a copy.
+    fn head_of(&mut self, meta: &ReplicaMeta) -> Result<BytesMut, StopError> {
+        let is_new_catalog = meta.number == self.catalog_number() && self.catalog.has_version_2;
+        let needs_version_2 = is_new_catalog || meta.merge.is_some() || meta.halt.is_some();
+        let version = if needs_version_2 { VERSION_2 } else { VERSION };
+
+        let mut head = BytesMut::new();
+        version.write(&mut head);
+        meta.write(&mut head);
+        self.load_table(meta.number)?.write(&mut head);
+        if needs_version_2 {
+            meta.write_extension(&mut head);
+        }
+
+        let mut field = BytesMut::new();
+        head.freeze().write(&mut field);
+        Ok(field)
+    }
+
     fn write_fields(&mut self, import: &mut Import) -> Result<(), ImportError> {
         while let Some(field) = take_field(&mut import.unread)? {
             if import.head.is_none() {
@@ -104,27 +131,44 @@ impl<S: Machine> State<S> {
         Ok(())
     }
 
+    /// Replaces the data of a replica by a complete copy.
     fn switch(&mut self, number: u32, import: Import) -> Result<(), StopError> {
         let Import { space, unread, head: Some((copied, table)), key: None } = import else {
             return Ok(());
         };
         let Some(old) = self.metas.get(&number).cloned() else { return Ok(()) };
-        let is_same_range = copied.descriptor.keys.start == old.descriptor.keys.start;
-        if !unread.is_empty() || !is_same_range || copied.applied.index <= old.applied.index {
+        if !unread.is_empty() || copied.descriptor.keys.start != old.descriptor.keys.start {
             return Ok(());
         }
-        let meta = ReplicaMeta { number, space, birth: old.birth, ..copied };
+
+        // The core does not deliver an entry again, so a replica must never go back.
+        let copied_until = copied.next_write();
+        let is_repair = old.has_diverged() && copied_until == old.next_write();
+        if copied_until <= old.next_write() && !is_repair {
+            return Ok(());
+        }
+
         self.store.data.delete(keys::garbage(&keys::in_space(space, &[])));
-        self.discard(old.space, &old.descriptor.keys);
         self.tables.insert(number, table);
-        self.create(meta.clone());
+        self.create(ReplicaMeta {
+            number,
+            space,
+            birth: old.birth.clone(),
+            copied_until,
+            ..copied
+        });
+        self.save_extension(number);
+        self.discard(old.space, &old.stored_keys());
         if number == self.catalog_number() {
             self.load_catalog()?;
+        } else {
+            self.sizes.schedule(number);
         }
-        self.reports.push(Report::Changed(meta));
-        // The copy may have skipped splits.
-        self.reconcile(&old.descriptor.keys);
-        Ok(())
+        self.report_change(number);
+
+        // The copy may have skipped splits, also of keys that a merge has added.
+        self.reconcile(&KeyRange { start: old.descriptor.keys.start, end: None });
+        self.resume(number)
     }
 }
 
@@ -137,6 +181,12 @@ impl From<DecodeError> for ImportError {
 fn read_head(mut field: Bytes) -> Result<(ReplicaMeta, Table), ImportError> {
     match u32::read(&mut field)? {
         VERSION => Ok(Form::from_bytes(field)?),
+        VERSION_2 => {
+            let mut meta = ReplicaMeta::read(&mut field)?;
+            let table = Table::read(&mut field)?;
+            meta.read_extension(&mut field)?;
+            Ok((meta, table))
+        }
         found => Err(ImportError::OtherVersion(found)),
     }
 }

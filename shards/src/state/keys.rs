@@ -2,13 +2,14 @@
 //!
 //! ```text
 //! key                                               value
-//! 0                                                 version 1 | identity
+//! 0                                                 version, 1 or 2 | identity
 //! 1 | u32 replica                                   metadata
 //! 2 | u32 replica                                   deduplication table
 //! 3 | u32 space | escaped key | 0 1 | key of Data   a value of the user
 //! 3 | u32 space | key of a row                      a row of the catalog
 //! 4 | first key of some garbage                     the key after it
 //! 5                                                 the last space
+//! 6 | u32 replica                                   extension of the metadata
 //! ```
 //!
 //! Escaping writes 0 as 0 255, which keeps the order of keys.
@@ -24,6 +25,10 @@ pub(super) fn meta(number: u32) -> Vec<u8> {
 
 pub(super) fn table(number: u32) -> Vec<u8> {
     [&[2][..], &number.to_be_bytes()].concat()
+}
+
+pub(super) fn extension(number: u32) -> Vec<u8> {
+    [&[6][..], &number.to_be_bytes()].concat()
 }
 
 pub(super) fn garbage(first: &[u8]) -> Vec<u8> {
@@ -42,6 +47,11 @@ pub(super) fn scope(space: u32, key: &[u8]) -> Vec<u8> {
 /// Returns a bound after all data of `key`, and before that of any greater key.
 pub(super) fn after(space: u32, key: &[u8]) -> Bytes {
     escape(space, key, &[0, 2]).into()
+}
+
+/// Returns the least key of the store after `stored`.
+pub(super) fn successor(stored: &[u8]) -> Bytes {
+    [stored, &[0]].concat().into()
 }
 
 pub(super) fn span(space: u32, keys: &KeyRange) -> Range<Bytes> {

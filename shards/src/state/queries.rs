@@ -40,8 +40,7 @@ impl<S: Machine> Default for Queries<S> {
 impl<S: Machine> State<S> {
     pub(super) fn read(&mut self, number: u32, key: Bytes, read: &Read) -> Outcome {
         // The read index of a parent is after its split, if the child has accepted a write.
-        let Some(meta) = self.metas.get(&number).filter(|meta| meta.descriptor.contains(&key))
-        else {
+        let Some(meta) = self.metas.get(&number).filter(|meta| meta.serves(&key)) else {
             return Outcome::Again;
         };
         let horizon = meta.horizon;
@@ -56,7 +55,7 @@ impl<S: Machine> State<S> {
                     (Page { next: page.next.or(next_range), ..page }, horizon).to_bytes()
                 })
             }
-            Extent::Ranges | Extent::Catalog => Ok(Bytes::new()),
+            Extent::Ranges | Extent::Statuses | Extent::Catalog => Ok(Bytes::new()),
         };
         Outcome::Done { result: encode_result(&result) }
     }

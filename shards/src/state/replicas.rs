@@ -7,21 +7,25 @@ use quorate_consensus::groups::ReplicaId;
 use quorate_consensus::{Index, LogId, Term};
 use quorate_partitioning::KeyRange;
 
-use super::{ReplicaMeta, Report, State, VERSION, corrupt, keys};
-use crate::catalog::{Catalog, Edit, Listing, Row};
+use super::{ReplicaMeta, Report, State, VERSION, VERSION_2, corrupt, keys};
+use crate::catalog::{Catalog, Edit, Listing, Operation, Row};
 use crate::descriptor::Descriptor;
 use crate::form::Form as _;
 use crate::identity::Identity;
+use crate::replica_meta::{Birth, PendingSplit};
 
 impl<S: Machine> State<S> {
+    /// Makes this empty directory a member of a cluster.
     pub(super) fn adopt(&mut self, identity: Identity) {
         let number = identity.number;
-        self.store.data.put(keys::IDENTITY, (VERSION, identity.clone()).to_bytes());
         self.identity = Some(identity.clone());
+        self.save_version(VERSION);
         self.uncommitted.push(Report::Adopted(identity.clone()));
         let Some(bootstrap) = identity.bootstrap else {
+            // A node that joins later gets a copy of the catalog.
             return self.create(ReplicaMeta { number, ..ReplicaMeta::default() });
         };
+
         let voters =
             bootstrap.founders.iter().map(|it| ReplicaId { node: it.node, number }).collect();
         let space = self.new_space();
@@ -30,6 +34,7 @@ impl<S: Machine> State<S> {
             FIRST,
             space,
         ));
+
         let space = self.new_space();
         for row in Catalog::first_rows(&bootstrap, identity.layout) {
             if let Row::Range { listing } = &row
@@ -64,6 +69,10 @@ impl<S: Machine> State<S> {
         for (_, row) in self.store.data.with_prefix(keys::in_space(meta.space, &[])) {
             self.catalog.put(Row::from_bytes(row).map_err(corrupt)?);
         }
+
+        if self.catalog.has_version_2 {
+            self.save_version(VERSION_2);
+        }
         self.reports.push(Report::Catalog(self.catalog.clone()));
         Ok(())
     }
@@ -73,22 +82,33 @@ impl<S: Machine> State<S> {
         let Some(parent) = self.metas.get_mut(&number) else { return Ok(()) };
         let descriptor = parent.descriptor.split_off(key, child);
         let keys = descriptor.keys.clone();
-        parent.split = Some((child, parent.applied.index));
+        parent.split = Some(PendingSplit { child, index: parent.applied.index });
         let meta = ReplicaMeta {
             time: parent.time,
             horizon: parent.horizon,
             bytes: parent.bytes,
             ..meta_with_data(descriptor, parent.applied, parent.space)
         };
+        self.sizes.schedule(number);
+
         // A later member of the parent may apply the split too, after a copy of an older state.
         let is_origin = parent.descriptor.voters.contains(&own);
-        let is_wanted = !self.catalog.is_retired(key, self.id_of(child));
-        if is_origin && is_wanted && !self.starts.contains_key(key) {
-            let table = self.load_table(number)?.clone();
-            self.tables.insert(child, table);
-            self.create(meta);
-        } else {
+        let is_retired = self.catalog.is_retired(key, self.id_of(child));
+        let occupant = self.starts.get(key).copied();
+        if !is_origin || is_retired || occupant.is_some_and(|occupant| occupant >= child) {
             self.discard(meta.space, &keys);
+            self.reconcile(&keys);
+            return Ok(());
+        }
+
+        let table = self.load_table(number)?.clone();
+        self.tables.insert(child, table);
+        self.create(meta);
+        // An older range may begin at this key, if the catalog of this node has not seen its merge.
+        if let Some(absorbed) = occupant
+            && let Some(freed) = self.remove(absorbed)
+        {
+            self.create_missing(&freed);
         }
         self.reconcile(&keys);
         Ok(())
@@ -97,34 +117,64 @@ impl<S: Machine> State<S> {
     /// Makes the replicas of the ranges that begin in `keys` agree with the catalog.
     pub(super) fn reconcile(&mut self, keys: &KeyRange) {
         let catalog = self.catalog.clone();
-        let mut origins = None;
-        for listing in catalog
-            .ranges_from(&keys.start)
-            .take_while(|it| keys.contains(&it.descriptor.keys.start))
-        {
+        let mut retired = Vec::new();
+        for (start, &number) in self.starts.range::<Bytes, _>(&keys.start..) {
+            if !keys.contains(start) {
+                break;
+            }
+            if catalog.is_retired(start, self.id_of(number)) {
+                retired.push(number);
+            }
+        }
+        let freed = Vec::from_iter(retired.into_iter().filter_map(|number| self.remove(number)));
+
+        self.create_missing(keys);
+        // Children may have waited for a split of the removed replicas.
+        for keys in freed {
+            self.create_missing(&keys);
+        }
+    }
+
+    /// Creates an empty replica for each listed one in `keys` that no split on this node will make.
+    fn create_missing(&mut self, keys: &KeyRange) {
+        let catalog = self.catalog.clone();
+        let mut holders = None;
+        for listing in catalog.ranges_from(&keys.start) {
             let range = &listing.descriptor;
             let start = &range.keys.start;
-            if let Some(&number) = self.starts.get(start)
-                && catalog.is_retired(start, self.id_of(number))
-            {
-                self.delete(number);
+            if !keys.contains(start) {
+                break;
             }
             let Some(ReplicaId { number, .. }) = self.own_replica(listing) else { continue };
             if self.starts.contains_key(start) {
                 continue;
             }
-            // A replica that still has the first key of a child may create it by its split.
-            let origins = origins.get_or_insert_with(|| self.holders_of(keys));
-            let has_origin = origins
-                .iter()
-                .filter_map(|origin| self.metas.get(origin))
-                .any(|meta| meta.descriptor.contains(start));
-            if number == range.id && has_origin {
-                continue;
+
+            // Only the first replicas of a range come from a split.
+            if number == range.id {
+                let holders = holders.get_or_insert_with(|| self.holders_of(keys));
+                let has_origin = holders.iter().any(|held| held.contains(start));
+                if has_origin || self.awaits_parent(listing) {
+                    continue;
+                }
             }
             let descriptor = Descriptor { keys: range.keys.clone(), ..Descriptor::default() };
             self.create(ReplicaMeta { number, descriptor, ..ReplicaMeta::default() });
         }
+    }
+
+    /// Returns whether the parent on this node has yet to apply the unfinished split of `child`. It
+    /// may lack the keys so far, and get them by a merge that is earlier in its log.
+    fn awaits_parent(&self, child: &Listing) -> bool {
+        if child.operation != Some(Operation::AwaitParent) {
+            return false;
+        }
+        let mut earlier = self.catalog.ranges.range(..child.descriptor.keys.start.clone());
+        let Some((start, _)) = earlier.next_back() else { return false };
+        let Some(number) = self.starts.get(start) else { return false };
+
+        let parent = &self.metas[number].descriptor;
+        !parent.is_empty() && parent.epoch < child.descriptor.epoch
     }
 
     pub(super) fn register(&mut self, meta: ReplicaMeta) {
@@ -133,6 +183,7 @@ impl<S: Machine> State<S> {
             self.starts.insert(meta.descriptor.keys.start.clone(), number);
         }
         self.metas.insert(number, meta);
+        self.allow_retry(number);
         self.check_size(number);
     }
 
@@ -149,49 +200,62 @@ impl<S: Machine> State<S> {
         self.last_space
     }
 
-    fn delete(&mut self, number: u32) {
-        let Some(meta) = self.metas.remove(&number) else { return };
-        self.starts.remove(&meta.descriptor.keys.start);
+    /// Deletes a replica, and returns the keys at which it could have split.
+    fn remove(&mut self, number: u32) -> Option<KeyRange> {
+        let meta = self.metas.remove(&number)?;
+        if self.starts.get(&meta.descriptor.keys.start) == Some(&number) {
+            self.starts.remove(&meta.descriptor.keys.start);
+        }
         self.tables.remove(&number);
+        self.backlogs.remove(&number);
+        self.may_retry.remove(&number);
+        self.sizes.forget(number);
         self.end_import(number);
-        self.store.data.delete(keys::meta(number));
-        self.store.data.delete(keys::table(number));
-        self.discard(meta.space, &meta.descriptor.keys);
+
+        for key in [keys::meta(number), keys::table(number), keys::extension(number)] {
+            self.store.data.delete(key);
+        }
+        self.discard(meta.space, &meta.stored_keys());
         self.uncommitted.push(Report::Deleted { number });
         self.is_commit_due = true;
-        // The replica may have been the origin of children.
-        self.reconcile(&meta.descriptor.keys);
+        Some(meta.descriptor.keys)
     }
 
     fn put_row(&mut self, row: Row) {
         let space = self.metas[&self.catalog_number()].space;
+        if let Some(absorbed) = self.catalog.remove_absorbed(&row) {
+            self.store.data.delete(keys::in_space(space, &absorbed.key()));
+        }
+        if row == Row::Version2 {
+            self.save_version(VERSION_2);
+            self.is_commit_due = true;
+        }
+
         self.store.data.put(keys::in_space(space, &row.key()), row.to_bytes());
         self.catalog.put(row);
     }
 
     /// Returns the replica of a range that belongs to this directory.
     fn own_replica(&self, listing: &Listing) -> Option<ReplicaId> {
-        let member = self
-            .catalog
-            .members
-            .get(&self.setup.node)
-            .filter(|it| it.number == self.catalog_number())?;
+        let member = self.catalog.members.get(&self.setup.node)?;
+        if member.number != self.catalog_number() {
+            // The catalog lists another directory of this node.
+            return None;
+        }
         listing.replicas().find(|it| it.node == self.setup.node && it.number > member.number)
     }
 
-    /// Returns the replicas that have data of `keys`.
-    fn holders_of(&self, keys: &KeyRange) -> Vec<u32> {
-        let holders = self
-            .metas
-            .values()
-            .filter(|it| !it.descriptor.is_empty() && it.descriptor.keys.overlaps(keys));
-        holders.map(|meta| meta.number).filter(|number| *number != self.catalog_number()).collect()
+    /// Returns the keys of the replicas that have data of `keys`.
+    fn holders_of(&self, keys: &KeyRange) -> Vec<KeyRange> {
+        let ranges = self.starts.values().map(|number| &self.metas[number].descriptor);
+        let holders = ranges.filter(|range| !range.is_empty() && range.keys.overlaps(keys));
+        holders.map(|range| range.keys.clone()).collect()
     }
 }
 
 /// Returns the metadata of a replica that begins with the state after `last`.
 fn meta_with_data(descriptor: Descriptor, last: LogId, space: u32) -> ReplicaMeta {
-    let birth = Some((last, descriptor.voters.clone()));
+    let birth = Some(Birth { last, voters: descriptor.voters.clone() });
     ReplicaMeta {
         number: descriptor.id,
         descriptor,

@@ -47,9 +47,9 @@ fn a_store_of_another_version_or_with_an_unreadable_last_space_is_refused() {
         Some(StopError::Store(error)) => error,
         other => panic!("{other:?}"),
     };
-    let error = refusal(&[(&[0], &[2])]);
+    let error = refusal(&[(&[0], &[3])]);
     assert_eq!(error.kind(), io::ErrorKind::Unsupported);
-    assert_eq!(error.to_string(), "the store has version 2");
+    assert_eq!(error.to_string(), "the store has version 3");
     assert_eq!(refusal(&[(&[0], IDENTITY), (&[5], &[7, 0])]).kind(), io::ErrorKind::InvalidData);
 }
 
@@ -74,13 +74,14 @@ fn the_stored_copy_is_imported_and_one_of_another_version_stops_the_node() {
         ..ReplicaMeta::default()
     });
     state.perform(vec![Work::Import { number: 8, piece: piece(1) }]).unwrap();
-    assert_eq!(state.metas[&8], ReplicaMeta { space: 1, ..copied_meta() });
+    let copied_until = copied_meta().next_write();
+    assert_eq!(state.metas[&8], ReplicaMeta { space: 1, copied_until, ..copied_meta() });
     assert_eq!(state.store.data.get(b"\x03\0\0\0\x01k\0\x01d").unwrap(), "v");
 
-    let error = state.perform(vec![Work::Import { number: 8, piece: piece(2) }]).unwrap_err();
+    let error = state.perform(vec![Work::Import { number: 8, piece: piece(3) }]).unwrap_err();
     assert_eq!(
         error.to_string(),
-        "cannot read entry 20: in range 2: a copy has version 2; upgrade this program"
+        "cannot read entry 20: in range 2: a copy has version 3; upgrade this program"
     );
 }
 

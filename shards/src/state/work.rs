@@ -2,13 +2,16 @@
 //! their numbers.
 
 use bytes::Bytes;
-use quorate::internal::{CopyMessage, Piece, PieceRequest};
+use quorate::internal::{CopyMessage, Piece, PieceRequest, TrialResult};
 use quorate_consensus::groups::ReplicaId;
-use quorate_consensus::{Entry, Index, LogId};
+use quorate_consensus::{Entry, Index};
 
+use super::ReplicaMeta;
 use crate::catalog::Catalog;
-use crate::descriptor::Descriptor;
+use crate::halt::{Consent, Position, Skip};
 use crate::identity::Identity;
+use crate::merge::{Cursor, MergePiece};
+use crate::relay::Reader;
 use crate::request::{Outcome, Read, Requester};
 
 #[derive(Clone, Debug)]
@@ -41,6 +44,38 @@ pub(crate) enum Work {
     EndImport {
         number: u32,
     },
+    ReadMergePiece {
+        number: u32,
+        first: Cursor,
+    },
+    /// Reads the command of another program.
+    Trial {
+        requester: Requester,
+        command: Bytes,
+    },
+    /// Checks whether `reader` has understood the command of the request `id`.
+    CompareEcho {
+        reader: Reader,
+        id: u64,
+        command: Bytes,
+        echo: Bytes,
+    },
+    /// Makes the halted replica promise never to apply the write `at`.
+    Consent {
+        number: u32,
+        at: Position,
+        consent: Consent,
+    },
+    Skip {
+        number: u32,
+        skip: Skip,
+    },
+    /// A majority had other data at the entry `check`.
+    Diverged {
+        number: u32,
+        check: Index,
+    },
+    /// Sent once in each round.
     Commit,
 }
 
@@ -51,9 +86,47 @@ pub(crate) enum Report {
         bytes: usize,
     },
     Outcome(Requester, Outcome),
-    /// The replica has applied an entry other than writes, or has switched to a copy.
+    /// The replica has applied an entry other than writes, switched to a copy, halted or resumed.
     Changed(ReplicaMeta),
     Catalog(Catalog),
+    /// A write of an entry with the cluster time `time` has failed. `Changed` follows.
+    Failed {
+        number: u32,
+        time: u64,
+    },
+    /// The replica queues its entries, so its core should deliver no more.
+    Paused {
+        number: u32,
+    },
+    Resumed {
+        number: u32,
+    },
+    Measured {
+        number: u32,
+        bytes: u64,
+    },
+    /// `hash` is `None` if the data cannot be compared.
+    Checked {
+        number: u32,
+        index: Index,
+        hash: Option<u64>,
+    },
+    MergePiece {
+        number: u32,
+        piece: Box<MergePiece>,
+    },
+    Tried {
+        requester: Requester,
+        result: TrialResult,
+    },
+    Compared {
+        reader: Reader,
+        id: u64,
+        result: TrialResult,
+    },
+    CommitBegun,
+    CommitEnded,
+    /// The range should split at `middle`.
     Large {
         number: u32,
         epoch: u64,
@@ -76,25 +149,6 @@ pub(crate) enum Report {
     },
 }
 
-/// The state of a replica, without the data of its keys and its deduplication table.
-#[derive(Clone, Debug, Default, PartialEq)]
-pub(crate) struct ReplicaMeta {
-    pub(crate) number: u32,
-    pub(crate) descriptor: Descriptor,
-    pub(crate) applied: LogId,
-    /// Between `Split` and `SplitDone`: the number of the child, and the index of the split.
-    pub(crate) split: Option<(u32, Index)>,
-    /// The greatest cluster time in its entries.
-    pub(crate) time: u64,
-    /// The oldest snapshot that the rows of transactions serve. It only rises.
-    pub(crate) horizon: u64,
-    pub(crate) space: u32,
-    /// The last measured size, and everything that was written since.
-    pub(crate) bytes: u64,
-    /// If the replica began with data: the entry before its log, and its first voters.
-    pub(crate) birth: Option<(LogId, Vec<ReplicaId>)>,
-}
-
 impl Work {
     pub(crate) fn cost_bytes(&self) -> usize {
         size_of::<Self>()
@@ -102,6 +156,8 @@ impl Work {
                 Self::Apply { entries, .. } => entries.iter().map(Entry::cost_bytes).sum(),
                 Self::Read { key, read, .. } => key.len() + read.query.len(),
                 Self::Import { piece, .. } => piece.data.len(),
+                Self::Trial { command, .. } => command.len(),
+                Self::CompareEcho { command, echo, .. } => command.len() + echo.len(),
                 _ => 0,
             }
     }

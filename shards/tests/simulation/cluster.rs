@@ -68,6 +68,7 @@ impl Cluster {
             memory_millis: pick([200, 3000, 300_000]) as u64,
             marker_bytes: pick([0, 0, 2000]),
             commit_bytes: pick([usize::MAX, usize::MAX, 4000]),
+            ..Limits::default()
         };
         let mut options = Options {
             config,

@@ -153,6 +153,7 @@ fn with_parent() -> Scene {
         options.config.replace_after = Duration::from_secs(60);
         options.limits.trailing_entries = 0;
         options.limits.marker_bytes = 0;
+        options.limits.merge_bytes = 0;
         options.limits.memory_millis = 300_000;
         options.max_lag = Duration::from_millis(2);
     };

@@ -85,7 +85,9 @@ pub(super) enum Body {
 
 /// The result of reading the command of another program.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) enum TrialResult {
+#[doc(hidden)]
+#[expect(clippy::exhaustive_enums, reason = "no part of the API")]
+pub enum TrialResult {
     Accepted,
     Refused(String),
     /// The program would write the command like this. Its writer decides whether that is the same.

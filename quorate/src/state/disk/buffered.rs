@@ -2,17 +2,19 @@
 
 use std::fmt;
 use std::ops::Range;
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 use quorate_host::internal::Place;
 
-use super::data::{Data, or_unwind};
+use super::data::{Data, Undo, or_unwind};
 use super::layout::Space;
 use super::owned::OwnedStore;
 use super::stream::Stream;
 use super::writer::{Commit, Running};
 use crate::error::{StartError, StopError};
+use crate::state::work::message_of;
 use crate::store::{Change, Store};
 
 /// Like those of [`Data`], its methods unwind if the store fails. Dropping it closes the store.
@@ -44,6 +46,40 @@ impl Buffered {
         let result = work(&mut self.data);
         self.data.scope.clear();
         result
+    }
+
+    /// Runs `work`, and undoes its changes if it fails or panics. `on_panic` gets the message.
+    pub fn atomically<T, E>(
+        &mut self,
+        work: impl FnOnce(&mut Self) -> Result<T, E>,
+        on_panic: fn(String) -> E,
+    ) -> Result<T, E> {
+        let former_cost = self.data.buffer_cost;
+        self.data.undo_log = Some(Vec::new());
+        let result = catch_unwind(AssertUnwindSafe(|| work(self)));
+        let undo_log = self.data.undo_log.take();
+
+        let error = match result {
+            Ok(Ok(value)) => return Ok(value),
+            Ok(Err(error)) => error,
+            // All keys are affected: the store has failed, or the user has replaced the `Data`.
+            Err(panic) if self.check().is_err() || undo_log.is_none() => resume_unwind(panic),
+            Err(panic) => on_panic(message_of(&*panic)),
+        };
+        for undo in undo_log.into_iter().flatten().rev() {
+            match undo {
+                Undo::Absent { key } => self.data.buffer.remove(&key),
+                Undo::Present { key, value } => self.data.buffer.insert(key, value),
+            };
+        }
+        self.data.buffer_cost = former_cost;
+        self.data.scope.clear();
+        Err(error)
+    }
+
+    /// Sets whether the following commands may store values such as `Some(None)`.
+    pub const fn keep_somes(&mut self, keeps_somes: bool) {
+        self.data.keeps_somes = keeps_somes;
     }
 
     /// Sets the number that [`horizon_of`] shows to the following scopes.
@@ -106,6 +142,18 @@ impl Buffered {
     #[must_use]
     pub const fn written_bytes(&self) -> u64 {
         self.data.written_bytes
+    }
+
+    /// Returns the number of puts and deletions since the start.
+    #[must_use]
+    pub const fn change_count(&self) -> u64 {
+        self.data.change_count
+    }
+
+    /// Returns a view that later changes do not reach.
+    #[must_use]
+    pub fn snapshot(&self) -> Data {
+        self.data.snapshot()
     }
 
     /// Fails if the store has failed, so that no result may be used.

@@ -45,6 +45,12 @@ pub struct Data {
     pub(super) scope: Vec<u8>,
     /// The horizon of the range that has the scope.
     pub(super) horizon: u64,
+    /// Whether the state of a sharded key may keep values such as `Some(None)`.
+    pub(crate) keeps_somes: bool,
+    /// The changes of the running command, if it may have to be undone.
+    pub(super) undo_log: Option<Vec<Undo>>,
+    /// The number of all puts and deletions.
+    pub(super) change_count: u64,
     /// The size of all pairs that were ever put.
     pub(super) written_bytes: u64,
     /// The newest changes.
@@ -59,6 +65,12 @@ pub struct Data {
 
 /// Changes by the keys of the store. `None` is a deletion.
 pub(super) type Buffer = BTreeMap<Bytes, Option<Bytes>>;
+
+/// The entry that the buffer had for a key before a change.
+pub(super) enum Undo {
+    Absent { key: Bytes },
+    Present { key: Bytes, value: Option<Bytes> },
+}
 
 impl Data {
     /// Sets the value of `key`. Both may be empty.
@@ -132,6 +144,7 @@ impl Data {
             committing: Arc::clone(&self.committing),
             base: self.base.clone(),
             snapshots: Arc::clone(&self.snapshots),
+            undo_log: None,
             ..*self
         }
     }
@@ -155,7 +168,16 @@ impl Data {
         let cost =
             |value: &Option<Bytes>| CHANGE_COST + key.len() + value.as_ref().map_or(0, Bytes::len);
         self.buffer_cost += cost(&value);
-        if let Some(former) = self.buffer.insert(self.stored_key(key), value) {
+        self.change_count += 1;
+
+        let key = self.stored_key(key);
+        if let Some(log) = &mut self.undo_log {
+            log.push(match self.buffer.get(&key) {
+                Some(former) => Undo::Present { key: key.clone(), value: former.clone() },
+                None => Undo::Absent { key: key.clone() },
+            });
+        }
+        if let Some(former) = self.buffer.insert(key, value) {
             self.buffer_cost -= cost(&former);
         }
     }

@@ -64,6 +64,11 @@ pub trait Machine:
 
     #[doc(hidden)]
     fn read_key<T>(data: &Data, read: impl FnOnce(&Self::State) -> T) -> Result<T, KeyError>;
+
+    /// Returns a hash of one stored value of a key, which is 0 if it equals an absent one. Returns
+    /// `None` if the value cannot be compared.
+    #[doc(hidden)]
+    fn fingerprint_of_value(value: &[u8]) -> Option<u64>;
 }
 
 trait Sealed {
@@ -121,6 +126,10 @@ impl<S: StateMachine> Machine for S {
     fn read_key<T>(data: &Data, read: impl FnOnce(&S) -> T) -> Result<T, KeyError> {
         Ok(read(&keyed::load(data)?))
     }
+
+    fn fingerprint_of_value(value: &[u8]) -> Option<u64> {
+        keyed::fingerprint::<S>(value)
+    }
 }
 
 impl<M: DiskMachine> StateOf<OnDisk<M>> for Data {}
@@ -161,5 +170,9 @@ impl<M: DiskMachine> Machine for OnDisk<M> {
 
     fn read_key<T>(data: &Data, read: impl FnOnce(&Data) -> T) -> Result<T, KeyError> {
         Ok(read(data))
+    }
+
+    fn fingerprint_of_value(value: &[u8]) -> Option<u64> {
+        Some(crate::codec::hash_bytes(value) | 1)
     }
 }

@@ -3,7 +3,7 @@
 use quorate_core::system::run_replicated;
 
 use super::StateMachine;
-use crate::client::{ClientError, encode_request};
+use crate::client::{ClientError, encode_with_somes};
 use crate::codec;
 use crate::state::disk::Data;
 
@@ -25,7 +25,7 @@ pub(super) fn load<S: StateMachine>(data: &Data) -> Result<S, KeyError> {
 }
 
 pub(super) fn save<S: StateMachine>(state: &S, data: &mut Data) -> Result<(), KeyError> {
-    let value = encode_request(state).map_err(|error| {
+    let mut value = encode_with_somes(state).map_err(|error| {
         KeyError::Refused(match error {
             ClientError::Unreadable { reason } => ClientError::Refused {
                 reason: format!("the state of the key would not read back: {reason}"),
@@ -33,10 +33,23 @@ pub(super) fn save<S: StateMachine>(state: &S, data: &mut Data) -> Result<(), Ke
             other => other,
         })
     })?;
-    if encode_request(&S::default()).is_ok_and(|default| default == value) {
+
+    // Release 0.1.1 cannot read the list. A state that has one already must not lose its values.
+    let had_list = || data.get([]).is_some_and(|former| codec::has_somes(&former));
+    if codec::has_somes(&value) && !data.keeps_somes && !had_list() {
+        value = value.slice(codec::somes_bytes(&value)..);
+    }
+
+    if encode_with_somes(&S::default()).is_ok_and(|default| default == value) {
         data.delete([]);
     } else {
         data.put([], value);
     }
     Ok(())
+}
+
+/// The stored bytes depend on the program that wrote them, and on the order of hash maps.
+pub(super) fn fingerprint<S: StateMachine>(value: &[u8]) -> Option<u64> {
+    let state: S = codec::decode_command(value, S::migrate_state).ok()?;
+    Some(codec::fingerprint(&state)? ^ codec::fingerprint(&run_replicated(S::default))?)
 }

@@ -1,0 +1,146 @@
+//! Hands ranges to other nodes: to even out the load, and before this node fails its clients.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+use quorate_consensus::groups::ReplicaId;
+use quorate_core::Instant;
+
+use super::health::Lags;
+use super::{Action, Relay};
+use crate::vitals::Condition;
+
+/// The nodes that may get leaders, with the weight of those that they have.
+type Takers = BTreeMap<u32, u64>;
+
+impl Relay {
+    /// Hands all ranges over, and then delivers [`Action::Finish`].
+    pub(crate) fn begin_stop(&mut self, now: Instant) {
+        self.observe(now);
+        if !self.is_stopping() {
+            self.health.stops_by = Some(self.now + self.election_timeout());
+            self.publish_vitals();
+            self.continue_hand_over();
+        }
+    }
+
+    pub(super) fn continue_hand_over(&mut self) {
+        if self.own_condition() == Condition::Working {
+            return;
+        }
+        let numbers = self.leading.iter().copied().chain([self.catalog_number()]).collect();
+        let handed_over = self.hand_over(numbers);
+
+        if self.health.stops_by.is_some_and(|deadline| handed_over == 0 || self.now >= deadline) {
+            self.actions.push_back(Action::Finish);
+        }
+    }
+
+    /// Gives up the leadership of a replica that stays paused. Returns whether it is paused.
+    pub(super) fn yield_if_paused(&mut self, number: u32) -> bool {
+        let Some(since) = self.replicas[&number].paused_at else { return false };
+        // By then, the other members have reported it if they have halted too.
+        let has_waited = self.now >= since + self.setup.config.heartbeat_interval * 2;
+        if has_waited && self.is_heartbeat() && self.leading.contains(&number) {
+            self.hand_over(vec![number]);
+        }
+        true
+    }
+
+    /// Hands some ranges to nodes whose leaders have clearly less load.
+    pub(super) fn balance_leaders(&mut self) {
+        let mut own = weight(self.leading.len() as u64, self.health.own.load);
+        let margin = 2 * IDLE_WEIGHT + own / 4;
+        let mut takers = self.takers();
+        let usable = self.usable_nodes();
+        takers.retain(|node, taken| usable.contains(node) && own.saturating_sub(*taken) > margin);
+        if takers.is_empty() {
+            return;
+        }
+
+        let lags = self.lags();
+        let mut numbers = Vec::from_iter(self.leading.iter().copied());
+        numbers.sort_by_key(|number| Reverse(self.replicas[number].load));
+        // Other nodes give to the same takers in this round.
+        let mut transfers_left = 1 + numbers.len() / 16;
+
+        for number in numbers {
+            let Some(successor) = self.successor(number, &takers, &lags) else { continue };
+            let range = weight(1, self.replicas[&number].load);
+            let gap = own.saturating_sub(takers[&successor.node]);
+            // A range that outweighs the gap would be handed back.
+            if gap <= margin || range > gap / 3 * 2 {
+                continue;
+            }
+
+            self.transfer(number, successor, &mut takers);
+            own -= range;
+            transfers_left -= 1;
+            if transfers_left == 0 {
+                break;
+            }
+        }
+    }
+
+    /// Returns how many of the replicas `numbers` lead, and have a successor.
+    fn hand_over(&mut self, numbers: Vec<u32>) -> usize {
+        let mut takers = self.takers();
+        let lags = self.lags();
+        let mut count = 0;
+        for number in numbers {
+            if let Some(successor) = self.successor(number, &takers, &lags) {
+                self.transfer(number, successor, &mut takers);
+                count += 1;
+            }
+        }
+        count
+    }
+
+    fn transfer(&mut self, number: u32, successor: ReplicaId, takers: &mut Takers) {
+        let taken = takers.entry(successor.node).or_default();
+        *taken = taken.saturating_add(weight(1, self.replicas[&number].load));
+
+        let now = self.now;
+        if let Some(raft) = self.raft_mut(number) {
+            // A transfer may be running already.
+            _ = raft.transfer_leadership(now, Some(successor.member()));
+        }
+    }
+
+    fn takers(&self) -> Takers {
+        let mut takers = Takers::new();
+        for (&node, peer) in self.peers.iter().filter(|(node, _)| self.is_fit(**node)) {
+            let load = self.vitals_of(node).map_or(0, |vitals| vitals.load);
+            takers.insert(node, weight(peer.leads.into(), load));
+        }
+        takers
+    }
+
+    /// Returns the healthy follower on the node with the least weight.
+    fn successor(&self, number: u32, takers: &Takers, lags: &Lags) -> Option<ReplicaId> {
+        let raft = self.raft(number)?;
+        let replica = &self.replicas[&number];
+        let has_halted = |node| {
+            let mut halts = self.vitals_of(node).into_iter().flat_map(|vitals| &vitals.halts);
+            halts.any(|halt| halt.range == replica.meta.descriptor.id)
+        };
+
+        // The range takes no writes until the successor has the whole log.
+        raft.peers()
+            .filter(|peer| {
+                raft.membership().is_voter(peer.node) && peer.match_index >= replica.sampled_commit
+            })
+            .map(|peer| ReplicaId::of(peer.node))
+            .filter(|id| {
+                takers.contains_key(&id.node) && self.is_healthy(*id, lags) && !has_halted(id.node)
+            })
+            .min_by_key(|id| takers[&id.node])
+    }
+}
+
+const fn weight(ranges: u64, load: u64) -> u64 {
+    (ranges * IDLE_WEIGHT).saturating_add(load)
+}
+
+/// Each range counts as so many requests in a second, so idle ranges are spread by their number.
+const IDLE_WEIGHT: u64 = 10;

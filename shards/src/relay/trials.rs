@@ -1,0 +1,121 @@
+//! The compatibility check of a command, before its node sends it to a leader.
+//!
+//! The rules and the code that reads the command are those of `Node`: see `StateMachine`. Replicas
+//! move, so all members count, and not only those of the range. Members with the same program give
+//! the same answer, so one of them is asked. A silent member takes no part.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+use quorate::internal::TrialResult;
+use quorate::{ClientError, NodeId};
+use quorate_core::{Instant, exponential_backoff};
+
+use super::Relay;
+use crate::message::Note;
+use crate::request::Requester;
+use crate::state::Work;
+use crate::vitals::Condition;
+
+/// The progress of one command.
+#[derive(Debug, Default)]
+pub(super) struct Trial {
+    /// The programs that have read the command without a loss.
+    accepted: BTreeSet<u64>,
+    attempts: u32,
+    repeat_at: Instant,
+}
+
+/// A member with another program.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Reader {
+    pub(super) node: u32,
+    pub(super) program: u64,
+}
+
+impl Relay {
+    pub(crate) const fn needs_trials(&self) -> bool {
+        !self.versions.are_all_trusted
+    }
+
+    /// Returns whether all running programs read `command`. Sends the questions that are due.
+    pub(super) fn continue_trial(&mut self, id: u64, command: &Bytes, trial: &mut Trial) -> bool {
+        if !self.needs_trials() {
+            return true;
+        }
+        let Some(mut readers) = self.readers() else { return false };
+        readers.retain(|program, _| !trial.accepted.contains(program));
+        if readers.is_empty() {
+            return true;
+        }
+
+        if self.now >= trial.repeat_at {
+            for nodes in readers.into_values() {
+                let node = nodes[trial.attempts as usize % nodes.len()];
+                self.send(node, Note::Trial { id, command: command.clone() });
+            }
+            let first_pause = self.election_timeout() / 2;
+            trial.repeat_at =
+                self.now + exponential_backoff(first_pause, first_pause * 8, trial.attempts);
+            trial.attempts += 1;
+        }
+        false
+    }
+
+    pub(super) fn handle_trial(&mut self, requester: Requester, command: Bytes) {
+        // The writer repeats its question, at another node if there is one.
+        if !self.is_overloaded() {
+            self.queue_work(Work::Trial { requester, command });
+        }
+    }
+
+    pub(super) fn answer_trial(&mut self, requester: Requester, result: TrialResult) {
+        let program = self.setup.program();
+        self.send(requester.node, Note::TrialReply { id: requester.id, program, result });
+    }
+
+    pub(super) fn handle_verdict(&mut self, reader: Reader, id: u64, result: TrialResult) {
+        let Some((command, trial)) = self.asking.trial_of(id) else { return };
+        match result {
+            TrialResult::Accepted => {
+                trial.accepted.insert(reader.program);
+                self.asking.is_review_due = true;
+            }
+            TrialResult::Refused(reason) => {
+                let node = NodeId(reader.node.into());
+                self.end_request(id, Err(ClientError::NotUpgraded { node, reason }));
+            }
+            // The reader would write other bytes. Only this program can compare the two values.
+            TrialResult::Echo(echo) => {
+                self.queue_work(Work::CompareEcho { reader, id, command, echo });
+            }
+        }
+    }
+
+    /// Returns the members that must read each command, by their programs. Returns `None` while
+    /// this node has not had the time to hear all members.
+    pub(super) fn readers(&self) -> Option<BTreeMap<u64, Vec<u32>>> {
+        if self.catalog.members.is_empty() {
+            return None;
+        }
+        let has_listened = self.now >= self.listens_since() + self.election_timeout();
+
+        let mut readers = BTreeMap::<u64, Vec<u32>>::new();
+        for node in self.catalog.joined() {
+            let Some(program) = self.program_of(node) else {
+                if has_listened {
+                    continue;
+                }
+                return None;
+            };
+            // Release 0.1.1 knows no trials, and a stalled state answers none.
+            let can_answer = self.is_new(node)
+                && self.is_reachable(node)
+                && self.condition_of(node) != Condition::Stalled;
+            if program != self.setup.program() && can_answer {
+                readers.entry(program).or_default().push(node);
+            }
+        }
+        Some(readers)
+    }
+}

@@ -1,0 +1,88 @@
+//! Hashes the data that a replica had at one entry, in small steps between other work.
+
+use std::ops::Range;
+use std::panic::catch_unwind;
+
+use bytes::Bytes;
+use quorate::{Data, Index, Machine};
+use quorate_codec::node::hash_bytes;
+use quorate_core::SplitMix64;
+
+use super::garbage::next_step;
+use super::halts::SKIPS_MAX;
+use super::{ReplicaMeta, Report, State, keys};
+use crate::halt::Position;
+
+pub(super) struct Check {
+    number: u32,
+    index: Index,
+    snapshot: Data,
+    rest: Range<Bytes>,
+    hash: u64,
+}
+
+impl<S: Machine> State<S> {
+    pub(super) fn begin_check(&mut self, number: u32, last_skip: Option<Position>) {
+        let meta = &self.metas[&number];
+        let index = meta.applied.index;
+        if last_skip.is_some_and(|skipped| has_applied_itself(meta, skipped)) {
+            // This replica was away while a majority agreed on the skip.
+            return self.handle_divergence(number, index);
+        }
+
+        self.checks.retain(|check| check.number != number);
+        // The target of a merge may already write to the data of its source.
+        if self.checks.len() >= CHECKS_MAX || meta.is_frozen() {
+            return self.reports.push(Report::Checked { number, index, hash: None });
+        }
+        let rest = keys::span(meta.space, &meta.descriptor.keys);
+        self.checks.push_back(Check {
+            number,
+            index,
+            snapshot: self.store.snapshot(),
+            rest,
+            hash: 0,
+        });
+
+        // A restart forgets the changes since the last measurement.
+        self.sizes.schedule(number);
+    }
+
+    pub(super) fn continue_check(&mut self) {
+        let Some(mut check) = self.checks.pop_front() else { return };
+        let Check { number, index, .. } = check;
+        let pairs = next_step(check.snapshot.range(&check.rest.start, &check.rest.end));
+
+        for (key, value) in &pairs {
+            match catch_unwind(|| S::fingerprint_of_value(value)) {
+                // Another program may have deleted the same state as its default.
+                Ok(Some(0)) => {}
+                Ok(Some(of_value)) => {
+                    for part in [hash_bytes(&key[keys::SPACE_BYTES..]), of_value] {
+                        check.hash = SplitMix64::new(check.hash ^ part).next_u64();
+                    }
+                }
+                Ok(None) | Err(_) => {
+                    return self.reports.push(Report::Checked { number, index, hash: None });
+                }
+            }
+        }
+
+        match pairs.last() {
+            Some((last, _)) => {
+                check.rest.start = keys::successor(last);
+                self.checks.push_front(check);
+            }
+            None => self.reports.push(Report::Checked { number, index, hash: Some(check.hash) }),
+        }
+    }
+}
+
+/// Returns whether the replica is known to have run the earlier write `at`.
+fn has_applied_itself(meta: &ReplicaMeta, at: Position) -> bool {
+    let may_have_forgotten = meta.skips.len() >= SKIPS_MAX && at < meta.skips[0].at;
+    at >= meta.copied_until && !may_have_forgotten && meta.skips.iter().all(|skip| skip.at != at)
+}
+
+/// Each check keeps a view of the store, which then cannot reuse its pages.
+const CHECKS_MAX: usize = 16;
