@@ -24,6 +24,18 @@ pub(crate) enum Command {
     Status(Cluster),
     /// Show whether each node is live and ready
     Health(Cluster),
+    /// List the ranges of a sharded cluster, with their sizes, leaders, lags and halts
+    Ranges(Cluster),
+    /// Check whether the cluster stays available if a node stops now
+    ///
+    /// Ends with 0 if it does. Run this before each step of a rolling restart.
+    CanStop {
+        /// Its number, such as 3 or n3
+        #[arg(value_parser = node_id)]
+        node: NodeId,
+        #[command(flatten)]
+        cluster: Cluster,
+    },
     /// Add a voter, and wait until it votes. Also moves a voter, or promotes a read replica
     Add {
         /// Its number, such as 4 or n4
@@ -112,14 +124,25 @@ pub(crate) enum Command {
     /// Run this once, for one node. Give all nodes `founders = []`, start them, and add the others.
     #[command(alias = "bootstrap")]
     Found(StoppedNode),
-    /// Note that a node skips an entry for which `apply` panics
+    /// Skip an entry for which `apply` panics
     ///
-    /// Run this for every node, and start them. The entry is skipped once a majority has the note.
+    /// Run this for every stopped node, with its own settings, and start them. The entry is skipped
+    /// once a majority has the note.
+    ///
+    /// For a sharded cluster, pass --range, and run this once while the nodes are running.
+    #[command(mut_arg("config", |config| {
+        config
+            .required_unless_present("range")
+            .help("The settings of the stopped node or, with --range, of a client")
+    }))]
     Skip {
-        /// The entry that the error of the nodes names
+        /// The entry that the error or the status of the nodes names
         index: u64,
+        /// The range that has halted
+        #[arg(long)]
+        range: Option<u64>,
         #[command(flatten)]
-        node: StoppedNode,
+        cluster: Cluster,
     },
     /// Issue an authority, and certificates for nodes and clients
     ///
@@ -188,6 +211,11 @@ pub(crate) enum SettingsError {
 }
 
 impl Cluster {
+    /// Takes `--config` for the settings of a node.
+    pub(crate) fn into_stopped_node(self) -> Result<StoppedNode, &'static str> {
+        Ok(StoppedNode { config: self.config.ok_or("pass --config FILE")?, parts: self.parts })
+    }
+
     /// Returns the settings for one cluster of Raft, which may be a part.
     pub(crate) fn single_config(&self) -> Result<ClientConfig, Box<dyn Error>> {
         let mut config = self.config()?;

@@ -2,11 +2,13 @@
 
 mod arguments;
 mod backups;
+mod can_stop;
 mod certs;
 mod health;
 mod hosts;
 mod members;
 mod offline;
+mod ranges;
 mod report;
 mod status;
 
@@ -16,6 +18,7 @@ use clap::Parser as _;
 
 use arguments::{Arguments, Command};
 use hosts::Target;
+use ranges::sharded;
 use report::{Outcome, Stream};
 
 #[tokio::main(flavor = "current_thread")]
@@ -64,7 +67,17 @@ async fn run(command: Command) -> Outcome {
         }
         Command::Recover { force, node, .. } => offline::recover(&node.config()?, force).await,
         Command::Found(node) => offline::found(&node.config()?),
-        Command::Skip { index, node } => offline::skip(&node.single_config()?, index),
+        Command::Skip { index, range: Some(range), cluster } => {
+            ranges::skip(sharded(&cluster).await?, range, index).await
+        }
+        Command::Skip { index, range: None, cluster } => {
+            offline::skip(&cluster.into_stopped_node()?.single_config()?, index)
+        }
+        Command::Ranges(cluster) => ranges::list(sharded(&cluster).await?).await,
+        Command::CanStop { node, cluster } => match Target::find(&cluster).await? {
+            Target::Nodes(config) => can_stop::run(&config, node).await,
+            Target::Hosts(hosts) => hosts.can_stop(cluster.config()?, node).await,
+        },
         Command::Certs(order) => certs::run(&order),
     }
 }

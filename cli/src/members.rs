@@ -16,14 +16,18 @@ pub(crate) async fn add(config: &ClientConfig, node: NodeId, address: &str) -> O
     let before = of_one_cluster(config).await?;
     let remark = remark_on_move(&before, node, address);
     let is_moved = !remark.is_empty();
-    if is_moved && is_reader(&before, node) {
+    let is_sharded = before.newest().is_some_and(|status| status.shards.is_some());
+    if is_moved && !is_sharded && is_reader(&before, node) {
         let advice = "move it with `add-reader`; `add` then makes it a voter";
         return Err(format!("{node} is a read replica with another address: {advice}").into());
     }
     let client = Client::<()>::new(config.clone())?;
     let added = repeat(async || client.add(node, address).await);
     with_progress(config, node, added).await?;
-    Ok(Report::good(format!("{node} votes{remark}"), json!({ "node": node, "role": "voter" })))
+
+    let effect =
+        if is_sharded { "has joined, and gets its share of the replicas" } else { "votes" };
+    Ok(Report::good(format!("{node} {effect}{remark}"), json!({ "node": node, "role": "voter" })))
 }
 
 pub(crate) async fn add_reader(config: &ClientConfig, node: NodeId, address: &str) -> Outcome {

@@ -179,7 +179,10 @@ impl Overview {
     fn row_of(&self, address: &str, status: &Status) -> [String; 7] {
         let of_cluster = self.statuses().filter(|other| other.identity == status.identity);
         let committed = of_cluster.map(|other| other.raft.commit_index.0).max().unwrap_or(0);
-        let lag = status.identity.map(|_| committed.saturating_sub(status.applied.0));
+        let of_ranges = status.shards.map_or(0, |counts| counts.lag);
+        let lag = status
+            .identity
+            .map(|_| committed.saturating_sub(status.applied.0).saturating_add(of_ranges));
         [
             status.raft.id.to_string(),
             address.to_owned(),
@@ -256,6 +259,7 @@ fn row_of_absent(node: NodeId, newest: &Status) -> [String; 7] {
         Some(follower) if !follower.is_heard => "no answer",
         Some(follower) if matches!(follower.state, PeerState::Snapshot(_)) => "catching up",
         Some(_) if newest.membership.is_voter(node) => "follower",
+        Some(_) if newest.shards.is_some() => "member",
         Some(_) => "reader",
         None if newest.raft.leader == Some(node) => "leader",
         None => "unknown",
@@ -267,12 +271,14 @@ fn row_of_absent(node: NodeId, newest: &Status) -> [String; 7] {
     [node.to_string(), dash(), role.to_owned(), dash(), or_dash(lag), dash(), dash()]
 }
 
-fn role_of(Status { raft, identity, membership, .. }: &Status) -> String {
+fn role_of(Status { raft, identity, membership, shards, .. }: &Status) -> String {
     let role = match raft.role {
         _ if identity.is_none() => "empty",
         _ if raft.is_in_doubt => "in doubt",
         _ if raft.is_log_lost || membership.promote.contains(&raft.id) => "catching up",
         _ if !membership.contains(raft.id) => "no member",
+        // The node has no vote in the catalog, but replicas like any other.
+        Role::Follower if !membership.is_voter(raft.id) && shards.is_some() => "member",
         Role::Follower if !membership.is_voter(raft.id) => "reader",
         role => return role.to_string(),
     };
@@ -287,7 +293,7 @@ fn own_problems(status: &Status) -> Vec<String> {
     }
     let counts = status.shards.unwrap_or_default();
     if counts.degraded > 0 {
-        problems.push(format!("{} ranges have a lost or silent replica", counts.degraded));
+        problems.push(format!("{} ranges have a replica that is down or behind", counts.degraded));
     }
     if counts.leaderless > 0 {
         problems.push(format!("{} replicas know no leader", counts.leaderless));
@@ -333,7 +339,7 @@ fn time_until(expiry: SystemTime) -> String {
     }
 }
 
-fn or_dash(value: Option<impl ToString>) -> String {
+pub(crate) fn or_dash(value: Option<impl ToString>) -> String {
     value.map_or_else(|| "-".to_owned(), |value| value.to_string())
 }
 

@@ -7,5 +7,6 @@ mod certs;
 mod conformance;
 mod hosts;
 mod members;
+mod operators;
 mod shards;
 mod site;

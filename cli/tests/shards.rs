@@ -28,7 +28,8 @@ async fn a_sharded_cluster_with_tls_is_changed_shown_and_measured() {
     assert!(plain.code == Some(1) && plain.text().contains("TLS"), "{}", plain.text());
 
     site.fail(&format!("add 2 {} --config reader.toml", site.peer(2)), "`admin`").await;
-    site.succeed(&format!("add 2 {} --config admin.toml", site.peer(2))).await;
+    let added = site.succeed(&format!("add 2 {} --config admin.toml", site.peer(2))).await;
+    assert!(added.starts_with("n2 has joined"), "{added}");
     let is_spread = |ran: &Ran| {
         let has_row = |node| ran.text().lines().any(|line| counts(line) == [node, "4", "0", "2"]);
         ran.code == Some(0) && has_row("n1") && has_row("n2")
@@ -40,7 +41,15 @@ async fn a_sharded_cluster_with_tls_is_changed_shown_and_measured() {
         assert!(metrics.lines().any(|line| line == sample), "{metrics}");
     }
     assert!(metrics.contains(r#"quorate_requests_total{kind="write",outcome="ok"} 1"#));
+    assert!(!metrics.contains("quorate_apply_duration_seconds_count 0"), "{metrics}");
+    let (_, rules) = include_str!("../../examples/deploy/alerts.yml")
+        .split_once("name: quorate-shards")
+        .unwrap();
+    for name in rules.split_whitespace().filter(|word| word.starts_with("quorate_")) {
+        assert!(metrics.contains(&format!("\n{name} ")), "{name}");
+    }
 
+    site.fail("skip 5 --range 2 --config reader.toml", "`admin`").await;
     site.fail("transfer 2 --config admin.toml", "a sharded cluster has no").await;
     site.succeed("remove 2 --config admin.toml").await;
     assert!(matches!(second.stopped().await, Err(StopError::Removed)));

@@ -122,3 +122,32 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has a warning"
           description: Writes are stalled, or a setting or a file is wrong. See `quorate status`.
+
+  - name: quorate-shards
+    rules:
+      - alert: QuorateRangesDegraded
+        expr: >-
+          quorate_degraded_ranges > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} knows ranges with a replica that is down or behind"
+          description: Another failure may stop them. See `quorate ranges`.
+
+      - alert: QuorateRangesUnavailable
+        expr: >-
+          quorate_leaderless_replicas > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} has replicas without a leader"
+          description: Their keys may be unavailable. See `quorate ranges`.
+
+      - alert: QuorateRangeHalted
+        expr: >-
+          quorate_halted_ranges > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} knows a range that has halted at a command"
+          description: Correct the program, or skip the command. `quorate ranges` shows its key.

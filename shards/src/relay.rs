@@ -305,7 +305,10 @@ impl Relay {
         let (to, mut waiting) = self.outbox.pop_first()?;
         let mut notes = Vec::new();
         let mut bytes = 0;
+        let is_copy = |note: &Note| matches!(note, Note::Copy { .. });
+        let has_copies = waiting.front().is_some_and(is_copy);
         while bytes < FRAME_BYTES
+            && waiting.front().is_some_and(is_copy) == has_copies
             && let Some(note) = waiting.pop_front()
         {
             bytes += note.cost_bytes();
@@ -315,7 +318,8 @@ impl Relay {
             self.outbox.insert(to, waiting);
         }
 
-        let (next_hop, notes) = self.route_notes(to, notes);
+        // A copy takes no detour: it would fill two more links for a replica that cannot follow.
+        let (next_hop, notes) = if has_copies { (to, notes) } else { self.route_notes(to, notes) };
         Some(self.frame(NodeId(next_hop.into()), Body::Notes { notes }))
     }
 }

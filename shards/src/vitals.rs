@@ -8,6 +8,9 @@ use crate::halt::Halt;
 pub(crate) struct Vitals {
     /// A random number for each start of the node.
     pub(crate) start: u64,
+    /// The last start of the receiver that the sender knows. A transport may have queued vitals
+    /// for a former one.
+    pub(crate) receiver_start: u64,
     pub(crate) program: u64,
     pub(crate) condition: Condition,
     /// The nodes that it hears directly, and to which it can forward.

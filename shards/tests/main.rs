@@ -4,8 +4,10 @@
 
 mod cluster;
 mod conformance;
+mod merge_model;
 mod mistakes;
 mod nodes;
+mod operations;
 mod parts;
 mod properties;
 mod scripts;

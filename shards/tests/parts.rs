@@ -130,11 +130,18 @@ fn only_parts_that_hang_or_have_panicked_are_not_live() {
         let hung_shards =
             Shards::<Sleeper>::on(&host, "hung-s", layout, Redb::new()).await.unwrap();
         let dead = Node::<Text>::on(&host, "dead").await.unwrap();
-        let dead_shards = Shards::<Text>::on(&host, "dead-s", layout, Redb::new()).await.unwrap();
+        let halted = Shards::<Text>::on(&host, "halted", layout, Redb::new()).await.unwrap();
 
         dead.write("poison".into()).await.unwrap_err();
-        dead_shards.write("key", "poison".into()).await.unwrap_err();
-        assert!(dead.stopped().await.is_err() && dead_shards.stopped().await.is_err());
+        assert!(dead.stopped().await.is_err());
+        // A panic in a sharded part stops only a range, so that part stays live.
+        let writing = async { panic!("{:?}", halted.write("key", "poison".into()).await) };
+        let halting = async {
+            while halted.status().await.unwrap().shards.unwrap().halted == 0 {
+                smol::Timer::after(Duration::from_millis(10)).await;
+            }
+        };
+        smol::future::or(halting, writing).await;
 
         let hanging = join(hung.write(None), hung_shards.write("key", None));
         let observing = async {
@@ -158,10 +165,10 @@ fn only_parts_that_hang_or_have_panicked_are_not_live() {
         let (_, status) = join(hanging, observing).await;
 
         let failed = status.parts.iter().filter(|part| !part.is_live).map(|part| &part.name);
-        assert!(failed.eq(["dead", "dead-s", "hung", "hung-s"]), "{status}");
+        assert!(failed.eq(["dead", "hung", "hung-s"]), "{status}");
         assert!(!status.to_string().contains("poison"), "{status}");
         Node::<Text>::on(&host, "dead").await.unwrap();
-        Shards::<Text>::on(&host, "dead-s", layout, Redb::new()).await.unwrap();
+        assert!(status.to_string().contains("range 2 has halted on n1"), "{status}");
         host.stop().await;
     });
 }

@@ -1,4 +1,4 @@
-//! Runs the stories in `scripts/` on three real nodes with one range.
+//! Runs the stories in `scripts/members` on three real nodes with one range.
 //!
 //! `n1: write KEY TEXT` and `n1: read KEY` print the length of the key's text. `n1: remove n2`,
 //! `n4: join`, `n1: stop` and `n1: ranges` change and show the cluster.
@@ -20,7 +20,10 @@ struct Story {
 
 #[test]
 fn every_script_has_the_expected_answers() {
-    quorate_sim::check_stories(|_, text| {
+    quorate_sim::check_stories(|path, text| {
+        if path.starts_with("ranges") {
+            return goldenscript::generate(&mut crate::simulation::stories::Story::new(), text);
+        }
         let runtime = Runtime::new()?;
         let cluster = runtime.block_on(Cluster::new(3, Layout::hashed(1)));
         goldenscript::generate(&mut Story { cluster, runtime }, text)

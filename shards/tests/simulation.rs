@@ -1,4 +1,4 @@
-//! Runs sharded nodes under all faults, while ranges split, move and sleep.
+//! Runs sharded nodes under all faults, while ranges split, merge, move and sleep.
 
 #[path = "../../quorate/tests/simulation/claims.rs"]
 mod claims;
@@ -9,10 +9,12 @@ mod forks;
 mod hurry;
 mod laws;
 mod memory;
+mod merges;
 mod moves;
 mod routes;
 mod scene;
 mod splits;
+pub(super) mod stories;
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -34,6 +36,7 @@ fn shards_keep_their_laws() {
             "crash",
             "partition",
             "split",
+            "merge",
             "skipped split",
             "deletion",
             "lost folder",
@@ -71,6 +74,19 @@ fn requests_that_meet_a_split_are_applied_once() {
         })
         .seeds(campaign::seeds(24))
         .run();
+}
+
+#[test]
+fn replicas_agree_through_upgrades_rollbacks_and_skips() {
+    suite(
+        "replicas_agree_through_upgrades_rollbacks_and_skips",
+        Cluster { has_upgrades: true, ..Cluster::of(Layout::ordered()) },
+    )
+    .nodes(3..=5)
+    .time(Duration::from_secs(10))
+    .must_see(["halt", "skip", "merge"])
+    .seeds(campaign::seeds(12))
+    .run();
 }
 
 #[test]

@@ -1,12 +1,14 @@
-//! The commands `status` and `health` for hosts: a row for each part at each host.
+//! The commands that read the status of each part at each host.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorate::{ClusterId, NodeId};
+use futures::future::try_join_all;
+use quorate::{ClientConfig, ClusterId, NodeId};
 use quorate_host::{HostStatus, PartStatus};
 use serde_json::{Value, json};
 
 use super::Hosts;
+use crate::can_stop;
 use crate::report::{Outcome, Report, table};
 
 /// The status of each host, or the reason why it has given none.
@@ -26,6 +28,38 @@ impl Hosts {
         Ok(overview.report(overview.failures()))
     }
 
+    /// Judges the parts with Raft by their progress, and the others by their readiness.
+    pub(crate) async fn can_stop(self, config: ClientConfig, node: NodeId) -> Outcome {
+        let overview = self.overview().await?;
+        let own = overview.0.get(&node).ok_or_else(|| format!("{node} is no member"))?;
+        let own = own.as_ref().map_err(|why| format!("{node} does not answer: {why}"))?;
+
+        let parts = own.parts.iter().filter(|part| part.members.contains(&node));
+        let objections = try_join_all(parts.map(async |part| {
+            let objection = if RAFT_KINDS.contains(&&*part.kind) {
+                can_stop::objection(&config_of(&config, part), node).await?
+            } else {
+                overview
+                    .unready_member(part, node)
+                    .map(|other| format!("it is not ready at {other}"))
+            };
+            Outcome::Ok(objection.map(|why| format!("{}: {why}", part.name)))
+        }));
+        Ok(can_stop::report(node, &Vec::from_iter(objections.await?.into_iter().flatten())))
+    }
+
+    /// Returns the settings for a client of the only selected part that is sharded.
+    pub(crate) async fn sharded_part(self, config: ClientConfig) -> Outcome<ClientConfig> {
+        let overview = self.overview().await?;
+        let mut parts =
+            overview.parts().into_iter().map(|(_, part)| part).filter(|part| part.kind == "shards");
+        let first = parts.next().ok_or("no part is sharded")?;
+        if parts.any(|part| part.name != first.name) {
+            return Err("several parts are sharded: pass --part".into());
+        }
+        Ok(config_of(&config, first))
+    }
+
     async fn overview(&self) -> Outcome<Overview> {
         let mut overview = Overview(self.client.statuses().await?);
         self.selection.check(overview.parts().iter().map(|(_, part)| &part.name))?;
@@ -36,7 +70,26 @@ impl Hosts {
     }
 }
 
+fn config_of(hosts: &ClientConfig, part: &PartStatus) -> ClientConfig {
+    let mut config = hosts.clone();
+    if config.part.is_none() {
+        // That setting has named the cluster of the hosts, which was checked already.
+        config.identity = None;
+    }
+    config.part = Some(part.name.clone());
+    config
+}
+
 impl Overview {
+    /// Returns a member of `part`, other than `except`, at which the part does not serve.
+    fn unready_member(&self, part: &PartStatus, except: NodeId) -> Option<NodeId> {
+        let parts = self.parts();
+        let is_ready = |member| {
+            parts.iter().any(|(node, it)| *node == member && it.name == part.name && it.is_ready)
+        };
+        part.members.iter().copied().find(|member| *member != except && !is_ready(*member))
+    }
+
     fn report(&self, problems: Vec<String>) -> Report {
         let cluster =
             self.hosts().find_map(|host| host.identity).map(|id| ClusterId(id).to_string());
@@ -139,3 +192,6 @@ fn json_of(node: NodeId, answer: &Result<HostStatus, String>) -> Value {
         Err(error) => json!({ "node": node, "error": error }),
     }
 }
+
+/// The parts that answer the client of a node.
+const RAFT_KINDS: [&str; 5] = ["node", "disk-node", "consistent-core", "work-queue", "shards"];

@@ -8,12 +8,13 @@ use crate::halt::{Cause, Consent, Fingerprint, Halt, Position, ReplicaProgress, 
 use crate::vitals::{Condition, Lag, RangeHalt, RangeUsage, Vitals};
 
 /// ```text
-/// start: u64 | program: u64 | condition: Condition | hears: Vec<u32> | load: u64 | lags: Vec<Lag>
-/// | halts: Vec<RangeHalt> | ranges: Vec<RangeUsage>
+/// start: u64 | receiver_start: u64 | program: u64 | condition: Condition | hears: Vec<u32>
+/// | load: u64 | lags: Vec<Lag> | halts: Vec<RangeHalt> | ranges: Vec<RangeUsage>
 /// ```
 impl Form for Vitals {
     fn write(&self, out: &mut BytesMut) {
         self.start.write(out);
+        self.receiver_start.write(out);
         self.program.write(out);
         self.condition.write(out);
         self.hears.write(out);
@@ -26,6 +27,7 @@ impl Form for Vitals {
     fn read(input: &mut Bytes) -> Result<Self, DecodeError> {
         Ok(Self {
             start: Form::read(input)?,
+            receiver_start: Form::read(input)?,
             program: Form::read(input)?,
             condition: Form::read(input)?,
             hears: Form::read(input)?,

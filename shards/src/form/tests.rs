@@ -1,5 +1,7 @@
 //! Compares frames, the entries of the log and the values of the store with stored bytes.
 
+mod version_2;
+
 use std::fmt::Debug;
 
 use quorate::internal::{decode_result, encode_result};

@@ -81,7 +81,18 @@ impl Relay {
     pub(super) fn has_all_vitals(&self) -> bool {
         let mut senders =
             self.catalog.joined().filter(|node| self.is_heard(*node) && self.is_new(*node));
-        senders.all(|node| self.vitals_of(node).is_some())
+        senders.all(|node| self.has_current_vitals(node))
+    }
+
+    /// Returns whether `node` has sent vitals since the start of this node.
+    pub(super) fn has_current_vitals(&self, node: u32) -> bool {
+        self.vitals_of(node).is_some_and(|vitals| vitals.receiver_start == self.health.own.start)
+    }
+
+    /// Returns whether a member that this node has not heard may still be connecting.
+    pub(super) fn awaits_members(&self) -> bool {
+        !self.has_lasted(self.listens_since(), 2)
+            && self.catalog.joined().any(|node| !self.is_heard(node))
     }
 
     pub(super) fn condition_of(&self, node: u32) -> Condition {

@@ -34,6 +34,13 @@ impl Routes {
         }
     }
 
+    /// Forgets `node` as the leader of any range.
+    pub(super) fn forget_node(&mut self, node: u32) {
+        for route in self.0.values_mut() {
+            route.leader.take_if(|leader| *leader == node);
+        }
+    }
+
     pub(super) fn leader(&self, key: &[u8]) -> Option<u32> {
         self.nearest(key).filter(|route| route.descriptor.contains(key))?.leader
     }

@@ -215,7 +215,7 @@ impl Relay {
             return false;
         }
         // Without its vitals, a node may seem healthier than it is.
-        let is_known = |node| !self.is_new(node) || self.vitals_of(node).is_some();
+        let is_known = |node| !self.is_new(node) || self.has_current_vitals(node);
         let others =
             voters.iter().filter(|voter| voter.node != self.setup.node && is_known(voter.node));
         2 * others.filter(|voter| self.is_healthy(**voter, lags)).count() <= voters.len()
@@ -295,6 +295,7 @@ impl Relay {
 
         let lags = self.lags();
         !self.has_all_vitals()
+            || self.awaits_members()
             || working
                 .any(|voter| lags.contains_key(voter) || self.copies.is_fetching(voter.number))
     }

@@ -7,7 +7,7 @@ use super::Relay;
 use super::health::{Received, Usage};
 use crate::form::ITEMS_MAX;
 use crate::message::Note;
-use crate::vitals::{Lag, RangeUsage, Vitals};
+use crate::vitals::{Condition, Lag, RangeUsage, Vitals};
 
 impl Relay {
     /// Renews the parts of the vitals that cost a pass over all replicas. Runs once in a round.
@@ -49,10 +49,11 @@ impl Relay {
         own.condition = condition;
         own.halts = halts;
 
-        let vitals = Box::new(own.clone());
+        let mut vitals = Box::new(own.clone());
         // By the next time, these ranges may have other leaders.
         own.ranges.clear();
         for node in Vec::from_iter(self.catalog.joined()) {
+            vitals.receiver_start = self.health.received.get(&node).map_or(0, |it| it.vitals.start);
             self.send(node, Note::Vitals { vitals: vitals.clone() });
         }
     }
@@ -63,6 +64,11 @@ impl Relay {
         }
         for report in std::mem::take(&mut vitals.ranges) {
             self.note_usage(node, report);
+        }
+
+        // A node that has stopped cannot correct an old route.
+        if vitals.condition == Condition::Stopping {
+            self.routes.forget_node(node);
         }
 
         let former = self.health.received.get(&node);

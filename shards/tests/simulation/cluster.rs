@@ -4,10 +4,12 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::BytesMut;
-use quorate::{ClientError, Config, OnDisk};
+use quorate::{ClientError, Config, OnDisk, StopError};
 use quorate_consensus::groups::{OfReplica, Record};
 use quorate_consensus::raft::{Answer, Query};
-use quorate_core::{Certainty as _, SplitMix64, Storage, StorageError, Wire as _, WriteId};
+use quorate_core::{
+    Certainty as _, Instant, SplitMix64, Storage, StorageError, Wire as _, WriteId,
+};
 use quorate_raft_store::GroupStore;
 use quorate_redb::Redb;
 use quorate_shards::Layout;
@@ -15,7 +17,7 @@ use quorate_shards::simulated::{Core, Delivery, Limits, Message, Options};
 use quorate_sim::{Boot, Disk, Done, Invoked, Node, OpId, Refused, Remedy, System, ready};
 
 use super::claims;
-use super::counter::{Counter, Operation};
+use super::counter::{Counter, Flaw, IS_OLD, NewField, Operation, POISON};
 use super::memory::Memory;
 
 pub(super) struct Cluster {
@@ -25,6 +27,8 @@ pub(super) struct Cluster {
     pub(super) has_redb: bool,
     /// Whether the nodes exchange claims about their directories.
     pub(super) has_claims: bool,
+    /// Whether each start draws one of two programs, and some writes fail in one or both.
+    pub(super) has_upgrades: bool,
     /// Changes the options that the seed has chosen.
     pub(super) tune: fn(&mut Options),
 }
@@ -33,6 +37,9 @@ pub(super) struct Cluster {
 #[derive(Default)]
 pub(super) struct Requests {
     of_clients: BTreeMap<u64, OpId>,
+    /// The next time at which the operator looks at this node, and the halts seen in a row.
+    next_visit_at: Instant,
+    visits_with_halt: u32,
     /// The results of those that a test has made by hand.
     pub(super) results: BTreeMap<u64, Result<usize, ClientError>>,
 }
@@ -40,11 +47,19 @@ pub(super) struct Requests {
 pub(super) struct Log {
     pub(super) store: GroupStore<Disk>,
     nodes: u32,
+    is_old: bool,
 }
 
 impl Cluster {
     pub(super) fn of(layout: Layout) -> Self {
-        Self { layout, founders: 3, has_redb: false, has_claims: false, tune: |_| {} }
+        Self {
+            layout,
+            founders: 3,
+            has_redb: false,
+            has_claims: false,
+            has_upgrades: false,
+            tune: |_| {},
+        }
     }
 
     fn options(&self, boot: &Boot<'_, Core<OnDisk<Counter>>>) -> Options {
@@ -77,6 +92,10 @@ impl Cluster {
             seed: boot.seed(),
             max_lag: millis(pick([2, 20, 100])),
         };
+        options.config.check_interval = millis(pick([2000, 3_600_000, 3_600_000]));
+        if self.has_upgrades {
+            options.config.program = Some(SplitMix64::new(boot.seed()).below(2) + OLD_PROGRAM);
+        }
         (self.tune)(&mut options);
         options
     }
@@ -110,6 +129,7 @@ impl System for Cluster {
         }
 
         let options = self.options(boot);
+        let is_old = options.config.program == Some(OLD_PROGRAM);
         let core = if self.has_redb {
             Core::start(options, Redb::on(boot.disk()), &store, boot.now())
         } else {
@@ -119,9 +139,10 @@ impl System for Cluster {
             }
             Core::start(options, memory, &store, boot.now())
         };
-        let core = core.map_err(|error| Refused(format!("{error:?}")))?;
+        let mut core = core.map_err(|error| Refused(format!("{error:?}")))?;
         core.serve::<Counter>();
-        Ok((core, Log { store, nodes: boot.ids().len().try_into().unwrap() }))
+        core.before_step = |config| IS_OLD.set(config.program == Some(OLD_PROGRAM));
+        Ok((core, Log { store, is_old, nodes: boot.ids().len().try_into().unwrap() }))
     }
 
     fn invoke(
@@ -136,8 +157,21 @@ impl System for Cluster {
             return Invoked::BUSY;
         }
         node.core.add(u32::try_from(id.number() / 4).unwrap() % node.storage.nodes + 1);
+        // Counters only grow, so a merged range soon splits again.
+        if id.number().is_multiple_of(7) && self.layout == Layout::ordered() {
+            node.core.merge(operation.key);
+        }
+
+        IS_OLD.set(false);
+        let flaw = match id.number() % 40 {
+            _ if !self.has_upgrades => None,
+            1..=8 if !node.storage.is_old => Some(Flaw::New(NewField(1))),
+            19 => Some(Flaw::PanicsInOldProgram),
+            39 => Some(Flaw::Panics),
+            _ => None,
+        };
         let request = if operation.is_write {
-            node.core.write(now, operation.key, &())
+            node.core.write(now, operation.key, &flaw)
         } else {
             node.core.read(now, operation.key, &Counter, id.number().is_multiple_of(2))
         };
@@ -152,6 +186,10 @@ impl System for Cluster {
             node.storage.store.end_doubt();
             _ = ready(node.storage.store.save_mark());
         }
+        if self.has_upgrades && now >= node.application.next_visit_at {
+            visit(node);
+        }
+
         let Some((request, result)) = ended else { return };
         let result = result.map(|answer| quorate_codec::decode(&answer).unwrap());
         let Some(id) = node.application.of_clients.remove(&request) else {
@@ -176,6 +214,19 @@ impl System for Cluster {
         let leaving = u32::try_from(random.below(node.storage.nodes.into())).unwrap() + 1;
         node.core.remove(leaving);
         Some(format!("removes n{leaving}"))
+    }
+}
+
+/// The operator skips what fails in both programs, and restarts an old node that stays halted.
+fn visit(node: &mut Node<Cluster>) {
+    node.application.next_visit_at = node.now() + Duration::from_millis(200);
+    node.core.skip(POISON);
+
+    let has_halt = node.core.replicas().any(|replica| replica.has_halted);
+    let visits = &mut node.application.visits_with_halt;
+    *visits = if has_halt { *visits + 1 } else { 0 };
+    if node.storage.is_old && *visits > 3 && node.core.failure.is_none() {
+        node.core.failure = Some(StopError::Store(std::io::Error::other("upgrade").into()));
     }
 }
 
@@ -206,3 +257,5 @@ impl Storage<Record> for Log {
         self.store.compact(before).await
     }
 }
+
+const OLD_PROGRAM: u64 = 1;

@@ -1,6 +1,8 @@
 //! A counter for each key. Its value grows with the count, so ranges split throughout a run.
 
+use std::cell::Cell;
 use std::fmt;
+use std::panic::resume_unwind;
 
 use quorate::{Data, DiskMachine, OnDisk, Query};
 use quorate_sim::Draw;
@@ -16,14 +18,45 @@ pub(super) struct Operation {
     pub(super) is_write: bool,
 }
 
+/// A property of a write by which it fails on some nodes.
+#[derive(Clone, Copy, Debug, Deserialize, Serialize)]
+pub(super) enum Flaw {
+    /// Only the new program reads it.
+    New(NewField),
+    PanicsInOldProgram,
+    Panics,
+}
+
+#[derive(Clone, Copy, Debug, Serialize)]
+#[serde(transparent)]
+pub(super) struct NewField(pub(super) u8);
+
+thread_local! {
+/// Whether the node that is being simulated runs the old program.
+pub(super) static IS_OLD: Cell<bool> = const { Cell::new(false) };
+}
+
+impl<'de> Deserialize<'de> for NewField {
+    fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let value = u8::deserialize(deserializer)?;
+        if IS_OLD.get() { Err(serde::de::Error::custom("unknown")) } else { Ok(Self(value)) }
+    }
+}
+
 impl DiskMachine for Counter {
-    type Command = ();
+    type Command = Option<Flaw>;
     type Answer = usize;
 
-    fn apply(data: &mut Data, (): ()) -> usize {
+    fn apply(data: &mut Data, flaw: Option<Flaw>) -> usize {
         let count = Self.run(data) + 1;
         data.put([255], [TAG, &vec![0; count]].concat());
-        count
+
+        // These panics print nothing, and leave a change that must be undone.
+        match flaw {
+            Some(Flaw::Panics) => resume_unwind(Box::new(POISON)),
+            Some(Flaw::PanicsInOldProgram) if IS_OLD.get() => resume_unwind(Box::new("old")),
+            _ => count,
+        }
     }
 }
 
@@ -86,3 +119,4 @@ pub(super) const TAG: &[u8] = b"count";
 /// Keys that begin with each other, and with the bytes of the escaping.
 pub(super) const KEYS: [&[u8]; 10] =
     [&[], &[0], &[0, 0], &[0, 1], &[0, 255], &[1], &[1, 0, 1], b"a", &[255], &[255, 255]];
+pub(super) const POISON: &str = "poison";

@@ -82,6 +82,13 @@ impl Law<Cluster> for Replicas {
             {
                 return Err(format!("{id} has a marker before its child has committed"));
             }
+            if replica.has_diverged {
+                return Err(format!("{id} differs from the other replicas"));
+            }
+
+            self.seen.extend(replica.is_frozen.then_some("merge"));
+            self.seen.extend(replica.has_halted.then_some("halt"));
+            self.seen.extend((replica.skips > 0).then_some("skip"));
             self.seen.extend(replica.split.map(|_| "split"));
             let is_skipped = replica.range == 0 && self.commits.contains_key(&replica.number);
             self.seen.extend(is_skipped.then_some("skipped split"));
@@ -138,6 +145,8 @@ pub(super) fn is_at_rest(world: &World<Cluster>) -> Result<(), String> {
             .any(|it| *applied.entry(it.range).or_insert(it.applied) != it.applied)
         {
             return fail("has applied other entries");
+        } else if core.status().warnings.iter().any(|warning| warning.contains("differed")) {
+            return fail("has found a difference");
         } else if stats.sleeping < stats.replicas {
             return fail("is awake");
         } else if can_count && Memory::count(node.id, TAG) > keys {

@@ -83,7 +83,7 @@ impl Scene {
     }
 
     pub(super) fn begin_write(&mut self, node: u32, key: &[u8]) -> u64 {
-        self.world.with(id(node), |it| it.core.write(it.now(), key, &())).unwrap().unwrap()
+        self.world.with(id(node), |it| it.core.write(it.now(), key, &None)).unwrap().unwrap()
     }
 
     #[track_caller]
@@ -116,6 +116,25 @@ impl Scene {
         self.run_until(|scene| scene.leads(node, number));
     }
 
+    /// Returns once the catalog has begun to split the first range, which n2 leads, at `key`.
+    pub(super) fn split(&mut self, key: u8) {
+        let parent = self.core(2).replicas().find(|replica| replica.range == RANGE).unwrap();
+        self.tell(2, 1, &[9, 7, parent.epoch.try_into().unwrap(), 1, key]);
+        self.run_until(|scene| scene.ranges(1)[0].is_changing);
+    }
+
+    /// Returns once the catalog has begun to merge the range of `key` with the next one.
+    pub(super) fn merge(&mut self, key: &[u8]) {
+        for _ in 0..5000 {
+            if self.ranges(2).iter().any(|range| range.is_changing) {
+                return;
+            }
+            self.with(2, |core| core.merge(key));
+            self.run_for(1);
+        }
+        panic!("no merge begins");
+    }
+
     /// Passes an encoded note to `node`, as if `from` had sent it.
     pub(super) fn tell(&mut self, from: u32, node: u32, note: &[u8]) {
         let message = self.frame(note, 0);
@@ -128,8 +147,8 @@ impl Scene {
     pub(super) fn frame(&self, note: &[u8], time: u64) -> Message {
         let cluster = self.world.nodes().iter().find_map(|node| node.core.cluster()).unwrap();
         let mut frame = BytesMut::from(&[&[2, 1], note].concat()[..]);
-        // The sender has the first directory, leads no range, and names no program.
-        for field in [cluster, 1, time, 0, 0] {
+        // The sender has the first directory, reads version 2, and names no program.
+        for field in [cluster, 1, time, 1 << 32, 0] {
             varint::put(field, &mut frame);
         }
         Message::decode(&mut Bytes::from(frame)).unwrap()
