@@ -176,6 +176,9 @@ async fn a_host_is_added_to_all_parts_that_can_grow_and_removed_again() {
     wait_for_health(&site).await;
     write(&services, 1).await;
 
+    site.until("can-stop 2", |ran| ran.code == Some(0)).await;
+    site.fail("ranges", "no part is sharded").await;
+
     let add = format!("add 4 {}", site.peer(4));
     site.fail(&add, "start n4 at").await;
     let fourth = Service::start(&site, 4, false).await;

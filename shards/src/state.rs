@@ -5,7 +5,7 @@
 //! |---|---|
 //! | `work`, `keys` | the interface to the relay, and the format of the store |
 //! | `apply`, `spans`, `queries` | entries, commands for many keys, and reads |
-//! | `halts`, `checks` | replicas that stop at a command; the hashes by which replicas are compared |
+//! | `halts`, `checks` | replicas that stop at a command; hashes for the comparison of replicas |
 //! | `replicas`, `merges` | creating, deleting, splitting and merging replicas |
 //! | `copies` | snapshot transfers between nodes |
 //! | `garbage`, `sizes` | work in the background |
