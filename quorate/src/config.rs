@@ -143,7 +143,8 @@ pub struct Config {
     /// It should exceed the time of a restart. Default: 5 minutes.
     pub replace_after: Duration,
     /// Only for `quorate-shards`: the size above which a range of an ordered layout splits. Large
-    /// ranges move slowly, and small ones cost memory. Default: 128 MiB.
+    /// ranges move slowly, and small ones cost memory. Neighbors merge only below half of it.
+    /// Default: 128 MiB.
     pub max_range_bytes: usize,
     /// Only for `quorate-shards`: the requests in a second above which a range of an ordered
     /// layout splits, after 10 such seconds. Default: 2,500.
