@@ -4,7 +4,6 @@ use bytes::Bytes;
 use quorate::internal::Ticket;
 
 use crate::catalog::Edit;
-use crate::halt::Position;
 use crate::merge::{MergePiece, MergeTarget};
 use crate::request::Requester;
 
@@ -22,8 +21,8 @@ pub(crate) enum Command {
     Freeze { epoch: u64, target: MergeTarget },
     /// The answer is the cursor of the next piece, or `None` once the merge has ended.
     Absorb { requester: Requester, piece: Box<MergePiece> },
-    /// Each replica hashes its data at this entry. `last_skip` is that of the leader.
-    Check { last_skip: Option<Position> },
+    /// Each replica hashes its data at this entry. `skip_count` is that of the leader.
+    Check { skip_count: u64 },
 }
 
 #[derive(Clone, Debug, PartialEq)]

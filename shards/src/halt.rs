@@ -72,6 +72,7 @@ pub(crate) struct ReplicaProgress {
     pub(crate) consent: Option<Consent>,
     pub(crate) has_diverged: bool,
     pub(crate) skips: Vec<Skip>,
+    pub(crate) skip_count: u64,
     pub(crate) fingerprint: Option<Fingerprint>,
 }
 

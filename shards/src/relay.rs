@@ -277,8 +277,9 @@ impl Relay {
         }
         if self.is_heartbeat() {
             self.publish_vitals();
+            self.yield_paused_leaders();
             self.continue_inquiries();
-            self.propose_check();
+            self.propose_next_due_check();
         }
 
         if self.is_in_doubt && self.groups.stats().in_doubt == 0 {

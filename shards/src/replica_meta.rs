@@ -31,7 +31,12 @@ pub(crate) struct ReplicaMeta {
     pub(crate) halt: Option<Halt>,
     /// The last writes that this replica has left out, oldest first.
     pub(crate) skips: Vec<Skip>,
-    /// The first write after its last copy. It has applied or skipped all later ones itself.
+    /// The number of writes in the history of its data that operators have skipped. Copies and
+    /// children inherit it, so a lower number at the same entry shows that one was applied.
+    pub(crate) skip_count: u64,
+    /// The number that its last check has compared.
+    pub(crate) checked_skip_count: u64,
+    /// The first write after its last copy.
     pub(crate) copied_until: Position,
 }
 

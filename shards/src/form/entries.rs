@@ -16,7 +16,7 @@ use crate::command::{Command, SpanCommand, Write};
 /// 6 Absorb      requester: Requester | piece: Box<MergePiece>
 /// ```
 ///
-/// `Check` is written as a `Split` of the epoch 0, with `last_skip` as its key. No range has that
+/// `Check` is written as a `Split` of the epoch 0, with `skip_count` as its key. No range has that
 /// epoch, so release 0.1.1 passes over the entry, and a check does not prevent a rollback.
 impl Form for Command {
     fn write(&self, out: &mut BytesMut) {
@@ -40,8 +40,8 @@ impl Form for Command {
                 out.put_u8(4);
                 edits.write(out);
             }
-            Self::Check { last_skip } => {
-                Self::Split { epoch: 0, key: last_skip.to_bytes(), child: 0 }.write(out);
+            Self::Check { skip_count } => {
+                Self::Split { epoch: 0, key: skip_count.to_bytes(), child: 0 }.write(out);
             }
             Self::Freeze { epoch, target } => {
                 out.put_u8(5);
@@ -64,7 +64,7 @@ impl Form for Command {
                 let key = Bytes::read(input)?;
                 let child = u32::read(input)?;
                 match epoch {
-                    0 => Self::Check { last_skip: Form::from_bytes(key)? },
+                    0 => Self::Check { skip_count: Form::from_bytes(key)? },
                     _ => Self::Split { epoch, key, child },
                 }
             }

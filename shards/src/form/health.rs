@@ -230,7 +230,7 @@ impl Form for Fingerprint {
 
 /// ```text
 /// program: u64 | next: Position | consent: Option<Consent> | has_diverged: bool
-/// | skips: Vec<Skip> | fingerprint: Option<Fingerprint>
+/// | skips: Vec<Skip> | skip_count: u64 | fingerprint: Option<Fingerprint>
 /// ```
 impl Form for ReplicaProgress {
     fn write(&self, out: &mut BytesMut) {
@@ -239,6 +239,7 @@ impl Form for ReplicaProgress {
         self.consent.write(out);
         self.has_diverged.write(out);
         self.skips.write(out);
+        self.skip_count.write(out);
         self.fingerprint.write(out);
     }
 
@@ -249,6 +250,7 @@ impl Form for ReplicaProgress {
             consent: Form::read(input)?,
             has_diverged: Form::read(input)?,
             skips: Form::read(input)?,
+            skip_count: Form::read(input)?,
             fingerprint: Form::read(input)?,
         })
     }

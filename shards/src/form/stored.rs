@@ -305,6 +305,7 @@ impl Form for Birth {
 ///
 /// ```text
 /// merge: Option<MergeState> | halt: Option<Halt> | skips: Vec<Skip> | copied_until: Position
+/// | skip_count: u64 | checked_skip_count: u64
 /// ```
 impl ReplicaMeta {
     pub(crate) fn write_extension(&self, out: &mut BytesMut) {
@@ -312,6 +313,8 @@ impl ReplicaMeta {
         self.halt.write(out);
         self.skips.write(out);
         self.copied_until.write(out);
+        self.skip_count.write(out);
+        self.checked_skip_count.write(out);
     }
 
     pub(crate) fn read_extension(&mut self, input: &mut Bytes) -> Result<(), DecodeError> {
@@ -319,6 +322,8 @@ impl ReplicaMeta {
         self.halt = Form::read(input)?;
         self.skips = Form::read(input)?;
         self.copied_until = Form::read(input)?;
+        self.skip_count = Form::read(input)?;
+        self.checked_skip_count = Form::read(input)?;
         Ok(())
     }
 }

@@ -63,7 +63,7 @@ pub(super) async fn write_notes(
         let written = write_skip_note(&config, note.clone()).await;
         // An error of the driver means that the node has ended.
         _ = driver.with(move |relay, dispatcher, _| match written {
-            Ok(()) => relay.handle_skip_note(&note),
+            Ok(()) => relay.handle_skip_file_written(&note),
             Err(error) => dispatcher.resources.log_change(&format!("cannot note a skip: {error}")),
         });
     }

@@ -131,7 +131,7 @@ fn read_log<S: Machine>(
     if let Some(note) = internal::read_skip_note(&setup.config)?
         && let Ok(directory_id) = log.wal().state().try_get_u64_le()
     {
-        setup.hanging_write = ReplicaWrite::from_note(&note, directory_id);
+        setup.write_to_skip = ReplicaWrite::from_note(&note, directory_id);
     }
     let has_lost_log = internal::has_lost_log(&setup.config)?;
 

@@ -56,7 +56,7 @@ impl Relay {
     }
 
     /// Proposes one due check. Each reads a whole range on all of its nodes.
-    pub(super) fn propose_check(&mut self) {
+    pub(super) fn propose_next_due_check(&mut self) {
         if self.now < self.checks.waits_until || self.checks.due.is_empty() {
             return;
         }
@@ -68,21 +68,18 @@ impl Relay {
         self.checks.last = number;
         if self.can_compare(number) {
             self.checks.waits_until = self.now + self.round().saturating_mul(WAIT_ROUNDS);
-            self.propose_check_of(number);
+            self.propose_check(number);
         }
     }
 
     /// Proposes the check that follows a skip. Returns whether it is still due.
     pub(super) fn check_after_skip(&mut self, number: u32) -> bool {
-        let replica = &self.replicas[&number];
-        if !replica.has_unchecked_skip {
+        let meta = &self.replicas[&number].meta;
+        if meta.checked_skip_count >= meta.skip_count || !self.leading.contains(&number) {
             return false;
         }
         if self.is_current_leader(number) {
-            self.propose_check_of(number);
-            if let Some(replica) = self.replicas.get_mut(&number) {
-                replica.has_unchecked_skip = false;
-            }
+            self.propose_check(number);
         }
         true
     }
@@ -103,7 +100,6 @@ impl Relay {
 
         let fingerprint = hash.map(|hash| Fingerprint { index, hash });
         replica.check = LastCheck { at: self.now, index, fingerprint, different: BTreeSet::new() };
-        replica.has_unchecked_skip &= self.leading.contains(&number);
         if fingerprint.is_some() {
             self.begin_inquiry(number);
         }
@@ -146,17 +142,16 @@ impl Relay {
     }
 
     /// Returns false for a member that shares the wrong data of a replica, and does not know yet.
-    pub(super) fn may_repair(&self, number: u32, progress: &ReplicaProgress) -> bool {
+    pub(super) fn is_valid_repair_source(&self, number: u32, progress: &ReplicaProgress) -> bool {
         let check = &self.replicas[&number].check;
         check.different.is_empty()
             || check.fingerprint.is_none()
             || progress.fingerprint != check.fingerprint
     }
 
-    fn propose_check_of(&mut self, number: u32) {
-        let mut skips = self.replicas[&number].meta.skips.iter();
-        let last_skip = skips.rfind(|skip| !skip.is_refusal).map(|skip| skip.at);
-        self.propose_command(number, &Command::Check { last_skip });
+    fn propose_check(&mut self, number: u32) {
+        let skip_count = self.replicas[&number].meta.skip_count;
+        self.propose_command(number, &Command::Check { skip_count });
     }
 
     /// Returns whether another member would take part, and no running one would have to stay out.

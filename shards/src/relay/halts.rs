@@ -34,7 +34,9 @@ use crate::vitals::RangeHalt;
 #[derive(Debug, Default)]
 pub(super) struct Inquiry {
     pub(super) members: BTreeMap<ReplicaId, ReplicaProgress>,
-    /// The inquiry of a halted replica lasts beyond this time.
+    /// An answer expires, because its replica may have been deleted since.
+    answered_at: BTreeMap<ReplicaId, Instant>,
+    /// Ignored while the replica is halted.
     ends_at: Instant,
 }
 
@@ -74,8 +76,8 @@ impl Relay {
     }
 
     /// Records that the file `SKIP` has `note`.
-    pub(crate) fn handle_skip_note(&mut self, note: &str) {
-        self.setup.hanging_write = ReplicaWrite::from_note(note, self.directory_id);
+    pub(crate) fn handle_skip_file_written(&mut self, note: &str) {
+        self.setup.write_to_skip = ReplicaWrite::from_note(note, self.directory_id);
     }
 
     pub(super) fn handle_skip_order(&mut self, number: u32, at: Position) {
@@ -88,7 +90,7 @@ impl Relay {
         if let Some((write, _)) = self.hanging_write()
             && write.number == number
             && write.at == at
-            && self.setup.hanging_write != Some(write)
+            && self.setup.write_to_skip != Some(write)
         {
             self.actions.push_back(Action::WriteSkipNote(write.to_note(self.directory_id)));
         }
@@ -101,8 +103,7 @@ impl Relay {
         failures.appended_bytes = 0;
     }
 
-    /// Handles the beginning of a halt, or a change of its consent.
-    pub(super) fn handle_halt(&mut self, number: u32) {
+    pub(super) fn inquire_if_halted(&mut self, number: u32) {
         let Some(replica) = self.replicas.get_mut(&number) else { return };
         let Some(Halt { at, cause, .. }) = replica.meta.halt else { return };
 
@@ -139,6 +140,12 @@ impl Relay {
     }
 
     pub(super) fn continue_inquiries(&mut self) {
+        let life = self.round() * 2;
+        for Inquiry { members, answered_at, .. } in self.inquiries.values_mut() {
+            answered_at.retain(|_, at| self.now < *at + life);
+            members.retain(|member, _| answered_at.contains_key(member));
+        }
+
         for number in Vec::from_iter(self.inquiries.keys().copied()) {
             if self.halt_of(number).is_some() || self.now < self.inquiries[&number].ends_at {
                 self.ask_members(number);
@@ -170,6 +177,7 @@ impl Relay {
 
         if let Some(inquiry) = self.inquiries.get_mut(&number) {
             inquiry.members.insert(member, progress);
+            inquiry.answered_at.insert(member, self.now);
             self.conclude(number);
         }
     }
@@ -194,7 +202,7 @@ impl Relay {
             && let Some(replica) = self.replicas.get(&write.number)
         {
             let mut halt = Halt::new(write.at, &key, Cause::Hang, HANG_REMEDY);
-            halt.consent = (self.setup.hanging_write == Some(write)).then_some(Consent::Operator);
+            halt.consent = (self.setup.write_to_skip == Some(write)).then_some(Consent::Operator);
             halts.push(RangeHalt { range: replica.meta.descriptor.id, halt });
         }
 
@@ -240,7 +248,7 @@ impl Relay {
         self.conclude(number);
     }
 
-    /// Applies the rules in the table above.
+    /// Applies the rules in the table above. A replica that runs only compares fingerprints.
     fn conclude(&mut self, number: u32) {
         let Some(halt) = self.halt_of(number).cloned() else {
             return self.compare_fingerprints(number);
@@ -258,8 +266,21 @@ impl Relay {
             return self.skip(number, &halt, skip);
         }
 
+        // A silent voter may have skipped the write with the consent of this replica.
+        let meta = &self.replicas[&number].meta;
+        let is_silent = |voter: &ReplicaId| {
+            voter.node != self.setup.node
+                && !members.contains_key(voter)
+                && !self.catalog.is_lost(*voter)
+        };
+        let may_be_skipped =
+            halt.consent == Some(Consent::Operator) && meta.descriptor.voters.iter().any(is_silent);
+
         let is_ahead = |progress: &ReplicaProgress| match halt.cause {
-            Cause::Diverged => progress.next >= halt.at && self.may_repair(number, progress),
+            Cause::Diverged => {
+                progress.next >= halt.at && self.is_valid_repair_source(number, progress)
+            }
+            _ if may_be_skipped && progress.skip_count <= meta.skip_count => false,
             _ => progress.next > halt.at,
         };
         let mut sources =
@@ -353,6 +374,7 @@ impl Relay {
             consent: replica.stored_consent,
             has_diverged: replica.meta.has_diverged(),
             skips: replica.meta.skips.clone(),
+            skip_count: replica.meta.skip_count,
             fingerprint: replica.check.fingerprint,
         })
     }

@@ -29,22 +29,29 @@ impl Relay {
             return;
         }
         let numbers = self.leading.iter().copied().chain([self.catalog_number()]).collect();
-        let handed_over = self.hand_over(numbers);
+        let pending_transfers = self.hand_over(numbers);
 
-        if self.health.stops_by.is_some_and(|deadline| handed_over == 0 || self.now >= deadline) {
+        if self
+            .health
+            .stops_by
+            .is_some_and(|deadline| pending_transfers == 0 || self.now >= deadline)
+        {
             self.actions.push_back(Action::Finish);
         }
     }
 
-    /// Gives up the leadership of a replica that stays paused. Returns whether it is paused.
-    pub(super) fn yield_if_paused(&mut self, number: u32) -> bool {
-        let Some(since) = self.replicas[&number].paused_at else { return false };
+    /// Gives up the leadership of the replicas that stay paused.
+    pub(super) fn yield_paused_leaders(&mut self) {
         // By then, the other members have reported it if they have halted too.
-        let has_waited = self.now >= since + self.setup.config.heartbeat_interval * 2;
-        if has_waited && self.is_heartbeat() && self.leading.contains(&number) {
-            self.hand_over(vec![number]);
+        let patience = self.setup.config.heartbeat_interval * 2;
+        let has_waited = |number: &u32| {
+            self.replicas[number].paused_at.is_some_and(|since| self.now >= since + patience)
+        };
+
+        let paused = Vec::from_iter(self.leading.iter().copied().filter(has_waited));
+        if !paused.is_empty() {
+            self.hand_over(paused);
         }
-        true
     }
 
     /// Hands some ranges to nodes whose leaders have clearly less load.
@@ -66,15 +73,15 @@ impl Relay {
 
         for number in numbers {
             let Some(successor) = self.successor(number, &takers, &lags) else { continue };
-            let range = weight(1, self.replicas[&number].load);
+            let range_weight = weight(1, self.replicas[&number].load);
             let gap = own.saturating_sub(takers[&successor.node]);
             // A range that outweighs the gap would be handed back.
-            if gap <= margin || range > gap / 3 * 2 {
+            if gap <= margin || range_weight > gap / 3 * 2 {
                 continue;
             }
 
             self.transfer(number, successor, &mut takers);
-            own -= range;
+            own -= range_weight;
             transfers_left -= 1;
             if transfers_left == 0 {
                 break;

@@ -64,7 +64,6 @@ pub(super) struct Replica {
     pub(super) last_index_at_start: Index,
     pub(super) failures: Option<Box<Failures>>,
     pub(super) check: LastCheck,
-    pub(super) has_unchecked_skip: bool,
 }
 
 impl Relay {
@@ -148,9 +147,6 @@ impl Relay {
         {
             replica.check.fingerprint = None;
         }
-        if meta.skips.last() != former.skips.last() {
-            replica.has_unchecked_skip |= meta.skips.last().is_some_and(|skip| !skip.is_refusal);
-        }
         if meta.descriptor.keys != former.descriptor.keys || former.descriptor.is_empty() {
             replica.bytes = None;
         }
@@ -166,13 +162,12 @@ impl Relay {
                 self.announce_route(number);
             }
         }
-        self.handle_halt(number);
+        self.inquire_if_halted(number);
     }
 
     pub(super) fn pause(&mut self, number: u32) {
         let Some(replica) = self.replicas.get_mut(&number) else { return };
         replica.paused_at = Some(self.now);
-        self.busy.insert(number);
         if let Some(raft) = self.raft_mut(number) {
             raft.hold_deliveries();
         }
@@ -286,11 +281,10 @@ impl Relay {
         let unfinished = [
             self.campaign_early(number),
             self.mark(number),
+            self.check_after_skip(number),
             self.follow_order(number),
             self.end_split(number),
             self.continue_merge(number),
-            self.yield_if_paused(number),
-            self.check_after_skip(number),
             self.repeat_split_request(number),
         ];
         if unfinished.contains(&true) {

@@ -34,7 +34,7 @@ pub(crate) struct Setup {
     /// The wall time of the start.
     pub(crate) start_millis: u64,
     /// The write in the file `SKIP`, for which `apply` does not return.
-    pub(crate) hanging_write: Option<ReplicaWrite>,
+    pub(crate) write_to_skip: Option<ReplicaWrite>,
 }
 
 /// The limits that only simulations and small disks change.
@@ -105,7 +105,7 @@ impl Setup {
             layout,
             limits: Limits::default(),
             start_millis,
-            hanging_write: None,
+            write_to_skip: None,
         };
         setup.empty_raft(0, 0, Instant::default())?;
         Ok(setup)

@@ -73,13 +73,13 @@ impl Relay {
 
         let former = self.health.received.get(&node);
         let has_restarted = former.is_some_and(|former| former.vitals.start != vitals.start);
-        let is_new = has_restarted || former.is_none();
+        let is_new_process = has_restarted || former.is_none();
         self.health.received.insert(node, Received { at: self.now, vitals });
 
         if has_restarted {
             self.schedule_checks_with(node);
         }
-        if is_new {
+        if is_new_process {
             // The node waits for these vitals before it is ready.
             self.health.is_news = true;
             self.review_versions();
@@ -117,8 +117,8 @@ impl Relay {
             for follower in raft.peers() {
                 // A new leader knows nothing about a follower until its first reply.
                 let is_unknown = replica.rounds_led == 0 && follower.match_index.0 == 0;
-                let is_copied = matches!(follower.state, PeerState::Snapshot(_));
-                if is_copied || (follower.match_index < due && !is_unknown) {
+                let needs_snapshot = matches!(follower.state, PeerState::Snapshot(_));
+                if needs_snapshot || (follower.match_index < due && !is_unknown) {
                     let entries = committed.0.saturating_sub(follower.match_index.0);
                     lags.push(Lag { replica: ReplicaId::of(follower.node), entries });
                 }

@@ -36,7 +36,9 @@ impl<S: Machine> State<S> {
             meta.applied.index.next() == index,
             "replica {number} lacks entries before {index}"
         );
-        if meta.halt.is_some() && !self.may_retry.remove(&number) {
+
+        let is_retry = self.may_retry.remove(&number);
+        if meta.halt.is_some() && !is_retry {
             return Ok(Applied::NotYet);
         }
         self.range = meta.descriptor.id;
@@ -56,10 +58,15 @@ impl<S: Machine> State<S> {
             .map_err(|error| StopError::Unreadable { index, reason: error.to_string() })?;
         match command {
             Command::Writes { time, writes } => self.apply_writes(number, entry, time, writes),
-            Command::Absorb { piece, .. } if !self.prepare_space(number, &piece) => {
-                Ok(Applied::NotYet)
-            }
             change => {
+                let is_prepared = match &change {
+                    Command::Absorb { piece, .. } => self.prepare_space(number, piece),
+                    _ => true,
+                };
+                if !is_prepared {
+                    return Ok(Applied::NotYet);
+                }
+
                 self.apply_change(number, entry, change)?;
                 self.report_change(number);
                 Ok(Applied::Wholly)
@@ -91,7 +98,7 @@ impl<S: Machine> State<S> {
                 let outcome = self.absorb(number, *piece)?;
                 self.answer(requester, outcome);
             }
-            Command::Check { last_skip } => self.begin_check(number, last_skip),
+            Command::Check { skip_count } => self.begin_check(number, skip_count),
             Command::Edits { edits } => self.edit_catalog(&edits),
             Command::Writes { .. } => unreachable!("`apply` passes writes to `apply_writes`"),
         }
@@ -167,7 +174,7 @@ impl<S: Machine> State<S> {
                     _ => None,
                 });
             }
-            if self.setup.hanging_write == Some(id) {
+            if self.setup.write_to_skip == Some(id) {
                 return Err(Failure { cause: Cause::Hang, message: String::new() });
             }
 

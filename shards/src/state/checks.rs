@@ -9,9 +9,7 @@ use quorate_codec::node::hash_bytes;
 use quorate_core::SplitMix64;
 
 use super::garbage::next_step;
-use super::halts::SKIPS_MAX;
-use super::{ReplicaMeta, Report, State, keys};
-use crate::halt::Position;
+use super::{Report, State, keys};
 
 pub(super) struct Check {
     number: u32,
@@ -22,14 +20,19 @@ pub(super) struct Check {
 }
 
 impl<S: Machine> State<S> {
-    pub(super) fn begin_check(&mut self, number: u32, last_skip: Option<Position>) {
-        let meta = &self.metas[&number];
+    pub(super) fn begin_check(&mut self, number: u32, skip_count: u64) {
+        let Some(meta) = self.metas.get_mut(&number) else { return };
         let index = meta.applied.index;
-        if last_skip.is_some_and(|skipped| has_applied_itself(meta, skipped)) {
-            // This replica was away while a majority agreed on the skip.
+        if skip_count > meta.skip_count {
+            // This replica was away while a majority agreed on a skip.
             return self.handle_divergence(number, index);
         }
+        if skip_count > meta.checked_skip_count {
+            meta.checked_skip_count = skip_count;
+            self.save_extension(number);
+        }
 
+        let meta = &self.metas[&number];
         self.checks.retain(|check| check.number != number);
         // The target of a merge may already write to the data of its source.
         if self.checks.len() >= CHECKS_MAX || meta.is_frozen() {
@@ -76,12 +79,6 @@ impl<S: Machine> State<S> {
             None => self.reports.push(Report::Checked { number, index, hash: Some(check.hash) }),
         }
     }
-}
-
-/// Returns whether the replica is known to have run the earlier write `at`.
-fn has_applied_itself(meta: &ReplicaMeta, at: Position) -> bool {
-    let may_have_forgotten = meta.skips.len() >= SKIPS_MAX && at < meta.skips[0].at;
-    at >= meta.copied_until && !may_have_forgotten && meta.skips.iter().all(|skip| skip.at != at)
 }
 
 /// Each check keeps a view of the store, which then cannot reuse its pages.

@@ -102,7 +102,8 @@ impl<S: Machine> State<S> {
     /// Returns the first field of a copy.
     fn head_of(&mut self, meta: &ReplicaMeta) -> Result<BytesMut, StopError> {
         let is_new_catalog = meta.number == self.catalog_number() && self.catalog.has_version_2;
-        let needs_version_2 = is_new_catalog || meta.merge.is_some() || meta.halt.is_some();
+        let needs_version_2 =
+            is_new_catalog || meta.merge.is_some() || meta.halt.is_some() || meta.skip_count > 0;
         let version = if needs_version_2 { VERSION_2 } else { VERSION };
 
         let mut head = BytesMut::new();
@@ -166,8 +167,13 @@ impl<S: Machine> State<S> {
         }
         self.report_change(number);
 
-        // The copy may have skipped splits, also of keys that a merge has added.
-        self.reconcile(&KeyRange { start: old.descriptor.keys.start, end: None });
+        // The copy may have skipped splits. The right neighbor may be the child of the last one,
+        // with keys that only a merge has added.
+        self.reconcile(&old.descriptor.keys);
+        let neighbor = self.catalog.ranges_from(&old.descriptor.keys.start).nth(1).cloned();
+        if let Some(neighbor) = neighbor {
+            self.reconcile(&neighbor.descriptor.keys);
+        }
         self.resume(number)
     }
 }

@@ -94,6 +94,9 @@ impl<S: Machine> State<S> {
                 meta.skips.remove(0);
             }
             meta.skips.push(skip);
+            if !skip.is_refusal {
+                meta.skip_count = meta.skip_count.saturating_add(1);
+            }
         }
 
         self.may_retry.insert(number);
@@ -112,7 +115,7 @@ impl<S: Machine> State<S> {
     }
 
     /// Lets a halted replica try its write again, unless it has promised not to.
-    pub(super) fn allow_retry(&mut self, number: u32) {
+    pub(super) fn reset_retry(&mut self, number: u32) {
         let halt = self.metas[&number].halt.as_ref();
         if halt.is_some_and(|halt| halt.consent.is_none() && halt.cause != Cause::Diverged) {
             self.may_retry.insert(number);
@@ -146,4 +149,4 @@ impl<S: Machine> State<S> {
 }
 
 /// A member that has missed an older skip gets a copy instead.
-pub(super) const SKIPS_MAX: usize = 16;
+const SKIPS_MAX: usize = 16;

@@ -40,6 +40,7 @@ impl<S: Machine> State<S> {
     pub(super) fn prepare_space(&mut self, number: u32, piece: &MergePiece) -> bool {
         let meta = &self.metas[&number];
         if meta.merge.is_some() || awaited_cursor(meta, piece).as_ref() != Some(&piece.first) {
+            // This is not the first piece, or `absorb` ignores it.
             return true;
         }
         let space = meta.space;

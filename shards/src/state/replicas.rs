@@ -87,15 +87,17 @@ impl<S: Machine> State<S> {
             time: parent.time,
             horizon: parent.horizon,
             bytes: parent.bytes,
+            skip_count: parent.skip_count,
+            checked_skip_count: parent.checked_skip_count,
             ..meta_with_data(descriptor, parent.applied, parent.space)
         };
         self.sizes.schedule(number);
 
         // A later member of the parent may apply the split too, after a copy of an older state.
-        let is_origin = parent.descriptor.voters.contains(&own);
+        let was_voter_at_split = parent.descriptor.voters.contains(&own);
         let is_retired = self.catalog.is_retired(key, self.id_of(child));
         let occupant = self.starts.get(key).copied();
-        if !is_origin || is_retired || occupant.is_some_and(|occupant| occupant >= child) {
+        if !was_voter_at_split || is_retired || occupant.is_some_and(|occupant| occupant >= child) {
             self.discard(meta.space, &keys);
             self.reconcile(&keys);
             return Ok(());
@@ -104,6 +106,7 @@ impl<S: Machine> State<S> {
         let table = self.load_table(number)?.clone();
         self.tables.insert(child, table);
         self.create(meta);
+        self.save_extension(child);
         // An older range may begin at this key, if the catalog of this node has not seen its merge.
         if let Some(absorbed) = occupant
             && let Some(freed) = self.remove(absorbed)
@@ -153,8 +156,8 @@ impl<S: Machine> State<S> {
             // Only the first replicas of a range come from a split.
             if number == range.id {
                 let holders = holders.get_or_insert_with(|| self.holders_of(keys));
-                let has_origin = holders.iter().any(|held| held.contains(start));
-                if has_origin || self.awaits_parent(listing) {
+                let has_local_parent = holders.iter().any(|held| held.contains(start));
+                if has_local_parent || self.awaits_parent(listing) {
                     continue;
                 }
             }
@@ -183,7 +186,7 @@ impl<S: Machine> State<S> {
             self.starts.insert(meta.descriptor.keys.start.clone(), number);
         }
         self.metas.insert(number, meta);
-        self.allow_retry(number);
+        self.reset_retry(number);
         self.check_size(number);
     }
 

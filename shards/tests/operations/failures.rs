@@ -129,6 +129,30 @@ fn a_replica_that_has_consented_to_a_skip_never_applies_the_command() {
 }
 
 #[test]
+fn a_replica_that_has_consented_copies_the_write_only_once_all_voters_have_answered() {
+    let mut site = Site::new(Some(Layout::hashed(1)), 3, |_| {});
+    assert_eq!(site.write(1, "k", Command::Divide(0)), Err(ClientError::Unknown));
+    let range = halted_range(&site, 1);
+    site.stop(2);
+    site.stop(3);
+    site.run(site.shards(1).skip(range.range.id, range.halted[0].index)).unwrap_err();
+
+    // For all that n1 knows, n2 has skipped the write that n3 applies.
+    site.stop(1);
+    site.start(3, Program::Corrected);
+    site.start(2, Program::Corrected);
+    site.pass(6000);
+    site.stop(2);
+    site.start(1, Program::Old);
+    site.pass(6000);
+    assert_eq!(site.counts(1).halted, 1);
+
+    site.start(2, Program::Corrected);
+    site.until(|site| site.counts(1).halted == 0);
+    assert_eq!(own_number(&site, 1), 99);
+}
+
+#[test]
 fn a_difference_from_an_upgrade_is_repaired_when_the_upgrade_ends() {
     let mut site = Site::new(Some(Layout::hashed(1)), 3, |_| {});
     site.roll(&[3], Program::Miscounting);

@@ -73,7 +73,7 @@ fn halts_keep_their_format() {
         Cause::Diverged,
     ];
     check(&causes.to_vec(), &[&[5, 1, 2, 3, 4, 5]]);
-    check(&Command::Check { last_skip: Some(AT) }, &[&[2, 0, 3, 1, 20, 3, 0]]);
+    check(&Command::Check { skip_count: 3 }, &[&[2, 0, 1, 3, 0]]);
     check(&Note::Skip { to: 8, at: AT }, &[&[17, 8, 20, 3]]);
     check(&AdminRequest::Skip { range: 2, index: 20 }, &[&[1, 2, 20]]);
 
@@ -82,11 +82,13 @@ fn halts_keep_their_format() {
         halt: Some(halt()),
         skips: skips.clone(),
         copied_until: AT,
+        skip_count: 7,
+        checked_skip_count: 6,
         ..ReplicaMeta::default()
     };
     let mut extension = BytesMut::new();
     meta.write_extension(&mut extension);
-    assert_eq!(extension, [&[0, 1], HALT, &[1, 20, 3, 1, 20, 3]].concat());
+    assert_eq!(extension, [&[0, 1], HALT, &[1, 20, 3, 1, 20, 3, 7, 6]].concat());
 
     let progress = ReplicaProgress {
         program: 5,
@@ -94,11 +96,12 @@ fn halts_keep_their_format() {
         consent: Some(Consent::Automatic),
         has_diverged: false,
         skips,
+        skip_count: 7,
         fingerprint: Some(Fingerprint { index: Index(19), hash: 77 }),
     };
     check(
         &Note::Progress { from: 4, to: 8, wants_reply: true, progress },
-        &[&[16, 4, 8, 1], &[5, 20, 3, 1, 1, 0], &[1, 20, 3, 1], &[1, 19, 77]],
+        &[&[16, 4, 8, 1], &[5, 20, 3, 1, 1, 0], &[1, 20, 3, 1, 7], &[1, 19, 77]],
     );
 
     let write = ReplicaWrite { number: 8, at: AT };
