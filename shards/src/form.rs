@@ -41,7 +41,7 @@ pub(crate) trait Form: Sized {
 }
 
 /// The types of other crates keep their `Wire` format.
-trait Foreign: Wire {}
+pub(crate) trait Foreign: Wire {}
 
 impl Foreign for Bytes {}
 impl Foreign for String {}

@@ -23,7 +23,7 @@ pub struct Layout {
     hashed: Option<u32>,
     pub(crate) replicas: u32,
     /// Whether the keys hold the rows of transactions. The start of a node sets it.
-    has_transactions: bool,
+    pub(crate) has_transactions: bool,
 }
 
 impl Layout {

@@ -2,6 +2,8 @@
 
 mod members;
 mod remote;
+#[cfg(feature = "transactions")]
+mod rows;
 mod skips;
 mod start;
 mod worker;

@@ -37,6 +37,8 @@ mod peers;
 mod planning;
 mod replicas;
 mod routes;
+#[cfg(feature = "transactions")]
+mod rows;
 mod serving;
 mod start;
 mod status;

@@ -262,6 +262,16 @@ impl<S: Machine> Shards<S> {
         self.running.backend.count_read(self.node().read(key, read, Duration::MAX).await)
     }
 
+    #[cfg(feature = "transactions")]
+    pub(crate) async fn write_encoded(
+        &self,
+        key: &[u8],
+        command: Bytes,
+    ) -> Result<Bytes, ClientError> {
+        let write = self.node().check(key, command)?;
+        self.running.backend.observe_write(self.node().write(vec![write])?.remove(0)).await
+    }
+
     pub(crate) fn node(&self) -> &Node {
         &self.running.backend.ranges.0
     }

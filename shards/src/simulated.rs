@@ -345,6 +345,16 @@ pub fn check_forms(bytes: &Bytes) {
     }
     check::<Message>(bytes);
     check::<Command>(bytes);
+    #[cfg(feature = "transactions")]
+    {
+        use crate::transactions::protocol::{
+            Decision, LeaderRequest, LeaderResponse, RangeCommand,
+        };
+        check::<LeaderRequest>(bytes);
+        check::<LeaderResponse>(bytes);
+        check::<RangeCommand>(bytes);
+        check::<Decision>(bytes);
+    }
     check::<Row>(bytes);
     check::<crate::RangeStatus>(bytes);
     check::<crate::admin::AdminRequest>(bytes);

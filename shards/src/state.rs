@@ -7,6 +7,7 @@
 //! | `apply`, `spans`, `queries` | entries, commands for many keys, and reads |
 //! | `halts`, `checks` | replicas that stop at a command; hashes for the comparison of replicas |
 //! | `replicas`, `merges` | creating, deleting, splitting and merging replicas |
+//! | `rows` | one-phase commits, timestamps, locks and scans of transactions |
 //! | `copies` | snapshot transfers between nodes |
 //! | `garbage`, `sizes` | work in the background |
 
@@ -19,6 +20,8 @@ mod keys;
 mod merges;
 mod queries;
 mod replicas;
+#[cfg(feature = "transactions")]
+mod rows;
 mod sizes;
 mod spans;
 #[cfg(test)]
@@ -56,6 +59,8 @@ pub(crate) use work::{Report, Work};
 pub(crate) struct State<S: Machine> {
     setup: Setup,
     store: Buffered,
+    #[cfg(feature = "transactions")]
+    leader_memory: rows::LeaderMemory,
     pub(crate) queries: Arc<Queries<S>>,
     pub(crate) identity: Option<Identity>,
     pub(crate) catalog: Catalog,
@@ -99,6 +104,8 @@ impl<S: Machine> State<S> {
         let mut state = Self {
             setup,
             store,
+            #[cfg(feature = "transactions")]
+            leader_memory: rows::LeaderMemory::default(),
             queries: Arc::default(),
             identity: None,
             catalog: Catalog::default(),

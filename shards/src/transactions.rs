@@ -1,14 +1,21 @@
 #![doc = include_str!("transactions/manual.md")]
 
 mod access;
+mod attempts;
+mod claim;
 mod collection;
+mod commit;
 mod config;
 mod driver;
 mod handle;
-mod rows;
+pub(crate) mod key_set;
+mod leaders;
+pub(crate) mod protocol;
+pub(crate) mod rows;
 mod time;
 mod transaction;
 
+pub use attempts::Attempts;
 pub use config::{Clock, TransactionsConfig};
 pub use handle::Transactions;
 pub use quorate_clocks::SystemSource;

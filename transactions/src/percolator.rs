@@ -19,6 +19,8 @@ mod timestamp_wait;
 mod wire;
 mod write;
 
+#[doc(hidden)]
+pub use cells::deletion_in_head;
 pub use cells::{Cells, Change};
 pub use client::{Answer, Client};
 pub use collector::Collector;

@@ -111,7 +111,12 @@ impl Remote {
 
 impl Ranges for Remote {
     fn admit(&self, command: &Bytes) -> Result<(), ClientError> {
-        (self.0.admit)(&self.unpack(command)?.command, self.0.setup.config.node)
+        let command = self.unpack(command)?.command;
+        #[cfg(feature = "transactions")]
+        if self.0.admits_range_command(&command) {
+            return Ok(());
+        }
+        (self.0.admit)(&command, self.0.setup.config.node)
     }
 
     async fn stamp(&self) -> Result<(u64, usize), ClientError> {
@@ -175,6 +180,8 @@ impl Ranges for Remote {
             return self.0.administer(request).await;
         }
 
+        #[cfg(feature = "transactions")]
+        let name = self.0.admit_query(name)?;
         let decoded = Form::from_bytes(query).ok().filter(|_| name == QUERY_NAME);
         let (key, read): (Bytes, Read) = decoded.ok_or_else(other_client)?;
         self.check_joined().await?;

@@ -98,6 +98,10 @@ impl Relay {
             return;
         };
         if is_confirmed {
+            #[cfg(feature = "transactions")]
+            if let Some(outcome) = self.refuse_row_read(number, &read) {
+                return self.respond(requester, outcome);
+            }
             self.queue_work(Work::Read { number, requester, key, read });
         } else {
             self.respond(requester, Outcome::Again);

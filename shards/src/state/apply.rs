@@ -19,9 +19,10 @@ pub(super) enum Applied {
 }
 
 /// Why this program cannot apply a write. Another program may be able to.
-struct Failure {
-    cause: Cause,
-    message: String,
+#[derive(Debug, PartialEq)]
+pub(super) struct Failure {
+    pub(super) cause: Cause,
+    pub(super) message: String,
 }
 
 impl<S: Machine> State<S> {
@@ -180,7 +181,19 @@ impl<S: Machine> State<S> {
 
             *self.running_write.lock() = Some((id, write.key.clone()));
             let on_panic = |message| Failure { cause: Cause::Panic, message };
-            let result = self.store.atomically(|store| run::<S>(store, meta, write), on_panic);
+            let apply = |store: &mut Buffered| {
+                #[cfg(feature = "transactions")]
+                {
+                    let rows = super::rows::StoredRows { store, meta, layout: self.setup.layout };
+                    if let Some(result) =
+                        self.leader_memory.intercept(rows, &write.key, &write.command)?
+                    {
+                        return Ok(Some(result));
+                    }
+                }
+                run::<S>(store, meta, write)
+            };
+            let result = self.store.atomically(apply, on_panic);
             *self.running_write.lock() = None;
             result
         })?;

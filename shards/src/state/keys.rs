@@ -75,6 +75,13 @@ pub(super) fn owner(stored: &[u8]) -> Bytes {
     key.into()
 }
 
+/// Returns the scope that begins `stored`.
+#[cfg(feature = "transactions")]
+pub(super) fn scope_of(stored: &[u8]) -> &[u8] {
+    let end = stored.windows(2).skip(SPACE_BYTES).position(|pair| pair == [0, 1]);
+    end.map_or(stored, |end| &stored[..SPACE_BYTES + end + 2])
+}
+
 fn escape(space: u32, key: &[u8], suffix: &[u8]) -> Vec<u8> {
     let mut out = in_space(space, &[]);
     out.reserve(2 * key.len() + suffix.len());

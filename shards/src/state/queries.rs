@@ -39,6 +39,11 @@ impl<S: Machine> Default for Queries<S> {
 
 impl<S: Machine> State<S> {
     pub(super) fn read(&mut self, number: u32, key: Bytes, read: &Read) -> Outcome {
+        #[cfg(feature = "transactions")]
+        if let Some(result) = self.read_rows(number, &key, read) {
+            return Outcome::Done { result: encode_result(&result) };
+        }
+
         // The read index of a parent is after its split, if the child has accepted a write.
         let Some(meta) = self.metas.get(&number).filter(|meta| meta.serves(&key)) else {
             return Outcome::Again;

@@ -5,15 +5,17 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use futures::FutureExt as _;
 use futures::future::join_all;
-use quorate::internal::{decode_answer, encode_request};
+use quorate::internal::{decode_answer, decode_result, encode_request, read_bytes, write_bytes};
 use quorate::{ClientError, Query};
 use quorate_clocks::Timestamp;
 use quorate_host::internal::{AnyRuntime, ambient_runtime};
 use quorate_transactions::percolator::{self, Page, Response};
 
+use super::protocol::{LeaderRequest, RangeCommand};
 use super::rows::{Answer, AnswerKind, Command, CommandKind, Encoded, ReadRow, Rows};
+use crate::client::COMMAND_PREFIX;
 use crate::command::{SPAN_PREFIX, SpanCommand};
-use crate::form::Form as _;
+use crate::form::Form;
 use crate::node::Checked;
 use crate::page::{read_answer, read_page};
 use crate::request::{Extent, Read};
@@ -48,7 +50,8 @@ impl Access {
         key: &Bytes,
         read: percolator::Read,
     ) -> Result<Response, ClientError> {
-        self.translate(self.query(key, ReadRow(Encoded(read))).await?.0)
+        let Encoded(response) = self.query(key, ReadRow(Encoded(read))).await?;
+        self.translate(response)
     }
 
     pub(super) async fn scan(
@@ -59,8 +62,10 @@ impl Access {
     ) -> Result<Page, ClientError> {
         let read = Read::of(&ReadRow(Encoded(read)), extent)?;
         let (page, horizon) = read_page::<Rows, ReadRow>(self.ask(key, read).await?)?;
+
         let mut rows = Vec::new();
         for (key, Encoded(response)) in page.items {
+            // Older nodes also list the deleted keys.
             if response != Response::Nothing {
                 rows.push((key, self.translate(response)?));
             }
@@ -97,10 +102,42 @@ impl Access {
         key: Bytes,
         command: &SpanCommand,
     ) -> Result<Option<Bytes>, ClientError> {
-        let mut encoded = BytesMut::from(SPAN_PREFIX);
-        command.write(&mut encoded);
-        let write = Checked::new(key, encoded.freeze());
+        let write = Checked::new(key, prefixed(SPAN_PREFIX, command));
         read_answer(self.shards()?.node().write(vec![write])?.remove(0).await?)
+    }
+
+    /// Returns the encoded answer. `key` is a key of the user.
+    pub(super) async fn write_range(
+        &self,
+        key: &Bytes,
+        command: &RangeCommand,
+    ) -> Result<Bytes, ClientError> {
+        let command = prefixed(SPAN_PREFIX, command);
+        match self {
+            Self::Node(shards) | Self::Placed(shards) => shards.write_encoded(key, command).await,
+            Self::Remote(client) => {
+                let command = prefixed(COMMAND_PREFIX, &(key.clone(), command));
+                decode_result(write_bytes(client.admin(), command).await?)
+            }
+        }
+    }
+
+    /// Returns the encoded response.
+    pub(super) async fn ask_leader(
+        &self,
+        key: &Bytes,
+        request: &LeaderRequest,
+    ) -> Result<Bytes, ClientError> {
+        let name = LeaderRequest::NAME;
+        let read = Read { name: name.to_owned(), query: request.to_bytes(), extent: Extent::Key };
+        match self {
+            Self::Node(_) | Self::Placed(_) => self.ask(key, read).await,
+            // Older nodes refuse another outer name at once. After an unknown inner name, the
+            // client would wait for the nodes to serve it.
+            Self::Remote(client) => {
+                read_bytes(client.admin(), name, (key.clone(), read).to_bytes()).await
+            }
+        }
     }
 
     pub(super) fn shards(&self) -> Result<&Shards<Rows>, ClientError> {
@@ -139,6 +176,12 @@ impl Access {
         }
         Ok(response)
     }
+}
+
+fn prefixed(prefix: &[u8], value: &impl Form) -> Bytes {
+    let mut out = BytesMut::from(prefix);
+    value.write(&mut out);
+    out.freeze()
 }
 
 pub(super) fn unexpected_answer() -> ClientError {

@@ -55,6 +55,7 @@ pub(super) async fn collect(
         driver.runtime().now(),
         config.retention,
     );
+
     let horizon = driver.run(&mut collector, Collector::poll_answer).await?;
     driver.time.publish_horizon(horizon).await.map_err(|error| to_error(&error))?;
     Ok(horizon)

@@ -10,7 +10,9 @@ use quorate_core::{Certainty as _, Timer as _};
 use quorate_host::internal::AnyRuntime;
 use quorate_transactions::percolator::{Call, Caller, Error, Page, Reply, Request, RequestId};
 
+use super::Clock;
 use super::access::{Access, unexpected_answer};
+use super::leaders::Leaders;
 use super::rows::{AnswerKind, CommandKind, Encoded};
 use super::time::Time;
 use crate::command::SpanCommand;
@@ -20,11 +22,21 @@ use crate::request::Extent;
 pub(super) struct Driver {
     pub(super) access: Access,
     pub(super) time: Arc<Time>,
+    pub(super) leaders: Arc<Leaders>,
 }
 
-type Outcome = (RequestId, Result<Reply, ClientError>);
+pub(super) struct Outcome {
+    pub(super) id: RequestId,
+    pub(super) result: Result<Reply, ClientError>,
+}
 
 impl Driver {
+    pub(super) fn new(access: Access, clock: Clock) -> Self {
+        let leaders = Arc::new(Leaders::new(access.clone()));
+        let time = Arc::new(Time::new(access.clone(), Arc::clone(&leaders), clock));
+        Self { access, time, leaders }
+    }
+
     pub(super) fn runtime(&self) -> &AnyRuntime {
         self.access.runtime()
     }
@@ -37,26 +49,26 @@ impl Driver {
     ) -> Result<T, Error> {
         let mut last_failure = None;
         loop {
-            match (poll_answer(caller), &last_failure) {
-                (Some(Err(Error::Unavailable { .. })), Some(failure)) => {
-                    let cause = self.access.stop_cause().unwrap_or_else(|| cause_of(failure));
-                    return Err(Error::Unavailable { cause });
-                }
-                (Some(result), _) => return result,
-                (None, _) => last_failure = self.step(caller).await.or(last_failure),
+            if let Some(result) = poll_answer(caller) {
+                return result.map_err(|error| self.explain(error, last_failure.as_ref()));
             }
+
+            let requests = self.next_requests(caller).await;
+            let outcomes = self.perform(requests).await;
+            last_failure = self.deliver(caller, outcomes).or(last_failure);
         }
     }
 
-    /// Drives `caller` until it has nothing left to do.
-    pub(super) async fn finish(&self, caller: &mut impl Caller) {
-        while caller.poll_timeout().is_some() {
-            self.step(caller).await;
-        }
+    /// Adds the cause to a timeout, which the caller knows only as silence.
+    pub(super) fn explain(&self, error: Error, last_failure: Option<&ClientError>) -> Error {
+        let (Error::Unavailable { .. }, Some(failure)) = (&error, last_failure) else {
+            return error;
+        };
+        Error::Unavailable { cause: self.access.stop_cause().unwrap_or_else(|| cause_of(failure)) }
     }
 
-    /// Performs the waiting requests, or sleeps. Returns a failure that `caller` will try again.
-    async fn step(&self, caller: &mut impl Caller) -> Option<ClientError> {
+    /// Returns the waiting requests. If there are none, sleeps until the timeout of `caller`.
+    pub(super) async fn next_requests(&self, caller: &mut impl Caller) -> Vec<Request> {
         let requests = Vec::from_iter(std::iter::from_fn(|| caller.poll_request()));
         if requests.is_empty() {
             let at = caller.poll_timeout().expect("a caller without an answer has a deadline");
@@ -65,23 +77,32 @@ impl Driver {
                 self.runtime().sleep_until(at).await;
             }
             caller.handle_timeout(at.max(self.runtime().now()));
-            return None;
         }
+        requests
+    }
+
+    /// Passes the replies to `caller`. Returns a failure that it will try again.
+    pub(super) fn deliver(
+        &self,
+        caller: &mut impl Caller,
+        outcomes: Vec<Outcome>,
+    ) -> Option<ClientError> {
         let mut failure = None;
-        for (id, result) in self.perform(requests).await {
+        for Outcome { id, result } in outcomes {
             match result {
                 Ok(reply) => caller.handle_reply(self.runtime().now(), id, reply),
                 Err(error) if is_permanent(&error) => {
                     let reason = error.to_string();
                     caller.handle_reply(self.runtime().now(), id, Reply::Refused { reason });
                 }
+                // The caller repeats a request without a reply.
                 Err(error) => failure = Some(error),
             }
         }
         failure
     }
 
-    async fn perform(&self, requests: Vec<Request>) -> Vec<Outcome> {
+    pub(super) async fn perform(&self, requests: Vec<Request>) -> Vec<Outcome> {
         let mut write_ids = Vec::new();
         let mut writes = Vec::new();
         let mut others = Vec::new();
@@ -90,9 +111,10 @@ impl Driver {
                 write_ids.push(id);
                 writes.push((key, CommandKind::Row(Encoded(write))));
             } else {
-                others.push(async move { (id, self.call(key, call).await) });
+                others.push(async move { Outcome { id, result: self.call(key, call).await } });
             }
         }
+
         let (mut outcomes, others) = join(self.write(write_ids, writes), join_all(others)).await;
         outcomes.extend(others);
         outcomes
@@ -105,11 +127,15 @@ impl Driver {
         }
         let answers =
             self.access.write(writes).await.unwrap_or_else(|error| vec![Err(error); ids.len()]);
-        let reply = |answer| match answer? {
+
+        let reply = |answer: Result<_, ClientError>| match answer? {
             AnswerKind::Row(Encoded(response)) => Ok(Reply::Row(response)),
             AnswerKind::Oracle(_) => Err(unexpected_answer()),
         };
-        ids.into_iter().zip(answers.into_iter().map(reply)).collect()
+        ids.into_iter()
+            .zip(answers)
+            .map(|(id, answer)| Outcome { id, result: reply(answer) })
+            .collect()
     }
 
     async fn call(&self, key: Bytes, call: Call) -> Result<Reply, ClientError> {

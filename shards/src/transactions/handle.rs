@@ -1,9 +1,8 @@
 //! The handle that begins transactions.
 
 use std::sync::Arc;
-use std::time::Duration;
 
-use quorate_core::{Timer as _, exponential_backoff};
+use quorate_core::Timer as _;
 use quorate_transactions::percolator;
 use quorate_transactions::percolator::ClientId;
 
@@ -11,8 +10,7 @@ use super::access::Access;
 use super::collection::{Collection, collect};
 use super::driver::{Driver, to_error};
 use super::rows::{ReadOracle, ReadRow};
-use super::time::Time;
-use super::{Error, Isolation, Rows, Timestamp, Transaction, TransactionsConfig};
+use super::{Attempts, Error, Isolation, Rows, Timestamp, Transaction, TransactionsConfig};
 use crate::command::SpanCommand;
 use crate::layout::{KEY_BYTES_MAX, check_size};
 use crate::{Client, KeyRange, Shards};
@@ -41,7 +39,7 @@ impl Transactions {
     pub fn new(shards: Shards<Rows>, config: TransactionsConfig) -> Self {
         shards.serve::<ReadRow>();
         shards.serve::<ReadOracle>();
-        let driver = driver(Access::Node(shards.clone()), &config);
+        let driver = Driver::new(Access::Node(shards.clone()), config.clock.clone());
         let collection = Collection::spawn(shards, driver.clone(), config.clone());
         Self(Arc::new(Shared { driver, config, _collection: Some(collection) }))
     }
@@ -50,12 +48,13 @@ impl Transactions {
     /// [`destroy`](Self::destroy) are refused there.
     #[must_use]
     pub fn remote(client: Client<Rows>, config: TransactionsConfig) -> Self {
-        let driver = driver(Access::Remote(client), &config);
+        let driver = Driver::new(Access::Remote(client), config.clock.clone());
         Self(Arc::new(Shared { driver, config, _collection: None }))
     }
 
     /// Runs `work` in a serializable transaction, and commits it. After a conflict, `work` runs
     /// again, for up to [`TransactionsConfig::timeout`]; so it should have no other effects.
+    /// A transaction that keeps losing takes [locks](super#locks).
     pub async fn transact<T>(
         &self,
         work: impl AsyncFnOnce(&mut Transaction) -> Result<T, Error> + Clone,
@@ -69,26 +68,16 @@ impl Transactions {
         &self,
         work: impl AsyncFnOnce(&mut Transaction) -> Result<T, E> + Clone,
     ) -> Result<T, E> {
-        let runtime = self.0.driver.runtime();
-        let deadline = runtime.now() + self.0.config.timeout;
-        let mut retries = 0;
-        loop {
-            let mut transaction = self.begin(Isolation::Serializable).await?;
-            let error = match work.clone()(&mut transaction).await {
-                Ok(value) => match transaction.commit().await {
-                    Ok(_) => return Ok(value),
-                    Err(conflict @ Error::Conflict(_)) => conflict.into(),
-                    Err(error) => return Err(error.into()),
-                },
-                Err(error) if transaction.has_conflict => error,
-                Err(error) => return Err(error),
-            };
-            if deadline <= runtime.now() {
-                return Err(error);
-            }
-            runtime.sleep(retry_pause(retries, runtime.random())).await;
-            retries += 1;
-        }
+        let mut attempts = self.attempts();
+        let result = self.repeat(work, &mut attempts).await;
+        attempts.end().await;
+        result
+    }
+
+    /// Begins to count the attempts of a transaction that the caller repeats itself.
+    #[must_use]
+    pub fn attempts(&self) -> Attempts {
+        Attempts::new(self.clone())
     }
 
     /// Begins a transaction that sees all commits which ended before this call.
@@ -133,6 +122,7 @@ impl Transactions {
     pub async fn destroy(&self, keys: KeyRange) -> Result<(), Error> {
         let access = &self.0.driver.access;
         let layout = access.shards().map_err(|error| to_error(&error))?.node().setup.layout;
+
         // The empty key has the oracle.
         if !layout.is_ordered() || keys.start.is_empty() {
             let reason = "`destroy` needs `Layout::ordered`, and a first key that is not empty";
@@ -141,6 +131,7 @@ impl Transactions {
         for key in keys.end.iter().chain([&keys.start]) {
             check_size(key, KEY_BYTES_MAX).map_err(|error| to_error(&error))?;
         }
+
         let command = SpanCommand::Delete { end: keys.end.clone() };
         let mut next = Some(keys.start.clone()).filter(|start| keys.contains(start));
         while let Some(key) = next {
@@ -148,17 +139,41 @@ impl Transactions {
         }
         Ok(())
     }
-}
 
-fn driver(access: Access, config: &TransactionsConfig) -> Driver {
-    Driver { time: Arc::new(Time::new(access.clone(), config.clock.clone())), access }
-}
+    pub(super) fn driver(&self) -> &Driver {
+        &self.0.driver
+    }
 
-/// The pause is random, so that two transactions do not collide again.
-fn retry_pause(retries: u32, random: u64) -> Duration {
-    let max = exponential_backoff(FIRST_RETRY_PAUSE, RETRY_PAUSE_MAX, retries);
-    max * u32::from(random.to_le_bytes()[0]) / 255
-}
+    pub(super) fn config(&self) -> &TransactionsConfig {
+        &self.0.config
+    }
 
-const FIRST_RETRY_PAUSE: Duration = Duration::from_millis(4);
-const RETRY_PAUSE_MAX: Duration = Duration::from_millis(128);
+    async fn repeat<T, E: From<Error>>(
+        &self,
+        work: impl AsyncFnOnce(&mut Transaction) -> Result<T, E> + Clone,
+        attempts: &mut Attempts,
+    ) -> Result<T, E> {
+        let runtime = self.0.driver.runtime();
+        let deadline = runtime.now() + self.0.config.timeout;
+        loop {
+            let mut transaction = self.begin(Isolation::Serializable).await?;
+            attempts.enlist(&mut transaction);
+            let conflict = match work.clone()(&mut transaction).await {
+                Ok(value) => match transaction.commit().await {
+                    Ok(_) => return Ok(value),
+                    Err(conflict @ Error::Conflict(_)) => conflict.into(),
+                    // After an unknown outcome, another attempt could commit a second time.
+                    Err(error) => return Err(error.into()),
+                },
+                // `work` may have wrapped the conflict of a read in an error of its own.
+                Err(error) if transaction.has_conflict => error,
+                Err(error) => return Err(error),
+            };
+
+            let time_left = deadline.saturating_duration_since(runtime.now());
+            if time_left.is_zero() || runtime.within(time_left, attempts.wait()).await.is_none() {
+                return Err(conflict);
+            }
+        }
+    }
+}

@@ -46,22 +46,22 @@ pub(super) enum AnswerKind {
 
 /// The cell `[255]` of the empty key: `u8 1 | u8 is_bound | u64 last | u64 horizon`, big-endian.
 #[derive(Clone, Copy, Debug, Default, Deserialize, PartialEq, Serialize)]
-pub(super) struct Oracle {
-    pub(super) is_bound: bool,
-    /// The greatest timestamp of a hybrid clock.
-    pub(super) last: u64,
-    pub(super) horizon: u64,
+pub(crate) struct Oracle {
+    pub(crate) is_bound: bool,
+    /// No timestamp of a hybrid clock is above this one.
+    pub(crate) last: u64,
+    pub(crate) horizon: u64,
 }
 
 #[derive(Deserialize, Serialize)]
-pub(super) struct ReadRow(pub(super) Encoded<Read>);
+pub(crate) struct ReadRow(pub(crate) Encoded<Read>);
 
 #[derive(Deserialize, Serialize)]
-pub(super) struct ReadOracle;
+pub(crate) struct ReadOracle;
 
 /// A value that serde treats as the bytes of its `Wire` form.
 #[derive(Clone, Debug)]
-pub(super) struct Encoded<T>(pub(super) T);
+pub(crate) struct Encoded<T>(pub(crate) T);
 
 struct RowCells<'a>(&'a Data);
 
@@ -75,6 +75,7 @@ impl DiskMachine for RowMachine {
             CommandKind::Tick { is_bound, wall_nanos } => {
                 let mut oracle =
                     Oracle::load(data).unwrap_or(Oracle { is_bound, last: 0, horizon: 0 });
+                // A caller with the wrong kind of clock learns that from the answer.
                 if !oracle.is_bound && !is_bound {
                     oracle.tick(Wall(wall_nanos));
                 }
@@ -90,15 +91,19 @@ impl DiskMachine for RowMachine {
 }
 
 fn write_row(data: &mut Data, write: Write) -> Response {
-    // The node must stop, because other replicas may be able to read the row.
+    // The replica must halt, because other replicas may be able to read the row.
     let effect = write.run(&RowCells(data)).expect("a row is corrupt, or needs a newer program");
-    for Change { name, value } in effect.changes {
+    store_changes(data, effect.changes);
+    effect.response
+}
+
+pub(crate) fn store_changes(data: &mut Data, changes: Vec<Change>) {
+    for Change { name, value } in changes {
         match value {
             Some(value) => data.put(name, value),
             None => data.delete(name),
         }
     }
-    effect.response
 }
 
 impl Query<Rows> for ReadRow {
@@ -106,7 +111,8 @@ impl Query<Rows> for ReadRow {
     type Answer = Encoded<Response>;
 
     fn run(self, data: &Data) -> Encoded<Response> {
-        Encoded(self.0.0.run(&RowCells(data)).expect("a row is corrupt, or needs a newer program"))
+        let Self(Encoded(read)) = self;
+        Encoded(read.run(&RowCells(data)).expect("a row is corrupt, or needs a newer program"))
     }
 }
 
@@ -120,7 +126,7 @@ impl Query<Rows> for ReadOracle {
 }
 
 impl Oracle {
-    fn tick(&mut self, wall: Wall) {
+    pub(crate) fn tick(&mut self, wall: Wall) {
         let builder =
             HybridState::builder().recover(Timestamp::MIN, Timestamp::from_u64(self.last));
         let mut clock = builder.state().expect("the default limits are valid");
@@ -130,7 +136,7 @@ impl Oracle {
 
     fn load(data: &Data) -> Option<Self> {
         let cell = data.get(ORACLE_CELL)?;
-        // As for a row, the node must stop.
+        // As for a row, the replica must halt.
         Some(Self::from_cell(&cell).expect("the oracle is corrupt, or needs a newer program"))
     }
 
@@ -139,7 +145,7 @@ impl Oracle {
         self
     }
 
-    fn from_cell(cell: &[u8]) -> Option<Self> {
+    pub(crate) fn from_cell(cell: &[u8]) -> Option<Self> {
         let &[ORACLE_VERSION, flag @ (0 | 1), ref numbers @ ..] = cell else { return None };
         let (last, horizon) = numbers.split_first_chunk()?;
         Some(Self {
@@ -149,7 +155,7 @@ impl Oracle {
         })
     }
 
-    fn to_cell(self) -> BytesMut {
+    pub(crate) fn to_cell(self) -> BytesMut {
         let mut cell = BytesMut::new();
         cell.put_u8(ORACLE_VERSION);
         cell.put_u8(self.is_bound.into());
@@ -189,7 +195,7 @@ impl<'de, T: Wire> Deserialize<'de> for Encoded<T> {
     }
 }
 
-const ORACLE_CELL: [u8; 1] = [255];
+pub(crate) const ORACLE_CELL: [u8; 1] = [255];
 const ORACLE_VERSION: u8 = 1;
 
 #[cfg(test)]

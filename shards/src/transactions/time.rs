@@ -1,37 +1,55 @@
 //! Takes timestamps from the oracle, or from a clock bound.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::future::join;
 use parking_lot::Mutex;
 use quorate::ClientError;
 use quorate_clocks::{Timestamp, Wait};
-use quorate_core::{Instant, TimeSource, Timer as _, Unbounded};
+use quorate_core::{Instant, TimeSource, Timer as _, Unbounded, Wall};
 use quorate_transactions::percolator::TimestampWait;
 
 use super::Clock;
 use super::access::{Access, unexpected_answer};
+use super::leaders::Leaders;
+use super::protocol::{LeaderRequest, LeaderResponse, RangeCommand, Writer};
 use super::rows::{AnswerKind, CommandKind, Oracle, ReadOracle};
 
 #[derive(Debug)]
 pub(super) struct Time {
     access: Access,
+    leaders: Arc<Leaders>,
     clock: Clock,
     /// Whether the oracle has confirmed that the cluster uses a clock bound.
     is_bound_confirmed: AtomicBool,
     /// The greatest lead of the oracle over the monotonic clock. With it, timestamps continue to
     /// advance after a wrong wall clock has moved the oracle into the future.
     lead_nanos: Mutex<i128>,
+    /// With a clock bound, commits skip the lock queue until then.
+    queue_check_at: Mutex<Instant>,
+}
+
+/// The answer to a request for a commit timestamp.
+pub(super) enum Stamp {
+    At(Timestamp),
+    /// Another transaction has a lock on `key`.
+    Blocked {
+        key: Bytes,
+    },
 }
 
 impl Time {
-    pub(super) const fn new(access: Access, clock: Clock) -> Self {
+    pub(super) fn new(access: Access, leaders: Arc<Leaders>, clock: Clock) -> Self {
         Self {
             access,
+            leaders,
             clock,
             is_bound_confirmed: AtomicBool::new(false),
             lead_nanos: Mutex::new(i128::MIN),
+            queue_check_at: Mutex::default(),
         }
     }
 
@@ -39,6 +57,18 @@ impl Time {
         match &self.clock {
             Clock::Hybrid => self.ask_oracle(may_repeat).await,
             Clock::Bound(source) => self.wait_for_bound(source).await,
+        }
+    }
+
+    pub(super) async fn commit_timestamp(&self, writer: &Writer) -> Result<Stamp, ClientError> {
+        match &self.clock {
+            Clock::Hybrid => self.issue(writer).await,
+            Clock::Bound(source) => {
+                match join(self.wait_for_bound(source), self.blocked_key(writer)).await {
+                    (_, Some(key)) => Ok(Stamp::Blocked { key }),
+                    (timestamp, None) => timestamp.map(Stamp::At),
+                }
+            }
         }
     }
 
@@ -60,8 +90,61 @@ impl Time {
                 return Ok(last);
             }
         }
-        let tick = CommandKind::Tick { is_bound: false, wall_nanos: self.wall_nanos() };
-        self.observe(self.write(tick).await?)
+
+        match self.issue(&Writer::default()).await? {
+            Stamp::At(timestamp) => Ok(timestamp),
+            Stamp::Blocked { .. } => Err(unexpected_answer()),
+        }
+    }
+
+    /// Takes a new timestamp from the memory of the oracle's leader, or else by a write.
+    async fn issue(&self, writer: &Writer) -> Result<Stamp, ClientError> {
+        let wall_nanos = self.wall_nanos();
+        let request = LeaderRequest::Timestamp { wall_nanos, writer: writer.clone() };
+        let mut response = self.leaders.ask(&Bytes::new(), &request).await?;
+
+        // The ceiling ignores the lead of the oracle. Otherwise each lost window would add to it.
+        let ceiling = (self.access.runtime().time_since_1970() + WINDOW).as_nanos();
+        let ceiling = u64::try_from(ceiling).unwrap_or(u64::MAX);
+        if matches!(response, LeaderResponse::NoTimestamp { .. }) && wall_nanos < ceiling {
+            let command = RangeCommand::RaiseCeiling { ceiling: Timestamp::floor(Wall(ceiling)) };
+            match self.access.write_range(&Bytes::new(), &command).await {
+                Ok(_) => response = self.leaders.ask(&Bytes::new(), &request).await?,
+                // The node has not heard of the new version yet.
+                Err(ClientError::NotUpgraded { .. }) => {}
+                Err(error) => return Err(error),
+            }
+        }
+
+        match response {
+            LeaderResponse::Timestamp(timestamp) => Ok(Stamp::At(timestamp)),
+            LeaderResponse::Blocked { key } => Ok(Stamp::Blocked { key }),
+            // The cluster has older nodes, no oracle yet, or an oracle that is ahead of this clock.
+            _ => {
+                let tick = CommandKind::Tick { is_bound: false, wall_nanos };
+                self.observe(self.write(tick).await?).map(Stamp::At)
+            }
+        }
+    }
+
+    /// Asks the lock queue, but rarely while it is empty or silent: a commit with a clock bound must
+    /// not depend on the first range.
+    async fn blocked_key(&self, writer: &Writer) -> Option<Bytes> {
+        let runtime = self.access.runtime();
+        if runtime.now() < *self.queue_check_at.lock() {
+            return None;
+        }
+
+        let request = LeaderRequest::Timestamp { wall_nanos: 0, writer: writer.clone() };
+        let pause =
+            match runtime.within(QUEUE_TIMEOUT, self.leaders.ask(&Bytes::new(), &request)).await {
+                Some(Ok(LeaderResponse::Blocked { key })) => return Some(key),
+                Some(Ok(LeaderResponse::NoTimestamp { has_claims: true })) => return None,
+                Some(Ok(_)) => EMPTY_QUEUE_PAUSE,
+                Some(Err(_)) | None => SILENT_QUEUE_PAUSE,
+            };
+        *self.queue_check_at.lock() = runtime.now() + pause;
+        None
     }
 
     async fn wait_for_bound(&self, source: &impl TimeSource) -> Result<Timestamp, ClientError> {
@@ -70,6 +153,7 @@ impl Time {
             check_kind(oracle, true)?;
             self.is_bound_confirmed.store(true, Ordering::Relaxed);
         }
+
         let wait = TimestampWait::new(source.bound().map_err(unbounded)?);
         loop {
             match wait.poll(source.bound()) {
@@ -91,6 +175,11 @@ impl Time {
     fn observe(&self, oracle: Oracle) -> Result<Timestamp, ClientError> {
         check_kind(oracle, false)?;
         let last = Timestamp::from_u64(oracle.last);
+        // A new leader skips the rest of a window. The wall clocks catch up with that by themselves.
+        if last.millis() <= self.wall_nanos() / NANOS_PER_MILLI + IGNORED_LEAD_MILLIS {
+            return Ok(last);
+        }
+
         let lead = i128::from(last.millis()) * i128::from(NANOS_PER_MILLI)
             - nanos(self.access.runtime().now());
         let mut greatest = self.lead_nanos.lock();
@@ -127,3 +216,12 @@ const NANOS_PER_MILLI: u64 = 1_000_000;
 /// Small against the life of a lock.
 const SNAPSHOT_AGE_MILLIS: u64 = 250;
 const BOUND_POLL_MAX: Duration = Duration::from_millis(100);
+
+/// The oracle is written once in this time. After a failover, timestamps may be this far ahead.
+const WINDOW: Duration = Duration::from_millis(100);
+/// One window, and the usual skew of clocks.
+const IGNORED_LEAD_MILLIS: u64 = 250;
+
+const QUEUE_TIMEOUT: Duration = Duration::from_millis(500);
+const EMPTY_QUEUE_PAUSE: Duration = Duration::from_millis(50);
+const SILENT_QUEUE_PAUSE: Duration = Duration::from_secs(3);

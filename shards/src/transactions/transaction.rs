@@ -7,7 +7,11 @@ use futures::channel::oneshot;
 use quorate_core::{Runtime as _, Timer as _};
 use quorate_transactions::percolator::{self, Answer, Client};
 
+use super::attempts::Enlistment;
+use super::commit::Commit;
 use super::driver::Driver;
+use super::key_set::KeySet;
+use super::protocol::Writer;
 use super::{Error, Timestamp};
 use crate::{KeyRange, Page};
 
@@ -24,12 +28,13 @@ pub struct Transaction {
     /// Whether a read has ended with a conflict, which the caller may have wrapped in another
     /// error.
     pub(super) has_conflict: bool,
+    pub(super) enlistment: Option<Enlistment>,
 }
 
 #[expect(clippy::missing_errors_doc, reason = "one contract for all calls, above")]
 impl Transaction {
     pub(super) async fn open(driver: Driver, client: Client) -> Result<Self, Error> {
-        let mut transaction = Self { driver, client, has_conflict: false };
+        let mut transaction = Self { driver, client, has_conflict: false, enlistment: None };
         transaction.answer().await?;
         Ok(transaction)
     }
@@ -85,17 +90,31 @@ impl Transaction {
     /// Makes all writes visible at once, and returns the timestamp at which they are. The commit
     /// runs in a task of its own, so dropping this future does not leave its locks behind.
     pub async fn commit(mut self) -> Result<Timestamp, Error> {
-        self.client.commit(self.driver.runtime().now())?;
-        if let Some(answer) = self.client.poll_answer() {
-            return answer.map(committed_at);
+        let mut writer = Writer { claim: None, keys: KeySet::of_keys(self.client.writes().keys()) };
+        // A transaction without writes cannot lose.
+        if let Some(enlistment) = self.enlistment
+            && !self.client.writes().is_empty()
+        {
+            enlistment.footprint.lock().add(&self.client, &writer.keys);
+            writer.claim = enlistment.claim;
+            if enlistment.has_locks {
+                self.client.give_priority();
+            }
         }
+
+        let runtime = self.driver.runtime().clone();
+        let mut commit = Commit::begin(self.driver, self.client, writer)?;
+        if let Some(outcome) = commit.poll_outcome() {
+            return outcome;
+        }
+
         let (caller, outcome) = oneshot::channel();
-        self.driver.runtime().clone().spawn(async move {
+        runtime.spawn(async move {
             // The caller may have dropped its future.
-            _ = caller.send(self.answer().await);
-            self.driver.finish(&mut self.client).await;
+            _ = caller.send(commit.decide().await);
+            commit.finish().await;
         });
-        outcome.await.unwrap_or(Err(Error::Unknown)).map(committed_at)
+        outcome.await.unwrap_or(Err(Error::Unknown))
     }
 
     /// Returns the timestamp of the snapshot. Its milliseconds count from 1970.
@@ -134,13 +153,6 @@ impl Transaction {
 impl fmt::Debug for Transaction {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Transaction").field("snapshot", &self.snapshot()).finish_non_exhaustive()
-    }
-}
-
-fn committed_at(answer: Answer) -> Timestamp {
-    match answer {
-        Answer::Committed(at) => at,
-        other => unreachable!("a commit has the answer {other}"),
     }
 }
 

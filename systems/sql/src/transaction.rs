@@ -5,7 +5,7 @@ use std::fmt::Display;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use quorate_shards::transactions::{self, Conflict, Isolation};
+use quorate_shards::transactions::{self, Attempts, Conflict, Isolation};
 use quorate_shards::{KeyRange, Page};
 use tokio::time::Instant;
 
@@ -59,6 +59,10 @@ impl Transaction {
             memory: node.memory.empty_reservation(),
             effort: 0,
         }
+    }
+
+    pub(crate) fn enlist(&mut self, attempts: &Attempts) {
+        attempts.enlist(&mut self.keys);
     }
 
     pub(crate) async fn commit(self) -> Result<()> {

@@ -224,6 +224,20 @@ impl Field for Version {
     }
 }
 
+/// Returns the time of the deletion if the head cell has no lock, and a deletion as its newest
+/// version. It allocates nothing, so that a scan can pass many such rows.
+#[must_use]
+pub fn deletion_in_head(cell: &[u8]) -> Option<Timestamp> {
+    // Version 1, no lock, and a newest version.
+    let version = cell.strip_prefix(&[1, 0, 1])?;
+    let (commit, owner) = version.split_first_chunk()?;
+    let (_start, client) = owner.split_first_chunk::<8>()?;
+
+    // The last byte of a varint is its only one below 128.
+    let value = &client[client.iter().position(|byte| *byte < 128)? + 1..];
+    (value == [0]).then(|| Timestamp::from_u64(u64::from_be_bytes(*commit)))
+}
+
 fn take_all<T: Field>(mut cell: Bytes) -> Result<T, DecodeError> {
     let value = T::take(&mut cell)?;
     if cell.is_empty() { Ok(value) } else { Err(DecodeError::Mismatch { field: "cell" }) }

@@ -4,6 +4,7 @@ mod commit;
 mod footprint;
 mod reading;
 
+use std::collections::BTreeMap;
 use std::fmt;
 
 use bytes::Bytes;
@@ -37,6 +38,8 @@ pub struct Client {
     isolation: Isolation,
     owner: Owner,
     is_read_only: bool,
+    /// Whether the commit rolls back the undecided transactions whose locks it meets.
+    has_priority: bool,
     footprint: Footprint,
     /// Some keys that were read, and that others have committed since the start.
     outdated_keys: Vec<Bytes>,
@@ -164,6 +167,7 @@ impl Client {
             isolation: Isolation::Snapshot,
             owner,
             is_read_only: false,
+            has_priority: false,
             footprint: Footprint::new(config.max_transaction_bytes),
             outdated_keys: Vec::new(),
             exchange: Exchange::new(config, owner.client),
@@ -227,6 +231,32 @@ impl Client {
             return Err(Error::Future { at: self.owner.start, present });
         }
         Ok(Answer::Begun(self.owner.start))
+    }
+}
+
+/// For the locks and the one-phase commit of `quorate-shards`. A commit consumes the keys.
+#[doc(hidden)]
+impl Client {
+    pub const fn give_priority(&mut self) {
+        self.has_priority = true;
+    }
+
+    #[must_use]
+    pub const fn owner(&self) -> Owner {
+        self.owner
+    }
+
+    #[must_use]
+    pub const fn writes(&self) -> &BTreeMap<Bytes, Option<Bytes>> {
+        &self.footprint.writes
+    }
+
+    pub fn read_keys(&self) -> impl Iterator<Item = &Bytes> {
+        self.footprint.read_keys.iter()
+    }
+
+    pub fn read_ranges(&self) -> impl Iterator<Item = &KeyRange> {
+        self.footprint.read_ranges.values()
     }
 }
 

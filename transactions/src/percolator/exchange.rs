@@ -44,7 +44,7 @@ pub(super) enum OnLock {
     WaitIfOlder(Owner),
     /// For a validation, because two of them could wait for each other.
     GiveUp,
-    /// For the collector, which rolls the transaction back.
+    /// For the collector and for a commit with priority, which roll the transaction back.
     Break,
 }
 

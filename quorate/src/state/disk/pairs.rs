@@ -6,6 +6,7 @@ use std::ops::{ControlFlow, Range};
 
 use bytes::Bytes;
 
+use super::buffered::Buffered;
 use super::data::{Buffer, Data, or_unwind};
 use super::layout::PREFIX_BYTES;
 use super::owned::{Base, Failure};
@@ -64,6 +65,71 @@ impl fmt::Debug for Pairs<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Pairs").finish_non_exhaustive()
     }
+}
+
+impl Buffered {
+    /// Shows the pairs of `keys` to `visit` in ascending order, until it breaks with a result. Unlike
+    /// [`Pairs`], this needs one search and copies nothing. `visit` must not use the store.
+    pub fn visit<T>(
+        &self,
+        keys: &Range<Bytes>,
+        mut visit: impl FnMut(&[u8], &[u8]) -> ControlFlow<T>,
+    ) -> Option<T> {
+        if keys.is_empty() {
+            return None;
+        }
+        let data = &self.data;
+        let keys = data.stored_key(&keys.start)..data.stored_key(&keys.end);
+        let mut changes = newest_changes(data, &keys).peekable();
+
+        let mut result = None;
+        let mut show = |key: &[u8], value: Option<&[u8]>| {
+            let Some(value) = value else { return ControlFlow::Continue(()) };
+            visit(&key[PREFIX_BYTES + data.scope.len()..], value).map_break(|it| result = Some(it))
+        };
+        let mut show_stored = |key: &[u8], value: &[u8]| {
+            while let Some((changed, change)) = changes.next_if(|(it, _)| it[..] <= *key) {
+                show(changed, change.as_deref())?;
+                if changed[..] == *key {
+                    return ControlFlow::Continue(());
+                }
+            }
+            show(key, Some(value))
+        };
+
+        let mut flow = ControlFlow::Continue(());
+        if let Some(base) = &data.base {
+            or_unwind(base.scan(&keys, Order::Ascending, &mut |key, value| {
+                flow = show_stored(key, value);
+                flow
+            }));
+        }
+
+        // These changes come after the last stored key.
+        while flow.is_continue()
+            && let Some((key, change)) = changes.next()
+        {
+            flow = show(key, change.as_deref());
+        }
+        result
+    }
+}
+
+/// Merges the two buffers in ascending order.
+fn newest_changes<'a>(
+    data: &'a Data,
+    keys: &Range<Bytes>,
+) -> impl Iterator<Item = (&'a Bytes, &'a Option<Bytes>)> {
+    let mut newer = data.buffer.range(keys.clone()).peekable();
+    let mut older = data.committing.range(keys.clone()).peekable();
+    std::iter::from_fn(move || {
+        let Some(&(key, _)) = newer.peek() else { return older.next() };
+        match older.next_if(|(other, _)| *other <= key) {
+            Some(change) if change.0 < key => Some(change),
+            // An older change of the same key is dropped.
+            _ => newer.next(),
+        }
+    })
 }
 
 impl Cursor {

@@ -3,7 +3,7 @@
 use std::pin::pin;
 use std::sync::Arc;
 
-use quorate_shards::transactions::Isolation;
+use quorate_shards::transactions::{Attempts, Isolation};
 use tokio::time::timeout_at;
 
 use super::Session;
@@ -147,6 +147,12 @@ impl Block {
         self.has_statements = true;
         if let Some(transaction) = &mut self.transaction {
             transaction.end_statement();
+        }
+    }
+
+    pub(super) fn enlist(&mut self, attempts: &Attempts) {
+        if let Some(transaction) = &mut self.transaction {
+            transaction.enlist(attempts);
         }
     }
 

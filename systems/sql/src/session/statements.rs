@@ -4,7 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate::{ClientError, NodeId};
-use tokio::time::{Instant, sleep};
+use quorate_shards::transactions::Attempts;
+use tokio::time::Instant;
 
 use super::Session;
 use super::block::{Block, Phase};
@@ -48,27 +49,34 @@ impl Session {
         let is_repeatable = matches!(statement, Statement::Query(_) | Statement::Define(_));
         let may_repeat = self.block().is_unused() && call.is_last && is_repeatable;
         let mut interruption = self.interruption();
+        if !may_repeat {
+            return self.attempt(statement, call, &mut interruption, None).await;
+        }
+
+        let mut attempts = self.node.transactions.attempts();
+        let mut losses = 0;
         let deadline = Instant::now() + REPEAT_MAX;
-        let mut max_pause = FIRST_PAUSE;
-        loop {
-            let error = match self.attempt(statement, call, &mut interruption).await {
-                Ok(outcome) => return Ok(outcome),
-                Err(error) => error,
-            };
-            let is_conflict = error.code == Code::Conflict;
-            if !(may_repeat && is_conflict && Instant::now() < deadline) {
-                return Err(error);
+        let result = loop {
+            let result = self.attempt(statement, call, &mut interruption, Some(&attempts)).await;
+            let is_conflict = result.as_ref().is_err_and(|error| error.code == Code::Conflict);
+            let has_time = losses < REPEATS_MIN || Instant::now() < deadline;
+            if !(is_conflict && has_time) {
+                break result;
             }
+            losses += 1;
             self.roll_back();
-            // The pause is random, so that two statements do not collide again.
-            let pause = max_pause * u32::from(self.node.random().to_le_bytes()[0]) / 255;
-            let pausing = async {
-                sleep(pause).await;
+
+            // As in PostgreSQL, only a cancel request or a timeout ends the wait for locks.
+            let waiting = async {
+                attempts.wait().await;
                 Ok(())
             };
-            interruption.guard(pausing).await?;
-            max_pause = PAUSE_MAX.min(max_pause * 2);
-        }
+            if let Err(error) = interruption.guard(waiting).await {
+                break Err(error);
+            }
+        };
+        attempts.end().await;
+        result
     }
 
     /// Fails unless the present statement is the only one of its transaction.
@@ -94,6 +102,7 @@ impl Session {
         statement: &Statement,
         call: &Call<'_>,
         interruption: &mut Interruption,
+        attempts: Option<&Attempts>,
     ) -> Result<Outcome> {
         let mut outcome = match statement {
             // Neither a commit nor the reading of a message may be interrupted.
@@ -103,6 +112,9 @@ impl Session {
         };
         if let Some(block) = &mut self.block {
             block.end_statement();
+            if let Some(attempts) = attempts {
+                block.enlist(attempts);
+            }
         }
         if call.is_last && self.phase() == Phase::Implicit {
             outcome.has_committed_writes = self.block.as_ref().is_some_and(Block::has_writes);
@@ -217,6 +229,5 @@ impl Job {
 
 /// The time for which a single statement is repeated, before its client hears 40001.
 const REPEAT_MAX: Duration = Duration::from_secs(10);
-
-const FIRST_PAUSE: Duration = Duration::from_millis(2);
-const PAUSE_MAX: Duration = Duration::from_millis(64);
+/// A slower statement is still repeated this often, so that it gets to run with locks.
+const REPEATS_MIN: u32 = 2;

@@ -116,12 +116,8 @@ impl Client {
 
     fn send_next(&mut self, now: Instant, mut commit: Commit) {
         let owner = self.owner;
-        let mut on_lock = OnLock::GiveUp;
         let mut jobs = match &mut commit.step {
-            Step::Locking => {
-                on_lock = OnLock::WaitIfOlder(owner);
-                self.next_prewrites(now, &mut commit)
-            }
+            Step::Locking => self.next_prewrites(now, &mut commit),
             Step::Stamping => vec![Job::timestamp(false)],
             Step::Validating(at) => self.next_validations(*at),
             Step::Deciding(at) => {
@@ -154,6 +150,12 @@ impl Client {
             }
             _ => {}
         }
+
+        let on_lock = match commit.step {
+            _ if self.has_priority => OnLock::Break,
+            Step::Locking => OnLock::WaitIfOlder(owner),
+            _ => OnLock::GiveUp,
+        };
         self.exchange.begin(now, jobs, on_lock);
         self.phase = Phase::Committing(commit);
     }

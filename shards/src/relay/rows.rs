@@ -1,0 +1,36 @@
+//! The conditions under which the state may answer a read of transactions.
+
+use quorate::internal::encode_result;
+use quorate_consensus::raft::Role;
+
+use super::Relay;
+use crate::request::{Extent, Outcome, Read};
+use crate::transactions::protocol::LeaderRequest;
+
+impl Relay {
+    /// Returns the outcome of a confirmed read that must not reach the state.
+    pub(super) fn refuse_row_read(&mut self, number: u32, read: &Read) -> Option<Outcome> {
+        let is_for_leader = matches!(read.extent, Extent::Key | Extent::Scan { .. });
+        if !self.setup.layout.has_transactions || !is_for_leader {
+            return None;
+        }
+
+        // A current state is not enough: only the leader has the reservations and the timestamps.
+        if !self.leads_applied_term(number) {
+            return Some(Outcome::Again);
+        }
+
+        // An answer permits commands that older nodes cannot apply.
+        if read.name == LeaderRequest::NAME && !self.use_version_2() {
+            return Some(Outcome::Done { result: encode_result(&Err(LeaderRequest::refusal())) });
+        }
+        None
+    }
+
+    fn leads_applied_term(&self, number: u32) -> bool {
+        self.replicas.get(&number).zip(self.raft(number)).is_some_and(|(replica, raft)| {
+            let status = raft.status();
+            status.role == Role::Leader && status.term == replica.meta.applied.term
+        })
+    }
+}
