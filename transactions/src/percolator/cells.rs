@@ -88,16 +88,18 @@ impl<'a, C: Cells> View<'a, C> {
     /// Returns the refusal of a transaction that began before the horizon.
     pub(super) fn too_old(&self, start: Timestamp) -> Option<Response> {
         let horizon = self.cells.horizon();
-        (start < horizon).then_some(Response::TooOld { horizon })
+        if start < horizon { Some(Response::TooOld { horizon }) } else { None }
     }
 
     /// Returns the newest version that is not above `at`.
     pub(super) fn visible_at(&self, at: Timestamp) -> Result<Option<Version>, DecodeError> {
         match &self.head.newest {
+            // The key was written after the snapshot, so the value is in an older cell.
             Some(newest) if at < newest.commit => {
                 let older = self.cells.range(&[VERSIONS], &after_version(at)).next_back();
                 older.map(|(_, version)| take_all(version)).transpose()
             }
+            // The usual case needs no search.
             newest => Ok(newest.clone()),
         }
     }
@@ -107,6 +109,7 @@ impl<'a, C: Cells> View<'a, C> {
         let Some(newest) = self.head.newest.as_ref().filter(|newest| at < newest.commit) else {
             return Ok(None);
         };
+
         match self.cells.range(&after_version(at), &[MARKS]).next() {
             Some((_, version)) => take_all(version).map(Some),
             None => Ok(Some(newest.clone())),
@@ -118,15 +121,18 @@ impl<'a, C: Cells> View<'a, C> {
         if self.is_locked_by(owner) {
             return Ok(Response::Held);
         }
+
         // A transaction commits a key only if no other one has since its start.
         if let Some(version) = self.first_after(owner.start)?
             && version.owner == owner
         {
             return Ok(Response::Committed(version.commit));
         }
+
         if self.has_mark(owner) {
             return Ok(Response::RolledBack);
         }
+        // Before the horizon, a missing outcome may be a collected one.
         Ok(self.too_old(owner.start).unwrap_or(Response::Missing))
     }
 
@@ -143,14 +149,19 @@ impl<'a, C: Cells> View<'a, C> {
         let mut names = Vec::new();
         if let Some(visible) = self.visible_at(horizon)? {
             let end = match visible.value {
+                // Snapshots at the horizon still read this value.
                 Some(_) => version_name(visible.commit),
+                // A deletion reads the same as no version at all.
                 None => after_version(visible.commit),
             };
             // Oldest first: a deletion that went before an older value would uncover that value.
             names.extend(self.cells.range(&[VERSIONS], &end).take(max).map(|(name, _)| name));
         }
+
+        // The horizon refuses the prewrites against which these marks protect.
         let end = mark_name(Owner { start: horizon, client: ClientId(0) });
-        names.extend(self.cells.range(&[MARKS], &end).take(max - names.len()).map(|it| it.0));
+        let marks = self.cells.range(&[MARKS], &end).map(|(name, _)| name);
+        names.extend(marks.take(max - names.len()));
         Ok(names)
     }
 
@@ -180,7 +191,7 @@ impl Change {
         let is_valid = match self.name.first() {
             None => take_all::<Head>(value).is_ok(),
             Some(&VERSIONS) => self.name == version_name(take_all::<Version>(value)?.commit),
-            Some(&MARKS) => self.name.len() == 17 && value.is_empty(),
+            Some(&MARKS) => self.name.len() == MARK_NAME_BYTES && value.is_empty(),
             Some(_) => false,
         };
         if is_valid { Ok(()) } else { Err(DecodeError::Mismatch { field: "cell" }) }
@@ -265,3 +276,5 @@ fn mark_name(owner: Owner) -> Vec<u8> {
 const HEAD: &[u8] = &[];
 const VERSIONS: u8 = 1;
 const MARKS: u8 = 2;
+/// The kind, the start and the client.
+const MARK_NAME_BYTES: usize = 1 + 8 + 8;

@@ -83,7 +83,7 @@ impl Client {
     pub fn begin(config: Config, id: ClientId, now: Instant, isolation: Isolation) -> Self {
         let mut client = Self::new(config, Owner { start: Timestamp::MIN, client: id });
         client.isolation = isolation;
-        client.exchange.begin(now, vec![Job::timestamp(true)], OnLock::Wait);
+        client.exchange.begin(now, vec![Job::snapshot()], OnLock::Wait);
         client
     }
 
@@ -93,7 +93,7 @@ impl Client {
     pub fn begin_at(config: Config, id: ClientId, now: Instant, at: Timestamp) -> Self {
         let mut client = Self::new(config, Owner { start: at, client: id });
         client.is_read_only = true;
-        client.exchange.begin(now, vec![Job::timestamp(false)], OnLock::Wait);
+        client.exchange.begin(now, vec![Job::new_timestamp()], OnLock::Wait);
         client
     }
 
@@ -219,6 +219,7 @@ impl Client {
             Phase::Getting(get) => self.answer = self.handle_values(now, get, outcome).transpose(),
             Phase::Scanning(scan) => self.answer = self.handle_page(now, scan, outcome).transpose(),
             Phase::Committing(commit) => self.continue_commit(now, commit, outcome),
+            // No batch runs in these phases.
             phase @ (Phase::Open | Phase::Ended) => self.phase = phase,
         }
     }
@@ -227,7 +228,8 @@ impl Client {
         let present = outcome.timestamp()?;
         if !self.is_read_only {
             self.owner.start = present;
-        } else if present < self.owner.start {
+        } else if self.owner.start > present {
+            // Later commits could still change that snapshot.
             return Err(Error::Future { at: self.owner.start, present });
         }
         Ok(Answer::Begun(self.owner.start))

@@ -51,7 +51,7 @@ impl Collector {
     #[must_use]
     pub fn begin(config: Config, id: ClientId, now: Instant, retention: Duration) -> Self {
         let mut exchange = Exchange::new(config, id);
-        exchange.begin(now, vec![Job::timestamp(false)], OnLock::Break);
+        exchange.begin(now, vec![Job::new_timestamp()], OnLock::Break);
         Self {
             retention,
             horizon: Timestamp::MIN,
@@ -86,10 +86,12 @@ impl Collector {
                 self.horizon = horizon.unwrap_or(Timestamp::MIN);
                 self.resolve_from(Bytes::new())
             }
+            // No shard may drop an outcome before the locks of all shards are resolved.
             Step::Resolving => match outcome.page()?.next {
                 Some(next) => self.resolve_from(next),
                 None => self.raise_from(Bytes::new()),
             },
+            // A row drops only versions from before the horizon of its shard.
             Step::Raising => match outcome.page()?.next {
                 Some(next) => self.raise_from(next),
                 None => self.search_from(Bytes::new()),
@@ -99,6 +101,7 @@ impl Collector {
                 self.note_garbage(page.rows.iter().map(|(key, response)| (key, response)));
                 self.drop_garbage(page.next)
             }
+            // A row with many versions answers that it needs another write.
             Step::Dropping { next } => {
                 self.note_garbage(outcome.answered()?.iter().flat_map(responses));
                 self.drop_garbage(next)
@@ -133,6 +136,7 @@ impl Collector {
         if self.dirty_keys.is_empty() {
             return next.map(|next| self.search_from(next)).unwrap_or_default();
         }
+
         self.step = Step::Dropping { next };
         let write = Write::Collect { horizon: self.horizon };
         let keys = std::iter::from_fn(|| self.dirty_keys.pop());

@@ -14,7 +14,7 @@ use bytes::Bytes;
 use quorate_clocks::Timestamp;
 use quorate_core::{Instant, exponential_backoff};
 
-use super::round::{Job, Round};
+use super::round::{Job, Progress, Round};
 use super::{
     Call, ClientId, Config, Error, Lock, Owner, Page, Read, Reply, Request, RequestId, Response,
     Write,
@@ -60,10 +60,18 @@ pub(super) struct Outcome {
 #[derive(Clone, Debug, PartialEq)]
 enum Stage {
     Idle,
+    /// The batch itself is running.
     Calling,
+    /// Asks the primaries for the outcomes of the blockers.
     Asking(BTreeMap<Owner, Blocker>),
-    Resolving { must_pause: bool },
-    Pausing { until: Instant },
+    /// Commits or unlocks the keys of decided blockers.
+    Resolving {
+        must_pause: bool,
+    },
+    /// Waits for a live blocker.
+    Pausing {
+        until: Instant,
+    },
 }
 
 /// The locks of one other transaction.
@@ -112,8 +120,8 @@ impl Exchange {
         reply: Reply,
     ) -> Option<Outcome> {
         match self.round.handle_reply(now, id, reply) {
-            Ok(false) => None,
-            Ok(true) => self.end_round(now),
+            Ok(Progress::Waiting) => None,
+            Ok(Progress::Complete) => self.end_round(now),
             Err(error) => Some(self.end(Some(error))),
         }
     }
@@ -122,8 +130,11 @@ impl Exchange {
         if matches!(self.stage, Stage::Pausing { until } if until <= now) {
             self.call_again(now);
         }
-        let error = self.round.handle_timeout(now).err()?;
-        Some(self.end(Some(error)))
+
+        match self.round.handle_timeout(now) {
+            Ok(()) => None,
+            Err(error) => Some(self.end(Some(error))),
+        }
     }
 
     pub(super) fn poll_timeout(&self) -> Option<Instant> {
@@ -154,6 +165,7 @@ impl Exchange {
             Stage::Asking(blockers) => return self.resolve(now, blockers, jobs),
             Stage::Resolving { must_pause: true } => self.pause(now),
             Stage::Resolving { must_pause: false } => self.call_again(now),
+            // No request is open in these stages.
             Stage::Idle | Stage::Pausing { .. } => {}
         }
         None
@@ -166,21 +178,31 @@ impl Exchange {
             self.timestamp = timestamp;
             self.timestamp_at = now;
         }
+
         let mut blockers = BTreeMap::new();
         let mut is_refused = false;
         for (key, response) in self.batch.iter().flat_map(responses) {
             match response {
                 Response::Locked(lock) => note_lock(&mut blockers, key, lock),
+                // The transaction fails anyway, so no lock is worth resolving.
                 Response::Changed | Response::TooOld { .. } | Response::RolledBack => {
                     is_refused = true;
                 }
+                // The row has served the call.
                 _ => {}
             }
         }
         if blockers.is_empty() || is_refused {
             return Some(self.end(None));
         }
+
+        self.ask_primaries(now, blockers);
+        None
+    }
+
+    fn ask_primaries(&mut self, now: Instant, blockers: BTreeMap<Owner, Blocker>) {
         let present = match self.on_lock {
+            // At this time, every lock has expired.
             OnLock::Break => Timestamp::MAX,
             _ => self.present(now),
         };
@@ -193,9 +215,9 @@ impl Exchange {
             };
             Job::new(blocker.primary.clone(), call)
         };
+
         self.round.begin(now, self.take_batch(blockers.iter().map(ask)));
         self.stage = Stage::Asking(blockers);
-        None
     }
 
     /// Completes the work of the decided transactions. `answers` are in the order of `blockers`.
@@ -209,21 +231,25 @@ impl Exchange {
         let mut must_pause = false;
         for ((owner, blocker), answer) in blockers.into_iter().zip(answers) {
             let write = match answer.reply {
+                // The owner may have died after its decision.
                 Some(Reply::Row(Response::Committed(at))) => Write::Commit { owner, at },
                 // The collector resolves all locks of a commit before it drops the outcome.
                 Some(Reply::Row(Response::RolledBack | Response::TooOld { .. })) => {
                     Write::Unlock { owner }
                 }
+                // The blocker is alive and undecided.
                 _ if self.may_wait_for(owner) => {
                     must_pause = true;
                     continue;
                 }
+                // Waiting could deadlock. The batch ends with its `Locked` replies.
                 _ => return Some(self.end(None)),
             };
             for key in blocker.secondaries {
                 jobs.push(Job::new(key, Call::Write(write.clone())));
             }
         }
+
         if !jobs.is_empty() {
             self.round.begin(now, self.take_batch(jobs.into_iter()));
             self.stage = Stage::Resolving { must_pause };
@@ -275,7 +301,7 @@ impl Outcome {
         self.error.map_or(Ok(self.jobs), Err)
     }
 
-    /// Returns the reply to [`Job::timestamp`].
+    /// Returns the reply to a request for a timestamp.
     pub(super) fn timestamp(self) -> Result<Timestamp, Error> {
         match self.answered()?.pop().and_then(|job| job.reply) {
             Some(Reply::Timestamp(timestamp)) => Ok(timestamp),

@@ -69,7 +69,9 @@ fn get(row: &View<'_, impl Cells>, at: Timestamp) -> Result<Response, DecodeErro
     if let Some(refusal) = row.too_old(at).or_else(|| lock_before(row, at)) {
         return Ok(refusal);
     }
+
     let value = row.visible_at(at)?.and_then(|version| version.value);
+    // With this hint, a client can give up before it takes any lock.
     if row.head.newest.as_ref().is_some_and(|newest| at < newest.commit) {
         return Ok(Response::Outdated(value));
     }
@@ -84,9 +86,13 @@ fn validate(
     if let Some(refusal) = row.too_old(owner.start) {
         return Ok(refusal);
     }
+
+    // A version after `commit` is later in the serial order, and so no conflict.
     if row.first_after(owner.start)?.is_some_and(|version| version.commit <= commit) {
         return Ok(Response::Changed);
     }
+
+    // A scanned range may contain keys that the transaction writes itself.
     if row.is_locked_by(owner) {
         return Ok(Response::Nothing);
     }

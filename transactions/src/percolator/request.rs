@@ -120,6 +120,7 @@ impl Call {
             (_, Reply::Refused { .. })
             | (Self::Timestamp { .. }, Reply::Timestamp(_))
             | (Self::Read(_) | Self::Write(_), Reply::Row(_)) => true,
+            // A page must stay within its range and make progress, or the scan would never end.
             (Self::Scan { end, .. }, Reply::Page(Page { rows, next, .. })) => {
                 let asked = KeyRange { first: key.clone(), end: end.clone() };
                 let read =

@@ -38,6 +38,12 @@ pub(super) struct Job {
     pub(super) reply: Option<Reply>,
 }
 
+/// The state of a round after a reply.
+pub(super) enum Progress {
+    Waiting,
+    Complete,
+}
+
 impl Round {
     pub(super) fn new(config: Config, client: ClientId) -> Self {
         Self {
@@ -80,28 +86,34 @@ impl Round {
         Some(Request { id, key, call })
     }
 
-    /// Returns whether the reply was the last one. Fails if it is a refusal.
+    /// Fails if the reply is a refusal.
     pub(super) fn handle_reply(
         &mut self,
         now: Instant,
         id: RequestId,
         reply: Reply,
-    ) -> Result<bool, Error> {
-        let Some(job) = self.open_job(id).filter(|job| job.call.fits(&job.key, &reply)) else {
-            return Ok(false);
-        };
+    ) -> Result<Progress, Error> {
+        // The reply is late or repeated.
+        let Some(job) = self.open_job(id) else { return Ok(Progress::Waiting) };
+        // An invalid reply counts as lost.
+        if !job.call.fits(&job.key, &reply) {
+            return Ok(Progress::Waiting);
+        }
         if let Reply::Refused { reason } = reply {
             return Err(Error::Refused { reason });
         }
+
         job.reply = Some(reply);
         self.unanswered -= 1;
         self.note_progress(now);
         let duration = now.saturating_duration_since(self.began_at);
         self.slowest = self.slowest.max(duration);
-        if self.unanswered == 0 {
-            self.adapt_batches(duration);
+
+        if self.unanswered > 0 {
+            return Ok(Progress::Waiting);
         }
-        Ok(self.unanswered == 0)
+        self.adapt_batches(duration);
+        Ok(Progress::Complete)
     }
 
     pub(super) fn handle_timeout(&mut self, now: Instant) -> Result<(), Error> {
@@ -109,9 +121,10 @@ impl Round {
             return Ok(());
         }
         let Config { repeat_interval, timeout, .. } = self.config;
-        if self.heard_at + timeout <= now {
+        if now >= self.heard_at + timeout {
             return Err(Error::Unavailable { cause: format!("no reply within {timeout:?}") });
         }
+
         self.repeats += 1;
         let pause = exponential_backoff(repeat_interval, timeout / 4, self.repeats);
         self.repeat_at = now + pause.max(PAUSE_MIN);
@@ -138,10 +151,14 @@ impl Round {
     }
 
     fn adapt_batches(&mut self, duration: Duration) {
-        let is_full = self.jobs.iter().map(Job::bytes).sum::<usize>() >= self.batch_bytes;
-        if is_full && duration < self.config.timeout / 20 {
+        // A batch that is not full says nothing about the speed of the link.
+        if self.jobs.iter().map(Job::bytes).sum::<usize>() < self.batch_bytes {
+            return;
+        }
+
+        if duration < self.config.timeout / 20 {
             self.batch_bytes = self.batch_bytes.saturating_mul(2).min(self.config.max_batch_bytes);
-        } else if is_full && duration > self.config.timeout / 5 {
+        } else if duration > self.config.timeout / 5 {
             self.batch_bytes = (self.batch_bytes / 2).max(BATCH_BYTES_MIN.min(self.batch_bytes));
         }
     }
@@ -172,8 +189,13 @@ impl Job {
         Self { key, call, reply: None }
     }
 
-    pub(super) const fn timestamp(may_repeat: bool) -> Self {
-        Self::new(Bytes::new(), Call::Timestamp { may_repeat })
+    /// Asks for a timestamp that may equal the last one.
+    pub(super) const fn snapshot() -> Self {
+        Self::new(Bytes::new(), Call::Timestamp { may_repeat: true })
+    }
+
+    pub(super) const fn new_timestamp() -> Self {
+        Self::new(Bytes::new(), Call::Timestamp { may_repeat: false })
     }
 
     /// Estimates the size of the request on a link.

@@ -60,6 +60,7 @@ impl Row {
         if let Write::Collect { horizon } = write {
             self.horizon = self.horizon.max(horizon);
         }
+
         let effect = self.in_memory().write(write);
         for Change { name, value } in effect.changes {
             match value {
@@ -121,8 +122,10 @@ impl Wire for Row {
         let mut row = Self { horizon: Field::take(input)?, cells: CellMap::new() };
         for Change { name, value } in Vec::take(input)? {
             let is_in_order = row.cells.last_key_value().is_none_or(|(last, _)| *last < name);
-            let value = value.filter(|_| is_in_order);
-            row.cells.insert(name, value.ok_or(DecodeError::Mismatch { field: "cell" })?);
+            match value {
+                Some(value) if is_in_order => row.cells.insert(name, value),
+                _ => return Err(DecodeError::Mismatch { field: "cell" }),
+            };
         }
         Ok(row)
     }

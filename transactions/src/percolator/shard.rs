@@ -98,12 +98,14 @@ impl Shard {
                 Kind::Keys(found) if found != config.keys => {
                     return Err(WrongLog { found });
                 }
+                // The log belongs to this shard.
                 Kind::Keys(_) => {}
                 Kind::Changes { key, changes } => rows.change(&key, &changes),
                 Kind::Horizon(horizon) => rows.horizon = horizon,
                 Kind::Ceiling(logged) => ceiling = logged,
             }
         }
+
         let mut shard = Self {
             config,
             rows,
@@ -146,7 +148,7 @@ impl Shard {
                 Reply::Page(Page { next: page.next.or(next_shard), ..page })
             }
             Call::RaiseHorizon(horizon) => {
-                if self.rows.horizon < horizon {
+                if horizon > self.rows.horizon {
                     self.rows.horizon = horizon;
                     self.persist(Kind::Horizon(horizon));
                 }
@@ -167,10 +169,12 @@ impl Shard {
 
     fn write(&mut self, key: Bytes, write: Write) -> Reply {
         let max = self.config.max_bytes;
+        // Only new values are refused, so that a full shard can still be emptied.
         if self.rows.bytes > max && matches!(write, Write::Prewrite { value: Some(_), .. }) {
             let reason = format!("the shard has more than {max} bytes: delete keys, and collect");
             return Reply::Refused { reason };
         }
+
         let effect = self.rows.row(&key).write(write);
         if !effect.changes.is_empty() {
             self.rows.change(&key, &effect.changes);
@@ -190,12 +194,14 @@ impl Shard {
         if self.checkpoint.is_some() || self.logged_bytes <= limit {
             return;
         }
+
         let first = self.persist(Kind::Keys(self.config.keys.clone()));
         for kind in self.rows.records() {
             self.persist(kind);
         }
         self.persist(Kind::Horizon(self.rows.horizon));
         let last = self.persist(Kind::Ceiling(self.oracle.ceiling));
+
         self.checkpoint = Some(Checkpoint { first, last });
         self.logged_bytes = self.rows.bytes;
     }
@@ -214,6 +220,7 @@ impl Protocol for Shard {
             self.ignored += 1;
             return;
         };
+
         // A second oracle would break the order of all transactions.
         let is_misrouted = matches!(call, Call::Timestamp { .. }) && !key.is_empty();
         let is_full = self.outputs.len() >= self.config.max_outputs;
@@ -221,7 +228,9 @@ impl Protocol for Shard {
             self.ignored += 1;
             return;
         }
+
         let reply = self.serve(now, key, call);
+        // Even a read may show a change that a crash would undo.
         self.outputs.send_when_durable(from, Message::Reply { id, reply });
         self.begin_checkpoint_if_due();
     }

@@ -94,6 +94,13 @@ impl Field for Reply {
     }
 }
 
+/// ```text
+/// 1 Get        at
+/// 2 Validate   owner | commit
+/// 3 Status     owner
+/// 4 OldLock    horizon
+/// 5 Garbage    horizon
+/// ```
 impl Field for Read {
     fn put(&self, out: &mut BytesMut) {
         match self {
@@ -117,6 +124,14 @@ impl Field for Read {
     }
 }
 
+/// ```text
+/// 1 Prewrite   lock | option value
+/// 2 Extend     owner | expires
+/// 3 Commit     owner | at
+/// 4 Abort      owner | now
+/// 5 Unlock     owner
+/// 6 Collect    horizon
+/// ```
 impl Field for Write {
     fn put(&self, out: &mut BytesMut) {
         match self {
@@ -145,6 +160,12 @@ impl Field for Write {
     }
 }
 
+/// ```text
+/// 1 Nothing          5 TooOld      horizon     9 RolledBack
+/// 2 Value    value   6 Held                   10 Garbage
+/// 3 Locked   lock    7 Missing                11 Outdated   option value
+/// 4 Changed          8 Committed   at
+/// ```
 impl Field for Response {
     fn put(&self, out: &mut BytesMut) {
         match self {

@@ -86,15 +86,20 @@ impl Write {
 
 fn prewrite(mut row: View<'_, impl Cells>, intent: Intent) -> Result<Effect, DecodeError> {
     let owner = intent.lock.owner;
+    // A repeated request.
     if row.is_locked_by(owner) {
         return Ok(unchanged(Response::Held));
     }
+
+    // The first committer wins. Otherwise its update would be lost.
     if let Some(version) = row.first_after(owner.start)? {
         let is_repeat = version.owner == owner;
         let response =
             if is_repeat { Response::Committed(version.commit) } else { Response::Changed };
         return Ok(unchanged(response));
     }
+
+    // Readers rely on the rollback, so a late prewrite must not revive the transaction.
     if intent.lock.primary.is_none() && row.has_mark(owner) {
         return Ok(unchanged(Response::RolledBack));
     }
@@ -102,9 +107,11 @@ fn prewrite(mut row: View<'_, impl Cells>, intent: Intent) -> Result<Effect, Dec
     if let Some(refusal) = row.too_old(owner.start) {
         return Ok(unchanged(refusal));
     }
+
     if let Some(other) = row.lock() {
         return Ok(unchanged(Response::Locked(other.clone())));
     }
+
     row.head.intent = Some(intent);
     Ok(Effect { response: Response::Held, changes: vec![Change::head(&row.head)] })
 }
@@ -119,6 +126,7 @@ fn extend(
             lock.expires = expires;
             Ok(Effect { response: Response::Held, changes: vec![Change::head(&row.head)] })
         }
+        // The request is late, or the transaction has lost its lock.
         _ => row.status(owner).map(unchanged),
     }
 }
@@ -129,10 +137,14 @@ fn commit(
     at: Timestamp,
 ) -> Result<Effect, DecodeError> {
     // A commit at or before the start would break the order of the versions.
-    let Some(intent) = row.head.intent.take_if(|it| it.lock.owner == owner && owner.start < at)
-    else {
+    if at <= owner.start {
+        return row.status(owner).map(unchanged);
+    }
+    // Without the lock, the request is a repeat, or the transaction was rolled back.
+    let Some(intent) = row.head.intent.take_if(|intent| intent.lock.owner == owner) else {
         return row.status(owner).map(unchanged);
     };
+
     let replaced = row.head.newest.replace(Version { commit: at, owner, value: intent.value });
     let mut changes = vec![Change::head(&row.head)];
     changes.extend(replaced.as_ref().map(Change::older_version));
@@ -142,12 +154,15 @@ fn commit(
 fn abort(row: View<'_, impl Cells>, owner: Owner, now: Timestamp) -> Result<Effect, DecodeError> {
     let is_alive = row.lock().is_some_and(|lock| now < lock.expires);
     match row.status(owner)? {
+        // The owner has extended the primary, which the lock of a secondary does not show.
         Response::Held if is_alive => Ok(unchanged(Response::Held)),
+        // A missing prewrite may still arrive, so it needs the mark too.
         Response::Held | Response::Missing => {
             let mut effect = unlock(row, owner);
             effect.changes.push(Change::mark(owner));
             Ok(effect)
         }
+        // An outcome never changes.
         decided => Ok(unchanged(decided)),
     }
 }
@@ -167,6 +182,8 @@ fn collect(mut row: View<'_, impl Cells>, horizon: Timestamp) -> Result<Effect, 
     if changes.len() == COLLECTED_CELLS_MAX {
         return Ok(Effect { response: Response::Garbage, changes });
     }
+
+    // The deletion goes last, when no older value is left for it to hide.
     if row.is_deleted_at(horizon) {
         row.head.newest = None;
         changes.push(Change::head(&row.head));

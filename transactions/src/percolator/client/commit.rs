@@ -34,16 +34,17 @@ pub(super) struct Commit {
 
 #[derive(Clone, Debug, PartialEq)]
 enum Step {
+    /// Prewrites the keys, batch by batch.
     Locking,
+    /// Takes the commit timestamp.
     Stamping,
+    /// Checks that the reads are unchanged at the commit timestamp.
     Validating(Timestamp),
+    /// Commits the primary.
     Deciding(Timestamp),
     /// Sends `write` to the remaining locks. The answer waits until the last batch is sent, so that
     /// large transactions cannot pile up in the background.
-    Finishing {
-        write: Write,
-        answer: Option<Result<Answer, Error>>,
-    },
+    Finishing { write: Write, answer: Option<Result<Answer, Error>> },
 }
 
 impl Client {
@@ -57,6 +58,7 @@ impl Client {
         self.check_open()?;
         self.abandon_read();
         self.phase = Phase::Ended;
+
         let Some(primary) = self.footprint.writes.keys().next().cloned() else {
             // A snapshot is a state between two commits, so reads alone need no validation.
             self.answer = Some(Ok(Answer::Committed(self.owner.start)));
@@ -66,6 +68,7 @@ impl Client {
             self.answer = Some(Err(conflict.into()));
             return Ok(());
         }
+
         let extend_at = now + self.exchange.lock_life() / 3;
         let commit = Commit { step: Step::Locking, primary, locked: BTreeSet::new(), extend_at };
         self.send_next(now, commit);
@@ -89,12 +92,15 @@ impl Client {
             }
             finishing @ Step::Finishing { .. } => Ok(finishing),
         };
+
         commit.step = match next {
             Ok(step) => step,
+            // The primary may have committed, so all other locks must stay.
             Err(Error::Unknown) => {
                 self.answer = Some(Err(Error::Unknown));
                 return;
             }
+            // The primary has not committed, and never will.
             Err(error) => {
                 let write = Write::Unlock { owner: self.owner };
                 Step::Finishing { write, answer: Some(Err(error)) }
@@ -110,45 +116,31 @@ impl Client {
         if let Some(key) = self.outdated_keys.iter().find(is_written) {
             return Some(Conflict::Write { key: key.clone() });
         }
+
         let is_validated = self.isolation == Isolation::Serializable;
         (is_validated && !self.outdated_keys.is_empty()).then_some(Conflict::Serialization)
     }
 
     fn send_next(&mut self, now: Instant, mut commit: Commit) {
         let owner = self.owner;
-        let mut jobs = match &mut commit.step {
-            Step::Locking => self.next_prewrites(now, &mut commit),
-            Step::Stamping => vec![Job::timestamp(false)],
-            Step::Validating(at) => self.next_validations(*at),
-            Step::Deciding(at) => {
-                vec![Job::new(
-                    commit.primary.clone(),
-                    Call::Write(Write::Commit { owner, at: *at }),
-                )]
-            }
-            Step::Finishing { write, answer } => {
-                let jobs = self.next_releases(write, &commit.primary, &mut commit.locked);
-                if commit.locked.is_empty() && answer.is_some() {
-                    self.answer = answer.take();
-                }
-                jobs
-            }
-        };
-        match commit.step {
-            Step::Validating(at) if jobs.is_empty() => {
+        let mut jobs = self.next_jobs(now, &mut commit);
+        if jobs.is_empty() {
+            // Either all reads are validated, or the last lock is released.
+            if let Step::Validating(at) = commit.step {
                 commit.step = Step::Deciding(at);
-                return self.send_next(now, commit);
+                self.send_next(now, commit);
             }
-            _ if jobs.is_empty() => return,
-            Step::Locking | Step::Validating(_) if commit.extend_at < now => {
-                let life = self.exchange.lock_life();
-                let expires = after(self.exchange.present(now), life);
-                let extend = Call::Write(Write::Extend { owner, expires });
-                // The extension must not wait behind a large batch.
-                jobs.insert(0, Job::new(commit.primary.clone(), extend));
-                commit.extend_at = now + life / 3;
-            }
-            _ => {}
+            return;
+        }
+
+        let may_take_long = matches!(commit.step, Step::Locking | Step::Validating(_));
+        if commit.extend_at < now && may_take_long {
+            let life = self.exchange.lock_life();
+            let expires = after(self.exchange.present(now), life);
+            let extend = Call::Write(Write::Extend { owner, expires });
+            // The extension must not wait behind a large batch.
+            jobs.insert(0, Job::new(commit.primary.clone(), extend));
+            commit.extend_at = now + life / 3;
         }
 
         let on_lock = match commit.step {
@@ -158,6 +150,26 @@ impl Client {
         };
         self.exchange.begin(now, jobs, on_lock);
         self.phase = Phase::Committing(commit);
+    }
+
+    /// Returns the next batch of the present step, which is empty at the end of the step.
+    fn next_jobs(&mut self, now: Instant, commit: &mut Commit) -> Vec<Job> {
+        match &mut commit.step {
+            Step::Locking => self.next_prewrites(now, commit),
+            Step::Stamping => vec![Job::new_timestamp()],
+            Step::Validating(at) => self.next_validations(*at),
+            Step::Deciding(at) => {
+                let decision = Write::Commit { owner: self.owner, at: *at };
+                vec![Job::new(commit.primary.clone(), Call::Write(decision))]
+            }
+            Step::Finishing { write, answer } => {
+                let jobs = self.next_releases(write, &commit.primary, &mut commit.locked);
+                if commit.locked.is_empty() && answer.is_some() {
+                    self.answer = answer.take();
+                }
+                jobs
+            }
+        }
     }
 
     fn next_prewrites(&mut self, now: Instant, commit: &mut Commit) -> Vec<Job> {
@@ -181,12 +193,14 @@ impl Client {
                 }
                 other => refusal_of(other),
             };
+
             commit.locked.remove(key);
             // A lock stays unresolved if another row refuses the transaction, and is not the cause.
             if refusal.is_none() || !matches!(response, Response::Locked(_)) {
                 refusal = Some(error);
             }
         }
+
         match outcome.error.or(refusal) {
             Some(error) => {
                 // The mark at the primary lets others remove the locks at once if this client dies.
@@ -195,6 +209,7 @@ impl Client {
                 }
                 Err(error)
             }
+            // Only now does every reader with a later timestamp meet the locks.
             None if self.footprint.writes.is_empty() => Ok(Step::Stamping),
             None => Ok(Step::Locking),
         }
@@ -205,6 +220,7 @@ impl Client {
         let footprint = &mut self.footprint;
         let keys = std::iter::from_fn(|| footprint.read_keys.pop_first());
         let ranges = std::iter::from_fn(|| footprint.read_ranges.pop_first());
+
         let key_jobs = keys.map(|key| Job::new(key, Call::Read(read)));
         let range_jobs = ranges.take(BATCH_SPANS_MAX).map(|(first, KeyRange { end, .. })| {
             Job::new(first, Call::Scan { end, max_rows: PAGE_ROWS_MAX, read })
@@ -216,6 +232,7 @@ impl Client {
         for job in outcome.answered()? {
             for (_, response) in responses(&job) {
                 match response {
+                    // `Held` answers an extension of the primary lock.
                     Response::Nothing | Response::Held => {}
                     Response::Changed | Response::Locked(_) => {
                         return Err(Conflict::Serialization.into());
@@ -223,7 +240,9 @@ impl Client {
                     other => return Err(refusal_of(other)),
                 }
             }
+
             if let (Call::Scan { end, .. }, Some(Reply::Page(page))) = (job.call, job.reply) {
+                // The shard may have collected a deletion that would be a conflict.
                 if self.owner.start < page.horizon {
                     return Err(Conflict::TooOld { limit: page.horizon }.into());
                 }
@@ -247,6 +266,7 @@ impl Client {
                 let write = Write::Commit { owner: self.owner, at };
                 Ok(Step::Finishing { write, answer: Some(Ok(Answer::Committed(at))) })
             }
+            // Another transaction has taken this one for dead, or has had priority.
             Some(Reply::Row(Response::RolledBack)) => Err(Conflict::Expired.into()),
             // An earlier copy of the request may have committed, and its outcome may be collected.
             _ => Err(Error::Unknown),

@@ -38,6 +38,7 @@ impl Footprint {
             None => 0,
         };
         self.resize(freed, cost(&value))?;
+
         self.read_keys.remove(&key);
         self.writes.insert(key, value);
         Ok(())
@@ -56,11 +57,13 @@ impl Footprint {
         if range.is_empty() {
             return Ok(());
         }
+
         if let Some((_, before)) = self.read_ranges.range(..=range.first.clone()).next_back()
             && reaches(before, &range.first)
         {
             range.first = before.first.clone();
         }
+
         let mut joined = Vec::new();
         let mut freed = 0;
         for (first, other) in self.read_ranges.range(range.first.clone()..) {
@@ -72,6 +75,8 @@ impl Footprint {
             freed += ENTRY_BYTES + other.bytes();
             joined.push(first.clone());
         }
+
+        // The limit is checked first, so that a refusal changes nothing.
         self.resize(freed, ENTRY_BYTES + range.bytes())?;
         for first in joined {
             self.read_ranges.remove(&first);

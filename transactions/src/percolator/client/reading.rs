@@ -42,15 +42,18 @@ impl Client {
         keys: impl IntoIterator<Item = Bytes>,
     ) -> Result<(), Error> {
         self.check_open()?;
+
         let mut get = Get { keys: Vec::new(), values: BTreeMap::new(), unasked: Vec::new() };
         for key in keys {
             self.check_key(&key)?;
-            match self.footprint.writes.get(&key) {
-                Some(own) => _ = get.values.insert(key.clone(), own.clone()),
-                None => get.unasked.push(key.clone()),
+            if let Some(own) = self.footprint.writes.get(&key) {
+                get.values.insert(key.clone(), own.clone());
+            } else {
+                get.unasked.push(key.clone());
             }
             get.keys.push(key);
         }
+
         self.abandon_read();
         self.answer = self.continue_get(now, get).map(Ok);
         Ok(())
@@ -88,6 +91,7 @@ impl Client {
             }
             get.values.insert(key, value);
         }
+
         self.note_outdated(jobs.iter().flat_map(responses));
         Ok(self.continue_get(now, get))
     }
@@ -100,34 +104,33 @@ impl Client {
         outcome: Outcome,
     ) -> Result<Option<Answer>, Error> {
         let page = outcome.page()?;
+        // The shard may have removed rows that this snapshot needs.
         if self.owner.start < page.horizon {
             return Err(Conflict::TooOld { limit: page.horizon }.into());
         }
+
         let mut values = values_of(page.rows.iter().map(|(key, response)| (key, response)))?;
         let mut next = page.next;
         let mut searched = up_to(&scan.rest, next.as_ref());
-        let mut own_rows = 0;
-        for (key, value) in self.footprint.writes.range::<[u8], _>(searched.bounds()) {
-            values.insert(key.clone(), value.clone());
-            own_rows += usize::from(value.is_some());
-            // Further writes are after the first key of the next page.
-            if own_rows > scan.wanted_rows {
-                break;
-            }
-        }
+        self.overlay_writes(&mut values, &searched, scan.wanted_rows);
+
+        // Surplus rows are left to the next page, and do not count as read.
         let mut present = values.into_iter().filter_map(|(key, value)| Some((key, value?)));
         let rows = Vec::from_iter(present.by_ref().take(scan.wanted_rows));
         if let Some((key, _)) = present.next() {
             searched.end = Some(key.clone());
             next = Some(key);
         }
+
         let responses = page.rows.iter().map(|(key, response)| (key, response));
         self.note_outdated(responses.filter(|(key, _)| searched.contains(key)));
         // A new key in the searched range would change the result as much as a new value.
         if self.isolation == Isolation::Serializable {
             self.footprint.read_range(searched)?;
         }
+
         match next {
+            // The caller gets an empty page only at the end of its range.
             Some(next) if rows.is_empty() => {
                 scan.rest.first = next;
                 scan.page_rows = (scan.page_rows * 2).min(PAGE_ROWS_MAX);
@@ -135,6 +138,26 @@ impl Client {
                 Ok(None)
             }
             next => Ok(Some(Answer::Page { rows, next })),
+        }
+    }
+
+    /// Lets a page show the transaction's own writes in `range`.
+    fn overlay_writes(
+        &self,
+        values: &mut BTreeMap<Bytes, Option<Bytes>>,
+        range: &KeyRange,
+        wanted_rows: usize,
+    ) {
+        let mut own_rows = 0;
+        for (key, value) in self.footprint.writes.range::<[u8], _>(range.bounds()) {
+            values.insert(key.clone(), value.clone());
+            if value.is_some() {
+                own_rows += 1;
+            }
+            // Further writes are after the first key of the next page.
+            if own_rows > wanted_rows {
+                break;
+            }
         }
     }
 
@@ -152,6 +175,7 @@ impl Client {
             let values = get.keys.iter().map(|key| get.values.get(key).cloned().flatten());
             return Some(Answer::Values(values.collect()));
         }
+
         self.exchange.begin(now, jobs, OnLock::Wait);
         self.phase = Phase::Getting(get);
         None
@@ -171,14 +195,18 @@ fn values_of<'a>(
     let mut values = BTreeMap::new();
     let mut is_complete = true;
     for (key, response) in responses {
-        match response {
-            Response::Value(value) => _ = values.insert(key.clone(), Some(value.clone())),
-            Response::Outdated(value) => _ = values.insert(key.clone(), value.clone()),
-            Response::Nothing => _ = values.insert(key.clone(), None),
+        let value = match response {
+            Response::Value(value) => Some(value.clone()),
+            Response::Outdated(value) => value.clone(),
+            Response::Nothing => None,
             Response::TooOld { horizon } => return Err(Conflict::TooOld { limit: *horizon }.into()),
             // A lock stays unresolved if a later row refuses the transaction.
-            _ => is_complete = false,
-        }
+            _ => {
+                is_complete = false;
+                continue;
+            }
+        };
+        values.insert(key.clone(), value);
     }
     if is_complete { Ok(values) } else { Err(unexpected()) }
 }

@@ -25,6 +25,7 @@ impl Oracle {
         let uptime = now.as_nanos().saturating_sub(self.started_at.as_nanos());
         let wall = Wall(self.start_millis.saturating_mul(1_000_000).saturating_add(uptime));
         match self.clock.tick(wall) {
+            // The shard logs the new ceiling before the reply leaves.
             Err(TickError::CeilingReached { needed }) => {
                 self.ceiling = needed;
                 self.clock.ceiling_persisted(needed);

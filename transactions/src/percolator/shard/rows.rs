@@ -49,11 +49,13 @@ impl Rows {
                 page.next = Some(key.clone());
                 break;
             }
+
             let response = InMemory { cells, horizon: self.horizon }.read(read);
             match &response {
                 Response::Nothing => continue,
                 Response::Value(value) | Response::Outdated(Some(value)) => bytes += value.len(),
                 Response::Locked(lock) => bytes += lock.primary.as_ref().map_or(0, Bytes::len),
+                // The other responses have a small, fixed size.
                 _ => {}
             }
             bytes += key.len();
