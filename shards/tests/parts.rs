@@ -2,7 +2,7 @@
 
 mod kinds;
 mod simulated;
-mod world;
+pub(crate) mod world;
 
 use std::collections::BTreeMap;
 use std::fs;

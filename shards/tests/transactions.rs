@@ -1,4 +1,9 @@
-//! Transactions on real nodes. `quorate-transactions` simulates their protocol.
+//! Transactions on real nodes. The submodules run such nodes in virtual time.
+
+mod costs;
+mod faults;
+mod locks;
+mod virtual_cluster;
 
 use std::ops::ControlFlow;
 use std::sync::Arc;

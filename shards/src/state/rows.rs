@@ -26,8 +26,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate::internal::{encode_request, encode_result};
 use quorate::{ClientError, Machine, Query as _};
+use quorate_clocks::Timestamp;
 use quorate_core::{Instant, Timer as _, Wall};
-use quorate_transactions::percolator;
+use quorate_transactions::percolator::{self, Response};
 
 use self::lock_queue::LockQueue;
 use self::reservations::Reservations;
@@ -40,7 +41,9 @@ use crate::command::SPAN_PREFIX;
 use crate::form::Form as _;
 use crate::halt::Cause;
 use crate::request::{Extent, Read};
-use crate::transactions::protocol::{Fence, LeaderRequest, LeaderResponse, RangeCommand};
+use crate::transactions::protocol::{
+    Fence, LeaderRequest, LeaderResponse, PREFETCH_KEYS_MAX, RangeCommand, Validation,
+};
 use crate::transactions::rows::{Encoded, ReadOracle, ReadRow};
 
 pub(super) use stored::StoredRows;
@@ -88,7 +91,9 @@ impl<S: Machine> State<S> {
 
         let row_read = || quorate_codec::decode(&read.query).ok().map(|ReadRow(Encoded(it))| it);
         Some(match (read.name.as_str(), &read.extent) {
-            (ReadRow::NAME, Extent::Key) => memory.of(&rows).read(&rows, key, row_read()?),
+            (ReadRow::NAME, Extent::Key) => {
+                memory.of(&rows).read(&rows, key, row_read()?).map(|it| Encoded(it).to_bytes())
+            }
             (ReadRow::NAME, Extent::Scan { end, max_keys }) => {
                 let keys = KeyRange { start: key.clone(), end: end.clone() };
                 memory.of(&rows).scan(&rows, keys, *max_keys, row_read()?)
@@ -167,10 +172,25 @@ impl LeaderMemory {
                 if let Some(key) = self.lock_queue.blocked_key(&writer) {
                     return Ok(LeaderResponse::Blocked { key });
                 }
-                Ok(match self.window.issue(rows, key, Wall(wall_nanos))? {
-                    Some(timestamp) => LeaderResponse::Timestamp(timestamp),
-                    None => LeaderResponse::NoTimestamp { has_claims: !self.lock_queue.is_empty() },
-                })
+                let Some(at) = self.window.issue(rows, key, Wall(wall_nanos))? else {
+                    return Ok(LeaderResponse::NoTimestamp {
+                        has_claims: !self.lock_queue.is_empty(),
+                    });
+                };
+
+                let Some(Validation { owner, keys }) = writer.validation else {
+                    return Ok(LeaderResponse::Timestamp { at, rows: Vec::new() });
+                };
+                let read = percolator::Read::Validate { owner, commit: at };
+                Ok(LeaderResponse::Timestamp { at, rows: self.of(rows).prefetch(rows, keys, read) })
+            }
+            LeaderRequest::Snapshot { keys } => {
+                let Some(oracle) = self.window.oracle(rows, key)?.filter(|it| !it.is_bound) else {
+                    return Ok(LeaderResponse::Declined);
+                };
+                let at = Timestamp::from_u64(oracle.last);
+                let read = percolator::Read::Get { at };
+                Ok(LeaderResponse::Timestamp { at, rows: self.of(rows).prefetch(rows, keys, read) })
             }
             LeaderRequest::Claim { id, life_millis, keys } => {
                 let life = Duration::from_millis(life_millis);
@@ -199,11 +219,35 @@ impl RangeMemory {
         rows: &StoredRows<'_>,
         key: &Bytes,
         read: percolator::Read,
-    ) -> Result<Bytes, ClientError> {
-        let response = match self.reservations.first_lock(rows, key, |it| it == key, read)? {
-            Some((_, lock)) => percolator::Response::Locked(lock),
-            None => rows.row(key).read(read)?,
-        };
-        encode_request(&Encoded(response))
+    ) -> Result<Response, ClientError> {
+        match self.reservations.first_lock(rows, key, |it| it == key, read)? {
+            Some((_, lock)) => Ok(Response::Locked(lock)),
+            None => rows.row(key).read(read),
+        }
+    }
+
+    /// Returns the final and short answers for `user_keys`. The client asks for all others itself.
+    fn prefetch(
+        &mut self,
+        rows: &StoredRows<'_>,
+        user_keys: Vec<Bytes>,
+        read: percolator::Read,
+    ) -> Vec<(Bytes, Response)> {
+        let mut answers = Vec::new();
+        for user_key in user_keys.into_iter().take(PREFETCH_KEYS_MAX) {
+            let Some(key) = rows.place(&user_key) else { continue };
+            match self.read(rows, &key, read) {
+                Ok(Response::Value(value)) if value.len() > PREFETCH_VALUE_BYTES_MAX => {}
+                Ok(response @ (Response::Nothing | Response::Value(_))) => {
+                    answers.push((user_key, response))
+                }
+                // A lock, a conflict or an error takes the ordinary path.
+                _ => {}
+            }
+        }
+        answers
     }
 }
+
+/// The transaction may never read a prefetched value.
+const PREFETCH_VALUE_BYTES_MAX: usize = 4096;

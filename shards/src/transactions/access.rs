@@ -21,6 +21,7 @@ use crate::page::{read_answer, read_page};
 use crate::request::{Extent, Read};
 use crate::{Client, Shards};
 
+/// The futures of a remote client are large. They are boxed, because every caller would copy them.
 #[derive(Clone, Debug)]
 pub(super) enum Access {
     Node(Shards<Rows>),
@@ -50,7 +51,9 @@ impl Access {
         key: &Bytes,
         read: percolator::Read,
     ) -> Result<Response, ClientError> {
-        let Encoded(response) = self.query(key, ReadRow(Encoded(read))).await?;
+        let query = Encoded(read).to_bytes();
+        let read = Read { name: ReadRow::NAME.to_owned(), query, extent: Extent::Key };
+        let Encoded(response) = decode_answer(&self.ask(key, read).await?)?;
         self.translate(response)
     }
 
@@ -82,7 +85,7 @@ impl Access {
         let answers = match self {
             Self::Node(shards) => shards.write_many(writes).await?,
             Self::Remote(client) => {
-                join_all(writes.map(|(key, command)| client.write(key, command))).await
+                join_all(writes.map(|(key, command)| Box::pin(client.write(key, command)))).await
             }
             Self::Placed(shards) => {
                 let mut checked = Vec::new();
@@ -117,7 +120,7 @@ impl Access {
             Self::Node(shards) | Self::Placed(shards) => shards.write_encoded(key, command).await,
             Self::Remote(client) => {
                 let command = prefixed(COMMAND_PREFIX, &(key.clone(), command));
-                decode_result(write_bytes(client.admin(), command).await?)
+                decode_result(Box::pin(write_bytes(client.admin(), command)).await?)
             }
         }
     }
@@ -135,7 +138,7 @@ impl Access {
             // Older nodes refuse another outer name at once. After an unknown inner name, the
             // client would wait for the nodes to serve it.
             Self::Remote(client) => {
-                read_bytes(client.admin(), name, (key.clone(), read).to_bytes()).await
+                Box::pin(read_bytes(client.admin(), name, (key.clone(), read).to_bytes())).await
             }
         }
     }
@@ -160,7 +163,7 @@ impl Access {
     async fn ask(&self, key: &Bytes, read: Read) -> Result<Bytes, ClientError> {
         match self {
             Self::Node(shards) => shards.ask(key, read).await,
-            Self::Remote(client) => client.ask(key, read).await,
+            Self::Remote(client) => Box::pin(client.ask(key, read)).await,
             Self::Placed(shards) => {
                 shards.node().read_placed(key.clone(), read, Duration::MAX).await
             }

@@ -14,10 +14,10 @@ use bytes::Bytes;
 use quorate::ClientError;
 use quorate_core::{Certainty as _, Timer as _};
 use quorate_transactions::percolator::{
-    Answer, Call, Caller as _, Client, Lock, Reply, Request, Response, Write,
+    Answer, Call, Caller as _, Client, Lock, Read, Reply, Request, Response, Write,
 };
 
-use super::driver::{Driver, Outcome};
+use super::driver::{Driver, Outcome, Prefetched};
 use super::protocol::{
     Decision, Fence, LeaderRequest, LeaderResponse, OnePhaseCommit, RangeCommand, Writer,
 };
@@ -27,7 +27,7 @@ use crate::page::read_answer;
 
 pub(super) struct Commit {
     driver: Driver,
-    client: Client,
+    client: Box<Client>,
     writer: Writer,
     one_phase: Option<OnePhase>,
     /// The cause of an abort that the client knows only as a refusal.
@@ -52,11 +52,15 @@ enum Treatment {
 }
 
 impl Commit {
-    pub(super) fn begin(driver: Driver, mut client: Client, writer: Writer) -> Result<Self, Error> {
+    pub(super) fn begin(
+        driver: Driver,
+        mut client: Box<Client>,
+        writer: Writer,
+    ) -> Result<Self, Error> {
         let fits = client.bytes() <= ONE_PHASE_BYTES_MAX
             && driver.leaders.may_share_range(client.writes().keys());
         let one_phase = fits.then(|| OnePhase {
-            open_client: Box::new(client.clone()),
+            open_client: client.clone(),
             fence: None,
             may_be_applied: false,
         });
@@ -85,7 +89,7 @@ impl Commit {
     }
 
     /// Removes the remaining locks.
-    pub(super) async fn finish(mut self) {
+    pub(super) async fn finish(&mut self) {
         while self.client.poll_timeout().is_some() {
             self.step().await;
         }
@@ -93,19 +97,19 @@ impl Commit {
 
     /// Returns a failure that the client will try again.
     async fn step(&mut self) -> Option<ClientError> {
-        let requests = self.driver.next_requests(&mut self.client).await;
+        let requests = self.driver.next_requests(&mut *self.client).await;
         let outcomes = match self.treat(requests.first()?).await {
             Treatment::Send => self.driver.perform(requests).await,
             Treatment::Reply(result) => {
                 requests.iter().map(|it| Outcome { id: it.id, result: result.clone() }).collect()
             }
             Treatment::FallBack => {
-                self.client = *self.one_phase.take()?.open_client;
+                self.client = self.one_phase.take()?.open_client;
                 self.client.commit(self.driver.runtime().now()).expect("its clone was open");
                 return None;
             }
         };
-        self.driver.deliver(&mut self.client, outcomes)
+        self.driver.deliver(&mut *self.client, outcomes)
     }
 
     /// The first request of a batch shows the step of the client.
@@ -144,7 +148,11 @@ impl Commit {
 
     async fn take_timestamp(&mut self) -> Result<Reply, ClientError> {
         match self.driver.time.commit_timestamp(&self.writer).await? {
-            Stamp::At(timestamp) => Ok(Reply::Timestamp(timestamp)),
+            Stamp::At { at, rows } => {
+                let read = Read::Validate { owner: self.client.owner(), commit: at };
+                self.driver.prefetched = Some(Prefetched { read, rows });
+                Ok(Reply::Timestamp(at))
+            }
             // Waiting would keep the prewrites, for which the holder of the claim may wait.
             Stamp::Blocked { key } => {
                 let conflict = self.conflict.insert(Conflict::Write { key });

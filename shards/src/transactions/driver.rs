@@ -8,7 +8,9 @@ use quorate::ClientError;
 use quorate_clocks::Timestamp;
 use quorate_core::{Certainty as _, Timer as _};
 use quorate_host::internal::AnyRuntime;
-use quorate_transactions::percolator::{Call, Caller, Error, Page, Reply, Request, RequestId};
+use quorate_transactions::percolator::{
+    Call, Caller, Error, Page, Read, Reply, Request, RequestId, Response,
+};
 
 use super::Clock;
 use super::access::{Access, unexpected_answer};
@@ -23,6 +25,15 @@ pub(super) struct Driver {
     pub(super) access: Access,
     pub(super) time: Arc<Time>,
     pub(super) leaders: Arc<Leaders>,
+    /// Belongs to the one transaction that has this clone.
+    pub(super) prefetched: Option<Prefetched>,
+}
+
+/// The answers to `read` that have arrived together with its timestamp.
+#[derive(Clone, Debug)]
+pub(super) struct Prefetched {
+    pub(super) read: Read,
+    pub(super) rows: Vec<(Bytes, Response)>,
 }
 
 pub(super) struct Outcome {
@@ -34,7 +45,7 @@ impl Driver {
     pub(super) fn new(access: Access, clock: Clock) -> Self {
         let leaders = Arc::new(Leaders::new(access.clone()));
         let time = Arc::new(Time::new(access.clone(), Arc::clone(&leaders), clock));
-        Self { access, time, leaders }
+        Self { access, time, leaders, prefetched: None }
     }
 
     pub(super) fn runtime(&self) -> &AnyRuntime {
@@ -103,11 +114,14 @@ impl Driver {
     }
 
     pub(super) async fn perform(&self, requests: Vec<Request>) -> Vec<Outcome> {
+        let mut outcomes = Vec::new();
         let mut write_ids = Vec::new();
         let mut writes = Vec::new();
         let mut others = Vec::new();
         for Request { id, key, call } in requests {
-            if let Call::Write(write) = call {
+            if let Some(response) = self.prefetched_answer(&key, &call) {
+                outcomes.push(Outcome { id, result: Ok(Reply::Row(response)) });
+            } else if let Call::Write(write) = call {
                 write_ids.push(id);
                 writes.push((key, CommandKind::Row(Encoded(write))));
             } else {
@@ -115,9 +129,15 @@ impl Driver {
             }
         }
 
-        let (mut outcomes, others) = join(self.write(write_ids, writes), join_all(others)).await;
+        let (written, others) = join(self.write(write_ids, writes), join_all(others)).await;
+        outcomes.extend(written);
         outcomes.extend(others);
         outcomes
+    }
+
+    fn prefetched_answer(&self, key: &Bytes, call: &Call) -> Option<Response> {
+        let prefetched = self.prefetched.as_ref().filter(|it| *call == Call::Read(it.read))?;
+        prefetched.rows.iter().find(|(known, _)| known == key).map(|(_, response)| response.clone())
     }
 
     /// Writes that begin together share their entries.
@@ -141,7 +161,7 @@ impl Driver {
     async fn call(&self, key: Bytes, call: Call) -> Result<Reply, ClientError> {
         match call {
             Call::Timestamp { may_repeat } => {
-                self.time.timestamp(may_repeat).await.map(Reply::Timestamp)
+                Box::pin(self.time.timestamp(may_repeat)).await.map(Reply::Timestamp)
             }
             Call::Read(read) => self.access.read(&key, read).await.map(Reply::Row),
             Call::Scan { end, max_rows, read } => {

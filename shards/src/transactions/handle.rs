@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use quorate_core::Timer as _;
 use quorate_transactions::percolator;
 use quorate_transactions::percolator::ClientId;
@@ -9,6 +10,7 @@ use quorate_transactions::percolator::ClientId;
 use super::access::Access;
 use super::collection::{Collection, collect};
 use super::driver::{Driver, to_error};
+use super::protocol::PREFETCH_KEYS_MAX;
 use super::rows::{ReadOracle, ReadRow};
 use super::{Attempts, Error, Isolation, Rows, Timestamp, Transaction, TransactionsConfig};
 use crate::command::SpanCommand;
@@ -82,11 +84,23 @@ impl Transactions {
 
     /// Begins a transaction that sees all commits which ended before this call.
     pub async fn begin(&self, isolation: Isolation) -> Result<Transaction, Error> {
+        self.begin_prefetching(isolation, &[]).await
+    }
+
+    /// Like [`begin`](Self::begin), with a hint that the transaction will read `keys`, such as a
+    /// schema. With [`Clock::Hybrid`](super::Clock::Hybrid), up to 16 short values of the first range
+    /// then arrive with the snapshot. A key counts as read only once the transaction asks for it.
+    pub async fn begin_prefetching(
+        &self,
+        isolation: Isolation,
+        keys: &[Bytes],
+    ) -> Result<Transaction, Error> {
+        let keys = keys.iter().take(PREFETCH_KEYS_MAX).cloned().collect();
         let config = self.0.config.client_config(&self.0.driver.access);
         let runtime = self.0.driver.runtime();
         let client =
             percolator::Client::begin(config, ClientId(runtime.random()), runtime.now(), isolation);
-        Transaction::open(self.0.driver.clone(), client).await
+        Transaction::open(self.0.driver.clone(), Box::new(client), keys).await
     }
 
     /// Begins a transaction that only reads the snapshot at `at`, such as that of an earlier
@@ -97,7 +111,7 @@ impl Transactions {
         let runtime = self.0.driver.runtime();
         let client =
             percolator::Client::begin_at(config, ClientId(runtime.random()), runtime.now(), at);
-        Transaction::open(self.0.driver.clone(), client).await
+        Transaction::open(self.0.driver.clone(), Box::new(client), Vec::new()).await
     }
 
     /// Drops the versions that are older than [`TransactionsConfig::retention`], without waiting

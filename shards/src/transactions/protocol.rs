@@ -38,6 +38,10 @@ pub(crate) enum LeaderRequest {
     Release {
         id: u64,
     },
+    /// Asks the oracle for its last timestamp, and reads `keys` in that snapshot.
+    Snapshot {
+        keys: Vec<Bytes>,
+    },
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -50,7 +54,11 @@ pub(crate) enum LeaderResponse {
         boundary: Bytes,
         is_hashed: bool,
     },
-    Timestamp(Timestamp),
+    /// `rows` answers those reads of the request that the range could serve at once.
+    Timestamp {
+        at: Timestamp,
+        rows: Vec<(Bytes, Response)>,
+    },
     /// No claim blocks the writer, but the oracle cannot issue a timestamp without a write.
     NoTimestamp {
         has_claims: bool,
@@ -104,11 +112,19 @@ pub(crate) struct Fence {
     pub(crate) term: Term,
 }
 
-/// A committing transaction, as the lock queue sees it. The default writes nothing.
+/// A committing transaction, as the oracle sees it. The default writes nothing.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Writer {
     pub(crate) claim: Option<u64>,
     pub(crate) keys: KeySet,
+    pub(crate) validation: Option<Validation>,
+}
+
+/// Some keys to validate at the new timestamp.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct Validation {
+    pub(crate) owner: Owner,
+    pub(crate) keys: Vec<Bytes>,
 }
 
 impl LeaderRequest {
@@ -130,3 +146,5 @@ impl RangeCommand {
 
 /// Limits the harm of a dead client with a very long `lock_life`.
 pub(crate) const CLAIM_LIFE_MAX: Duration = Duration::from_secs(60);
+/// The most keys that are read together with a timestamp.
+pub(crate) const PREFETCH_KEYS_MAX: usize = 16;

@@ -179,6 +179,26 @@ impl Cells for RowCells<'_> {
     }
 }
 
+impl<T: Wire> Encoded<T> {
+    /// Returns the same bytes as the codec, which would also check that they round-trip.
+    pub(crate) fn to_bytes(&self) -> Bytes {
+        let mut value = BytesMut::with_capacity(64);
+        self.0.encode(&mut value);
+
+        // The three `bin` types of MessagePack.
+        let (marker, length_bytes) = match value.len() {
+            0..=0xff => (0xc4, 1),
+            0x100..=0xffff => (0xc5, 2),
+            _ => (0xc6, 4),
+        };
+        let mut out = Vec::with_capacity(1 + length_bytes + value.len());
+        out.put_u8(marker);
+        out.put_uint(value.len() as u64, length_bytes);
+        out.put_slice(&value);
+        out.into()
+    }
+}
+
 impl<T: Wire> Serialize for Encoded<T> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let mut out = BytesMut::with_capacity(64);
@@ -247,6 +267,14 @@ mod tests {
             b"\xc4\x0a\x01\x01\x00\x00\x00\x00\x00\x00\x00\x09",
         );
         check(&ReadOracle, b"\x90");
+    }
+
+    #[test]
+    fn the_direct_encoding_is_that_of_the_codec() {
+        for length in (248..258).chain(65_526..65_536) {
+            let answer = Encoded(Response::Value(vec![7; length].into()));
+            check(&answer, &answer.to_bytes());
+        }
     }
 
     #[track_caller]

@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use quorate::ClientError;
 use quorate_clocks::{Timestamp, Wait};
 use quorate_core::{Instant, TimeSource, Timer as _, Unbounded, Wall};
-use quorate_transactions::percolator::TimestampWait;
+use quorate_transactions::percolator::{Response, TimestampWait};
 
 use super::Clock;
 use super::access::{Access, unexpected_answer};
@@ -32,13 +32,12 @@ pub(super) struct Time {
     queue_check_at: Mutex<Instant>,
 }
 
-/// The answer to a request for a commit timestamp.
+/// The answer to a request for a timestamp.
 pub(super) enum Stamp {
-    At(Timestamp),
+    /// `rows` has the reads that the oracle has served with the timestamp.
+    At { at: Timestamp, rows: Vec<(Bytes, Response)> },
     /// Another transaction has a lock on `key`.
-    Blocked {
-        key: Bytes,
-    },
+    Blocked { key: Bytes },
 }
 
 impl Time {
@@ -60,13 +59,28 @@ impl Time {
         }
     }
 
+    /// Returns a snapshot with some of `keys`, or `None` if that needs more than one request.
+    pub(super) async fn snapshot_with(
+        &self,
+        keys: Vec<Bytes>,
+    ) -> Result<Option<Stamp>, ClientError> {
+        if keys.is_empty() || !matches!(self.clock, Clock::Hybrid) {
+            return Ok(None);
+        }
+        let response = self.leaders.ask(&Bytes::new(), &LeaderRequest::Snapshot { keys }).await?;
+        let LeaderResponse::Timestamp { at, rows } = response else { return Ok(None) };
+
+        self.note_lead(at);
+        Ok(self.is_recent(at).then_some(Stamp::At { at, rows }))
+    }
+
     pub(super) async fn commit_timestamp(&self, writer: &Writer) -> Result<Stamp, ClientError> {
         match &self.clock {
             Clock::Hybrid => self.issue(writer).await,
             Clock::Bound(source) => {
-                match join(self.wait_for_bound(source), self.blocked_key(writer)).await {
+                match Box::pin(join(self.wait_for_bound(source), self.blocked_key(writer))).await {
                     (_, Some(key)) => Ok(Stamp::Blocked { key }),
-                    (timestamp, None) => timestamp.map(Stamp::At),
+                    (timestamp, None) => timestamp.map(Stamp::without_rows),
                 }
             }
         }
@@ -86,13 +100,13 @@ impl Time {
         // by the time in timestamps.
         if may_repeat && let Some(oracle) = self.access.query(&Bytes::new(), ReadOracle).await? {
             let last = self.observe(oracle)?;
-            if self.wall_nanos() / NANOS_PER_MILLI <= last.millis() + SNAPSHOT_AGE_MILLIS {
+            if self.is_recent(last) {
                 return Ok(last);
             }
         }
 
         match self.issue(&Writer::default()).await? {
-            Stamp::At(timestamp) => Ok(timestamp),
+            Stamp::At { at, .. } => Ok(at),
             Stamp::Blocked { .. } => Err(unexpected_answer()),
         }
     }
@@ -117,12 +131,12 @@ impl Time {
         }
 
         match response {
-            LeaderResponse::Timestamp(timestamp) => Ok(Stamp::At(timestamp)),
+            LeaderResponse::Timestamp { at, rows } => Ok(Stamp::At { at, rows }),
             LeaderResponse::Blocked { key } => Ok(Stamp::Blocked { key }),
             // The cluster has older nodes, no oracle yet, or an oracle that is ahead of this clock.
             _ => {
                 let tick = CommandKind::Tick { is_bound: false, wall_nanos };
-                self.observe(self.write(tick).await?).map(Stamp::At)
+                self.observe(self.write(tick).await?).map(Stamp::without_rows)
             }
         }
     }
@@ -175,22 +189,36 @@ impl Time {
     fn observe(&self, oracle: Oracle) -> Result<Timestamp, ClientError> {
         check_kind(oracle, false)?;
         let last = Timestamp::from_u64(oracle.last);
+        self.note_lead(last);
+        Ok(last)
+    }
+
+    fn note_lead(&self, last: Timestamp) {
         // A new leader skips the rest of a window. The wall clocks catch up with that by themselves.
         if last.millis() <= self.wall_nanos() / NANOS_PER_MILLI + IGNORED_LEAD_MILLIS {
-            return Ok(last);
+            return;
         }
 
         let lead = i128::from(last.millis()) * i128::from(NANOS_PER_MILLI)
             - nanos(self.access.runtime().now());
         let mut greatest = self.lead_nanos.lock();
         *greatest = lead.max(*greatest);
-        Ok(last)
+    }
+
+    fn is_recent(&self, snapshot: Timestamp) -> bool {
+        self.wall_nanos() / NANOS_PER_MILLI <= snapshot.millis() + SNAPSHOT_AGE_MILLIS
     }
 
     fn wall_nanos(&self) -> u64 {
         let of_oracle = (*self.lead_nanos.lock() + nanos(self.access.runtime().now())).max(0);
         let own = self.access.runtime().time_since_1970().as_nanos();
         u64::try_from(own.max(of_oracle.unsigned_abs())).unwrap_or(u64::MAX)
+    }
+}
+
+impl Stamp {
+    const fn without_rows(at: Timestamp) -> Self {
+        Self::At { at, rows: Vec::new() }
     }
 }
 

@@ -5,13 +5,14 @@ use std::fmt;
 use bytes::Bytes;
 use futures::channel::oneshot;
 use quorate_core::{Runtime as _, Timer as _};
-use quorate_transactions::percolator::{self, Answer, Client};
+use quorate_transactions::percolator::{self, Answer, Caller as _, Client, Read, Reply};
 
 use super::attempts::Enlistment;
 use super::commit::Commit;
-use super::driver::Driver;
+use super::driver::{Driver, Prefetched};
 use super::key_set::KeySet;
-use super::protocol::Writer;
+use super::protocol::{PREFETCH_KEYS_MAX, Validation, Writer};
+use super::time::Stamp;
 use super::{Error, Timestamp};
 use crate::{KeyRange, Page};
 
@@ -24,7 +25,8 @@ use crate::{KeyRange, Page};
 /// have at most 4,096 bytes, and values 1,000,000.
 pub struct Transaction {
     driver: Driver,
-    client: Client,
+    /// Boxed, because a transaction moves through many futures.
+    client: Box<Client>,
     /// Whether a read has ended with a conflict, which the caller may have wrapped in another
     /// error.
     pub(super) has_conflict: bool,
@@ -33,8 +35,13 @@ pub struct Transaction {
 
 #[expect(clippy::missing_errors_doc, reason = "one contract for all calls, above")]
 impl Transaction {
-    pub(super) async fn open(driver: Driver, client: Client) -> Result<Self, Error> {
+    pub(super) async fn open(
+        driver: Driver,
+        client: Box<Client>,
+        prefetch: Vec<Bytes>,
+    ) -> Result<Self, Error> {
         let mut transaction = Self { driver, client, has_conflict: false, enlistment: None };
+        transaction.prefetch(prefetch).await;
         transaction.answer().await?;
         Ok(transaction)
     }
@@ -90,7 +97,13 @@ impl Transaction {
     /// Makes all writes visible at once, and returns the timestamp at which they are. The commit
     /// runs in a task of its own, so dropping this future does not leave its locks behind.
     pub async fn commit(mut self) -> Result<Timestamp, Error> {
-        let mut writer = Writer { claim: None, keys: KeySet::of_keys(self.client.writes().keys()) };
+        let read_keys = self.client.read_keys().take(PREFETCH_KEYS_MAX).cloned().collect();
+        let mut writer = Writer {
+            claim: None,
+            keys: KeySet::of_keys(self.client.writes().keys()),
+            validation: Some(Validation { owner: self.client.owner(), keys: read_keys }),
+        };
+
         // A transaction without writes cannot lose.
         if let Some(enlistment) = self.enlistment
             && !self.client.writes().is_empty()
@@ -136,6 +149,18 @@ impl Transaction {
         self.client.bytes()
     }
 
+    /// Answers the first request of the client, if the oracle can read `keys` at the same time.
+    async fn prefetch(&mut self, keys: Vec<Bytes>) {
+        let Some(result) = self.driver.time.snapshot_with(keys).await.transpose() else { return };
+
+        // After a failure, the request counts as lost, and the client repeats it.
+        let request = self.client.poll_request().expect("a new client asks for its snapshot");
+        if let Ok(Stamp::At { at, rows }) = result {
+            self.client.handle_reply(self.driver.runtime().now(), request.id, Reply::Timestamp(at));
+            self.driver.prefetched = Some(Prefetched { read: Read::Get { at }, rows });
+        }
+    }
+
     async fn values(&mut self) -> Result<Vec<Option<Bytes>>, Error> {
         match self.answer().await? {
             Answer::Values(values) => Ok(values),
@@ -144,7 +169,7 @@ impl Transaction {
     }
 
     async fn answer(&mut self) -> Result<Answer, Error> {
-        let result = self.driver.run(&mut self.client, Client::poll_answer).await;
+        let result = self.driver.run(&mut *self.client, Client::poll_answer).await;
         self.has_conflict |= matches!(result, Err(Error::Conflict(_)));
         result
     }

@@ -12,23 +12,23 @@ use quorate_host::PartConfig;
 use quorate_sim::{Disk, Knobs, Network, VirtualTime};
 use quorate_wal::RecordStore;
 
-pub(super) struct World {
-    pub(super) time: VirtualTime,
-    pub(super) network: Network,
-    pub(super) parts: BTreeMap<String, PartConfig>,
+pub(crate) struct World {
+    pub(crate) time: VirtualTime,
+    pub(crate) network: Network,
+    pub(crate) parts: BTreeMap<String, PartConfig>,
     /// Whether the hosts get a plain `Transport` and a plain `Storage`.
-    pub(super) is_plain: bool,
+    pub(crate) is_plain: bool,
     disks: Arc<Mutex<BTreeMap<(u64, String), Disk>>>,
 }
 
 impl World {
-    pub(super) fn new(seed: u64) -> Self {
+    pub(crate) fn new(seed: u64) -> Self {
         let time = VirtualTime::new();
         let network = Network::new(&time, 4, seed, &Knobs::calm());
         Self { time, network, parts: BTreeMap::new(), is_plain: false, disks: Arc::default() }
     }
 
-    pub(super) fn start(&self, id: u64) -> Host {
+    pub(crate) fn start(&self, id: u64) -> Host {
         // Only a fourth host has itself in its settings.
         let peers = (1..=id.max(3)).map(|id| (NodeId(id), address(id)));
         let mut config = HostConfig::new(NodeId(id), NO_PATH, peers);
@@ -49,7 +49,7 @@ impl World {
     }
 
     /// Cuts the power of a machine, whose `handles` can write nothing more.
-    pub(super) fn crash(&self, id: u64, handles: impl Sized) {
+    pub(crate) fn crash(&self, id: u64, handles: impl Sized) {
         let mut disks = self.disks.lock().clone();
         disks.retain(|(node, _), _| *node == id);
         for disk in disks.values() {
@@ -62,18 +62,18 @@ impl World {
         }
     }
 
-    pub(super) fn lose_disk(&self, id: u64, name: &str) {
+    pub(crate) fn lose_disk(&self, id: u64, name: &str) {
         self.disks.lock().remove(&(id, name.to_owned()));
     }
 
-    pub(super) fn isolate(&self, id: u64) {
+    pub(crate) fn isolate(&self, id: u64) {
         for other in (1..=3).filter(|other| *other != id) {
             self.network.cut(NodeId(id), NodeId(other));
             self.network.cut(NodeId(other), NodeId(id));
         }
     }
 
-    pub(super) fn run<T>(&self, future: impl Future<Output = T>) -> T {
+    pub(crate) fn run<T>(&self, future: impl Future<Output = T>) -> T {
         let timer = self.time.timer();
         let limit = async {
             timer.sleep_until(timer.now() + Duration::from_secs(300)).await;
@@ -82,12 +82,12 @@ impl World {
         self.time.run(smol::future::or(future, limit))
     }
 
-    pub(super) fn pass(&self, seconds: u64) {
+    pub(crate) fn pass(&self, seconds: u64) {
         self.run(self.time.timer().sleep_until(self.time.now() + Duration::from_secs(seconds)));
     }
 }
 
-pub(super) fn address(id: u64) -> String {
+pub(crate) fn address(id: u64) -> String {
     format!("10.0.0.{id}:7100")
 }
 

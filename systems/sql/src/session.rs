@@ -13,6 +13,7 @@ mod wire;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use tokio::net::TcpStream;
 use tokio::sync::{Notify, watch};
 use tokio::time::timeout;
@@ -53,6 +54,8 @@ struct Session {
     settings: Settings,
     /// The open transaction. Each statement runs in one.
     block: Option<Block>,
+    /// A session mostly uses the same tables again, so their keys are read with each snapshot.
+    last_definitions: Vec<Bytes>,
     statements: Statements,
     portals: Portals,
     cancel_key: CancelKey,
@@ -70,6 +73,7 @@ impl Session {
             wire,
             settings: Settings::default(),
             block: None,
+            last_definitions: Vec::new(),
             statements: Statements::new(&node.memory),
             portals: Portals::new(&node.memory),
             cancel_key,

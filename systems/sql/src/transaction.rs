@@ -36,8 +36,12 @@ pub(crate) struct Transaction {
 }
 
 impl Transaction {
-    pub(crate) async fn begin(node: &Arc<Node>, isolation: Isolation) -> Result<Self> {
-        Ok(Self::new(node, node.transactions.begin(isolation).await?))
+    pub(crate) async fn begin(
+        node: &Arc<Node>,
+        isolation: Isolation,
+        likely_keys: &[Bytes],
+    ) -> Result<Self> {
+        Ok(Self::new(node, node.transactions.begin_prefetching(isolation, likely_keys).await?))
     }
 
     pub(crate) async fn begin_at(node: &Arc<Node>, past: Past) -> Result<Self> {
@@ -218,6 +222,11 @@ impl Transaction {
             key.extend(&number.to_be_bytes()[zeros as usize..]);
         }
         key.into()
+    }
+
+    /// Returns the keys of the definitions that this transaction has used.
+    pub(crate) fn definition_keys(&self) -> Vec<Bytes> {
+        self.tables.keys().map(|name| key::definition(name)).collect()
     }
 
     /// Returns whether this transaction has created or truncated `table`.

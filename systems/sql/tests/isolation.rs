@@ -1,6 +1,9 @@
 //! Concurrent sessions, and snapshots of the past.
 
-use futures::future::join_all;
+use std::cell::Cell;
+use std::time::Duration;
+
+use futures::future::{join, join_all};
 
 use crate::kit::{Session, connect, eventually, start, values, wide_table};
 
@@ -91,6 +94,43 @@ async fn a_single_statement_is_repeated_after_a_conflict() {
     };
     join_all([false, true, false, true].map(increment)).await;
     assert_eq!(session.rows("SELECT n FROM t").await, "20");
+}
+
+#[tokio::test]
+async fn an_update_of_all_rows_finishes_beside_updates_of_single_rows() {
+    let cluster = start(1, &[]).await;
+    let [mut long, mut short] = [connect(&cluster, 1).await, connect(&cluster, 1).await];
+    let table = "CREATE TABLE u (id int PRIMARY KEY, n int DEFAULT 0)";
+    long.run(&format!("{table}; INSERT INTO u VALUES {}", values(0..20_000))).await;
+
+    let is_done = Cell::new(false);
+    let all_rows = async {
+        assert_eq!(long.run("UPDATE u SET n = n + 1").await, "UPDATE 20000");
+        is_done.set(true);
+    };
+    let single_rows = async {
+        let mut count = 0;
+        while !is_done.get() {
+            count += 1;
+            short
+                .run(&format!("UPDATE u SET n = n + 1 WHERE id = {}", count * 7919 % 20_000))
+                .await;
+            tokio::time::sleep(Duration::from_millis(100)).await;
+        }
+        count
+    };
+    let ((), count) = join(all_rows, single_rows).await;
+    assert_eq!(long.rows("SELECT sum(n) FROM u").await, (20_000 + count).to_string());
+}
+
+#[tokio::test]
+async fn a_table_of_the_previous_transaction_is_no_conflict() {
+    let cluster = start(1, &[]).await;
+    let [mut first, mut second] = [connect(&cluster, 1).await, connect(&cluster, 1).await];
+    first.run("CREATE TABLE t (id int); CREATE TABLE u (id int)").await;
+    first.run("BEGIN; INSERT INTO t VALUES (1)").await;
+    second.run("DROP TABLE u").await;
+    first.run("COMMIT").await;
 }
 
 #[tokio::test]

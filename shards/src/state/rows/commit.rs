@@ -30,7 +30,7 @@ impl RangeMemory {
         let lock = Lock { owner, primary: None, expires: at };
         let mut prewrites = Vec::new();
         for (user_key, value) in writes {
-            let Some(key) = rows.layout.place(&user_key).ok().filter(|key| rows.serves(key)) else {
+            let Some(key) = rows.place(&user_key) else {
                 return Ok(Decision::Fenced);
             };
             let effect = rows.row(&key).effect_of(Write::Prewrite { lock: lock.clone(), value })?;

@@ -4,7 +4,6 @@ use std::ops::ControlFlow;
 
 use bytes::Bytes;
 use quorate::ClientError;
-use quorate::internal::encode_request;
 use quorate_clocks::Timestamp;
 use quorate_transactions::percolator::{Read, Response, deletion_in_head};
 
@@ -71,7 +70,7 @@ impl RangeMemory {
             row.head = head;
             let response = row.read(read)?;
             if response != Response::Nothing {
-                let answer = encode_request(&Encoded(response))?;
+                let answer = Encoded(response).to_bytes();
                 bytes += key.len() + answer.len();
                 items.push((key, answer));
             }
@@ -82,7 +81,7 @@ impl RangeMemory {
         let reserved =
             self.reservations.first_lock(rows, &keys.start, |it| keys.contains(it), read)?;
         if let Some((key, lock)) = reserved {
-            items = vec![(key, encode_request(&Encoded(Response::Locked(lock)))?)];
+            items = vec![(key, Encoded(Response::Locked(lock)).to_bytes())];
         }
         Ok((Page { items, next: next.or(next_range) }, rows.meta.horizon).to_bytes())
     }

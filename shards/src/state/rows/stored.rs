@@ -10,6 +10,7 @@ use quorate_transactions::percolator::{Cells, Change, Effect, Read, Response, Wr
 use crate::Layout;
 use crate::state::{ReplicaMeta, keys};
 use crate::transactions::protocol::Fence;
+use crate::transactions::rows::store_changes;
 
 pub(in crate::state) struct StoredRows<'a> {
     pub(in crate::state) store: &'a mut Buffered,
@@ -28,7 +29,7 @@ pub(super) struct StoredRow<'a> {
 impl StoredRows<'_> {
     pub(super) fn change(&mut self, key: &[u8], changes: Vec<Change>) {
         self.store.scoped(keys::scope(self.meta.space, key), |data| {
-            crate::transactions::rows::store_changes(data, changes);
+            store_changes(data, changes);
         });
     }
 
@@ -51,6 +52,11 @@ impl StoredRows<'_> {
     pub(super) const fn fence(&self) -> Fence {
         let descriptor = &self.meta.descriptor;
         Fence { range: descriptor.id, epoch: descriptor.epoch, term: self.meta.applied.term }
+    }
+
+    /// Returns the placed key, if this range serves it.
+    pub(super) fn place(&self, user_key: &[u8]) -> Option<Bytes> {
+        self.layout.place(user_key).ok().filter(|key| self.serves(key))
     }
 
     pub(super) fn serves(&self, key: &[u8]) -> bool {

@@ -5,7 +5,10 @@ use quorate_clocks::Timestamp;
 use quorate_core::DecodeError;
 use quorate_transactions::percolator::{ClientId, Lock, Owner, Response};
 
-use super::{Decision, Fence, LeaderRequest, LeaderResponse, OnePhaseCommit, RangeCommand, Writer};
+use super::{
+    Decision, Fence, LeaderRequest, LeaderResponse, OnePhaseCommit, RangeCommand, Validation,
+    Writer,
+};
 use crate::form::{Foreign, Form};
 use crate::transactions::key_set::{Footprint, KeySet};
 
@@ -17,6 +20,7 @@ impl Foreign for Timestamp {}
 /// 2 Timestamp   wall_nanos: u64 | writer: Writer
 /// 3 Claim       id: u64 | life_millis: u64 | keys: Footprint
 /// 4 Release     id: u64
+/// 5 Snapshot    keys: Vec<Bytes>
 /// ```
 impl Form for LeaderRequest {
     fn write(&self, out: &mut BytesMut) {
@@ -41,6 +45,10 @@ impl Form for LeaderRequest {
                 out.put_u8(4);
                 id.write(out);
             }
+            Self::Snapshot { keys } => {
+                out.put_u8(5);
+                keys.write(out);
+            }
         }
     }
 
@@ -54,6 +62,7 @@ impl Form for LeaderRequest {
                 keys: Form::read(input)?,
             },
             4 => Self::Release { id: Form::read(input)? },
+            5 => Self::Snapshot { keys: Form::read(input)? },
             found => return Err(DecodeError::UnknownKind { field: "LeaderRequest", found }),
         })
     }
@@ -63,7 +72,7 @@ impl Form for LeaderRequest {
 /// 1 Reserved      fence: Fence
 /// 2 Declined
 /// 3 ManyRanges    boundary: Bytes | is_hashed: bool
-/// 4 Timestamp     timestamp: Timestamp
+/// 4 Timestamp     at: Timestamp | rows: Vec<(Bytes, Response)>
 /// 5 NoTimestamp   has_claims: bool
 /// 6 Blocked       key: Bytes
 /// 7 Queued        ahead: u64
@@ -82,9 +91,10 @@ impl Form for LeaderResponse {
                 boundary.write(out);
                 is_hashed.write(out);
             }
-            Self::Timestamp(timestamp) => {
+            Self::Timestamp { at, rows } => {
                 out.put_u8(4);
-                timestamp.write(out);
+                at.write(out);
+                rows.write(out);
             }
             Self::NoTimestamp { has_claims } => {
                 out.put_u8(5);
@@ -107,7 +117,7 @@ impl Form for LeaderResponse {
             1 => Self::Reserved(Form::read(input)?),
             2 => Self::Declined,
             3 => Self::ManyRanges { boundary: Form::read(input)?, is_hashed: Form::read(input)? },
-            4 => Self::Timestamp(Form::read(input)?),
+            4 => Self::Timestamp { at: Form::read(input)?, rows: Form::read(input)? },
             5 => Self::NoTimestamp { has_claims: Form::read(input)? },
             6 => Self::Blocked { key: Form::read(input)? },
             7 => Self::Queued { ahead: Form::read(input)? },
@@ -211,16 +221,35 @@ impl Form for Fence {
 }
 
 /// ```text
-/// claim: Option<u64> | keys: KeySet
+/// claim: Option<u64> | keys: KeySet | validation: Option<Validation>
 /// ```
 impl Form for Writer {
     fn write(&self, out: &mut BytesMut) {
         self.claim.write(out);
         self.keys.write(out);
+        self.validation.write(out);
     }
 
     fn read(input: &mut Bytes) -> Result<Self, DecodeError> {
-        Ok(Self { claim: Form::read(input)?, keys: Form::read(input)? })
+        Ok(Self {
+            claim: Form::read(input)?,
+            keys: Form::read(input)?,
+            validation: Form::read(input)?,
+        })
+    }
+}
+
+/// ```text
+/// owner: Owner | keys: Vec<Bytes>
+/// ```
+impl Form for Validation {
+    fn write(&self, out: &mut BytesMut) {
+        self.owner.write(out);
+        self.keys.write(out);
+    }
+
+    fn read(input: &mut Bytes) -> Result<Self, DecodeError> {
+        Ok(Self { owner: Form::read(input)?, keys: Form::read(input)? })
     }
 }
 

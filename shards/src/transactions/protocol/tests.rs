@@ -14,10 +14,11 @@ fn requests_to_a_leader_keep_their_bytes() {
     let reserve = LeaderRequest::Reserve { lock, keys: vec![KEY] };
     check(reserve, b"\x01\0\0\0\0\0\0\0\x05\x06\0\0\0\0\0\0\0\0\x09\x01\x01k");
 
-    let writer = Writer { claim: Some(4), keys: keys.clone() };
+    let validation = Some(Validation { owner: OWNER, keys: vec![KEY] });
+    let writer = Writer { claim: Some(4), keys: keys.clone(), validation };
     check(
         LeaderRequest::Timestamp { wall_nanos: 7, writer },
-        b"\x02\x07\x01\x04\x01\x01k\x01\x02k\0",
+        b"\x02\x07\x01\x04\x01\x01k\x01\x02k\0\x01\0\0\0\0\0\0\0\x05\x06\x01\x01k",
     );
 
     let keys = Footprint { reads: KeySet::default(), writes: keys };
@@ -26,6 +27,7 @@ fn requests_to_a_leader_keep_their_bytes() {
         b"\x03\x04\x08\0\x01\x01k\x01\x02k\0",
     );
     check(LeaderRequest::Release { id: 4 }, b"\x04\x04");
+    check(LeaderRequest::Snapshot { keys: vec![KEY] }, b"\x05\x01\x01k");
 }
 
 #[test]
@@ -33,7 +35,10 @@ fn responses_of_a_leader_keep_their_bytes() {
     check(LeaderResponse::Reserved(FENCE), b"\x01\x01\x02\x03");
     check(LeaderResponse::Declined, b"\x02");
     check(LeaderResponse::ManyRanges { boundary: KEY, is_hashed: false }, b"\x03\x01k\0");
-    check(LeaderResponse::Timestamp(AT), b"\x04\0\0\0\0\0\0\0\x09");
+    check(
+        LeaderResponse::Timestamp { at: AT, rows: vec![(KEY, Response::Nothing)] },
+        b"\x04\0\0\0\0\0\0\0\x09\x01\x01k\x01\x01",
+    );
     check(LeaderResponse::NoTimestamp { has_claims: true }, b"\x05\x01");
     check(LeaderResponse::Blocked { key: KEY }, b"\x06\x01k");
     check(LeaderResponse::Queued { ahead: 2 }, b"\x07\x02");

@@ -3,6 +3,7 @@
 use std::pin::pin;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use quorate_shards::transactions::{Attempts, Isolation};
 use tokio::time::timeout_at;
 
@@ -27,6 +28,8 @@ pub(super) struct Block {
     transaction: Option<Box<Transaction>>,
     /// Whether the transaction was dropped for its age. The client hears that at its next use.
     has_expired: bool,
+    /// The keys of the definitions that the previous transaction has used.
+    likely_keys: Vec<Bytes>,
 }
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -51,6 +54,7 @@ impl Session {
             has_statements: false,
             transaction: None,
             has_expired: false,
+            likely_keys: self.last_definitions.clone(),
         })
     }
 
@@ -84,7 +88,12 @@ impl Session {
     pub(super) async fn commit(&mut self) -> Result<()> {
         self.portals.clear();
         let has_expired = self.block.as_ref().is_some_and(|block| block.has_expired);
-        let result = match self.block.take().and_then(|block| block.transaction) {
+        let transaction = self.block.take().and_then(|block| block.transaction);
+        if let Some(transaction) = &transaction {
+            self.last_definitions = transaction.definition_keys();
+        }
+
+        let result = match transaction {
             Some(transaction) => transaction.commit().await,
             None if has_expired => Err(too_old()),
             None => Ok(()),
@@ -183,8 +192,8 @@ impl Block {
         };
         let transaction = match (self.transaction.take(), self.as_of) {
             (Some(open), _) => open,
-            (None, Some(at)) => Box::new(Transaction::begin_at(node, at).await?),
-            (None, None) => Box::new(Transaction::begin(node, isolation).await?),
+            (None, Some(at)) => Box::new(Box::pin(Transaction::begin_at(node, at)).await?),
+            (None, None) => Box::new(Transaction::begin(node, isolation, &self.likely_keys).await?),
         };
         Ok(self.transaction.insert(transaction))
     }

@@ -1,5 +1,6 @@
 //! Runs one statement, and repeats it after a conflict where that is safe.
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -71,7 +72,7 @@ impl Session {
                 attempts.wait().await;
                 Ok(())
             };
-            if let Err(error) = interruption.guard(waiting).await {
+            if let Err(error) = interruption.guard(Box::pin(waiting)).await {
                 break Err(error);
             }
         };
@@ -94,7 +95,7 @@ impl Session {
             let remedy = "use BEGIN or SET TRANSACTION with AS OF SYSTEM TIME";
             return Err(Error::unsupported(format!("a second snapshot in a block; {remedy}")));
         }
-        Transaction::begin_at(&self.node, Past::parse(time)?).await.map(Some)
+        Box::pin(Transaction::begin_at(&self.node, Past::parse(time)?)).await.map(Some)
     }
 
     async fn attempt(
@@ -107,8 +108,12 @@ impl Session {
         let mut outcome = match statement {
             // Neither a commit nor the reading of a message may be interrupted.
             Statement::Control(control) => self.control(control, call.is_last).await?,
-            Statement::Copy(copy) => self.copy(copy, interruption).await?,
-            _ => interruption.guard(self.perform(statement, call)).await?,
+            Statement::Copy(copy) => Box::pin(self.copy(copy, interruption)).await?,
+            Statement::Query(query) => {
+                interruption.guard(pin!(self.run_query(query, call))).await?
+            }
+            // The rare statements are boxed, because each query would copy their large futures.
+            _ => interruption.guard(Box::pin(self.perform(statement, call))).await?,
         };
         if let Some(block) = &mut self.block {
             block.end_statement();
@@ -127,7 +132,6 @@ impl Session {
         let formats = call.formats;
         match statement {
             Statement::Invalid(error) => Err(error.clone()),
-            Statement::Query(query) => self.run_query(query, call).await,
             Statement::Explain(query) => {
                 let mut past = self.past_transaction(query).await?;
                 let job = self.plan(query, call, past.as_mut()).await?;
@@ -154,7 +158,9 @@ impl Session {
                 self.block().check_writable("ALTER CLUSTER")?;
                 self.alter_cluster(NodeId(*node), address.as_deref()).await
             }
-            Statement::Control(_) | Statement::Copy(_) => unreachable!("`attempt` runs these"),
+            Statement::Control(_) | Statement::Copy(_) | Statement::Query(_) => {
+                unreachable!("`attempt` runs these")
+            }
         }
     }
 
