@@ -100,7 +100,7 @@ impl Transactions {
         let runtime = self.0.driver.runtime();
         let client =
             percolator::Client::begin(config, ClientId(runtime.random()), runtime.now(), isolation);
-        Transaction::open(self.0.driver.clone(), Box::new(client), keys).await
+        Transaction::open_prefetching(self.0.driver.clone(), Box::new(client), keys).await
     }
 
     /// Begins a transaction that only reads the snapshot at `at`, such as that of an earlier
@@ -111,7 +111,7 @@ impl Transactions {
         let runtime = self.0.driver.runtime();
         let client =
             percolator::Client::begin_at(config, ClientId(runtime.random()), runtime.now(), at);
-        Transaction::open(self.0.driver.clone(), Box::new(client), Vec::new()).await
+        Transaction::open(self.0.driver.clone(), client).await
     }
 
     /// Drops the versions that are older than [`TransactionsConfig::retention`], without waiting

@@ -35,13 +35,17 @@ pub struct Transaction {
 
 #[expect(clippy::missing_errors_doc, reason = "one contract for all calls, above")]
 impl Transaction {
-    pub(super) async fn open(
+    pub(super) async fn open(driver: Driver, client: Client) -> Result<Self, Error> {
+        Self::open_prefetching(driver, Box::new(client), Vec::new()).await
+    }
+
+    pub(super) async fn open_prefetching(
         driver: Driver,
         client: Box<Client>,
-        prefetch: Vec<Bytes>,
+        keys: Vec<Bytes>,
     ) -> Result<Self, Error> {
         let mut transaction = Self { driver, client, has_conflict: false, enlistment: None };
-        transaction.prefetch(prefetch).await;
+        transaction.prefetch(keys).await;
         transaction.answer().await?;
         Ok(transaction)
     }

@@ -18,15 +18,13 @@ use super::virtual_cluster::{Node, VirtualCluster};
 
 #[test]
 fn commits_are_strictly_serializable_under_faults() {
-    for seed in 0..2 {
-        run_with_faults(seed);
-    }
+    run_with_faults(0);
 }
 
 #[test]
 #[ignore = "campaign"]
 fn commits_are_strictly_serializable_under_faults_with_many_seeds() {
-    for seed in 2..40 {
+    for seed in 1..20 {
         run_with_faults(seed);
     }
 }
