@@ -16,6 +16,7 @@ impl Relay {
         }
 
         // A current state is not enough: only the leader has the reservations and the timestamps.
+        // A read that begins just after a step-down is confirmed for the follower.
         if !self.leads_applied_term(number) {
             return Some(Outcome::Again);
         }

@@ -12,7 +12,7 @@
 
 use bytes::Bytes;
 use quorate::ClientError;
-use quorate_core::{Certainty as _, Timer as _};
+use quorate_core::{Certainty as _, Runtime as _, Timer as _};
 use quorate_transactions::percolator::{
     Answer, Call, Caller as _, Client, Lock, Read, Reply, Request, Response, Write,
 };
@@ -89,10 +89,12 @@ impl Commit {
     }
 
     /// Removes the remaining locks.
-    pub(super) async fn finish(&mut self) {
-        while self.client.poll_timeout().is_some() {
-            self.step().await;
-        }
+    pub(super) fn finish_in_background(mut self) {
+        self.driver.runtime().clone().spawn(async move {
+            while self.client.poll_timeout().is_some() {
+                self.step().await;
+            }
+        });
     }
 
     /// Returns a failure that the client will try again.

@@ -129,7 +129,8 @@ impl Transaction {
         runtime.spawn(async move {
             // The caller may have dropped its future.
             _ = caller.send(commit.decide().await);
-            commit.finish().await;
+            // The caller runs first, also if both share a thread.
+            commit.finish_in_background();
         });
         outcome.await.unwrap_or(Err(Error::Unknown))
     }

@@ -28,8 +28,8 @@ pub(super) struct Block {
     transaction: Option<Box<Transaction>>,
     /// Whether the transaction was dropped for its age. The client hears that at its next use.
     has_expired: bool,
-    /// The keys of the definitions that the previous transaction has used.
-    likely_keys: Vec<Bytes>,
+    /// The keys to prefetch with the snapshot.
+    pub(super) likely_keys: Vec<Bytes>,
 }
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -171,6 +171,10 @@ impl Block {
             return Err(Code::ReadOnlyTransaction.error(message));
         }
         Ok(())
+    }
+
+    pub(super) fn has_snapshot(&self) -> bool {
+        self.transaction.is_some()
     }
 
     pub(super) fn has_writes(&self) -> bool {

@@ -4,6 +4,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use quorate::{ClientError, NodeId};
 use quorate_shards::transactions::Attempts;
 use tokio::time::Instant;
@@ -196,14 +197,31 @@ impl Session {
         let now = self.block().began_at;
         let plan_for = |table| Job::new(call.prepared.plan(query, table)?, call.parameters, now);
         let Some(source) = query.source() else { return plan_for(None) };
+
+        // The rows of the first statement may even arrive with the snapshot.
+        let mut early_guess = None;
+        if past.is_none()
+            && !self.block().has_snapshot()
+            && let Some(table) = self.node.tables.guess(&source.table)
+        {
+            let job = plan_for(Some(Arc::clone(&table)));
+            self.block().likely_keys.extend(first_keys(&job));
+            early_guess = Some((table, job));
+        }
+
         let transaction = match past {
             Some(past) => past,
             None => self.transaction().await?,
         };
-        let guess = transaction.guess_table(&source.table).await?;
-        let job = plan_for(Some(Arc::clone(&guess)));
-        let rows = job.as_ref().map(|job| execute::first_keys(&job.task)).unwrap_or_default();
-        match transaction.find_table(&source.table, &rows).await? {
+        let (guess, job) = match early_guess {
+            Some(planned) => planned,
+            None => {
+                let table = transaction.guess_table(&source.table).await?;
+                (Arc::clone(&table), plan_for(Some(table)))
+            }
+        };
+
+        match transaction.find_table(&source.table, &first_keys(&job)).await? {
             Some(table) if table == guess => job,
             Some(table) => plan_for(Some(table)),
             None => Err(undefined_table(&source.table)),
@@ -231,6 +249,11 @@ impl Job {
         let task = plan.task(&mut folder)?;
         Ok(Self { bytes: plan.bytes() + folder.text_bytes(), plan, task })
     }
+}
+
+/// The error of a job counts only once its definition is confirmed.
+fn first_keys(job: &Result<Job>) -> Vec<Bytes> {
+    job.as_ref().map(|job| execute::first_keys(&job.task)).unwrap_or_default()
 }
 
 /// The time for which a single statement is repeated, before its client hears 40001.
