@@ -239,7 +239,7 @@ impl RangeMemory {
             match self.read(rows, &key, read) {
                 Ok(Response::Value(value)) if value.len() > PREFETCH_VALUE_BYTES_MAX => {}
                 Ok(response @ (Response::Nothing | Response::Value(_))) => {
-                    answers.push((user_key, response))
+                    answers.push((user_key, response));
                 }
                 // A lock, a conflict or an error takes the ordinary path.
                 _ => {}

@@ -67,9 +67,9 @@ impl Attempts {
         }
     }
 
-    /// Waits after a conflict until the next attempt should begin: for a short random time, or until
-    /// this transaction has the locks for all keys of its earlier commits. The wait lasts as long as
-    /// the transactions before it; drop the future to limit it.
+    /// Waits after a conflict until the next attempt should begin: for a short random time, or
+    /// until this transaction has the locks for all keys of its earlier commits. The wait lasts as
+    /// long as the transactions before it; drop the future to limit it.
     pub async fn wait(&mut self) {
         let runtime = self.transactions.driver().runtime();
         self.losses = self.losses.saturating_add(1);

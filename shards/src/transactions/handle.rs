@@ -88,8 +88,9 @@ impl Transactions {
     }
 
     /// Like [`begin`](Self::begin), with a hint that the transaction will read `keys`, such as a
-    /// schema. With [`Clock::Hybrid`](super::Clock::Hybrid), up to 16 short values of the first range
-    /// then arrive with the snapshot. A key counts as read only once the transaction asks for it.
+    /// schema. With [`Clock::Hybrid`](super::Clock::Hybrid), up to 16 short values of the first
+    /// range then arrive with the snapshot. A key counts as read only once the transaction asks for
+    /// it.
     pub async fn begin_prefetching(
         &self,
         isolation: Isolation,

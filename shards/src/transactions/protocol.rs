@@ -104,7 +104,8 @@ pub(crate) enum Decision {
     Fenced,
 }
 
-/// One leadership of one range with unchanged bounds. The memory of a leader is valid for one fence.
+/// One leadership of one range with unchanged bounds. The memory of a leader is valid for one
+/// fence.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(crate) struct Fence {
     pub(crate) range: u32,

@@ -141,8 +141,8 @@ impl Time {
         }
     }
 
-    /// Asks the lock queue, but rarely while it is empty or silent: a commit with a clock bound must
-    /// not depend on the first range.
+    /// Asks the lock queue, but rarely while it is empty or silent: a commit with a clock bound
+    /// must not depend on the first range.
     async fn blocked_key(&self, writer: &Writer) -> Option<Bytes> {
         let runtime = self.access.runtime();
         if runtime.now() < *self.queue_check_at.lock() {
@@ -194,7 +194,8 @@ impl Time {
     }
 
     fn note_lead(&self, last: Timestamp) {
-        // A new leader skips the rest of a window. The wall clocks catch up with that by themselves.
+        // A new leader skips the rest of a window. The wall clocks catch up with that by
+        // themselves.
         if last.millis() <= self.wall_nanos() / NANOS_PER_MILLI + IGNORED_LEAD_MILLIS {
             return;
         }

@@ -68,8 +68,8 @@ impl fmt::Debug for Pairs<'_> {
 }
 
 impl Buffered {
-    /// Shows the pairs of `keys` to `visit` in ascending order, until it breaks with a result. Unlike
-    /// [`Pairs`], this needs one search and copies nothing. `visit` must not use the store.
+    /// Shows the pairs of `keys` to `visit` in ascending order, until it breaks with a result.
+    /// Unlike [`Pairs`], this needs one search and copies nothing. `visit` must not use the store.
     pub fn visit<T>(
         &self,
         keys: &Range<Bytes>,

@@ -112,6 +112,10 @@ impl RangeMemory {
             }
         }
 
+        // The run of the next page then touches this one, and the two are joined.
+        if let (Some(run), Some(next)) = (&mut search.open_run, &next_page) {
+            run.end = next.clone();
+        }
         search.close_run();
         for run in search.runs.drain(..) {
             self.tombstones.insert(run);
