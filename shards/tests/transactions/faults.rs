@@ -3,10 +3,12 @@
 //! Each key has a list, to which transactions append their numbers. The final lists show which
 //! transactions have committed, and the timestamps show what each read had to return.
 
+use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::join;
 use parking_lot::Mutex;
 use quorate::NodeId;
 use quorate_core::{Runtime as _, SplitMix64};
@@ -26,6 +28,33 @@ fn commits_are_strictly_serializable_under_faults() {
 fn commits_are_strictly_serializable_under_faults_with_many_seeds() {
     for seed in 1..20 {
         run_with_faults(seed);
+    }
+}
+
+#[test]
+fn a_commit_succeeds_wherever_its_node_is_cut_off_for_a_moment() {
+    let cluster = VirtualCluster::new(1, 3, Layout::ordered(), |config| {
+        config.request_timeout = Duration::from_millis(200);
+    });
+    cluster.fill(0..1);
+    let node = &cluster.nodes[&3];
+
+    // Some of these cuts lose only the answer of the deciding write.
+    for delay in 0..40 {
+        cluster.world.run(async {
+            let mut transaction = node.db.begin(Isolation::Serializable).await.unwrap();
+            transaction.put(key(0), delay.to_string()).unwrap();
+            let cut = async {
+                node.sleep(delay).await;
+                cluster.world.isolate(3);
+                node.sleep(300).await;
+                cluster.world.network.heal();
+            };
+            let (outcome, ()) = join(transaction.commit(), cut).await;
+
+            let mut reader = node.db.begin_at(outcome.unwrap()).await.unwrap();
+            assert_eq!(reader.get(key(0)).await, Ok(Some(delay.to_string().into())));
+        });
     }
 }
 
@@ -53,27 +82,58 @@ type Lists = BTreeMap<String, Vec<usize>>;
 
 fn run_with_faults(seed: u64) {
     let mut cluster = VirtualCluster::new(seed, 3, Layout::ordered(), |config| {
-        config.max_range_bytes = 10_000;
+        config.max_range_bytes = BALLAST_BYTES * 3 / 2;
+        config.max_range_rate = 100_000;
         config.heartbeat_interval = Duration::from_millis(30);
         config.election_timeout = Duration::from_millis(200)..Duration::from_millis(400);
         // Shorter than most failovers, so that clients repeat commits with unknown outcomes.
         config.request_timeout = Duration::from_millis(400);
     });
+    add_ballast(&cluster, [1, 4, 7, 10]);
+    cluster.world.pass(3);
+
     let history = Arc::default();
     for node in cluster.nodes.values() {
         spawn_clients(node, &history);
     }
 
     let mut random = SplitMix64::new(seed);
-    for _ in 0..8 {
-        cluster.pass_millis(200);
+    remove_ballast(&cluster, [1, 4, 7, 10]);
+    inject_faults_until(&mut cluster, &history, &mut random, Ordering::Less);
+    add_ballast(&cluster, [2, 5, 8, 11]);
+    inject_faults_until(&mut cluster, &history, &mut random, Ordering::Greater);
+    history.lock().has_ended = true;
+    cluster.world.pass(4);
+
+    let lists = cluster.world.run(cluster.nodes[&1].db.transact(async |t| scan(t).await)).unwrap();
+    check(&history.lock().records, &lists, seed);
+}
+
+/// Ends after at least four faults, once the number of ranges has changed in `direction`.
+fn inject_faults_until(
+    cluster: &mut VirtualCluster,
+    history: &Arc<Mutex<History>>,
+    random: &mut SplitMix64,
+    direction: Ordering,
+) {
+    let mut count = range_count(cluster);
+    let mut has_changed = false;
+    for round in 0..30 {
+        // Only healthy ranges merge, so the calm periods grow.
+        cluster.pass_millis(200 + 100 * round);
+        let former = std::mem::replace(&mut count, range_count(cluster));
+        has_changed |= count.cmp(&former) == direction;
+        if has_changed && round >= 4 {
+            return;
+        }
+
         let victim = 1 + random.next_u64() % 3;
         let others = (1..=3).filter(|other| *other != victim).map(NodeId);
         match random.next_u64() % 4 {
             0 => {
                 cluster.crash(victim);
                 cluster.start(victim);
-                spawn_clients(&cluster.nodes[&victim], &history);
+                spawn_clients(&cluster.nodes[&victim], history);
             }
             // The requests of the victim arrive, but not their answers.
             1 => {
@@ -86,13 +146,36 @@ fn run_with_faults(seed: u64) {
         cluster.pass_millis(600);
         cluster.world.network.heal();
     }
-    history.lock().has_ended = true;
-    cluster.world.pass(4);
+    panic!("the number of ranges never became {direction:?}");
+}
 
-    let node = &cluster.nodes[&1];
-    assert!(cluster.world.run(node.shards.ranges()).unwrap().len() > 1, "seed {seed}: no split");
-    let lists = cluster.world.run(node.db.transact(async |t| scan(t).await)).unwrap();
-    check(&history.lock().records, &lists, seed);
+/// Makes the ranges split, by large old versions between the lists.
+fn add_ballast(cluster: &VirtualCluster, places: [u64; 4]) {
+    let db = &cluster.nodes[&1].db;
+    for key in places.map(|place| ballast(place).start) {
+        insist(cluster, async || db.transact(async |t| t.put(&key, vec![0; BALLAST_BYTES])).await);
+        insist(cluster, async || db.transact(async |t| t.delete(&key)).await);
+    }
+}
+
+/// Makes the ranges merge.
+fn remove_ballast(cluster: &VirtualCluster, places: [u64; 4]) {
+    for place in places {
+        insist(cluster, async || cluster.nodes[&1].db.destroy(ballast(place)).await);
+    }
+}
+
+fn ballast(place: u64) -> KeyRange {
+    KeyRange { start: (key(place) + " ballast").into(), end: Some(key(place + 1).into()) }
+}
+
+fn range_count(cluster: &VirtualCluster) -> usize {
+    insist(cluster, async || cluster.nodes[&1].shards.ranges().await).len()
+}
+
+/// Repeats an idempotent call, which may meet an election.
+fn insist<T, E>(cluster: &VirtualCluster, call: impl AsyncFn() -> Result<T, E>) -> T {
+    (0..20).find_map(|_| cluster.world.run(call()).ok()).expect("the cluster recovers")
 }
 
 fn spawn_clients(node: &Node, history: &Arc<Mutex<History>>) {
@@ -108,7 +191,7 @@ fn spawn_clients(node: &Node, history: &Arc<Mutex<History>>) {
                     if is_writer { 1 + usize::from(runtime.random() % 2 == 1) } else { 0 };
                 // A failure before the commit leaves nothing to check.
                 _ = transact(&db, &history, &reads, &reads[..written]).await;
-                runtime.sleep(Duration::from_millis(runtime.random() % 40)).await;
+                runtime.sleep(Duration::from_millis(runtime.random() % 80)).await;
             }
         });
     }
@@ -199,7 +282,9 @@ async fn scan(transaction: &mut Transaction) -> Result<Lists, Error> {
     while let Some(start) = next {
         let page = transaction.scan(KeyRange { start, end: None }, 100).await?;
         for (key, value) in page.items {
-            lists.insert(String::from_utf8(key.into()).unwrap(), parse(&value));
+            if let Some(list) = lists.get_mut(str::from_utf8(&key).unwrap()) {
+                *list = parse(&value);
+            }
         }
         next = page.next;
     }
@@ -211,3 +296,4 @@ fn parse(list: &[u8]) -> Vec<usize> {
 }
 
 const KEYS: u64 = 16;
+const BALLAST_BYTES: usize = 100_000;
