@@ -160,10 +160,10 @@ impl World {
                 self.logs[LEFT].push(Range { role: Role::Split(child), ..left });
             }
             (Role::Split(SOURCE), Role::Serving) => {
-                self.logs[SOURCE].push(Range { role: Role::Frozen, ..source })
+                self.logs[SOURCE].push(Range { role: Role::Frozen, ..source });
             }
             (Role::Split(SOURCE), _) => {
-                self.logs[LEFT].push(Range { role: Role::Absorbing, count: source.count, ..left })
+                self.logs[LEFT].push(Range { role: Role::Absorbing, count: source.count, ..left });
             }
             (Role::Absorbing, _) => {
                 let absorbed = if mistake == Mistake::TableIsDropped { 0 } else { source.table };
@@ -215,7 +215,7 @@ impl World {
                 if self.replicas[child].is_some()
                     || (child == SOURCE && self.is_source_retired) =>
             {
-                self.discard(space, mistake)
+                self.discard(space, mistake);
             }
             Role::Split(child) => {
                 self.replicas[child] = Some(Replica { applied: 0, space });
