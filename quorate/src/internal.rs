@@ -28,7 +28,7 @@ pub use crate::protocol::relay::{
 pub use crate::server::Server;
 pub use crate::server::directory::{check_sharded, has_lost_log, write_sharded};
 pub use crate::server::part::{BeforeStop, open_part};
-pub use crate::state::disk::{Buffered, Export, horizon_of, take_field};
+pub use crate::state::disk::{Buffered, Commits, Export, horizon_of, take_field};
 pub use crate::state::machine::KeyError;
 pub use crate::state::program::program;
 pub use crate::state::work::message_of;

@@ -9,7 +9,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate::internal::{Buffered, Table, decode_result, encode_request};
+use quorate::internal::{Buffered, Commits, Table, decode_result, encode_request};
 use quorate::store::Store;
 use quorate::{ClientError, Config, Machine, Query, StartError, Status, StopError};
 use quorate_consensus::groups::{self, Groups, OfReplica};
@@ -86,7 +86,7 @@ impl<S: Machine> Core<S> {
             limits: options.limits,
             ..Setup::new(options.config.clone(), options.layout, 0)?
         };
-        let store = Buffered::open(store, Path::new(""), false)?;
+        let store = Buffered::open(store, Path::new(""), Commits::Deferred)?;
         let mut random = SplitMix64::new(options.seed);
         let (relay, state) = Relay::start(setup, store, log, random.next_u64(), now)?;
         Ok(Self {

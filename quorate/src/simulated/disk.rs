@@ -9,7 +9,7 @@ use super::{Application, Options, Relay, setup};
 use crate::config::Config;
 use crate::error::StartError;
 use crate::protocol::relay::Setup;
-use crate::state::disk::{DiskMachine, OnDisk, Opened, OwnedStore, Tuning};
+use crate::state::disk::{Commits, DiskMachine, OnDisk, Opened, OwnedStore, Tuning};
 use crate::state::machine::erased;
 use crate::store::Store;
 
@@ -27,7 +27,7 @@ impl OpenStore {
     ///
     /// See [`StartError`].
     pub fn new(config: Config, store: impl Store, buffer_bytes: usize) -> Result<Self, StartError> {
-        let tuning = Tuning { buffer_bytes, has_threads: false };
+        let tuning = Tuning { buffer_bytes, commits: Commits::Deferred };
         Ok(Self { state: Opened::new(&OwnedStore::new(store), &config.data, tuning)?, config })
     }
 

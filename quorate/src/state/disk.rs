@@ -39,6 +39,7 @@ pub(crate) use outgoing::Outgoing;
 pub(crate) use owned::OwnedStore;
 pub use pairs::Pairs;
 pub(crate) use stream::Stream;
+pub use writer::Commits;
 
 /// A state that every node keeps in a [`Store`](crate::store::Store), as an ordered map of bytes.
 ///
@@ -48,7 +49,7 @@ pub(crate) use stream::Stream;
 ///
 /// ```text
 /// entry --> apply --> buffer --> one commit each second, or when the buffer is full:
-///                                the changes, the last entry, the table of requests
+///                                the changes, the last entry, the deduplication table
 ///                                  |
 ///           the log is compacted <-+ a small marker in the log stands for the snapshot
 /// ```

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Buf as _;
 use futures::channel::{mpsc, oneshot};
 use parking_lot::Mutex;
-use quorate::internal::{self, Buffered, Running, Server, Sharded};
+use quorate::internal::{self, Buffered, Commits, Running, Server, Sharded};
 use quorate::store::Store;
 use quorate::{Config, Machine, StartError};
 use quorate_core::Timer as _;
@@ -46,7 +46,7 @@ pub(crate) async fn start<S: Machine>(
     let own_resources = Arc::clone(&resources);
     let read = move |log, _: &Upkeep| {
         let config = &own_setup.config;
-        let store = Buffered::open(store, config.place(), config.has_threads())?;
+        let store = Buffered::open(store, config.place(), Commits::of(config))?;
         own_resources.watch_store(&store);
         read_log(own_setup, store, log)
     };

@@ -97,7 +97,8 @@ impl StateMachine for Blank {
 
 fn open(directory: &Path, pairs: &[(&[u8], &[u8])]) -> Result<State<Blank>, StopError> {
     let config = Config::new(NodeId(1), directory, [(NodeId(1), "host-1")]);
-    let mut store = Buffered::open(Redb::new(), directory, false).unwrap();
+    let mut store =
+        Buffered::open(Redb::new(), directory, quorate::internal::Commits::Deferred).unwrap();
     for (key, value) in pairs {
         store.data.put(key, value);
     }

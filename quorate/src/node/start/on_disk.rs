@@ -12,7 +12,7 @@ use crate::error::StartError;
 use crate::node::Node;
 use crate::protocol::relay::{NO_LOG, restore};
 use crate::server::directory;
-use crate::state::disk::{self, Data, DiskMachine, Erase, OnDisk, OwnedStore, Tuning};
+use crate::state::disk::{self, Commits, Data, DiskMachine, Erase, OnDisk, OwnedStore, Tuning};
 use crate::state::keeper::InitialState;
 use crate::state::machine::erased;
 use crate::store::Store;
@@ -120,7 +120,7 @@ fn open_store(
     store: &Arc<OwnedStore>,
     erase: Erase,
 ) -> Result<disk::Opened, StartError> {
-    let tuning = Tuning { has_threads: config.has_threads(), ..Tuning::default() };
+    let tuning = Tuning { commits: Commits::of(config), ..Tuning::default() };
     let mut state = disk::Opened::new(store, config.place(), tuning)?;
     if let Some(backup) = StagedReader::open(config)? {
         state = state.import(backup, erase)?;

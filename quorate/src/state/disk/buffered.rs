@@ -12,7 +12,7 @@ use super::data::{Data, Undo, or_unwind};
 use super::layout::Space;
 use super::owned::OwnedStore;
 use super::stream::Stream;
-use super::writer::{Commit, Running};
+use super::writer::{Commit, Commits, Running};
 use crate::error::{StartError, StopError};
 use crate::state::work::message_of;
 use crate::store::{Change, Store};
@@ -22,22 +22,22 @@ pub struct Buffered {
     pub data: Data,
     pub(crate) store: Arc<OwnedStore>,
     running: Option<Running>,
-    has_threads: bool,
+    commits: Commits,
 }
 
 /// Some pairs of one state, as a sequence of fields.
 pub struct Export(Stream);
 
 impl Buffered {
-    /// Without threads, a commit runs in [`end_commit`](Self::end_commit).
+    /// A deferred commit runs in [`end_commit`](Self::end_commit).
     pub fn open(
         store: impl Store,
         directory: impl Into<Place>,
-        has_threads: bool,
+        commits: Commits,
     ) -> Result<Self, StartError> {
         let store = OwnedStore::new(store);
         let data = Data::on(store.open(&directory.into())?, Space::default());
-        Ok(Self { data, store, running: None, has_threads })
+        Ok(Self { data, store, running: None, commits })
     }
 
     /// Lends the pairs whose keys begin with `scope`, without that prefix.
@@ -100,7 +100,7 @@ impl Buffered {
         let base = data.base.clone().expect("`open` has set the store");
         let commit =
             Commit { base, changes: changes.collect(), garbage: Vec::new(), garbage_bytes: 0 };
-        self.running = Some(or_unwind(commit.begin(self.has_threads)));
+        self.running = Some(or_unwind(commit.begin(self.commits)));
     }
 
     /// Waits until the running commit is durable.

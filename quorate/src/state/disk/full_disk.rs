@@ -4,7 +4,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Duration;
 
-/// The waiting of one store. A start and a stop must end, so only a running node allows it.
+/// Whether the commits of a store wait for room. Only a running node allows that, because a
+/// start and a stop must end.
 #[derive(Debug, Default)]
 pub(crate) struct FullDisk {
     may_wait: AtomicBool,

@@ -3,19 +3,19 @@
 use bytes::{Buf as _, Bytes, BytesMut};
 use quorate_core::{DecodeError, varint};
 
-use super::layout::{Root, Space};
+use super::layout::{Space, StateMeta};
 use crate::store::Change;
 
 /// A copy that is arriving. Its memory grows only with the bytes that have arrived.
 pub(super) struct Incoming {
     pub(super) space: Space,
-    /// The beginning of a field.
+    /// The bytes of a field that is still incomplete.
     unread: BytesMut,
-    root: Option<Root>,
+    meta: Option<StateMeta>,
     /// The key whose value comes next.
     key: Option<Bytes>,
     changes: Vec<Change>,
-    /// The memory of `changes`.
+    /// The memory that `changes` use.
     pub(super) bytes: usize,
 }
 
@@ -24,7 +24,7 @@ impl Incoming {
         Self {
             space,
             unread: BytesMut::new(),
-            root: None,
+            meta: None,
             key: None,
             changes: Vec::new(),
             bytes: 0,
@@ -36,8 +36,9 @@ impl Incoming {
         self.unread.extend_from_slice(piece);
         while let Some(field) = take_field(&mut self.unread)? {
             self.bytes += field.len() + size_of::<Change>();
-            if self.root.is_none() {
-                self.root = Some(Root::decode(field)?);
+
+            if self.meta.is_none() {
+                self.meta = Some(StateMeta::decode(field)?);
             } else if let Some(key) = self.key.take() {
                 self.changes.push(Change { key, value: Some(field) });
             } else {
@@ -52,12 +53,12 @@ impl Incoming {
         std::mem::take(&mut self.changes)
     }
 
-    /// Returns the root and the last changes, unless the stream has ended within a pair.
-    pub(super) fn finish(self) -> Option<(Root, Vec<Change>)> {
+    /// Returns the metadata and the last changes, unless the stream has ended within a pair.
+    pub(super) fn finish(self) -> Option<(StateMeta, Vec<Change>)> {
         if self.key.is_some() || !self.unread.is_empty() {
             return None;
         }
-        Some((self.root?, self.changes))
+        Some((self.meta?, self.changes))
     }
 }
 
@@ -69,12 +70,14 @@ pub fn take_field(unread: &mut BytesMut) -> Result<Option<Bytes>, DecodeError> {
     if head.len() < VARINT_BYTES_MAX && !head.iter().any(|byte| *byte < 128) {
         return Ok(None);
     }
+
     let mut rest = Bytes::copy_from_slice(head);
     let length = usize::try_from(varint::take("length", &mut rest)?).unwrap_or(usize::MAX);
     let length_bytes = head.len() - rest.len();
     if unread.len() - length_bytes < length {
         return Ok(None);
     }
+
     unread.advance(length_bytes);
     Ok(Some(unread.split_to(length).freeze()))
 }

@@ -7,10 +7,10 @@ use quorate_consensus::{Index, LogId};
 use quorate_core::Wire as _;
 
 use super::incoming::Incoming;
-use super::layout::{Root, Space, marker};
+use super::layout::{Space, StateMeta, marker};
 use super::open::{Erase, Tuning};
 use super::owned::{Base, Failure};
-use super::stream::{Measure, Stream};
+use super::stream::{Digest, Stream};
 use super::writer::{Commit, Running};
 use super::{Data, Outgoing};
 use crate::admin::backup::Content;
@@ -28,7 +28,7 @@ use crate::store::Change;
 ///
 /// # Invariants
 ///
-/// - Each commit leaves the state after one entry, together with the root of that entry.
+/// - Each commit leaves the state after one entry, together with the metadata of that entry.
 /// - At most one commit runs, so at most two buffers are in memory.
 /// - A marker is reported only after the store has committed its entry.
 pub(super) struct DiskKeeper {
@@ -37,17 +37,23 @@ pub(super) struct DiskKeeper {
     /// The store after the last finished commit.
     base: Base,
     running: Option<Running>,
-    /// The last entry of the last commit that has begun, and of the last that has finished.
+    /// The last entry of the newest commit, which may still run.
     committing: Index,
+    /// The last entry that is durable in the store.
     stored: Index,
     /// The identity of the cluster, which the core names before it delivers an entry.
     label: Option<Label>,
-    /// A marker that waits for the commit of its entry.
-    marker: Option<(Index, Bytes)>,
+    marker: Option<PendingMarker>,
     /// The greatest space that may have a key.
     last_space: Space,
     has_garbage: bool,
     incoming: Option<Incoming>,
+}
+
+/// A snapshot marker that waits until the store has committed the entry `at`.
+struct PendingMarker {
+    at: Index,
+    encoded: Bytes,
 }
 
 impl DiskKeeper {
@@ -81,10 +87,12 @@ impl DiskKeeper {
         mut changes: Vec<Change>,
     ) -> Result<(), Failure> {
         self.finish_commit(data_mut(current))?;
+
         let space = data(current).space;
         if current.applied.index > self.committing {
             self.committing = current.applied.index;
-            changes.push(space.switch(&self.root_of(current)));
+            changes.push(space.switch(&self.encode_meta(current)));
+
             let data = data_mut(current);
             data.committing = Arc::new(std::mem::take(&mut data.buffer));
             data.buffer_cost = 0;
@@ -92,14 +100,17 @@ impl DiskKeeper {
                 changes.push(Change { key: key.clone(), value: value.clone() });
             }
         }
+
         let mut garbage = Vec::new();
         if std::mem::take(&mut self.has_garbage) {
+            // All spaces are garbage, except those of the state and of an arriving copy.
             let end = self.incoming.as_ref().map_or(Space::END, |incoming| incoming.space);
             garbage = vec![Space(0).until(space), space.next().until(end)];
         }
+
         let garbage_bytes = self.tuning.buffer_bytes;
         let commit = Commit { base: self.base.clone(), changes, garbage, garbage_bytes };
-        self.running = Some(commit.begin(self.tuning.has_threads)?);
+        self.running = Some(commit.begin(self.tuning.commits)?);
         Ok(())
     }
 
@@ -107,6 +118,7 @@ impl DiskKeeper {
     fn finish_commit(&mut self, data: &mut Data) -> Result<(), Failure> {
         let Some(running) = self.running.take() else { return Ok(()) };
         let committed = running.wait()?;
+
         self.has_garbage |= committed.has_garbage;
         self.stored = self.committing;
         self.base = committed.base;
@@ -121,10 +133,11 @@ impl DiskKeeper {
             return Ok(());
         }
         self.finish_commit(data_mut(current))?;
-        let is_awaited = self.marker.as_ref().is_some_and(|(at, _)| *at > self.stored);
+
+        let is_awaited = self.marker.as_ref().is_some_and(|marker| marker.at > self.stored);
         let is_dirty = current.applied.index > self.stored;
         let is_wanted = self.has_garbage || (is_dirty && is_commit_due);
-        // While a view is kept, each commit takes new room, also for the whole table of requests.
+        // While a view is kept, each commit takes new room, also for the whole deduplication table.
         if is_awaited || (is_wanted && !data(current).has_snapshots()) {
             self.begin_commit(current, Vec::new())?;
         }
@@ -133,7 +146,7 @@ impl DiskKeeper {
 
     fn stream_of(&self, current: &Current) -> Stream {
         let mut head = BytesMut::new();
-        self.root_of(current).encode(&mut head);
+        self.encode_meta(current).encode(&mut head);
         Stream::new(data(current).snapshot(), head)
     }
 
@@ -144,10 +157,12 @@ impl DiskKeeper {
             self.last_space = self.last_space.next();
             self.incoming = Some(Incoming::new(self.last_space));
         }
+
         let Some(incoming) = &mut self.incoming else { return Ok(false) };
         if incoming.push(&piece.data).is_err() {
             return Ok(false);
         }
+
         if piece.is_last {
             return self.switch(current);
         }
@@ -160,19 +175,24 @@ impl DiskKeeper {
 
     /// Makes the copy the state, in one durable commit. Returns whether the copy was whole.
     fn switch(&mut self, current: &mut Current) -> Result<bool, Failure> {
+        // Either the former state or the copy becomes garbage.
         self.has_garbage = true;
-        let Some((root, mut changes)) = self.incoming.take().and_then(Incoming::finish) else {
+        let Some((meta, mut changes)) = self.incoming.take().and_then(Incoming::finish) else {
             return Ok(false);
         };
         // Entries from another leader may have overtaken the copy.
-        if root.last.index <= current.applied.index {
+        if meta.last.index <= current.applied.index {
             return Ok(true);
         }
         self.finish_commit(data_mut(current))?;
-        let mut copy =
-            Current { applied: root.last, replicated: root.around((self.erase)(Data::default())) };
-        changes.push(self.last_space.switch(&self.root_of(&copy)));
+
+        let mut copy = Current {
+            applied: meta.last,
+            replicated: meta.into_replicated((self.erase)(Data::default())),
+        };
+        changes.push(self.last_space.switch(&self.encode_meta(&copy)));
         self.base = self.base.store.commit(&changes)?;
+
         *data_mut(&mut copy) = Data::on(self.base.clone(), self.last_space);
         self.committing = copy.applied.index;
         self.stored = copy.applied.index;
@@ -181,12 +201,15 @@ impl DiskKeeper {
     }
 
     fn discard_copy(&mut self) {
-        self.has_garbage |= self.incoming.take().is_some();
+        if self.incoming.is_some() {
+            self.incoming = None;
+            self.has_garbage = true;
+        }
     }
 
-    fn root_of(&self, current: &Current) -> Bytes {
+    fn encode_meta(&self, current: &Current) -> Bytes {
         let label = self.label.clone().expect("`Begin` comes before any entry or piece");
-        Root::encode(&current.replicated, current.applied, label)
+        StateMeta::encode(&current.replicated, current.applied, label)
     }
 }
 
@@ -203,7 +226,8 @@ impl Keeper for DiskKeeper {
     }
 
     fn snapshot(&mut self, current: &Current, at: Index, encoding: Encoding) -> Option<Work> {
-        self.marker = Some((at, marker(&current.replicated.header(encoding.label))));
+        let encoded = marker(&current.replicated.header(encoding.label));
+        self.marker = Some(PendingMarker { at, encoded });
         None
     }
 
@@ -214,17 +238,18 @@ impl Keeper for DiskKeeper {
 
     fn fingerprint(&self, state: &dyn AnyState) -> Job<Option<u64>> {
         let data = state.get::<Data>().snapshot();
-        Box::new(move || Measure::of(data).ok().map(|measure| measure.hash))
+        Box::new(move || Digest::of(data).ok().map(|digest| digest.hash))
     }
 
     fn backup(&self, current: &Current, encoding: Encoding) -> EncodeJob<Content> {
         let Current { replicated, applied } = current;
         let mut head = BytesMut::from(marker(&replicated.header(encoding.label.clone())));
-        Root::encode(replicated, *applied, encoding.label).encode(&mut head);
+        StateMeta::encode(replicated, *applied, encoding.label).encode(&mut head);
         let data = data(current).snapshot();
+
         Box::new(move |_| {
             // The head of a backup has its size, so the state is read twice.
-            let pairs = Measure::of(data.snapshot()).map_err(|failure| failure.to_string())?;
+            let pairs = Digest::of(data.snapshot()).map_err(|failure| failure.to_string())?;
             let bytes = head.len() as u64 + pairs.bytes;
             Ok(Content::streamed(Stream::new(data, head), bytes))
         })
@@ -261,10 +286,11 @@ impl Keeper for DiskKeeper {
                 });
             }
         }
+
         let mut reports = vec![Report::Store(StoreReport::Stored(self.stored))];
         reports.extend(answer.map(Report::Store));
-        if let Some((at, marker)) = self.marker.take_if(|(at, _)| *at <= self.stored) {
-            reports.push(Report::Snapshot { at, encoded: Ok(marker.into()) });
+        if let Some(marker) = self.marker.take_if(|marker| marker.at <= self.stored) {
+            reports.push(Report::Snapshot { at: marker.at, encoded: Ok(marker.encoded.into()) });
         }
         Ok(reports)
     }

@@ -2,10 +2,10 @@
 //!
 //! ```text
 //! key                                  value
-//! 0                                    u64 space | root
+//! 0                                    u64 space | meta
 //! 1 | space, big-endian | user's key   the user's value
 //!
-//! root     u8 1 | u64 index | u64 term | u64 last skipped index | header | requests
+//! meta     u8 1 | u64 index | u64 term | u64 last skipped index | header | requests
 //! marker   header | "\xffon disk"
 //! ```
 //!
@@ -23,8 +23,8 @@ use crate::state::machine::erased::AnyState;
 use crate::state::replicated::Replicated;
 use crate::store::Change;
 
-/// The part of a state that is not the user's.
-pub(super) struct Root {
+/// The metadata of a state: its last entry, its members, and its deduplication table.
+pub(super) struct StateMeta {
     pub(super) last: LogId,
     pub(super) skipped: Index,
     pub(super) header: Header,
@@ -35,7 +35,7 @@ pub(super) struct Root {
 #[derive(Clone, Copy, Debug, Default, Eq, Ord, PartialEq, PartialOrd)]
 pub(super) struct Space(pub(super) u64);
 
-impl Root {
+impl StateMeta {
     pub(super) fn encode(replicated: &Replicated, last: LogId, label: Label) -> Bytes {
         let mut out = BytesMut::new();
         out.put_u8(VERSION);
@@ -51,6 +51,7 @@ impl Root {
         if found != VERSION {
             return Err(DecodeError::UnknownKind { field: "version of the store", found });
         }
+
         let index = Index(input.try_get_u64_le()?);
         let last = LogId { index, term: Term(input.try_get_u64_le()?) };
         let skipped = Index(input.try_get_u64_le()?);
@@ -59,7 +60,7 @@ impl Root {
         Ok(Self { last, skipped, header, requests: Requests::decode(&mut input)? })
     }
 
-    pub(super) fn around(self, state: Box<dyn AnyState>) -> Replicated {
+    pub(super) fn into_replicated(self, state: Box<dyn AnyState>) -> Replicated {
         let mut replicated = Replicated::from_parts(state, self.header, self.requests);
         replicated.skipped = self.skipped;
         replicated
@@ -92,10 +93,10 @@ impl Space {
         Self(self.0.saturating_add(1))
     }
 
-    /// Returns the change that makes this space, with the encoded `root`, the state.
-    pub(super) fn switch(self, root: &[u8]) -> Change {
-        let value = [&self.0.to_le_bytes(), root].concat();
-        Change { key: ROOT_KEY.into(), value: Some(value.into()) }
+    /// Returns the change that makes this space, with the encoded `meta`, the state.
+    pub(super) fn switch(self, meta: &[u8]) -> Change {
+        let value = [&self.0.to_le_bytes(), meta].concat();
+        Change { key: META_KEY.into(), value: Some(value.into()) }
     }
 }
 
@@ -107,10 +108,10 @@ pub(super) fn marker(header: &Header) -> Bytes {
     out.freeze()
 }
 
-/// No table of requests begins with these bytes, because `n` is no group.
+/// No deduplication table begins with these bytes, because `n` is no group.
 pub(crate) const MARKER_TAG: &[u8] = b"\xffon disk";
 
-pub(super) const ROOT_KEY: &[u8] = &[0];
+pub(super) const META_KEY: &[u8] = &[0];
 
 /// The length of a key of the store before that of the user.
 pub(super) const PREFIX_BYTES: usize = 9;

@@ -12,9 +12,9 @@ use quorate_host::internal::Place;
 use super::Data;
 use super::incoming::Incoming;
 use super::keeper::DiskKeeper;
-use super::layout::{MARKER_TAG, ROOT_KEY, Root, Space};
+use super::layout::{MARKER_TAG, META_KEY, Space, StateMeta};
 use super::owned::{Base, Failure, OwnedStore};
-use super::writer::Commit;
+use super::writer::{Commit, Commits};
 use crate::admin::backup::Blocks;
 use crate::admin::offline::StoredState;
 use crate::protocol::header::{Header, Label};
@@ -24,14 +24,14 @@ use crate::state::machine::erased::AnyState;
 use crate::state::replicated::Replicated;
 use crate::store::Order;
 
-/// A store whose root has been read.
+/// A store whose metadata has been read.
 pub(crate) struct Opened {
     base: Base,
     tuning: Tuning,
     space: Space,
     last_space: Space,
     /// `None` if no state was ever committed.
-    root: Option<Root>,
+    meta: Option<StateMeta>,
 }
 
 /// Settings that differ only in simulations.
@@ -39,15 +39,15 @@ pub(crate) struct Opened {
 pub(crate) struct Tuning {
     /// The cost of the changes at which a commit begins.
     pub(crate) buffer_bytes: usize,
-    pub(crate) has_threads: bool,
+    pub(crate) commits: Commits,
 }
 
-/// Makes data the state of the user's `DiskMachine`.
+/// Wraps `Data` as the type-erased state of the user's `DiskMachine`.
 pub(crate) type Erase = fn(Data) -> Box<dyn AnyState>;
 
 impl Default for Tuning {
     fn default() -> Self {
-        Self { buffer_bytes: 8 << 20, has_threads: true }
+        Self { buffer_bytes: 8 << 20, commits: Commits::InBackground }
     }
 }
 
@@ -66,14 +66,18 @@ impl Opened {
         let invalid = |reason| store.fail(io::Error::new(io::ErrorKind::InvalidData, reason));
         let corrupt = || invalid("the file RESTORED cannot be read: repeat the restore");
         let mut blocks = Blocks::open(backup).map_err(|_| corrupt())?;
-        if let Some(Root { last, header, .. }) = &self.root {
+
+        // A crash between the last commit and the removal of the backup leaves both.
+        if let Some(StateMeta { last, header, .. }) = &self.meta {
             if *last != blocks.info.last || header.label.identity.id != blocks.info.identity.0 {
                 return Err(invalid("the store is from before the restore: delete its file"));
             }
             return Ok(self);
         }
+
         let Self { base, tuning, space, .. } = self;
         delete_all(base, tuning)?;
+
         let space = space.next();
         let mut incoming = Incoming::new(space);
         let mut next = || blocks.next_block().map_err(|_| corrupt());
@@ -85,27 +89,28 @@ impl Opened {
             }
             block = next()?;
         }
-        let (mut root, mut changes) = incoming.finish().ok_or_else(corrupt)?;
+
+        let (mut meta, mut changes) = incoming.finish().ok_or_else(corrupt)?;
         // The restored cluster has none of the old members.
-        root.header.members.clear();
-        let label = Label::of(root.header.label.identity.clone());
-        let last = root.last;
-        let replicated = root.around(erase(Data::default()));
-        changes.push(space.switch(&Root::encode(&replicated, last, label)));
+        meta.header.members.clear();
+        let label = Label::of(meta.header.label.identity.clone());
+        let last = meta.last;
+        let replicated = meta.into_replicated(erase(Data::default()));
+        changes.push(space.switch(&StateMeta::encode(&replicated, last, label)));
         Self::read(store.commit(&changes)?, tuning)
     }
 
     pub(crate) fn facts(&self) -> StoreFacts {
         StoreFacts {
-            last: self.root.as_ref().map(|root| root.last).unwrap_or_default(),
-            skipped: self.root.as_ref().map(|root| root.skipped).unwrap_or_default(),
-            identity: self.root.as_ref().map(|root| root.header.label.identity.clone()),
+            last: self.meta.as_ref().map(|meta| meta.last).unwrap_or_default(),
+            skipped: self.meta.as_ref().map(|meta| meta.skipped).unwrap_or_default(),
+            identity: self.meta.as_ref().map(|meta| meta.header.label.identity.clone()),
         }
     }
 
     /// Returns `None` if no state was ever committed.
     pub(crate) fn stored_state(&self) -> Option<StoredState> {
-        let Root { last, header, .. } = self.root.as_ref()?;
+        let StateMeta { last, header, .. } = self.meta.as_ref()?;
         let present = header.members.values().filter(|member| member.is_added);
         let members = present.map(|member| member.node).collect();
         Some(StoredState { last: *last, identity: header.label.identity.clone(), members })
@@ -113,10 +118,11 @@ impl Opened {
 
     pub(crate) fn into_state(self, erase: Erase) -> Job<Kept> {
         let data = erase(Data::on(self.base.clone(), self.space));
-        let current = match self.root {
-            Some(root) => Current { applied: root.last, replicated: root.around(data) },
+        let current = match self.meta {
+            Some(meta) => Current { applied: meta.last, replicated: meta.into_replicated(data) },
             None => Current { applied: LogId::default(), replicated: Replicated::new(data) },
         };
+
         let keeper =
             DiskKeeper::new(self.base, current.applied.index, self.last_space, self.tuning, erase);
         Box::new(move || Kept { current, keeper: Box::new(keeper) })
@@ -124,8 +130,8 @@ impl Opened {
 
     fn read(base: Base, tuning: Tuning) -> Result<Self, Failure> {
         let mut space = Space::default();
-        let mut root = None;
-        if let Some(mut value) = base.get(ROOT_KEY)? {
+        let mut meta = None;
+        if let Some(mut value) = base.get(META_KEY)? {
             let unreadable = |error: DecodeError| {
                 let is_newer = matches!(error, DecodeError::UnknownKind { .. });
                 let kind =
@@ -133,14 +139,16 @@ impl Opened {
                 base.store.fail(io::Error::new(kind, error))
             };
             space = Space(value.try_get_u64_le().map_err(|error| unreadable(error.into()))?);
-            root = Some(Root::decode(value).map_err(unreadable)?);
+            meta = Some(StateMeta::decode(value).map_err(unreadable)?);
         }
+
+        // An interrupted copy may have left keys in a higher space, which must not be reused.
         let mut last_space = space;
         base.scan(&space.next().until(Space::END), Order::Descending, &mut |key, _| {
             last_space = Space::of(key).unwrap_or(space);
             ControlFlow::Break(())
         })?;
-        Ok(Self { base, tuning, space, last_space, root })
+        Ok(Self { base, tuning, space, last_space, meta })
     }
 }
 
@@ -171,7 +179,7 @@ pub(crate) fn read_back(bytes: &[u8]) {
         for piece in bytes.chunks(piece_bytes) {
             incoming.push(piece).ok()?;
         }
-        incoming.finish().map(|(root, changes)| (root.last, changes))
+        incoming.finish().map(|(meta, changes)| (meta.last, changes))
     };
     assert_eq!(read(3), read(usize::MAX));
 }

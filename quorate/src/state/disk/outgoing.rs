@@ -39,19 +39,7 @@ impl Outgoing {
     /// The report has no piece if the copy is gone or has passed the offset, or the store has
     /// failed.
     pub(crate) fn read(&self, peer: NodeId, request: PieceRequest) -> StoreReport {
-        let PieceRequest { copy, offset, max_bytes } = request;
-        let mut sources = self.sources();
-        let piece =
-            sources.get_mut(&peer).filter(|source| source.copy == copy).and_then(|source| {
-                let data = source.stream.read_at(offset, max_bytes).ok()??;
-                Some(Piece {
-                    copy,
-                    offset,
-                    last: source.last,
-                    is_last: data.len() < max_bytes,
-                    data,
-                })
-            });
+        let piece = self.sources().get_mut(&peer).and_then(|source| source.read(request));
         StoreReport::Read { peer, request, piece }
     }
 
@@ -61,6 +49,19 @@ impl Outgoing {
 
     fn sources(&self) -> MutexGuard<'_, BTreeMap<NodeId, Source>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Source {
+    fn read(&mut self, request: PieceRequest) -> Option<Piece> {
+        let PieceRequest { copy, offset, max_bytes } = request;
+        if copy != self.copy {
+            // The follower has begun another copy since it sent this request.
+            return None;
+        }
+
+        let data = self.stream.read_at(offset, max_bytes).ok()??;
+        Some(Piece { copy, offset, last: self.last, is_last: data.len() < max_bytes, data })
     }
 }
 

@@ -70,10 +70,13 @@ impl OwnedStore {
     }
 
     pub(super) fn check(&self) -> Result<(), Failure> {
-        self.failure.get().cloned().map_or(Ok(()), Err)
+        match self.failure.get() {
+            Some(failure) => Err(failure.clone()),
+            None => Ok(()),
+        }
     }
 
-    /// Notes `error`, and returns the first failure.
+    /// Records `error`, and returns the first failure.
     pub(super) fn fail(&self, error: io::Error) -> Failure {
         self.failure.get_or_init(|| Failure(Arc::new(error))).clone()
     }

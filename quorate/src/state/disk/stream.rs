@@ -1,7 +1,7 @@
 //! A state as a sequence of bytes, for a follower or a backup.
 //!
 //! ```text
-//! stream   field with the root | field with a key, field with its value, ..
+//! stream   field with the metadata | field with a key, field with its value, ..
 //! field    varint length | bytes
 //! ```
 
@@ -24,7 +24,7 @@ pub(crate) struct Stream {
 }
 
 /// The length and the hash of the encoded pairs of a state.
-pub(super) struct Measure {
+pub(super) struct Digest {
     pub(super) bytes: u64,
     pub(super) hash: u64,
 }
@@ -47,12 +47,15 @@ impl Stream {
         offset: u64,
         max_bytes: usize,
     ) -> Result<Option<Bytes>, Failure> {
-        let passed = offset.checked_sub(self.start).and_then(|it| usize::try_from(it).ok());
-        let Some(passed) = passed.filter(|passed| *passed <= self.window.len()) else {
+        let end = self.start + self.window.len() as u64;
+        if offset < self.start || offset > end {
             return Ok(None);
-        };
-        self.window.advance(passed);
+        }
+
+        // A request for `offset` acknowledges all bytes before it.
+        self.window.advance(usize::try_from(offset - self.start).expect("it is in the window"));
         self.start = offset;
+
         while self.window.len() < max_bytes
             && let Some((key, value)) = self.cursor.next(&self.data, Order::Ascending)?
         {
@@ -63,7 +66,7 @@ impl Stream {
     }
 }
 
-impl Measure {
+impl Digest {
     /// Reads all of `data`.
     pub(super) fn of(data: Data) -> Result<Self, Failure> {
         let mut stream = Stream::new(data, BytesMut::new());
@@ -85,18 +88,18 @@ mod tests {
     use std::path::Path;
 
     use super::*;
-    use crate::state::disk::Buffered;
+    use crate::state::disk::{Buffered, Commits};
     use crate::store::{Change, Store, View, Visit};
 
     /// Nodes of different versions compare the hash. The state fills more than one piece.
     #[test]
     fn the_fingerprint_of_a_state_never_changes() {
-        let mut store = Buffered::open(Empty, Path::new(""), false).unwrap();
+        let mut store = Buffered::open(Empty, Path::new(""), Commits::Deferred).unwrap();
         store.data.put("a", "tea");
         store.data.put("b", vec![7; 64 << 10]);
-        let Ok(measure) = Measure::of(store.data.snapshot()) else { panic!("the store fails") };
-        assert_eq!(measure.bytes, 65_547);
-        assert_eq!(measure.hash, 0x788e_6bac_c1f2_1e02);
+        let Ok(digest) = Digest::of(store.data.snapshot()) else { panic!("the store fails") };
+        assert_eq!(digest.bytes, 65_547);
+        assert_eq!(digest.hash, 0x788e_6bac_c1f2_1e02);
     }
 
     struct Empty;

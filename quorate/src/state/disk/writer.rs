@@ -21,6 +21,16 @@ pub(super) struct Commit {
     pub(super) garbage_bytes: usize,
 }
 
+/// Where the commits of a store run.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+#[expect(clippy::exhaustive_enums, reason = "no part of the API")]
+pub enum Commits {
+    /// Each commit has a thread.
+    InBackground,
+    /// A commit runs when its result is awaited. Simulations have no threads.
+    Deferred,
+}
+
 /// A commit that has begun.
 pub(super) enum Running {
     Thread {
@@ -39,12 +49,21 @@ pub(super) struct Committed {
     pub(super) has_garbage: bool,
 }
 
+impl Commits {
+    /// Returns the choice that suits the runtime of a node.
+    #[must_use]
+    pub fn of(config: &crate::Config) -> Self {
+        if config.has_threads() { Self::InBackground } else { Self::Deferred }
+    }
+}
+
 impl Commit {
     #[expect(clippy::disallowed_methods, reason = "a simulation has no threads")]
-    pub(super) fn begin(self, has_threads: bool) -> Result<Running, Failure> {
-        if !has_threads {
+    pub(super) fn begin(self, commits: Commits) -> Result<Running, Failure> {
+        if commits == Commits::Deferred {
             return Ok(Running::Deferred(self));
         }
+
         let store = Arc::clone(&self.base.store);
         let expected = self.base.commit_time;
         let began_at = Instant::now();
@@ -53,6 +72,7 @@ impl Commit {
             committed.base.commit_time = began_at.elapsed();
             Ok(committed)
         };
+
         let builder = thread::Builder::new().name("quorate-store".to_owned());
         let thread = builder.spawn(run).map_err(|error| store.fail(error))?;
         Ok(Running::Thread { thread, began_at, expected })
@@ -72,6 +92,7 @@ impl Commit {
                 }
             })?;
         }
+
         let base = if changes.is_empty() { base } else { base.store.commit(&changes)? };
         Ok(Committed { base, has_garbage: bytes > 0 })
     }
