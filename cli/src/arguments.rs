@@ -109,7 +109,16 @@ pub(crate) enum Command {
     ///
     /// For hosts, run this at each one with the same --from. With only --part, a single host
     /// accepts that it has lost the only copy of these parts.
+    ///
+    /// For a sharded cluster, this first prints which keys may lose writes. If several of its nodes
+    /// have data, keep them running, and pass --online with the settings of a client.
     Recover {
+        /// For a sharded cluster: recover from all running nodes. --config is that of a client
+        #[arg(long, conflicts_with_all = ["from", "force"])]
+        online: bool,
+        /// For a sharded cluster: accept the losses that this command has printed with this code
+        #[arg(long, value_name = "CODE", conflicts_with = "from")]
+        confirm: Option<String>,
         /// For hosts: the survivor, whose data continue
         #[arg(long, value_name = "NODE", value_parser = node_id)]
         from: Option<NodeId>,
@@ -262,6 +271,16 @@ impl StoppedNode {
             return Err(format!("the host has no part `{name}`").into());
         }
         Ok(Config::new(host.node, data, host.peers))
+    }
+
+    /// Takes the file for the settings of a client.
+    pub(crate) fn into_cluster(self) -> Cluster {
+        Cluster {
+            config: Some(self.config),
+            addresses: Vec::new(),
+            timeout: None,
+            parts: self.parts,
+        }
     }
 
     pub(crate) fn host_config(&self) -> Result<HostConfig, SettingsError> {

@@ -114,8 +114,13 @@ async fn save(config: &ClientConfig, file: &Path) -> Outcome<BackupInfo> {
 
 async fn save_once(config: &ClientConfig, file: &Path) -> Outcome<BackupInfo> {
     let backup = begin(config.clone()).await?;
-    let bar = bar("saving", Some(backup.info().bytes));
+    let bar = bar("saving", known_size(&backup));
     Ok(backup.save_with_progress(file, |bytes| bar.set_position(bytes)).await?)
+}
+
+/// The size of the backup of a sharded cluster is known only at its end.
+fn known_size(backup: &Backup) -> Option<u64> {
+    Some(backup.info().bytes).filter(|bytes| *bytes > 0)
 }
 
 fn is_interruption(error: &(dyn Error + 'static)) -> bool {
@@ -129,7 +134,7 @@ async fn begin(config: ClientConfig) -> Outcome<Backup> {
 }
 
 async fn pipe(mut backup: Backup) -> Outcome<BackupInfo> {
-    let bar = bar("writing", Some(backup.info().bytes));
+    let bar = bar("writing", known_size(&backup));
     while let Some(piece) = backup.next_piece().await? {
         bar.inc(piece.len() as u64);
         // A pipe may stall for minutes, while the connection must answer pings.
@@ -175,8 +180,9 @@ fn open(file: &Path, doing: &'static str) -> Outcome<Box<dyn Read>> {
 fn report(verb: &str, BackupInfo { identity, last, time, bytes, .. }: BackupInfo) -> Report {
     let cluster = identity.to_string();
     let date = date_of(time);
+    let extent = if last.index.0 == 0 { "sharded".into() } else { format!("up to entry {last}") };
     let text = format!(
-        "{verb} a backup of {}: cluster {cluster}, up to entry {last}, taken at {date}",
+        "{verb} a backup of {}: cluster {cluster}, {extent}, taken at {date}",
         ByteSize(bytes)
     );
     let json = json!({

@@ -9,6 +9,7 @@ mod hosts;
 mod members;
 mod offline;
 mod ranges;
+mod recovery;
 mod report;
 mod status;
 
@@ -62,10 +63,15 @@ async fn run(command: Command) -> Outcome {
         }
         Command::Verify { file } => backups::verify(&file),
         Command::Restore { file, force, node } => backups::restore(&node, &file, force).await,
-        Command::Recover { from, force, node } if from.is_some() || !node.parts.is_empty() => {
+        Command::Recover { online: true, confirm, node, .. } => {
+            recovery::online(sharded(&node.into_cluster()).await?, confirm.as_deref()).await
+        }
+        Command::Recover { from, force, node, .. } if from.is_some() || !node.parts.is_empty() => {
             hosts::recover(&node, from, force).await
         }
-        Command::Recover { force, node, .. } => offline::recover(&node.config()?, force).await,
+        Command::Recover { force, confirm, node, .. } => {
+            offline::recover(&node.config()?, force, confirm.as_deref()).await
+        }
         Command::Found(node) => offline::found(&node.config()?),
         Command::Skip { index, range: Some(range), cluster } => {
             ranges::skip(sharded(&cluster).await?, range, index).await

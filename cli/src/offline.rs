@@ -15,7 +15,11 @@ pub(crate) fn found(config: &Config) -> Outcome {
     Ok(alone(config))
 }
 
-pub(crate) async fn recover(config: &Config, is_forced: bool) -> Outcome {
+pub(crate) async fn recover(config: &Config, is_forced: bool, code: Option<&str>) -> Outcome {
+    if quorate::internal::is_sharded(config)? {
+        return crate::recovery::alone(config, is_forced, code).await;
+    }
+
     if !is_forced {
         check_peers_stopped(config).await?;
     }

@@ -8,5 +8,6 @@ mod conformance;
 mod hosts;
 mod members;
 mod operators;
+mod sharded_data;
 mod shards;
 mod site;

@@ -14,7 +14,7 @@ use crate::state::machine::erased;
 use crate::state::work;
 use crate::{ClientError, Config, Machine, PeerProblem, Reason, StartError};
 
-pub use crate::admin::backup::restore_after;
+pub use crate::admin::backup::{StagedBackup, restore_after};
 pub use crate::admin::status::blank_status;
 pub use crate::client::{
     decode_answer, encode_request, encode_with_somes, read_bytes, settle_echoes, write_bytes,
@@ -26,13 +26,15 @@ pub use crate::protocol::relay::{
     CopyMessage, Fetch, Piece, PieceRequest, TrialResult, has_entries, leader_lacks,
 };
 pub use crate::server::Server;
-pub use crate::server::directory::{check_sharded, has_lost_log, write_sharded};
+pub use crate::server::directory::{
+    check_sharded, end_recovery, has_lost_log, is_recovering, is_sharded, write_sharded,
+};
 pub use crate::server::part::{BeforeStop, open_part};
 pub use crate::state::disk::{Buffered, Commits, Export, horizon_of, take_field};
 pub use crate::state::machine::KeyError;
 pub use crate::state::program::program;
 pub use crate::state::work::message_of;
-pub use sharded::{Ranges, Sharded};
+pub use sharded::{BackupContent, Ranges, Sharded};
 pub use start::{Resources, Running};
 pub use table::{Table, Ticket};
 

@@ -11,12 +11,20 @@ use crate::node::Node;
 pub(crate) enum AdminRequest {
     /// Skips the command at which the replicas of `range` have halted, if it is in entry `index`.
     Skip { range: u64, index: u64 },
+    /// The answer is a `RecoveryPlan`.
+    PlanRecovery,
+    /// Begins the recovery whose plan has `code`.
+    Recover { code: u64 },
 }
 
 impl Node {
     /// Returns the encoded answer.
     pub(crate) async fn administer(&self, request: AdminRequest) -> Result<Bytes, ClientError> {
         match request {
+            AdminRequest::PlanRecovery => Ok(self.plan_recovery().await?.to_bytes()),
+            AdminRequest::Recover { code } => {
+                self.begin_recovery(code).await.map(|()| Bytes::new())
+            }
             AdminRequest::Skip { range, index } => {
                 Ok(self.skip(range, quorate::Index(index)).await?.to_bytes())
             }
@@ -26,10 +34,17 @@ impl Node {
 
 /// ```text
 /// 1 Skip   range: u64 | index: u64
+/// 30 PlanRecovery
+/// 31 Recover   code: u64
 /// ```
 impl Form for AdminRequest {
     fn write(&self, out: &mut BytesMut) {
         match self {
+            Self::PlanRecovery => out.put_u8(30),
+            Self::Recover { code } => {
+                out.put_u8(31);
+                code.write(out);
+            }
             Self::Skip { range, index } => {
                 out.put_u8(1);
                 range.write(out);
@@ -41,6 +56,8 @@ impl Form for AdminRequest {
     fn read(input: &mut Bytes) -> Result<Self, DecodeError> {
         Ok(match input.try_get_u8()? {
             1 => Self::Skip { range: Form::read(input)?, index: Form::read(input)? },
+            30 => Self::PlanRecovery,
+            31 => Self::Recover { code: Form::read(input)? },
             found => return Err(DecodeError::UnknownKind { field: "AdminRequest", found }),
         })
     }

@@ -29,7 +29,7 @@ pub(crate) use placement::{Move, first_places};
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Catalog {
     /// The next number for a directory, a replica or the child of a split.
-    next_number: u32,
+    pub(crate) next_number: u32,
     /// Whether logs and stores may have version 2 of the formats, which release 0.1.1 cannot read.
     pub(crate) has_version_2: bool,
     pub(crate) members: OrdMap<u32, Member>,

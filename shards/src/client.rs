@@ -15,6 +15,7 @@ use crate::admin::AdminRequest;
 use crate::form::Form;
 use crate::layout::{KEY_BYTES_MAX, check_size};
 use crate::page::{read_answer, read_page};
+use crate::recovery::{RecoveryPlan, wait_for_end};
 use crate::request::{Extent, Read};
 use crate::{KeyRange, Page, RangeId, RangeInfo, RangeStatus};
 
@@ -116,6 +117,25 @@ impl<S> Client<S> {
     pub async fn skip(&self, range: RangeId, index: Index) -> Result<Vec<NodeId>, ClientError> {
         let request = AdminRequest::Skip { range: range.0, index: index.0 };
         read_answer(read_bytes(&self.inner, ADMIN_QUERY, request.to_bytes()).await?)
+    }
+
+    /// Like [`Shards::backup`](crate::Shards::backup). Needs the right `Admin`.
+    pub async fn backup(&self) -> Result<crate::Backup, crate::BackupError> {
+        self.inner.backup().await
+    }
+
+    /// Like [`Shards::plan_recovery`](crate::Shards::plan_recovery). Needs the right `Admin`.
+    pub async fn plan_recovery(&self) -> Result<RecoveryPlan, ClientError> {
+        read_answer(
+            read_bytes(&self.inner, ADMIN_QUERY, AdminRequest::PlanRecovery.to_bytes()).await?,
+        )
+    }
+
+    /// Like [`Shards::recover`](crate::Shards::recover). Needs the right `Admin`.
+    pub async fn recover(&self, plan: &RecoveryPlan) -> Result<(), ClientError> {
+        let request = AdminRequest::Recover { code: plan.code };
+        read_bytes(&self.inner, ADMIN_QUERY, request.to_bytes()).await?;
+        wait_for_end(plan, quorate_host::internal::ambient_runtime(), || self.plan_recovery()).await
     }
 
     /// Returns a client on the same connections for `status`, `health`, `add` and `remove`.

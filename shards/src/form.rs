@@ -11,6 +11,7 @@ mod entries;
 mod health;
 mod merges;
 mod messages;
+mod recovery;
 mod requests;
 mod stored;
 #[cfg(test)]

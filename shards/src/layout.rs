@@ -68,6 +68,10 @@ impl Layout {
         Err(ConfigError::Invalid { key: "layout", reason })
     }
 
+    pub(crate) const fn has_transactions(self) -> bool {
+        self.has_transactions
+    }
+
     pub(crate) const fn is_ordered(self) -> bool {
         self.hashed.is_none()
     }

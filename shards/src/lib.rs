@@ -1,6 +1,7 @@
 #![doc = include_str!("../README.md")]
 
 mod admin;
+mod backup;
 mod catalog;
 mod client;
 mod command;
@@ -14,6 +15,7 @@ mod message;
 mod node;
 mod page;
 mod range_status;
+mod recovery;
 mod relay;
 mod replica_meta;
 mod request;
@@ -30,8 +32,10 @@ pub use descriptor::RangeInfo;
 pub use layout::Layout;
 pub use page::Page;
 pub use quorate::{
-    self, Bytes, Certainty, ClientConfig, ClientError, Config, Host, HostConfig, NodeId, StartError,
+    self, Backup, BackupError, Bytes, Certainty, ClientConfig, ClientError, Config, Host,
+    HostConfig, NodeId, StartError,
 };
 pub use quorate_partitioning::{KeyRange, RangeId};
 pub use range_status::{HaltedReplica, RangeStatus};
+pub use recovery::RecoveryPlan;
 pub use shards::Shards;

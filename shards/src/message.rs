@@ -40,6 +40,7 @@ pub struct Message {
 pub(crate) enum Body {
     Groups { message: groups::Message },
     Notes { notes: Vec<Note> },
+    Recovery { message: crate::recovery::RecoveryMessage },
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -194,6 +195,7 @@ impl fmt::Display for Message {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.body {
             Body::Groups { message } => message.fmt(f),
+            Body::Recovery { message } => message.fmt(f),
             Body::Notes { notes } => {
                 f.write_str(&Vec::from_iter(notes.iter().map(Note::to_string)).join("; "))
             }

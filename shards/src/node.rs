@@ -1,6 +1,7 @@
 //! A running node: the handle of its driver, for its own program and for remote clients.
 
 mod members;
+mod recovery;
 mod remote;
 #[cfg(feature = "transactions")]
 mod rows;
@@ -36,6 +37,8 @@ pub(crate) struct Node {
     handle: Handle<Relay, Dispatcher>,
     log: quorate_wal::Wal,
     torn_bytes: u64,
+    #[cfg(feature = "transactions")]
+    pub(crate) transactions: crate::transactions::Handles,
     admit: fn(&[u8], NodeId) -> Result<(), ClientError>,
     open: Arc<AtomicUsize>,
     has_version_2: Arc<AtomicBool>,
@@ -87,6 +90,10 @@ impl Node {
     ) -> Result<Bytes, ClientError> {
         if let Extent::Scan { end, max_keys } = &read.extent {
             self.check_scan(end.as_deref().unwrap_or_default(), *max_keys)?;
+        }
+        if read.name == crate::backup::PAGE_QUERY {
+            // This query bypasses those of the state, so the right to read does not suffice.
+            return Err(ClientError::UnknownQuery { name: read.name });
         }
         check_size(&read.query, max_command_bytes(&self.setup.config))?;
         check_size(read.name.as_bytes(), KEY_BYTES_MAX)?;

@@ -9,6 +9,7 @@
 //! | `replicas`, `copies` | the cores, their markers, and their data |
 //! | `orders`, `merges` | splits, moves and merges in one range |
 //! | `halts`, `checks` | replicas that stop at a command, or that differ |
+//! | `recovery`, `coordinator` | continuing after the loss of a majority |
 //! | `forks` | stopping before a committed entry is discarded |
 //! | `steering`, `planning` | the decisions of the catalog's leader |
 //! | `peers`, `forwarding` | the other nodes, and the way around a cut link |
@@ -22,6 +23,7 @@
 
 mod asking;
 mod checks;
+mod coordinator;
 mod copies;
 mod events;
 mod forks;
@@ -35,6 +37,7 @@ mod orders;
 mod output;
 mod peers;
 mod planning;
+mod recovery;
 mod replicas;
 mod routes;
 #[cfg(feature = "transactions")]
@@ -108,6 +111,7 @@ pub struct Relay {
     inquiries: BTreeMap<u32, halts::Inquiry>,
     running_write: RunningWrite,
     versions: version::Versions,
+    recovery: recovery::Recovery,
     is_in_doubt: bool,
     is_disk_full: bool,
     pub(crate) bad_frames: u64,
@@ -145,6 +149,7 @@ impl Relay {
                 Report::Exported { number, to, message } => self.send_copy(number, to, message),
                 Report::Imported { number, copy } => self.handle_imported(number, copy),
                 Report::Adopted(identity) => self.set_identity(identity),
+                Report::Recovery(progress) => self.handle_recovery_progress(progress),
                 Report::Stored(meta) => self.handle_stored(meta),
                 Report::Deleted { number } => self.handle_deleted(number),
             }
@@ -171,6 +176,10 @@ impl Relay {
     }
 
     fn send(&mut self, to: u32, note: Note) {
+        if self.recovery.is_frozen() {
+            // A replayed write must not be acknowledged: its replica may be discarded.
+            return;
+        }
         if note.needs_version_2() && !(self.is_new(to) && self.is_reachable(to)) {
             // A silent node may return with release 0.1.1, which would drop the whole frame.
             return;
@@ -261,6 +270,11 @@ impl Relay {
         if self.identity.is_none() {
             return self.greet();
         }
+        self.tick_recovery();
+        if self.recovery.is_frozen() {
+            // An orderly stop must still end.
+            return self.continue_hand_over();
+        }
 
         for number in std::mem::take(&mut self.busy) {
             self.attend(number);
@@ -346,7 +360,11 @@ impl Protocol for Relay {
         }
 
         self.note_peer(node, &message);
+        if self.is_fenced_off(node, &message) {
+            return;
+        }
         match message.body {
+            Body::Recovery { message } => self.handle_recovery(node, message),
             Body::Groups { mut message } => {
                 // Leaders repeat dropped entries, as they do lost ones.
                 let is_behind = self.work_bytes > self.setup.limits.commit_bytes;
@@ -397,6 +415,9 @@ impl Protocol for Relay {
         loop {
             if let Some(action) = self.actions.pop_front() {
                 return Some(Output::Deliver(Delivery(action)));
+            }
+            if let Some(frame) = self.next_recovery_frame() {
+                return Some(frame);
             }
             if let Some(notes) = self.outbox.remove(&self.setup.node) {
                 for note in notes {

@@ -9,13 +9,14 @@ use futures::future::join_all;
 use quorate::internal::{Running, decode_answer, encode_with_somes, open_part};
 use quorate::store::Store;
 use quorate::{
-    ClientError, Config, Health, Host, Index, Machine, NodeId, Query, ReadError, StartError,
-    Status, StopError,
+    Backup, BackupError, ClientError, Config, Health, Host, Index, Machine, NodeId, Query,
+    ReadError, StartError, Status, StopError,
 };
 
 use crate::catalog::Listing;
 use crate::node::{self, Node, Remote};
 use crate::page::read_page;
+use crate::recovery::{RecoveryPlan, wait_for_end};
 use crate::request::{Extent, Read};
 use crate::state::Queries;
 use crate::{KeyRange, Layout, Page, RangeId, RangeInfo, RangeStatus};
@@ -182,7 +183,7 @@ impl<S: Machine> Shards<S> {
 
     /// Moves all replicas away from `node`, which may be down, and waits without a time limit. The
     /// node then stops, and its id cannot be used again. Enough nodes for the replicas of a range
-    /// must remain.
+    /// must remain, and its ranges need their quorums.
     pub async fn remove(&self, node: NodeId) -> Result<(), ClientError> {
         match self.running.backend.change(node, None).await {
             Err(ClientError::Unknown) if node == self.node().setup.config.node => {
@@ -244,6 +245,36 @@ impl<S: Machine> Shards<S> {
     #[cfg(feature = "metrics")]
     pub async fn metrics(&self) -> Result<String, ReadError> {
         self.running.backend.metrics().await
+    }
+
+    /// Makes a backup of all keys, with every write that was acknowledged before this call.
+    ///
+    /// The keys are read while the pieces are taken, and writes continue. Each key has a state that
+    /// it had during that time. With transactions, all keys are from one snapshot, and this node
+    /// needs a `Transactions` handle. [`quorate::restore`] makes a new cluster of the backup.
+    ///
+    /// # Errors
+    ///
+    /// [`BackupError`] if a range has no leader, at once or at a later piece.
+    pub async fn backup(&self) -> Result<Backup, BackupError> {
+        self.running.backend.backup().await
+    }
+
+    /// Asks all running nodes for their replicas, and returns what a recovery would lose. Needs no
+    /// quorum, and changes nothing. First start every node that still has its data.
+    pub async fn plan_recovery(&self) -> Result<RecoveryPlan, ClientError> {
+        self.node().plan_recovery().await
+    }
+
+    /// Accepts the losses in `plan`, and continues each key from its most advanced replica. It is
+    /// refused if the survivors have changed since, or if no recovery is needed.
+    ///
+    /// All ranges pause for a few seconds. Those with a quorum lose nothing. The other states
+    /// get `after_restore`. A lost node that returns with its data ends with
+    /// [`StopError::Replaced`]. After an interruption, the pause lasts until it is repeated.
+    pub async fn recover(&self, plan: &RecoveryPlan) -> Result<(), ClientError> {
+        self.node().begin_recovery(plan.code).await?;
+        wait_for_end(plan, self.node().runtime(), || self.plan_recovery()).await
     }
 
     /// Hands the leadership of its ranges over, stops the node, and waits until its ports and files

@@ -17,9 +17,11 @@ use quorate_consensus::raft;
 use quorate_core::{Disk, FetchId, Instant, NodeId, OutputOf, Protocol, SplitMix64, WriteId};
 use quorate_raft_store::GroupStore;
 
+use crate::backup::{Header, PageRequest, PageResponse, Record};
 use crate::catalog::{Edit, Listing, Row};
 use crate::command::Command;
 use crate::form::Form;
+use crate::recovery::{Choice, Progress, RecoveryPlan};
 use crate::relay::{Action, Setup};
 use crate::request::{Extent, Read, Request};
 use crate::state::{ReplicaMeta, Report, State, Work};
@@ -165,6 +167,18 @@ impl<S: Machine> Core<S> {
         }
     }
 
+    pub fn begin_survey(&mut self) -> u64 {
+        self.relay.begin_survey()
+    }
+
+    /// Begins a recovery if the survey `round` is complete and shows the need. Returns the plan.
+    pub fn recover(&mut self, round: u64) -> Option<RecoveryPlan> {
+        let survey = self.relay.finished_survey(round).ok()?;
+        let plan = Choice::new(&survey, self.options.layout).plan();
+        _ = self.relay.begin_recovery(&survey, plan.code);
+        Some(plan)
+    }
+
     /// Returns the id and the encoded answer of a request that has ended.
     pub fn deliver(
         &mut self,
@@ -234,9 +248,14 @@ impl<S: Machine> Core<S> {
     }
 
     pub fn replicas(&self) -> impl Iterator<Item = Replica> {
-        self.state.metas.values().map(|meta| Replica {
+        let catalog = self.state.identity.as_ref().map(|identity| identity.number);
+        self.state.metas.values().map(move |meta| Replica {
             number: meta.number,
-            range: meta.descriptor.id,
+            range: if Some(meta.number) == catalog {
+                meta.descriptor.id.min(1)
+            } else {
+                meta.descriptor.id
+            },
             keys: meta.descriptor.keys.clone(),
             applied: meta.applied.index.0,
             split: meta.split.map(|split| (split.child, split.index.0)),
@@ -359,6 +378,12 @@ pub fn check_forms(bytes: &Bytes) {
     check::<crate::RangeStatus>(bytes);
     check::<crate::admin::AdminRequest>(bytes);
     check::<crate::merge::MergeState>(bytes);
+    check::<Header>(bytes);
+    check::<Record>(bytes);
+    check::<PageRequest>(bytes);
+    check::<PageResponse>(bytes);
+    check::<Progress>(bytes);
+    check::<RecoveryPlan>(bytes);
     check::<ReplicaMeta>(bytes);
     _ = Table::from_bytes(bytes.clone());
 }

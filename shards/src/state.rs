@@ -9,17 +9,22 @@
 //! | `replicas`, `merges` | creating, deleting, splitting and merging replicas |
 //! | `rows` | one-phase commits, timestamps, locks and scans of transactions |
 //! | `copies` | snapshot transfers between nodes |
+//! | `backups`, `pins`, `restore`, `recovery` | the parts of the crate's `backup` and `recovery` |
 //! | `garbage`, `sizes` | work in the background |
 
 mod apply;
+mod backups;
 mod checks;
 mod copies;
 mod garbage;
 mod halts;
 mod keys;
 mod merges;
+mod pins;
 mod queries;
+mod recovery;
 mod replicas;
+mod restore;
 #[cfg(feature = "transactions")]
 mod rows;
 mod sizes;
@@ -81,6 +86,9 @@ pub(crate) struct State<S: Machine> {
     /// By the number of the copy, with the last entry that it contains.
     exports: BTreeMap<u64, (Index, Export)>,
     imports: BTreeMap<u32, Import>,
+    backup_views: backups::Views,
+    /// The stored progress of the last recovery.
+    pub(crate) recovery: Option<crate::recovery::Progress>,
     /// A space that is issued twice would lose its data.
     pub(crate) last_space: u32,
     may_have_garbage: bool,
@@ -119,6 +127,8 @@ impl<S: Machine> State<S> {
             committing: None,
             exports: BTreeMap::new(),
             imports: BTreeMap::new(),
+            backup_views: backups::Views::default(),
+            recovery: None,
             last_space: 0,
             may_have_garbage: true,
             sizes: sizes::Sizes::default(),
@@ -221,7 +231,8 @@ impl<S: Machine> State<S> {
             meta.halt.take_if(|halt| halt.at.index != next_index);
             self.register(meta);
         }
-        self.load_catalog()
+        self.load_catalog()?;
+        self.load_recovery()
     }
 
     fn perform_one(&mut self, work: Work) -> Result<(), StopError> {
@@ -261,7 +272,9 @@ impl<S: Machine> State<S> {
             Work::Commit => {
                 self.is_commit_due |= !self.changed.is_empty() || self.store.cost() > 0;
                 self.sizes.schedule_changed();
+                self.backup_views.note_round();
             }
+            Work::Recover(progress) => self.advance_recovery(progress)?,
         }
         Ok(())
     }

@@ -18,6 +18,7 @@ mod transaction;
 pub use attempts::Attempts;
 pub use config::{Clock, TransactionsConfig};
 pub use handle::Transactions;
+pub(crate) use handle::backup::{Handles, RowCursor};
 pub use quorate_clocks::SystemSource;
 pub use quorate_transactions::percolator::Error;
 pub use quorate_transactions::{Conflict, Isolation, Timestamp};

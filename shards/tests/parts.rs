@@ -1,6 +1,8 @@
 //! Each kind of handle with Raft, as a part of real hosts. Only this crate can name them all.
 
+mod backups;
 mod kinds;
+mod recovery;
 mod simulated;
 pub(crate) mod world;
 

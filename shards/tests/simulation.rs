@@ -11,6 +11,7 @@ mod laws;
 mod memory;
 mod merges;
 mod moves;
+mod recovery;
 mod routes;
 mod scene;
 mod splits;

@@ -5,6 +5,7 @@ mod error;
 mod file;
 mod format;
 mod restore;
+mod sharded;
 mod staged;
 
 use std::fmt;
@@ -27,6 +28,8 @@ pub use error::BackupError;
 pub(crate) use format::{Content, Pieces};
 pub use restore::{force_restore, restore, restore_after, verify_backup};
 pub(crate) use restore::{restored_records, snapshot_records};
+pub use sharded::StagedBackup;
+pub(crate) use sharded::sharded_backup;
 pub(crate) use staged::StagedReader;
 
 /// A backup that is being taken, from [`Node::backup`](crate::Node::backup) or
@@ -47,6 +50,9 @@ pub(crate) use staged::StagedReader;
 /// Integers are little-endian. The checksum of a block continues that of the head, and covers the
 /// number of the block as `u64`, its length and its data. So it also detects blocks in a wrong
 /// order, and those of another backup.
+///
+/// The backup of a sharded cluster has version 2. Its index, term and size are 0, and its blocks
+/// hold the records that `quorate-shards` describes.
 ///
 /// # Examples
 ///
@@ -79,11 +85,11 @@ pub struct Backup {
 pub struct BackupInfo {
     /// The identity of the cluster.
     pub identity: ClusterId,
-    /// The last entry that the backup contains.
+    /// The last entry that the backup contains. `0@0` for a sharded cluster, which has many logs.
     pub last: LogId,
     /// When it was made, by the clock of its node.
     pub time: SystemTime,
-    /// The size of the whole backup.
+    /// The size of the whole backup. For a sharded cluster, it is 0 until the last piece is taken.
     pub bytes: u64,
 }
 
@@ -109,7 +115,13 @@ impl Backup {
             return Ok(Some(head));
         }
         match self.blocks.next().await {
-            Some(Ok(block)) => self.checker.check_block(&block).map(|_| Some(block.clone())),
+            Some(Ok(block)) => {
+                self.checker.check_block(&block)?;
+                if self.checker.is_complete() && self.info.bytes == 0 {
+                    self.info.bytes = self.checker.offset;
+                }
+                Ok(Some(block))
+            }
             // The backup is whole, and only the end of its transfer has failed.
             Some(Err(_)) if self.checker.is_complete() => Ok(None),
             Some(Err(error)) => Err(error),

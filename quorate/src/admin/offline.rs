@@ -92,6 +92,10 @@ pub fn found_alone(config: &Config) -> Result<(), StartError> {
 /// change. Keep the other directories until that start has succeeded. A store also suffices without
 /// its log, but it lacks the writes since its last commit, which is usually some seconds old.
 ///
+/// A sharded node gets such a note too, but needs its log. Its next start recovers all ranges from
+/// its replicas, and keeps the identity and the members. If it has no replica of some keys, that
+/// start fails, lists them, and changes nothing: use `Shards::recover` with all survivors then.
+///
 /// # Errors
 ///
 /// [`StartError`] if the node is running, or if its directory has no data of this node. They may
@@ -113,6 +117,10 @@ pub fn found_alone(config: &Config) -> Result<(), StartError> {
 /// }
 /// ```
 pub fn recover_alone(config: &Config) -> Result<(), StartError> {
+    if directory::is_sharded(config)? {
+        return begin_sharded_recovery(config);
+    }
+
     directory::check_owner(config)?;
     if directory::has_store(config)? && !directory::has_log(config)? {
         let _lock = directory::lock(config)?;
@@ -127,6 +135,17 @@ pub fn recover_alone(config: &Config) -> Result<(), StartError> {
         return append(&storage, Vec::new());
     }
     finish_recovery(config, &storage, records)
+}
+
+/// Leaves a note for the next start, because only the program of the node can open its store.
+fn begin_sharded_recovery(config: &Config) -> Result<(), StartError> {
+    directory::check_node(config)?;
+    if !directory::has_log(config)? {
+        return Err(StartError::NoData { path: config.data.clone() });
+    }
+
+    let _lock = directory::lock(config)?;
+    directory::begin_recovery(config)
 }
 
 /// Appends the `records` of a recovery, and voids all that the former cluster knows of this node.

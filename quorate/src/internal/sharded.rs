@@ -5,10 +5,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
+use futures::stream::BoxStream;
 use quorate_consensus::Index;
 use quorate_core::NodeId;
 
 use super::{Resources, Ticket};
+use crate::admin::backup::{Backup, BackupError, sharded_backup};
 use crate::admin::meter::{Kind, Outcome, Stopwatch, Timed};
 use crate::node::dispatcher::Progress;
 use crate::protocol::batch::{Batch, BatchAnswers};
@@ -51,6 +54,9 @@ pub trait Ranges: Clone + Send + Sync + 'static {
 
     fn open_requests(&self) -> usize;
 
+    /// Begins a backup, and returns its content.
+    fn backup(&self) -> BoxFuture<'_, Result<BackupContent, ClientError>>;
+
     /// Handles the report that a configured peer is a member of a cluster.
     fn note_cluster(&self);
 
@@ -63,6 +69,8 @@ pub trait Ranges: Clone + Send + Sync + 'static {
     /// Ends the driver with `error`.
     fn fail(&self, error: StopError);
 }
+
+pub type BackupContent = BoxStream<'static, Result<Bytes, ClientError>>;
 
 type Ended = Option<Result<Bytes, ClientError>>;
 
@@ -106,6 +114,12 @@ impl<R: Ranges> Sharded<R> {
 
     pub async fn change(&self, node: NodeId, address: Option<String>) -> Result<(), ClientError> {
         self.count(Kind::Change, self.ranges.change(node, address).await)
+    }
+
+    pub async fn backup(&self) -> Result<Backup, BackupError> {
+        let content = self.ranges.backup().await?;
+        let identity = self.resources.identity().ok_or(ClientError::NoLeader)?;
+        sharded_backup(&self.resources.config, identity, content).await
     }
 
     fn count<T>(&self, kind: Kind, result: Result<T, ClientError>) -> Result<T, ClientError> {
@@ -179,7 +193,10 @@ impl<R: Ranges> Backend for Sharded<R> {
                 Ok(Answer::Done)
             }
             Operation::Transfer { .. } => lacks("single leader"),
-            Operation::BeginBackup | Operation::BackupPiece { .. } => lacks("backups"),
+            Operation::BeginBackup => self.resources.backups.begin_sharded(self.backup()).await,
+            Operation::BackupPiece { backup, piece } => {
+                self.resources.backups.piece(backup, piece).await
+            }
         }
     }
 
@@ -202,6 +219,10 @@ impl<R: Ranges> Backend for Sharded<R> {
 
     fn handle_release(&self) {
         self.ranges.handle_release();
+    }
+
+    fn begin_backup(&self) -> BoxFuture<'_, Result<Backup, BackupError>> {
+        Box::pin(self.backup())
     }
 
     fn begin_stop(&self) {

@@ -15,6 +15,7 @@ use super::{Buffered, Ranges, Sharded};
 use crate::admin::meter::{Stopwatch, Timed};
 use crate::node::Ending;
 use crate::node::dispatcher::Progress;
+use crate::node::remote::Backups;
 use crate::node::start::SHARDED_PROTOCOL;
 use crate::protocol::identity::Identity;
 use crate::protocol::relay::{Contact, Rival};
@@ -32,6 +33,7 @@ pub struct Resources {
     pub(super) config: Config,
     pub(super) authorizer: Authorizer,
     pub(super) backlogs: Backlogs,
+    pub(super) backups: Backups,
     pub(super) progress: Arc<Progress>,
     sockets: Sockets,
     files: Arc<Files>,
@@ -70,6 +72,7 @@ impl<R: Ranges> Server<Sharded<R>> {
             config: config.clone(),
             authorizer: Authorizer::new(config),
             backlogs: Backlogs::default(),
+            backups: Backups::new(config.runtime().clone()),
             progress: Arc::default(),
             sockets: server.sockets.clone(),
             files: Arc::clone(&server.files),

@@ -23,7 +23,7 @@ use crate::server::files::Files;
 use crate::server::service::{Authorizer, Backend, ClientService, value_of};
 use crate::state::backlog::Backlogs;
 use crate::{ClientError, Config, Machine, ReadError, Status, StopError};
-use backups::Backups;
+pub(crate) use backups::Backups;
 use queries::Queries;
 
 pub(crate) use writes::admit;
@@ -197,8 +197,8 @@ impl Backend for AnyNode {
         _ = self.handle().with(|relay, _, now| relay.handle_release(now));
     }
 
-    fn begin_backup(&self) -> Option<BoxFuture<'_, Result<crate::Backup, crate::BackupError>>> {
-        Some(self.backup())
+    fn begin_backup(&self) -> BoxFuture<'_, Result<crate::Backup, crate::BackupError>> {
+        self.backup()
     }
 
     fn begin_stop(&self) {

@@ -45,8 +45,9 @@ pub(crate) fn prepare(config: &Config) -> Result<(), StartError> {
 /// Checks that the directory is not that of another node, or of an unfinished restore. Changes
 /// nothing.
 pub(crate) fn check_owner(config: &Config) -> Result<(), StartError> {
-    if exists(config, SHARDS)? {
-        let reason = "it is sharded, so only `Shards::start` opens it, and no offline tool";
+    if is_sharded(config)? {
+        let reason = "it is sharded, or has the backup of a sharded cluster, so only \
+                      `Shards::start` opens it";
         return Err(StartError::OtherState { path: config.data.clone(), reason });
     }
     check_node(config)
@@ -58,13 +59,19 @@ pub fn check_sharded(config: &Config) -> Result<(), StartError> {
     check_node(config)?;
     if exists(config, NODE)? && !exists(config, SHARDS)? {
         let reason = "it has no file SHARDS: bring that back if it was deleted; otherwise it \
-                      belongs to a `Node`, and shards begin empty, without `found`";
+                      belongs to a `Node`, and shards begin empty, without `found`, or from the \
+                      backup of a sharded cluster";
         return Err(StartError::OtherState { path: config.data.clone(), reason });
     }
-    if !has_log(config)? {
+    if !has_log(config)? && !exists(config, RESTORED)? {
         crate::config::addresses::check_founders(config)?;
     }
     Ok(())
+}
+
+#[doc(hidden)]
+pub fn is_sharded(config: &Config) -> Result<bool, StartError> {
+    exists(config, SHARDS)
 }
 
 #[doc(hidden)]
@@ -75,7 +82,7 @@ pub fn write_sharded(config: &Config) -> Result<(), StartError> {
     write_owner(config)
 }
 
-fn check_node(config: &Config) -> Result<(), StartError> {
+pub(crate) fn check_node(config: &Config) -> Result<(), StartError> {
     if exists(config, RESTORING)? {
         return Err(StartError::HalfRestored { path: config.data.clone() });
     }
@@ -198,13 +205,19 @@ pub(crate) fn remove_restored(config: &Config) -> Result<(), StartError> {
     remove(config, RESTORED)
 }
 
-pub(crate) fn is_recovering(config: &Config) -> Result<bool, StartError> {
+#[doc(hidden)]
+pub fn is_recovering(config: &Config) -> Result<bool, StartError> {
     exists(config, RECOVERING)
 }
 
 pub(crate) fn begin_recovery(config: &Config) -> Result<(), StartError> {
     write(config, RECOVERING, "The next start makes this node a cluster of one.\n")?;
     remove(config, YIELDED)
+}
+
+#[doc(hidden)]
+pub fn end_recovery(config: &Config) -> Result<(), StartError> {
+    remove(config, RECOVERING)
 }
 
 /// Returns 0 if there is no file.

@@ -41,7 +41,6 @@ pub async fn open_part(
     kind: &'static str,
     tune: impl FnOnce(&mut Config),
 ) -> Result<(Opening, Config), StartError> {
-    let can_recover = kind != "shards";
     let kind = Kind { name: kind, members: Members::Managed };
     let opening = host.open_part(name, kind).await.map_err(StartError::Host)?;
     let config = Config::of_part(opening.part(), tune)?;
@@ -50,7 +49,7 @@ pub async fn open_part(
     let own_config = config.clone();
     let repair = move || {
         finish_restore(&part, &own_config)?;
-        if can_recover && part.recovery() == Some(Recovery::Survivor) {
+        if part.recovery() == Some(Recovery::Survivor) {
             crate::recover_alone(&own_config)?;
         }
         Ok(())
@@ -160,8 +159,7 @@ impl<B: Backend> Operations for NodeOperations<B> {
 
     fn capture(&self) -> BoxFuture<'_, Result<Capture, String>> {
         Box::pin(async {
-            let backup = self.backend.begin_backup().ok_or("a sharded cluster has no backups")?;
-            let backup = backup.await.map_err(|error| error.to_string())?;
+            let backup = self.backend.begin_backup().await.map_err(|error| error.to_string())?;
             let pieces = stream::try_unfold(backup, |mut backup| async {
                 let piece = backup.next_piece().await.map_err(|error| error.to_string())?;
                 Ok(piece.map(|piece| (piece, backup)))

@@ -103,10 +103,17 @@ impl Form for Write {
 /// ```text
 /// 1 RaiseHorizon   horizon: u64
 /// 2 Delete         end: Option<Bytes>
+/// 30 Pin           backup: u64 | at: u64 | lease_millis: u64
 /// ```
 impl Form for SpanCommand {
     fn write(&self, out: &mut BytesMut) {
         match self {
+            Self::Pin { backup, at, lease_millis } => {
+                out.put_u8(30);
+                backup.write(out);
+                at.write(out);
+                lease_millis.write(out);
+            }
             Self::RaiseHorizon { horizon } => {
                 out.put_u8(1);
                 horizon.write(out);
@@ -122,6 +129,11 @@ impl Form for SpanCommand {
         Ok(match input.try_get_u8()? {
             1 => Self::RaiseHorizon { horizon: Form::read(input)? },
             2 => Self::Delete { end: Form::read(input)? },
+            30 => Self::Pin {
+                backup: Form::read(input)?,
+                at: Form::read(input)?,
+                lease_millis: Form::read(input)?,
+            },
             found => return Err(DecodeError::UnknownKind { field: "SpanCommand", found }),
         })
     }

@@ -39,12 +39,17 @@ impl Form for Message {
 /// ```text
 /// 1 Groups   message: groups::Message
 /// 2 Notes    notes: Vec<Note>
+/// 30 Recovery   message: RecoveryMessage
 /// ```
 impl Form for Body {
     fn write(&self, out: &mut BytesMut) {
         match self {
             Self::Groups { message } => {
                 out.put_u8(1);
+                message.write(out);
+            }
+            Self::Recovery { message } => {
+                out.put_u8(30);
                 message.write(out);
             }
             Self::Notes { notes } => {
@@ -58,6 +63,7 @@ impl Form for Body {
         Ok(match input.try_get_u8()? {
             1 => Self::Groups { message: Form::read(input)? },
             2 => Self::Notes { notes: Form::read(input)? },
+            30 => Self::Recovery { message: Form::read(input)? },
             found => return Err(DecodeError::UnknownKind { field: "Body", found }),
         })
     }

@@ -55,12 +55,15 @@ impl Node {
     pub(super) async fn remove(&self, id: NodeId) -> Result<(), ClientError> {
         let node = narrow(id).map_err(refused)?;
         let layout = self.setup.layout;
+        // The catalog may lack its quorum too, which would hide the remedy.
+        self.check_quorums(node).await?;
         let mut catalog = self.current_catalog().await?;
         let can_spare = self.inspect(move |relay| relay.can_spare(node)).await?;
 
         while catalog.members.get(&node).ok_or(ClientError::NoMember { node: id })?.stage
             != Stage::Removed
         {
+            self.check_quorums(node).await?;
             if !can_spare || !catalog.can_spare(node, layout) {
                 let replicas = layout.replicas;
                 return Err(refused(format!(

@@ -14,8 +14,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::FutureExt as _;
-use futures::future::Shared;
-use quorate::internal::{ADMIN_QUERY, Ranges, Ticket, max_command_bytes};
+use futures::future::{BoxFuture, Shared};
+use quorate::internal::{ADMIN_QUERY, BackupContent, Ranges, Ticket, max_command_bytes};
 use quorate::{ClientError, NodeId, Status, StopError};
 use quorate_core::{Instant, Timer as _};
 
@@ -233,6 +233,10 @@ impl Ranges for Remote {
 
     fn fail(&self, error: StopError) {
         _ = self.0.handle.with(|_, dispatcher, _| dispatcher.stop(Err(error)));
+    }
+
+    fn backup(&self) -> BoxFuture<'_, Result<BackupContent, ClientError>> {
+        Box::pin(crate::backup::begin(Arc::clone(&self.0)))
     }
 
     fn open_requests(&self) -> usize {

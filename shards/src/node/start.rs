@@ -86,6 +86,8 @@ pub(crate) async fn start<S: Machine>(
         setup,
         handle,
         log: wal.clone(),
+        #[cfg(feature = "transactions")]
+        transactions: Default::default(),
         torn_bytes,
         admit: internal::admit_command::<S>,
         open,
@@ -100,7 +102,9 @@ pub(crate) async fn start<S: Machine>(
         _ = wal.close();
     };
     let backend = Sharded { ranges: Remote(Arc::new(node)), resources };
-    Ok((server.run_sharded(backend, (host, log), ended, close), queries))
+    let running = server.run_sharded(backend, (host, log), ended, close);
+    super::recovery::finish_offline(&running).await?;
+    Ok((running, queries))
 }
 
 fn open_log(config: &Config) -> Result<(Log, Wal), StartError> {
@@ -134,6 +138,8 @@ fn read_log<S: Machine>(
         setup.write_to_skip = ReplicaWrite::from_note(&note, directory_id);
     }
     let has_lost_log = internal::has_lost_log(&setup.config)?;
+
+    let store = State::<S>::finish_restore(&setup, store, log.wal().state())?;
 
     let runtime = setup.config.runtime().clone();
     let (mut relay, state) = Relay::start(setup, store, &log, runtime.random(), runtime.now())?;

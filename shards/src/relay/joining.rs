@@ -168,6 +168,8 @@ impl Relay {
 
         let Hello { directory_id, zone, layout, invited, .. } = hello;
         let number = member.number;
+        // A recovery resets the number of a lost node, which may have been invited before.
+        let invited = invited.map(|invited| if number == 0 { 0 } else { invited });
         if layout == own.layout && member.directory_id == directory_id {
             // The catalog lists this directory, so it may begin.
             let bootstrap = own

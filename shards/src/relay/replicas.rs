@@ -275,7 +275,7 @@ impl Relay {
 
     /// Continues the work of a replica that no message drives.
     pub(super) fn attend(&mut self, number: u32) {
-        if !self.replicas.contains_key(&number) {
+        if !self.replicas.contains_key(&number) || self.recovery.is_frozen() {
             return;
         }
         let unfinished = [

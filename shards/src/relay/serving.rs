@@ -36,6 +36,10 @@ pub(super) struct Batch {
 
 impl Relay {
     pub(super) fn serve(&mut self, requester: Requester, key: Bytes, request: Request) {
+        if !self.recovery.is_serving() {
+            return self.respond(requester, Outcome::Again);
+        }
+
         let number = match request {
             Request::Read { read: Read { extent: Extent::Catalog, .. } } => {
                 Some(self.catalog_number())

@@ -154,7 +154,7 @@ impl Setup {
         }
     }
 
-    fn mismatch(&self) -> StartError {
+    pub(crate) fn mismatch(&self) -> StartError {
         let reason = "the log and the store do not belong together: put the missing files back, \
                       or empty the directory if other nodes have the data";
         StartError::OtherState { path: self.config.data.clone(), reason }
@@ -189,6 +189,9 @@ impl Relay {
 
         relay.setup.check(&identity, directory_id)?;
         relay.set_identity(identity);
+        if let Some(progress) = state.recovery.clone() {
+            relay.handle_recovery_progress(progress);
+        }
         relay.set_catalog(state.catalog.clone());
 
         // The store decides which replicas exist.
@@ -273,6 +276,7 @@ impl Relay {
             serving: Default::default(),
             copies: Default::default(),
             steering: Default::default(),
+            recovery: Default::default(),
             is_in_doubt: false,
             is_disk_full: false,
             bad_frames: 0,

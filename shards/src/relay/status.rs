@@ -46,6 +46,9 @@ impl Relay {
 
         self.describe_members(&mut status);
         self.warn_of_lost_quorums(&mut status);
+        if self.recovery.is_frozen() {
+            status.warnings.push(super::recovery::FROZEN.to_owned());
+        }
         self.warn_of_halts(&mut status);
         self.warn_of_differences(&mut status);
         if self.identity.is_none() {
@@ -69,6 +72,9 @@ impl Relay {
         }
         if self.is_stopping() {
             return Err("the node is stopping");
+        }
+        if self.recovery.is_frozen() {
+            return Err(super::recovery::FROZEN);
         }
         if let Some(stall) = self.stall() {
             return Err(stall);
@@ -139,7 +145,7 @@ impl Relay {
         if let Some(first) = stuck.next() {
             status.warnings.push(format!(
                 "this node hears no majority of range {} and {} others: check the network, or \
-                 start their nodes; a range that has lost most of its disks cannot be recovered",
+                 start their nodes; if their disks are lost, run `quorate recover --online`",
                 first.descriptor.id,
                 stuck.count()
             ));

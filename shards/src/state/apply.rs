@@ -65,6 +65,9 @@ impl<S: Machine> State<S> {
                     _ => true,
                 };
                 if !is_prepared {
+                    if self.is_recovering() {
+                        self.relocate(number);
+                    }
                     return Ok(Applied::NotYet);
                 }
 

@@ -10,6 +10,7 @@
 //! 4 | first key of some garbage                     the key after it
 //! 5                                                 the last space
 //! 6 | u32 replica                                   extension of the metadata
+//! 30                                                the progress of the last recovery
 //! ```
 //!
 //! Escaping writes 0 as 0 255, which keeps the order of keys.
@@ -99,4 +100,5 @@ pub(super) const IDENTITY: &[u8] = &[0];
 pub(super) const METAS: &[u8] = &[1];
 pub(super) const GARBAGE: &[u8] = &[4];
 pub(super) const LAST_SPACE: &[u8] = &[5];
+pub(super) const RECOVERY: &[u8] = &[30];
 pub(super) const SPACE_BYTES: usize = 5;

@@ -51,6 +51,9 @@ impl<S: Machine> State<S> {
         let horizon = meta.horizon;
         self.store.set_horizon(horizon);
         let result = match &read.extent {
+            Extent::Key if read.name == crate::backup::PAGE_QUERY => {
+                self.read_for_backup(number, key, read.query.clone())
+            }
             Extent::Key | Extent::StaleKey { .. } => self.run_query(meta.space, &key, read),
             Extent::Scan { end, max_keys } => {
                 let wanted = KeyRange { start: key, end: end.clone() };

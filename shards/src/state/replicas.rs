@@ -97,16 +97,17 @@ impl<S: Machine> State<S> {
         let was_voter_at_split = parent.descriptor.voters.contains(&own);
         let is_retired = self.catalog.is_retired(key, self.id_of(child));
         let occupant = self.starts.get(key).copied();
+        if self.is_recovering() && !self.metas.contains_key(&child) {
+            // The recovery may find no other copy of these keys, and no replica may be removed.
+            return self.create_child(number, meta);
+        }
         if !was_voter_at_split || is_retired || occupant.is_some_and(|occupant| occupant >= child) {
             self.discard(meta.space, &keys);
             self.reconcile(&keys);
             return Ok(());
         }
 
-        let table = self.load_table(number)?.clone();
-        self.tables.insert(child, table);
-        self.create(meta);
-        self.save_extension(child);
+        self.create_child(number, meta)?;
         // An older range may begin at this key, if the catalog of this node has not seen its merge.
         if let Some(absorbed) = occupant
             && let Some(freed) = self.remove(absorbed)
@@ -117,8 +118,22 @@ impl<S: Machine> State<S> {
         Ok(())
     }
 
+    fn create_child(&mut self, parent: u32, meta: ReplicaMeta) -> Result<(), StopError> {
+        let child = meta.number;
+        let table = self.load_table(parent)?.clone();
+        self.tables.insert(child, table);
+        self.create(meta);
+        self.save_extension(child);
+        Ok(())
+    }
+
     /// Makes the replicas of the ranges that begin in `keys` agree with the catalog.
     pub(super) fn reconcile(&mut self, keys: &KeyRange) {
+        if self.is_recovering() {
+            // The recovery may have chosen a replica that the catalog has retired.
+            return;
+        }
+
         let catalog = self.catalog.clone();
         let mut retired = Vec::new();
         for (start, &number) in self.starts.range::<Bytes, _>(&keys.start..) {
@@ -224,7 +239,7 @@ impl<S: Machine> State<S> {
         Some(meta.descriptor.keys)
     }
 
-    fn put_row(&mut self, row: Row) {
+    pub(super) fn put_row(&mut self, row: Row) {
         let space = self.metas[&self.catalog_number()].space;
         if let Some(absorbed) = self.catalog.remove_absorbed(&row) {
             self.store.data.delete(keys::in_space(space, &absorbed.key()));
@@ -257,7 +272,7 @@ impl<S: Machine> State<S> {
 }
 
 /// Returns the metadata of a replica that begins with the state after `last`.
-fn meta_with_data(descriptor: Descriptor, last: LogId, space: u32) -> ReplicaMeta {
+pub(super) fn meta_with_data(descriptor: Descriptor, last: LogId, space: u32) -> ReplicaMeta {
     let birth = Some(Birth { last, voters: descriptor.voters.clone() });
     ReplicaMeta {
         number: descriptor.id,
@@ -270,4 +285,4 @@ fn meta_with_data(descriptor: Descriptor, last: LogId, space: u32) -> ReplicaMet
 }
 
 /// The first logs begin after a marker too, so that every later member asks for a copy.
-const FIRST: LogId = LogId { index: Index(1), term: Term(1) };
+pub(super) const FIRST: LogId = LogId { index: Index(1), term: Term(1) };

@@ -16,7 +16,14 @@ pub(super) fn apply(
     command: Bytes,
 ) -> Result<Option<Bytes>, String> {
     let next = match SpanCommand::from_bytes(command).map_err(|error| error.to_string())? {
+        SpanCommand::Pin { backup, at, lease_millis } => {
+            super::pins::set(store, meta, backup, at, lease_millis);
+            None
+        }
         SpanCommand::RaiseHorizon { horizon } => {
+            if let Err(refusal) = super::pins::check(store, meta, horizon) {
+                return Ok(Some(encode_result(&Err(refusal))));
+            }
             meta.horizon = meta.horizon.max(horizon);
             meta.descriptor.keys.end.clone()
         }

@@ -41,6 +41,7 @@ pub(crate) enum Work {
         number: u32,
         piece: Piece,
     },
+    Recover(crate::recovery::Progress),
     EndImport {
         number: u32,
     },
@@ -141,8 +142,9 @@ pub(crate) enum Report {
         number: u32,
         copy: u64,
     },
-    /// The last three are sent only when the store has committed them.
+    /// This report and the following ones are sent only when the store has committed them.
     Adopted(Identity),
+    Recovery(crate::recovery::Progress),
     Stored(ReplicaMeta),
     Deleted {
         number: u32,

@@ -1,5 +1,7 @@
 //! The handle that begins transactions.
 
+pub(super) mod backup;
+
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -43,7 +45,7 @@ impl Transactions {
         shards.serve::<ReadOracle>();
         let driver = Driver::new(Access::Node(shards.clone()), config.clock.clone());
         let collection = Collection::spawn(shards, driver.clone(), config.clone());
-        Self(Arc::new(Shared { driver, config, _collection: Some(collection) }))
+        Self(Arc::new(Shared { driver, config, _collection: Some(collection) })).serve_backups()
     }
 
     /// Runs transactions from a process that is no node. [`collect`](Self::collect) and

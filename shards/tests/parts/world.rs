@@ -1,4 +1,4 @@
-//! Three hosts in virtual time, with disks that outlive them.
+//! Hosts in virtual time, with disks that outlive them.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -8,7 +8,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use quorate::{Bytes, Host, HostConfig, NodeId};
 use quorate_core::Timer as _;
-use quorate_host::PartConfig;
+use quorate_host::{HostBuilder, PartConfig};
 use quorate_sim::{Disk, Knobs, Network, VirtualTime};
 use quorate_wal::RecordStore;
 
@@ -18,19 +18,36 @@ pub(crate) struct World {
     pub(crate) parts: BTreeMap<String, PartConfig>,
     /// Whether the hosts get a plain `Transport` and a plain `Storage`.
     pub(crate) is_plain: bool,
+    /// The number of hosts that bootstrap the cluster.
+    pub(crate) founders: u64,
     disks: Arc<Mutex<BTreeMap<(u64, String), Disk>>>,
 }
 
 impl World {
     pub(crate) fn new(seed: u64) -> Self {
+        Self::with_founders(3, seed)
+    }
+
+    pub(crate) fn with_founders(founders: u64, seed: u64) -> Self {
         let time = VirtualTime::new();
-        let network = Network::new(&time, 4, seed, &Knobs::calm());
-        Self { time, network, parts: BTreeMap::new(), is_plain: false, disks: Arc::default() }
+        let network = Network::new(&time, (founders + 1).try_into().unwrap(), seed, &Knobs::calm());
+        Self {
+            time,
+            network,
+            parts: BTreeMap::new(),
+            is_plain: false,
+            founders,
+            disks: Arc::default(),
+        }
     }
 
     pub(crate) fn start(&self, id: u64) -> Host {
-        // Only a fourth host has itself in its settings.
-        let peers = (1..=id.max(3)).map(|id| (NodeId(id), address(id)));
+        self.run(self.builder(id).start()).unwrap()
+    }
+
+    pub(crate) fn builder(&self, id: u64) -> HostBuilder {
+        // Only a further host has itself in its settings.
+        let peers = (1..=id.max(self.founders)).map(|id| (NodeId(id), address(id)));
         let mut config = HostConfig::new(NodeId(id), NO_PATH, peers);
         config.bootstrap = true;
         config.parts = self.parts.clone();
@@ -38,14 +55,13 @@ impl World {
         let disks = Arc::clone(&self.disks);
         let disk = move |name: &str| disks.lock().entry((id, name.into())).or_default().clone();
         let builder = Host::builder(config).runtime(self.network.runtime(NodeId(id)));
-        let builder = if self.is_plain {
+        if self.is_plain {
             builder
                 .transport(self.network.join(NodeId(id)))
                 .storage(move |name| records(disk(name)))
         } else {
             builder.disks(move |name| Ok(disk(name)))
-        };
-        self.run(builder.start()).unwrap()
+        }
     }
 
     /// Cuts the power of a machine, whose `handles` can write nothing more.
@@ -64,6 +80,14 @@ impl World {
 
     pub(crate) fn lose_disk(&self, id: u64, name: &str) {
         self.disks.lock().remove(&(id, name.to_owned()));
+    }
+
+    pub(crate) fn lose_all_disks(&self, id: u64) {
+        self.disks.lock().retain(|(node, _), _| *node != id);
+    }
+
+    pub(crate) fn disk(&self, id: u64, name: &str) -> Disk {
+        self.disks.lock()[&(id, name.to_owned())].clone()
     }
 
     pub(crate) fn isolate(&self, id: u64) {

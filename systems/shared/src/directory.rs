@@ -92,6 +92,11 @@ pub fn read_or_create(
 
 /// Returns whether `directory` has a log or a folder. Other files, such as certificates, may stay.
 fn has_foreign_data(directory: &Path) -> io::Result<bool> {
+    // `quorate restore` has left a sharded backup, whose layout the start checks.
+    if directory.join("SHARDS").exists() && directory.join("RESTORED").exists() {
+        return Ok(false);
+    }
+
     let files = DataDir::create(directory)?;
     if files.owner()?.is_some() || files.contents()? != Contents::NoLog {
         return Ok(true);

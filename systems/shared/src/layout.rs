@@ -75,6 +75,17 @@ impl Site {
         resolve(&self.config.peers[&self.config.node])
     }
 
+    /// Lets the node serve the tool of the operator at `address`.
+    ///
+    /// # Errors
+    ///
+    /// If the port would be exposed.
+    pub fn serve_tool(&mut self, address: &str, arguments: &Arguments) -> Result<(), Failure> {
+        check_exposure(resolve(address)?, arguments)?;
+        self.config.client_address = Some(address.to_owned());
+        Ok(())
+    }
+
     /// Opens the port of `--http`, for a system that serves it in place of the node.
     ///
     /// # Errors

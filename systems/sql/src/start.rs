@@ -59,7 +59,11 @@ struct Running {
 }
 
 impl Running {
-    async fn start(site: Site, arguments: &Arguments) -> Result<Self, Failure> {
+    async fn start(mut site: Site, arguments: &Arguments) -> Result<Self, Failure> {
+        if let Some(address) = &arguments.admin {
+            site.serve_tool(address, &arguments.common)?;
+        }
+
         let Site { mut config, listener } = site;
         let address = listener.local_addr()?;
         let id = config.node;

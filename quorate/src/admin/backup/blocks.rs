@@ -26,13 +26,14 @@ impl<R: Read> Blocks<R> {
 
     /// Returns the next part of the snapshot, or `None` if the backup has ended, and is whole.
     pub(crate) fn next_block(&mut self) -> Result<Option<Bytes>, BackupError> {
-        let Self { piece, source, checker, .. } = self;
+        let Self { info, piece, source, checker } = self;
         piece.clear();
         if checker.is_complete() {
             checker.check_end()?;
             if fill(source, piece, 1)? > 0 {
                 return Err(checker.corrupt());
             }
+            info.bytes = checker.offset;
             return Ok(None);
         }
         fill(source, piece, FIELD_BYTES)?;

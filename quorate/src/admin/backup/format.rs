@@ -39,25 +39,16 @@ pub(super) struct Checker {
     head_checksum: u32,
     next_block: u64,
     /// The size of the pieces that were checked.
-    offset: u64,
-    total_bytes: u64,
+    pub(super) offset: u64,
+    /// `None` for a sharded cluster.
+    total_bytes: Option<u64>,
     is_complete: bool,
 }
 
 impl Pieces {
     pub(crate) fn new(info: &BackupInfo, content: Content) -> Self {
-        let micros = info.time.duration_since(UNIX_EPOCH).unwrap_or_default().as_micros();
-        let mut head = BytesMut::with_capacity(HEAD_BYTES);
-        head.extend_from_slice(MAGIC);
-        head.put_u8(VERSION);
-        head.put_u64_le(info.identity.0);
-        head.put_u64_le(info.last.index.0);
-        head.put_u64_le(info.last.term.0);
-        head.put_u64_le(u64::try_from(micros).unwrap_or(u64::MAX));
-        head.put_u64_le(info.bytes);
-        let head_checksum = crc32fast::hash(&head);
-        head.put_u32_le(head_checksum);
-        Self { head: head.freeze(), head_checksum, content }
+        let (head, head_checksum) = encode_head(VERSION, info);
+        Self { head, head_checksum, content }
     }
 
     /// Returns the size of the state, if these pieces keep a view of a store.
@@ -91,12 +82,7 @@ impl Pieces {
         }
         let start = length.min(block * BLOCK_BYTES_MAX as u64);
         let data = self.content.block_at(start).ok_or(ReadError::Stopped)?;
-        let mut out = BytesMut::with_capacity(data.len() + 2 * FIELD_BYTES);
-        out.put_u32_le(u32::try_from(data.len()).expect("a block has at most 1 MiB"));
-        out.extend_from_slice(&data);
-        let checksum = block_checksum(self.head_checksum, block, &out);
-        out.put_u32_le(checksum);
-        Ok(Some(out.freeze()))
+        Ok(Some(encode_block(self.head_checksum, block, &data)))
     }
 }
 
@@ -147,7 +133,9 @@ impl Checker {
         if !head.starts_with(MAGIC) && !MAGIC.starts_with(head) {
             return Err(BackupError::NoBackup);
         }
-        if let Some(&version) = head.get(MAGIC.len()).filter(|version| **version != VERSION) {
+        if let Some(&version) = head.get(MAGIC.len())
+            && ![VERSION, SHARDED_VERSION].contains(&version)
+        {
             return Err(BackupError::Version { version });
         }
         if head.len() != HEAD_BYTES {
@@ -169,7 +157,7 @@ impl Checker {
             head_checksum,
             next_block: 0,
             offset: HEAD_BYTES as u64,
-            total_bytes: info.bytes,
+            total_bytes: if is_sharded(head) { None } else { Some(info.bytes) },
             is_complete: false,
         };
         Ok((info, checker))
@@ -204,7 +192,7 @@ impl Checker {
         if !self.is_complete {
             return Err(BackupError::Cut { bytes: self.offset });
         }
-        if self.offset != self.total_bytes {
+        if matches!(self.total_bytes, Some(total) if total != self.offset) {
             return Err(self.corrupt());
         }
         Ok(())
@@ -217,13 +205,48 @@ impl Checker {
     /// Returns the error for a backup that ends `bytes` after the checked pieces.
     pub(super) const fn ended_after(&self, bytes: usize) -> BackupError {
         let bytes = self.offset + bytes as u64;
-        // If the backup has its full size, a corrupt length has asked for more.
-        if bytes < self.total_bytes { BackupError::Cut { bytes } } else { self.corrupt() }
+        match self.total_bytes {
+            // The backup has its full size, so a corrupt length has asked for more.
+            Some(total) if bytes >= total => self.corrupt(),
+            _ => BackupError::Cut { bytes },
+        }
     }
 
     pub(super) const fn corrupt(&self) -> BackupError {
         BackupError::Corrupt { offset: self.offset }
     }
+}
+
+/// Returns the head of a backup, and its checksum.
+pub(super) fn encode_head(version: u8, info: &BackupInfo) -> (Bytes, u32) {
+    let micros = info.time.duration_since(UNIX_EPOCH).unwrap_or_default().as_micros();
+    let mut head = BytesMut::with_capacity(HEAD_BYTES);
+    head.extend_from_slice(MAGIC);
+    head.put_u8(version);
+    head.put_u64_le(info.identity.0);
+    head.put_u64_le(info.last.index.0);
+    head.put_u64_le(info.last.term.0);
+    head.put_u64_le(u64::try_from(micros).unwrap_or(u64::MAX));
+    head.put_u64_le(info.bytes);
+
+    let checksum = crc32fast::hash(&head);
+    head.put_u32_le(checksum);
+    (head.freeze(), checksum)
+}
+
+pub(super) fn encode_block(head_checksum: u32, block: u64, data: &[u8]) -> Bytes {
+    let mut out = BytesMut::with_capacity(data.len() + 2 * FIELD_BYTES);
+    out.put_u32_le(u32::try_from(data.len()).expect("a block has at most 1 MiB"));
+    out.extend_from_slice(data);
+
+    let checksum = block_checksum(head_checksum, block, &out);
+    out.put_u32_le(checksum);
+    out.freeze()
+}
+
+/// Returns whether `head` begins the backup of a sharded cluster.
+pub(super) fn is_sharded(head: &[u8]) -> bool {
+    head.strip_prefix(MAGIC).is_some_and(|rest| rest.first() == Some(&SHARDED_VERSION))
 }
 
 fn block_checksum(head_checksum: u32, block: u64, length_and_data: &[u8]) -> u32 {
@@ -235,6 +258,7 @@ fn block_checksum(head_checksum: u32, block: u64, length_and_data: &[u8]) -> u32
 
 const MAGIC: &[u8] = b"quorbkup";
 const VERSION: u8 = 1;
+pub(super) const SHARDED_VERSION: u8 = 2;
 
 pub(super) const HEAD_BYTES: usize = 53;
 
@@ -242,4 +266,4 @@ pub(super) const HEAD_BYTES: usize = 53;
 pub(super) const FIELD_BYTES: usize = 4;
 
 /// A client fetches one block in each round trip.
-const BLOCK_BYTES_MAX: usize = 1 << 20;
+pub(super) const BLOCK_BYTES_MAX: usize = 1 << 20;

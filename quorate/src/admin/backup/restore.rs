@@ -10,7 +10,7 @@ use quorate_consensus::{Entry as RaftEntry, LogId, Membership, Payload, Term};
 use quorate_core::{NodeId, Wire as _};
 use quorate_raft_store::RaftStore;
 
-use super::format::HEAD_BYTES;
+use super::format::{HEAD_BYTES, is_sharded};
 use super::staged::StagedWriter;
 use super::{BackupError, BackupInfo, Blocks};
 use crate::admin::offline;
@@ -62,6 +62,9 @@ pub fn verify_backup(source: impl Read) -> Result<BackupInfo, BackupError> {
 /// memory is read into memory. The backup of a state on disk is copied into the directory, and the
 /// next start moves it into the store, so the disk needs room for both.
 ///
+/// The backup of a sharded cluster is restored like a state on disk, and `Shards::start` opens the
+/// directory. The new cluster and the former one ignore each other, so stop the former one first.
+///
 /// # Errors
 ///
 /// [`BackupError`]. Except after [`Directory`](BackupError::Directory) and
@@ -110,11 +113,18 @@ pub fn restore_after<S: Machine>(
 
 fn restore_with(
     config: &Config,
-    source: impl Read,
+    mut source: impl Read,
     command: Option<Bytes>,
     succeed: fn(&Identity, u64, Option<u64>) -> Identity,
 ) -> Result<BackupInfo, BackupError> {
     check_empty(config)?;
+    let mut head = Vec::new();
+    source.by_ref().take(HEAD_BYTES as u64).read_to_end(&mut head).map_err(BackupError::Io)?;
+    let source = head.chain(source);
+    if is_sharded(&head) {
+        return super::sharded::stage(config, source);
+    }
+
     let mut copy = None;
     let keep_piece = |piece: &[u8]| {
         copy = Some(keep(config, copy.take(), piece)?);
@@ -198,16 +208,19 @@ pub(crate) fn restored_records(
     Ok((info, records))
 }
 
-fn check_empty(config: &Config) -> Result<(), BackupError> {
-    directory::check_owner(config)?;
-    if directory::has_log(config)? || directory::has_store(config)? {
+pub(super) fn check_empty(config: &Config) -> Result<(), BackupError> {
+    directory::check_node(config)?;
+    if directory::has_log(config)?
+        || directory::is_sharded(config)?
+        || directory::has_store(config)?
+    {
         return Err(BackupError::NotEmpty { path: config.data.clone() });
     }
     Ok(())
 }
 
 /// Appends `piece` to the copy of a backup in the directory, which it creates first.
-fn keep(
+pub(super) fn keep(
     config: &Config,
     copy: Option<StagedWriter>,
     piece: &[u8],

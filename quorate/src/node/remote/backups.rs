@@ -1,21 +1,23 @@
-//! The backups that remote clients are fetching. Each holds an encoded state, or a view of a store.
+//! The backups that remote clients are fetching. Each holds an encoded state, a view of a store,
+//! or a position in the keys of a sharded cluster.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
+use bytes::Bytes;
 use quorate_consensus::Index;
 use quorate_core::{Disk as _, File as _, Instant, Runtime as _, Timer as _};
 use quorate_host::internal::{AnyRuntime, Place};
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, SemaphorePermit};
 
-use crate::admin::backup::{BackupError, Pieces};
+use crate::admin::backup::{Backup, BackupError, Pieces};
 use crate::client::ClientError;
 use crate::config::Config;
 use crate::node::AnyNode;
 use crate::protocol::calls::Answer;
 
-pub(super) struct Backups {
+pub(crate) struct Backups {
     runtime: AnyRuntime,
     kept: Arc<Kept>,
     /// One backup is encoded at a time, because that needs a clone of the state.
@@ -25,21 +27,59 @@ pub(super) struct Backups {
 type Kept = Mutex<BTreeMap<u64, KeptBackup>>;
 
 struct KeptBackup {
-    pieces: Pieces,
+    pieces: Source,
     used_at: Instant,
 }
 
+#[derive(Clone)]
+enum Source {
+    Node(Pieces),
+    Sharded(Arc<tokio::sync::Mutex<Sequence>>),
+}
+
+/// A backup whose pieces are made in their order.
+struct Sequence {
+    backup: Backup,
+    taken: u64,
+    /// A client asks for it again if the reply was lost.
+    last_piece: Option<Bytes>,
+}
+
 impl Backups {
-    pub(super) fn new(runtime: AnyRuntime) -> Self {
+    pub(crate) fn new(runtime: AnyRuntime) -> Self {
         Self { runtime, kept: Arc::default(), encoding: Semaphore::new(1) }
     }
 
+    /// Keeps the backup of a sharded cluster, if there is room for it.
+    pub(crate) async fn begin_sharded(
+        &self,
+        begin: impl Future<Output = Result<Backup, BackupError>>,
+    ) -> Result<Answer, ClientError> {
+        let _permit = self.reserve()?;
+        let backup = begin.await.map_err(|error| match error {
+            BackupError::Client(error) => error,
+            other => refusal(other),
+        })?;
+
+        let sequence = Sequence { backup, taken: 0, last_piece: None };
+        Ok(Answer::Backup { backup: self.keep(Source::Sharded(Arc::new(sequence.into()))) })
+    }
+
     /// Returns a piece of a backup. Asking for one after the last frees the backup.
-    pub(super) async fn piece(&self, backup: u64, piece: u64) -> Result<Answer, ClientError> {
-        let fetched = self.pieces_of(backup)?.fetch(piece, self.runtime.clone()).await;
-        if let Some(value) =
-            fetched.map_err(|error| ClientError::Refused { reason: error.to_string() })?
-        {
+    pub(crate) async fn piece(&self, backup: u64, piece: u64) -> Result<Answer, ClientError> {
+        let fetched = match self.pieces_of(backup)? {
+            Source::Node(pieces) => pieces.fetch(piece, self.runtime.clone()).await,
+            Source::Sharded(sequence) => {
+                let fetched = sequence.lock().await.fetch(piece).await;
+                if fetched.is_err() {
+                    // The backup cannot continue, and its repeat needs the place.
+                    lock(&self.kept).remove(&backup);
+                }
+                fetched
+            }
+        };
+
+        if let Some(value) = fetched.map_err(refusal)? {
             return Ok(Answer::Value { index: Index::ZERO, value });
         }
         lock(&self.kept).remove(&backup);
@@ -49,7 +89,7 @@ impl Backups {
     /// Returns a warning if a backup that is probably abandoned keeps a view of the store.
     pub(super) fn warning(&self) -> Option<String> {
         let kept = lock(&self.kept);
-        let mut views = kept.values().filter(|backup| backup.pieces.view_bytes().is_some());
+        let mut views = kept.values().filter(|backup| backup.pieces.has_view());
         let warning = "a client has stopped fetching its backup, so the store cannot reuse disk \
                        space: the backup ends after 10 minutes, or sooner if the store grows";
         views
@@ -57,7 +97,20 @@ impl Backups {
             .then(|| warning.to_owned())
     }
 
-    fn pieces_of(&self, backup: u64) -> Result<Pieces, ClientError> {
+    fn reserve(&self) -> Result<SemaphorePermit<'_>, ClientError> {
+        let permit = self.encoding.try_acquire().map_err(|_| ClientError::Full)?;
+        if self.make_room() { Ok(permit) } else { Err(ClientError::Full) }
+    }
+
+    /// Returns the id of the new backup.
+    fn keep(&self, pieces: Source) -> u64 {
+        let backup = self.runtime.random();
+        lock(&self.kept).insert(backup, KeptBackup { pieces, used_at: self.runtime.now() });
+        self.runtime.spawn(expire(Arc::downgrade(&self.kept), backup, self.runtime.clone()));
+        backup
+    }
+
+    fn pieces_of(&self, backup: u64) -> Result<Source, ClientError> {
         let mut kept = lock(&self.kept);
         let Some(found) = kept.get_mut(&backup) else {
             let reason = "the node has restarted, or has dropped the idle backup, which held room \
@@ -81,26 +134,39 @@ impl Backups {
     }
 }
 
+impl Source {
+    const fn has_view(&self) -> bool {
+        matches!(self, Self::Node(pieces) if pieces.view_bytes().is_some())
+    }
+}
+
+impl Sequence {
+    /// Returns `None` for any piece other than the next one and the last one.
+    async fn fetch(&mut self, piece: u64) -> Result<Option<Bytes>, BackupError> {
+        if piece == self.taken {
+            self.last_piece = self.backup.next_piece().await?;
+            self.taken += 1;
+        }
+        let is_last_taken = self.taken.checked_sub(1) == Some(piece);
+        Ok(if is_last_taken { self.last_piece.clone() } else { None })
+    }
+}
+
 impl AnyNode {
     pub(super) async fn begin_remote_backup(
         &self,
         patience: Duration,
     ) -> Result<Answer, ClientError> {
         let backups = &self.remote().backups;
-        let _permit = backups.encoding.try_acquire().map_err(|_| ClientError::Full)?;
-        if !backups.make_room() {
-            return Err(ClientError::Full);
-        }
+        let _permit = backups.reserve()?;
         let pieces = self.encode_backup(patience).await.map_err(|error| match error {
             BackupError::Read(error) => error.into(),
             other => ClientError::Refused { reason: other.to_string() },
         })?;
 
         let runtime = &backups.runtime;
-        let backup = runtime.random();
         let view_bytes = pieces.view_bytes();
-        lock(&backups.kept).insert(backup, KeptBackup { pieces, used_at: runtime.now() });
-        runtime.spawn(expire(Arc::downgrade(&backups.kept), backup, runtime.clone()));
+        let backup = backups.keep(Source::Node(pieces));
         if let Some(bytes) = view_bytes {
             let config = self.config.clone();
             let max_growth = bytes.max(GROWTH_BYTES_MIN);
@@ -108,6 +174,14 @@ impl AnyNode {
         }
         Ok(Answer::Backup { backup })
     }
+}
+
+fn refusal(error: BackupError) -> ClientError {
+    let reason = match error {
+        BackupError::Interrupted(cause) => cause.to_string(),
+        other => other.to_string(),
+    };
+    ClientError::Refused { reason }
 }
 
 /// Frees `backup` once its client has stopped asking for pieces.
@@ -197,7 +271,8 @@ mod tests {
         time.advance(Duration::from_secs(32));
         for (backup, idle_seconds) in [(1, 31), (2, 32)] {
             let used_at = start + Duration::from_secs(32 - idle_seconds);
-            lock(&backups.kept).insert(backup, KeptBackup { pieces: pieces.clone(), used_at });
+            lock(&backups.kept)
+                .insert(backup, KeptBackup { pieces: Source::Node(pieces.clone()), used_at });
         }
         assert!(backups.make_room());
         assert!(backups.pieces_of(1).is_ok() && backups.pieces_of(2).is_err());

@@ -50,10 +50,7 @@ pub(crate) trait Backend: Send + Sync + 'static {
     /// Handles the report that the host lets the node connect with its peers.
     fn handle_release(&self);
 
-    /// Returns `None` for a kind of node without backups.
-    fn begin_backup(&self) -> Option<BoxFuture<'_, Result<Backup, BackupError>>> {
-        None
-    }
+    fn begin_backup(&self) -> BoxFuture<'_, Result<Backup, BackupError>>;
 
     /// Begins an orderly stop.
     fn begin_stop(&self);

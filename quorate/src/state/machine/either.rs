@@ -8,6 +8,7 @@ use serde::de::DeserializeOwned;
 
 use super::StateMachine;
 use super::keyed::{self, KeyError};
+use crate::client::encode_with_somes;
 use crate::error::StopError;
 use crate::state::disk::{Data, DiskMachine, OnDisk};
 use crate::state::pulse::run_command;
@@ -61,6 +62,10 @@ pub trait Machine:
     /// Applies a command to the state of one key of `quorate-shards`, which is all of `data`.
     #[doc(hidden)]
     fn apply_to_key(data: &mut Data, command: Self::Command) -> Result<Self::Answer, KeyError>;
+
+    /// Calls `after_restore` for the state of one key.
+    #[doc(hidden)]
+    fn note_restore_of_key(data: &mut Data, time: SystemTime) -> Result<(), KeyError>;
 
     #[doc(hidden)]
     fn read_key<T>(data: &Data, read: impl FnOnce(&Self::State) -> T) -> Result<T, KeyError>;
@@ -123,6 +128,15 @@ impl<S: StateMachine> Machine for S {
         Ok(answer)
     }
 
+    fn note_restore_of_key(data: &mut Data, time: SystemTime) -> Result<(), KeyError> {
+        let mut state = keyed::load::<S>(data)?;
+        let before = encode_with_somes(&state);
+        Self::note_restore(&mut state, time);
+
+        // An unchanged state keeps its bytes, which a former version of the program can read.
+        if encode_with_somes(&state) == before { Ok(()) } else { keyed::save(&state, data) }
+    }
+
     fn read_key<T>(data: &Data, read: impl FnOnce(&S) -> T) -> Result<T, KeyError> {
         Ok(read(&keyed::load(data)?))
     }
@@ -166,6 +180,11 @@ impl<M: DiskMachine> Machine for OnDisk<M> {
 
     fn apply_to_key(data: &mut Data, command: M::Command) -> Result<M::Answer, KeyError> {
         Ok(Self::apply_to(data, command))
+    }
+
+    fn note_restore_of_key(data: &mut Data, time: SystemTime) -> Result<(), KeyError> {
+        Self::note_restore(data, time);
+        Ok(())
     }
 
     fn read_key<T>(data: &Data, read: impl FnOnce(&Data) -> T) -> Result<T, KeyError> {

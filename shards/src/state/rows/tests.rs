@@ -186,7 +186,9 @@ struct Leader {
 impl Leader {
     fn new() -> Self {
         let directory = TempDir::new().unwrap();
-        let store = Buffered::open(Redb::new(), directory.path(), false).unwrap();
+        let store =
+            Buffered::open(Redb::new(), directory.path(), quorate::internal::Commits::Deferred)
+                .unwrap();
         let mut meta = ReplicaMeta::default();
         meta.descriptor.epoch = 1;
         meta.applied.term = Term(1);

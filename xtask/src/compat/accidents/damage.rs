@@ -56,8 +56,8 @@ pub(super) fn emptied_two(trial: &mut Trial<'_, '_>) -> Result<String, String> {
             trial.restart_with(1, "--recover")?;
         }
         (Kind::Shards, _) => {
-            trial.expect_report(1, &["has lost most of its disks"])?;
-            return Ok("the cause is named; `Shards` has no recovery".to_owned());
+            trial.expect_report(1, &["quorate recover --online"])?;
+            return Ok("the cause and the remedy are named".to_owned());
         }
         (_, Defense::Refuse) => {
             trial.expect_report(1, &["accept_lost_records"])?;
