@@ -132,6 +132,7 @@ impl Node {
     }
 
     /// Returns whether logs may have version 2 of the formats. If not, asks the catalog for it.
+    #[cfg_attr(not(feature = "transactions"), expect(dead_code, reason = "only they ask"))]
     pub(crate) fn use_version_2(&self) -> bool {
         let has_version_2 = self.has_version_2.load(Ordering::Relaxed);
         if !has_version_2 {

@@ -128,7 +128,7 @@ pub(crate) struct Assignment {
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct NewRange {
     pub(crate) keys: KeyRange,
-    /// The equal replicas whose data continue. The number 0 stands for no data.
+    /// The equal replicas whose data continue.
     pub(crate) sources: Vec<ReplicaId>,
     pub(crate) may_lose_writes: bool,
 }
@@ -182,3 +182,5 @@ impl fmt::Display for RecoveryMessage {
 
 /// The lost nodes may have issued numbers and epochs that no survivor knows, but not so many.
 pub(crate) const NUMBER_GAP: u32 = 1 << 20;
+/// The number of the source of keys that have no replica left.
+pub(crate) const NO_DATA: u32 = 0;

@@ -210,7 +210,7 @@ const MODELS: [&str; 4] =
     ["quorate-clocks", "quorate-consensus", "quorate-resilience", "quorate-wal"];
 
 /// The benchmarks, each with the directory of the crate that it measures.
-const BENCHES: [(&str, &str); 24] = [
+const BENCHES: [(&str, &str); 25] = [
     ("check", "check"),
     ("clocks", "clocks"),
     ("codec", "codec"),
@@ -221,6 +221,7 @@ const BENCHES: [(&str, &str); 24] = [
     ("host", "host"),
     ("large_state", "redb"),
     ("ranges", "shards"),
+    ("operations", "shards"),
     ("membership", "membership"),
     ("million_keys", "coordination"),
     ("node", "quorate"),

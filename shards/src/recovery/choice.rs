@@ -7,7 +7,7 @@ use bytes::Bytes;
 use quorate_consensus::groups::ReplicaId;
 use quorate_partitioning::KeyRange;
 
-use super::{Assignment, Inventory, NUMBER_GAP, NewRange, Survey, Survivor};
+use super::{Assignment, Inventory, NO_DATA, NUMBER_GAP, NewRange, Survey, Survivor};
 use crate::Layout;
 use crate::catalog::{Member, Stage};
 
@@ -82,16 +82,23 @@ impl<'a> Choice<'a> {
     }
 
     /// Returns the new generation. All sources must be replayed.
-    pub(crate) fn assignment(&self, generation: u32, millis: u64) -> Assignment {
+    pub(crate) fn assignment(
+        &self,
+        generation: u32,
+        millis: u64,
+        confirmed_risk: &[KeyRange],
+    ) -> Assignment {
         let mut ranges = Vec::new();
         for (span, &any_node) in self.spans.iter().zip(self.survey.keys().cycle()) {
+            // A source that has skipped its command in the replay looks intact by now.
+            let may_lose_writes =
+                span.may_lose_writes || confirmed_risk.iter().any(|keys| keys.overlaps(&span.keys));
             let sources = match span.source {
-                None => vec![ReplicaId { node: any_node, number: 0 }],
-                // A crash repeats `after_restore`, which would make two sources differ.
-                Some(source) if span.may_lose_writes => vec![source],
+                None => vec![ReplicaId { node: any_node, number: NO_DATA }],
+                // One source: after a crash it runs `after_restore` twice, unlike a second one.
+                Some(source) if may_lose_writes => vec![source],
                 Some(source) => self.equals_of(source),
             };
-            let may_lose_writes = span.may_lose_writes;
             ranges.push(NewRange { keys: span.keys.clone(), sources, may_lose_writes });
         }
 
@@ -133,6 +140,10 @@ impl<'a> Choice<'a> {
     /// Returns whether the replica has all committed entries of its range.
     fn is_complete(&self, id: ReplicaId) -> bool {
         let replica = self.replicas[&id];
+        // Nodes that an earlier recovery has given up may return with a quorum of their old group.
+        if id.number < self.best_informed().catalog.descriptor.id {
+            return false;
+        }
         self.group_of(id).last() == Some(&id) && self.has_quorum(replica)
     }
 

@@ -49,7 +49,7 @@ fn each_key_continues_from_its_newest_range() {
             None => "lost".to_owned(),
         });
         assert_eq!(Vec::from_iter(sources).join(" "), expected, "{case}");
-        assert!(choice.assignment(100, 0).is_valid(), "{case}");
+        assert!(choice.assignment(100, 0, &[]).is_valid(), "{case}");
     }
 }
 
@@ -105,6 +105,25 @@ fn check<T: Form + PartialEq + fmt::Debug>(value: &T, parts: &[&[u8]]) {
     let stored = Bytes::from(parts.concat());
     assert_eq!(value.to_bytes(), stored);
     assert_eq!(T::from_bytes(stored).as_ref(), Ok(value));
+}
+
+#[test]
+fn a_quorum_of_a_former_generation_loses_against_one_later_replica() {
+    let mut recovered = inventory(replica(101, "..", 50));
+    recovered.catalog.descriptor.id = 100;
+    let former = || inventory(replica(2, "..", 1));
+    let survey = Survey::from([(1, former()), (2, former()), (3, recovered)]);
+
+    let assignment = Choice::new(&survey, Layout::ordered()).assignment(200, 0, &[]);
+    assert_eq!(assignment.ranges[0].sources, [ReplicaId { node: 3, number: 101 }]);
+}
+
+#[test]
+fn keys_whose_risk_was_confirmed_learn_of_the_recovery() {
+    let survey = Survey::from([1, 2].map(|node| (node, inventory(replica(2, "..", 1)))));
+    let choice = Choice::new(&survey, Layout::ordered());
+    assert!(!choice.assignment(100, 0, &[]).ranges[0].may_lose_writes);
+    assert!(choice.assignment(100, 0, &[KeyRange::default()]).ranges[0].may_lose_writes);
 }
 
 /// Returns a replica whose voters are on nodes 1 to 3.

@@ -195,7 +195,11 @@ impl Relay {
         }
 
         // The others fetch the assignment once it is durable here.
-        let assignment = Arc::new(choice.assignment(attempt.generation, self.time()));
+        let assignment = Arc::new(choice.assignment(
+            attempt.generation,
+            self.time(),
+            &attempt.confirmed.keys_at_risk,
+        ));
         self.send_recovery(self.setup.node, RecoveryMessage::Install { assignment });
     }
 

@@ -14,7 +14,7 @@ use crate::catalog::{Member, NODES_MAX, Stage};
 use crate::halt::Skip;
 use crate::merge::MergeState;
 use crate::message::{Body, Message, Note};
-use crate::recovery::{Assignment, Inventory, Progress, RecoveryMessage, Survivor};
+use crate::recovery::{Assignment, Inventory, NO_DATA, Progress, RecoveryMessage, Survivor};
 use crate::state::Work;
 
 #[derive(Debug, Default)]
@@ -24,7 +24,7 @@ pub(super) struct Recovery {
     promised: u32,
     installed: Option<Arc<Assignment>>,
     /// A node that has installed the promised generation.
-    installed_at: Option<u32>,
+    node_with_assignment: Option<u32>,
     /// The nodes of earlier generations that were heard lately, with their numbers.
     fenced: BTreeMap<u32, u32>,
     outbox: VecDeque<(u32, RecoveryMessage)>,
@@ -62,17 +62,18 @@ impl Relay {
         if matches!(message.body, Body::Recovery { .. }) {
             return false;
         }
-        if self.recovery.is_frozen() {
-            if message.number == self.recovery.promised {
-                self.recovery.installed_at = Some(from);
-            }
-            return true;
-        }
 
         // Lost nodes that return may have a quorum of a former range, and offer to serve its keys.
         let is_former = message.number < self.generation();
         if is_former && self.recovery.fenced.len() < NODES_MAX {
             self.recovery.fenced.insert(from, message.number);
+        }
+
+        if self.recovery.is_frozen() {
+            if message.number == self.recovery.promised {
+                self.recovery.node_with_assignment = Some(from);
+            }
+            return true;
         }
         is_former
     }
@@ -144,7 +145,7 @@ impl Relay {
 
         if self.recovery.phase == Phase::Frozen {
             self.queue_work(Work::Commit);
-            if let Some(node) = self.recovery.installed_at.take() {
+            if let Some(node) = self.recovery.node_with_assignment.take() {
                 self.send_recovery(node, RecoveryMessage::Fetch);
             }
         }
@@ -242,7 +243,8 @@ impl Relay {
         let peer = raft.membership().nodes().find(|it| ReplicaId::of(*it).node != own_node);
         let Some(peer) = peer else { return };
 
-        // In its own term, that peer could take the reply for an acknowledgment.
+        // This forges a heartbeat of `peer`. It has never led this term, so it cannot take the
+        // reply for an acknowledgment.
         let term = Term(status.term.0.saturating_add(TERM_GAP));
         let previous = last_of(raft);
         let body = raft::Body::Append {
@@ -261,7 +263,7 @@ impl Relay {
         }
 
         let sources = assignment.ranges.iter().flat_map(|range| &range.sources);
-        let mut own = sources.filter(|it| it.node == self.setup.node && it.number != 0);
+        let mut own = sources.filter(|it| it.node == self.setup.node && it.number != NO_DATA);
         if !assignment.is_valid() || !own.all(|it| self.replicas.contains_key(&it.number)) {
             self.bad_frames += 1;
             return;

@@ -65,7 +65,7 @@ impl<S: Machine> State<S> {
                     _ => true,
                 };
                 if !is_prepared {
-                    if self.is_recovering() {
+                    if self.is_frozen_for_recovery() {
                         self.relocate(number);
                     }
                     return Ok(Applied::NotYet);

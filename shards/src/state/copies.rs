@@ -158,6 +158,8 @@ impl<S: Machine> State<S> {
             copied_until,
             ..copied
         });
+        #[cfg(feature = "transactions")]
+        self.leader_memory.forget_tombstones(number);
         self.save_extension(number);
         self.discard(old.space, &old.stored_keys());
         if number == self.catalog_number() {

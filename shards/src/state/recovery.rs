@@ -30,7 +30,7 @@ impl<S: Machine> State<S> {
         self.continue_install()
     }
 
-    pub(super) const fn is_recovering(&self) -> bool {
+    pub(super) const fn is_frozen_for_recovery(&self) -> bool {
         matches!(self.recovery, Some(Progress::Frozen { .. }))
     }
 
@@ -124,6 +124,11 @@ impl<S: Machine> State<S> {
         self.sizes = Default::default();
         self.imports.clear();
         self.exports.clear();
+        // Terms begin again, so an old window of timestamps would seem valid.
+        #[cfg(feature = "transactions")]
+        {
+            self.leader_memory = Default::default();
+        }
 
         let identity = Identity { number: generation, bootstrap: None, ..former_identity };
         self.begin_catalog(identity, &assignment.members);

@@ -97,7 +97,7 @@ impl<S: Machine> State<S> {
         let was_voter_at_split = parent.descriptor.voters.contains(&own);
         let is_retired = self.catalog.is_retired(key, self.id_of(child));
         let occupant = self.starts.get(key).copied();
-        if self.is_recovering() && !self.metas.contains_key(&child) {
+        if self.is_frozen_for_recovery() && !self.metas.contains_key(&child) {
             // The recovery may find no other copy of these keys, and no replica may be removed.
             return self.create_child(number, meta);
         }
@@ -129,7 +129,7 @@ impl<S: Machine> State<S> {
 
     /// Makes the replicas of the ranges that begin in `keys` agree with the catalog.
     pub(super) fn reconcile(&mut self, keys: &KeyRange) {
-        if self.is_recovering() {
+        if self.is_frozen_for_recovery() {
             // The recovery may have chosen a replica that the catalog has retired.
             return;
         }

@@ -68,10 +68,12 @@ impl<S: Machine> State<S> {
         let mut rest = keys::span(space, keys);
         while let Some((stored, _)) = self.store.data.range(&rest.start, &rest.end).next() {
             let key = keys::owner(&stored);
-            // A state that this program cannot read stays as it is, and fails only its own key.
-            _ = self
-                .store
-                .scoped(keys::scope(space, &key), |data| S::note_restore_of_key(data, time));
+            let scope = keys::scope(space, &key);
+            let note = |store: &mut Buffered| {
+                store.scoped(scope, |data| S::note_restore_of_key(data, time)).map_err(drop)
+            };
+            // After an error or a panic, the state stays as it is. Each start would fail otherwise.
+            _ = self.store.atomically(note, drop);
 
             rest.start = keys::after(space, &key);
             self.make_room();

@@ -114,6 +114,13 @@ impl<S: Machine> State<S> {
 }
 
 impl LeaderMemory {
+    /// Handles a copy that has repaired a replica. Its writes have bypassed `intercept`.
+    pub(super) fn forget_tombstones(&mut self, number: u32) {
+        if let Some(memory) = self.ranges.get_mut(&number) {
+            memory.tombstones = Tombstones::default();
+        }
+    }
+
     /// Sees every write before it is applied. Applies it and returns its encoded result if it is a
     /// [`RangeCommand`]. Fails if the command or a row is unreadable.
     pub(super) fn intercept(

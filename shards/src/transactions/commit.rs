@@ -190,7 +190,7 @@ impl Commit {
                 self.conflict = Some(Conflict::Write { key });
                 reply(Response::RolledBack)
             }
-            // A fence never returns, so no copy of the command can commit any more.
+            // Terms and epochs only rise, so every repeat of the command is fenced too.
             Ok(Decision::Fenced) => Treatment::FallBack,
             // For example, the command is too large for the node.
             Err(error) if is_first_copy && error.is_definite() => Treatment::FallBack,

@@ -36,7 +36,7 @@ pub(super) struct Time {
 pub(super) enum Stamp {
     /// `rows` has the reads that the oracle has served with the timestamp.
     At { at: Timestamp, rows: Vec<(Bytes, Response)> },
-    /// Another transaction has a lock on `key`.
+    /// Another transaction has claimed `key`.
     Blocked { key: Bytes },
 }
 
@@ -52,9 +52,9 @@ impl Time {
         }
     }
 
-    pub(super) async fn timestamp(&self, may_repeat: bool) -> Result<Timestamp, ClientError> {
+    pub(super) async fn timestamp(&self, may_reuse_last: bool) -> Result<Timestamp, ClientError> {
         match &self.clock {
-            Clock::Hybrid => self.ask_oracle(may_repeat).await,
+            Clock::Hybrid => self.ask_oracle(may_reuse_last).await,
             Clock::Bound(source) => self.wait_for_bound(source).await,
         }
     }
@@ -92,13 +92,18 @@ impl Time {
     }
 
     pub(super) async fn publish_horizon(&self, horizon: Timestamp) -> Result<(), ClientError> {
+        if matches!(self.clock, Clock::Bound(_)) {
+            // After a recovery without the oracle, `Collected` would create a hybrid one.
+            self.write(CommandKind::Tick { is_bound: true, wall_nanos: 0 }).await?;
+        }
         self.write(CommandKind::Collected { horizon: horizon.as_u64() }).await.map(drop)
     }
 
-    async fn ask_oracle(&self, may_repeat: bool) -> Result<Timestamp, ClientError> {
+    async fn ask_oracle(&self, may_reuse_last: bool) -> Result<Timestamp, ClientError> {
         // A snapshot needs no write. But it must be recent: locks expire and versions are collected
         // by the time in timestamps.
-        if may_repeat && let Some(oracle) = self.access.query(&Bytes::new(), ReadOracle).await? {
+        if may_reuse_last && let Some(oracle) = self.access.query(&Bytes::new(), ReadOracle).await?
+        {
             let last = self.observe(oracle)?;
             if self.is_recent(last) {
                 return Ok(last);

@@ -143,13 +143,13 @@ fn a_replica_that_has_consented_copies_the_write_only_once_all_voters_have_answe
     site.start(2, Program::Corrected);
     site.pass(6000);
     site.stop(2);
-    site.start(1, Program::Old);
+    site.start(1, Program::Corrected);
     site.pass(6000);
     assert_eq!(site.counts(1).halted, 1);
 
     site.start(2, Program::Corrected);
     site.until(|site| site.counts(1).halted == 0);
-    assert_eq!(own_number(&site, 1), 99);
+    assert_eq!(site.read(1, "k"), Ok(99));
 }
 
 #[test]

@@ -224,6 +224,7 @@ impl DiskMachine for Cells {
 
     fn after_restore(data: &mut Data, _: SystemTime) {
         data.put([RESTORED], "");
+        assert!(data.iter().count() != 3 || data.get([POISONED]).is_none(), "a planted panic");
     }
 }
 
@@ -340,3 +341,5 @@ const PART: &str = "data";
 pub(super) const RESTORED: u8 = 255;
 const ACCOUNTS: u64 = 40;
 const RETENTION: Duration = Duration::from_secs(3);
+/// `after_restore` panics for a key with this name and one other.
+pub(super) const POISONED: u8 = 213;

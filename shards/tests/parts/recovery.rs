@@ -4,7 +4,7 @@ use quorate::{ClientError, NodeId, OnDisk, StopError};
 use quorate_partitioning::{KeyHash as _, Xxh3};
 use quorate_shards::{KeyRange, Layout, Shards};
 
-use super::backups::{Cells, RESTORED, names, open, start_all};
+use super::backups::{Cells, POISONED, RESTORED, names, open, start_all};
 use super::kinds::Kind;
 use super::world::{World, address};
 use crate::cluster::Text;
@@ -71,6 +71,22 @@ fn keys_without_a_replica_are_emptied_only_after_they_were_listed() {
         let expected = if has(&plan.lost_keys, key) { vec![] } else { vec![key] };
         assert_eq!(names(&world, &node, [key]), expected);
     }
+}
+
+#[test]
+fn a_panic_in_after_restore_leaves_its_key_unchanged() {
+    let world = World::new(5);
+    let mut nodes = filled(&world, Layout::hashed(1));
+    world.run(nodes[0].write([0], POISONED..POISONED + 2)).unwrap();
+    world.pass(1);
+    world.crash(3, nodes.pop());
+    world.crash(2, nodes.pop());
+    world.pass(5);
+
+    let plan = world.run(nodes[0].plan_recovery()).unwrap();
+    world.run(nodes[0].recover(&plan)).unwrap();
+    assert_eq!(names(&world, &nodes[0], [0]), [POISONED, POISONED + 1]);
+    assert_eq!(names(&world, &nodes[0], [1]), [1, RESTORED]);
 }
 
 #[test]

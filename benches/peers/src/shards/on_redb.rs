@@ -35,7 +35,7 @@ pub fn run(is_quick: bool) -> io::Result<Results> {
         let values = medians(&samples, figure);
         row(name, peer, "us", values[0], values.get(1).copied().unwrap_or(f64::NAN))
     };
-    let etcd = peer("etcd", version, 2.0);
+    let etcd = peer("etcd", version, 5.0);
     let rows = vec![
         compare(name, etcd, |cost| cost.time),
         compare(&format!("{name}, CPU time"), Peer { target: None, ..etcd }, |cost| cost.cpu),

@@ -91,7 +91,7 @@ impl RowCursor {
             config.runtime().sleep(config.heartbeat_interval).await;
         }
 
-        // A collection may have passed the first timestamp before the pin, but not the second one.
+        // Pin first, and then take the real snapshot: a collection may have passed the first one.
         cursor.renew_pin(&handle).await?;
         cursor.snapshot.at = handle.present().await?;
         Ok(cursor)

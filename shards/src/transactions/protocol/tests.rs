@@ -1,3 +1,5 @@
+//! Compares the requests of transactions with stored bytes.
+
 use std::fmt::Debug;
 
 use quorate_transactions::percolator::ClientId;
