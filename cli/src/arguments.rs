@@ -150,6 +150,9 @@ pub(crate) enum Command {
         /// The range that has halted
         #[arg(long)]
         range: Option<u64>,
+        /// Skip although a replica of the range may have acknowledged the command
+        #[arg(long, requires = "range")]
+        force: bool,
         #[command(flatten)]
         cluster: Cluster,
     },

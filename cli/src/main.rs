@@ -73,10 +73,10 @@ async fn run(command: Command) -> Outcome {
             offline::recover(&node.config()?, force, confirm.as_deref()).await
         }
         Command::Found(node) => offline::found(&node.config()?),
-        Command::Skip { index, range: Some(range), cluster } => {
-            ranges::skip(sharded(&cluster).await?, range, index).await
+        Command::Skip { index, range: Some(range), force, cluster } => {
+            ranges::skip(sharded(&cluster).await?, range, index, force).await
         }
-        Command::Skip { index, range: None, cluster } => {
+        Command::Skip { index, range: None, cluster, .. } => {
             offline::skip(&cluster.into_stopped_node()?.single_config()?, index)
         }
         Command::Ranges(cluster) => ranges::list(sharded(&cluster).await?).await,

@@ -43,8 +43,13 @@ pub(crate) async fn list(client: Client<()>) -> Outcome {
     Ok(Report { text: lines.join("\n"), json, is_good })
 }
 
-pub(crate) async fn skip(client: Client<()>, range: u64, index: u64) -> Outcome {
-    let hanging = match client.skip(RangeId(range), Index(index)).await {
+pub(crate) async fn skip(client: Client<()>, range: u64, index: u64, is_forced: bool) -> Outcome {
+    let skipped = if is_forced {
+        client.force_skip(RangeId(range), Index(index)).await
+    } else {
+        client.skip(RangeId(range), Index(index)).await
+    };
+    let hanging = match skipped {
         Err(ClientError::Unknown) => return Err(NOT_YET.into()),
         result => result?,
     };
@@ -61,6 +66,8 @@ fn row_of(status: &RangeStatus) -> [String; 8] {
         "halted".to_owned()
     } else if !status.degraded.is_empty() {
         format!("degraded:{}", names(&status.degraded))
+    } else if status.leader.is_none() {
+        "no leader known".to_owned()
     } else if status.range.is_changing {
         "changing".to_owned()
     } else {

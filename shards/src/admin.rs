@@ -10,7 +10,7 @@ use crate::node::Node;
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum AdminRequest {
     /// Skips the command at which the replicas of `range` have halted, if it is in entry `index`.
-    Skip { range: u64, index: u64 },
+    Skip { range: u64, index: u64, is_forced: bool },
     /// The answer is a `RecoveryPlan`.
     PlanRecovery,
     /// Begins the recovery whose plan has `code`.
@@ -25,15 +25,15 @@ impl Node {
             AdminRequest::Recover { code } => {
                 self.begin_recovery(code).await.map(|()| Bytes::new())
             }
-            AdminRequest::Skip { range, index } => {
-                Ok(self.skip(range, quorate::Index(index)).await?.to_bytes())
+            AdminRequest::Skip { range, index, is_forced } => {
+                Ok(self.skip(range, quorate::Index(index), is_forced).await?.to_bytes())
             }
         }
     }
 }
 
 /// ```text
-/// 1 Skip   range: u64 | index: u64
+/// 1 Skip   range: u64 | index: u64 | is_forced: bool
 /// 30 PlanRecovery
 /// 31 Recover   code: u64
 /// ```
@@ -45,17 +45,22 @@ impl Form for AdminRequest {
                 out.put_u8(31);
                 code.write(out);
             }
-            Self::Skip { range, index } => {
+            Self::Skip { range, index, is_forced } => {
                 out.put_u8(1);
                 range.write(out);
                 index.write(out);
+                is_forced.write(out);
             }
         }
     }
 
     fn read(input: &mut Bytes) -> Result<Self, DecodeError> {
         Ok(match input.try_get_u8()? {
-            1 => Self::Skip { range: Form::read(input)?, index: Form::read(input)? },
+            1 => Self::Skip {
+                range: Form::read(input)?,
+                index: Form::read(input)?,
+                is_forced: Form::read(input)?,
+            },
             30 => Self::PlanRecovery,
             31 => Self::Recover { code: Form::read(input)? },
             found => return Err(DecodeError::UnknownKind { field: "AdminRequest", found }),

@@ -41,21 +41,22 @@ pub(crate) async fn begin(node: Arc<Node>) -> Result<BackupContent, ClientError>
 }
 
 async fn content(
-    node: &Node,
+    node: &Arc<Node>,
     snapshot: Option<Snapshot>,
     mut cursor: impl Cursor,
 ) -> Result<BackupContent, ClientError> {
     let mut first = BytesMut::new();
     Header { layout: node.setup.layout, snapshot }.append_to(&mut first);
     // A node that is cut off fails here, where its client can still try another one.
-    first.extend_from_slice(&cursor.next_page().await?.unwrap_or_default());
+    first.extend_from_slice(&next_page(node, &mut cursor).await?.unwrap_or_default());
 
-    let runtime = node.runtime().clone();
+    let node = Arc::clone(node);
     let rest = stream::try_unfold(cursor, move |mut cursor| {
-        let runtime = runtime.clone();
+        let node = Arc::clone(&node);
         async move {
+            let runtime = node.runtime();
             let began_at = runtime.now();
-            let page = cursor.next_page().await?;
+            let page = next_page(&node, &mut cursor).await?;
 
             // A page takes longer in a busy cluster, so the backup yields to the load.
             let work = runtime.now().saturating_duration_since(began_at);
@@ -64,6 +65,20 @@ async fn content(
         }
     });
     Ok(stream::iter([Ok(first.freeze())]).chain(rest).boxed())
+}
+
+/// Names a halted range as the cause of a failure, because it looks like one without a leader.
+async fn next_page(node: &Node, cursor: &mut impl Cursor) -> Result<Option<Bytes>, ClientError> {
+    let page = cursor.next_page().await;
+    if page == Err(ClientError::NoLeader)
+        && let Some(range) =
+            node.inspect(|relay| Some(relay.reported_halts().next()?.1.range)).await?
+    {
+        return Err(ClientError::Refused {
+            reason: format!("range {range} has halted: see `quorate ranges`"),
+        });
+    }
+    page
 }
 
 /// A backup works for a quarter of the time.

@@ -115,7 +115,17 @@ impl<S> Client<S> {
 
     /// Like [`Shards::skip`](crate::Shards::skip). Needs the right `Admin`.
     pub async fn skip(&self, range: RangeId, index: Index) -> Result<Vec<NodeId>, ClientError> {
-        let request = AdminRequest::Skip { range: range.0, index: index.0 };
+        let request = AdminRequest::Skip { range: range.0, index: index.0, is_forced: false };
+        read_answer(read_bytes(&self.inner, ADMIN_QUERY, request.to_bytes()).await?)
+    }
+
+    /// Like [`Shards::force_skip`](crate::Shards::force_skip). Needs the right `Admin`.
+    pub async fn force_skip(
+        &self,
+        range: RangeId,
+        index: Index,
+    ) -> Result<Vec<NodeId>, ClientError> {
+        let request = AdminRequest::Skip { range: range.0, index: index.0, is_forced: true };
         read_answer(read_bytes(&self.inner, ADMIN_QUERY, request.to_bytes()).await?)
     }
 

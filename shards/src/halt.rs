@@ -16,6 +16,9 @@ pub(crate) struct Halt {
     pub(crate) cause: Cause,
     /// May quote data of the user, so it appears in no log and no status.
     pub(crate) message: String,
+    /// Whether this replica is known never to have applied the write. A former program of its node
+    /// may have done so, and answered the writer, before a crash.
+    pub(crate) is_unanswered: bool,
     /// A promise never to apply the write, even after a restart with a corrected program.
     pub(crate) consent: Option<Consent>,
 }
@@ -38,8 +41,8 @@ pub(crate) enum Cause {
     Diverged,
 }
 
-/// The grounds on which a replica agrees to a skip. The later variant is the stronger one.
-#[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
+/// The grounds on which a replica agrees to a skip.
+#[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum Consent {
     /// The state of the key did not decode at the first attempt. All members must agree.
     Automatic,
@@ -89,18 +92,23 @@ pub(crate) struct ReplicaWrite {
 impl Halt {
     pub(crate) fn new(at: Position, key: &[u8], cause: Cause, message: &str) -> Self {
         let message = message.chars().take(MESSAGE_CHARS_MAX).collect();
-        Self { at, key: Bytes::copy_from_slice(key), cause, message, consent: None }
+        Self {
+            at,
+            key: Bytes::copy_from_slice(key),
+            cause,
+            message,
+            is_unanswered: false,
+            consent: None,
+        }
     }
+}
 
-    /// Returns the error for a write that all members have refused.
-    pub(crate) fn refusal(&self) -> quorate::ClientError {
-        let reason = format!(
-            "cannot read the state of the key, so run the program that wrote it, or add \
-             `migrate_state`: {}",
-            self.message
-        );
-        quorate::ClientError::Refused { reason }
-    }
+/// Returns the reason for which a write is refused if the state of its key does not decode.
+pub(crate) fn unreadable_state(message: &str) -> String {
+    format!(
+        "cannot read the state of the key, so run the program that wrote it, or add \
+         `migrate_state`: {message}"
+    )
 }
 
 impl ReplicaWrite {

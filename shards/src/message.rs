@@ -103,9 +103,10 @@ pub(crate) enum Note {
         to: u32,
         notes: Bytes,
     },
-    /// Asks whether the program of the receiver reads `command` without a loss.
+    /// Asks whether the program of the receiver reads `command` and its state of `key`.
     Trial {
         id: u64,
+        key: Bytes,
         command: Bytes,
     },
     TrialReply {

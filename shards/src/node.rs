@@ -142,12 +142,12 @@ impl Node {
     }
 
     /// Fails unless the programs of all running members read all `commands`.
-    async fn try_commands(&self, commands: Vec<Bytes>) -> Result<(), ClientError> {
+    async fn try_commands(&self, commands: Vec<Checked>) -> Result<(), ClientError> {
         let (callers, receivers): (Vec<_>, Vec<_>) =
             commands.iter().map(|_| oneshot::channel()).unzip();
         self.begin(commands.len(), move |relay, dispatcher, now| {
-            for (command, caller) in commands.into_iter().zip(callers) {
-                dispatcher.callers.insert(relay.try_command(now, command), caller);
+            for (Checked { key, command, .. }, caller) in commands.into_iter().zip(callers) {
+                dispatcher.callers.insert(relay.try_command(now, key, command), caller);
             }
         })?;
 

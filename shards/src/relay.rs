@@ -144,6 +144,8 @@ impl Relay {
                 Report::MergePiece { number, piece } => self.send_merge_piece(number, piece),
                 Report::Tried { requester, result } => self.answer_trial(requester, result),
                 Report::Compared { reader, id, result } => self.handle_verdict(reader, id, result),
+                Report::Flushed => self.actions.push_back(Action::Finish),
+                Report::UnreadableState => self.handle_unreadable_state(),
                 Report::CommitBegun => self.health.commit_began_at = Some(self.now),
                 Report::CommitEnded => self.health.commit_began_at = None,
                 Report::Exported { number, to, message } => self.send_copy(number, to, message),
@@ -188,6 +190,10 @@ impl Relay {
     }
 
     fn queue_work(&mut self, work: Work) {
+        if self.health.is_flushing {
+            // The next start takes further entries from the log.
+            return;
+        }
         if self.work_bytes == 0 {
             self.health.progress_at = self.now;
         }
@@ -249,7 +255,9 @@ impl Relay {
             Note::Forward { from: origin, to, notes } => {
                 self.handle_forward(from, origin, to, notes);
             }
-            Note::Trial { id, command } => self.handle_trial(Requester { node: from, id }, command),
+            Note::Trial { id, key, command } => {
+                self.handle_trial(Requester { node: from, id }, key, command);
+            }
             Note::TrialReply { id, program, result } => {
                 self.handle_verdict(Reader { node: from, program }, id, result);
             }

@@ -221,13 +221,23 @@ impl<S: Machine> Shards<S> {
     /// [`RangeStatus::halted`] name the range and the `index`.
     ///
     /// The command has no effect, and its request ends as [`Unknown`](ClientError::Unknown). The
-    /// other writes in its entry are applied. If a running replica has applied the command, nothing
-    /// is skipped: the halted replicas get a copy from that one, also without this call.
+    /// other writes in its entry are applied. The call is refused if a replica may have
+    /// acknowledged the command: one that is down, has not halted, or failed only in a replay.
     ///
     /// Returns the nodes on which `apply` has not returned. Kill and start them. After `Unknown`,
     /// the order stays in force, and the range continues once a majority of its nodes runs.
     pub async fn skip(&self, range: RangeId, index: Index) -> Result<Vec<NodeId>, ClientError> {
-        self.node().skip(range.0, index).await
+        self.node().skip(range.0, index, false).await
+    }
+
+    /// Like [`skip`](Self::skip), but may lose an acknowledged write. If a running replica has
+    /// applied the command, nothing is skipped, and the halted ones get a copy from it.
+    pub async fn force_skip(
+        &self,
+        range: RangeId,
+        index: Index,
+    ) -> Result<Vec<NodeId>, ClientError> {
+        self.node().skip(range.0, index, true).await
     }
 
     /// Returns the state of this node, unless it has stopped. [`Status::shards`] counts the ranges.

@@ -39,7 +39,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
-use quorate::internal::{Buffered, Export, Table, compare_with_echo, message_of, run_trial};
+use quorate::internal::{Buffered, Export, Table, compare_with_echo, message_of};
 use quorate::{Index, Machine, StopError};
 use quorate_consensus::groups::ReplicaId;
 use quorate_core::DecodeError;
@@ -258,17 +258,23 @@ impl<S: Machine> State<S> {
             Work::EndImport { number } => self.end_import(number),
             Work::ReadMergePiece { number, first } => self.read_merge_piece(number, first)?,
 
-            Work::Trial { requester, command } => {
-                self.reports.push(Report::Tried { requester, result: run_trial::<S>(&command) });
+            Work::Trial { requester, key, command } => {
+                let result = self.try_write(&key, &command);
+                self.reports.push(Report::Tried { requester, result });
             }
             Work::CompareEcho { reader, id, command, echo } => {
                 let result = compare_with_echo::<S>(&command, &echo);
                 self.reports.push(Report::Compared { reader, id, result });
             }
-            Work::Consent { number, at, consent } => self.consent_to_skip(number, at, consent),
+            Work::Consent { number, at } => self.consent_to_skip(number, at),
+            Work::FirstAttempt { number, at } => self.note_first_attempt(number, at),
             Work::Skip { number, skip } => self.skip(number, skip)?,
             Work::Diverged { number, check } => self.handle_divergence(number, check),
 
+            Work::Flush => {
+                self.commit_now();
+                self.reports.push(Report::Flushed);
+            }
             Work::Commit => {
                 self.is_commit_due |= !self.changed.is_empty() || self.store.cost() > 0;
                 self.sizes.schedule_changed();

@@ -13,6 +13,8 @@ pub(crate) struct Vitals {
     pub(crate) receiver_start: u64,
     pub(crate) program: u64,
     pub(crate) condition: Condition,
+    /// Whether it has met a state that its program cannot decode, since its start.
+    pub(crate) has_unreadable_states: bool,
     /// The nodes that it hears directly, and to which it can forward.
     pub(crate) hears: Vec<u32>,
     /// The requests in a second of all ranges that it leads.

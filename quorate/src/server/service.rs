@@ -106,6 +106,9 @@ fn problem_in(status: &Status) -> Option<String> {
     if status.is_disk_full {
         return Some("the disk is full".to_owned());
     }
+    if status.shards.is_some_and(|counts| counts.halted > 0) {
+        return Some("a range has halted: see `quorate ranges`".to_owned());
+    }
     let is_foreign = |problem: &&PeerProblem| matches!(problem.reason, Reason::OtherCluster { .. });
     let foreign = status.peer_problems.iter().find(is_foreign).map(ToString::to_string);
     let is_grave =

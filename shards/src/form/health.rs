@@ -8,8 +8,9 @@ use crate::halt::{Cause, Consent, Fingerprint, Halt, Position, ReplicaProgress, 
 use crate::vitals::{Condition, Lag, RangeHalt, RangeUsage, Vitals};
 
 /// ```text
-/// start: u64 | receiver_start: u64 | program: u64 | condition: Condition | hears: Vec<u32>
-/// | load: u64 | lags: Vec<Lag> | halts: Vec<RangeHalt> | ranges: Vec<RangeUsage>
+/// start: u64 | receiver_start: u64 | program: u64 | condition: Condition
+/// | has_unreadable_states: bool | hears: Vec<u32> | load: u64 | lags: Vec<Lag>
+/// | halts: Vec<RangeHalt> | ranges: Vec<RangeUsage>
 /// ```
 impl Form for Vitals {
     fn write(&self, out: &mut BytesMut) {
@@ -17,6 +18,7 @@ impl Form for Vitals {
         self.receiver_start.write(out);
         self.program.write(out);
         self.condition.write(out);
+        self.has_unreadable_states.write(out);
         self.hears.write(out);
         self.load.write(out);
         self.lags.write(out);
@@ -30,6 +32,7 @@ impl Form for Vitals {
             receiver_start: Form::read(input)?,
             program: Form::read(input)?,
             condition: Form::read(input)?,
+            has_unreadable_states: Form::read(input)?,
             hears: Form::read(input)?,
             load: Form::read(input)?,
             lags: Form::read(input)?,
@@ -113,7 +116,8 @@ impl Form for RangeUsage {
 }
 
 /// ```text
-/// at: Position | key: Bytes | cause: Cause | message: String | consent: Option<Consent>
+/// at: Position | key: Bytes | cause: Cause | message: String | is_unanswered: bool
+/// | consent: Option<Consent>
 /// ```
 impl Form for Halt {
     fn write(&self, out: &mut BytesMut) {
@@ -121,6 +125,7 @@ impl Form for Halt {
         self.key.write(out);
         self.cause.write(out);
         self.message.write(out);
+        self.is_unanswered.write(out);
         self.consent.write(out);
     }
 
@@ -130,6 +135,7 @@ impl Form for Halt {
             key: Form::read(input)?,
             cause: Form::read(input)?,
             message: Form::read(input)?,
+            is_unanswered: Form::read(input)?,
             consent: Form::read(input)?,
         })
     }

@@ -83,7 +83,7 @@ impl Form for Body {
 /// 11 Copy         from: u32 | to: u32 | message: CopyMessage
 /// 12 Vitals       vitals: Box<Vitals>
 /// 13 Forward      from: u32 | to: u32 | notes: Bytes
-/// 14 Trial        id: u64 | command: Bytes
+/// 14 Trial        id: u64 | key: Bytes | command: Bytes
 /// 15 TrialReply   id: u64 | program: u64 | result: TrialResult
 /// 16 Progress     from: u32 | to: u32 | wants_reply: bool | progress: ReplicaProgress
 /// 17 Skip         to: u32 | at: Position
@@ -155,9 +155,10 @@ impl Form for Note {
                 to.write(out);
                 notes.write(out);
             }
-            Self::Trial { id, command } => {
+            Self::Trial { id, key, command } => {
                 out.put_u8(14);
                 id.write(out);
+                key.write(out);
                 command.write(out);
             }
             Self::TrialReply { id, program, result } => {
@@ -208,7 +209,11 @@ impl Form for Note {
                 to: Form::read(input)?,
                 notes: Form::read(input)?,
             },
-            14 => Self::Trial { id: Form::read(input)?, command: Form::read(input)? },
+            14 => Self::Trial {
+                id: Form::read(input)?,
+                key: Form::read(input)?,
+                command: Form::read(input)?,
+            },
             15 => Self::TrialReply {
                 id: Form::read(input)?,
                 program: Form::read(input)?,

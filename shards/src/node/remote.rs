@@ -91,7 +91,7 @@ impl Remote {
 
         // A refusal concerns the whole batch, so it must come before any of its writes begins.
         if needs_trials {
-            let commands = writes.iter().map(|(_, command)| Ok(self.unpack(command)?.command));
+            let commands = writes.iter().map(|(_, command)| self.unpack(command));
             self.0.try_commands(commands.collect::<Result<_, ClientError>>()?).await?;
         }
         Ok(stamp)

@@ -99,10 +99,10 @@ impl Relay {
     }
 
     /// Checks whether all programs read `command`, and returns the id of the answer.
-    pub(crate) fn try_command(&mut self, now: Instant, command: Bytes) -> u64 {
+    pub(crate) fn try_command(&mut self, now: Instant, key: Bytes, command: Bytes) -> u64 {
         self.observe(now);
         let request = Request::Write { ticket: self.asking.next_ticket(), command };
-        self.open_request(Purpose::Trial, Bytes::new(), request, self.setup.config.request_timeout)
+        self.open_request(Purpose::Trial, key, request, self.setup.config.request_timeout)
     }
 
     pub(crate) fn ask(
@@ -255,7 +255,7 @@ impl Relay {
         if open.was_sent || command.starts_with(SPAN_PREFIX) {
             return true;
         }
-        if !self.continue_trial(id, command, &mut open.trial) {
+        if !self.continue_trial(id, &open.key, command, &mut open.trial) {
             return false;
         }
 

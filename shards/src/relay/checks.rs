@@ -52,7 +52,6 @@ impl Relay {
                 self.checks.due.insert(*number);
             }
         }
-        self.forget_refusals();
     }
 
     /// Proposes one due check. Each reads a whole range on all of its nodes.

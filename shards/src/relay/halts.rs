@@ -18,7 +18,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate::internal::encode_result;
 use quorate_consensus::Entry;
 use quorate_consensus::groups::ReplicaId;
 use quorate_consensus::raft::{Body, Message};
@@ -49,15 +48,6 @@ pub(super) struct Failures {
     appended_bytes: usize,
     repairs: u32,
     next_repair_at: Instant,
-    /// The keys whose writes all members have refused.
-    unreadable: BTreeMap<Bytes, Refusal>,
-}
-
-#[derive(Debug)]
-struct Refusal {
-    /// The cluster time of the agreement.
-    time: u64,
-    result: Bytes,
 }
 
 impl Relay {
@@ -67,6 +57,18 @@ impl Relay {
         for replica in Vec::from_iter(listing.into_iter().flat_map(|listing| listing.replicas())) {
             self.send(replica.node, Note::Skip { to: replica.number, at });
         }
+    }
+
+    /// Returns a voter of `range` that may have applied the write `at`, and answered its writer.
+    pub(crate) fn possible_applier(&self, range: u32, at: Position) -> Option<u32> {
+        let listing =
+            self.catalog.ranges.values().find(|listing| listing.descriptor.id == range)?;
+        let is_cleared = |voter: &&ReplicaId| {
+            self.reported_halts().any(|(node, it)| {
+                node == voter.node && it.range == range && it.halt.at == at && it.halt.is_unanswered
+            })
+        };
+        Some(listing.descriptor.voters.iter().find(|voter| !is_cleared(voter))?.node)
     }
 
     /// Returns the halts that the running nodes have reported, with these nodes.
@@ -84,7 +86,7 @@ impl Relay {
         if let Some(halt) = self.halt_of(number)
             && halt.at == at
         {
-            self.queue_work(Work::Consent { number, at, consent: Consent::Operator });
+            self.queue_work(Work::Consent { number, at });
         }
 
         if let Some((write, _)) = self.hanging_write()
@@ -105,14 +107,13 @@ impl Relay {
 
     pub(super) fn inquire_if_halted(&mut self, number: u32) {
         let Some(replica) = self.replicas.get_mut(&number) else { return };
-        let Some(Halt { at, cause, .. }) = replica.meta.halt else { return };
+        let Some(Halt { at, .. }) = replica.meta.halt else { return };
 
         // A former program of this node may have applied an older entry, and answered its writer.
         let is_entry_new =
             std::mem::take(&mut replica.failures.get_or_insert_default().is_entry_new);
-        if cause == Cause::UnreadableState && is_entry_new && at.index > replica.last_index_at_start
-        {
-            self.queue_work(Work::Consent { number, at, consent: Consent::Automatic });
+        if is_entry_new && at.index > replica.last_index_at_start {
+            self.queue_work(Work::FirstAttempt { number, at });
         }
         self.begin_inquiry(number);
     }
@@ -182,26 +183,13 @@ impl Relay {
         }
     }
 
-    /// Forgets the unreadable keys, because a new program may read them.
-    pub(super) fn forget_refusals(&mut self) {
-        for failures in self.replicas.values_mut().filter_map(|replica| replica.failures.as_mut()) {
-            failures.unreadable.clear();
-        }
-    }
-
-    /// Returns the refusal for a write that began after its key was found unreadable. Otherwise a
-    /// client that keeps trying would halt the range again and again.
-    pub(super) fn known_refusal(&self, number: u32, key: &Bytes, stamp: u64) -> Option<Bytes> {
-        let refusal = self.replicas.get(&number)?.failures.as_ref()?.unreadable.get(key)?;
-        (stamp > refusal.time).then(|| refusal.result.clone())
-    }
-
     pub(super) fn own_halts(&self) -> Vec<RangeHalt> {
         let mut halts = Vec::new();
         if let Some((write, key)) = self.hanging_write()
             && let Some(replica) = self.replicas.get(&write.number)
         {
             let mut halt = Halt::new(write.at, &key, Cause::Hang, HANG_REMEDY);
+            halt.is_unanswered = true;
             halt.consent = (self.setup.write_to_skip == Some(write)).then_some(Consent::Operator);
             halts.push(RangeHalt { range: replica.meta.descriptor.id, halt });
         }
@@ -263,7 +251,7 @@ impl Relay {
         if halt.cause != Cause::Diverged
             && let Some(&skip) = skips.find(|skip| skip.at == halt.at)
         {
-            return self.skip(number, &halt, skip);
+            return self.queue_work(Work::Skip { number, skip });
         }
 
         // A silent voter may have skipped the write with the consent of this replica.
@@ -305,7 +293,7 @@ impl Relay {
         let mut members = self.other_members(number);
         members.insert(own);
         if members.iter().all(|member| consent_of(*member) == Some(Consent::Automatic)) {
-            return self.skip(number, halt, Skip { at, is_refusal: true });
+            return self.queue_work(Work::Skip { number, skip: Skip { at, is_refusal: true } });
         }
 
         if members.iter().all(|member| consent_of(*member) != Some(Consent::Operator)) {
@@ -313,7 +301,7 @@ impl Relay {
         }
         if halt.consent != Some(Consent::Operator) {
             // The order of the operator has not reached this node.
-            return self.queue_work(Work::Consent { number, at, consent: Consent::Operator });
+            return self.queue_work(Work::Consent { number, at });
         }
 
         // A running member may still apply the write, unless it waits for a copy itself.
@@ -327,23 +315,7 @@ impl Relay {
         if self.is_majority(number, consents)
             && members.iter().all(|it| consents(*it) || is_excused(*it))
         {
-            self.skip(number, halt, Skip { at, is_refusal: false });
-        }
-    }
-
-    fn skip(&mut self, number: u32, halt: &Halt, skip: Skip) {
-        self.queue_work(Work::Skip { number, skip });
-
-        let time = self.time();
-        if skip.is_refusal
-            && let Some(replica) = self.replicas.get_mut(&number)
-        {
-            let unreadable = &mut replica.failures.get_or_insert_default().unreadable;
-            if unreadable.len() >= UNREADABLE_KEYS_MAX {
-                unreadable.pop_first();
-            }
-            let result = encode_result(&Err(halt.refusal()));
-            unreadable.insert(halt.key.clone(), Refusal { time, result });
+            self.queue_work(Work::Skip { number, skip: Skip { at, is_refusal: false } });
         }
     }
 
@@ -389,4 +361,3 @@ const HANG_REMEDY: &str = "skip the command, and then kill and start the node";
 const REPAIR_PAUSE_MAX: Duration = Duration::from_secs(60);
 /// A halt has a key of up to 4 KiB, and goes to all nodes in each round.
 const REPORTED_HALTS_MAX: usize = 32;
-const UNREADABLE_KEYS_MAX: usize = 256;

@@ -26,6 +26,7 @@ pub(super) struct Health {
     pub(super) has_caught_up: bool,
     /// The time at which an orderly stop gives up its hand-over.
     pub(super) stops_by: Option<Instant>,
+    pub(super) is_flushing: bool,
 }
 
 #[derive(Debug)]

@@ -8,16 +8,19 @@ use quorate_core::Instant;
 
 use super::health::Lags;
 use super::{Action, Relay};
+use crate::state::Work;
 use crate::vitals::Condition;
 
 /// The nodes that may get leaders, with the weight of those that they have.
 type Takers = BTreeMap<u32, u64>;
 
 impl Relay {
-    /// Hands all ranges over, and then delivers [`Action::Finish`].
+    /// Hands all ranges over, commits the store, and then delivers [`Action::Finish`].
     pub(crate) fn begin_stop(&mut self, now: Instant) {
         self.observe(now);
-        if !self.is_stopping() {
+        if self.identity.is_none() || self.recovery.is_frozen() {
+            self.actions.push_back(Action::Finish);
+        } else if !self.is_stopping() {
             self.health.stops_by = Some(self.now + self.election_timeout());
             self.publish_vitals();
             self.continue_hand_over();
@@ -31,11 +34,13 @@ impl Relay {
         let numbers = self.leading.iter().copied().chain([self.catalog_number()]).collect();
         let pending_transfers = self.hand_over(numbers);
 
-        if self
-            .health
-            .stops_by
-            .is_some_and(|deadline| pending_transfers == 0 || self.now >= deadline)
-        {
+        let Some(deadline) = self.health.stops_by else { return };
+        if pending_transfers == 0 || self.now >= deadline {
+            // After a rollback, the next program may be unable to apply the same entries again.
+            self.queue_work(Work::Flush);
+            self.health.is_flushing = true;
+        }
+        if self.now >= deadline + self.election_timeout() {
             self.actions.push_back(Action::Finish);
         }
     }

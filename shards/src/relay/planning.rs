@@ -40,22 +40,28 @@ impl Relay {
         // Repairs change the bytes of the nodes. Those without a quorum may never begin.
         let can_repair =
             moves.iter().any(|step| self.has_quorum(&self.catalog.ranges[&step.start]));
-        if can_repair || !self.knows_sizes() {
+        if can_repair || !self.may_balance(usable) || !self.knows_sizes() {
             return moves;
         }
 
-        let nodes = usable.iter().copied().filter(|node| self.is_fit(*node)).collect();
         let bytes_of = |listing: &Listing| {
             let usage = self.health.usage.get(&listing.descriptor.id);
             self.has_quorum(listing).then(|| usage.map_or(0, |usage| usage.report.bytes))
         };
-        moves.extend(self.catalog.balancing_moves(&nodes, self.min_weight(), bytes_of));
+        moves.extend(self.catalog.balancing_moves(usable, self.min_weight(), bytes_of));
         moves
+    }
+
+    /// A failed node may soon need its replicas replaced, which changes all shares. In an upgrade,
+    /// a copy would bring the states of a new program to an old one.
+    pub(super) fn may_balance(&self, usable: &BTreeSet<u32>) -> bool {
+        usable.iter().all(|node| self.is_fit(*node) && !self.has_other_program(*node))
     }
 
     /// Returns the merges of neighbors that together are far from a split.
     pub(super) fn wanted_merges(&self) -> Vec<Edit> {
-        if !self.setup.layout.is_ordered() || !self.can_use_version_2() {
+        // In an upgrade, a merge would bring the states of a new program to an old one.
+        if !self.setup.layout.is_ordered() || self.is_upgrading() || !self.can_use_version_2() {
             return Vec::new();
         }
         let lags = self.lags();

@@ -58,10 +58,6 @@ impl Relay {
             Request::Read { read } => self.begin_read(number, requester, key, read),
             Request::Absorb { piece } => self.propose_merge_piece(number, requester, piece),
             Request::Write { ticket, command } => {
-                if let Some(result) = self.known_refusal(number, &key, ticket.stamp) {
-                    return self.respond(requester, Outcome::Done { result });
-                }
-
                 let batch = self.serving.batches.entry(number).or_default();
                 batch.bytes += WRITE_BYTES + key.len() + command.len();
                 batch.writes.push(Write { requester, ticket, key, command });

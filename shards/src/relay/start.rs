@@ -140,7 +140,10 @@ impl Setup {
             return Err(self.mismatch());
         }
         if identity.layout != self.layout {
-            let reason = format!("the cluster has {}, and that cannot change", identity.layout);
+            let reason = format!(
+                "the cluster has {}, and that cannot change to {}",
+                identity.layout, self.layout
+            );
             return Err(ConfigError::Invalid { key: "layout", reason }.into());
         }
         match self.config.cluster {

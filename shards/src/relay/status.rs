@@ -141,6 +141,9 @@ impl Relay {
     }
 
     fn warn_of_lost_quorums(&self, status: &mut Status) {
+        if self.awaits_members() {
+            return;
+        }
         let mut stuck = self.catalog.ranges.values().filter(|range| !self.has_quorum(range));
         if let Some(first) = stuck.next() {
             status.warnings.push(format!(
@@ -217,7 +220,11 @@ impl Relay {
 
     /// Returns whether `voters` lack a healthy majority without this node.
     fn is_needed_by(&self, voters: &[ReplicaId], lags: &Lags) -> bool {
-        if voters.iter().all(|voter| voter.node != self.setup.node) {
+        let Some(own) = voters.iter().find(|voter| voter.node == self.setup.node) else {
+            return false;
+        };
+        if self.halt_of(own.number).is_some() {
+            // The replica serves nothing, and a restart with another program is its remedy.
             return false;
         }
         // Without its vitals, a node may seem healthier than it is.

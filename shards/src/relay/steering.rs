@@ -19,7 +19,7 @@ pub(super) struct Steering {
     /// The moves of the last plan that have not begun, and the nodes that it has used.
     moves: Vec<Move>,
     usable: BTreeSet<u32>,
-    fit: BTreeSet<u32>,
+    may_balance: bool,
     pub(super) is_plan_old: bool,
     next_plan: u64,
 }
@@ -113,11 +113,14 @@ impl Relay {
         self.remove_drained_nodes();
         self.begin_merges();
 
-        let fit = BTreeSet::from_iter(usable.iter().copied().filter(|node| self.is_fit(*node)));
-        if self.steering.is_plan_old || self.steering.usable != usable || self.steering.fit != fit {
+        let may_balance = self.may_balance(&usable);
+        if self.steering.is_plan_old
+            || self.steering.usable != usable
+            || self.steering.may_balance != may_balance
+        {
             self.steering.moves = self.wanted_moves(&usable);
             self.steering.usable = usable;
-            self.steering.fit = fit;
+            self.steering.may_balance = may_balance;
             self.steering.is_plan_old = false;
         }
     }

@@ -3,6 +3,9 @@
 //! The rules and the code that reads the command are those of `Node`: see `StateMachine`. Replicas
 //! move, so all members count, and not only those of the range. Members with the same program give
 //! the same answer, so one of them is asked. A silent member takes no part.
+//!
+//! Each replica also decodes its state of the key, which a newer program may have written. The
+//! write would halt that replica, while a refusal concerns only the key.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,11 +25,13 @@ use crate::vitals::Condition;
 pub(super) struct Trial {
     /// The programs that have read the command without a loss.
     accepted: BTreeSet<u64>,
+    /// The nodes that have accepted, and so also read their state of the key.
+    accepted_by: BTreeSet<u32>,
     attempts: u32,
     repeat_at: Instant,
 }
 
-/// A member with another program.
+/// A member that was asked.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Reader {
     pub(super) node: u32,
@@ -39,20 +44,34 @@ impl Relay {
     }
 
     /// Returns whether all running programs read `command`. Sends the questions that are due.
-    pub(super) fn continue_trial(&mut self, id: u64, command: &Bytes, trial: &mut Trial) -> bool {
+    pub(super) fn continue_trial(
+        &mut self,
+        id: u64,
+        key: &Bytes,
+        command: &Bytes,
+        trial: &mut Trial,
+    ) -> bool {
         if !self.needs_trials() {
             return true;
         }
         let Some(mut readers) = self.readers() else { return false };
         readers.retain(|program, _| !trial.accepted.contains(program));
-        if readers.is_empty() {
+
+        let replicas = self.catalog.locate(key).into_iter().flat_map(|listing| listing.replicas());
+        let mut awaited = BTreeSet::from_iter(replicas.map(|replica| replica.node));
+        awaited.retain(|node| self.answers_trials(*node) && !trial.accepted_by.contains(node));
+        for nodes in readers.into_values() {
+            if !nodes.iter().any(|node| awaited.contains(node)) {
+                awaited.insert(nodes[trial.attempts as usize % nodes.len()]);
+            }
+        }
+        if awaited.is_empty() {
             return true;
         }
 
         if self.now >= trial.repeat_at {
-            for nodes in readers.into_values() {
-                let node = nodes[trial.attempts as usize % nodes.len()];
-                self.send(node, Note::Trial { id, command: command.clone() });
+            for node in awaited {
+                self.send(node, Note::Trial { id, key: key.clone(), command: command.clone() });
             }
             let first_pause = self.election_timeout() / 2;
             trial.repeat_at =
@@ -62,10 +81,10 @@ impl Relay {
         false
     }
 
-    pub(super) fn handle_trial(&mut self, requester: Requester, command: Bytes) {
+    pub(super) fn handle_trial(&mut self, requester: Requester, key: Bytes, command: Bytes) {
         // The writer repeats its question, at another node if there is one.
         if !self.is_overloaded() {
-            self.queue_work(Work::Trial { requester, command });
+            self.queue_work(Work::Trial { requester, key, command });
         }
     }
 
@@ -79,6 +98,7 @@ impl Relay {
         match result {
             TrialResult::Accepted => {
                 trial.accepted.insert(reader.program);
+                trial.accepted_by.insert(reader.node);
                 self.asking.is_review_due = true;
             }
             TrialResult::Refused(reason) => {
@@ -108,14 +128,23 @@ impl Relay {
                 }
                 return None;
             };
-            // Release 0.1.1 knows no trials, and a stalled state answers none.
-            let can_answer = self.is_new(node)
-                && self.is_reachable(node)
-                && self.condition_of(node) != Condition::Stalled;
-            if program != self.setup.program() && can_answer {
+            if program != self.setup.program() && self.answers_trials(node) {
                 readers.entry(program).or_default().push(node);
             }
         }
         Some(readers)
+    }
+
+    /// Makes all nodes check each write from now on, until this node is restarted.
+    pub(super) const fn handle_unreadable_state(&mut self) {
+        self.health.is_news |= !self.health.own.has_unreadable_states;
+        self.health.own.has_unreadable_states = true;
+    }
+
+    /// Release 0.1.1 knows no trials, and a state that hangs or stops answers none.
+    fn answers_trials(&self, node: u32) -> bool {
+        self.is_new(node)
+            && self.is_reachable(node)
+            && self.condition_of(node) == Condition::Working
     }
 }

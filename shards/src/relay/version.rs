@@ -48,7 +48,17 @@ impl Relay {
         let has_members = !self.catalog.members.is_empty();
         self.versions.are_all_new = self.catalog.has_version_2
             || (has_members && self.catalog.joined().all(|node| self.is_new(node)));
-        self.versions.are_all_trusted = self.readers().is_some_and(|readers| readers.is_empty());
+
+        // A silent member counts too: it may be the last step of a rollback.
+        let has_unreadable_states =
+            self.all_vitals().any(|(_, vitals)| vitals.has_unreadable_states);
+        self.versions.are_all_trusted =
+            self.readers().is_some() && !self.is_upgrading() && !has_unreadable_states;
+    }
+
+    /// Returns whether a member has last run another program than this node.
+    pub(super) fn is_upgrading(&self) -> bool {
+        self.catalog.joined().any(|node| self.has_other_program(node))
     }
 }
 

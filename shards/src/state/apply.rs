@@ -2,13 +2,13 @@
 
 use bytes::Bytes;
 use quorate::internal::{Buffered, KeyError, encode_request, encode_result};
-use quorate::{Machine, StopError};
+use quorate::{ClientError, Machine, StopError};
 use quorate_consensus::{Entry, Payload};
 
 use super::{ReplicaMeta, Report, State, keys, spans};
 use crate::command::{Command, SPAN_PREFIX, Write};
 use crate::form::Form as _;
-use crate::halt::{Cause, Consent, Halt, Position, ReplicaWrite};
+use crate::halt::{Cause, Consent, Halt, Position, ReplicaWrite, unreadable_state};
 use crate::request::{Outcome, Requester};
 
 #[derive(Clone, Copy, PartialEq)]
@@ -128,6 +128,11 @@ impl<S: Machine> State<S> {
                 Ok(outcome) => self.answer(write.requester, outcome),
                 Err(Failure { cause, message }) => {
                     let mut halt = Halt::new(at, &write.key, cause, &message);
+                    let former = self.metas[&number].halt.as_ref();
+                    halt.is_unanswered = former.is_some_and(|it| it.at == at && it.is_unanswered);
+                    if cause == Cause::UnreadableState {
+                        self.reports.push(Report::UnreadableState);
+                    }
                     if cause == Cause::Hang {
                         halt.consent = Some(Consent::Operator);
                     }
@@ -174,7 +179,10 @@ impl<S: Machine> State<S> {
                 && skip.at == id.at
             {
                 return Ok(match &meta.halt {
-                    Some(halt) if skip.is_refusal => Some(encode_result(&Err(halt.refusal()))),
+                    Some(halt) if skip.is_refusal => {
+                        let reason = unreadable_state(&halt.message);
+                        Some(encode_result(&Err(ClientError::Refused { reason })))
+                    }
                     _ => None,
                 });
             }

@@ -1,7 +1,7 @@
 //! Hashes the data that a replica had at one entry, in small steps between other work.
 
 use std::ops::Range;
-use std::panic::catch_unwind;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use bytes::Bytes;
 use quorate::{Data, Index, Machine};
@@ -66,6 +66,14 @@ impl<S: Machine> State<S> {
                     }
                 }
                 Ok(None) | Err(_) => {
+                    let mut state = Data::default();
+                    state.put([], value);
+                    if !matches!(
+                        catch_unwind(AssertUnwindSafe(|| S::read_key(&state, |_| ()))),
+                        Ok(Ok(()))
+                    ) {
+                        self.reports.push(Report::UnreadableState);
+                    }
                     return self.reports.push(Report::Checked { number, index, hash: None });
                 }
             }

@@ -16,6 +16,7 @@ use quorate_partitioning::KeyRange;
 
 use super::{ReplicaMeta, Report, State, VERSION, VERSION_2, keys};
 use crate::form::Form;
+use crate::halt::Consent;
 
 /// A copy that is being written into a new space. That space is listed as garbage until the
 /// switch, so a restart discards it.
@@ -134,7 +135,7 @@ impl<S: Machine> State<S> {
 
     /// Replaces the data of a replica by a complete copy.
     fn switch(&mut self, number: u32, import: Import) -> Result<(), StopError> {
-        let Import { space, unread, head: Some((copied, table)), key: None } = import else {
+        let Import { space, unread, head: Some((mut copied, table)), key: None } = import else {
             return Ok(());
         };
         let Some(old) = self.metas.get(&number).cloned() else { return Ok(()) };
@@ -147,6 +148,12 @@ impl<S: Machine> State<S> {
         let is_repair = old.has_diverged() && copied_until == old.next_write();
         if copied_until <= old.next_write() && !is_repair {
             return Ok(());
+        }
+
+        // The source knows only that it has not answered the write itself. This replica may have.
+        if let Some(halt) = &mut copied.halt {
+            halt.is_unanswered = false;
+            halt.consent.take_if(|consent| *consent == Consent::Automatic);
         }
 
         self.store.data.delete(keys::garbage(&keys::in_space(space, &[])));

@@ -2,13 +2,16 @@
 //! ends.
 
 use std::collections::VecDeque;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use quorate::{Machine, StopError};
+use bytes::Bytes;
+use quorate::internal::{KeyError, TrialResult, run_trial};
+use quorate::{Data, Machine, StopError};
 use quorate_consensus::{Entry, Index};
 
 use super::apply::Applied;
-use super::{Report, State};
-use crate::halt::{Cause, Consent, Halt, Position, Skip};
+use super::{Report, State, keys};
+use crate::halt::{Cause, Consent, Halt, Position, Skip, unreadable_state};
 
 /// The entries that a paused replica has received. Its core holds all later ones back.
 #[derive(Default)]
@@ -74,13 +77,42 @@ impl<S: Machine> State<S> {
         self.report_change(number);
     }
 
-    pub(super) fn consent_to_skip(&mut self, number: u32, at: Position, consent: Consent) {
+    pub(super) fn consent_to_skip(&mut self, number: u32, at: Position) {
         let Some(mut halt) = self.halt_at(number, at).cloned() else { return };
-        // `None` is less than each consent.
-        if halt.consent < Some(consent) && !self.has_skipped(number, at) {
-            halt.consent = Some(consent);
+        if halt.consent != Some(Consent::Operator) && !self.has_skipped(number, at) {
+            halt.consent = Some(Consent::Operator);
             self.set_halt(number, Some(halt));
         }
+    }
+
+    pub(super) fn note_first_attempt(&mut self, number: u32, at: Position) {
+        let Some(halt) = self.halt_at(number, at).cloned() else { return };
+        if self.has_skipped(number, at) {
+            return;
+        }
+        let automatic = (halt.cause == Cause::UnreadableState).then_some(Consent::Automatic);
+        self.set_halt(
+            number,
+            Some(Halt { is_unanswered: true, consent: halt.consent.or(automatic), ..halt }),
+        );
+    }
+
+    /// Reads a command, and the state of its key if this node has it, without applying anything.
+    pub(super) fn try_write(&mut self, key: &Bytes, command: &[u8]) -> TrialResult {
+        let nearest = self.starts.range::<Bytes, _>(..=key).next_back();
+        if let Some(meta) = nearest.map(|(_, number)| &self.metas[number])
+            && meta.serves(key)
+        {
+            let read =
+                |data: &mut Data| catch_unwind(AssertUnwindSafe(|| S::read_key(data, |_| ())));
+            if let Ok(Err(KeyError::Unreadable(message))) =
+                self.store.scoped(keys::scope(meta.space, key), read)
+            {
+                self.reports.push(Report::UnreadableState);
+                return TrialResult::Refused(unreadable_state(&message));
+            }
+        }
+        run_trial::<S>(command)
     }
 
     pub(super) fn skip(&mut self, number: u32, skip: Skip) -> Result<(), StopError> {

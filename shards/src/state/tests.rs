@@ -85,6 +85,27 @@ fn the_stored_copy_is_imported_and_one_of_another_version_stops_the_node() {
     );
 }
 
+#[test]
+fn a_copy_does_not_pass_on_that_its_source_has_not_answered_a_write() {
+    use crate::halt::{Cause, Consent, Halt};
+
+    let directory = tempfile::tempdir().unwrap();
+    let mut state = open(directory.path(), &[]).unwrap();
+    let plain = Halt::new(copied_meta().next_write(), b"k", Cause::UnreadableState, "");
+    let halt = Halt { is_unanswered: true, consent: Some(Consent::Automatic), ..plain.clone() };
+    state.create(ReplicaMeta { halt: Some(halt), ..copied_meta() });
+    state.create(ReplicaMeta { number: 9, ..ReplicaMeta::default() });
+
+    let request = PieceRequest { copy: 7, offset: 0, max_bytes: 1024 };
+    let reports = state.perform(vec![Work::Export { number: 8, to: state.id_of(9), request }]);
+    let Report::Exported { message: CopyMessage::Piece(piece), .. } = reports.unwrap().remove(0)
+    else {
+        panic!("no export")
+    };
+    state.perform(vec![Work::Import { number: 9, piece }]).unwrap();
+    assert_eq!(state.metas[&9].halt, Some(plain));
+}
+
 #[derive(Clone, Default, Deserialize, Serialize)]
 struct Blank;
 

@@ -8,7 +8,7 @@ use quorate_consensus::{Entry, Index};
 
 use super::ReplicaMeta;
 use crate::catalog::Catalog;
-use crate::halt::{Consent, Position, Skip};
+use crate::halt::{Position, Skip};
 use crate::identity::Identity;
 use crate::merge::{Cursor, MergePiece};
 use crate::relay::Reader;
@@ -52,6 +52,7 @@ pub(crate) enum Work {
     /// Reads the command of another program.
     Trial {
         requester: Requester,
+        key: Bytes,
         command: Bytes,
     },
     /// Checks whether `reader` has understood the command of the request `id`.
@@ -65,8 +66,14 @@ pub(crate) enum Work {
     Consent {
         number: u32,
         at: Position,
-        consent: Consent,
     },
+    /// No earlier start of this node can have applied the write `at`, which has failed.
+    FirstAttempt {
+        number: u32,
+        at: Position,
+    },
+    /// The last work before an orderly stop.
+    Flush,
     Skip {
         number: u32,
         skip: Skip,
@@ -127,6 +134,9 @@ pub(crate) enum Report {
     },
     CommitBegun,
     CommitEnded,
+    Flushed,
+    /// This program cannot decode the state of some key.
+    UnreadableState,
     /// The range should split at `middle`.
     Large {
         number: u32,

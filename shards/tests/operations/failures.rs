@@ -28,24 +28,70 @@ fn after_a_rollback_only_the_key_with_the_new_state_fails() {
 }
 
 #[test]
-fn a_write_that_a_stopped_member_has_applied_is_not_refused() {
+fn a_rollback_under_load_halts_no_range_and_loses_no_write() {
     let mut site = Site::new(Some(Layout::hashed(1)), 3, |_| {});
     site.roll(&[1, 2, 3], Program::WithQuota);
-    assert_eq!(site.write(1, "new", add(1)), Ok(1));
-    site.pass(3000);
-    site.roll(&[1, 2], Program::Old);
+    let mut acknowledged = 0;
+    let mut write = |site: &Site, node| {
+        for _ in 0..3 {
+            match site.write(node, "new", add(1)) {
+                Ok(_) => acknowledged += 1,
+                Err(error) => assert!(error.to_string().contains("migrate_state"), "{error}"),
+            }
+        }
+    };
 
-    // Only n3 can apply the write, and it stops before its store commits it.
-    assert_eq!(site.write(3, "new", add(1)), Ok(2));
-    site.stop(3);
-    site.pass(10_000);
-    assert_eq!(site.counts(1).halted, 1);
+    for node in 1..=3 {
+        site.until(|site| site.counts(node).critical == Some(0));
+        write(&site, node);
+        site.stop(node);
+        write(&site, node % 3 + 1);
+        site.start(node, Program::Old);
+        site.pass(4000);
+        assert_eq!(site.write(node, &node.to_string(), add(1)), Ok(1));
+        assert_eq!(site.counts(node).halted, 0);
+    }
 
-    site.start(3, Program::WithQuota);
-    site.roll(&[1, 2], Program::WithQuota);
-    site.until(|site| site.counts(1).halted == 0);
-    site.stop(3);
-    assert_eq!(site.read(1, "new"), Ok(2));
+    site.roll(&[1, 2, 3], Program::WithQuota);
+    assert_eq!(site.read(1, "new"), Ok(acknowledged));
+}
+
+/// No compatibility check sees these writes, because all builds claim to be one program.
+#[test]
+fn a_committed_write_is_refused_only_if_no_member_can_read_the_state() {
+    for rolled_back in [2, 3] {
+        let mut site = Site::new(Some(Layout::hashed(1)), 3, |config| config.program = Some(7));
+        site.roll(&[1, 2, 3], Program::WithQuota);
+        assert_eq!(site.write(1, "new", add(1)), Ok(1));
+        site.pass(3000);
+        for node in 1..=3 {
+            site.stop(node);
+        }
+        for node in 1..=3 {
+            site.start(node, if node <= rolled_back { Program::Old } else { Program::WithQuota });
+        }
+
+        let written = site.write(3, "new", add(1));
+        if rolled_back == 3 {
+            assert!(matches!(written, Err(ClientError::Refused { .. })), "{written:?}");
+            assert_eq!(site.write(3, "other", add(1)), Ok(1));
+        } else {
+            assert_eq!(written, Ok(2));
+            site.pass(5000);
+            site.roll(&[1, 2], Program::WithQuota);
+            site.stop(3);
+            assert_eq!(site.read(1, "new"), Ok(2));
+        }
+    }
+}
+
+#[test]
+fn a_stop_keeps_the_writes_that_the_next_program_could_not_apply() {
+    let mut site = Site::new(Some(Layout::hashed(1)), 1, |_| {});
+    site.roll(&[1], Program::Corrected);
+    assert_eq!(site.write(1, "k", Command::Divide(0)), Ok(99));
+    site.roll(&[1], Program::Old);
+    assert_eq!(site.read(1, "k"), Ok(99));
 }
 
 #[test]
@@ -67,6 +113,8 @@ fn a_panic_halts_one_range_until_its_command_is_skipped() {
         let status = site.status(node).unwrap().to_string();
         assert!(status.contains(&format!("range {} has halted", range.range.id.0)), "{status}");
         assert!(!status.contains("secret") && site.health(node).is_ready);
+        assert!(site.health(node).reason.unwrap().contains("halted"));
+        assert_eq!(site.counts(node).critical, Some(0), "the remedy may need a restart");
     }
     // About a twelfth of the keys are in that range.
     assert!((1..20).contains(&site.write_keys(2, "k", 120, &add(1))));
@@ -99,7 +147,12 @@ fn a_member_that_applies_a_skipped_command_is_rebuilt() {
     site.stop(3);
     assert_eq!(site.write(1, "k", Command::Divide(0)), Err(ClientError::Unknown));
     let range = halted_range(&site, 1);
-    site.run(site.shards(1).skip(range.range.id, range.halted[0].index)).unwrap();
+    let refusal = site.run(site.shards(1).skip(range.range.id, range.halted[0].index)).unwrap_err();
+    assert!(refusal.to_string().starts_with("n3 may have applied"), "{refusal}");
+    let refusal = site.run(site.shards(1).backup()).unwrap_err();
+    assert!(format!("{refusal:?}").contains("range 2 has halted"), "{refusal:?}");
+
+    site.run(site.shards(1).force_skip(range.range.id, range.halted[0].index)).unwrap();
     assert_eq!(site.write(1, "k", add(1)), Ok(1));
 
     // The programs differ, so no comparison of the data would notice it.
@@ -117,7 +170,7 @@ fn a_replica_that_has_consented_to_a_skip_never_applies_the_command() {
     let range = halted_range(&site, 1);
     site.stop(2);
     site.stop(3);
-    let skipped = site.run(site.shards(1).skip(range.range.id, range.halted[0].index));
+    let skipped = site.run(site.shards(1).force_skip(range.range.id, range.halted[0].index));
     assert_eq!(skipped, Err(ClientError::Unknown), "one replica is no majority");
 
     site.stop(1);
@@ -135,7 +188,7 @@ fn a_replica_that_has_consented_copies_the_write_only_once_all_voters_have_answe
     let range = halted_range(&site, 1);
     site.stop(2);
     site.stop(3);
-    site.run(site.shards(1).skip(range.range.id, range.halted[0].index)).unwrap_err();
+    site.run(site.shards(1).force_skip(range.range.id, range.halted[0].index)).unwrap_err();
 
     // For all that n1 knows, n2 has skipped the write that n3 applies.
     site.stop(1);

@@ -4,7 +4,7 @@ use futures::future::join_all;
 use quorate::NodeId;
 use quorate_shards::{KeyRange, Layout};
 
-use super::programs::{Command, Number, add};
+use super::programs::{Command, Number, Program, add};
 use super::site::Site;
 
 #[test]
@@ -61,6 +61,35 @@ fn the_leaders_of_busy_ranges_are_spread() {
         site.pass(80);
     }
     assert_eq!(busy_leaders().len(), 3);
+}
+
+#[test]
+fn merges_wait_for_the_end_of_an_upgrade() {
+    let mut site = ordered();
+    assert_eq!(site.write_keys(1, "a", 40, &Command::Pad(1000)), 0);
+    site.until(|site| site.counts(1).ranges > 1);
+    site.roll(&[1], Program::WithQuota);
+    site.pass(1000);
+    assert_eq!(site.write_keys(2, "a", 40, &Command::Pad(0)), 0);
+    site.pass(15_000);
+    assert!(site.counts(2).ranges > 1);
+
+    site.roll(&[2, 3], Program::WithQuota);
+    site.until(|site| site.counts(2).ranges == 1);
+}
+
+#[test]
+fn healthy_replicas_stay_while_a_node_is_down() {
+    let mut site = Site::hashed(3);
+    site.stop(3);
+    site.pass(2000);
+    site.start(4, Program::Old);
+    site.run(site.shards(1).add(NodeId(4), "10.0.0.4:7100")).unwrap();
+    site.pass(10_000);
+    assert_eq!(site.counts(4).replicas, 0);
+
+    site.run(site.shards(1).remove(NodeId(3))).unwrap();
+    assert_eq!(site.counts(4).replicas, 12);
 }
 
 fn ordered() -> Site {

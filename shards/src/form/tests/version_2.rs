@@ -75,7 +75,7 @@ fn halts_keep_their_format() {
     check(&causes.to_vec(), &[&[5, 1, 2, 3, 4, 5]]);
     check(&Command::Check { skip_count: 3 }, &[&[2, 0, 1, 3, 0]]);
     check(&Note::Skip { to: 8, at: AT }, &[&[17, 8, 20, 3]]);
-    check(&AdminRequest::Skip { range: 2, index: 20 }, &[&[1, 2, 20]]);
+    check(&AdminRequest::Skip { range: 2, index: 20, is_forced: true }, &[&[1, 2, 20, 1]]);
 
     let skips = vec![Skip { at: AT, is_refusal: true }];
     let meta = ReplicaMeta {
@@ -121,6 +121,7 @@ fn vitals_trials_and_statuses_keep_their_format() {
         receiver_start: 12,
         program: 5,
         condition: Condition::Stalled,
+        has_unreadable_states: false,
         hears: vec![4],
         load: 60,
         lags: vec![Lag { replica: VOTER, entries: 9 }],
@@ -129,11 +130,14 @@ fn vitals_trials_and_statuses_keep_their_format() {
     });
     check(
         &Note::Vitals { vitals },
-        &[&[12, 11, 12, 5, 2, 1, 4, 60], &[1, 1, 2, 9], &[1, 2], HALT, &[1, 2, 5, 70, 60]],
+        &[&[12, 11, 12, 5, 2, 0, 1, 4, 60], &[1, 1, 2, 9], &[1, 2], HALT, &[1, 2, 5, 70, 60]],
     );
     check(&vec![Condition::Working, Condition::Stopping], &[&[2, 1, 3]]);
     check(&Note::Forward { from: 4, to: 6, notes: "n".into() }, &[&[13, 4, 6, 1, b'n']]);
-    check(&Note::Trial { id: 9, command: "c".into() }, &[&[14, 9, 1, b'c']]);
+    check(
+        &Note::Trial { id: 9, key: "k".into(), command: "c".into() },
+        &[&[14, 9, 1, b'k', 1, b'c']],
+    );
     check(
         &Note::TrialReply { id: 9, program: 5, result: TrialResult::Accepted },
         &[&[15, 9, 5, 0]],
@@ -161,4 +165,4 @@ fn halt() -> Halt {
 }
 
 const AT: Position = Position { index: Index(20), write: 3 };
-const HALT: &[u8] = &[20, 3, 1, b'k', 1, 1, b'm', 1, 2];
+const HALT: &[u8] = &[20, 3, 1, b'k', 1, 1, b'm', 0, 1, 2];
