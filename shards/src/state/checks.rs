@@ -57,24 +57,13 @@ impl<S: Machine> State<S> {
         let pairs = next_step(check.snapshot.range(&check.rest.start, &check.rest.end));
 
         for (key, value) in &pairs {
-            match catch_unwind(|| S::fingerprint_of_value(value)) {
-                // Another program may have deleted the same state as its default.
-                Ok(Some(0)) => {}
-                Ok(Some(of_value)) => {
-                    for part in [hash_bytes(&key[keys::SPACE_BYTES..]), of_value] {
-                        check.hash = SplitMix64::new(check.hash ^ part).next_u64();
-                    }
-                }
-                Ok(None) | Err(_) => {
-                    let mut state = Data::default();
-                    state.put([], value);
-                    if !matches!(
-                        catch_unwind(AssertUnwindSafe(|| S::read_key(&state, |_| ()))),
-                        Ok(Ok(()))
-                    ) {
-                        self.reports.push(Report::UnreadableState);
-                    }
-                    return self.reports.push(Report::Checked { number, index, hash: None });
+            let Some(of_value) = self.fingerprint_of(value) else {
+                return self.reports.push(Report::Checked { number, index, hash: None });
+            };
+            // 0 stands for the default state, which another program may have deleted.
+            if of_value != 0 {
+                for part in [hash_bytes(&key[keys::SPACE_BYTES..]), of_value] {
+                    check.hash = SplitMix64::new(check.hash ^ part).next_u64();
                 }
             }
         }
@@ -87,7 +76,24 @@ impl<S: Machine> State<S> {
             None => self.reports.push(Report::Checked { number, index, hash: Some(check.hash) }),
         }
     }
+
+    /// Returns `None` for a state without a stable encoding.
+    fn fingerprint_of(&mut self, value: &Bytes) -> Option<u64> {
+        if let Ok(Some(hash)) = catch_unwind(|| S::fingerprint_of_value(value)) {
+            return Some(hash);
+        }
+
+        let mut state = Data::default();
+        state.put([], value);
+        if let Ok(Ok(())) = catch_unwind(AssertUnwindSafe(|| S::read_key(&state, |_| ()))) {
+            return None;
+        }
+        self.reports.push(Report::UnreadableState);
+        Some(UNREADABLE)
+    }
 }
 
+/// All states that do not decode count as equal. A replica that alone has one is rebuilt.
+const UNREADABLE: u64 = 1;
 /// Each check keeps a view of the store, which then cannot reuse its pages.
 const CHECKS_MAX: usize = 16;

@@ -231,6 +231,19 @@ fn states_that_different_programs_have_written_are_no_difference() {
     assert_eq!(site.status(1).unwrap().peer_problems, []);
 }
 
+#[test]
+fn the_rollback_of_one_node_rebuilds_the_states_that_it_cannot_read() {
+    let mut site = Site::new(Some(Layout::hashed(1)), 3, |_| {});
+    site.roll(&[3], Program::WithQuota);
+    assert_eq!(site.write(1, "k", add(1)), Ok(1));
+    site.pass(1000);
+
+    site.roll(&[3], Program::Old);
+    site.pass(6000);
+    assert_eq!(site.write(1, "k", add(1)), Ok(2));
+    assert_eq!(own_number(&site, 3), 2);
+}
+
 fn halted_range(site: &Site, node: u64) -> RangeStatus {
     let mut halted = site.ranges(node);
     halted.retain(|range| !range.halted.is_empty());
