@@ -35,8 +35,15 @@ pub(crate) async fn objection(config: &ClientConfig, node: NodeId) -> Outcome<Op
         return Err(format!("{node} is no member").into());
     }
 
+    // One address of hosts suffices, because they answer clients at their addresses for peers.
+    let mut config = config.clone();
+    if config.part.is_some() {
+        let unasked = newest.addresses.iter().filter(|(node, _)| !before.has_answered(**node));
+        config.addresses.extend(unasked.map(|(_, address)| address.clone()));
+    }
+
     sleep(OBSERVATION).await;
-    let after = of_one_cluster(config).await?;
+    let after = of_one_cluster(&config).await?;
     Ok(if newest.shards.is_some() {
         of_ranges(&after, node)
     } else {

@@ -247,7 +247,7 @@ impl Overview {
         problem.reason == Reason::Silent && self.statuses().any(is_full)
     }
 
-    fn has_answered(&self, node: NodeId) -> bool {
+    pub(crate) fn has_answered(&self, node: NodeId) -> bool {
         self.statuses().any(|status| status.raft.id == node)
     }
 }
