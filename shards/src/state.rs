@@ -250,7 +250,9 @@ impl<S: Machine> State<S> {
                 self.reports.push(Report::Outcome(requester, outcome));
             }
 
-            Work::Export { number, to, request } => self.export(number, to, request)?,
+            Work::Export { number, to, request, reads_version_2 } => {
+                self.export(number, to, request, reads_version_2)?;
+            }
             Work::EndExport { copy } => {
                 self.exports.remove(&copy);
             }

@@ -2,12 +2,14 @@
 //!
 //! ```text
 //! stream   field with the head | field with a key, field with its value, ..
-//! head     version | metadata | deduplication table | extension of the metadata, in version 2
+//! head     1 | metadata | deduplication table
+//!          2 | replica | u8 0: no child, u8 1: it has committed, or u8 2 and its replica
+//! replica  metadata | deduplication table | extension of the metadata
 //! ```
 //!
 //! A copy has version 1 whenever release 0.1.1 can use it.
 
-use bytes::{Bytes, BytesMut};
+use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use quorate::internal::{CopyMessage, Piece, PieceRequest, Table, take_field};
 use quorate::{Machine, StopError};
 use quorate_consensus::groups::ReplicaId;
@@ -24,9 +26,31 @@ use crate::halt::Consent;
 pub(super) struct Import {
     pub(super) space: u32,
     unread: BytesMut,
-    head: Option<(ReplicaMeta, Table)>,
+    head: Option<Head>,
     /// A key whose value has not arrived.
     key: Option<Bytes>,
+}
+
+struct Head {
+    replica: CopiedReplica,
+    child: Child,
+}
+
+struct CopiedReplica {
+    meta: ReplicaMeta,
+    table: Table,
+}
+
+/// The child of an unfinished split, as the source of a copy has it.
+///
+/// A halted replica may have helped to commit the split. If a majority of such replicas gave up
+/// their old data for a copy of the parent alone, one disk would hold the keys of the child.
+enum Child {
+    Unknown,
+    /// A majority has its data.
+    Committed,
+    /// The copy has its data too, as they were at the split.
+    Included(Box<CopiedReplica>),
 }
 
 enum ImportError {
@@ -40,6 +64,7 @@ impl<S: Machine> State<S> {
         number: u32,
         to: ReplicaId,
         request: PieceRequest,
+        reads_version_2: bool,
     ) -> Result<(), StopError> {
         let PieceRequest { copy, offset, max_bytes } = request;
         if offset == 0
@@ -47,8 +72,14 @@ impl<S: Machine> State<S> {
             && let Some(meta) = self.metas.get(&number).cloned()
             && !meta.has_diverged()
         {
-            let span = keys::span(meta.space, &meta.stored_keys());
-            let head = self.head_of(&meta)?;
+            let child = if reads_version_2 { self.child_of(&meta)? } else { Child::Unknown };
+            let mut copied_keys = meta.stored_keys();
+            if let Child::Included(child) = &child {
+                copied_keys.end.clone_from(&child.meta.descriptor.keys.end);
+            }
+
+            let span = keys::span(meta.space, &copied_keys);
+            let head = self.head_of(&meta, child)?;
             let export = self.store.export(&span, keys::SPACE_BYTES, head);
             self.exports.insert(copy, (meta.applied.index, export));
         }
@@ -100,11 +131,27 @@ impl<S: Machine> State<S> {
         self.exports.len()
     }
 
+    fn child_of(&mut self, parent: &ReplicaMeta) -> Result<Child, StopError> {
+        let Some(split) = parent.split else { return Ok(Child::Unknown) };
+        let Some(meta) = self.metas.get(&split.child).cloned() else { return Ok(Child::Unknown) };
+        if meta.applied.index > split.index {
+            return Ok(Child::Committed);
+        }
+        if meta.space != parent.space {
+            return Ok(Child::Unknown);
+        }
+        let table = self.load_table(split.child)?.clone();
+        Ok(Child::Included(Box::new(CopiedReplica { meta, table })))
+    }
+
     /// Returns the first field of a copy.
-    fn head_of(&mut self, meta: &ReplicaMeta) -> Result<BytesMut, StopError> {
+    fn head_of(&mut self, meta: &ReplicaMeta, child: Child) -> Result<BytesMut, StopError> {
         let is_new_catalog = meta.number == self.catalog_number() && self.catalog.has_version_2;
-        let needs_version_2 =
-            is_new_catalog || meta.merge.is_some() || meta.halt.is_some() || meta.skip_count > 0;
+        let needs_version_2 = is_new_catalog
+            || meta.merge.is_some()
+            || meta.halt.is_some()
+            || meta.skip_count > 0
+            || !matches!(child, Child::Unknown);
         let version = if needs_version_2 { VERSION_2 } else { VERSION };
 
         let mut head = BytesMut::new();
@@ -113,6 +160,16 @@ impl<S: Machine> State<S> {
         self.load_table(meta.number)?.write(&mut head);
         if needs_version_2 {
             meta.write_extension(&mut head);
+            match child {
+                Child::Unknown => head.put_u8(0),
+                Child::Committed => head.put_u8(1),
+                Child::Included(child) => {
+                    head.put_u8(2);
+                    child.meta.write(&mut head);
+                    child.table.write(&mut head);
+                    child.meta.write_extension(&mut head);
+                }
+            }
         }
 
         let mut field = BytesMut::new();
@@ -135,9 +192,10 @@ impl<S: Machine> State<S> {
 
     /// Replaces the data of a replica by a complete copy.
     fn switch(&mut self, number: u32, import: Import) -> Result<(), StopError> {
-        let Import { space, unread, head: Some((mut copied, table)), key: None } = import else {
+        let Import { space, unread, head: Some(head), key: None } = import else {
             return Ok(());
         };
+        let Head { replica: CopiedReplica { meta: mut copied, table }, child } = head;
         let Some(old) = self.metas.get(&number).cloned() else { return Ok(()) };
         if !unread.is_empty() || copied.descriptor.keys.start != old.descriptor.keys.start {
             return Ok(());
@@ -147,6 +205,15 @@ impl<S: Machine> State<S> {
         let copied_until = copied.next_write();
         let is_repair = old.has_diverged() && copied_until == old.next_write();
         if copied_until <= old.next_write() && !is_repair {
+            return Ok(());
+        }
+
+        let skips_split = copied.split.is_some_and(|split| split.index > old.applied.index);
+        let owes_child = skips_split
+            && old.halt.is_some()
+            && copied.descriptor.voters.contains(&self.id_of(number));
+        if owes_child && matches!(child, Child::Unknown) {
+            // A later copy succeeds, at the latest after the end of the split.
             return Ok(());
         }
 
@@ -169,6 +236,14 @@ impl<S: Machine> State<S> {
         self.leader_memory.forget_tombstones(number);
         self.save_extension(number);
         self.discard(old.space, &old.stored_keys());
+        if let Child::Included(child) = child {
+            if owes_child {
+                self.create_child(ReplicaMeta { space, ..child.meta }, child.table);
+            } else {
+                self.discard(space, &child.meta.descriptor.keys);
+            }
+        }
+
         if number == self.catalog_number() {
             self.load_catalog()?;
         } else {
@@ -193,15 +268,29 @@ impl From<DecodeError> for ImportError {
     }
 }
 
-fn read_head(mut field: Bytes) -> Result<(ReplicaMeta, Table), ImportError> {
+fn read_head(mut field: Bytes) -> Result<Head, ImportError> {
     match u32::read(&mut field)? {
-        VERSION => Ok(Form::from_bytes(field)?),
+        VERSION => {
+            let (meta, table) = Form::from_bytes(field)?;
+            Ok(Head { replica: CopiedReplica { meta, table }, child: Child::Unknown })
+        }
         VERSION_2 => {
-            let mut meta = ReplicaMeta::read(&mut field)?;
-            let table = Table::read(&mut field)?;
-            meta.read_extension(&mut field)?;
-            Ok((meta, table))
+            let replica = read_replica(&mut field)?;
+            let child = match field.try_get_u8() {
+                Ok(0) => Child::Unknown,
+                Ok(1) => Child::Committed,
+                Ok(2) => Child::Included(Box::new(read_replica(&mut field)?)),
+                _ => return Err(ImportError::Invalid),
+            };
+            Ok(Head { replica, child })
         }
         found => Err(ImportError::OtherVersion(found)),
     }
+}
+
+fn read_replica(input: &mut Bytes) -> Result<CopiedReplica, DecodeError> {
+    let mut meta = ReplicaMeta::read(input)?;
+    let table = Table::read(input)?;
+    meta.read_extension(input)?;
+    Ok(CopiedReplica { meta, table })
 }

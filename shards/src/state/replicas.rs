@@ -2,6 +2,7 @@
 //! hears of it only afterwards.
 
 use bytes::Bytes;
+use quorate::internal::Table;
 use quorate::{Machine, StopError};
 use quorate_consensus::groups::ReplicaId;
 use quorate_consensus::{Index, LogId, Term};
@@ -95,36 +96,35 @@ impl<S: Machine> State<S> {
 
         // A later member of the parent may apply the split too, after a copy of an older state.
         let was_voter_at_split = parent.descriptor.voters.contains(&own);
-        let is_retired = self.catalog.is_retired(key, self.id_of(child));
-        let occupant = self.starts.get(key).copied();
-        if self.is_frozen_for_recovery() && !self.metas.contains_key(&child) {
-            // The recovery may find no other copy of these keys, and no replica may be removed.
-            return self.create_child(number, meta);
-        }
-        if !was_voter_at_split || is_retired || occupant.is_some_and(|occupant| occupant >= child) {
+        if was_voter_at_split {
+            let table = self.load_table(number)?.clone();
+            self.create_child(meta, table);
+        } else {
             self.discard(meta.space, &keys);
-            self.reconcile(&keys);
-            return Ok(());
+        }
+        self.reconcile(&keys);
+        Ok(())
+    }
+
+    /// Creates the child of a split on its data, or discards these if the node is past that point.
+    pub(super) fn create_child(&mut self, meta: ReplicaMeta, table: Table) {
+        let child = meta.number;
+        let keys = &meta.descriptor.keys;
+        let is_retired = self.catalog.is_retired(&keys.start, self.id_of(child));
+        let occupant = self.starts.get(&keys.start).copied();
+        if is_retired || occupant.is_some_and(|occupant| occupant >= child) {
+            return self.discard(meta.space, keys);
         }
 
-        self.create_child(number, meta)?;
+        self.tables.insert(child, table);
+        self.create(meta);
+        self.save_extension(child);
         // An older range may begin at this key, if the catalog of this node has not seen its merge.
         if let Some(absorbed) = occupant
             && let Some(freed) = self.remove(absorbed)
         {
             self.create_missing(&freed);
         }
-        self.reconcile(&keys);
-        Ok(())
-    }
-
-    fn create_child(&mut self, parent: u32, meta: ReplicaMeta) -> Result<(), StopError> {
-        let child = meta.number;
-        let table = self.load_table(parent)?.clone();
-        self.tables.insert(child, table);
-        self.create(meta);
-        self.save_extension(child);
-        Ok(())
     }
 
     /// Makes the replicas of the ranges that begin in `keys` agree with the catalog.

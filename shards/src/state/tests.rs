@@ -59,7 +59,12 @@ fn a_replica_is_exported_as_the_stored_copy() {
     let mut state = open(directory.path(), &[(b"\x03\0\0\0\x06k\0\x01d", b"v")]).unwrap();
     state.create(copied_meta());
     let request = PieceRequest { copy: 7, offset: 0, max_bytes: 1024 };
-    let reports = state.perform(vec![Work::Export { number: 8, to: state.id_of(9), request }]);
+    let reports = state.perform(vec![Work::Export {
+        number: 8,
+        to: state.id_of(9),
+        request,
+        reads_version_2: true,
+    }]);
     let Report::Exported { message, .. } = &reports.unwrap()[0] else { panic!("no export") };
     assert_eq!(*message, CopyMessage::Piece(piece(1)));
 }
@@ -97,7 +102,12 @@ fn a_copy_does_not_pass_on_that_its_source_has_not_answered_a_write() {
     state.create(ReplicaMeta { number: 9, ..ReplicaMeta::default() });
 
     let request = PieceRequest { copy: 7, offset: 0, max_bytes: 1024 };
-    let reports = state.perform(vec![Work::Export { number: 8, to: state.id_of(9), request }]);
+    let reports = state.perform(vec![Work::Export {
+        number: 8,
+        to: state.id_of(9),
+        request,
+        reads_version_2: true,
+    }]);
     let Report::Exported { message: CopyMessage::Piece(piece), .. } = reports.unwrap().remove(0)
     else {
         panic!("no export")

@@ -10,6 +10,7 @@ use quorate_shards::Layout;
 use quorate_sim::ready;
 
 use super::cluster::Cluster;
+use super::counter::{Flaw, IS_OLD};
 use super::scene::{CATALOG, RANGE, Scene, id};
 
 #[test]
@@ -130,6 +131,27 @@ fn a_replica_that_skips_a_split_stands_in_for_one_that_fails() {
     scene.run_until(|scene| scene.ranges(3).len() == 2 && !scene.ranges(3)[0].is_changing);
     assert_eq!(scene.write(3, b"z"), Ok(6));
     assert!(scene.world.seen().contains(&"skipped split"));
+}
+
+#[test]
+fn replicas_that_halt_before_a_split_get_the_child_with_their_repair() {
+    let mut scene = with_parent();
+    for node in [1, 3] {
+        scene.with(node, |core| core.before_step = |_| IS_OLD.set(true));
+    }
+    scene.tell(2, 1, WISH);
+    let flawed = Some(Flaw::PanicsInOldProgram);
+    scene.world.with(id(2), |it| it.core.write(it.now(), b"z", &flawed)).unwrap().unwrap();
+
+    // Only n2 can apply the write and the split. It fails right after both repairs.
+    let has_split = |scene: &Scene, node| scene.core(node).replicas().any(|it| it.split.is_some());
+    for node in [1, 3] {
+        scene.run_until(|scene| has_split(scene, node));
+        assert!(scene.core(node).spaces() > 2, "the replica has fetched a copy");
+        assert!(scene.core(node).replicas().any(|replica| replica.range == CHILD));
+    }
+    scene.crash(2);
+    assert_eq!(scene.write(3, b"z"), Ok(3));
 }
 
 #[test]
