@@ -299,6 +299,11 @@ impl Relay {
     /// After a start, any lag counts, so that a rolling restart waits for this node. Later, only a
     /// copy counts: under overload, all nodes may lag for a moment.
     fn is_catching_up(&self, voters: &[ReplicaId]) -> bool {
+        if voters.iter().all(|voter| self.leading.contains(&voter.number)) {
+            // A leader has all entries, so no report of a peer is needed.
+            return false;
+        }
+
         let mut working = voters.iter().filter(|voter| {
             self.halt_of(voter.number).is_none() && !self.is_led_behind_cut(**voter)
         });
