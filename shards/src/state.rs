@@ -295,7 +295,7 @@ impl<S: Machine> State<S> {
         self.store.data.put(keys::extension(number), extension);
         self.changed.insert(number);
 
-        // That release would serve the keys of a frozen replica.
+        // Release 0.1.1 would serve the keys of a frozen replica.
         if meta.merge.is_some() {
             self.save_version(VERSION_2);
         }

@@ -73,7 +73,7 @@ impl Hosts {
 fn config_of(hosts: &ClientConfig, part: &PartStatus) -> ClientConfig {
     let mut config = hosts.clone();
     if config.part.is_none() {
-        // That setting has named the cluster of the hosts, which was checked already.
+        // Without a part, `identity` names the cluster of the hosts, which is checked already.
         config.identity = None;
     }
     config.part = Some(part.name.clone());

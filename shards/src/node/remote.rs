@@ -43,7 +43,7 @@ pub(super) struct SlowWrite {
 struct Outcomes {
     /// In the order of the batch.
     all: Vec<Shared<Receiver>>,
-    /// Those that this call has begun.
+    /// The outcomes of the writes that this call has begun.
     new: Vec<Shared<Receiver>>,
 }
 
