@@ -7,6 +7,7 @@ use quorate_shards::Layout;
 use quorate_shards::simulated::Replica;
 
 use super::cluster::Cluster;
+use super::counter::Counter;
 use super::scene::{CATALOG, RANGE, Scene, id};
 
 #[test]
@@ -33,6 +34,23 @@ fn a_write_that_follows_the_freeze_is_applied_by_the_target() {
     let request = scene.begin_write(3, b"z");
     assert_eq!(last_index(&scene), before.next().next(), "the write follows the freeze");
     assert_eq!(scene.result(3, request), Ok(2));
+    assert!((1..=3).any(|node| has_merged(&scene, node)), "the source has answered");
+}
+
+#[test]
+fn a_read_that_follows_the_freeze_is_answered_by_the_target() {
+    let mut scene = with_two_ranges();
+    let committed = |scene: &Scene| scene.raft(3, SOURCE).unwrap().status().commit_index;
+    let before = committed(&scene);
+    scene.merge(b"");
+    scene.with(3, |core| core.is_state_paused = true);
+    scene.run_until(|scene| committed(scene) > before);
+
+    // The relay of n3 has not heard of the freeze, so only its state can refuse the read.
+    let read = scene.world.with(id(3), |it| it.core.read(it.now(), b"z", &Counter, false));
+    scene.run_for(20);
+    scene.with(3, |core| core.is_state_paused = false);
+    assert_eq!(scene.result(3, read.unwrap().unwrap()), Ok(1));
     assert!((1..=3).any(|node| has_merged(&scene, node)), "the source has answered");
 }
 

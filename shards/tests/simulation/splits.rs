@@ -136,12 +136,20 @@ fn a_replica_that_skips_a_split_stands_in_for_one_that_fails() {
 #[test]
 fn replicas_that_halt_before_a_split_get_the_child_with_their_repair() {
     let mut scene = with_parent();
+    scene.tell(2, 1, WISH);
+    scene.run_until(|scene| scene.ranges(1)[0].is_changing);
     for node in [1, 3] {
         scene.with(node, |core| core.before_step = |_| IS_OLD.set(true));
+        scene.with(node, |core| core.is_state_paused = true);
     }
-    scene.tell(2, 1, WISH);
     let flawed = Some(Flaw::PanicsInOldProgram);
     scene.world.with(id(2), |it| it.core.write(it.now(), b"z", &flawed)).unwrap().unwrap();
+
+    // Without the pause, the repairs would end before the split.
+    scene.run_until(|scene| scene.raft(2, CHILD).is_some());
+    for node in [1, 3] {
+        scene.with(node, |core| core.is_state_paused = false);
+    }
 
     // Only n2 can apply the write and the split. It fails right after both repairs.
     let has_split = |scene: &Scene, node| scene.core(node).replicas().any(|it| it.split.is_some());
