@@ -28,7 +28,8 @@ pub fn run(is_quick: bool) -> io::Result<Results> {
         let nodes = Nodes::start(&program, count)?;
         let ours = nodes.filled(&server, scale)?;
         postgres.fill(scale)?;
-        for goal in GOALS {
+        let single_client = if count == 1 { SINGLE_CLIENT_AND_NODE } else { SINGLE_CLIENT };
+        for goal in [POINT_READS, single_client, EIGHT_CLIENTS] {
             let load = Load { script: goal.script, clients: goal.clients, seconds: size.seconds };
             let [our_cost, their_cost] = in_turns([&ours, &postgres], load, size.rounds)?;
             let name = format!("{}, scale {scale}, {layout}", goal.name);
@@ -109,17 +110,17 @@ fn in_turns(sides: [&Database<'_>; 2], load: Load, rounds: usize) -> io::Result<
     }))
 }
 
-const GOALS: &[Goal] = &[
-    Goal {
-        name: "point read, 8 clients",
-        script: Script::PointRead,
-        clients: 8,
-        floor: 0.1,
-        target: 0.5,
-    },
-    Goal { name: "TPC-B, 1 client", script: Script::TpcB, clients: 1, floor: 0.03, target: 0.2 },
-    Goal { name: "TPC-B, 8 clients", script: Script::TpcB, clients: 8, floor: 0.03, target: 0.2 },
-];
+const POINT_READS: Goal = Goal {
+    name: "point read, 8 clients",
+    script: Script::PointRead,
+    clients: 8,
+    floor: 0.1,
+    target: 0.5,
+};
+const SINGLE_CLIENT: Goal =
+    Goal { name: "TPC-B, 1 client", script: Script::TpcB, clients: 1, floor: 0.03, target: 0.2 };
+const SINGLE_CLIENT_AND_NODE: Goal = Goal { floor: 0.4, target: 0.7, ..SINGLE_CLIENT };
+const EIGHT_CLIENTS: Goal = Goal { name: "TPC-B, 8 clients", clients: 8, ..SINGLE_CLIENT };
 
 const GROWTH_MAX: f64 = 2.0;
 

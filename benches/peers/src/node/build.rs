@@ -33,16 +33,20 @@ pub fn released() -> io::Result<PathBuf> {
 
 /// Builds a program of the workspace `systems`, unless the environment has its path in `variable`.
 pub fn system(name: &str, variable: &str) -> io::Result<PathBuf> {
+    system_with_profile(name, variable, "release")
+}
+
+pub fn system_with_profile(name: &str, variable: &str, profile: &str) -> io::Result<PathBuf> {
     if let Some(path) = env::var_os(variable) {
         let path = PathBuf::from(path).canonicalize();
         return path.map_err(|error| io::Error::other(format!("{variable}: {error}")));
     }
     let target = root().join("target");
     let mut cargo = Command::new("cargo");
-    cargo.args(["build", "--release", "--manifest-path", "systems/Cargo.toml"]);
+    cargo.args(["build", "--profile", profile, "--manifest-path", "systems/Cargo.toml"]);
     cargo.args(["--bin", name, "--target-dir"]).arg(&target);
     succeed(cargo.current_dir(root()))?;
-    Ok(target.join("release").join(name))
+    Ok(target.join(profile).join(name))
 }
 
 /// Builds the program in `benches/peers/secured`, with or without TLS and metrics.

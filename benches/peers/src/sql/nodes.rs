@@ -60,7 +60,7 @@ impl Nodes {
 
 /// Returns the path of `mini-sql`, which is built unless `MINI_SQL_BIN` is set.
 pub fn program() -> io::Result<PathBuf> {
-    build::system("mini-sql", "MINI_SQL_BIN")
+    build::system_with_profile("mini-sql", "MINI_SQL_BIN", "dist")
 }
 
 const QUIET_TIME: Duration = Duration::from_secs(3);
