@@ -37,8 +37,8 @@ pub struct Config {
     /// a Mark after the last group. Later damage of that group is then reported, instead of looking
     /// like a torn write. Default: `None`, which writes none.
     pub idle_mark: Option<Duration>,
-    /// How space for new records is allocated. Default: [`Preallocate::ZeroAhead`] with steps of 1
-    /// MiB.
+    /// How space for new records is allocated. Default: [`Preallocate::ZeroAhead`] with steps of
+    /// 256 KiB.
     pub preallocate: Preallocate,
     /// How many bytes of the newest durable records stay in memory, for readers at the end of the
     /// log. With 0, records leave the memory when they are written. Default: 4 MiB.
@@ -133,9 +133,10 @@ pub enum Preallocate {
     None,
     /// Writes `step` bytes of zeros after the records, in the same sync, so that the next syncs
     /// write no metadata. Each byte of the log is written twice. Records that are written without a
-    /// sync extend the file instead.
+    /// sync, and groups of at least `step` bytes, extend the file instead.
     ZeroAhead {
-        /// How many bytes of zeros are written at once. 4 KiB to 1 GiB.
+        /// How many bytes of zeros are written at once. The group that writes them waits longer
+        /// with a large step, and more syncs write metadata with a small one. 4 KiB to 1 GiB.
         step: u32,
     },
     /// Reserves the space of a whole segment when it begins, if the file system can. The length of
@@ -198,9 +199,9 @@ impl Config {
 }
 
 impl Default for Preallocate {
-    /// Returns `ZeroAhead` with steps of 1 MiB.
+    /// Returns `ZeroAhead` with steps of 256 KiB.
     fn default() -> Self {
-        Self::ZeroAhead { step: 1 << 20 }
+        Self::ZeroAhead { step: 256 << 10 }
     }
 }
 

@@ -76,12 +76,33 @@ pub struct RecordStore<R, D: Disk = Directory> {
     _record: PhantomData<fn() -> R>,
 }
 
+#[derive(Default)]
 struct Pending {
     last: WriteId,
     /// The records that are not durable. The last one is that of `last`.
     unsynced: VecDeque<Bytes>,
     /// Whether some of them are not in the log, because it dropped them or had no room for more.
     is_dropped: bool,
+    /// The room for the next records.
+    buffer: BytesMut,
+}
+
+impl Pending {
+    /// Consecutive records share a buffer, so that most need no allocation.
+    fn encode(&mut self, record: &impl Wire) -> Bytes {
+        if self.buffer.capacity() == 0 {
+            self.buffer = BytesMut::with_capacity(BUFFER_BYTES);
+        }
+        // A panic in an earlier call may have left a part of a record.
+        self.buffer.clear();
+        record.encode(&mut self.buffer);
+
+        if self.buffer.len() > BUFFER_BYTES {
+            // The store must not keep the memory of a long record.
+            return std::mem::take(&mut self.buffer).freeze();
+        }
+        self.buffer.split().freeze()
+    }
 }
 
 impl<R: Wire> RecordStore<R> {
@@ -171,12 +192,10 @@ impl<R: Wire, D: Disk + 'static> RecordStore<R, D> {
     }
 
     fn with_thread(wal: Wal<D>, thread: Option<IoThread<D>>) -> Self {
-        let pending =
-            Pending { last: WriteId::default(), unsynced: VecDeque::new(), is_dropped: false };
         Self {
             start: wal.next_index(),
             wal,
-            pending: Mutex::new(pending),
+            pending: Mutex::default(),
             mark: None,
             _io_thread: thread,
             _record: PhantomData,
@@ -395,9 +414,7 @@ impl<R: Wire, D: Disk + 'static> Storage<R> for RecordStore<R, D> {
     fn append(&self, write: WriteId, record: R) -> Result<(), StorageError> {
         let mut pending = self.pending.lock();
         assert_eq!(write.0, pending.last.0 + 1, "writes are numbered without gaps");
-        let mut bytes = BytesMut::new();
-        record.encode(&mut bytes);
-        let record = bytes.freeze();
+        let record = pending.encode(&record);
         let mut wakers = Vec::new();
         if pending.is_dropped {
             // Records after a dropped one wait for the next sync, but not if the log failed.
@@ -473,3 +490,6 @@ fn decode<R: Wire>(mut record: Bytes) -> Result<R, StorageError> {
     let found = record.len() as u64;
     Err(StorageError::failed(DecodeError::OutOfRange { field: "bytes after a record", found }))
 }
+
+/// Enough for a usual group of records.
+const BUFFER_BYTES: usize = 32 << 10;

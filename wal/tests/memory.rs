@@ -161,3 +161,21 @@ fn a_read_skips_the_long_records_before_its_own() {
         assert!(bytes < 150_000, "{bytes} bytes for record {number}");
     }
 }
+
+/// The work behind the row of the log in the README.
+#[test]
+fn a_durable_append_costs_one_sync_and_a_few_allocations() {
+    const APPENDS: u64 = 10_000;
+    let (wal, _) = Wal::open_on(Counted::default(), Config::default()).unwrap();
+    let memory = measure(|| {
+        for _ in 0..APPENDS {
+            wal.append(&[7; 128][..]).unwrap().wait().unwrap();
+        }
+    });
+
+    let stats = wal.stats();
+    assert_eq!(stats.syncs, APPENDS);
+    // A frame has 152 bytes, and zeros are written ahead of it.
+    assert!(stats.bytes_written / APPENDS <= 310, "{stats:?}");
+    assert!(memory.count_total / APPENDS <= 4, "{memory:?}");
+}

@@ -160,3 +160,31 @@ fn zeros_ahead_change_the_length_once_per_step() {
     let per_step = STEP as usize / frame_bytes;
     assert!(moved.windows(2).all(|two| two[1] - two[0] == per_step), "{moved:?}");
 }
+
+/// The longest waits of a log come from zeros and from new segments, so no group does both.
+#[test]
+fn no_append_writes_many_zeros_or_any_after_beginning_a_segment() {
+    let mut config = Config::default();
+    config.segment_bytes = 1 << 20;
+    let (wal, _) = Wal::open_on(Memory::new(), config).unwrap();
+
+    while wal.stats().rolls < 3 {
+        let before = wal.stats();
+        wal.append(vec![7; 16 << 10]).unwrap().wait().unwrap();
+        let after = wal.stats();
+
+        let has_rolled = after.rolls > before.rolls;
+        let max_bytes = if has_rolled { 18 << 10 } else { (256 + 18) << 10 };
+        assert!(after.bytes_written - before.bytes_written <= max_bytes, "{before:?}, {after:?}");
+        assert_eq!(after.syncs - before.syncs, if has_rolled { 4 } else { 1 });
+    }
+}
+
+#[test]
+fn long_groups_are_written_once() {
+    let (wal, _) = Wal::open_on(Memory::new(), Config::default()).unwrap();
+    for _ in 0..10 {
+        wal.append(vec![7; 300_000]).unwrap().wait().unwrap();
+    }
+    assert!(wal.stats().bytes_written <= 10 * 302_000, "{:?}", wal.stats());
+}

@@ -170,14 +170,22 @@ impl<F: File> Job<F> {
         written?;
         self.bytes_written += frame_bytes as u64 + zeros;
         match config.preallocate {
-            // Zeros save metadata in syncs. Writes without a sync do not need them.
-            Preallocate::ZeroAhead { step }
-                if zeros != 0 && self.chunk.is_synced && !self.lacks_room =>
-            {
+            Preallocate::ZeroAhead { step } if zeros != 0 && self.wants_zeros(step) => {
                 self.zero_ahead(step.into(), config.segment_bytes.into())
             }
             _ => Ok(()),
         }
+    }
+
+    /// Returns whether zeros should follow these frames, which have extended the file.
+    fn wants_zeros(&self, step: u32) -> bool {
+        // The next group of this length would extend the file despite the zeros.
+        let is_long = self.chunk.frames.len() >= to_usize(step);
+        // The callers of this group have waited for a new segment already.
+        let has_rolled = self.roll.is_some();
+
+        // Zeros save metadata in syncs. Writes without a sync do not need them.
+        self.chunk.is_synced && !is_long && !has_rolled && !self.lacks_room
     }
 
     /// Returns the offset after the frames.
@@ -218,11 +226,17 @@ impl<F: File> Job<F> {
         if end <= start {
             return Ok(());
         }
-        let zeros = vec![0; to_usize(end - start)];
-        match write_or_undo(&*self.file, start, &zeros, &mut self.file_bytes) {
-            Ok(()) => self.bytes_written += zeros.len() as u64,
+
+        match write_zeros(&*self.file, start..end).map_err(Failure::of) {
+            Ok(()) => {
+                self.file_bytes = end;
+                self.bytes_written += end - start;
+            }
             // The frames fit. Do not try again in this segment.
-            Err(Failure::Undone(_)) => self.lacks_room = true,
+            Err(Failure::Undone(_)) => {
+                self.file_bytes = undo(&*self.file, start..end, start).map_err(Failure::Broken)?;
+                self.lacks_room = true;
+            }
             Err(broken) => return Err(broken),
         }
         Ok(())
@@ -410,6 +424,17 @@ fn write_or_undo<F: File>(
     Ok(())
 }
 
+fn write_zeros<F: File>(file: &F, range: Range<u64>) -> io::Result<()> {
+    let zeros = vec![0; to_usize(ZERO_PIECE_BYTES.min(range.end - range.start))];
+    let mut offset = range.start;
+    while offset < range.end {
+        let end = (offset + 1).next_multiple_of(ZERO_PIECE_BYTES).min(range.end);
+        file.write_all_at(offset, &zeros[..to_usize(end - offset)])?;
+        offset = end;
+    }
+    Ok(())
+}
+
 /// Undoes a write to `range` in a file that had `file_bytes`. Returns the new length of the file.
 fn undo<F: File>(file: &F, range: Range<u64>, file_bytes: u64) -> io::Result<u64> {
     let used = range.start..range.end.min(file_bytes);
@@ -447,3 +472,7 @@ const RESERVE_BYTES: usize = 1 << 10;
 
 /// Longer writes are undone by shortening the file instead of writing zeros.
 const UNDONE_MAX: u64 = 1 << 20;
+
+/// Linux may cache a write as one unit (a folio), whose blocks each later write and sync of a few
+/// bytes then walks. So zeros are written in short pieces.
+const ZERO_PIECE_BYTES: u64 = 32 << 10;
