@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use futures::future::{Fuse, FusedFuture as _, FutureExt as _, OptionFuture, lazy};
+use futures::future::{Fuse, FusedFuture as _, FutureExt as _, lazy};
 use futures::select_biased;
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use quorate_core::{
@@ -17,6 +17,7 @@ use thiserror::Error;
 
 use self::obsolete::Obsolete;
 use crate::Host;
+use crate::alarm::NEVER;
 
 /// The receiver of a core's deliveries. It runs in the driver's task, so it must not block. `()`
 /// ignores all deliveries. [`drive`] has an example.
@@ -171,6 +172,8 @@ where
     let mut unsynced = Unsynced::default();
     let mut obsolete = Obsolete::new(host.compacts_at_once);
     let mut compaction = pin!(Fuse::terminated());
+    let mut alarm = pin!(Fuse::terminated());
+    let mut alarm_at = NEVER;
     let mut rounds = 0;
     loop {
         // Carry out the outputs. Messages are sent at once; records are collected for the next
@@ -205,13 +208,20 @@ where
         {
             compaction.set(storage.compact(before).fuse());
         }
+
+        // The deadline of a busy core moves with most events, and mostly to a later time. An alarm
+        // that rings too early now and then costs less than a new one in each round.
+        let compact_at = obsolete.deadline().filter(|_| compaction.is_terminated());
+        let deadlines = [host.core.poll_timeout(), unsynced.retry_at, compact_at];
+        let deadline = deadlines.into_iter().flatten().min().unwrap_or(NEVER);
+        if deadline < alarm_at {
+            alarm.set(timer.sleep_until(deadline).fuse());
+            alarm_at = deadline;
+        }
+
         // Wait for the next event.
         let mut command = pin!(commands.pop().fuse());
         let mut received = pin!(transport.recv().fuse());
-        let compact_at = obsolete.deadline().filter(|_| compaction.is_terminated());
-        let deadlines = [host.core.poll_timeout(), unsynced.retry_at, compact_at];
-        let deadline = deadlines.into_iter().flatten().min();
-        let mut expired = pin!(OptionFuture::from(deadline.map(|at| timer.sleep_until(at).fuse())));
         select_biased! {
             synced = sync => {
                 obsolete.handle_synced(synced.as_ref().ok().copied());
@@ -226,7 +236,7 @@ where
                 let Ok((from, frame)) = frame else { return Ok(()) };
                 host.handle_frame(timer.now(), from, frame);
             }
-            _ = expired => {}
+            () = alarm => alarm_at = NEVER,
         }
         host.handle_waiting(&transport, &timer);
         host.core.handle_timeout(timer.now());
