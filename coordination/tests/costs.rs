@@ -1,8 +1,12 @@
 //! Counts commits and allocations.
 
-use futures::future::join_all;
-use quorate_coordination::{Keys, Revision};
+#[path = "../../quorate/tests/costs/counted.rs"]
+mod counted;
 
+use futures::future::join_all;
+use quorate_coordination::{Command, Keys, Revision, Store, Txn};
+
+use self::counted::Costs;
 use crate::cluster::{Cluster, SECOND};
 
 /// Returns the number of commits while `act` runs.
@@ -75,4 +79,17 @@ fn watches_of_other_keys_cost_a_write_nothing_and_dropped_ones_leave_nothing() {
         (write.unwrap(), all.count_current)
     });
     assert!(many.0 < few.0 + 10 && many.1 < few.1 + 10, "{few:?} and {many:?} allocations");
+}
+
+/// The work behind the row of mini-etcd in the README, without gRPC.
+#[test]
+fn concurrent_puts_share_their_syncs_and_messages() {
+    let cluster = counted::Cluster::<Store>::new();
+    let leader = cluster.leader();
+    let costs = cluster.measure(64, async |key, value| {
+        leader.write(Command::Txn(Txn::new().put(key, value))).await.unwrap().unwrap();
+    });
+
+    let max = Costs { syncs: 0.05, messages: 0.07, written_bytes: 2400.0, allocations: 50.0 };
+    costs.assert_at_most(&max);
 }

@@ -123,7 +123,12 @@ impl<S: StateMachine> Cluster<S> {
 
     /// Runs all nodes for ten milliseconds.
     pub(crate) fn run_once(&mut self) {
-        self.now = self.now + Duration::from_millis(10);
+        self.run_after(Duration::from_millis(10));
+    }
+
+    /// Lets `time` pass, and gives each node one turn.
+    pub(crate) fn run_after(&mut self, time: Duration) {
+        self.now = self.now + time;
         let ids: Vec<NodeId> = self.nodes.keys().copied().collect();
         for id in ids {
             let (mut relay, mut application) = self.nodes.remove(&id).expect("it is there");

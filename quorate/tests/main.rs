@@ -1,5 +1,6 @@
 //! The tests of this crate. Run one module with `cargo test -p quorate MODULE::`.
 
+mod announcements;
 mod backups;
 mod bootstrap;
 mod cluster;

@@ -29,6 +29,18 @@ impl Raft {
         self.are_deliveries_held = false;
     }
 
+    /// Changes [`announce_commits`](super::Config::announce_commits) for later commits.
+    #[doc(hidden)]
+    pub const fn set_announce_commits(&mut self, is_on: bool) {
+        self.config.announce_commits = is_on;
+    }
+
+    /// Sends the commit index to all followers. Has an effect only in a leader.
+    #[doc(hidden)]
+    pub fn announce_commit(&mut self) {
+        self.start_round();
+    }
+
     /// Commits the entries that are durable on a quorum, and in enough zones. Has an effect only in
     /// a leader.
     pub(super) fn commit(&mut self) {

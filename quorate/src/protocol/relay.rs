@@ -11,12 +11,14 @@
 //! | `rivals` | which node stops when two clusters claim the same members |
 //! | `forks` | refusing a leader that lacks an entry which this node knows to be committed |
 //! | `open`, `content`, `lane`, `vetting`, `reads` | requests, their windows and conditions |
+//! | `announcements` | when followers learn that the last entry is committed |
 //! | `members`, `transfer` | adding and removing nodes, and moving the leadership |
 //! | `working` | the time in which the cluster can commit |
 //! | `version`, `somes` | the first use of forms that older nodes cannot read |
 //! | `saving`, `unwritten`, `copies` | snapshots, and the commits and copies of a state on disk |
 //! | `checks`, `skips` | comparing states, and skipping a command that panics |
 
+mod announcements;
 mod bootstrap;
 mod checks;
 mod contacts;
@@ -55,6 +57,7 @@ use quorate_core::{
 use crate::config::Config;
 use crate::protocol::entry::Entry;
 use crate::protocol::identity::Identity;
+use announcements::Announcements;
 use bootstrap::Bootstrap;
 use checks::Checks;
 use contacts::Contacts;
@@ -114,6 +117,7 @@ pub struct Relay {
     contacts: Contacts,
     members: Members,
     open: OpenRequests,
+    announcements: Announcements,
     reads: Reads,
     saving: Saving,
     /// `None` for a state in memory.
@@ -391,6 +395,7 @@ impl Relay {
     fn handle_event(&mut self, event: raft::Event) {
         match event {
             raft::Event::LeaderChanged { leader, term } => {
+                self.end_streak();
                 self.leader = leader;
                 self.leader_seen_at = self.now;
                 // A new leader may lack the open requests. A leader of a known term has them: on a
@@ -501,6 +506,7 @@ impl Protocol for Relay {
         if let Some(raft) = self.raft_mut() {
             raft.handle_timeout(now);
         }
+        self.check_announcement();
         if self.tick_at <= self.now {
             self.tick();
         }
@@ -519,6 +525,7 @@ impl Protocol for Relay {
                 self.handle_raft_output(output);
                 continue;
             }
+            self.note_idle_log();
             let has_sent = self.send_requests();
             if !has_sent {
                 // Replies come last, so that they wait for all writes that have been requested.
@@ -530,6 +537,6 @@ impl Protocol for Relay {
 
     fn poll_timeout(&self) -> Option<Instant> {
         let raft = self.raft().and_then(Protocol::poll_timeout);
-        Some(raft.map_or(self.tick_at, |at| at.min(self.tick_at)))
+        [raft, self.announcements.due_at, Some(self.tick_at)].into_iter().flatten().min()
     }
 }

@@ -245,6 +245,7 @@ pub(super) fn draw_limits(mut random: SplitMix64) -> Limits {
         message_bytes: pick([1, 200, 1 << 20]),
         sent_bytes: pick([1, 200, 4 << 20]),
         max_postponed_bytes: pick([20_000, usize::MAX, usize::MAX]),
+        min_streak: [1, 2, 32][pick([0, 1, 2])],
     }
 }
 

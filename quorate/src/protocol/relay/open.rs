@@ -339,6 +339,9 @@ impl Relay {
     /// Proposes the requests of another node. Those that cannot be proposed are dropped: their node
     /// repeats them.
     pub(super) fn handle_requests(&mut self, entries: Vec<Bytes>) {
+        // Their callers wait until that node learns of the commit.
+        self.end_streak();
+
         for entry in entries {
             match self.raft.propose(self.now, entry) {
                 // A request that is too large does not affect the next ones.
@@ -445,6 +448,7 @@ impl Relay {
             match self.raft.propose(self.now, entry) {
                 Ok(index) => {
                     self.open.note_proposed(request, index);
+                    self.note_own_proposal(index);
                     has_proposed = true;
                 }
                 // The disk is full, and no other node can take over.

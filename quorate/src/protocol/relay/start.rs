@@ -7,6 +7,7 @@ use quorate_consensus::{Index, LogId, Membership, Term};
 use quorate_core::{Instant, NodeId, SplitMix64, StorageError};
 use quorate_host::internal::Part;
 
+use super::announcements::Announcements;
 use super::bootstrap::Bootstrap;
 use super::checks::Checks;
 use super::contacts::Contacts;
@@ -78,6 +79,8 @@ pub struct Limits {
     pub message_bytes: usize,
     /// The limit of the bytes in flight, for short requests and again for long ones.
     pub sent_bytes: usize,
+    /// The number of writes in a loop after which a commit index waits for the next append.
+    pub min_streak: u32,
 }
 
 /// The content of the records of a node.
@@ -98,6 +101,7 @@ impl Default for Limits {
             piece_bytes: 256 << 10,
             message_bytes: 1 << 20,
             sent_bytes: 4 << 20,
+            min_streak: 32,
         }
     }
 }
@@ -203,6 +207,7 @@ impl Relay {
             copies: store.map(Copies::new),
             checks: Checks::new(now),
             skips: Skips::new(notes.skips),
+            announcements: Announcements::new(now, limits.min_streak),
             transfers: Vec::new(),
             leader: None,
             leader_seen_at: now,
