@@ -21,7 +21,8 @@ pub fn run(is_quick: bool) -> io::Result<Results> {
     let name = "write to 64 ranges, on redb";
     eprintln!("shards: {name}");
     let rounds = if is_quick { 1 } else { 3 };
-    let writes = if is_quick { 9_600 } else { 57_600 };
+    // A busy store is committed every four seconds, and a run must include that work.
+    let writes = if is_quick { 9_600 } else { 256_000 };
     let mut programs = vec![Program::Shards];
     let mut version = "";
     if let Some(path) = env::var_os("ETCD_BIN").map(PathBuf::from) {
