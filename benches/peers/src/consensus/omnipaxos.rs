@@ -1,5 +1,7 @@
-//! `omnipaxos`, with a vector as its log. Entries that are proposed together share a message, up to
+//! `omnipaxos`, with a queue as its log. Entries that are proposed together share a message, up to
 //! 64.
+
+use std::collections::VecDeque;
 
 use bytes::Bytes;
 use omnipaxos::ballot_leader_election::Ballot;
@@ -9,6 +11,7 @@ use omnipaxos::util::LogEntry;
 use omnipaxos::{ClusterConfig, OmniPaxos, ServerConfig};
 
 use super::Cluster;
+use crate::adapters::raft::KEPT_MAX;
 
 /// An entry. Clones share its data.
 #[derive(Clone, Debug)]
@@ -91,13 +94,24 @@ impl Nodes {
     }
 }
 
+/// Keeps the newest [`KEPT_MAX`] entries, as the logs of the other libraries do.
 #[derive(Default)]
 struct Log {
-    entries: Vec<Value>,
+    entries: VecDeque<Value>,
+    /// The number of entries before `entries`.
+    evicted: usize,
     promise: Option<Ballot>,
     accepted: Option<Ballot>,
     decided: usize,
     stop_sign: Option<StopSign>,
+}
+
+impl Log {
+    fn evict(&mut self) {
+        let count = self.entries.len().saturating_sub(KEPT_MAX);
+        self.entries.drain(..count);
+        self.evicted += count;
+    }
 }
 
 impl Storage<Value> for Log {
@@ -117,17 +131,19 @@ impl Storage<Value> for Log {
     }
 
     fn append_entry(&mut self, entry: Value) -> StorageResult<()> {
-        self.entries.push(entry);
+        self.entries.push_back(entry);
+        self.evict();
         Ok(())
     }
 
     fn append_entries(&mut self, entries: Vec<Value>) -> StorageResult<()> {
         self.entries.extend(entries);
+        self.evict();
         Ok(())
     }
 
     fn append_on_prefix(&mut self, from: usize, entries: Vec<Value>) -> StorageResult<()> {
-        self.entries.truncate(from);
+        self.entries.truncate(from - self.evicted);
         self.append_entries(entries)
     }
 
@@ -155,15 +171,15 @@ impl Storage<Value> for Log {
     }
 
     fn get_entries(&self, from: usize, to: usize) -> StorageResult<Vec<Value>> {
-        Ok(self.entries.get(from..to).unwrap_or_default().to_vec())
+        Ok(self.entries.range(from - self.evicted..to - self.evicted).cloned().collect())
     }
 
     fn get_log_len(&self) -> StorageResult<usize> {
-        Ok(self.entries.len())
+        Ok(self.evicted + self.entries.len())
     }
 
     fn get_suffix(&self, from: usize) -> StorageResult<Vec<Value>> {
-        Ok(self.entries.get(from..).unwrap_or_default().to_vec())
+        self.get_entries(from, self.get_log_len()?)
     }
 
     fn get_promise(&self) -> StorageResult<Option<Ballot>> {

@@ -1,13 +1,14 @@
-//! `raft-io`, with its own log in memory.
+//! `raft-io`, with a queue as its log.
 
 use std::collections::VecDeque;
 
-use raft_io::{Action, Event, Message, RaftConfig, RaftNode};
+use raft_io::{Action, Event, HardState, LogEntry, Message, RaftConfig, RaftLog, RaftNode};
 
 use super::Cluster;
+use crate::adapters::raft::KEPT_MAX;
 
 pub struct Nodes {
-    nodes: Vec<RaftNode>,
+    nodes: Vec<RaftNode<Log>>,
     network: VecDeque<(usize, Message)>,
     applied: Vec<u64>,
     reads: u64,
@@ -20,7 +21,8 @@ impl Cluster for Nodes {
             // The first node has the shortest timeout, so it becomes the leader.
             let timeout_ticks = if id == 0 { 10 } else { 100_000 };
             let config = config.with_election_timeout(timeout_ticks, timeout_ticks + 1);
-            RaftNode::new(config.with_max_batch(BATCH_MAX).with_snapshot_threshold(usize::MAX))
+            let config = config.with_max_batch(BATCH_MAX).with_snapshot_threshold(usize::MAX);
+            RaftNode::with_log(config, Log::default())
         };
         let nodes = (0..3).map(make).collect();
         let applied = vec![0; 3];
@@ -82,6 +84,68 @@ impl Nodes {
                 _ => {}
             }
         }
+    }
+}
+
+/// Keeps the newest [`KEPT_MAX`] entries, as the logs of the other libraries do.
+#[derive(Default)]
+struct Log {
+    entries: VecDeque<LogEntry>,
+    /// The number of entries before `entries`.
+    evicted: u64,
+    hard_state: HardState,
+}
+
+impl Log {
+    fn get(&self, index: u64) -> Option<&LogEntry> {
+        let offset = index.checked_sub(self.evicted + 1)?;
+        self.entries.get(usize::try_from(offset).ok()?)
+    }
+}
+
+impl RaftLog for Log {
+    fn last_index(&self) -> u64 {
+        self.evicted + self.entries.len() as u64
+    }
+
+    fn last_term(&self) -> u64 {
+        self.entries.back().map_or(0, |entry| entry.term)
+    }
+
+    fn term_at(&self, index: u64) -> Option<u64> {
+        if index == 0 { Some(0) } else { self.get(index).map(|entry| entry.term) }
+    }
+
+    fn entry(&self, index: u64) -> Option<LogEntry> {
+        self.get(index).cloned()
+    }
+
+    fn append(&mut self, entries: &[LogEntry]) -> raft_io::Result<()> {
+        for entry in entries {
+            if self.entries.len() == KEPT_MAX {
+                self.entries.pop_front();
+                self.evicted += 1;
+            }
+            self.entries.push_back(entry.clone());
+        }
+        Ok(())
+    }
+
+    fn truncate(&mut self, _from: u64) -> raft_io::Result<()> {
+        unreachable!("the leader never changes")
+    }
+
+    fn hard_state(&self) -> HardState {
+        self.hard_state
+    }
+
+    fn set_hard_state(&mut self, state: HardState) -> raft_io::Result<()> {
+        self.hard_state = state;
+        Ok(())
+    }
+
+    fn sync(&mut self) -> raft_io::Result<()> {
+        Ok(())
     }
 }
 
