@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use quorate_consensus::raft::{Config, Delivery, Message, Output, Raft};
-use quorate_consensus::{Instant, Membership, NodeId, Payload, Protocol as _};
-use quorate_core::Wire as _;
+use quorate_consensus::{Entry, Instant, Membership, NodeId, Payload, Protocol as _};
+use quorate_core::Wire;
 
 #[path = "costs/paxos.rs"]
 mod paxos;
@@ -17,11 +17,20 @@ struct Trio {
     nodes: Vec<Raft>,
     network: VecDeque<(NodeId, NodeId, Message)>,
     now: Instant,
-    messages: u64,
-    /// The encoded size of all messages, if it is counted.
-    bytes: Option<usize>,
+    costs: Costs,
+    /// Reused for all encodings, so that counting bytes allocates nothing.
+    buffer: BytesMut,
     /// The entries that the three nodes applied, if they are kept.
     applied: Option<Vec<Bytes>>,
+}
+
+/// The messages and records of all three nodes, with their encoded sizes.
+#[derive(Debug, Default, PartialEq)]
+struct Costs {
+    messages: usize,
+    message_bytes: usize,
+    writes: usize,
+    written_bytes: usize,
 }
 
 impl Trio {
@@ -32,8 +41,8 @@ impl Trio {
             nodes: (1..=3).map(|id| make(id).expect("the settings are valid")).collect(),
             network: VecDeque::new(),
             now: Instant::default(),
-            messages: 0,
-            bytes: None,
+            costs: Costs::default(),
+            buffer: BytesMut::new(),
             applied: None,
         };
         trio.nodes[0].campaign(trio.now);
@@ -74,15 +83,13 @@ impl Trio {
         while let Some(output) = self.nodes[index].poll_output() {
             match output {
                 Output::Send { to, message } => {
-                    self.messages += 1;
-                    if let Some(bytes) = &mut self.bytes {
-                        let mut encoded = BytesMut::new();
-                        message.encode(&mut encoded);
-                        *bytes += encoded.len();
-                    }
+                    self.costs.messages += 1;
+                    self.costs.message_bytes += self.encoded_bytes(&message);
                     self.network.push_back((NodeId(index as u64 + 1), to, message));
                 }
-                Output::Persist { write, .. } => {
+                Output::Persist { write, record } => {
+                    self.costs.writes += 1;
+                    self.costs.written_bytes += self.encoded_bytes(&record);
                     self.nodes[index].handle_persisted(self.now, write);
                 }
                 Output::Deliver(Delivery::Committed(entries)) => {
@@ -97,6 +104,12 @@ impl Trio {
             }
         }
     }
+
+    fn encoded_bytes(&mut self, value: &impl Wire) -> usize {
+        self.buffer.clear();
+        value.encode(&mut self.buffer);
+        self.buffer.len()
+    }
 }
 
 fn config(id: u64) -> Config {
@@ -105,14 +118,37 @@ fn config(id: u64) -> Config {
     config
 }
 
+/// The messages are two appends and their replies, and each node writes one record. The allocations
+/// are the vectors of the leader's record, two appends and three deliveries. Followers write the
+/// vectors that they receive.
 #[test]
-fn many_entries_at_once_share_their_allocations() {
-    let mut trio = Trio::elect();
-    let payloads = vec![Bytes::from_static(&[7; 128]); 64];
-    (0..100).for_each(|_| trio.commit(&payloads));
-    let counted = allocation_counter::measure(|| (0..100).for_each(|_| trio.commit(&payloads)));
-    println!("{} allocations for 6,400 entries", counted.count_total);
-    assert!(counted.count_total < 6_400, "{counted:?}");
+fn a_batch_costs_four_messages_three_writes_and_six_allocations() {
+    const BATCHES: usize = 100;
+    for (payload_bytes, depth) in [(128, 64), (16, 64), (128, 1)] {
+        let mut trio = Trio::elect();
+        let payloads = vec![Bytes::from(vec![7; payload_bytes]); depth];
+        // These fill the caches, and open the congestion windows.
+        (0..1_000).for_each(|_| trio.commit(&payloads));
+
+        trio.costs = Costs::default();
+        let allocated =
+            allocation_counter::measure(|| (0..BATCHES).for_each(|_| trio.commit(&payloads)));
+
+        // The headers of an entry, an append, a reply and a record have 13, 48, 28 and 16 bytes.
+        let entry_bytes = depth * (13 + payload_bytes);
+        let expected = Costs {
+            messages: BATCHES * 4,
+            message_bytes: BATCHES * 2 * (48 + entry_bytes + 28),
+            writes: BATCHES * 3,
+            written_bytes: BATCHES * 3 * (16 + entry_bytes),
+        };
+        let row = format!("{payload_bytes} B, depth {depth}");
+        assert_eq!(trio.costs, expected, "{row}");
+        let vectors = BATCHES as u64 * 6;
+        let vector_bytes = (depth * size_of::<Entry>()) as u64;
+        assert!(allocated.count_total <= vectors, "{row}: {allocated:?}");
+        assert!(allocated.bytes_total <= vectors * vector_bytes, "{row}: {allocated:?}");
+    }
 }
 
 /// A follower may sync once for each append, so the messages also limit the syncs.
@@ -121,24 +157,13 @@ fn a_new_leader_splits_only_its_first_batches() {
     let mut trio = Trio::elect();
     let payloads = vec![Bytes::from_static(&[7; 128]); 64];
     let messages = [(); 10].map(|()| {
-        let before = trio.messages;
+        let before = trio.costs.messages;
         trio.commit(&payloads);
-        trio.messages - before
+        trio.costs.messages - before
     });
     println!("messages of each batch: {messages:?}");
     assert!(messages[0] > 4, "the congestion window begins small: {messages:?}");
     assert_eq!(messages[5..], [4; 5], "two appends and their replies");
-}
-
-/// The vectors are those of the leader's record, two appends and three deliveries. Followers write
-/// the vectors that they receive.
-#[test]
-fn a_single_entry_costs_six_allocations() {
-    let mut trio = Trio::elect();
-    let payloads = [Bytes::from_static(&[7; 128])];
-    (0..1_000).for_each(|_| trio.commit(&payloads));
-    let counted = allocation_counter::measure(|| (0..100).for_each(|_| trio.commit(&payloads)));
-    assert!(counted.count_total <= 600, "{counted:?}");
 }
 
 #[test]
@@ -156,23 +181,23 @@ fn no_payload_is_copied() {
 #[test]
 fn a_payload_is_sent_once_to_each_follower() {
     let mut trio = Trio::elect();
-    trio.bytes = Some(0);
+    trio.costs = Costs::default();
     for _ in 0..10 {
         trio.commit(&[Bytes::from(vec![7; 5_000])]);
     }
     trio.idle(config(1).heartbeat_interval * 4);
-    let bytes = trio.bytes.expect("it is counted");
+    let bytes = trio.costs.message_bytes;
     println!("{bytes} bytes for 10 payloads of 5,000");
-    assert!(bytes <= 3 * 50_000 + 50_000, "{bytes}");
+    assert!(bytes <= 2 * 50_000 + 2_420, "{bytes}");
     assert!(2 * 50_000 <= bytes, "{bytes}");
 }
 
 #[test]
 fn an_idle_leader_exchanges_two_messages_per_peer_and_heartbeat() {
     let mut trio = Trio::elect();
-    let before = trio.messages;
+    let before = trio.costs.messages;
     trio.idle(config(1).heartbeat_interval * 10);
-    assert_eq!(trio.messages - before, 10 * 2 * 2);
+    assert_eq!(trio.costs.messages - before, 10 * 2 * 2);
 }
 
 #[test]

@@ -12,7 +12,7 @@ use std::collections::VecDeque;
 use std::ops::Range;
 
 use super::Query;
-use crate::{Entry, Index, LogId, Term};
+use crate::{Entry, Index, LogId, Payload, Term};
 
 /// The log in memory. Entries that are not cached are durable, and can be fetched from storage.
 ///
@@ -114,13 +114,21 @@ impl Log {
         self.cached.push_back(entry);
     }
 
-    /// Appends copies of the entries of `batch`.
-    pub(super) fn extend(&mut self, batch: &Batch) {
+    /// Appends the entries of `batch`, and leaves clones in their place.
+    pub(super) fn extend(&mut self, batch: &mut Batch) {
         for entry in &batch.entries {
             self.advance(entry.id());
-            self.cached.push_back(entry.clone());
         }
         self.cached_bytes += batch.bytes;
+
+        if let [entry] = batch.entries.as_slice() {
+            self.cached.push_back(entry.clone());
+            return;
+        }
+        // Many entries are cloned faster into a vector than into the queue.
+        let start = self.cached.len();
+        self.cached.extend(batch.entries.drain(..));
+        self.clone_range(start..self.cached.len(), &mut batch.entries);
     }
 
     /// Makes `id` the last entry.
@@ -161,11 +169,15 @@ impl Log {
 
     /// Drops the oldest cached entries that are durable, until at most `max_bytes` are left.
     pub(super) fn evict(&mut self, max_bytes: usize) {
-        while max_bytes < self.cached_bytes
-            && self.cached.front().is_some_and(|first| first.index <= self.durable_index)
-        {
-            self.forget_first();
+        let mut count = 0;
+        for entry in &self.cached {
+            if self.cached_bytes <= max_bytes || entry.index > self.durable_index {
+                break;
+            }
+            self.cached_bytes -= entry.cost_bytes();
+            count += 1;
         }
+        self.cached.drain(..count);
     }
 
     /// Drops the durable entries up to `last` from memory.
@@ -233,7 +245,8 @@ impl Log {
             |index| usize::try_from(first.distance_to(index)).expect("the value fits into memory");
         let start = offset(from);
         if from == last {
-            return Some(Batch::new(vec![self.cached[start].clone()]));
+            let entry = &self.cached[start];
+            return Some(Batch { entries: vec![entry.clone()], bytes: entry.cost_bytes() });
         }
         // Count first: the vector is then allocated once, with the right capacity.
         let mut end = start;
@@ -248,7 +261,9 @@ impl Log {
                 end += 1;
             }
         }
-        Some(Batch { entries: self.slices(start..end).concat(), bytes })
+        let mut entries = Vec::with_capacity(end - start);
+        self.clone_range(start..end, &mut entries);
+        Some(Batch { entries, bytes })
     }
 
     /// Returns the query for the entries `from..=last`, of which the first is not cached. Cached
@@ -264,6 +279,29 @@ impl Log {
             && entries.iter().zip(indexes).all(|(entry, index)| {
                 entry.index == index && self.term_at(index) == Some(entry.term)
             })
+    }
+
+    /// Appends clones of a range of `cached` to `target`.
+    ///
+    /// A payload that is moved right after its clone stalls the processor until the stores of the
+    /// clone are complete. In a group of four, the next clones use that time.
+    fn clone_range(&self, range: Range<usize>, target: &mut Vec<Entry>) {
+        for slice in self.slices(range) {
+            let (groups, rest) = slice.as_chunks::<4>();
+            for group in groups {
+                let mut payloads = [
+                    group[0].payload.clone(),
+                    group[1].payload.clone(),
+                    group[2].payload.clone(),
+                    group[3].payload.clone(),
+                ];
+                target.extend(group.iter().zip(&mut payloads).map(|(entry, payload)| Entry {
+                    payload: std::mem::replace(payload, Payload::Blank),
+                    ..*entry
+                }));
+            }
+            target.extend_from_slice(rest);
+        }
     }
 
     /// Returns a range of `cached`, which may wrap around the end of its buffer. Slices are
@@ -283,7 +321,6 @@ impl Log {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::Payload;
 
     /// Makes a log whose entries have these terms, from index 1 on.
     fn log(terms: &[u64]) -> Log {

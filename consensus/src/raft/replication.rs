@@ -78,8 +78,8 @@ impl Raft {
             return false;
         }
         self.truncate_suffix(first);
-        let batch = Batch::new(entries);
-        self.log.extend(&batch);
+        let mut batch = Batch::new(entries);
+        self.log.extend(&mut batch);
         let memberships = memberships_in(&batch.entries);
         self.persist(batch);
         for (index, membership) in memberships {
