@@ -55,17 +55,23 @@ impl<I: Clone + Ord> CausalContext<I> {
     /// Adds a dot, and returns whether it is new. A dot with the counter 0 is invalid, and never
     /// added. Takes O(log n) time if dots are added in order.
     pub fn insert(&mut self, dot: Dot<I>) -> bool {
-        let Dot { by, counter } = dot;
-        if counter == 0 {
-            return false;
+        self.search_and_insert(dot, &mut 0)
+    }
+
+    /// Does the same as [`insert`](Self::insert), in constant time if `dot` follows the last dot of
+    /// its id and `hint` is the position of that id. Accepts any `hint`, and updates it.
+    #[doc(hidden)]
+    #[inline]
+    pub fn insert_hinted(&mut self, dot: Dot<I>, hint: &mut usize) -> bool {
+        if let Some((id, ranges)) = self.entries.get_mut(*hint)
+            && *id == dot.by
+            && let Some((_, last)) = ranges.last_mut()
+            && last.checked_add(1) == Some(dot.counter)
+        {
+            *last = dot.counter;
+            return true;
         }
-        match self.find(&by) {
-            Ok(at) => insert(&mut self.entries[at].1, counter),
-            Err(at) => {
-                self.entries.insert(at, (by, smallvec![(counter, counter)]));
-                true
-            }
-        }
+        self.search_and_insert(dot, hint)
     }
 
     /// Returns whether the set has the dot.
@@ -175,6 +181,26 @@ impl<I: Clone + Ord> CausalContext<I> {
     #[must_use]
     pub const fn is_empty(&self) -> bool {
         self.entries.is_empty()
+    }
+
+    /// Adds a dot, and sets `position` to that of its id. Returns whether the dot is new.
+    #[inline(never)]
+    fn search_and_insert(&mut self, dot: Dot<I>, position: &mut usize) -> bool {
+        let Dot { by, counter } = dot;
+        if counter == 0 {
+            return false;
+        }
+        match self.find(&by) {
+            Ok(at) => {
+                *position = at;
+                insert(&mut self.entries[at].1, counter)
+            }
+            Err(at) => {
+                *position = at;
+                self.entries.insert(at, (by, smallvec![(counter, counter)]));
+                true
+            }
+        }
     }
 
     fn find(&self, id: &I) -> Result<usize, usize> {

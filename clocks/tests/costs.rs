@@ -8,12 +8,13 @@ use std::mem::size_of;
 
 use allocation_counter::measure;
 use quorate_clocks::{
-    CausalContext, Dot, HybridClock, IntervalTreeClock, ManualSource, NodeId, Stamp, Timestamp,
-    VersionVector, VersionedStore, Wall,
+    CausalContext, ClockBound, Dot, HybridClock, IntervalTreeClock, ManualSource, NodeId, Stamp,
+    TimeSource, Timestamp, Unbounded, VersionVector, VersionedStore, Wall,
 };
 
 thread_local! {
     static COMPARED: Cell<u64> = const { Cell::new(0) };
+    static TIME_READS: Cell<u64> = const { Cell::new(0) };
 }
 
 /// An id that counts its comparisons.
@@ -121,6 +122,43 @@ fn frequent_operations_do_not_allocate() {
         assert!(store.get_at("k", at(1)).is_ok_and(|found| found.is_some()));
     });
     assert_eq!(allocated.count_total, 0);
+}
+
+/// A source that counts its reads, which take most of the time of a timestamp.
+struct CountedSource(ManualSource);
+
+impl TimeSource for CountedSource {
+    fn wall(&self) -> Wall {
+        TIME_READS.set(TIME_READS.get() + 1);
+        self.0.wall()
+    }
+
+    fn bound(&self) -> Result<ClockBound, Unbounded> {
+        TIME_READS.set(TIME_READS.get() + 1);
+        self.0.bound()
+    }
+}
+
+#[test]
+fn a_timestamp_reads_the_time_once_and_allocates_nothing() {
+    let source = CountedSource(ManualSource::new(Wall(0)));
+    let clock = HybridClock::builder(source).build().expect("the default settings are valid");
+    TIME_READS.set(0);
+    let allocated = measure(|| {
+        for _ in 0..1_000 {
+            clock.now().expect("the clock can issue a stamp");
+        }
+    });
+    assert_eq!((TIME_READS.get(), allocated.count_total), (1_000, 0));
+}
+
+#[test]
+fn the_next_dot_of_a_hinted_id_needs_no_search() {
+    let dot = |id, counter| Dot { by: Counted(id), counter };
+    let mut seen: CausalContext<Counted> = (0..100).map(|id| dot(id, 1)).collect();
+    let mut hint = 0;
+    assert!(seen.insert_hinted(dot(50, 2), &mut hint));
+    assert_eq!(compared(|| assert!(seen.insert_hinted(dot(50, 3), &mut hint))), 0);
 }
 
 /// Returns the overhead in bytes of a version, for 10,000 keys with `versions` versions each.

@@ -75,6 +75,19 @@ proptest! {
         let is_whole = a.iter().all(follows);
         prop_assert_eq!(one.vector().is_some(), is_whole);
     }
+
+    #[test]
+    fn a_hint_never_changes_the_result_of_an_insertion(
+        steps in prop::collection::vec((0..4_u8, 0..8_u64, 0..6_usize), 0..60),
+    ) {
+        let mut plain = CausalContext::default();
+        let mut hinted = CausalContext::default();
+        for (by, counter, mut hint) in steps {
+            let is_new = plain.insert(Dot { by, counter });
+            prop_assert_eq!(hinted.insert_hinted(Dot { by, counter }, &mut hint), is_new);
+            prop_assert_eq!(&hinted, &plain);
+        }
+    }
 }
 
 fn dots() -> impl Strategy<Value = BTreeSet<(u8, u64)>> {
