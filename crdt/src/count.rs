@@ -68,6 +68,14 @@ impl Count {
         }
     }
 
+    /// Returns the sum of a total, or `None` for a reset.
+    pub(crate) const fn sum_mut(&mut self) -> Option<&mut i128> {
+        match self {
+            Self::Total { sum, .. } => Some(sum),
+            Self::Reset { .. } => None,
+        }
+    }
+
     /// Returns the reset that replaces all of `entries`, or `None` if there is no total.
     pub(crate) fn reset(entries: &[Dotted<impl Counted>]) -> Option<Self> {
         let mut candidates = Vec::new();

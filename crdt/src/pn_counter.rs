@@ -40,7 +40,13 @@ pub struct PnCounter {
 
 impl PnCounter {
     /// Adds `amount`, which may be negative.
+    #[inline]
     pub fn add(&mut self, amount: i64) {
+        // Fast path: this replica continues the total of its last write.
+        if let Some(sum) = self.store.rewrite_last(Count::sum_mut) {
+            *sum += i128::from(amount);
+            return;
+        }
         self.store.update((), |own_entries, dot| Count::add(own_entries, amount, dot));
     }
 
@@ -98,5 +104,53 @@ impl Value for PnCounter {
 
     fn garbage(entries: &[Dotted<Count>], is_settled: impl Fn(&Dot) -> bool) -> Vec<Dot> {
         Count::garbage(entries, is_settled)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_core::SplitMix64;
+
+    use super::*;
+    use crate::ReplicaId;
+
+    /// Makes random changes to three replicas. Returns the state of the changed one after each.
+    fn history(seed: u64, add: fn(&mut PnCounter, i64)) -> Vec<String> {
+        let mut random = SplitMix64::new(seed);
+        let mut counters = [1, 2, 3].map(|id| PnCounter::new(ReplicaId(id)));
+        let mut states = Vec::new();
+        for amount in -50..50 {
+            let [counter, other, _] = &mut counters;
+            match random.below(12) {
+                0 => counter.reset(),
+                1 => counter.store.skip_counters(2),
+                2 => counter.store.set_id(ReplicaId(counter.store.id().0 + 3)),
+                3 => {
+                    let savepoint = counter.store.begin();
+                    add(counter, amount);
+                    let changes = counter.store.end(savepoint).expect("it began in this store");
+                    counter.store.undo(savepoint, changes);
+                }
+                4 | 5 => counter.merge(other),
+                6 => counters.rotate_left(1),
+                _ => add(counter, amount),
+            }
+            let store = &counters[0].store;
+            let dots = (store.live(), store.causes(), store.seen_count(), store.next_dot());
+            states.push(format!("{store:?} {dots:?}"));
+        }
+        states
+    }
+
+    #[test]
+    fn the_fast_path_of_an_addition_equals_an_update() {
+        let update = |counter: &mut PnCounter, amount| {
+            counter.store.update((), |own_entries, dot| Count::add(own_entries, amount, dot));
+        };
+        for seed in 0..30 {
+            for (fast, general) in history(seed, PnCounter::add).iter().zip(history(seed, update)) {
+                assert_eq!(*fast, general, "seed {seed}");
+            }
+        }
     }
 }

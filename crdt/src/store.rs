@@ -45,9 +45,13 @@ pub struct Store<K, P> {
     /// The next dot of `id` has the counter after this one.
     counter: u64,
     entries: BTreeMap<K, Entries<P>>,
+    /// The position of this replica among the entries of the last updated key. It may be outdated.
+    own_hint: usize,
     /// The key of each entry, by its dot.
     keys: DotIndex<K>,
     seen: Context,
+    /// The position in `seen` of the writer of the last new dot. It may be outdated.
+    seen_hint: usize,
     /// The number of dots in `seen`.
     seen_count: u128,
     /// The dot of the last write of this copy.
@@ -68,8 +72,10 @@ impl<K: Clone + Ord, P: Clone + Ord> Store<K, P> {
             former_ids: BTreeSet::new(),
             counter: 0,
             entries: BTreeMap::new(),
+            own_hint: 0,
             keys: DotIndex::new(),
             seen: Context::default(),
+            seen_hint: 0,
             seen_count: 0,
             last_write: None,
             received: Context::default(),
@@ -259,7 +265,7 @@ impl<K: Clone + Ord, P: Clone + Ord> Store<K, P> {
         }
     }
 
-    /// Uses up the next dot of this replica.
+    /// Uses up the next dot of this replica. `rewrite_last` repeats these steps.
     fn take_dot(&mut self) -> Dot {
         let dot = self.next_dot();
         self.see_new(dot);
@@ -282,7 +288,7 @@ impl<K: Clone + Ord, P: Clone + Ord> Store<K, P> {
         if dot.by == self.id {
             self.counter = self.counter.max(dot.counter);
         }
-        self.seen.insert(dot);
+        self.seen.insert_hinted(dot, &mut self.seen_hint);
         self.seen_count += 1;
         self.note(|| Step::Seen(dot));
     }

@@ -8,9 +8,11 @@ use std::cmp::Ordering;
 
 use bytes::{Bytes, BytesMut};
 use quorate_crdt::quorate_core::{DecodeError, Wire};
-use quorate_crdt::{CausalLog, Crdt, Delta, Digest, GCounter, OrMap, OrSet, ReplicaId, RwSet};
+use quorate_crdt::{
+    CausalLog, Crdt, Delta, Digest, GCounter, OrMap, OrSet, PnCounter, ReplicaId, RwSet,
+};
 
-use crate::cluster::{Cluster, encode};
+use crate::cluster::{Cluster, Traffic, encode};
 
 thread_local! {
     static COMPARISONS: Cell<u64> = const { Cell::new(0) };
@@ -188,6 +190,42 @@ fn the_delta_of_a_write_does_not_depend_on_the_elements_or_the_writers() {
         })
     };
     assert_about_equal(cost(1000), cost(10_000));
+}
+
+#[test]
+fn additions_to_a_counter_allocate_nothing_and_share_one_entry() {
+    let mut counter = PnCounter::new(ReplicaId(50));
+    counter.add(1);
+    for id in (1..=100).filter(|id| *id != 50) {
+        let mut other = PnCounter::new(ReplicaId(id));
+        other.add(1);
+        counter.merge(&other);
+    }
+
+    let allocated = allocation_counter::measure(|| (0..1000).for_each(|_| counter.add(1)));
+    assert_eq!(allocated.count_total, 0);
+    assert_eq!(counter.value(), 1100);
+
+    let ((), delta) = counter.mutate(|counter| (0..1000).for_each(|_| counter.add(1)));
+    assert_eq!(encode(&delta).len(), 38);
+}
+
+#[test]
+fn a_replicated_addition_costs_one_write_on_each_node() {
+    let mut cluster = Cluster::<PnCounter>::new(3, |_| {});
+    cluster.write(0, |counter| counter.add(1));
+    cluster.run_for(2);
+    cluster.traffic = Traffic::default();
+    cluster.nodes.iter_mut().for_each(|node| node.log.clear());
+
+    cluster.write(0, |counter| counter.add(1));
+    (0..20).for_each(|_| cluster.step());
+
+    assert!(cluster.are_equal());
+    let records: Vec<Bytes> = cluster.nodes.iter().flat_map(|node| &node.log).map(encode).collect();
+    let Traffic { messages, bytes, .. } = cluster.traffic;
+    assert_eq!((messages, bytes), (6, 292), "messages and their bytes");
+    assert_eq!((records.len(), records.concat().len()), (3, 78), "records and their bytes");
 }
 
 #[test]

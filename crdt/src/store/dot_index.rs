@@ -93,6 +93,7 @@ impl<K> DotIndex<K> {
     }
 
     /// Moves the key of `old` to `counter`, which is greater than all live ones of its replica.
+    #[inline]
     pub(super) fn renumber(&mut self, old: Dot, counter: u64) {
         let column = self.column_mut(old.by);
         // Fast path: the last slot stays the last one.
@@ -102,10 +103,7 @@ impl<K> DotIndex<K> {
             last.counter = counter;
             return;
         }
-        if let Some(key) = self.remove(&old) {
-            // Not a push: a change that was undone may have left a vacant slot with this counter.
-            self.insert(Dot { by: old.by, counter }, key);
-        }
+        self.move_to_new_slot(old, counter);
     }
 
     pub(super) const fn len(&self) -> usize {
@@ -147,16 +145,30 @@ impl<K> DotIndex<K> {
         self.columns.iter().flat_map(|column| self.range(column.by, 0..=u64::MAX))
     }
 
+    #[inline(never)]
+    fn move_to_new_slot(&mut self, old: Dot, counter: u64) {
+        if let Some(key) = self.remove(&old) {
+            // Not a push: a change that was undone may have left a vacant slot with this counter.
+            self.insert(Dot { by: old.by, counter }, key);
+        }
+    }
+
     fn column(&self, by: ReplicaId) -> Option<&Column<K>> {
         let at = self.find_column(by).ok()?;
         Some(&self.columns[at])
     }
 
     /// Returns the column of `by`. Adds it if there is none.
+    #[inline]
     fn column_mut(&mut self, by: ReplicaId) -> &mut Column<K> {
         if self.columns.get(self.last_used).is_some_and(|column| column.by == by) {
             return &mut self.columns[self.last_used];
         }
+        self.find_or_add_column(by)
+    }
+
+    #[inline(never)]
+    fn find_or_add_column(&mut self, by: ReplicaId) -> &mut Column<K> {
         let at = match self.find_column(by) {
             Ok(at) => at,
             Err(at) => {

@@ -4,6 +4,7 @@ use std::borrow::Borrow;
 
 use super::journal::Step;
 use super::{Dotted, Entries, Entry, Store};
+use crate::ReplicaId;
 use crate::dots::Dot;
 
 /// The new entry that [`Store::update`] writes.
@@ -43,7 +44,8 @@ impl<K: Clone + Ord, P: Clone + Ord> Store<K, P> {
             return;
         };
         // The entries are sorted by dot, so those of this replica are adjacent.
-        let own_first = entries.partition_point(|entry| entry.dot.by < dot.by);
+        let own_first = first_of(dot.by, entries, self.own_hint);
+        self.own_hint = own_first;
         let own_count = entries[own_first..].iter().take_while(|it| it.dot.by == dot.by).count();
         let own_end = own_first + own_count;
         let own = &mut entries[own_first..own_end];
@@ -127,4 +129,51 @@ impl<K: Clone + Ord, P: Clone + Ord> Store<K, P> {
             self.note(|| Step::Removed(Entry { key, dot, payload }));
         }
     }
+}
+
+impl<P: Clone + Ord> Store<(), P> {
+    /// The fast path of [`update`](Self::update) for a run of local writes. Gives the next dot to
+    /// the entry of the last write, and returns the part of it that `select` picks, to be changed.
+    ///
+    /// Returns `None` and changes nothing if the write needs `update`.
+    #[inline]
+    pub(crate) fn rewrite_last<T>(
+        &mut self,
+        select: impl FnOnce(&mut P) -> Option<&mut T>,
+    ) -> Option<&mut T> {
+        // Only `update` draws an id, records the former entry, and clears the received dots.
+        if self.needs_id || self.journal.is_some() || !self.received.is_empty() {
+            return None;
+        }
+        let dot = self.next_dot();
+        let last = Dot { by: self.id, counter: self.counter };
+        let entry = self.entries.get_mut(&())?.get_mut(self.own_hint)?;
+        if entry.dot != last {
+            return None;
+        }
+        let part = select(&mut entry.payload)?;
+
+        // No dot lies between the two, so the entries stay sorted.
+        entry.dot = dot;
+        self.keys.renumber(last, dot.counter);
+
+        // The rest of `take_dot` has no effect after the checks above.
+        self.counter = dot.counter;
+        self.seen.insert_hinted(dot, &mut self.seen_hint);
+        self.seen_count += 1;
+        self.last_write = Some(dot);
+        Some(part)
+    }
+}
+
+/// Returns the number of entries before those of `writer`. Needs no search if that is `hint`.
+fn first_of<P>(writer: ReplicaId, entries: &[Dotted<P>], hint: usize) -> usize {
+    let is_before = |entry: &Dotted<P>| entry.dot.by < writer;
+    if let Some((before, after)) = entries.split_at_checked(hint)
+        && before.last().is_none_or(is_before)
+        && !after.first().is_some_and(is_before)
+    {
+        return hint;
+    }
+    entries.partition_point(is_before)
 }
