@@ -1,12 +1,13 @@
 //! Counts the memory and the allocations of placements and hosts.
 
+use std::cell::Cell;
 use std::hint::black_box;
 
 use allocation_counter::measure;
 use quorate_partitioning::quorate_core::{Instant, Output, Protocol as _};
 use quorate_partitioning::{
-    Host, Maglev, Mover, Node, NodeId, PartitionId, Placement, Rendezvous, Ring, TableSize, Xxh3,
-    host, mover,
+    Host, KeyHash, Maglev, Mover, Node, NodeId, PartitionId, Placement, Rendezvous, Ring,
+    TableSize, Xxh3, host, mover,
 };
 
 #[test]
@@ -46,6 +47,34 @@ fn a_lookup_allocates_nothing() {
         });
         assert_eq!(info.count_total, 0, "{name}");
     }
+}
+
+/// A hash that counts its calls.
+#[derive(Clone, Copy, Debug)]
+struct CountedHash;
+
+thread_local! {
+    static HASHES: Cell<u64> = const { Cell::new(0) };
+}
+
+impl KeyHash for CountedHash {
+    const NAME: &'static str = Xxh3::NAME;
+
+    fn hash(&self, key: &[u8]) -> u64 {
+        HASHES.set(HASHES.get() + 1);
+        Xxh3.hash(key)
+    }
+}
+
+#[test]
+fn a_lookup_in_a_ring_hashes_its_key_once() {
+    let nodes = (1..=100).map(Node::new);
+    let ring = Ring::hashed(160).hash(CountedHash).nodes(nodes).build().expect("the ring is valid");
+    HASHES.set(0);
+    for key in 0..1_000_u32 {
+        black_box(ring.owner(&key.to_le_bytes()));
+    }
+    assert_eq!(HASHES.get(), 1_000);
 }
 
 #[test]
