@@ -212,8 +212,7 @@ where
         // The deadline of a busy core moves with most events, and mostly to a later time. An alarm
         // that rings too early now and then costs less than a new one in each round.
         let compact_at = obsolete.deadline().filter(|_| compaction.is_terminated());
-        let deadlines = [host.core.poll_timeout(), unsynced.retry_at, compact_at];
-        let deadline = deadlines.into_iter().flatten().min().unwrap_or(NEVER);
+        let deadline = earliest([host.core.poll_timeout(), unsynced.retry_at, compact_at]);
         if deadline < alarm_at {
             alarm.set(timer.sleep_until(deadline).fuse());
             alarm_at = deadline;
@@ -239,12 +238,20 @@ where
             () = alarm => alarm_at = NEVER,
         }
         host.handle_waiting(&transport, &timer);
-        host.core.handle_timeout(timer.now());
-        // Let other futures of the same task run, such as the sockets of the transport.
-        rounds = (rounds + 1) % ROUNDS_MAX;
-        if rounds == 0 {
-            yield_now().await;
-        }
+        yield_if_due(&mut rounds).await;
+    }
+}
+
+fn earliest(deadlines: [Option<Instant>; 3]) -> Instant {
+    deadlines.into_iter().flatten().min().unwrap_or(NEVER)
+}
+
+/// Counts a round. Now and then, lets other futures of the same task run, such as the sockets of
+/// the transport.
+async fn yield_if_due(rounds: &mut u32) {
+    *rounds = (*rounds + 1) % ROUNDS_MAX;
+    if *rounds == 0 {
+        yield_now().await;
     }
 }
 
@@ -296,7 +303,7 @@ impl Unsynced {
 
 impl<P: Protocol<Message: Wire>, A: Application<P>> Host<P, A> {
     /// Handles the commands and frames that are waiting already, up to a limit for each, so that
-    /// their records share a sync.
+    /// their records share a sync. Then handles the deadline.
     fn handle_waiting(&mut self, transport: &impl Transport, timer: &impl Timer) {
         let commands = Arc::clone(&self.commands);
         for command in std::iter::from_fn(|| commands.try_pop()).take(BURST) {
@@ -306,6 +313,7 @@ impl<P: Protocol<Message: Wire>, A: Application<P>> Host<P, A> {
         for (from, frame) in std::iter::from_fn(more).take(BURST) {
             self.handle_frame(timer.now(), from, frame);
         }
+        self.core.handle_timeout(timer.now());
     }
 
     fn handle_frame(&mut self, now: Instant, from: NodeId, mut frame: Bytes) {
