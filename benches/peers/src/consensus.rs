@@ -17,6 +17,7 @@ use std::io;
 use std::time::Instant;
 
 use crate::report::{Results, Row, median};
+use crate::rounds::Spread;
 
 /// Three nodes with a leader.
 pub trait Cluster {
@@ -58,7 +59,7 @@ const PEERS: [Peer; 4] = [
         elect: boxed::<omnipaxos::Nodes>,
         targets: [1.2, 1.2],
     },
-    Peer { name: "raft-io", version: "1.0.0", elect: boxed::<raft_io::Nodes>, targets: [2.0, 1.0] },
+    Peer { name: "raft-io", version: "1.0.0", elect: boxed::<raft_io::Nodes>, targets: [2.0, 1.2] },
 ];
 
 fn boxed<C: Cluster + 'static>(depth: usize, bytes: usize) -> Box<dyn Cluster> {
@@ -67,7 +68,7 @@ fn boxed<C: Cluster + 'static>(depth: usize, bytes: usize) -> Box<dyn Cluster> {
 
 /// Runs all rows.
 pub fn run(is_quick: bool) -> io::Result<Results> {
-    let rounds = if is_quick { 3 } else { 5 };
+    let rounds = rounds(is_quick);
     let mut rows = Vec::new();
     for bytes in [128, 16, 1024, 65536] {
         for depth in [64, 1, 16, 1024] {
@@ -81,8 +82,23 @@ pub fn run(is_quick: bool) -> io::Result<Results> {
     rows.extend(clients::rows(rounds));
     rows.extend(quorum::rows(rounds));
     rows.push(idle::row(if is_quick { 1000 } else { 10_000 }));
-    rows.extend(disk::rows(rounds)?);
+    rows.extend(disk::rows(is_quick)?);
     Ok(Results { rows, ..Results::default() })
+}
+
+/// Runs the commits in memory that have a floor.
+pub fn run_memory(is_quick: bool) -> io::Result<Results> {
+    let rounds = rounds(is_quick);
+    Ok([commit(128, 64, rounds), commit(128, 1, rounds), commit(16, 64, rounds)].concat().into())
+}
+
+/// Runs the durable commits.
+pub fn run_durable(is_quick: bool) -> io::Result<Results> {
+    Ok(disk::rows(is_quick)?.into())
+}
+
+const fn rounds(is_quick: bool) -> usize {
+    if is_quick { 3 } else { 5 }
 }
 
 /// Measures commits of entries of `bytes`, `depth` at a time.
@@ -107,12 +123,23 @@ fn commit(bytes: usize, depth: usize, rounds: usize) -> Vec<Row> {
     let target = |peer: &Peer| match (bytes, depth) {
         (128, 64) => Some(peer.targets[0]),
         (128, 1) => Some(peer.targets[1]),
+        (16, 64) if peer.name == "omnipaxos" => Some(1.2),
         _ => None,
     };
     // raft-io is the last peer. It is faster than ours only for single small entries.
     let peers = if depth == 1 && bytes <= 128 { &PEERS[..] } else { &PEERS[..PEERS.len() - 1] };
     let row = format!("commit {bytes} B, depth {depth}");
-    compare(&row, "ns/entry", peers, rounds, measure, target)
+    let mut rows = compare(&row, "ns/entry", peers, rounds, measure, target);
+
+    for row in &mut rows {
+        let floor = match (bytes, depth, row.peer) {
+            (128, 64, "raft") => 2.5,
+            (16, 64, "omnipaxos") | (128, 1, "raft-io") => 0.9,
+            _ => continue,
+        };
+        row.note_floor(floor);
+    }
+    rows
 }
 
 /// Measures reads that follow one another. Each one contacts a quorum.
@@ -150,16 +177,16 @@ fn compare(
             values[index].push(measure(&peers[index]));
         }
     }
-    let medians: Vec<f64> = values.into_iter().map(median).collect();
-    let rows = peers.iter().zip(&medians).skip(1).filter(|(_, value)| !value.is_nan());
-    rows.map(|(peer, value)| Row {
+    let rows = peers.iter().zip(&values).skip(1).filter(|(_, theirs)| !theirs[0].is_nan());
+    rows.map(|(peer, theirs)| Row {
         family: "consensus",
         row: row.to_owned(),
         peer: peer.name,
         version: peer.version,
         unit,
-        ours: medians[0],
-        peer_value: *value,
+        ours: median(values[0].clone()),
+        peer_value: median(theirs.clone()),
+        spread: Spread::of(&values[0], theirs),
         target: target(peer),
         note: String::new(),
     })

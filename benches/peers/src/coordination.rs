@@ -49,6 +49,7 @@ pub fn run(is_quick: bool) -> io::Result<Results> {
             unit: "us",
             ours: median(ours),
             peer_value: median(theirs),
+            spread: None,
             target: Some(target),
             note: format!("etcd with a kept lease: {}", short(median(with_kept_lease))),
         });

@@ -22,17 +22,26 @@ use crate::node::build;
 use crate::node::cluster::{Cluster, Cost, Program};
 use crate::node::etcd::version;
 use crate::report::{Results, Row};
-use crate::rounds::medians;
+use crate::rounds::{medians, spread};
 use client::{Client, Load, Route};
 use restart::{Filled, Restart};
 
 /// Runs the chosen rows.
 pub fn run(is_quick: bool) -> io::Result<Results> {
+    compare(env::var("PEERS_ROWS").unwrap_or_default(), is_quick)
+}
+
+/// Runs the rows of puts.
+pub fn run_puts(is_quick: bool) -> io::Result<Results> {
+    compare("put ".to_owned(), is_quick)
+}
+
+fn compare(filter: String, is_quick: bool) -> io::Result<Results> {
     let ours = build::system("mini-etcd", "MINI_ETCD_BIN")?;
     let mut comparison = Comparison {
         programs: vec![Program::MiniEtcd(ours)],
         version: "",
-        filter: env::var("PEERS_ROWS").unwrap_or_default(),
+        filter,
         size: if is_quick { QUICK } else { FULL },
     };
     if let Some(path) = env::var_os("ETCD_BIN").map(PathBuf::from) {
@@ -78,7 +87,8 @@ impl Comparison {
         for (index, case) in cases.iter().enumerate() {
             let name = if case.is_main { format!("**{}**", case.name) } else { case.name.into() };
             let time = medians(&samples, |costs| costs[index].time);
-            rows.push(case.with_floor(self.row(&name, "us", case.aim, time)));
+            let spread = spread(&samples, |costs| costs[index].time);
+            rows.push(case.with_floor(Row { spread, ..self.row(&name, "us", case.aim, time) }));
             if case.is_main {
                 let cpu = medians(&samples, |costs| costs[index].cpu);
                 let name = format!("{name}, CPU time");
@@ -137,6 +147,7 @@ impl Comparison {
             unit,
             ours,
             peer_value,
+            spread: None,
             target: Some(aim),
             note: String::new(),
         }
@@ -169,8 +180,7 @@ impl Case {
 
     fn with_floor(&self, mut row: Row) -> Row {
         if !row.ratio().is_nan() {
-            let verdict = if row.ratio() >= self.floor { "met" } else { "missed" };
-            row.note = format!("(floor {:.1} {verdict})", self.floor);
+            row.note_floor(self.floor);
         }
         row
     }
@@ -178,11 +188,11 @@ impl Case {
 
 const CASES: [Case; 6] = [
     Case {
-        floor: 1.0,
+        floor: 2.2,
         is_main: true,
         ..Case::new("put 256 B, 64 streams", Load::Put { streams: 64 }, 40_000, 3.0)
     },
-    Case::new("put 256 B, 1 stream", Load::Put { streams: 1 }, 1_000, 1.5),
+    Case { floor: 1.4, ..Case::new("put 256 B, 1 stream", Load::Put { streams: 1 }, 1_000, 2.0) },
     Case::new("get at the leader, 64 streams", Load::Get(Route::Leader), 30_000, 3.0),
     Case::new("get at all members, 64 streams", Load::Get(Route::AllMembers), 30_000, 3.0),
     Case::new("one change to 1,000 watches, 3 streams", Load::Watch { streams: 3 }, 100, 2.0),

@@ -1,22 +1,13 @@
 //! Compares our crates with other libraries: with the same work and the same durability, in the
 //! same folder, in alternating rounds.
 //!
-//! `cargo run --release --manifest-path benches/peers/Cargo.toml -- [family] [--quick] [--json]`
+//! `cargo run --release --manifest-path benches/peers/Cargo.toml -- [name].. [--quick] [--json]`
 //!
-//! A family is `clocks`, `consensus`, `coordination`, `crdt`, `etcd`, `kafka`, `membership`,
-//! `node`, `partitioning`, `postgres`, `replication`, `resilience`, `shards`, `shop`, `sim`,
-//! `sql`, `transactions`, `transport`, `wal` or `zookeeper`. Some have parts that can be run alone:
+//! A name is that of a family in [`FAMILIES`], or of a part in [`PARTS`]. Without a name, all
+//! families run.
 //!
-//! - `kafka-produce` and `kafka-kcat`
-//! - `node-secured`
-//! - `replication-appends`, `replication-quorum`, `replication-tree` and `replication-growth`
-//! - `shards-appends`, `shards-raft`, `shards-openraft`, `shards-memory` and `shards-redb`
-//! - `shop-proxy` and `shop-outage`
-//! - `transactions-mvcc`
-//! - `wal-appends`, `wal-reads`, `wal-waits` and `wal-losses`
-//!
-//! A run of a family without `--quick` writes its section of `recorded.txt`, from which
-//! `cargo xtask peers` makes `RESULTS.md`. That page begins with the rule for choosing peers.
+//! A run without `--quick` writes its results to `recorded.txt`, from which `cargo xtask peers`
+//! makes `RESULTS.md`. That page begins with the rule for choosing peers.
 
 #[cfg(any(feature = "libraries", feature = "shards"))]
 mod adapters;
@@ -45,6 +36,7 @@ mod postgres;
 #[expect(dead_code, reason = "only the tests use all of it")]
 #[path = "../../../consensus/tests/simulation/raft.rs"]
 mod raft;
+mod recorded;
 mod replication;
 mod report;
 #[cfg(feature = "resilience")]
@@ -70,6 +62,7 @@ mod zookeeper;
 
 use std::env;
 use std::io;
+use std::time::Instant;
 
 use report::Results;
 
@@ -92,30 +85,24 @@ fn main() -> io::Result<()> {
         };
     }
     let has = |flag: &str| arguments.iter().any(|it| it == flag);
-    let family = arguments.iter().find(|it| !it.starts_with("--"));
     let is_quick = has("--quick");
+    let names = arguments.iter().filter(|it| !it.starts_with("--"));
+    let mut chosen = names.map(|name| find(name)).collect::<io::Result<Vec<_>>>()?;
+    if chosen.is_empty() {
+        chosen = FAMILIES.to_vec();
+    }
 
     let mut results = Results::default();
-    for &(name, run) in FAMILIES {
-        if family.is_none_or(|it| it == name) {
-            let part = run(is_quick)?;
-            let is_partial = match name {
-                "etcd" => etcd::is_partial(),
-                "shards" => env::var_os("ETCD_BIN").is_none(),
-                "zookeeper" => zookeeper::is_partial(),
-                _ => false,
-            };
-            if !is_quick && !is_partial {
-                report::write(name, &part)?;
-            }
-            results.add(part);
+    for (name, run) in chosen {
+        let start = Instant::now();
+        let measured = run(is_quick)?;
+        eprintln!("{name}: done after {} s", start.elapsed().as_secs());
+        if !is_quick {
+            record(name, &measured)?;
         }
+        results.add(measured);
     }
-    for &(name, run) in PARTS {
-        if family.is_some_and(|it| it == name) {
-            results.add(run(is_quick)?);
-        }
-    }
+
     if has("--json") {
         results.rows.iter().for_each(|row| println!("{}", row.to_json()));
         eprint!("{}", results.text);
@@ -123,6 +110,36 @@ fn main() -> io::Result<()> {
         print!("{}{}", report::table(&results.rows), results.text);
     }
     results.failure.map_or(Ok(()), |it| Err(io::Error::other(it)))
+}
+
+fn find(name: &str) -> io::Result<(&'static str, Run)> {
+    let all = || FAMILIES.iter().chain(PARTS).copied();
+    all().find(|(known, _)| *known == name).ok_or_else(|| {
+        let names: Vec<_> = all().map(|(known, _)| known).collect();
+        io::Error::other(format!("there is no `{name}`: choose from {}", names.join(", ")))
+    })
+}
+
+fn record(name: &str, results: &Results) -> io::Result<()> {
+    let is_partial = match name {
+        "etcd" => etcd::is_partial(),
+        "etcd-puts" | "node" | "shards" | "shards-redb" => env::var_os("ETCD_BIN").is_none(),
+        "zookeeper" | "zookeeper-single" => zookeeper::is_partial(),
+        _ => false,
+    };
+    if is_partial {
+        eprintln!("{name}: not recorded, because the environment leaves out rows or a side");
+        return Ok(());
+    }
+
+    let Some((family, _part)) = name.split_once('-') else {
+        return recorded::write_family(name, results);
+    };
+    if !results.text.is_empty() {
+        eprintln!("{name}: not recorded, because only a run of `{family}` replaces its table");
+        return Ok(());
+    }
+    recorded::write_rows(family, &results.rows)
 }
 
 /// Measures a family, or a part of one. The argument is `true` for a quick run.
@@ -164,11 +181,25 @@ const FAMILIES: &[(&str, Run)] = &[
     ("zookeeper", zookeeper::run),
 ];
 
-/// Parts of families, which can be run alone. They do not write to `recorded.txt`.
+/// Parts of families, which can be run alone. They replace only their own recorded rows.
 const PARTS: &[(&str, Run)] = &[
+    #[cfg(feature = "libraries")]
+    ("clocks-hybrid", clocks::run_hybrid),
+    #[cfg(feature = "libraries")]
+    ("consensus-durable", consensus::run_durable),
+    #[cfg(feature = "libraries")]
+    ("consensus-memory", consensus::run_memory),
+    #[cfg(feature = "libraries")]
+    ("crdt-single", crdt::run_single),
+    ("etcd-puts", etcd::run_puts),
     ("kafka-produce", kafka::produce::run),
     ("kafka-kcat", kafka::kcat::run),
+    ("node-writes", node::run_writes),
+    ("node-distant", node::distant::run),
+    ("node-tail", node::tail::run),
     ("node-secured", node::run_secured),
+    #[cfg(feature = "partitioning")]
+    ("partitioning-ring", partitioning::run_ring),
     ("replication-appends", replication::appends),
     ("replication-quorum", replication::quorum::run),
     ("replication-tree", replication::tree::run),
@@ -190,9 +221,12 @@ const PARTS: &[(&str, Run)] = &[
     #[cfg(feature = "libraries")]
     ("wal-appends", wal::appends),
     #[cfg(feature = "libraries")]
+    ("wal-single", wal::single),
+    #[cfg(feature = "libraries")]
     ("wal-reads", wal::reads),
     #[cfg(feature = "libraries")]
     ("wal-waits", wal::waits),
     #[cfg(feature = "libraries")]
     ("wal-losses", wal::losses),
+    ("zookeeper-single", zookeeper::run_single),
 ];

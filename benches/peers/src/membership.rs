@@ -92,6 +92,7 @@ fn row(name: impl Into<String>, unit: &'static str, target: f64, values: [f64; 2
         unit,
         ours: values[0],
         peer_value: values[1],
+        spread: None,
         target: Some(target),
         note: String::new(),
     }

@@ -18,12 +18,21 @@ use crate::report::{Family, Results, time};
 
 /// Runs all rows.
 pub fn run(is_quick: bool) -> io::Result<Results> {
-    let rounds = if is_quick { 3 } else { 15 };
+    let rounds = rounds(is_quick);
     let mut rows = names::rows(rounds);
     rows.extend(lookups::rows(rounds));
     rows.extend(changes::rows(rounds));
     rows.extend(sizes::rows(if is_quick { 1 } else { 5 }));
     Ok(Results { rows, ..Results::default() })
+}
+
+/// Runs the lookups in rings, with 100,000 keys.
+pub fn run_ring(is_quick: bool) -> io::Result<Results> {
+    Ok(lookups::rings("100,000 keys", &keys(100_000), rounds(is_quick)).into())
+}
+
+const fn rounds(is_quick: bool) -> usize {
+    if is_quick { 3 } else { 15 }
 }
 
 /// Returns different keys. The cache of a processor holds 100,000 of them, but not 1,000,000.

@@ -147,7 +147,18 @@ impl Comparison {
         let note = format!("{rates} (floor {floor:?} {verdict})");
         let family = "postgres";
         let unit = "ns";
-        self.rows.push(Row { family, row, peer, version, unit, ours, peer_value, target, note });
+        self.rows.push(Row {
+            family,
+            row,
+            peer,
+            version,
+            unit,
+            ours,
+            peer_value,
+            spread: None,
+            target,
+            note,
+        });
     }
 
     async fn latencies(&self) -> Result<String> {

@@ -1,13 +1,9 @@
 //! Rows of results, and the tables that show them.
 
-use std::collections::BTreeMap;
 use std::fmt::Write as _;
-use std::fs;
-use std::io;
-use std::process::Command;
 use std::time::Instant;
 
-use crate::rounds::turns;
+use crate::rounds::{Spread, turns};
 
 /// The results of a family, or of a part of it.
 #[derive(Debug, Default)]
@@ -27,6 +23,12 @@ impl Results {
     }
 }
 
+impl From<Vec<Row>> for Results {
+    fn from(rows: Vec<Row>) -> Self {
+        Self { rows, ..Self::default() }
+    }
+}
+
 /// One comparison. Values are times, or other costs: less is better.
 #[derive(Clone, Debug)]
 pub struct Row {
@@ -37,6 +39,7 @@ pub struct Row {
     pub unit: &'static str,
     pub ours: f64,
     pub peer_value: f64,
+    pub spread: Option<Spread>,
     /// The smallest ratio that is good enough, if one is set.
     pub target: Option<f64>,
     /// A remark for readers, such as the number of syncs.
@@ -66,6 +69,24 @@ impl Row {
         }
     }
 
+    /// Returns the line of a table in Markdown. `cargo xtask peers` reads the spread and the floor
+    /// from its note.
+    pub fn line(&self) -> String {
+        let Self { family, row, peer, version, unit, .. } = self;
+        let ours = short(self.ours);
+        let theirs = short(self.peer_value);
+        let ratio = if self.ratio().is_nan() { "-".into() } else { format!("{:.2}", self.ratio()) };
+        let verdict = self.verdict();
+        let note = match self.spread {
+            Some(spread) => before_note(&spread.to_string(), &self.note),
+            None => self.note.trim_start().to_owned(),
+        };
+        format!(
+            "| {family} | {row} | {peer} {version} | {unit} | {ours} | {theirs} | {ratio} | \
+             {verdict} | {note} |"
+        )
+    }
+
     pub fn to_json(&self) -> String {
         let Self { family, row, peer, version, unit, ours, peer_value, .. } = self;
         let ratio = self.ratio();
@@ -80,6 +101,12 @@ impl Row {
     }
 }
 
+/// Returns `note` with `remark` at its start.
+pub fn before_note(remark: &str, note: &str) -> String {
+    let has_text = !note.is_empty() && !note.starts_with(" (floor ");
+    if has_text { format!("{remark}; {note}") } else { format!("{remark}{note}") }
+}
+
 /// Returns a number in JSON. A value that is not a number becomes `null`.
 fn number(value: f64) -> String {
     if value.is_finite() { format!("{value:.3}") } else { "null".to_owned() }
@@ -92,20 +119,7 @@ pub fn table(rows: &[Row]) -> String {
          |---|---|---|---|---:|---:|---:|---|---|\n",
     );
     for row in rows {
-        _ = writeln!(
-            out,
-            "| {} | {} | {} {} | {} | {} | {} | {} | {} | {} |",
-            row.family,
-            row.row,
-            row.peer,
-            row.version,
-            row.unit,
-            short(row.ours),
-            short(row.peer_value),
-            if row.ratio().is_nan() { "-".to_owned() } else { format!("{:.2}", row.ratio()) },
-            row.verdict(),
-            row.note
-        );
+        _ = writeln!(out, "{}", row.line());
     }
     out
 }
@@ -149,12 +163,15 @@ impl Family {
         ours: impl FnMut() -> f64,
         theirs: impl FnMut() -> f64,
     ) -> Row {
-        let (ours, peer_value) = in_turns(rounds, ours, theirs);
+        let times = times_in_turns(rounds, ours, theirs);
+        let spread = Spread::of(&times[0], &times[1]);
+        let [ours, peer_value] = times.map(median);
+
         let Peer { name: peer, version, target } = peer;
         let family = self.0;
         let row = name.into();
         let note = String::new();
-        Row { family, row, peer, version, unit: "ns", ours, peer_value, target, note }
+        Row { family, row, peer, version, unit: "ns", ours, peer_value, spread, target, note }
     }
 }
 
@@ -168,9 +185,17 @@ pub fn time(count: u32, mut call: impl FnMut()) -> f64 {
 /// Measures both in alternating rounds, and returns the medians.
 pub fn in_turns(
     rounds: usize,
+    ours: impl FnMut() -> f64,
+    theirs: impl FnMut() -> f64,
+) -> (f64, f64) {
+    times_in_turns(rounds, ours, theirs).map(median).into()
+}
+
+fn times_in_turns(
+    rounds: usize,
     mut ours: impl FnMut() -> f64,
     mut theirs: impl FnMut() -> f64,
-) -> (f64, f64) {
+) -> [Vec<f64>; 2] {
     let mut our_times = Vec::new();
     let mut their_times = Vec::new();
     for side in turns(rounds, 2) {
@@ -180,7 +205,7 @@ pub fn in_turns(
             their_times.push(theirs());
         }
     }
-    (median(our_times), median(their_times))
+    [our_times, their_times]
 }
 
 /// Returns the median. It is not a number if there are no values.
@@ -197,35 +222,9 @@ pub fn short(value: f64) -> String {
     if value < 10.0 { format!("{value:.2}") } else { format!("{value:.1}") }
 }
 
-/// Replaces the section of `family` in `recorded.txt` by these results, the machine and the date.
-/// The sections of other families do not change.
-pub fn write(family: &str, results: &Results) -> io::Result<()> {
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/recorded.txt");
-    let old = fs::read_to_string(path).unwrap_or_default();
-    let mut sections: BTreeMap<&str, String> =
-        old.split(SECTION).skip(1).filter_map(|it| it.split_once('\n')).map(owned).collect();
-    sections.insert(family, section(family, results)?);
-    let mut text = String::from(HEAD);
-    for (name, section) in sections {
-        _ = write!(text, "{SECTION}{name}\n{}\n", section.trim_end());
-    }
-    fs::write(path, text)
-}
-
-fn owned<'a>((name, section): (&'a str, &str)) -> (&'a str, String) {
-    (name, section.to_owned())
-}
-
-fn section(family: &str, results: &Results) -> io::Result<String> {
-    let processors = std::thread::available_parallelism()?;
-    let mut text = String::new();
-    _ = writeln!(text, "\n- Machine: {processors} processors, {}", machine());
-    _ = writeln!(text, "- Compiler: {}", output("rustc", &["--version"]));
-    _ = writeln!(text, "- Date: {}\n", output("date", &["-u", "+%Y-%m-%d"]));
-    text.push_str(&table(&results.rows));
-    // An error of a log may name its folder.
-    text.push_str(&results.text.replace(concat!(env!("CARGO_MANIFEST_DIR"), "/"), ""));
-    text.push_str(match family {
+/// Returns the description of the method. Its first item begins with the name of the family.
+pub fn method(family: &str) -> &'static str {
+    match family {
         "clocks" => CLOCKS_NOTES,
         "consensus" => concat!("\n", include_str!("consensus/method.md")),
         "coordination" => COORDINATION_NOTES,
@@ -246,34 +245,8 @@ fn section(family: &str, results: &Results) -> io::Result<String> {
         "transport" => TRANSPORT_NOTES,
         "zookeeper" => concat!("\n", include_str!("zookeeper/method.md")),
         _ => WAL_NOTES,
-    });
-    Ok(text)
+    }
 }
-
-/// Returns the model of the processor, the file system and the operating system.
-fn machine() -> String {
-    let processors = fs::read_to_string("/proc/cpuinfo").unwrap_or_default();
-    let model = processors.lines().find_map(|line| line.strip_prefix("model name"));
-    let model = model.map_or("unknown processor", |it| it.trim_start_matches([' ', '\t', ':']));
-    let here = env!("CARGO_MANIFEST_DIR");
-    let system = output("stat", &["-f", "-c", "%T", here]);
-    format!("{model}, file system {system}, {}", output("uname", &["-s"]))
-}
-
-fn output(program: &str, arguments: &[&str]) -> String {
-    let output = Command::new(program).args(arguments).output();
-    output.map_or_else(
-        |_| "unknown".to_owned(),
-        |it| String::from_utf8_lossy(&it.stdout).trim().to_owned(),
-    )
-}
-
-const HEAD: &str = "\
-The measurements of `cargo xtask peers`, with their targets. RESULTS.md is made from this file.
-";
-
-/// The start of the heading of a family.
-const SECTION: &str = "\n## ";
 
 const WAL_NOTES: &str = "
 - `wal`: all logs run with their defaults. Records cannot be compressed, and all writers are threads
@@ -363,6 +336,17 @@ const NODE_NOTES: &str = "
 - `node`, 1,024 clients: the four processes share the processors. Much of their time goes into
   single commands: the client encodes each and reads it back, the leader checks it, and three nodes
   apply it.
+- `node`, nodes 2 ms apart: 2 ms is the round trip. The members of both sides reach each other
+  through the same proxy on loopback, which holds all bytes for 1 ms in each direction, and shares
+  the processors with them. Clients connect directly. Each of five rounds has 20,000 writes after a
+  warm-up, and then 300 single ones. A run fails if a single write takes less than 2 ms, or if the
+  proxies have carried fewer bytes than the values for both followers.
+- `node`, p99: after 25,000 keys of 1 KiB are written, one thread starts 2,000 writes a second for
+  50 s, without waiting for answers. A latency counts from the planned start. The larger values
+  make `kv` save its whole state about every 35,000 writes. etcd gets `--snapshot-count 35000`, in
+  place of 100,000; its snapshots are small, because its state is in its database. Each of three
+  rounds fails unless all writes succeed, the median is below 100 ms, and every member saves at
+  least three snapshots.
 - `node`, TLS and metrics: one program with the state of `kv`, built with and without the features
   `tls` and `http`. Both ports use TLS. `node-secured` measures this row alone, in eleven rounds.
   TLS adds no system calls, and takes about 4 % of the processor time of the nodes. But each batch

@@ -62,6 +62,7 @@ fn row(name: &str, peer: Peer, unit: &'static str, ours: f64, peer_value: f64) -
         unit,
         ours,
         peer_value,
+        spread: None,
         target: peer.target,
         note: String::new(),
     }

@@ -92,6 +92,7 @@ fn jepsen_logs(folder: &Path, rounds: usize) -> io::Result<Row> {
         unit: "ms/all",
         ours,
         peer_value,
+        spread: None,
         target: None,
         note: "WGLChecker; the time does not include copies of the histories".into(),
     })
@@ -112,6 +113,7 @@ fn kv_log(folder: &Path, name: &str, rounds: usize) -> io::Result<Row> {
         unit: "ms",
         ours: median(ours),
         peer_value: f64::NAN,
+        spread: None,
         target: None,
         note: format!("{} operations", history.spans().len()),
     })
@@ -159,6 +161,7 @@ fn small(rounds: usize, name: &str, reads: [i64; 3]) -> Row {
         unit: "us",
         ours,
         peer_value,
+        spread: None,
         target: None,
         note: "the time includes the recording".into(),
     }

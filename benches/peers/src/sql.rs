@@ -76,6 +76,7 @@ impl Goal {
             unit: "ns",
             ours: ours.nanos,
             peer_value: peer.nanos,
+            spread: None,
             target: Some(self.target),
             note: format!("{rates}, with {retries}"),
         };

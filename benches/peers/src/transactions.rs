@@ -64,6 +64,7 @@ fn commits(runtime: &Runtime, rounds: usize, count: u32) -> io::Result<Row> {
         unit: "syncs for 1,000 commits",
         ours: 1000.0 * median(syncs),
         peer_value: 1000.0,
+        spread: None,
         target: Some(10.0),
         note: format!("{ours:.0} commits a second; the raw loop syncs {raw:.0} times a second"),
     })

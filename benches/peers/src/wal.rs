@@ -25,7 +25,9 @@ use crate::report::Results;
 
 /// Runs all rows, and the tests of errors.
 pub fn run(is_quick: bool) -> io::Result<Results> {
-    let mut results = Results::default();
+    let line = |it: &log::Peer| format!("- {} {}: {}.\n", it.name, it.version, it.note);
+    let text = format!("\n{}", log::PEERS[1..].iter().map(line).collect::<String>());
+    let mut results = Results { text, ..Results::default() };
     for part in [appends, reads, waits, losses] {
         results.add(part(is_quick)?);
     }
@@ -34,9 +36,12 @@ pub fn run(is_quick: bool) -> io::Result<Results> {
 
 /// Runs the rows of appends.
 pub fn appends(is_quick: bool) -> io::Result<Results> {
-    let line = |it: &log::Peer| format!("- {} {}: {}.\n", it.name, it.version, it.note);
-    let text = format!("\n{}", log::PEERS[1..].iter().map(line).collect::<String>());
-    Ok(Results { rows: speed::rows(is_quick)?, text, failure: None })
+    Ok(speed::rows(is_quick)?.into())
+}
+
+/// Runs the rows of small durable appends by a single writer.
+pub fn single(is_quick: bool) -> io::Result<Results> {
+    Ok(speed::durable(128, 1, is_quick)?.into())
 }
 
 /// Runs the rows of opening and reading.

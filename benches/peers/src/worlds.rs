@@ -77,6 +77,7 @@ fn compare(name: &str, load: Load) -> io::Result<Row> {
         unit: "ms",
         ours: median(ours),
         peer_value: median(theirs),
+        spread: None,
         target: None,
         note: format!("{count} deliveries in {} virtual s", load.seconds),
     })
@@ -266,6 +267,7 @@ fn trivial(seconds: u64) -> Row {
         unit: "ns/event",
         ours: ours[2],
         peer_value: loop_times[2],
+        spread: None,
         target: None,
         note: format!("{:.1} M events/s", 1e3 / ours[2]),
     }
@@ -294,6 +296,7 @@ fn raft5(seconds: u64) -> Row {
         unit: "ns/event",
         ours: times[2],
         peer_value: f64::NAN,
+        spread: None,
         target: None,
         note: format!("{:.1} M events/s, {events} in {seconds} virtual s", 1e3 / times[2]),
     }

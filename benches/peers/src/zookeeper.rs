@@ -31,7 +31,7 @@ use crate::node::build;
 use crate::node::cluster::{Cluster, Cost, Program};
 use crate::node::memory::Memory;
 use crate::report::{Results, Row, short};
-use crate::rounds::{in_turns, medians};
+use crate::rounds::{in_turns, medians, spread};
 
 /// Runs the chosen rows.
 pub fn run(is_quick: bool) -> io::Result<Results> {
@@ -42,6 +42,13 @@ pub fn run(is_quick: bool) -> io::Result<Results> {
         return Err(io::Error::other(format!("no load has {:?} in its name", comparison.filter)));
     }
     Ok(Results { rows, ..Results::default() })
+}
+
+/// Runs the row of one set at a time.
+pub fn run_single(is_quick: bool) -> io::Result<Results> {
+    let mut comparison = Comparison::new(if is_quick { QUICK } else { FULL })?;
+    comparison.filter = SINGLE_SET.to_owned();
+    Ok(comparison.loads()?.into())
 }
 
 /// Returns whether the environment leaves out some rows, or one side.
@@ -92,7 +99,8 @@ impl Comparison {
             let costs = in_turns(&mut sides, self.size.rounds, measure)?;
             let [our_cpu, their_cpu] = medians(&costs, |it| it.cpu).map(short);
             let note = format!("CPU time of the servers: {our_cpu} and {their_cpu} us");
-            rows.push(case.goal.row(case.name, "us", medians(&costs, |it| it.time), note));
+            let row = case.goal.row(case.name, "us", medians(&costs, |it| it.time), note);
+            rows.push(Row { spread: spread(&costs, |it| it.time), ..row });
         }
         Ok(rows)
     }
@@ -195,6 +203,7 @@ impl Goal {
             unit,
             ours,
             peer_value,
+            spread: None,
             target: Some(self.aim),
             note,
         };
@@ -222,9 +231,9 @@ const CASES: &[Case] = &[
         goal: Goal { floor: 1.0, aim: 3.0 },
     },
     Case {
-        name: "set 100 B, one at a time",
+        name: SINGLE_SET,
         load: Load::Set { sessions: 1, depth: 1 },
-        goal: Goal { floor: 0.8, aim: 1.5 },
+        goal: Goal { floor: 1.0, aim: 1.5 },
     },
     Case {
         name: "get, 16 clients",
@@ -237,6 +246,8 @@ const CASES: &[Case] = &[
         goal: Goal { floor: 0.8, aim: 2.0 },
     },
 ];
+
+const SINGLE_SET: &str = "set 100 B, one at a time";
 
 const MEMORY: Goal = Goal { floor: 1.0, aim: 4.0 };
 const RESTART: Goal = Goal { floor: 1.0, aim: 3.0 };

@@ -25,10 +25,12 @@ pub(super) fn rows(rounds: usize) -> Vec<Row> {
     let uhlc = HLC::default();
     let now = || time(COUNT, || _ = black_box(ours.now()));
     let system = peer("SystemTime::now", "std", 0.77);
+    let mut one_thread = FAMILY.row("now, 1 thread", UHLC, rounds, now, || {
+        time(COUNT, || _ = black_box(uhlc.new_timestamp()))
+    });
+    one_thread.note_floor(0.9);
     let mut rows = vec![
-        FAMILY.row("now, 1 thread", UHLC, rounds, now, || {
-            time(COUNT, || _ = black_box(uhlc.new_timestamp()))
-        }),
+        one_thread,
         FAMILY.row("now, 1 thread", system, rounds, now, || {
             time(COUNT, || _ = black_box(SystemTime::now()))
         }),

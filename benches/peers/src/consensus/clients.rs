@@ -81,6 +81,7 @@ fn row(row: String, (ours, peer_value): (f64, f64), target: f64) -> Row {
         unit: "us/call",
         ours,
         peer_value,
+        spread: None,
         target: Some(target),
         note: "tokio with 2 workers; our messages are encoded, theirs are not".into(),
     }

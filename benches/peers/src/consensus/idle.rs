@@ -27,6 +27,7 @@ pub fn row(count: u32) -> Row {
         unit: "ms",
         ours,
         peer_value: start.elapsed().as_secs_f64() * 1e3,
+        spread: None,
         target: Some(20.0),
         note: "ours uses deadlines, theirs a tick every 100 ms; both send the same heartbeats"
             .into(),

@@ -73,6 +73,7 @@ fn row(row: String, (ours, peer_value): (f64, f64)) -> Row {
         unit: "ns",
         ours,
         peer_value,
+        spread: None,
         target: Some(2.0),
         note: String::new(),
     }

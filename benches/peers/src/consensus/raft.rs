@@ -3,7 +3,8 @@
 
 use std::collections::VecDeque;
 
-use protobuf::Message as _;
+use bytes::{BufMut as _, BytesMut};
+use protobuf::CodedOutputStream;
 use raft::eraftpb::{Entry, Message};
 use raft::{RawNode, StateRole};
 
@@ -76,20 +77,19 @@ fn drain(
         ready.take_messages().into_iter().for_each(&mut send);
         apply(&ready.take_committed_entries());
         let entries = ready.take_entries();
-        if let Some(disk) = &mut disk {
-            for entry in &entries {
-                disk.write(|out| {
-                    out.extend(entry.write_to_bytes().expect("the entry is complete"))
-                });
-            }
-            if let Some(state) = ready.hs() {
-                disk.write(|out| {
-                    out.extend(state.write_to_bytes().expect("the state is complete"))
-                });
-            }
-            if ready.must_sync() {
-                disk.sync();
-            }
+        // The cheapest use of the log: one record for each sync, and none for a commit index alone.
+        if let Some(disk) = &mut disk
+            && ready.must_sync()
+        {
+            disk.write(|out| {
+                for entry in &entries {
+                    encode(entry, out);
+                }
+                if let Some(state) = ready.hs() {
+                    encode(state, out);
+                }
+            });
+            disk.sync();
         }
         if let Some(state) = ready.hs() {
             node.mut_store().hard_state = state.clone();
@@ -105,6 +105,17 @@ fn drain(
         node.advance_apply();
     }
     reads
+}
+
+/// Appends the length and the bytes of `message`, without a buffer in between.
+fn encode(message: &impl protobuf::Message, out: &mut BytesMut) {
+    let bytes = message.compute_size();
+    out.put_u32_le(bytes);
+
+    let start = out.len();
+    out.resize(start + bytes as usize, 0);
+    let mut stream = CodedOutputStream::bytes(&mut out[start..]);
+    message.write_to_with_cached_sizes(&mut stream).expect("the buffer has the computed size");
 }
 
 impl Nodes {

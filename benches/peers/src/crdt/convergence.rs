@@ -106,6 +106,7 @@ pub fn row() -> Row {
         ours: group.sent_bytes as f64,
         // Each node sends its state to each other.
         peer_value: (6 * state) as f64,
+        spread: None,
         target: Some(20.0),
         note: format!("{:.2} times the least possible", group.sent_bytes as f64 / least as f64),
     }

@@ -228,6 +228,7 @@ fn memory() -> Row {
         unit: "bytes",
         ours,
         peer_value: crdts,
+        spread: None,
         target: Some(2.0),
         note: String::new(),
     }

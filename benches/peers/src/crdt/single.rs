@@ -14,6 +14,9 @@ pub fn rows(rounds: usize) -> Vec<Row> {
     rows.push(map(rounds));
     for row in &mut rows {
         row.note = "ours also names the change, so that a peer is sent only what it lacks".into();
+        if row.peer == "crdt-kit" {
+            row.note_floor(0.5);
+        }
     }
     rows
 }

@@ -107,6 +107,7 @@ impl Case {
             unit: "ms",
             ours,
             peer_value: median(theirs.iter().map(self.time).collect()),
+            spread: None,
             target: Some(self.aim),
             note: "the mock has no disk".to_owned(),
         };

@@ -64,6 +64,7 @@ fn row(leader: &mut Connection, target: Target, load: Load, rounds: usize) -> io
         unit: "us",
         ours,
         peer_value: median(theirs),
+        spread: None,
         target: Some(target.aim),
         note: format!("{:.1} MB/s", batch.len() as f64 / ours),
     };

@@ -30,6 +30,7 @@ pub fn rows() -> Vec<Row> {
         unit: "MB",
         ours: ours.megabytes,
         peer_value: theirs.megabytes,
+        spread: None,
         target: Some(2.0),
         note: format!("30 s; first complete: ours {}, theirs {}", ours.start, theirs.start),
     }]

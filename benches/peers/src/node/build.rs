@@ -9,9 +9,9 @@ use std::process::{Command, Stdio};
 /// The newest released commit.
 const RELEASED: &str = "6f20824";
 
-/// Builds the `kv` of this checkout.
+/// Builds the `kv` of this checkout, unless `KV_BIN` has its path.
 pub fn ours() -> io::Result<PathBuf> {
-    build(&root(), "kv")
+    env::var_os("KV_BIN").map_or_else(|| build(&root(), "kv"), |path| Ok(path.into()))
 }
 
 /// Builds the `kv` of the release.

@@ -12,6 +12,7 @@ use quorate_harness::{Process, Signal, free_port};
 use tempfile::TempDir;
 
 use super::etcd;
+use super::proxy::Proxy;
 use super::secured::Secured;
 use crate::zookeeper::jvm::{Jvm, Ports};
 
@@ -56,6 +57,8 @@ pub struct Cluster<'a> {
     peers: Vec<String>,
     /// The addresses for votes. Only ZooKeeper has a separate port for them.
     elections: Vec<String>,
+    /// One in front of each address in `peers`, or none.
+    proxies: Vec<Proxy>,
     folder: TempDir,
 }
 
@@ -68,7 +71,7 @@ impl<'a> Cluster<'a> {
     pub fn start(program: &'a Program) -> io::Result<Self> {
         let mut cluster = Self::new(program)?;
         cluster.spawn(&[])?;
-        cluster.load(&Load { clients: 1, operations: 1, is_read: false })?;
+        cluster.wait_until_writable()?;
         Ok(cluster)
     }
 
@@ -79,19 +82,40 @@ impl<'a> Cluster<'a> {
         let mut peers = free_addresses(9);
         let elections = peers.split_off(6);
         let clients = peers.split_off(3);
-        Ok(Self { program, members: Vec::new(), clients, peers, elections, folder })
+        Ok(Self {
+            program,
+            members: Vec::new(),
+            clients,
+            peers,
+            elections,
+            proxies: Vec::new(),
+            folder,
+        })
+    }
+
+    /// Delays all traffic between members of `kv` or etcd that start after this call.
+    pub fn delay_peers(&mut self, one_way: Duration) -> io::Result<()> {
+        for address in &self.peers {
+            self.proxies.push(Proxy::start(address.clone(), one_way)?);
+        }
+        Ok(())
     }
 
     /// Starts the members with additional `flags`, and does not wait for them.
     pub fn spawn(&mut self, flags: &[&str]) -> io::Result<()> {
         for index in 0..self.clients.len() {
-            let data = self.folder.path().join(index.to_string());
+            let data = self.directory(index);
             fs::create_dir_all(&data)?;
             let mut command = self.member(index, &self.peers, &data)?;
             command.args(flags).stdout(Stdio::null()).stderr(Stdio::null());
             self.members.push(Process::spawn(&mut command)?);
         }
         Ok(())
+    }
+
+    /// Repeats a write until it succeeds.
+    pub fn wait_until_writable(&mut self) -> io::Result<()> {
+        self.load(&Load { clients: 1, operations: 1, is_read: false }).map(drop)
     }
 
     /// Kills all members with `SIGKILL`, and keeps their files.
@@ -135,25 +159,32 @@ impl<'a> Cluster<'a> {
             Program::ZooKeeper(_) | Program::MiniZooKeeper(_) => None,
             #[cfg(feature = "shards")]
             Program::Shards => None,
-            Program::Kv(path) => {
-                let endpoints = self.clients.join(",");
-                let status =
-                    Command::new(path).args(["status", "--endpoints", &endpoints]).output()?;
-                let text = String::from_utf8_lossy(&status.stdout).into_owned();
-                text.lines().position(|line| line.contains("\"role\":\"leader\""))
-            }
+            Program::Kv(path) => self.kv_statuses(path)?.iter().position(|it| it.role == "leader"),
         };
         let leader = leader.ok_or_else(|| io::Error::other("there is no leader"))?;
         self.members.remove(leader).kill()?;
         self.clients.remove(leader);
         let start = Instant::now();
-        self.load(&Load { clients: 1, operations: 1, is_read: false })?;
+        self.wait_until_writable()?;
         Ok(start.elapsed())
     }
 
     /// Returns the addresses for clients.
     pub fn addresses(&self) -> &[String] {
         &self.clients
+    }
+
+    /// Returns the index of the newest snapshot of each member of `kv` or etcd, or 0.
+    pub fn snapshot_indexes(&self) -> io::Result<Vec<u64>> {
+        if let Program::Kv(path) = self.program {
+            return Ok(self.kv_statuses(path)?.iter().map(|it| it.snapshot_index).collect());
+        }
+        (0..self.members.len()).map(|index| etcd::snapshot_index(&self.directory(index))).collect()
+    }
+
+    /// Returns the number of bytes that the members have exchanged with a delay.
+    pub fn delayed_bytes(&self) -> u64 {
+        self.proxies.iter().map(Proxy::carried_bytes).sum()
     }
 
     /// Returns the process ids of the members.
@@ -189,13 +220,35 @@ impl<'a> Cluster<'a> {
         Err(io::Error::other(format!("members without a load are busy for {IDLE_TIMEOUT:?}")))
     }
 
+    fn directory(&self, index: usize) -> PathBuf {
+        self.folder.path().join(index.to_string())
+    }
+
+    fn kv_statuses(&self, program: &Path) -> io::Result<Vec<KvStatus>> {
+        let endpoints = self.clients.join(",");
+        let output = Command::new(program).args(["status", "--endpoints", &endpoints]).output()?;
+        if !output.status.success() {
+            return Err(io::Error::other(String::from_utf8_lossy(&output.stderr)));
+        }
+        let text = String::from_utf8_lossy(&output.stdout);
+        text.lines().map(|line| Ok(serde_json::from_str(line)?)).collect()
+    }
+
+    /// Returns the addresses at which the members reach each other.
+    fn dialed(&self) -> Vec<String> {
+        if self.proxies.is_empty() {
+            return self.peers.clone();
+        }
+        self.proxies.iter().map(|proxy| proxy.address().to_string()).collect()
+    }
+
     fn member(&self, index: usize, peers: &[String], data: &Path) -> io::Result<Command> {
         let node = (index + 1).to_string();
         let client = &self.clients[index];
         let mut command;
         match self.program {
             Program::Etcd(path) => {
-                command = etcd::member(path, index, peers, client);
+                command = etcd::member(path, index, &self.dialed(), &peers[index], client);
                 command.arg(data);
             }
             Program::ZooKeeper(jvm) => {
@@ -208,7 +261,10 @@ impl<'a> Cluster<'a> {
                 command.arg("--data").arg(data);
             }
             Program::Kv(path) => {
-                let peers = numbered(peers);
+                // A node listens at its own entry.
+                let mut dialed = self.dialed();
+                dialed[index].clone_from(&peers[index]);
+                let peers = numbered(&dialed);
                 command = Command::new(path);
                 command.args(["node", "--id", &node, "--client", client, "--peers", &peers]);
                 command.arg("--data").arg(data);
@@ -266,6 +322,13 @@ impl<'a> Cluster<'a> {
             }
         })
     }
+}
+
+/// A line of `kv status`.
+#[derive(serde::Deserialize)]
+struct KvStatus {
+    role: String,
+    snapshot_index: u64,
 }
 
 /// Returns the value of `--peers`, with ids from 1.

@@ -2,6 +2,7 @@
 //!
 //! Field numbers: `rpc.proto` and `kv.proto` of etcd 3.4.
 
+use std::fs;
 use std::io;
 use std::path::Path;
 use std::process::Command;
@@ -69,16 +70,22 @@ pub struct Header {
     pub revision: u64,
 }
 
-/// Returns the command that starts a member. Its folder follows as the last argument.
-pub fn member(program: &Path, index: usize, peers: &[String], client: &str) -> Command {
+/// Returns the command that starts a member. Its folder follows as the last argument. The others
+/// dial its address in `peers`, which leads to `listen`.
+pub fn member(
+    program: &Path,
+    index: usize,
+    peers: &[String],
+    listen: &str,
+    client: &str,
+) -> Command {
     let url = |address: &str| format!("http://{address}");
     let all = peers.iter().enumerate().map(|(index, peer)| format!("m{index}={}", url(peer)));
     let mut command = Command::new(program);
     command.args(["--name", &format!("m{index}")]);
     command.args(["--initial-cluster", &all.collect::<Vec<_>>().join(",")]);
-    for flag in ["--listen-peer-urls", "--initial-advertise-peer-urls"] {
-        command.args([flag, &url(&peers[index])]);
-    }
+    command.args(["--initial-advertise-peer-urls", &url(&peers[index])]);
+    command.args(["--listen-peer-urls", &url(listen)]);
     for flag in ["--listen-client-urls", "--advertise-client-urls"] {
         command.args([flag, &url(client)]);
     }
@@ -93,6 +100,18 @@ pub fn version(program: &Path) -> io::Result<&'static str> {
     let version = text.lines().find_map(|line| line.strip_prefix("etcd Version: "));
     let version = version.ok_or_else(|| io::Error::other("ETCD_BIN prints no version of etcd"))?;
     Ok(version.to_owned().leak())
+}
+
+/// Returns the index of the newest snapshot in the directory of a member, or 0.
+pub fn snapshot_index(directory: &Path) -> io::Result<u64> {
+    let mut newest = 0;
+    for entry in fs::read_dir(directory.join("member/snap"))? {
+        let name = entry?.file_name().to_string_lossy().into_owned();
+        if let Some((_term, index)) = name.strip_suffix(".snap").and_then(|it| it.split_once('-')) {
+            newest = newest.max(u64::from_str_radix(index, 16).map_err(io::Error::other)?);
+        }
+    }
+    Ok(newest)
 }
 
 /// Runs clients of etcd: `put` or `get`, their number, the number of operations, and the members.
@@ -178,7 +197,8 @@ pub fn connect(member: &str) -> io::Result<Channel> {
     Ok(endpoint.tcp_nodelay(true).connect_lazy())
 }
 
-async fn call<Q: prost::Message + 'static, A: prost::Message + Default + 'static>(
+/// Calls the method `path`.
+pub async fn call<Q: prost::Message + 'static, A: prost::Message + Default + 'static>(
     grpc: &mut Grpc<Channel>,
     path: &'static str,
     request: Q,

@@ -66,6 +66,7 @@ fn bytes() -> Row {
         unit: "bytes",
         ours: point_bytes(&|| Box::new(ring(100))),
         peer_value: point_bytes(&|| Box::new(their_ring(100))),
+        spread: None,
         target: None,
         note: "ours should need at most 17; the points of the peer contain their node".into(),
     }
@@ -110,6 +111,7 @@ fn moved() -> Vec<Row> {
         unit: "keys",
         ours,
         peer_value,
+        spread: None,
         target: None,
         note: "as many when the node is removed".into(),
     };

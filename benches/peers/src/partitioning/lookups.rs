@@ -36,7 +36,7 @@ pub(super) fn rows(rounds: usize) -> Vec<Row> {
     rows
 }
 
-fn rings(size: &str, keys: &[String], rounds: usize) -> Vec<Row> {
+pub(super) fn rings(size: &str, keys: &[String], rounds: usize) -> Vec<Row> {
     let ring = Ring::hashed(160).nodes(nodes()).build().expect("the ring has nodes");
     let mut own: HashRing<(u64, u32)> = HashRing::new();
     own.batch_add(points(NODES));
@@ -56,13 +56,17 @@ fn rings(size: &str, keys: &[String], rounds: usize) -> Vec<Row> {
         });
     let same_points = same_points.build().expect("the ring has nodes");
     let route = || each(keys, |key| ketama.route(key.as_bytes()));
+
+    let mut same_hash =
+        FAMILY.row(format!("Ring, {size}, same hash"), hashring(1.5), rounds, ours, || {
+            each(keys, |key| same.get(&key).copied())
+        });
+    same_hash.note_floor(1.5);
     vec![
         FAMILY.row(format!("Ring, {size}, own hash"), hashring(3.0), rounds, ours, || {
             each(keys, |key| own.get(&key).copied())
         }),
-        FAMILY.row(format!("Ring, {size}, same hash"), hashring(1.5), rounds, ours, || {
-            each(keys, |key| same.get(&key).copied())
-        }),
+        same_hash,
         FAMILY.row(
             format!("Ring, three replicas, {size}"),
             hashring(200.0),

@@ -28,6 +28,7 @@ pub fn run(is_quick: bool) -> io::Result<Results> {
                 unit: "us",
                 ours: median(ours.iter().map(|times| times[index]).collect()),
                 peer_value: median(theirs.iter().map(|times| times[index]).collect()),
+                spread: None,
                 target: Some(AIM),
                 note: "three processes".to_owned(),
             };

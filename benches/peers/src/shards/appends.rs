@@ -18,6 +18,7 @@ use super::load::{CLIENTS, draws, payload};
 use super::{Outcome, alternate, directory, engine, ensure, medians, row};
 use crate::adapters::raft::Entries;
 use crate::report::{Results, Row, peer, short};
+use crate::rounds::Spread;
 
 /// Runs the rows for raft-engine.
 pub fn run(is_quick: bool) -> io::Result<Results> {
@@ -35,17 +36,26 @@ pub fn run(is_quick: bool) -> io::Result<Results> {
     let reopen = medians(&samples, |it| it.reopen_millis);
     let engine = peer("raft-engine", "0.4.2", 1.0);
     let name = format!("reopen 1,000 groups with {},000 entries", count / 1000);
-    let best = append[1].min(append[2]);
+    let best = if append[1] < append[2] { 1 } else { 2 };
     let note = format!(
         "{} us with new files, {} us with recycled ones",
         short(append[1]),
         short(append[2])
     );
+    let times = |side: usize| Vec::from_iter(samples[side].iter().map(|it| it.append_micros));
+    let mut durable = Row {
+        spread: Spread::of(&times(0), &times(best)),
+        target: Some(1.3),
+        note,
+        ..row("durable append, 1,000 groups", engine, "us/entry", append[0], append[best])
+    };
+    durable.note_floor(0.9);
+
     let crashed = medians(&samples, |it| it.recover_millis);
     let reopen_note =
         format!("without a clean close: {} ms and {} ms", short(crashed[0]), short(crashed[1]));
     let rows = vec![
-        Row { note, ..row("durable append, 1,000 groups", engine, "us/entry", append[0], best) },
+        durable,
         // With recycled files, raft-engine would also check the entry that fills its first file.
         Row { note: reopen_note, ..row(&name, engine, "ms", reopen[0], reopen[1]) },
     ];

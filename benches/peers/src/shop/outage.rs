@@ -96,6 +96,7 @@ fn row(outages: &[Outage], highest_rate: u32) -> Row {
         unit: "us",
         ours: 1e6 / after,
         peer_value: 1e6 / before,
+        spread: None,
         target: Some(AIM),
         note: format!(
             "{after:.0} and {before:.0} good requests a second; {degraded:.0} of the former are \

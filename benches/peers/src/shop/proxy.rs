@@ -93,6 +93,7 @@ fn rows(costs: &[Vec<Cost>; 2], version: &'static str) -> Vec<Row> {
         unit: "us",
         ours,
         peer_value,
+        spread: None,
         target: None,
         note,
     };

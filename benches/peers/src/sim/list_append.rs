@@ -32,6 +32,7 @@ pub(super) fn row(rounds: usize) -> Row {
         unit: "us/transaction",
         ours: median(times),
         peer_value: f64::NAN,
+        spread: None,
         target: None,
         note: "10 keys at a time, 100 appends each; the time does not include parsing".into(),
     }

@@ -4,6 +4,7 @@ use std::io;
 
 use super::log::Peer;
 use crate::report::{Row, median, short};
+use crate::rounds::Spread;
 
 /// A measurement of several logs.
 pub struct Comparison {
@@ -53,18 +54,18 @@ impl Comparison {
                 }
             }
         }
-        let medians: Vec<f64> = values.into_iter().map(median).collect();
-        let rows = self.peers.iter().zip(&medians).zip(failures).skip(1);
+        let rows = self.peers.iter().zip(&values).zip(failures).skip(1);
         Ok(rows
-            .map(|((peer, value), failure)| {
+            .map(|((peer, theirs), failure)| {
                 let mut remarks = explain(peer);
                 remarks.excluded = failure.or(remarks.excluded);
-                self.row(peer, medians[0], *value, remarks)
+                self.row(peer, &values[0], theirs, remarks)
             })
             .collect())
     }
 
-    fn row(&self, peer: &Peer, ours: f64, value: f64, remarks: Remarks) -> Row {
+    fn row(&self, peer: &Peer, ours: &[f64], theirs: &[f64], remarks: Remarks) -> Row {
+        let value = median(theirs.to_vec());
         let note = match &remarks.excluded {
             Some(why) if value.is_nan() => format!("excluded: {why}"),
             Some(why) => format!("excluded: {why}; measured {}", short(value)),
@@ -76,8 +77,9 @@ impl Comparison {
             peer: peer.name,
             version: peer.version,
             unit: self.unit,
-            ours,
+            ours: median(ours.to_vec()),
             peer_value: if remarks.excluded.is_none() { value } else { f64::NAN },
+            spread: if remarks.excluded.is_none() { Spread::of(ours, theirs) } else { None },
             target: remarks.target,
             note,
         }

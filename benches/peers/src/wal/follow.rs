@@ -71,6 +71,11 @@ fn roll(is_quick: bool) -> io::Result<Vec<Row>> {
         times.sort_by(f64::total_cmp);
         Ok(times[appends * 999 / 1_000])
     };
-    let note = "our log makes three more syncs to begin a segment";
-    comparison.run(measure, |_| Remarks { note: note.into(), ..Remarks::default() })
+    let mut rows = comparison.run(measure, |_| Remarks::default())?;
+
+    for row in rows.iter_mut().filter(|row| row.peer == "raft-engine") {
+        row.target = Some(1.5);
+        row.note_floor(0.9);
+    }
+    Ok(rows)
 }

@@ -16,18 +16,28 @@ use crate::report::Row;
 pub fn rows(is_quick: bool) -> io::Result<Vec<Row>> {
     let mut rows = Vec::new();
     for (record_bytes, writers) in [(128, 1), (1_024, 1), (16_384, 1), (128, 8), (128, 64)] {
-        // There are many short rounds, because a shared disk can be slow for minutes.
-        let (appends, rounds) = match (is_quick, writers) {
-            (true, _) => (20, 5),
-            (false, 64) => (100, 15),
-            (false, _) => (100, 45),
-        };
-        rows.extend(compare(Work::Durable { record_bytes, writers, appends }, rounds)?);
+        rows.extend(durable(record_bytes, writers, is_quick)?);
     }
     for batch in [1, 10, 1_000] {
         let appends = if is_quick { 100_000 } else { 300_000 };
         let work = Work::Unsynced { record_bytes: 128, batch, appends };
         rows.extend(compare(work, if is_quick { 3 } else { 9 })?);
+    }
+    Ok(rows)
+}
+
+/// Runs the rows of durable appends of one size.
+pub fn durable(record_bytes: usize, writers: usize, is_quick: bool) -> io::Result<Vec<Row>> {
+    // There are many short rounds, because a shared disk can be slow for minutes.
+    let (appends, rounds) = match (is_quick, writers) {
+        (true, _) => (20, 5),
+        (false, 64) => (100, 15),
+        (false, _) => (100, 45),
+    };
+    let mut rows = compare(Work::Durable { record_bytes, writers, appends }, rounds)?;
+
+    for row in rows.iter_mut().filter(|row| row.peer == "raft-engine") {
+        row.note_floor(0.9);
     }
     Ok(rows)
 }
