@@ -19,15 +19,20 @@ pub fn run(root: &Path, arguments: &[String]) -> Result<ExitCode, String> {
     Ok(code.map_or(ExitCode::FAILURE, ExitCode::from))
 }
 
-/// Installs `kcat` for a comparison of speed, and passes its paths to `comparison`.
-pub(crate) fn install_kcat(root: &Path, comparison: &mut Command) -> Result<(), String> {
-    let (is_installed, output) = shell::shown(build(root)?.arg("--install-kcat"))
+/// Installs `program` for a comparison of speed, and passes its paths in `variables`.
+pub(crate) fn install(
+    root: &Path,
+    program: &str,
+    variables: &[&str],
+    comparison: &mut Command,
+) -> Result<(), String> {
+    let (is_installed, output) = shell::shown(build(root)?.arg(format!("--install-{program}")))
         .map_err(|error| format!("clients cannot be started: {error}"))?;
     if !is_installed {
-        return Err("kcat cannot be installed".into());
+        return Err(format!("{program} cannot be installed"));
     }
 
-    for name in ["KCAT_BIN", "RDKAFKA_LIBRARY"] {
+    for name in variables {
         let path = output.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix('='));
         comparison.env(name, path.ok_or_else(|| format!("clients has printed no {name}"))?);
     }

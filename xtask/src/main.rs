@@ -70,16 +70,19 @@ enum Command {
     },
     /// Compares the speed of this workspace with that of other libraries.
     Peers {
-        /// Default: all.
-        family: Option<String>,
+        /// Families such as `wal`, or parts such as `wal-waits`. Default: all families.
+        names: Vec<String>,
+        /// Measures the rows of the README, and fails if one is below its floor in all rounds.
+        #[arg(long, conflicts_with = "names")]
+        headline: bool,
         /// Measures less work per row. The results are only rough.
         #[arg(long)]
         quick: bool,
         /// Prints one line of JSON per row.
         #[arg(long)]
         json: bool,
-        /// Measures nothing, and writes the page and the chart from the recorded results.
-        #[arg(long, conflicts_with_all = ["family", "quick", "json"])]
+        /// Measures nothing, and writes the pages and the charts from the recorded results.
+        #[arg(long, conflicts_with_all = ["names", "headline", "quick", "json"])]
         render: bool,
     },
     /// Adds one deliberate mistake after the other, and checks that a test fails.
@@ -136,8 +139,12 @@ fn main() -> ExitCode {
             fuzz::run(root, fuzz::Hunt { target: target.as_deref(), seconds, seed })
         }
         Command::Peers { render: true, .. } => peers::render(root),
-        Command::Peers { family, quick, json, .. } => {
-            peers::run(root, family.as_deref(), quick, json)
+        Command::Peers { headline: true, quick, json, .. } => {
+            peers::run_headline(root, quick, json)
+        }
+        Command::Peers { names, quick, json, .. } => {
+            let names: Vec<_> = names.iter().map(String::as_str).collect();
+            peers::run(root, &names, quick, json)
         }
         Command::Mutants { family, name, minutes } => {
             let family = family.as_deref();
@@ -207,6 +214,8 @@ mod tests {
             "peers wal --quick --json",
             "peers",
             "peers --render",
+            "peers --headline",
+            "peers node-writes etcd-puts",
             "mutants",
             "mutants wal",
             "compat",

@@ -12,7 +12,7 @@
 
 mod book;
 mod excerpts;
-mod figures;
+pub(crate) mod figures;
 mod item;
 
 use std::path::Path;

@@ -1,31 +1,41 @@
 //! Comparisons with other libraries. Their programs are a separate workspace in `benches/peers`, so
 //! that nothing else builds them.
 
+mod headline;
 mod page;
 mod row;
 mod summary;
 
-use std::fs;
 use std::path::Path;
+use std::{env, fs};
 
 use self::summary::Summary;
+use crate::patterns::figures;
+use crate::tree::Tree;
 use crate::{clients, shell};
 
-/// Runs the comparison of one family, or of all. A full run also renders the results.
+/// Runs the named families and parts, or all families. A full run also renders the results.
 ///
 /// # Errors
 ///
 /// If the comparison does not exist or fails.
-pub fn run(root: &Path, family: Option<&str>, quick: bool, json: bool) -> Result<(), String> {
+pub fn run(root: &Path, names: &[&str], quick: bool, json: bool) -> Result<(), String> {
     if !root.join(MANIFEST).is_file() {
         return Err(format!("there is no {MANIFEST}"));
     }
     let mut cargo = shell::cargo(root);
-    if family.is_none_or(|it| it == "kafka" || it == "kafka-kcat") {
-        clients::install_kcat(root, &mut cargo)?;
+
+    if names.is_empty() || names.iter().any(|it| NEED_KCAT.contains(it)) {
+        clients::install(root, "kcat", &["KCAT_BIN", "RDKAFKA_LIBRARY"], &mut cargo)?;
     }
+    let needs_etcd = names.is_empty() || names.iter().any(|it| NEED_ETCD.contains(it));
+    if needs_etcd && env::var_os("ETCD_BIN").is_none() {
+        clients::install(root, "etcd", &["ETCD_BIN"], &mut cargo)
+            .map_err(|why| format!("{why}: set ETCD_BIN to the path of etcd 3.5.16"))?;
+    }
+
     let status = cargo
-        .args(arguments(family, quick, json))
+        .args(arguments(names, quick, json))
         // dtmrs has no other setting for its pool, and is fastest on PostgreSQL with this size.
         .env("DTMRS_DB_POOL", "16")
         .status()
@@ -37,24 +47,54 @@ pub fn run(root: &Path, family: Option<&str>, quick: bool, json: bool) -> Result
     if status.success() { Ok(()) } else { Err("the comparison failed".into()) }
 }
 
-/// Writes `RESULTS.md` and its chart from the recorded measurements.
+/// Runs the parts that have the rows of the README.
+///
+/// # Errors
+///
+/// If a comparison fails, or if a full run has recorded a row below its floor in all rounds.
+pub fn run_headline(root: &Path, quick: bool, json: bool) -> Result<(), String> {
+    run(root, &headline::parts(), quick, json)?;
+    if quick { Ok(()) } else { headline::check_floors(&read(root, RECORDED)?) }
+}
+
+/// Writes `RESULTS.md`, the charts and the figures in READMEs from the recorded measurements.
 ///
 /// # Errors
 ///
 /// If a file cannot be read or written.
 pub fn render(root: &Path) -> Result<(), String> {
-    let recorded = fs::read_to_string(root.join(RECORDED));
-    let recorded = recorded.map_err(|error| format!("{RECORDED}: {error}"))?;
     let write = |path: &str, text: String| {
         fs::write(root.join(path), text).map_err(|error| format!("{path}: {error}"))
     };
-    write(PAGE, page::render(&recorded))?;
-    write(CHART, Summary::of(&recorded).chart())
+    for (path, text) in rendered(root)? {
+        write(path, text)?;
+    }
+
+    let tree = Tree::read(root).map_err(|error| format!("the sources are unreadable: {error}"))?;
+    for (path, text) in figures::corrected(&tree) {
+        write(&path, text)?;
+    }
+    Ok(())
 }
 
-fn arguments(family: Option<&str>, quick: bool, json: bool) -> Vec<&str> {
+/// Returns the path of each file that shows the measurements, with the text that it must have.
+fn rendered(root: &Path) -> Result<[(&'static str, String); 4], String> {
+    let recorded = read(root, RECORDED)?;
+    Ok([
+        (PAGE, page::render(&recorded)),
+        (CHART, Summary::of(&recorded).chart()),
+        (README, headline::readme(&read(root, README)?, &recorded)?),
+        (HEADLINE_CHART, headline::summary(&recorded).chart()),
+    ])
+}
+
+fn read(root: &Path, path: &str) -> Result<String, String> {
+    fs::read_to_string(root.join(path)).map_err(|error| format!("{path}: {error}"))
+}
+
+fn arguments<'a>(names: &[&'a str], quick: bool, json: bool) -> Vec<&'a str> {
     let mut arguments = vec!["run", "--release", "--manifest-path", MANIFEST];
-    let whole = family.and_then(|part| part.split('-').next());
+    let whole = if let [name] = names { name.split('-').next() } else { None };
     // These families need none of the libraries that the others are compared with.
     if let Some("coordination" | "etcd" | "kafka" | "node" | "replication" | "shop" | "zookeeper") =
         whole
@@ -68,7 +108,7 @@ fn arguments(family: Option<&str>, quick: bool, json: bool) -> Vec<&str> {
         arguments.extend(["--no-default-features", "--features", feature]);
     }
     arguments.push("--");
-    arguments.extend(family);
+    arguments.extend(names);
     arguments.extend(quick.then_some("--quick"));
     arguments.extend(json.then_some("--json"));
     arguments
@@ -78,24 +118,39 @@ const MANIFEST: &str = "benches/peers/Cargo.toml";
 pub(crate) const RECORDED: &str = "benches/peers/recorded.txt";
 const PAGE: &str = "benches/peers/RESULTS.md";
 const CHART: &str = "benches/peers/summary.svg";
+const README: &str = "README.md";
+const HEADLINE_CHART: &str = "benches/peers/headline.svg";
+
+const NEED_KCAT: &[&str] = &["kafka", "kafka-kcat"];
+const NEED_ETCD: &[&str] = &[
+    "coordination",
+    "etcd",
+    "etcd-puts",
+    "node",
+    "node-distant",
+    "node-tail",
+    "node-writes",
+    "shards",
+    "shards-redb",
+];
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
-    fn the_page_and_the_chart_show_the_recorded_measurements() {
+    fn the_pages_and_the_charts_show_the_recorded_measurements() {
         let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
-        let read = |path| fs::read_to_string(root.join(path)).expect(path);
-        let recorded = read(RECORDED);
-        let is_current =
-            read(PAGE) == page::render(&recorded) && read(CHART) == Summary::of(&recorded).chart();
-        assert!(is_current, "run `cargo xtask peers --render`");
+        for (path, text) in rendered(&root).unwrap() {
+            assert!(read(&root, path) == Ok(text), "{path}: run `cargo xtask peers --render`");
+        }
     }
 
     #[test]
     fn flags_are_passed_on() {
-        let given = |family, quick, json| arguments(family, quick, json)[4..].join(" ");
+        let given = |name: Option<&str>, quick, json| {
+            arguments(name.as_slice(), quick, json)[4..].join(" ")
+        };
         assert_eq!(given(None, false, false), "--");
         for family in [
             "etcd",
@@ -119,12 +174,13 @@ mod tests {
         }
         assert_eq!(given(Some("wal"), true, false), "-- wal --quick");
         assert_eq!(given(None, true, true), "-- --quick --json");
+        assert_eq!(arguments(&["etcd", "wal"], false, false)[4..], ["--", "etcd", "wal"]);
     }
 
     #[test]
     fn a_missing_comparison_is_an_error() {
         let nowhere = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
-        let why = run(&nowhere, None, false, false).expect_err("there are no peers");
+        let why = run(&nowhere, &[], false, false).expect_err("there are no peers");
         assert!(why.contains("benches/peers"), "{why}");
     }
 }

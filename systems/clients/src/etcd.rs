@@ -8,11 +8,12 @@ mod kubernetes;
 mod operations;
 mod outages;
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use serde_json::json;
 
 use self::cluster::{Cluster, FOUNDERS, Server, Setup};
+use crate::install::Installer;
 use crate::report::{Report, ensure, ensure_contains};
 use crate::{Context, patroni, process};
 
@@ -24,7 +25,7 @@ pub(crate) fn run(context: &Context<'_>, report: &mut Report) -> Result<(), Stri
     }
     let mini_etcd = &context.server("mini-etcd", "MINI_ETCD_BIN")?;
     let installer = &context.installer;
-    let original = &installer.debian("etcd-3.5", "trixie", &["etcd-server", "etcd-client"])?;
+    let original = &install(installer)?;
     for group in groups {
         let servers: &[Server] = match group.control {
             Control::Separate => &[Server::Etcd, Server::Mini],
@@ -39,6 +40,11 @@ pub(crate) fn run(context: &Context<'_>, report: &mut Report) -> Result<(), Stri
         }
     }
     Ok(())
+}
+
+/// Installs the original, and returns the directory with `etcd` and `etcdctl`.
+pub(crate) fn install(installer: &Installer) -> Result<PathBuf, String> {
+    installer.debian("etcd-3.5", "trixie", &["etcd-server", "etcd-client"])
 }
 
 struct Group {

@@ -45,6 +45,9 @@ struct Arguments {
     /// Only installs `kcat` for a comparison of speed, and prints its paths.
     #[arg(long, hide = true)]
     install_kcat: bool,
+    /// Only installs etcd for a comparison of speed, and prints its path.
+    #[arg(long, hide = true)]
+    install_etcd: bool,
 }
 
 /// Selects the cases to run.
@@ -88,6 +91,10 @@ fn run(arguments: &Arguments) -> Result<(), String> {
         let kcat = kafka::Kcat::install(&installer)?;
         println!("KCAT_BIN={}", kcat.program.display());
         println!("RDKAFKA_LIBRARY={}", kcat.library.display());
+        return Ok(());
+    }
+    if arguments.install_etcd {
+        println!("ETCD_BIN={}", etcd::install(&installer)?.join("etcd").display());
         return Ok(());
     }
 

@@ -9,28 +9,57 @@
 //! | jump, 100,000 keys | 39 | ns |    | linearizable read | 2.9 | 0.5 |
 //! ```
 
+use std::collections::BTreeMap;
+
 use crate::tree::{Package, Tree};
 
 /// Returns the numbers in the comparisons of READMEs that the results do not have.
 pub(super) fn findings(tree: &Tree) -> Vec<String> {
+    let finding = |it: Stale| format!("{}:{}: {RESULTS} has no {}", it.path, it.line, it.figure);
+    stale(tree).into_iter().map(finding).collect()
+}
+
+/// Returns the READMEs with stale numbers by their paths, with the recorded numbers in their place.
+pub(crate) fn corrected(tree: &Tree) -> BTreeMap<String, String> {
+    let mut readmes = BTreeMap::new();
+    for Stale { path, line, column, correction, .. } in stale(tree) {
+        let Some(correction) = correction else { continue };
+        let original = tree.text(&path).unwrap_or_default();
+        let text = readmes.entry(path).or_insert_with(|| original.to_owned());
+
+        let mut lines: Vec<_> = text.split('\n').map(str::to_owned).collect();
+        let mut cells: Vec<_> = lines[line - 1].split('|').map(str::to_owned).collect();
+        // The first piece is the empty one before the table.
+        cells[column + 1] = format!(" {correction} ");
+        lines[line - 1] = cells.join("|");
+        *text = lines.join("\n");
+    }
+    readmes
+}
+
+/// A number in a README that the results do not have.
+struct Stale {
+    path: String,
+    /// Counts from 1.
+    line: usize,
+    /// Counts from 0.
+    column: usize,
+    /// The number, with the names of its row and its column.
+    figure: String,
+    correction: Option<String>,
+}
+
+fn stale(tree: &Tree) -> Vec<Stale> {
     let results = tree.text(RESULTS).unwrap_or_default();
-    let mut findings = Vec::new();
+    let mut stale = Vec::new();
     for package in tree.packages().filter(Package::is_published) {
         let path = format!("{}/README.md", package.dir);
         let found = tables(results, package.dir);
         for table in tables(tree.text(&path).unwrap_or_default(), "Comparison") {
-            for (line, row) in &table.rows {
-                for (name, cell) in table.header.iter().zip(row).filter(|(_, it)| is_number(it)) {
-                    let mut values = found.iter().flat_map(|it| it.values(&table, row, name));
-                    if !values.any(|value| is_rounded(value, cell)) {
-                        let what = format!("{RESULTS} has no {cell} for `{}`, `{name}`", row[0]);
-                        findings.push(format!("{path}:{line}: {what}"));
-                    }
-                }
-            }
+            stale.extend(table.stale(&path, &found));
         }
     }
-    findings
+    stale
 }
 
 struct Table<'a> {
@@ -40,6 +69,37 @@ struct Table<'a> {
 }
 
 impl<'a> Table<'a> {
+    /// Returns the numbers in this table of a README that `results` do not have.
+    fn stale(&self, path: &str, results: &[Table<'_>]) -> Vec<Stale> {
+        let mut stale = Vec::new();
+        for (line, row) in &self.rows {
+            for (column, (name, cell)) in self.header.iter().zip(row).enumerate() {
+                let values: Vec<_> =
+                    results.iter().flat_map(|it| it.values(self, row, name)).collect();
+                if !is_number(cell) || values.iter().any(|value| is_rounded(value, cell)) {
+                    continue;
+                }
+
+                // Only speeds vary between runs. A changed count of losses needs a reader.
+                let correction = match values[..] {
+                    [value] if self.header[0] == "operation" => {
+                        number(value).map(|it| format!("{it:.*}", decimals(cell)))
+                    }
+                    _ => None,
+                };
+                let figure = format!("{cell} for `{}`, `{name}`", row[0]);
+                stale.push(Stale {
+                    path: path.to_owned(),
+                    line: *line,
+                    column,
+                    figure,
+                    correction,
+                });
+            }
+        }
+        stale
+    }
+
     /// Returns the results that the column `name` of the `row` of a README may repeat.
     fn values(&self, readme: &Table<'_>, row: &[&str], name: &str) -> Vec<&'a str> {
         let is_extract = self.header.contains(&name);
@@ -99,11 +159,14 @@ fn is_number(cell: &str) -> bool {
 
 /// Returns whether `short` is `value`, rounded to as many decimals as `short` has.
 fn is_rounded(value: &str, short: &str) -> bool {
-    let decimals = short.split_once('.').map_or(0, |(_, decimals)| decimals.len());
-    let last_digit = 0.1_f64.powi(i32::try_from(decimals).unwrap_or(i32::MAX));
+    let last_digit = 0.1_f64.powi(i32::try_from(decimals(short)).unwrap_or(i32::MAX));
     let difference = number(value).zip(number(short)).map(|(value, short)| (value - short).abs());
     // Results are rounded as well, so a half may have been rounded up or down.
     difference.is_some_and(|it| it <= 0.5001 * last_digit)
+}
+
+fn decimals(cell: &str) -> usize {
+    cell.split_once('.').map_or(0, |(_, decimals)| decimals.len())
 }
 
 const RESULTS: &str = crate::peers::RECORDED;
@@ -121,10 +184,25 @@ mod tests {
         ## clocks\n\n| operation | ours |\n|---|---|\n| read | 9 |\n";
 
     fn found(table: &str) -> Vec<String> {
+        findings(&tree(table))
+    }
+
+    fn tree(table: &str) -> Tree {
         let outside = "| a |\n|---|\n| 3 |\n";
         let readme = format!("# log\n\n{outside}\n## Comparison\n\n{table}\n## Features\n");
         let manifest = ("log/Cargo.toml", "[package]\nname = \"quorate-log\"\n");
-        findings(&Tree::of(&[manifest, ("log/README.md", &readme), (RESULTS, FOUND)]))
+        Tree::of(&[manifest, ("log/README.md", &readme), (RESULTS, FOUND)])
+    }
+
+    #[test]
+    fn only_stale_speeds_are_corrected() {
+        let speeds = |row| tree(&format!("| operation | peer 1.0 | other 2.0 |\n|---|\n{row}\n"));
+        let readmes = corrected(&speeds("| read | 1.00 | 1.0 |"));
+        let expected = speeds("| read | 2.90 | 0.5 |");
+        assert_eq!(Some(readmes["log/README.md"].as_str()), expected.text("log/README.md"));
+
+        assert!(corrected(&expected).is_empty());
+        assert!(corrected(&tree("| log | silent |\n|---|\n| peer 1.0 | 0 |\n")).is_empty());
     }
 
     #[test]

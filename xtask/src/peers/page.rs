@@ -65,6 +65,9 @@ Values are costs, and medians of interleaved rounds unless a note says otherwise
 cost of the peer divided by ours: above 1, ours is better. With concurrent callers, a time is that
 of the run divided by its operations: the inverse of the throughput, and not a latency.
 
+In a note, `rounds` are the lowest and the highest ratio of two values from the same round. A row
+with `measured` ran apart from its family: on that date, or with that machine or compiler.
+
 Each operation is compared with the fastest peer and with the most used one. If an operation has
 several sizes, the fastest peer is the one that wins the majority of them. Any other peer stays only
 in the rows that we lose. Some rows also have a baseline, such as a bare loop. The tests of disk

@@ -14,6 +14,13 @@ pub(super) struct Row<'a> {
     note: &'a str,
 }
 
+/// The lowest and the highest ratio of the rounds.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Spread {
+    pub(super) lowest: f64,
+    pub(super) highest: f64,
+}
+
 impl<'a> Row<'a> {
     /// Returns `None` unless `line` has the columns of a comparison.
     pub(super) fn parse(line: &'a str) -> Option<Self> {
@@ -35,6 +42,19 @@ impl<'a> Row<'a> {
         format!("{} | {ours} | {theirs} | {ratio}", self.peer)
     }
 
+    /// Returns the spread, if the note begins like `rounds: 0.95 to 1.20`.
+    pub(super) fn spread(&self) -> Option<Spread> {
+        let (lowest, rest) = self.note.strip_prefix("rounds: ")?.split_once(" to ")?;
+        let highest = rest.split([';', ' ']).next()?;
+        Some(Spread { lowest: lowest.parse().ok()?, highest: highest.parse().ok()? })
+    }
+
+    /// Returns the least acceptable ratio, if the note ends like `(floor 0.9 met)`.
+    pub(super) fn floor(&self) -> Option<f64> {
+        let (_, rest) = self.note.split_once("(floor ")?;
+        rest.split(' ').next()?.parse().ok()
+    }
+
     /// Returns how the work of the two sides differs, if that may explain a part of the ratio.
     pub(super) fn difference(&self) -> Option<&'static str> {
         let mut all = DIFFERENCES.iter();
@@ -52,7 +72,9 @@ impl<'a> Row<'a> {
             None => note.to_owned(),
         };
         match self.difference() {
-            Some(text) if note.contains(text) => format!("**The work differs:** {note}"),
+            Some(text) if note.contains(text) => {
+                note.replace(text, &format!("**The work differs:** {text}"))
+            }
             Some(text) if note.is_empty() => format!("**The work differs:** {text}"),
             Some(text) => format!("**The work differs:** {text}; {note}"),
             None => note,

@@ -2,20 +2,24 @@
 
 use std::fmt::Write as _;
 
-use super::row::{Row, rounded};
+use super::row::{Row, Spread, rounded};
 
-/// The recorded rows that `CHOICES` names, by falling ratio.
+/// A selection of the recorded rows.
 pub(super) struct Summary<'a> {
     bars: Vec<Bar<'a>>,
 }
 
 impl<'a> Summary<'a> {
-    /// Leaves out a choice that has no ratio, for example because its peer was not installed.
+    /// Returns the rows that `CHOICES` names, by falling ratio.
     pub(super) fn of(recorded: &'a str) -> Self {
-        let rows: Vec<_> = recorded.lines().filter_map(Row::parse).collect();
-        let mut bars: Vec<_> = CHOICES.iter().filter_map(|it| it.find(&rows)).collect();
-        bars.sort_by(|left, right| right.ratio.total_cmp(&left.ratio));
-        Self { bars }
+        let mut summary = Self::select(recorded, CHOICES.iter().copied());
+        summary.bars.sort_by(|left, right| right.ratio.total_cmp(&left.ratio));
+        summary
+    }
+
+    /// Leaves out a choice that has no ratio, for example because its peer was not installed.
+    pub(super) fn select(recorded: &'a str, choices: impl Iterator<Item = Choice>) -> Self {
+        Self { bars: choices.filter_map(|it| it.find(recorded)).collect() }
     }
 
     pub(super) fn table(&self) -> String {
@@ -23,11 +27,26 @@ impl<'a> Summary<'a> {
             "| operation | compared with | ours | theirs | ratio | disk | the work differs |\n\
              |---|---|---:|---:|---:|---|---|\n",
         );
-        for Bar { label, uses_disk, row, .. } in &self.bars {
-            let link = format!("[{label}](#{})", row.family);
-            let disk = if *uses_disk { "yes" } else { "no" };
-            let work = row.difference().map_or_else(|| "no".to_owned(), |it| format!("yes: {it}"));
-            _ = writeln!(out, "| {link} | {} | {disk} | {work} |", row.figures());
+        for bar in &self.bars {
+            let link = format!("[{}](#{})", bar.label, bar.row.family);
+            _ = writeln!(out, "| {link} | {} | {} |", bar.row.figures(), bar.conditions());
+        }
+        out
+    }
+
+    /// Returns a table with the spreads in place of the costs.
+    pub(super) fn ratios(&self) -> String {
+        let mut out = String::from(
+            "| operation | compared with | ratio | rounds | disk | the work differs |\n\
+             |---|---|---:|---:|---|---|\n",
+        );
+        for bar in &self.bars {
+            let spread = bar.row.spread().map_or_else(
+                || "-".to_owned(),
+                |it| format!("{} to {}", rounded(it.lowest), rounded(it.highest)),
+            );
+            let figures = format!("{} | {} | {spread}", bar.row.peer, rounded(bar.ratio));
+            _ = writeln!(out, "| {} | {figures} | {} |", bar.label, bar.conditions());
         }
         out
     }
@@ -43,6 +62,10 @@ impl<'a> Summary<'a> {
              <rect width='880' height='{height}' rx='8' fill='#fff'/>\n"
         );
         out += &text(16.0, bottom + 40, "start", "* the work differs: see the table");
+        if self.bars.iter().any(|bar| bar.row.spread().is_some()) {
+            out += &whisker(236.0, 260.0, bottom + 36);
+            out += &text(268.0, bottom + 40, "start", "lowest to highest round");
+        }
         out += &text(position(1.0) - 10.0, 24, "end", "the peer is faster");
         out += &text(position(1.0) + 10.0, 24, "start", "Quorate is faster");
         out += &text(position(1.0), bottom + 40, "middle", AXIS);
@@ -58,14 +81,21 @@ impl<'a> Summary<'a> {
     }
 }
 
-struct Bar<'a> {
+pub(super) struct Bar<'a> {
     label: &'static str,
     uses_disk: bool,
-    row: Row<'a>,
+    pub(super) row: Row<'a>,
     ratio: f64,
 }
 
 impl Bar<'_> {
+    /// Returns the cells for the disk and for the difference in the work.
+    fn conditions(&self) -> String {
+        let disk = if self.uses_disk { "yes" } else { "no" };
+        let work = self.row.difference().map_or_else(|| "no".to_owned(), |it| format!("yes: {it}"));
+        format!("{disk} | {work}")
+    }
+
     fn draw(&self, y: usize) -> String {
         let start = position(1.0);
         let end = position(self.ratio);
@@ -76,15 +106,21 @@ impl Bar<'_> {
         let mut out =
             format!("<path d='M{start:.0} {y}H{end:.0}' stroke='{color}' stroke-width='14'/>\n");
         let mark = if self.row.difference().is_some() { " *" } else { "" };
-        out += &text(16.0, baseline, "start", &format!("{}{mark}", self.label));
+        out += &text(16.0, baseline, "start", &format!("{}{mark}", self.label.replace('`', "")));
         if self.uses_disk {
             out += &text(318.0, baseline, "end", "disk");
         }
         out += &text(330.0, baseline, "start", self.row.peer);
+
+        let mut label_at = end;
+        if let Some(Spread { lowest, highest }) = self.row.spread() {
+            out += &whisker(position(lowest), position(highest), y);
+            label_at = position(if is_loss { lowest } else { highest });
+        }
         if is_loss {
-            out + &text(end - 6.0, baseline, "end", &ratio)
+            out + &text(label_at - 6.0, baseline, "end", &ratio)
         } else {
-            out + &text(end + 6.0, baseline, "start", &ratio)
+            out + &text(label_at + 6.0, baseline, "start", &ratio)
         }
     }
 }
@@ -94,13 +130,20 @@ fn position(ratio: f64) -> f64 {
     ratio.clamp(0.1, 20.0).log10().mul_add(145.0, 640.0)
 }
 
+/// Returns a horizontal line with a tick at each end.
+fn whisker(left: f64, right: f64, y: usize) -> String {
+    let path = format!("M{left:.0} {y}m0 -4v8m0 -4H{right:.0}m0 -4v8");
+    format!("<path d='{path}' stroke='#1f2328' stroke-width='1.5'/>\n")
+}
+
 fn text(x: f64, y: usize, anchor: &str, content: &str) -> String {
     let content = content.replace('&', "&amp;").replace('<', "&lt;");
     format!("<text x='{x:.0}' y='{y}' text-anchor='{anchor}'>{content}</text>\n")
 }
 
-struct Choice {
-    label: &'static str,
+#[derive(Clone, Copy)]
+pub(super) struct Choice {
+    pub(super) label: &'static str,
     operation: &'static str,
     peer: &'static str,
     /// Whether both sides write to a disk during the measurement.
@@ -108,19 +151,27 @@ struct Choice {
 }
 
 impl Choice {
-    fn find<'a>(&self, rows: &[Row<'a>]) -> Option<Bar<'a>> {
-        let mut rows = rows.iter().filter(|it| it.has_peer(self.peer));
-        let row = *rows.find(|it| it.operation.trim_matches('*') == self.operation)?;
+    pub(super) fn find<'a>(&self, recorded: &'a str) -> Option<Bar<'a>> {
+        let mut rows = recorded.lines().filter_map(Row::parse).filter(|it| it.has_peer(self.peer));
+        let row = rows.find(|it| it.operation.trim_matches('*') == self.operation)?;
         let ratio = row.ratio.parse().ok()?;
         Some(Bar { label: self.label, uses_disk: self.uses_disk, row, ratio })
     }
 }
 
-const fn on_disk(label: &'static str, operation: &'static str, peer: &'static str) -> Choice {
+pub(super) const fn on_disk(
+    label: &'static str,
+    operation: &'static str,
+    peer: &'static str,
+) -> Choice {
     Choice { label, operation, peer, uses_disk: true }
 }
 
-const fn in_memory(label: &'static str, operation: &'static str, peer: &'static str) -> Choice {
+pub(super) const fn in_memory(
+    label: &'static str,
+    operation: &'static str,
+    peer: &'static str,
+) -> Choice {
     Choice { label, operation, peer, uses_disk: false }
 }
 
@@ -173,9 +224,9 @@ const CHOICES: &[Choice] = &[
 
 const AXIS: &str = "time of the peer divided by ours (logarithmic)";
 
-/// Blue and orange, which differ for color-blind readers too.
-const WIN: &str = "#0969da";
-const LOSS: &str = "#d4650f";
+/// Blue and orange, which differ for color-blind readers too. Both are light behind a whisker.
+const WIN: &str = "#54aeff";
+const LOSS: &str = "#fb8f44";
 
 /// In pixels: the room for the legend, and that for one bar.
 const TOP: usize = 36;
