@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use quorate::NodeId;
 use quorate::quorate_consensus::raft::ReadPolicy;
-use quorate::quorate_core::Protocol as _;
+use quorate::quorate_core::{Output, Protocol as _};
 
 use crate::lockstep::Cluster;
 
@@ -33,6 +33,21 @@ fn a_write_at_a_follower_waits_for_no_deferred_announcement() {
     let mut nodes = Nodes::after_a_loop();
     nodes.write_at(nodes.follower);
     assert_eq!(nodes.lag(), 0);
+}
+
+#[test]
+fn a_forwarded_request_ends_the_wait_even_if_it_is_never_committed() {
+    let mut nodes = Nodes::after_a_loop();
+    let now = nodes.cluster.now;
+    let (relay, application) = nodes.cluster.nodes.get_mut(&nodes.follower).unwrap();
+    let _written = application.write(relay, now, &());
+    let Some(Output::Send { message, .. }) = relay.poll_output() else { panic!("not forwarded") };
+
+    let (leader, _) = nodes.cluster.nodes.get_mut(&nodes.leader).unwrap();
+    leader.handle_message(now, nodes.follower, message);
+    assert!(leader.poll_timeout() > Some(now + MAX_DELAY));
+    let first = leader.poll_output();
+    assert!(matches!(first, Some(Output::Send { .. })), "the announcement precedes the new entry");
 }
 
 #[test]

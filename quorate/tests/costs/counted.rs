@@ -35,7 +35,7 @@ pub(crate) struct Costs {
 
 impl<S: StateMachine> Cluster<S> {
     pub(crate) fn new() -> Self {
-        let runtime = Builder::new_current_thread().enable_all().build().expect("there are files");
+        let runtime = Builder::new_current_thread().enable_all().build().expect("tokio starts");
         let mut cluster =
             Self { runtime, nodes: Vec::new(), stores: Vec::new(), messages: Arc::default() };
 
@@ -45,6 +45,7 @@ impl<S: StateMachine> Cluster<S> {
             cluster.start(id, &network, clock.clone());
         }
 
+        // Ten seconds pass, in which the nodes elect a leader.
         cluster.runtime.block_on(async {
             for _ in 0..1000 {
                 clock.0.send_modify(|now| *now = *now + Duration::from_millis(10));
@@ -135,7 +136,7 @@ impl Timer for Clock {
     }
 
     async fn sleep_until(&self, at: Instant) {
-        self.0.subscribe().wait_for(|now| *now >= at).await.expect("this clock is a sender");
+        self.0.subscribe().wait_for(|now| *now >= at).await.expect("`self` keeps it open");
     }
 }
 

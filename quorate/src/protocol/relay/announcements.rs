@@ -23,9 +23,9 @@ pub(super) struct Announcements {
     /// The commit index when the log last had no uncommitted entry.
     idle_index: Index,
     idle_since: Instant,
-    /// The number of such commits in a row that a write has followed within `MAX_DELAY`.
+    /// The number of consecutive writes that came within `MAX_DELAY` after the log became idle.
     streak: u32,
-    /// The length of a streak from which on announcements are deferred.
+    /// Announcements are deferred once `streak` reaches this length.
     required_streak: u32,
     /// When the deferred announcement must be sent.
     pub(super) due_at: Option<Instant>,
@@ -60,6 +60,7 @@ impl Relay {
     /// Notes that this leader has appended the request of one of its own callers at `index`.
     pub(super) fn note_own_proposal(&mut self, index: Index) {
         let announcements = &mut self.announcements;
+        // Only the first write after an idle log could have saved an announcement.
         if index != announcements.idle_index.next() {
             return;
         }
@@ -71,36 +72,41 @@ impl Relay {
         self.raft.set_announce_commits(!announcements.are_deferred());
     }
 
-    /// Announces the next commits at once.
+    /// Sends the announcement that may have been deferred, and sends the next ones at once.
     pub(super) fn end_streak(&mut self) {
+        if self.announcements.are_deferred() {
+            self.raft.announce_commit();
+        }
+
+        self.announcements.due_at = None;
         self.announcements.streak = 0;
         self.raft.set_announce_commits(true);
     }
 
     /// Sends the deferred announcement, if no write has followed in time.
     pub(super) fn check_announcement(&mut self) {
-        let announcements = &mut self.announcements;
+        let announcements = &self.announcements;
         if announcements.due_at.is_none_or(|at| self.now < at) {
             return;
         }
-        announcements.due_at = None;
 
-        // A writer may wait until a watch at a follower has seen its write. Its streak then ends
-        // as soon as an announcement is deferred, so such attempts must become rare.
+        // Deferring slows a writer that waits until a watch at a follower has seen each write. So
+        // if it has saved few rounds, the next streak must be twice as long.
         let saved_rounds = announcements.streak.saturating_sub(announcements.required_streak);
-        announcements.required_streak = if saved_rounds < self.limits.min_streak {
+        let required_streak = if saved_rounds < self.limits.min_streak {
             MAX_STREAK.min(2 * announcements.required_streak)
         } else {
             self.limits.min_streak
         };
 
         self.end_streak();
-        self.raft.announce_commit();
+        self.announcements.required_streak = required_streak;
     }
 }
 
 /// The longest wait for the next append. It covers a round trip to a client in the same region.
 const MAX_DELAY: Duration = Duration::from_millis(2);
 
-/// With this streak, fewer than one write in a thousand is seen late at a follower.
+/// The limit of `required_streak`. A writer that waits for a follower is then delayed once in so
+/// many writes.
 const MAX_STREAK: u32 = 1024;
