@@ -37,7 +37,7 @@ pub fn run_puts(is_quick: bool) -> io::Result<Results> {
 }
 
 fn compare(filter: String, is_quick: bool) -> io::Result<Results> {
-    let ours = build::system("mini-etcd", "MINI_ETCD_BIN")?;
+    let ours = build::system_with_profile("mini-etcd", "MINI_ETCD_BIN", "dist")?;
     let mut comparison = Comparison {
         programs: vec![Program::MiniEtcd(ours)],
         version: "",

@@ -16,7 +16,7 @@ pub fn write_family(family: &str, results: &Results) -> io::Result<()> {
     }
     section += "\n";
     section += &table(&results.rows);
-    // An error of a log may name its folder.
+    // Errors of logs have paths of this machine, which are removed.
     section += &results.text.replace(concat!(env!("CARGO_MANIFEST_DIR"), "/"), "");
     section += method(family);
 
@@ -25,7 +25,7 @@ pub fn write_family(family: &str, results: &Results) -> io::Result<()> {
     write(&sections)
 }
 
-/// Replaces or adds `rows` in the section of `family`, and renews the method.
+/// Replaces or adds `rows` in the section of `family`, and rewrites the text on their method.
 pub fn write_rows(family: &str, rows: &[Row]) -> io::Result<()> {
     let conditions = conditions()?;
     let mut sections = read()?;
@@ -48,7 +48,7 @@ fn merge(family: &str, section: &str, rows: &[Row], conditions: &[Condition]) ->
         if !changed.is_empty() {
             row.note = before_note(&format!("measured: {}", changed.join(", ")), &row.note);
         }
-        // The version of the peer may have changed.
+        // Rows match without the version of the peer, which may have changed.
         let start = format!("| {family} | {} | {} ", row.row, row.peer);
         if let Some(line) = lines.iter_mut().find(|line| line.starts_with(&start)) {
             *line = row.line();
@@ -107,9 +107,9 @@ fn machine() -> String {
 }
 
 fn output(program: &str, arguments: &[&str]) -> String {
-    let output = Command::new(program).args(arguments).output();
-    output.map_or_else(
-        |_| "unknown".to_owned(),
+    let output = Command::new(program).args(arguments).output().ok();
+    output.filter(|it| it.status.success()).map_or_else(
+        || "unknown".to_owned(),
         |it| String::from_utf8_lossy(&it.stdout).trim().to_owned(),
     )
 }

@@ -265,7 +265,8 @@ const WAL_NOTES: &str = "
   it checks every byte. The rows for opening exclude logdb, because closing it takes 10 s if nothing
   was appended. okaywal is excluded because it keeps less than 1 MiB.
 - `wal`, p99.9: one append in 256 begins a segment. Before that append, our log syncs the end of the
-  old segment, the header of the new one, and the folder.
+  old segment, the header of the new one, and the folder. Each depends on the last record of the old
+  segment, so none can be done earlier. One append in 16 writes zeros.
 - `wal`, noise: in the rows for unsynced appends and large logs, the times of other logs differ up
   to fivefold between runs on a shared machine, and ours up to twofold.
 ";
@@ -299,7 +300,7 @@ const CRDT_NOTES: &str = "
 - `crdt`, losses and small leads: each change of ours has a name, which is added to the set
   of seen changes, to an index and to the entry. So a peer gets only the changes that it lacks,
   and a reset takes exactly what it has seen. The counters of the others are maps of sums without
-  either.
+  either. Our counter has a fast path for consecutive local additions, which its row measures.
 ";
 
 const ETCD_NOTES: &str = "
@@ -308,7 +309,8 @@ const ETCD_NOTES: &str = "
   thread and one connection to each member. It checks revisions, counts, values and events. Values
   have 256 bytes. Each of three rounds has a new cluster with 10,000 keys.
 - `etcd`, puts and gets: each stream waits for an answer before it sends its next request. Puts go
-  to the leader, and gets are linearizable. CPU time is that of the three members.
+  to the leader, and gets are linearizable. CPU time is that of the three members. For the puts,
+  `mini-etcd` was built with the profile `dist`, and for the other rows without it.
 - `etcd`, watches: 1,000 watches of one key are spread over all members. A time lasts from sending a
   put until every watch has its event. The Go client multiplexes its watches on one stream.
 - `etcd`, restart: transactions of 128 puts write the keys once. All members are then killed with

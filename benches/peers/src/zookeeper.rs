@@ -71,7 +71,8 @@ impl Comparison {
         }
         let runs = |name| side.as_deref().is_none_or(|it| it == name);
         let theirs = runs("theirs").then(Jvm::find).transpose()?;
-        let ours = runs("ours").then(|| build::system("mini-zookeeper", "MINI_ZOOKEEPER_BIN"));
+        let ours = runs("ours")
+            .then(|| build::system_with_profile("mini-zookeeper", "MINI_ZOOKEEPER_BIN", "dist"));
         let filter = env::var("PEERS_ROWS").unwrap_or_default();
         Ok(Self { ours: ours.transpose()?, theirs, filter, size })
     }

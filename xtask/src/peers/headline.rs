@@ -2,7 +2,7 @@
 
 use super::summary::{Choice, Summary, in_memory, on_disk};
 
-/// Returns the parts that measure the rows.
+/// Returns the names of the benchmarks that measure the rows.
 pub(super) fn parts() -> Vec<&'static str> {
     let mut parts: Vec<_> = HEADLINES.iter().map(|it| it.part).collect();
     parts.dedup();
@@ -21,7 +21,7 @@ pub(super) fn readme(old: &str, recorded: &str) -> Result<String, String> {
     Ok(format!("{before}{}\n{after}", summary(recorded).ratios()))
 }
 
-/// Fails with each row that is below its floor in all rounds. Noise can explain a lesser miss.
+/// Fails for each row whose best round is below its floor. Noise can explain single bad rounds.
 pub(super) fn check_floors(recorded: &str) -> Result<(), String> {
     let misses: Vec<_> = HEADLINES.iter().filter_map(|it| it.check(recorded).err()).collect();
     if misses.is_empty() { Ok(()) } else { Err(misses.join("\n")) }
@@ -47,7 +47,7 @@ impl Headline {
     }
 }
 
-/// Rows of the same part are adjacent.
+/// Rows of the same part are adjacent, because `parts` uses `dedup`.
 const HEADLINES: &[Headline] = &[
     Headline {
         part: "node-writes",

@@ -26,9 +26,10 @@ pub fn run(is_quick: bool) -> io::Result<Results> {
     let rounds = if is_quick { 1 } else { 5 };
     let count = if is_quick { 32_000 } else { 192_000 };
     let appends = plan(count);
-    let sides = [Side::Ours, Side::NewFiles, Side::RecycledFiles];
+    let sides = [Side::Ours, Side::NewFiles, Side::RecycledFiles, Side::OursWithThread];
     let samples = alternate(rounds, &sides, |side| match side {
-        Side::Ours => measure(&appends, Ours::open),
+        Side::Ours => measure(&appends, Ours::without_thread),
+        Side::OursWithThread => measure(&appends, Ours::open),
         Side::NewFiles => measure(&appends, engine::open),
         Side::RecycledFiles => measure(&appends, |path| engine::with_recycled_files(path, count)),
     })?;
@@ -38,9 +39,10 @@ pub fn run(is_quick: bool) -> io::Result<Results> {
     let name = format!("reopen 1,000 groups with {},000 entries", count / 1000);
     let best = if append[1] < append[2] { 1 } else { 2 };
     let note = format!(
-        "{} us with new files, {} us with recycled ones",
+        "theirs: {} us with new files, {} us with recycled ones; ours with a thread: {} us",
         short(append[1]),
-        short(append[2])
+        short(append[2]),
+        short(append[3])
     );
     let times = |side: usize| Vec::from_iter(samples[side].iter().map(|it| it.append_micros));
     let mut durable = Row {
@@ -66,6 +68,7 @@ enum Side {
     Ours,
     NewFiles,
     RecycledFiles,
+    OursWithThread,
 }
 
 struct Append {
@@ -142,13 +145,26 @@ struct Ours {
     last_write: WriteId,
 }
 
-impl SharedLog for Ours {
-    fn open(directory: &Path) -> Outcome<Self> {
+impl Ours {
+    /// Opens a store whose caller syncs, as that of raft-engine does.
+    fn without_thread(directory: &Path) -> Outcome<Self> {
+        let disk = quorate_wal::Directory::new(directory)?;
+        let (store, _) = GroupStore::open_inline(disk, Self::config())?;
+        Ok(Self { store, last_write: WriteId(0) })
+    }
+
+    fn config() -> quorate_wal::Config {
         let mut config = quorate_wal::Config::default();
         // The size of the files of raft-engine, which has no cache of entries either.
         config.segment_bytes = 16 << 20;
         config.tail_cache_bytes = 0;
-        let (store, _) = GroupStore::open(directory, config)?;
+        config
+    }
+}
+
+impl SharedLog for Ours {
+    fn open(directory: &Path) -> Outcome<Self> {
+        let (store, _) = GroupStore::open(directory, Self::config())?;
         Ok(Self { store, last_write: WriteId(0) })
     }
 

@@ -37,8 +37,10 @@ pub fn run(is_quick: bool) -> io::Result<Results> {
         row(name, peer, "us", values[0], values.get(1).copied().unwrap_or(f64::NAN))
     };
     let etcd = peer("etcd", version, 5.0);
+    let mut time = compare(name, etcd, |cost| cost.time);
+    time.note_floor(2.7);
     let rows = vec![
-        compare(name, etcd, |cost| cost.time),
+        time,
         compare(&format!("{name}, CPU time"), Peer { target: None, ..etcd }, |cost| cost.cpu),
     ];
     Ok(Results { rows, ..Results::default() })
