@@ -88,7 +88,7 @@ struct Pending {
 }
 
 impl Pending {
-    /// Consecutive records share a buffer, so that most need no allocation.
+    /// Encodes `record`. Consecutive records share a buffer, so that most need no allocation.
     fn encode(&mut self, record: &impl Wire) -> Bytes {
         if self.buffer.capacity() == 0 {
             self.buffer = BytesMut::with_capacity(BUFFER_BYTES);
