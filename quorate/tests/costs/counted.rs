@@ -72,7 +72,7 @@ impl<S: StateMachine> Cluster<S> {
             };
             self.runtime.block_on(join_all((0..callers).map(write_in_loop)));
         };
-        run(WARMUP_WRITES);
+        run(WARMUP_ROUNDS * callers);
 
         let before = self.totals();
         let memory = allocation_counter::measure(|| run(WRITES));
@@ -159,6 +159,6 @@ impl<T: Transport> Transport for Counted<T> {
 const IDS: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
 
 /// Enough for the congestion windows to open, and for the leader to defer its announcements.
-const WARMUP_WRITES: u32 = 512;
+const WARMUP_ROUNDS: u32 = 50;
 
 const WRITES: u32 = 2048;
