@@ -10,11 +10,10 @@
 //! | `rows` | one-phase commits, timestamps, locks and scans of transactions |
 //! | `copies` | snapshot transfers between nodes |
 //! | `backups`, `pins`, `restore`, `recovery` | the parts of the crate's `backup` and `recovery` |
-//! | `cadence`, `garbage`, `sizes` | the times of commits, and other work in the background |
+//! | `garbage`, `sizes` | work in the background |
 
 mod apply;
 mod backups;
-mod cadence;
 mod checks;
 mod copies;
 mod garbage;
@@ -45,7 +44,6 @@ use quorate::{Index, Machine, StopError};
 use quorate_consensus::groups::ReplicaId;
 use quorate_core::DecodeError;
 
-use self::cadence::Cadence;
 use self::copies::Import;
 use crate::catalog::Catalog;
 use crate::form::Form;
@@ -79,7 +77,6 @@ pub(crate) struct State<S: Machine> {
     /// The replicas that have changed since the last commit.
     changed: BTreeSet<u32>,
     is_commit_due: bool,
-    cadence: Cadence,
     /// The size of the entries that were applied since the last commit began.
     applied_bytes: usize,
     /// The reports that wait for the next commit.
@@ -125,7 +122,6 @@ impl<S: Machine> State<S> {
             tables: BTreeMap::new(),
             changed: BTreeSet::new(),
             is_commit_due: false,
-            cadence: Cadence::default(),
             applied_bytes: 0,
             uncommitted: Vec::new(),
             committing: None,
@@ -282,9 +278,7 @@ impl<S: Machine> State<S> {
                 self.reports.push(Report::Flushed);
             }
             Work::Commit => {
-                if !self.changed.is_empty() || self.store.cost() > 0 {
-                    self.is_commit_due |= self.cadence.end_round(self.store.cost());
-                }
+                self.is_commit_due |= !self.changed.is_empty() || self.store.cost() > 0;
                 self.sizes.schedule_changed();
                 self.backup_views.note_round();
             }
@@ -345,7 +339,6 @@ impl<S: Machine> State<S> {
         }
 
         self.is_commit_due = false;
-        self.cadence = Cadence::default();
         self.applied_bytes = 0;
         self.store.begin_commit();
         self.committing = Some(reports);

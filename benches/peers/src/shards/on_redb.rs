@@ -21,7 +21,7 @@ pub fn run(is_quick: bool) -> io::Result<Results> {
     let name = "write to 64 ranges, on redb";
     eprintln!("shards: {name}");
     let rounds = if is_quick { 1 } else { 3 };
-    // A busy store is committed every four seconds, and a run must include that work.
+    // Commits of the store cost more once it has most keys, so a short run would flatter us.
     let writes = if is_quick { 9_600 } else { 256_000 };
     let mut programs = vec![Program::Shards];
     let mut version = "";
