@@ -25,6 +25,11 @@ impl Processes {
         Ok(())
     }
 
+    /// Returns the process of a node that is expected to end by itself, and no longer watches it.
+    pub(crate) fn take(&mut self, id: u64) -> Result<Process, String> {
+        self.0.remove(&id).ok_or_else(|| format!("n{id} does not run"))
+    }
+
     /// Fails if a node has ended by itself.
     pub(crate) fn ensure_running(&mut self) -> Result<(), String> {
         self.0.values_mut().try_for_each(Process::ensure_running)

@@ -95,6 +95,8 @@ fn add_node(cluster: &mut Cluster<'_>, load: &mut Load) -> Result<String, String
 fn remove_node(cluster: &mut Cluster<'_>, load: &mut Load) -> Result<String, String> {
     let moved = count_at(&load.until(cluster, settled_ranges)?, REMOVED);
     ensure(moved > 0, "the node to remove has no range")?;
+
+    let removed = cluster.processes.take(REMOVED)?;
     let sql = format!("ALTER CLUSTER REMOVE NODE {REMOVED}");
     let removal = cluster.programs.send(cluster.any_port(), &sql)?;
     load.until(cluster, |cluster| {
@@ -107,7 +109,10 @@ fn remove_node(cluster: &mut Cluster<'_>, load: &mut Load) -> Result<String, Str
         ensure(left == 0, &format!("the removed node still has {left} ranges"))
     })?;
     removal.finish(RECOVERY_SECONDS)?.success()?;
-    cluster.processes.kill(&[REMOVED])?;
+
+    let output = removed.finish(RECOVERY_SECONDS)?;
+    ensure_equal(output.code, Some(0))?;
+    ensure_contains(&output.stderr, "removed from the cluster")?;
     Ok(format!("{moved} ranges leave a removed node while another one is killed"))
 }
 
