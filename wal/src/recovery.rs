@@ -88,7 +88,11 @@ pub(crate) fn open<D: Disk>(
         let active = &mut found.segments.active;
         let whole = keep_doubt(disk, mark.as_ref()).and_then(|()| {
             keep_names(disk, &chosen.obsolete)?;
-            make_whole(disk, temporary.chain(obsolete), active, found.torn, &mut cut)
+            for name in temporary.chain(obsolete) {
+                disk.remove(&name).map_err(doing("remove an obsolete file"))?;
+            }
+            tail::repair(disk, config, active, found.torn, &mut cut)
+                .map_err(doing("repair the tail"))
         });
         match whole {
             Err(OpenError::Io { source, .. }) if is_read_only(&source) => {
@@ -144,20 +148,6 @@ fn keep_names<D: Disk>(disk: &D, replaced: &[Name]) -> Result<(), OpenError> {
         return Ok(());
     }
     disk.sync_dir().map_err(doing("sync the folder"))
-}
-
-/// Removes obsolete files, and repairs the tail.
-fn make_whole<D: Disk>(
-    disk: &D,
-    obsolete: impl Iterator<Item = String>,
-    active: &mut Active<D::File>,
-    torn: Option<Damage>,
-    cut: &mut Option<Cut>,
-) -> Result<(), OpenError> {
-    for name in obsolete {
-        disk.remove(&name).map_err(doing("remove an obsolete file"))?;
-    }
-    tail::repair(disk, active, torn, cut).map_err(doing("repair the tail"))
 }
 
 /// The content of the log's files.

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 
 use quorate_sim::{Disk, Op};
-use quorate_wal::{Config, Entry, EntryLog, Index, Memory, Preallocate, Wal, WriteError};
+use quorate_wal::{Batch, Config, Entry, EntryLog, Index, Memory, Preallocate, Wal, WriteError};
 
 use crate::hooked::{At, Hooked};
 use crate::small::{config, read_all};
@@ -111,6 +111,70 @@ fn truncating_the_front_frees_a_full_disk() {
             assert_eq!(read_all(&wal), ["there is room again"], "{case}");
         }
     }
+}
+
+#[test]
+fn a_full_disk_can_be_freed_after_a_record_that_is_longer_than_a_segment() {
+    let all = [Preallocate::default(), Preallocate::Reserve, Preallocate::Recycle { files: 1 }];
+    for (preallocate, restarts) in all.into_iter().flat_map(|it| [(it, false), (it, true)]) {
+        let case = format!("{preallocate:?}, restarts: {restarts}");
+        let mut config = config();
+        config.preallocate = preallocate;
+        let (disk, mut wal) = with_long_records(&config);
+
+        let before = disk.used_bytes();
+        disk.set_capacity(before);
+        if restarts {
+            drop(wal);
+            (wal, _) = Wal::open_on(disk.clone(), config.clone()).expect("it opens on a full disk");
+        }
+        wal.truncate_prefix(Index(4)).unwrap_or_else(|error| panic!("{case}: {error:?}"));
+        assert!(disk.used_bytes() < before, "{case}");
+
+        append(&wal, "there is room again");
+        drop(wal);
+        disk.crash_losing_unsynced();
+        let (_, recovered) = Wal::open_on(disk, config).expect("a log opens after a power cut");
+        assert_eq!(recovered.range, Index(4)..Index(6), "{case}");
+    }
+}
+
+#[test]
+fn a_disk_that_becomes_full_right_after_a_recovery_can_be_freed() {
+    let mut config = config();
+    config.preallocate = Preallocate::default();
+    let (disk, wal) = with_long_records(&config);
+    drop(wal);
+    let (wal, _) = Wal::open_on(disk.clone(), config).expect("a log opens after a kill");
+
+    let before = disk.used_bytes();
+    disk.set_capacity(before);
+    wal.truncate_prefix(Index(4)).expect("the recovery has kept the reserve");
+    assert!(disk.used_bytes() < before);
+}
+
+#[test]
+fn truncations_begin_a_new_segment_once_they_have_used_the_reserve() {
+    let mut config = config();
+    config.preallocate = Preallocate::default();
+    let (_, wal) = with_long_records(&config);
+    let rolls = wal.stats().rolls;
+
+    // A batch removes no files, so each of these could free a segment.
+    for to in 4..50 {
+        wal.write(Batch::new().truncate_prefix(Index(to))).unwrap().wait().unwrap();
+    }
+    assert_eq!(wal.stats().rolls, rolls + 1);
+}
+
+/// Returns a log with four records, each longer than a segment and its reserve.
+fn with_long_records(config: &Config) -> (Disk, Wal<Disk>) {
+    let disk = Disk::new();
+    let (wal, _) = Wal::open_on(disk.clone(), config.clone()).expect("the disk is empty");
+    for _ in 0..4 {
+        append(&wal, vec![1; config.segment_bytes as usize + 2_000]);
+    }
+    (disk, wal)
 }
 
 #[test]

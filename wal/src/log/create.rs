@@ -15,6 +15,7 @@ use quorate_core::{Disk, File};
 use crate::format::frame::HEAD_BYTES;
 use crate::format::header::Header;
 use crate::format::name::Name;
+use crate::log::job::write_zeros;
 use crate::reading::source::Source;
 
 /// A durable file that does not have the name of its segment yet.
@@ -105,7 +106,8 @@ pub(crate) fn recycle<D: Disk>(
     Ok(NewSegment { file: Arc::new(file), name: spare.name.clone(), sequence: header.sequence })
 }
 
-/// Copies the first `end` bytes of `file` into a new file for the segment `sequence`.
+/// Copies the first `end` bytes of `file` into a new file for the segment `sequence`, and adds
+/// `zeros` bytes of zeros.
 ///
 /// Close `file` before you publish the copy, because some systems cannot replace an open file.
 pub(crate) fn copy<D: Disk>(
@@ -113,9 +115,11 @@ pub(crate) fn copy<D: Disk>(
     sequence: u64,
     file: &D::File,
     end: u64,
+    zeros: u64,
 ) -> Result<NewSegment<D::File>, CreateError> {
     new_segment_with(disk, sequence, |to| {
-        Source::scan(file)?.copy(0, end, |at, bytes| to.write_all_at(at, bytes))
+        Source::scan(file)?.copy(0, end, |at, bytes| to.write_all_at(at, bytes))?;
+        write_zeros(to, end..end + zeros)
     })
 }
 

@@ -119,7 +119,7 @@ impl<F: File> Job<F> {
     fn renew<D: Disk<File = F>>(&mut self, disk: &D) -> Result<(), Failure> {
         let Some(doubtful) = self.doubtful.clone() else { return Ok(()) };
         let sequence = self.roll.as_ref().map_or(self.chunk.sequence, |it| it.header.sequence - 1);
-        let copied = create::copy(disk, sequence, &*self.file, doubtful.end).and_then(|made| {
+        let copied = create::copy(disk, sequence, &*self.file, doubtful.end, 0).and_then(|made| {
             made.publish(disk).inspect_err(|_| made.discard(disk))?;
             Ok(made.file)
         });
@@ -424,7 +424,7 @@ fn write_or_undo<F: File>(
     Ok(())
 }
 
-fn write_zeros<F: File>(file: &F, range: Range<u64>) -> io::Result<()> {
+pub(super) fn write_zeros<F: File>(file: &F, range: Range<u64>) -> io::Result<()> {
     let zeros = vec![0; to_usize(ZERO_PIECE_BYTES.min(range.end - range.start))];
     let mut offset = range.start;
     while offset < range.end {
@@ -463,7 +463,7 @@ fn undo<F: File>(file: &F, range: Range<u64>, file_bytes: u64) -> io::Result<u64
 
 /// Returns how much space is reserved after the frames for truncations that free a segment. Such a
 /// truncation may include a new state.
-pub(super) const fn reserve(state: &Bytes) -> u64 {
+pub(crate) const fn reserve(state: &Bytes) -> u64 {
     (RESERVE_BYTES + padded(state.len())) as u64
 }
 

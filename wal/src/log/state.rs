@@ -290,10 +290,17 @@ impl<D: Disk> State<D> {
         let tip = &mut self.tip;
         let is_begun = tip.header_end < tip.offset;
         let reserve = if is_freeing { reserve(&tip.state) } else { 0 };
-        let is_over = u64::from(config.segment_bytes) + reserve < tip.offset + bytes as u64;
-        if tip.is_sealed || (is_begun && is_over) {
-            tip.roll(self.segments.active.header.log_id);
+        let end = tip.offset + bytes as u64;
+        let is_over = u64::from(config.segment_bytes) + reserve < end;
+
+        // After a batch that is longer than a segment, the reserve lies beyond that limit.
+        let active = &self.segments.active;
+        let fits_file = tip.sequence == active.header.sequence && end <= active.file_bytes;
+        let uses_reserve = is_freeing && fits_file;
+        if tip.is_sealed || (is_begun && is_over && !uses_reserve) {
+            tip.roll(active.header.log_id);
         }
+
         let is_apart =
             |chunk: &Chunk| is_freeing || chunk.is_freeing || chunk.sequence != tip.sequence;
         if self.queue.back().is_none_or(is_apart) {

@@ -11,8 +11,8 @@ use super::scan::{promise_behind, scan};
 use crate::config::{Config, Preallocate};
 use crate::error::{Damage, Why};
 use crate::format::frame::HEAD_BYTES;
-use crate::log::create;
 use crate::log::segment::Active;
+use crate::log::{create, reserve};
 use crate::reading::source::Source;
 
 /// Reads the last segment into `active`. Returns the position of a torn tail, or an error if
@@ -55,6 +55,7 @@ pub(super) fn read<F: File>(
 /// next write: see [`Active::doubtful`].
 pub(super) fn repair<D: Disk>(
     disk: &D,
+    config: &Config,
     active: &mut Active<D::File>,
     torn: Option<Damage>,
     cut: &mut Option<Cut>,
@@ -74,7 +75,7 @@ pub(super) fn repair<D: Disk>(
     // not on the disk.
     let holds_records = holds_records(active);
     if holds_records || cut.is_some() {
-        match copy(disk, active, file, end) {
+        match copy(disk, config, active, file, end) {
             Err(error) if is_full(&error) => {
                 active.doubtful = holds_records.then_some(active.content.promise);
             }
@@ -102,11 +103,16 @@ fn holds_records<F>(active: &Active<F>) -> bool {
 /// Replaces the segment by a copy of its valid part.
 fn copy<D: Disk>(
     disk: &D,
+    config: &Config,
     active: &mut Active<D::File>,
     file: Arc<D::File>,
     end: u64,
 ) -> io::Result<()> {
-    let made = create::copy(disk, active.header.sequence, &*file, end)?;
+    // The disk may become full before the first write, which would renew the reserve.
+    let has_reserve = config.preallocate != Preallocate::None;
+    let zeros = if has_reserve { reserve(&active.content.state) } else { 0 };
+    let made = create::copy(disk, active.header.sequence, &*file, end, zeros)?;
+
     drop(file);
     active.file = Arc::clone(&made.file);
     if let Err(error) = made.publish(disk) {
@@ -114,7 +120,7 @@ fn copy<D: Disk>(
         active.file = Arc::new(disk.open(&active.header.name().to_string())?);
         return Err(error.into());
     }
-    active.file_bytes = end;
+    active.file_bytes = end + zeros;
     Ok(())
 }
 
