@@ -5,8 +5,9 @@ use std::time::Duration;
 use quorate::NodeId;
 use quorate::quorate_consensus::raft::ReadPolicy;
 use quorate::quorate_core::{Output, Protocol as _};
+use quorate::simulated::Application;
 
-use crate::lockstep::Cluster;
+use crate::lockstep::{Cluster, Empty};
 
 #[test]
 fn followers_learn_of_occasional_writes_at_once() {
@@ -25,6 +26,19 @@ fn the_last_write_of_a_loop_is_announced_after_a_short_wait() {
     assert_eq!(deadline, Some(nodes.cluster.now + MAX_DELAY));
 
     nodes.pause(MAX_DELAY);
+    assert_eq!(nodes.lag(), 0);
+}
+
+#[test]
+fn the_only_voter_announces_its_last_commit_to_a_reader_when_it_stops() {
+    let mut nodes = Nodes::with_a_reader();
+    nodes.write_in_a_loop();
+
+    let (relay, _) = nodes.cluster.nodes.get_mut(&nodes.leader).unwrap();
+    Application::<Empty>::stop(relay, nodes.cluster.now);
+    nodes.cluster.run_after(Duration::ZERO);
+
+    assert!(matches!(nodes.cluster.ended(nodes.leader.0), Some(Ok(()))));
     assert_eq!(nodes.lag(), 0);
 }
 
@@ -62,6 +76,24 @@ fn a_read_at_a_follower_waits_for_no_deferred_announcement() {
 }
 
 #[test]
+fn a_follower_answers_stale_reads_throughout_a_long_loop() {
+    let mut nodes = Nodes::after_a_loop();
+    let policy = ReadPolicy::Stale { max_age: 3 * HEARTBEAT_INTERVAL, max_lag: u64::MAX };
+    let end = nodes.cluster.now + 6 * HEARTBEAT_INTERVAL;
+
+    while nodes.cluster.now < end {
+        nodes.write_at(nodes.leader);
+        let (relay, application) = nodes.cluster.nodes.get_mut(&nodes.follower).unwrap();
+        let mut read = application.read(relay, nodes.cluster.now, policy);
+        nodes.pause(MAX_DELAY / 2);
+        assert!(matches!(read.try_recv(), Ok(Some(Ok(_)))));
+    }
+
+    nodes.write_at(nodes.leader);
+    assert_eq!(nodes.lag(), 1, "announcements are still deferred");
+}
+
+#[test]
 fn a_writer_that_waits_for_a_follower_is_rarely_delayed() {
     let mut nodes = Nodes::new();
     let mut delays = 0;
@@ -89,13 +121,26 @@ impl Nodes {
         Self { cluster, leader, follower: NodeId(leader.0 % 3 + 1) }
     }
 
+    fn with_a_reader() -> Self {
+        let mut cluster = Cluster::of(&[1]);
+        cluster.start(2, &[]);
+        let (relay, application) = cluster.nodes.get_mut(&NodeId(1)).expect("it runs");
+        drop(application.add_reader(relay, cluster.now, NodeId(2)));
+        cluster.run();
+        Self { cluster, leader: NodeId(1), follower: NodeId(2) }
+    }
+
     fn after_a_loop() -> Self {
         let mut nodes = Self::new();
-        for _ in 0..100 {
-            nodes.write_at(nodes.leader);
-        }
-        assert_eq!(nodes.lag(), 1, "the announcement is deferred");
+        nodes.write_in_a_loop();
         nodes
+    }
+
+    fn write_in_a_loop(&mut self) {
+        for _ in 0..100 {
+            self.write_at(self.leader);
+        }
+        assert_eq!(self.lag(), 1, "the announcement is deferred");
     }
 
     /// Makes a write, which must succeed without any timeout.
@@ -122,3 +167,4 @@ impl Nodes {
 }
 
 const MAX_DELAY: Duration = Duration::from_millis(2);
+const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(150);

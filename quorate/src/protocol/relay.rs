@@ -175,6 +175,8 @@ impl Relay {
             return;
         }
         self.stopping = Stopping::Until(self.now + self.config.election_timeout.start);
+        // The only voter has no successor that would announce its last commit to the readers.
+        self.end_streak();
         self.hand_over();
         self.check_stop();
     }

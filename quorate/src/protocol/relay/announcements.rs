@@ -6,7 +6,7 @@
 //!
 //! ```text
 //! at once --- a streak of writes, each soon after the last commit ---> deferred
-//!         <-- a pause, or a request whose caller waits at a follower ---
+//!         <-- a pause, a stop, or a caller that waits at a follower ----
 //! ```
 //!
 //! A linearizable read at a follower starts a round, so it never waits for an announcement.
