@@ -266,7 +266,8 @@ const WAL_NOTES: &str = "
   was appended. okaywal is excluded because it keeps less than 1 MiB.
 - `wal`, p99.9: one append in 256 begins a segment. Before that append, our log syncs the end of the
   old segment, the header of the new one, and the folder. Each depends on the last record of the old
-  segment, so none can be done earlier. One append in 16 writes zeros.
+  segment, so none can be done earlier. One append in 16 writes zeros. The tails of all logs differ
+  severalfold between machines.
 - `wal`, noise: in the rows for unsynced appends and large logs, the times of other logs differ up
   to fivefold between runs on a shared machine, and ours up to twofold.
 ";
@@ -334,7 +335,7 @@ const NODE_NOTES: &str = "
   1.2 s without a leader, and one of etcd after 1 to 2 s.
 - `node`, 64 clients: their writes share one round trip and one sync on each node, which take about
   as long as the write of a single client. The three nodes share one disk. A busy host lengthens
-  this part, and lowers the ratios. Smaller batches that overlap are no faster.
+  this part, and lowers the ratios. Decision 66 has the profiles, and the designs that were tried.
 - `node`, 1,024 clients: the four processes share the processors. Much of their time goes into
   single commands: the client encodes each and reads it back, the leader checks it, and three nodes
   apply it.
