@@ -154,13 +154,29 @@ fn a_disk_that_becomes_full_right_after_a_recovery_can_be_freed() {
 }
 
 #[test]
+fn a_short_append_after_a_recovery_reserves_the_whole_segment_again() {
+    let mut config = config();
+    config.preallocate = Preallocate::Reserve;
+    config.segment_bytes = 1 << 16;
+    let directory = tempfile::tempdir().unwrap();
+    let append_and_crash = || {
+        let (wal, _) = Wal::open(directory.path(), config.clone()).expect("the log opens");
+        append(&wal, "short");
+        directory.path().join("00000000000000000001.wal").metadata().unwrap().len()
+    };
+
+    let reserved_bytes = append_and_crash();
+    assert!(append_and_crash() >= reserved_bytes);
+}
+
+#[test]
 fn truncations_begin_a_new_segment_once_they_have_used_the_reserve() {
     let mut config = config();
     config.preallocate = Preallocate::default();
     let (_, wal) = with_long_records(&config);
     let rolls = wal.stats().rolls;
 
-    // A batch removes no files, so each of these could free a segment.
+    // `write` deletes no files, so the old segments stay, and each truncation may use the reserve.
     for to in 4..50 {
         wal.write(Batch::new().truncate_prefix(Index(to))).unwrap().wait().unwrap();
     }

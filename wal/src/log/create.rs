@@ -107,7 +107,7 @@ pub(crate) fn recycle<D: Disk>(
 }
 
 /// Copies the first `end` bytes of `file` into a new file for the segment `sequence`, and adds
-/// `zeros` bytes of zeros.
+/// `reserve_bytes` of zeros.
 ///
 /// Close `file` before you publish the copy, because some systems cannot replace an open file.
 pub(crate) fn copy<D: Disk>(
@@ -115,11 +115,11 @@ pub(crate) fn copy<D: Disk>(
     sequence: u64,
     file: &D::File,
     end: u64,
-    zeros: u64,
+    reserve_bytes: u64,
 ) -> Result<NewSegment<D::File>, CreateError> {
     new_segment_with(disk, sequence, |to| {
         Source::scan(file)?.copy(0, end, |at, bytes| to.write_all_at(at, bytes))?;
-        write_zeros(to, end..end + zeros)
+        write_zeros(to, end..end + reserve_bytes)
     })
 }
 

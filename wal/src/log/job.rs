@@ -197,9 +197,13 @@ impl<F: File> Job<F> {
     /// the file to that length. If that fails, each write extends the file.
     fn allocate(&mut self, segment_bytes: u64) -> Result<(), Failure> {
         let end = segment_bytes.max(self.end());
-        if self.end() <= self.file_bytes {
+        // After a recovery, short frames fit into the reserve, although the segment has no space.
+        let may_use_reserve = self.chunk.is_freeing || self.lacks_room;
+        let needed_bytes = self.end() + if may_use_reserve { 0 } else { self.reserve };
+        if needed_bytes <= self.file_bytes {
             return Ok(());
         }
+
         let made = self.file.allocate(end).and_then(|is_made| {
             if is_made {
                 self.file.set_len(end)?;
@@ -214,6 +218,7 @@ impl<F: File> Job<F> {
             }
             Err(broken) => return Err(broken),
         }
+        self.lacks_room = self.file_bytes < end;
         Ok(())
     }
 

@@ -293,11 +293,11 @@ impl<D: Disk> State<D> {
         let end = tip.offset + bytes as u64;
         let is_over = u64::from(config.segment_bytes) + reserve < end;
 
-        // After a batch that is longer than a segment, the reserve lies beyond that limit.
+        // A batch that is longer than a segment also has a reserve, which a truncation may use.
         let active = &self.segments.active;
         let fits_file = tip.sequence == active.header.sequence && end <= active.file_bytes;
-        let uses_reserve = is_freeing && fits_file;
-        if tip.is_sealed || (is_begun && is_over && !uses_reserve) {
+        let frees_in_place = is_freeing && fits_file;
+        if tip.is_sealed || (is_begun && is_over && !frees_in_place) {
             tip.roll(active.header.log_id);
         }
 

@@ -100,7 +100,7 @@ fn holds_records<F>(active: &Active<F>) -> bool {
     active.sealed.is_none() && content.promise + mark_bytes < content.end
 }
 
-/// Replaces the segment by a copy of its valid part.
+/// Replaces the segment by a copy of its valid part, followed by the reserve.
 fn copy<D: Disk>(
     disk: &D,
     config: &Config,
@@ -108,7 +108,7 @@ fn copy<D: Disk>(
     file: Arc<D::File>,
     end: u64,
 ) -> io::Result<()> {
-    // The disk may become full before the first write, which would renew the reserve.
+    // A truncation must work even if the disk becomes full before the next append.
     let has_reserve = config.preallocate != Preallocate::None;
     let zeros = if has_reserve { reserve(&active.content.state) } else { 0 };
     let made = create::copy(disk, active.header.sequence, &*file, end, zeros)?;
