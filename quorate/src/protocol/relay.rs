@@ -175,7 +175,7 @@ impl Relay {
             return;
         }
         self.stopping = Stopping::Until(self.now + self.config.election_timeout.start);
-        // The only voter has no successor that would announce its last commit to the readers.
+        // Announce the last commit now: if this is the only voter, no successor will.
         self.end_streak();
         self.hand_over();
         self.check_stop();
