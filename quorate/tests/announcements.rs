@@ -78,8 +78,9 @@ fn a_read_at_a_follower_waits_for_no_deferred_announcement() {
 #[test]
 fn a_follower_answers_stale_reads_throughout_a_long_loop() {
     let mut nodes = Nodes::after_a_loop();
-    let policy = ReadPolicy::Stale { max_age: 3 * HEARTBEAT_INTERVAL, max_lag: u64::MAX };
-    let end = nodes.cluster.now + 6 * HEARTBEAT_INTERVAL;
+    // The proof of an age spans three heartbeats, and Raft adds a margin for clock drift.
+    let policy = ReadPolicy::Stale { max_age: 4 * HEARTBEAT_INTERVAL, max_lag: u64::MAX };
+    let end = nodes.cluster.now + 10 * HEARTBEAT_INTERVAL;
 
     while nodes.cluster.now < end {
         nodes.write_at(nodes.leader);

@@ -65,7 +65,7 @@ impl<S: Machine<State = V>, V: StateOf<S> + 'static> Node<S, V> {
 
     /// Reads the present state of this node, without a message to other nodes. The state may lack
     /// writes of the last `max_age`. A follower learns its age from heartbeats, so choose a
-    /// `max_age` of several heartbeat intervals.
+    /// `max_age` of at least four heartbeat intervals.
     ///
     /// # Errors
     ///
