@@ -48,7 +48,7 @@ mod wal;
 mod watchers;
 
 pub use self::io_thread::IoThread;
-pub(crate) use self::job::reserve;
+pub(crate) use self::job::{reserve, write_zeros};
 pub(crate) use self::state::State;
 pub(crate) use self::wal::Shared;
 pub use self::wal::{Stats, Wal};

@@ -4,6 +4,7 @@ use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 
+use quorate_core::{Disk as _, File as _};
 use quorate_sim::{Disk, Op};
 use quorate_wal::{Batch, Config, Entry, EntryLog, Index, Memory, Preallocate, Wal, WriteError};
 
@@ -151,6 +152,44 @@ fn a_disk_that_becomes_full_right_after_a_recovery_can_be_freed() {
     disk.set_capacity(before);
     wal.truncate_prefix(Index(4)).expect("the recovery has kept the reserve");
     assert!(disk.used_bytes() < before);
+}
+
+#[test]
+fn a_torn_tail_that_is_cut_on_a_full_disk_leaves_the_reserve() {
+    let mut config = config();
+    config.preallocate = Preallocate::default();
+    let (disk, wal) = with_long_records(&config);
+    drop(wal);
+    let last_segment = disk.open("00000000000000000004.wal").unwrap();
+    last_segment.write_all_at(500, b"torn").unwrap();
+    drop(last_segment);
+
+    disk.set_capacity(disk.used_bytes());
+    let (wal, recovered) = Wal::open_on(disk.clone(), config).expect("it opens on a full disk");
+    assert_eq!(recovered.range, Index(1)..Index(4));
+
+    // Another program takes the space of the tail.
+    disk.set_capacity(disk.used_bytes());
+    wal.truncate_prefix(Index(3)).expect("the recovery has kept the reserve");
+}
+
+#[test]
+fn a_segment_that_is_copied_for_a_refused_append_keeps_the_reserve() {
+    let mut config = config();
+    config.preallocate = Preallocate::default();
+    let (disk, wal) = with_long_records(&config);
+    drop(wal);
+    disk.set_capacity(disk.used_bytes());
+    let (wal, _) = Wal::open_on(disk.clone(), config).expect("it opens on a full disk");
+
+    // The first new file is the copy, and the second one is the next segment.
+    disk.clear_capacity();
+    disk.fail(Op::Create, 2, io::ErrorKind::StorageFull);
+    let refused = wal.append("five").and_then(quorate_wal::Ack::wait);
+    assert!(matches!(refused, Err(WriteError::DiskFull)), "{refused:?}");
+
+    disk.set_capacity(disk.used_bytes());
+    wal.truncate_prefix(Index(4)).expect("the copy has kept the reserve");
 }
 
 #[test]

@@ -99,7 +99,7 @@ impl<F: File> Job<F> {
         disk: &D,
         config: &Config,
     ) -> Result<(), Failure> {
-        self.renew(disk)?;
+        self.renew(disk, config)?;
         self.run_roll(disk, config)?;
         if !self.chunk.frames.is_empty() {
             self.write(config)?;
@@ -116,19 +116,27 @@ impl<F: File> Job<F> {
     /// Writes the range `doubtful` again, because only durable bytes may be certified. The segment
     /// is copied, since a torn write in place could damage acknowledged records. If there is no
     /// room for a copy, as in a log that fills half of its disk, the range is written in place.
-    fn renew<D: Disk<File = F>>(&mut self, disk: &D) -> Result<(), Failure> {
+    fn renew<D: Disk<File = F>>(&mut self, disk: &D, config: &Config) -> Result<(), Failure> {
         let Some(doubtful) = self.doubtful.clone() else { return Ok(()) };
         let sequence = self.roll.as_ref().map_or(self.chunk.sequence, |it| it.header.sequence - 1);
-        let copied = create::copy(disk, sequence, &*self.file, doubtful.end, 0).and_then(|made| {
+
+        // The chunk may be refused, and then a truncation needs the reserve. A Seal ends its file.
+        let is_sealed = self.roll.as_ref().is_some_and(|roll| roll.is_sealed);
+        let has_reserve = config.preallocate != Preallocate::None && !is_sealed;
+        let zeros = if has_reserve { self.reserve } else { 0 };
+        let file_bytes = doubtful.end + zeros;
+
+        let made = create::copy(disk, sequence, &*self.file, doubtful.end, zeros);
+        let copied = made.and_then(|made| {
             made.publish(disk).inspect_err(|_| made.discard(disk))?;
             Ok(made.file)
         });
         match copied {
             Ok(file) => {
                 if let Some(roll) = &mut self.roll {
-                    (roll.old, roll.old_bytes) = (Arc::clone(&file), doubtful.end);
+                    (roll.old, roll.old_bytes) = (Arc::clone(&file), file_bytes);
                 }
-                (self.file, self.file_bytes) = (Arc::clone(&file), doubtful.end);
+                (self.file, self.file_bytes) = (Arc::clone(&file), file_bytes);
                 self.renewed = Some(file);
             }
             Err(CreateError::NotCreated(_)) => {
@@ -429,7 +437,7 @@ fn write_or_undo<F: File>(
     Ok(())
 }
 
-pub(super) fn write_zeros<F: File>(file: &F, range: Range<u64>) -> io::Result<()> {
+pub(crate) fn write_zeros<F: File>(file: &F, range: Range<u64>) -> io::Result<()> {
     let zeros = vec![0; to_usize(ZERO_PIECE_BYTES.min(range.end - range.start))];
     let mut offset = range.start;
     while offset < range.end {

@@ -12,7 +12,7 @@ use crate::config::{Config, Preallocate};
 use crate::error::{Damage, Why};
 use crate::format::frame::HEAD_BYTES;
 use crate::log::segment::Active;
-use crate::log::{create, reserve};
+use crate::log::{create, reserve, write_zeros};
 use crate::reading::source::Source;
 
 /// Reads the last segment into `active`. Returns the position of a torn tail, or an error if
@@ -87,6 +87,9 @@ pub(super) fn repair<D: Disk>(
         }
     }
     in_place(active, end, cut.is_some())?;
+    if cut.is_some() {
+        restore_reserve(config, active)?;
+    }
     disk.sync_dir()?;
     active.content.promise = end;
     Ok(())
@@ -109,8 +112,7 @@ fn copy<D: Disk>(
     end: u64,
 ) -> io::Result<()> {
     // A truncation must work even if the disk becomes full before the next append.
-    let has_reserve = config.preallocate != Preallocate::None;
-    let zeros = if has_reserve { reserve(&active.content.state) } else { 0 };
+    let zeros = reserve_bytes(config, active);
     let made = create::copy(disk, active.header.sequence, &*file, end, zeros)?;
 
     drop(file);
@@ -143,6 +145,28 @@ fn in_place<F: File>(active: &mut Active<F>, kept_end: u64, is_torn: bool) -> io
         }
     }
     file.sync_data()
+}
+
+/// Writes the reserve that was removed with a torn tail, before another program takes its space.
+/// The removal must be durable, so that these zeros cannot hide the tail.
+fn restore_reserve<F: File>(config: &Config, active: &mut Active<F>) -> io::Result<()> {
+    let file = &*active.file;
+    let end = active.file_bytes + reserve_bytes(config, active);
+
+    // Some file systems report a full disk only in a sync. The log must open there too.
+    match write_zeros(file, active.file_bytes..end).and_then(|()| file.sync_data()) {
+        Ok(()) => active.file_bytes = end,
+        Err(error) if is_full(&error) => {
+            file.set_len(active.file_bytes)?;
+            file.sync_data()?;
+        }
+        Err(error) => return Err(error),
+    }
+    Ok(())
+}
+
+fn reserve_bytes<F>(config: &Config, active: &Active<F>) -> u64 {
+    if config.preallocate == Preallocate::None { 0 } else { reserve(&active.content.state) }
 }
 
 fn is_full(error: &io::Error) -> bool {
