@@ -56,7 +56,6 @@ fn before_a_merge() -> Vec<Step> {
     vec![
         Step::new("fmt --all --check"),
         Step::new("fmt --manifest-path systems/Cargo.toml --all --check"),
-        Step::new("xtask compat api"),
         Step::new("clippy --workspace --all-targets --all-features -- -D warnings"),
         Step::new("doc --workspace --no-deps --all-features").with("RUSTDOCFLAGS", "-D warnings"),
         Step::new("test --workspace"),

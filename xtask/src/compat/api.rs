@@ -19,7 +19,7 @@ use crate::shell;
 
 pub(super) fn check(builder: &Builder<'_>, report: &Report<'_>) -> Result<(), String> {
     succeed(shell::cargo(builder.root).args(["semver-checks", "--version"]))
-        .map_err(|why| format!("install `cargo-semver-checks`, as `.ci/run` does: {why}"))?;
+        .map_err(|why| format!("install `cargo-semver-checks`, as `.ci/run --all` does: {why}"))?;
 
     let release = Release::LAST;
     let released = builder.export(release, "api")?;
