@@ -59,7 +59,7 @@ fn before_a_merge() -> Vec<Step> {
         Step::new("clippy --workspace --all-targets --all-features -- -D warnings"),
         Step::new("doc --workspace --no-deps --all-features").with("RUSTDOCFLAGS", "-D warnings"),
         Step::new("test --workspace"),
-        Step::new("xtask test"),
+        Step::new("xtask test --examples"),
         Step::new("xtask compat stored"),
         Step::new(format!("clippy {SYSTEMS} --all-targets -- -D warnings")),
         Step::new(format!("test {SYSTEMS}")),

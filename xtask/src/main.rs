@@ -19,18 +19,14 @@ struct Arguments {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Runs the checks of each merge: format, lints, tests, documentation, the API and stored data.
+    /// Runs the checks of each merge: format, lints, tests, documentation, examples and stored data.
     Ci {
         /// Also runs the long checks of a release.
         #[arg(long)]
         all: bool,
     },
     /// Runs what `cargo test` leaves out: the examples, and all seeds of the simulations.
-    Test {
-        /// Also runs all other tests, with more cases, and the simulations with further seeds.
-        #[arg(long)]
-        all: bool,
-    },
+    Test(test::Choice),
     /// Checks that all code compiles for Windows and macOS.
     Platforms,
     /// Builds the eight families for WebAssembly, and tests them under Node.js.
@@ -127,7 +123,7 @@ fn main() -> ExitCode {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("xtask is in the workspace");
     let result = match Arguments::parse().command {
         Command::Ci { all } => ci::run(root, all),
-        Command::Test { all } => test::run(root, all),
+        Command::Test(choice) => test::run(root, &choice),
         Command::Platforms => platforms::run(root),
         Command::Wasm => platforms::run_wasm(root),
         Command::Tidy => tidy::run(root),

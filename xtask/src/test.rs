@@ -11,19 +11,31 @@ use std::process::Command;
 use std::thread;
 use std::time::Instant;
 
+use clap::Args;
+
 use crate::programs::{self, Program};
 use crate::tree::Tree;
 use crate::{shell, sim};
 
 pub(crate) use campaigns::findings;
 
+/// What to run. Default: the examples and the campaigns.
+#[derive(Args, Debug)]
+pub struct Choice {
+    /// Runs only the examples.
+    #[arg(long, conflicts_with = "all")]
+    examples: bool,
+    /// Also runs all other tests, with more cases, and the simulations with further seeds.
+    #[arg(long)]
+    all: bool,
+}
+
 /// Runs the examples, which check their own results, and the campaigns in the workspace at `root`.
-/// With `all`, runs every test with more cases, and the simulations with further seeds.
 ///
 /// # Errors
 ///
 /// If the build, a test or an example fails. The error has their names.
-pub fn run(root: &Path, all: bool) -> Result<(), String> {
+pub fn run(root: &Path, choice: &Choice) -> Result<(), String> {
     let tree = Tree::read(root).map_err(|error| format!("the sources are unreadable: {error}"))?;
     let mut build = shell::cargo(root);
     build.args(["test", "--workspace", "--no-run", "--quiet"]);
@@ -38,8 +50,10 @@ pub fn run(root: &Path, all: bool) -> Result<(), String> {
             continue;
         }
 
-        tests.extend(campaigns_of(program, &tree, &dir).into_iter().map(named));
-        if all {
+        if !choice.examples {
+            tests.extend(campaigns_of(program, &tree, &dir).into_iter().map(named));
+        }
+        if choice.all {
             tests.extend(full_tests_of(program, &dir).into_iter().map(named));
         }
     }
