@@ -177,7 +177,8 @@ impl<S: System + Send> Suite<S> {
     /// are good: for example, a node that must be filled by a leader before it votes.
     ///
     /// Half of the runs heal only as many nodes as the system needs. These runs choose other nodes,
-    /// and heal all nodes if there are too few others.
+    /// and heal all nodes if there are too few others. If a chosen node was down and starts
+    /// impaired, all nodes are healed once the chosen ones have failed to make progress.
     #[must_use]
     pub fn impaired(mut self, is_impaired: fn(&World<S>, NodeId) -> bool) -> Self {
         self.is_impaired = is_impaired;
@@ -321,6 +322,7 @@ impl<S: System + Send> Suite<S> {
     fn run_phases(&self, world: &mut World<S>) -> Result<(), Violation> {
         world.run_for(world.plan().time)?;
         let seed = world.plan().seed;
+        let mut may_need_all_nodes = false;
         // Half of the runs heal all nodes. The others heal only as many as the system needs.
         if world.has_restores() {
             // All witnesses return, and the old copies are repaired.
@@ -331,10 +333,14 @@ impl<S: System + Send> Suite<S> {
         } else {
             let core = self.core(world);
             world.heal_core(&core)?;
+
+            // A node that was down shows only now that it is impaired, as by a torn log.
+            let is_partial = core.len() < world.nodes().ids().len();
+            may_need_all_nodes = is_partial && core.iter().any(|id| (self.is_impaired)(world, *id));
         }
 
         if !world.may_need_operator()
-            && let Err(violation) = self.wait_for_agreement(world)
+            && let Err(violation) = self.wait_for_agreement(world, may_need_all_nodes)
             && !(violation.kind == ViolationKind::Progress && self.has_lost_quorum(world))
         {
             return Err(violation);
@@ -358,14 +364,19 @@ impl<S: System + Send> Suite<S> {
     }
 
     /// Waits for progress, for the end of all operations, and for the agreement of the nodes.
-    fn wait_for_agreement(&self, world: &mut World<S>) -> Result<(), Violation> {
-        if self.workload.is_some() && 0 < world.plan().clients {
-            let before = world.stats().completed;
-            let why = "no operation succeeded after the faults ended";
-            self.wait(world, ViolationKind::Progress, "progress", |world| {
-                if before < world.stats().completed { Ok(()) } else { Err(why.into()) }
-            })?;
+    fn wait_for_agreement(
+        &self,
+        world: &mut World<S>,
+        may_need_all_nodes: bool,
+    ) -> Result<(), Violation> {
+        match self.wait_for_progress(world) {
+            Err(violation) if may_need_all_nodes && violation.kind == ViolationKind::Progress => {
+                world.heal_all()?;
+                self.wait_for_progress(world)?;
+            }
+            outcome => outcome?,
         }
+
         world.stop_clients();
         self.wait(world, ViolationKind::Progress, "clients end", |world| {
             match world.open_operations() {
@@ -377,6 +388,19 @@ impl<S: System + Send> Suite<S> {
             self.wait(world, ViolationKind::Convergence, "agreement", agrees)?;
         }
         Ok(())
+    }
+
+    /// Waits until one more operation succeeds, if there are clients.
+    fn wait_for_progress(&self, world: &mut World<S>) -> Result<(), Violation> {
+        if self.workload.is_none() || world.plan().clients == 0 {
+            return Ok(());
+        }
+
+        let before = world.stats().completed;
+        let why = "no operation succeeded after the faults ended";
+        self.wait(world, ViolationKind::Progress, "progress", |world| {
+            if before < world.stats().completed { Ok(()) } else { Err(why.into()) }
+        })
     }
 
     /// Returns the nodes to heal: as few as the system needs, and undamaged ones if there are
