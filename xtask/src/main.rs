@@ -19,7 +19,7 @@ struct Arguments {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Runs the checks of each merge: format, lints, tests, documentation, examples and stored data.
+    /// Runs the checks of each merge: format, lints, tests, docs, examples and stored data.
     Ci {
         /// Also runs the long checks of a release.
         #[arg(long)]
