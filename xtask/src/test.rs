@@ -19,7 +19,7 @@ use crate::{shell, sim};
 
 pub(crate) use campaigns::findings;
 
-/// What to run. Default: the examples and the campaigns.
+/// The programs that `cargo xtask test` runs. Default: the examples and the campaigns.
 #[derive(Args, Debug)]
 pub struct Choice {
     /// Runs only the examples.
