@@ -62,6 +62,8 @@ pub struct Config {
     /// Set on a host, which then has the port, the certificates and the disk.
     #[doc(hidden)]
     pub part: Option<Part>,
+    /// Whether the node opens no socket.
+    pub(crate) is_local: bool,
     /// The files for mutual TLS. Without them, anyone who reaches the port can act as a peer.
     /// Default: none.
     #[cfg(feature = "tls")]
@@ -90,9 +92,17 @@ impl Config {
             fork_remedy: None,
             rollback_records: BTreeMap::new(),
             part: None,
+            is_local: false,
             #[cfg(feature = "tls")]
             tls: None,
         }
+    }
+
+    /// Returns the settings for a core that needs only a directory: node 1, without peers. It opens
+    /// no socket, so no peer can notice an old copy of the directory.
+    #[doc(hidden)]
+    pub fn local(data: impl Into<PathBuf>) -> Self {
+        Self { is_local: true, ..Self::new(NodeId(1), data, [(NodeId(1), "127.0.0.1:0")]) }
     }
 
     /// Returns a name such as `register-1-2-3`, for a `protocol` whose voters are the peers. Nodes
@@ -172,7 +182,7 @@ macro_rules! serde_config {
                 program: Option<u64>,
                 $($tls: Option<crate::TlsConfig>,)?
             }
-            skipped { has_trials, on_rollback, fork_remedy, rollback_records, part }
+            skipped { has_trials, on_rollback, fork_remedy, rollback_records, part, is_local }
         }
     };
 }

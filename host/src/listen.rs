@@ -1,12 +1,12 @@
 //! The port of a node, with its gate and its certificates.
 
 use std::io;
-use std::net::ToSocketAddrs as _;
+use std::net::{SocketAddr, ToSocketAddrs as _};
 use std::sync::Arc;
 
-use futures::future::{BoxFuture, FutureExt as _};
+use futures::future::{BoxFuture, FutureExt as _, pending, ready};
 use quorate_core::Runtime as _;
-use quorate_transport::any_runtime::AnyRuntime;
+use quorate_transport::any_runtime::{AnyListener, AnyNetwork, AnyRuntime, AnyStream};
 use quorate_transport::tcp;
 
 use crate::gate::PeerGate;
@@ -37,8 +37,9 @@ pub fn listen(
         let program = config.program.unwrap_or_else(|| own_program(&runtime));
         gate.peers.lock().own_program = Some(program);
     }
+    let network = if config.is_local { runtime.with_network(NoNetwork) } else { runtime.clone() };
     let (tcp, sockets) =
-        tcp::gated(runtime.clone(), settings, gate.clone()).map_err(|it| failed(it.source))?;
+        tcp::gated(network, settings, gate.clone()).map_err(|it| failed(it.source))?;
     let environment = Environment::new(config, runtime.clone(), security.clone(), tcp, gate);
     environment.set_peers(&config.peers);
 
@@ -59,6 +60,25 @@ fn load_security(config: &Config) -> Result<Security, StartError> {
         return Ok(Security::load(tls, &[&config.node.to_string()])?);
     }
     Ok(config.part.as_ref().map(|part| part.security().clone()).unwrap_or_default())
+}
+
+/// The network of [`Config::local`], which makes and accepts no connection.
+struct NoNetwork;
+
+impl AnyNetwork for NoNetwork {
+    fn connect<'a>(&'a self, _: &'a str) -> BoxFuture<'a, io::Result<AnyStream>> {
+        ready(Err(io::ErrorKind::Unsupported.into())).boxed()
+    }
+
+    fn listen(&self, address: SocketAddr) -> io::Result<(Box<dyn AnyListener>, SocketAddr)> {
+        Ok((Box::new(Self), address))
+    }
+}
+
+impl AnyListener for NoNetwork {
+    fn accept(&self) -> BoxFuture<'_, io::Result<(AnyStream, SocketAddr)>> {
+        pending().boxed()
+    }
 }
 
 /// Every hello has this number, so that other users of the transport are refused. Its digit is
