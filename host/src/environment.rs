@@ -218,6 +218,12 @@ impl Environment {
         self.run()?.impairment()
     }
 
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_disk_full(&self) -> bool {
+        self.has_warning(DISK_FULL)
+    }
+
     /// Names the node that leads. A peer with an old copy of its directory is then rebuilt only
     /// while another node does.
     #[doc(hidden)]

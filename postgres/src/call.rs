@@ -67,6 +67,13 @@ impl Call {
         Self { saga: Some(task.saga()), ..call }
     }
 
+    /// Does the same as [`of`](Self::of), for the step of a function or its compensation.
+    #[cfg(feature = "workflow")]
+    #[must_use]
+    pub fn of_step<S>(step: &crate::workflow::Step<S>) -> Self {
+        Self::of(step.task())
+    }
+
     /// Names the `request` of the try that this confirm or cancel belongs to. If another request
     /// has used the key, a cancel does nothing, and a confirm fails as
     /// [`Mismatch`](crate::Error::Mismatch).

@@ -98,4 +98,4 @@ pub(crate) const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 const LEASE_MIN: Duration = Duration::from_millis(100);
 
 /// A quarter of the longest message of the protocol of PostgreSQL.
-const PAYLOAD_BYTES_MAX: usize = 256 << 20;
+pub(crate) const PAYLOAD_BYTES_MAX: usize = 256 << 20;

@@ -131,8 +131,15 @@ impl Database {
         self.0.background.clone().unwrap_or_else(|| (*self.pool().connect_options()).clone())
     }
 
+    /// Returns whether the migration for the outbox is usable.
     pub(crate) fn is_extended(&self) -> bool {
-        self.0.catalog.is_extended
+        self.0.catalog.addition_count > 0
+    }
+
+    /// Returns why a migration is not usable, or `None` if all are.
+    #[cfg(any(feature = "metrics", feature = "workflow"))]
+    pub(crate) fn missing_migration(&self) -> Option<&str> {
+        self.0.catalog.missing.as_deref()
     }
 
     pub(crate) fn meter(&self) -> &Meter {

@@ -23,6 +23,12 @@ pub enum Error {
         /// The quoted name.
         schema: String,
     },
+    /// Sagas that are functions need a migration that `Database::open` could not apply or use.
+    #[error("a migration is missing, so open the database again after this is corrected: {reason}")]
+    NoMigration {
+        /// The cause, and the remedy.
+        reason: String,
+    },
     /// A later version of this crate has migrated the schema.
     #[error(
         "the schema has version {found}, but this program knows only version {known}: upgrade \
@@ -136,19 +142,5 @@ pub(crate) const fn check_length(
     Ok(())
 }
 
-/// Returns the message of `error` with its causes, which HTTP clients leave out of their own.
-pub(crate) fn describe(error: &(dyn std::error::Error + 'static)) -> String {
-    let mut text = error.to_string();
-    for cause in std::iter::successors(error.source(), |cause| cause.source()).take(CAUSES_MAX) {
-        let cause = cause.to_string();
-        if !text.contains(&cause) {
-            text = format!("{text}: {cause}");
-        }
-    }
-    if text.is_empty() { "an error without a message".to_owned() } else { text }
-}
-
 /// The SQLSTATE of a write on a standby.
 pub(crate) const READ_ONLY: &str = "25006";
-
-const CAUSES_MAX: usize = 8;

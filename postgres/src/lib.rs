@@ -22,6 +22,8 @@ mod pool;
 pub mod saga;
 mod savepoint;
 mod worker;
+#[cfg(feature = "workflow")]
+pub mod workflow;
 
 pub use bytes::Bytes;
 pub use call::{Answer, Call};

@@ -4,7 +4,7 @@ mod additions;
 
 use sqlx::{AssertSqlSafe, PgConnection, PgPool};
 
-use self::additions::Addition;
+use self::additions::{ADDITIONS, Availability};
 use crate::call::lock_number;
 use crate::error::sqlstate;
 use crate::events::event;
@@ -29,7 +29,7 @@ use crate::{Config, Error};
 /// ```
 pub fn migrations(schema: &str) -> Result<Vec<String>, Error> {
     let schema = quote(schema)?;
-    let files = FILES.iter().chain([&additions::FILE]);
+    let files = FILES.iter().copied().chain(ADDITIONS.map(|addition| addition.file));
     Ok(files.map(|file| file.replace(FILE_SCHEMA, &schema)).collect())
 }
 
@@ -42,8 +42,10 @@ pub(crate) struct Catalog {
     database: String,
     /// Whether a column of type `text` takes every character except NUL.
     pub(crate) takes_unicode: bool,
-    /// Whether the additions to version 1 are usable.
-    pub(crate) is_extended: bool,
+    /// The number of additions to version 1 that are usable.
+    pub(crate) addition_count: usize,
+    /// Why the next addition is not usable. `None` if all are.
+    pub(crate) missing: Option<String>,
 }
 
 impl Catalog {
@@ -59,7 +61,8 @@ impl Catalog {
         let mut tx = pool.begin_with(AssertSqlSafe(begin)).await?;
         let names = sqlx::query_as(NAMES).persistent(false);
         let (role, database, takes_unicode) = names.fetch_one(&mut *tx).await?;
-        let mut catalog = Self { schema, role, database, takes_unicode, is_extended: false };
+        let mut catalog =
+            Self { schema, role, database, takes_unicode, addition_count: 0, missing: None };
 
         match catalog.prepare(&mut tx, config).await {
             Ok(()) => tx.commit().await?,
@@ -69,10 +72,13 @@ impl Catalog {
         Ok(catalog)
     }
 
-    /// Puts the name of the schema into a statement of this crate. The text after `--+` needs the
-    /// additions, and stays a comment without them.
+    /// Puts the name of the schema into a statement of this crate. The text after `--+` or `--*`
+    /// needs the first or the second addition, and stays a comment without it.
     pub(crate) fn sql(&self, statement: &'static str) -> AssertSqlSafe<String> {
-        let statement = if self.is_extended { &statement.replace("--+", "") } else { statement };
+        let mut statement = statement.to_owned();
+        for addition in &ADDITIONS[..self.addition_count] {
+            statement = statement.replace(addition.mark, "");
+        }
         AssertSqlSafe(statement.replace("{schema}", &self.schema))
     }
 
@@ -111,9 +117,13 @@ impl Catalog {
             return Err(error);
         }
 
-        match self.extend(tx, config).await? {
-            Addition::Missing { reason } => event!(warn, "migration missing", reason = reason),
-            Addition::Usable => self.is_extended = true,
+        for addition in &ADDITIONS {
+            if let Availability::Missing { reason } = self.extend(tx, config, addition).await? {
+                event!(warn, "migration missing", reason = reason);
+                self.missing = Some(reason);
+                break;
+            }
+            self.addition_count += 1;
         }
         Ok(self.seed(tx).await?)
     }

@@ -14,13 +14,15 @@
 //! A replica writes for all its sagas in one transaction. A saga that pauses between two attempts
 //! goes back to the table, and takes no place in any replica.
 
-mod attempt;
+pub(crate) mod attempt;
 mod batch;
 mod config;
 mod held;
 mod operator;
-mod queue;
+mod orphans;
+pub(crate) mod queue;
 mod runner;
+mod signals;
 mod status;
 mod submission;
 mod waiters;
@@ -28,7 +30,7 @@ mod waiters;
 use std::fmt;
 use std::sync::Arc;
 
-use futures::FutureExt as _;
+use futures::{FutureExt as _, TryFutureExt as _};
 use quorate_transactions::saga::detached::Rules;
 pub use quorate_transactions::saga::{CommandError, Definition, Outcome, Resolution, SagaId, Task};
 use tokio::runtime::Handle;
@@ -51,22 +53,22 @@ use crate::{Answer, BoxError, Database, Error};
 #[derive(Clone)]
 #[must_use = "this replica stops running sagas when its last handle is dropped"]
 pub struct Sagas {
-    context: Arc<Context>,
+    pub(crate) context: Arc<Context>,
     worker: Worker,
 }
 
 /// The parts that the handles share with the background task and its attempts.
-struct Context {
-    database: Database,
+pub(crate) struct Context {
+    pub(crate) database: Database,
     config: Config,
-    rules: Arc<Rules>,
+    pub(crate) rules: Arc<Rules>,
     act: attempt::Act,
     /// The runtime of the user, on which attempts run.
     runtime: Handle,
     /// Each running attempt and each waiting caller sends one message, which bounds the queue.
     messages: mpsc::UnboundedSender<Message>,
     /// A hint that a saga is due, or will be after the commit of its caller.
-    has_work: Notify,
+    pub(crate) has_work: Notify,
 }
 
 impl Sagas {
@@ -94,13 +96,22 @@ impl Sagas {
     where
         F: Future<Output = Result<Answer, BoxError>> + Send + 'static,
     {
+        let act = move |task| act(task).map_ok(attempt::reply_of).boxed();
+        Self::launch(database, config, Box::new(act)).await
+    }
+
+    pub(crate) async fn launch(
+        database: &Database,
+        config: Config,
+        act: attempt::Act,
+    ) -> Result<Self, Error> {
         let rules = config.rules(database.config().max_payload_bytes)?;
         let (messages, inbox) = mpsc::unbounded_channel();
         let context = Arc::new(Context {
             database: database.clone(),
             config,
             rules,
-            act: Box::new(move |task| act(task).boxed()),
+            act,
             runtime: Handle::current(),
             messages,
             has_work: Notify::new(),

@@ -6,11 +6,11 @@ use std::{io, thread};
 
 use futures::{FutureExt as _, future};
 use quorate_transactions::saga::Failure;
+use quorate_transactions::saga::message::{describe, describe_panic, shortened};
 use sqlx::PgPool;
 use tokio::runtime;
 use tokio::sync::{oneshot, watch};
 
-use crate::error::describe;
 use crate::link::Link;
 use crate::{BoxError, Database, Error};
 
@@ -123,18 +123,10 @@ pub(crate) async fn supervise<T>(
         match tokio::time::timeout(timeout, AssertUnwindSafe(call).catch_unwind()).await {
             Ok(Ok(Ok(value))) => return Ok(value),
             Ok(Ok(Err(text))) => (Failure::Unknown, text),
-            Ok(Err(panic)) => {
-                let message = panic.downcast_ref::<String>().map(String::as_str);
-                let message = message.or_else(|| panic.downcast_ref::<&str>().copied());
-                (Failure::Panicked, format!("panicked: {}", message.unwrap_or("no message")))
-            }
+            Ok(Err(panic)) => (Failure::Panicked, describe_panic(&*panic)),
             Err(_elapsed) => (Failure::TimedOut, format!("timed out after {timeout:?}")),
         };
     Err(Failed { failure, text: shortened(&text) })
-}
-
-pub(crate) fn shortened(error: &str) -> String {
-    error.chars().take(ERROR_CHARS_MAX).collect()
 }
 
 /// The first pause between polls after some work. It doubles up to `poll_interval`.
@@ -142,6 +134,3 @@ pub(crate) const POLL_PAUSE_MIN: Duration = Duration::from_millis(1);
 
 /// The first pause after an error. It doubles with each further one.
 pub(crate) const ERROR_PAUSE_MIN: Duration = Duration::from_millis(20);
-
-/// The length to which the text of an error is cut.
-const ERROR_CHARS_MAX: usize = 512;

@@ -34,6 +34,8 @@ pub mod three_phase;
 mod transaction;
 pub mod two_phase;
 mod wire;
+#[cfg(feature = "workflow")]
+pub mod workflow;
 
 pub use barrier::{Barrier, Gate, Operation};
 pub use isolation::{Conflict, Isolation};

@@ -1,5 +1,8 @@
 //! Sagas: steps at several services that are all done, or all undone.
 //!
+//! This module has sagas as graphs. The module `workflow` has them as async functions, with typed
+//! data, timers and signals.
+//!
 //! Source: Garcia-Molina and Salem, "Sagas" (1987); Frank and Zahle, "Semantic ACID Properties in
 //! Multidatabases Using Remote Procedure Calls and Update Propagations" (1998), for the pivot.
 //!
@@ -27,17 +30,23 @@ mod definition;
 mod delivery;
 #[doc(hidden)]
 pub mod detached;
+#[doc(hidden)]
+pub mod flow;
+mod functions;
 #[cfg(feature = "driver")]
 mod guard;
 mod instance;
+#[doc(hidden)]
+pub mod message;
 mod operator;
 mod progress;
-mod record;
+pub(crate) mod record;
 mod recovery;
 #[cfg(feature = "driver")]
-mod run;
+pub(crate) mod run;
 #[cfg(feature = "driver")]
 mod slots;
+mod suspects;
 mod task;
 mod writers;
 
@@ -57,12 +66,14 @@ pub use self::config::{CommandError, Config, ConfigError, StartError};
 pub use self::definition::{Definition, DefinitionError};
 use self::definition::{Graph, hash};
 pub use self::delivery::{Delivery, Event, Outcome, Resolution};
+use self::flow::Clock;
 use self::instance::Instance;
 pub use self::progress::{Progress, StepState};
 pub use self::record::Record;
 use self::record::{Change, End, Entry, Finished, Header};
 #[cfg(feature = "driver")]
 pub use self::run::{OpenError, Sagas};
+use self::suspects::Suspects;
 pub use self::task::{Failure, StepError, Task};
 use crate::journal::Journal;
 
@@ -134,10 +145,16 @@ pub struct Executor {
     last_number: u64,
     /// The length of all inputs and outputs that are kept.
     bytes: usize,
-    /// The number of changes of all open sagas.
+    /// The number of changes in all histories that are kept.
     change_count: usize,
     /// The end of the backoff of each step whose last attempt has failed.
     deadlines: Deadlines<StepId>,
+    /// The wall time of the next timer or deadline of each function.
+    timers: Deadlines<SagaId>,
+    /// The time at which each running function counts as blocked.
+    turn_limits: Deadlines<SagaId>,
+    clock: Clock,
+    suspects: Suspects,
     journal: Journal<AfterWrite>,
     outputs: Outputs<OutputOf<Self>>,
     /// The running time of all generations together. Retention is measured by it.
@@ -174,6 +191,8 @@ struct StepId {
 #[derive(Clone, Debug, PartialEq)]
 struct Retained {
     finished: Finished,
+    /// Empty for a graph.
+    history: Box<[Change]>,
     number: u64,
     /// The write that its outcome waits for.
     write: WriteId,
@@ -186,6 +205,8 @@ enum AfterWrite {
     Launch(StepId),
     /// Report [`Event::Recorded`].
     Recorded(SagaId),
+    /// Let a saga run whose restart the log has counted.
+    Release(SagaId),
 }
 
 impl Executor {
@@ -207,7 +228,9 @@ impl Executor {
         input: impl Into<Bytes>,
     ) -> Result<Option<Outcome>, StartError> {
         let input = input.into();
-        if input.len() > self.config.max_output_bytes {
+        // The caller of a function has checked the value, which is only a part of this input.
+        let is_function = || self.newest_graphs.get(name).is_some_and(|graph| graph.is_function);
+        if input.len() > self.config.max_output_bytes && !is_function() {
             return Err(StartError::TooLarge(self.config.max_output_bytes));
         }
         self.advance(now);
@@ -269,7 +292,7 @@ impl Executor {
     }
 
     /// Returns the outcome of `id`, if the saga is parked or finished, and that is durable.
-    fn outcome(&self, id: SagaId) -> Option<Outcome> {
+    pub(crate) fn outcome(&self, id: SagaId) -> Option<Outcome> {
         if let Some(known) = self.known.get(&id) {
             if !self.outputs.is_durable(known.write) {
                 return None;
@@ -284,7 +307,8 @@ impl Executor {
     }
 
     /// Causes [`Event::Recorded`] once all writes so far are durable.
-    fn report_recorded(&mut self, id: SagaId) {
+    pub(crate) fn report_recorded(&mut self, id: SagaId) {
+        self.write_changes(id);
         if self.outputs.is_durable(self.journal.last_write) {
             self.outputs.event(Event::Recorded(id));
         } else {
@@ -301,16 +325,10 @@ impl Executor {
     fn change(&mut self, id: SagaId, change: Change) {
         let saga = self.open.get_mut(&id).expect("the caller has found the saga");
         let number = saga.number;
-        let step_count = saga.steps.len();
         let was_forward = saga.reason.is_none();
-        let position = saga.history.len();
         let ready = saga.apply(change.clone()).expect("the caller has checked the change");
-        let has_turned_back = was_forward && saga.reason.is_some();
         let parked_step = saga.parked_name(change.step());
-        if parked_step.is_some() {
-            // The next write is the record of this change.
-            saga.parked_write = WriteId(self.journal.last_write.0 + 1);
-        }
+        saga.held_back.retain(|index| Some(*index) != change.step());
         if saga.is_parked() {
             self.parked.insert(id);
         } else {
@@ -318,17 +336,51 @@ impl Executor {
         }
         self.bytes += change.bytes();
         self.change_count += 1;
-        self.persist(id, number, Entry::Change { position, change });
+
+        let has_turned_back = was_forward && saga.reason.is_some();
+        let stopped = match &change {
+            Change::Turn(turn) => turn.dropped.clone(),
+            _ if has_turned_back => (0..saga.steps.len()).collect(),
+            _ => Vec::new(),
+        };
+
+        // An input of a function is written with the turn that follows, which saves a sync.
+        let is_input = matches!(change, Change::Started { .. } | Change::Step { .. });
+        let turn_follows = saga.turn_at() == Some(Instant::default()) && !saga.is_parked();
+        if !(is_input && turn_follows && ready.is_empty()) {
+            self.write_changes(id);
+        }
         if parked_step.is_some() {
-            self.outputs.deliver_when_durable(Delivery::Parked { id, step: parked_step });
+            self.report_parked(id, parked_step);
         }
+
         self.continue_saga(id, ready);
-        if has_turned_back {
-            // Steps in backoff get no further attempt, so the undos need not wait for them.
-            for index in 0..step_count {
-                self.end_pause(StepId { id, number, index });
-            }
+        // Steps in backoff get no further attempt, so the undos need not wait for them.
+        for index in stopped {
+            self.end_pause(StepId { id, number, index });
         }
+        self.run_function(id);
+        self.review_suspect(id);
+    }
+
+    /// Passes the changes of `id` to the log, unless it has them already.
+    fn write_changes(&mut self, id: SagaId) {
+        while let Some(saga) = self.open.get_mut(&id)
+            && let Some(change) = saga.history.get(saga.written)
+        {
+            let entry = Entry::Change { position: saga.written, change: change.clone() };
+            let number = saga.number;
+            saga.written += 1;
+            self.persist(id, number, entry);
+        }
+    }
+
+    /// Causes [`Delivery::Parked`] once all writes so far are durable.
+    fn report_parked(&mut self, id: SagaId, step: Option<String>) {
+        let Some(saga) = self.open.get_mut(&id) else { return };
+        saga.parked_write = self.journal.last_write;
+        self.parked.insert(id);
+        self.outputs.deliver_when_durable(Delivery::Parked { id, step });
     }
 
     /// Finishes the saga `id` if it has ended, or runs the steps `ready` after the last write.
@@ -341,22 +393,30 @@ impl Executor {
             }
             return;
         };
-        self.bytes -= saga.history.iter().map(Change::bytes).sum::<usize>();
+
+        let saga = self.open.remove(&id).expect("the saga is open");
+        self.bytes -= saga.history_bytes;
         self.change_count -= saga.history.len();
-        self.open.remove(&id);
         self.parked.remove(&id);
+        self.timers.remove(&id);
+        self.turn_limits.remove(&id);
+
         self.written_uptime = self.uptime;
         self.persist(id, number, Entry::Finished(finished.clone()));
         let outcome = finished.outcome.clone();
         self.outputs.deliver_when_durable(Delivery::Finished { id, outcome });
-        self.remember(id, number, finished);
+        let history = if saga.graph.is_function { saga.history } else { Vec::new() };
+        self.remember(id, number, finished, history);
     }
 
     /// Keeps a finished saga for its retention, so that a repeated start gets its outcome.
-    fn remember(&mut self, id: SagaId, number: u64, finished: Finished) {
-        self.bytes += finished.bytes();
+    fn remember(&mut self, id: SagaId, number: u64, finished: Finished, history: Vec<Change>) {
+        let history = history.into();
+        let retained = Retained { finished, history, number, write: self.journal.last_write };
+        self.bytes += retained.bytes();
+        self.change_count += retained.history.len();
         self.by_age.push_back(id);
-        self.known.insert(id, Retained { finished, number, write: self.journal.last_write });
+        self.known.insert(id, retained);
     }
 
     fn persist(&mut self, id: SagaId, number: u64, entry: Entry) {
@@ -388,10 +448,17 @@ impl Executor {
             && oldest.finished.at + self.config.retention <= self.uptime
             && self.outputs.is_durable(oldest.write)
         {
-            self.bytes -= oldest.finished.bytes();
+            self.bytes -= oldest.bytes();
+            self.change_count -= oldest.history.len();
             self.known.remove(id);
             self.by_age.pop_front();
         }
+    }
+}
+
+impl Retained {
+    fn bytes(&self) -> usize {
+        self.finished.bytes() + self.history.iter().map(Change::bytes).sum::<usize>()
     }
 }
 
@@ -412,6 +479,7 @@ impl Protocol for Executor {
         for action in actions {
             match action {
                 AfterWrite::Launch(step) => self.launch(step),
+                AfterWrite::Release(id) => self.release(id),
                 AfterWrite::Recorded(id) => self.outputs.event(Event::Recorded(id)),
             }
         }
@@ -430,6 +498,8 @@ impl Protocol for Executor {
         for step in due {
             self.end_pause(step);
         }
+        self.wake_functions();
+        self.acquit_survivors();
     }
 
     fn poll_output(&mut self) -> Option<OutputOf<Self>> {
@@ -437,7 +507,9 @@ impl Protocol for Executor {
     }
 
     fn poll_timeout(&self) -> Option<Instant> {
-        self.deadlines.earliest()
+        let timer = self.timers.earliest().map(|wall| self.clock.to_local(wall));
+        let limits = [self.turn_limits.earliest(), self.suspects.next_acquittal()];
+        [self.deadlines.earliest(), timer].into_iter().chain(limits).flatten().min()
     }
 }
 

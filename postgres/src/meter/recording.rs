@@ -39,7 +39,7 @@ impl Database {
         gauges.register("is_reachable", "1 if the tables could be read", is_reachable);
         let problems = ConstGauge::new(self.problems().len() as u64);
         gauges.register("problems", "Background tasks whose last try has failed", problems);
-        let is_migrated = ConstGauge::new(u64::from(self.is_extended()));
+        let is_migrated = ConstGauge::new(u64::from(self.missing_migration().is_none()));
         gauges.register("is_migrated", "1 if this replica uses all migrations", is_migrated);
 
         let mut metrics = String::new();

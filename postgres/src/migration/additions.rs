@@ -9,7 +9,17 @@ use super::{Catalog, FILE_SCHEMA, INSUFFICIENT_PRIVILEGE, message_of};
 use crate::Config;
 use crate::error::{READ_ONLY, sqlstate};
 
-pub(super) enum Addition {
+pub(super) struct Addition {
+    pub(super) file: &'static str,
+    /// In a statement, the text after this mark is a comment without the addition.
+    pub(super) mark: &'static str,
+    new_tables: &'static [&'static str],
+    /// An older table, and a column that the addition gives it.
+    altered_table: &'static str,
+    new_column: &'static str,
+}
+
+pub(super) enum Availability {
     Usable,
     Missing { reason: String },
 }
@@ -20,31 +30,40 @@ impl Catalog {
         &self,
         tx: &mut PgConnection,
         config: &Config,
-    ) -> sqlx::Result<Addition> {
-        let is_applied: bool =
-            sqlx::query_scalar(IS_APPLIED).bind(&self.schema).fetch_one(&mut *tx).await?;
+        addition: &Addition,
+    ) -> sqlx::Result<Availability> {
+        let is_applied: bool = sqlx::query_scalar(IS_APPLIED)
+            .bind(&self.schema)
+            .bind(addition.altered_table)
+            .bind(addition.new_column)
+            .fetch_one(&mut *tx)
+            .await?;
         if is_applied {
-            return Ok(match self.missing_right(tx, TABLES).await? {
-                Some(error) => Addition::Missing { reason: error.to_string() },
-                None => Addition::Usable,
+            return Ok(match self.missing_right(tx, addition.new_tables).await? {
+                Some(error) => Availability::Missing { reason: error.to_string() },
+                None => Availability::Usable,
             });
         }
 
         if !config.migrates {
             let reason = "`migrates` is off: apply the new migration".to_owned();
-            return Ok(Addition::Missing { reason });
+            return Ok(Availability::Missing { reason });
         }
-        self.apply_addition(tx).await
+        self.apply_addition(tx, addition.file).await
     }
 
-    async fn apply_addition(&self, tx: &mut PgConnection) -> sqlx::Result<Addition> {
-        let file = FILE.replace(FILE_SCHEMA, &self.schema);
+    async fn apply_addition(
+        &self,
+        tx: &mut PgConnection,
+        file: &str,
+    ) -> sqlx::Result<Availability> {
+        let file = file.replace(FILE_SCHEMA, &self.schema);
         let script = format!("{SAVEPOINT}; {file} {RELEASE}");
 
         let mut tries = 0;
         loop {
             let applied = sqlx::raw_sql(AssertSqlSafe(script.as_str())).execute(&mut *tx);
-            let Err(error) = applied.await else { return Ok(Addition::Usable) };
+            let Err(error) = applied.await else { return Ok(Availability::Usable) };
             sqlx::raw_sql(ROLL_BACK).execute(&mut *tx).await?;
 
             tries += 1;
@@ -52,7 +71,7 @@ impl Catalog {
                 LOCK_TIMEOUT | DEADLOCK if tries < TRIES_MAX => {}
                 LOCK_TIMEOUT | DEADLOCK | INSUFFICIENT_PRIVILEGE | READ_ONLY => {
                     let reason = message_of(&error) + ": let the owner apply the new migration";
-                    return Ok(Addition::Missing { reason });
+                    return Ok(Availability::Missing { reason });
                 }
                 _ => return Err(error),
             }
@@ -60,14 +79,28 @@ impl Catalog {
     }
 }
 
-pub(super) const FILE: &str = include_str!("../../migrations/0002_quorate_outbox.sql");
-
-const TABLES: &[&str] = &["lineage", "set_aside_events"];
+/// Each one needs those before it.
+pub(super) const ADDITIONS: [Addition; 2] = [
+    Addition {
+        file: include_str!("../../migrations/0002_quorate_outbox.sql"),
+        mark: "--+",
+        new_tables: &["lineage", "set_aside_events"],
+        altered_table: "relays",
+        new_column: "set_aside",
+    },
+    Addition {
+        file: include_str!("../../migrations/0003_quorate_workflows.sql"),
+        mark: "--*",
+        new_tables: &["saga_signals"],
+        altered_table: "saga_queue",
+        new_column: "signal_count",
+    },
+];
 
 /// Looks for a column, because the new tables outlast the restore of an older dump.
 const IS_APPLIED: &str = "
     select exists (select from pg_attribute
-        where attrelid = to_regclass($1 || '.relays') and attname = 'set_aside')";
+        where attrelid = to_regclass($1 || '.' || $2) and attname = $3)";
 
 /// Gives up quickly: `alter table` may wait hours for a dump, and relays would queue behind it.
 const SAVEPOINT: &str = "savepoint addition; set local lock_timeout = 500";

@@ -4,9 +4,9 @@ use std::fmt;
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
+use quorate_transactions::saga::message::shortened;
 
 use crate::BoxError;
-use crate::worker::shortened;
 
 /// A published event.
 #[derive(Clone, Debug, Eq, PartialEq)]

@@ -43,7 +43,7 @@ struct Open {
     /// The time until the next attempt.
     pause: Option<Duration>,
     change_count: usize,
-    added_bytes: usize,
+    added_bytes: i64,
     encoded_attempts: Bytes,
     is_suspect: bool,
     is_parked: bool,
@@ -63,19 +63,26 @@ struct Finished {
     id: SagaId,
     outcome: &'static str,
     output: Bytes,
+    /// The end of the history of a function, which the database lacks.
+    last_changes: Vec<u8>,
 }
 
 impl Batch {
     pub(super) fn push(&mut self, now: Instant, update: &Update<'_>) {
         let &Update { id, saga, stored_changes, lease } = update;
         if let Some(outcome) = saga.outcome() {
-            return self.finish(id, outcome);
+            // Only a function keeps its history.
+            let first = if saga.is_function() { stored_changes } else { saga.change_count() };
+            return self.finish(id, outcome, Vec::from_iter(saga.changes_from(first)).concat());
         }
         let mut added_bytes = 0;
         for (position, bytes) in (stored_changes..).zip(saga.changes_from(stored_changes)) {
             added_bytes += bytes.len();
             self.changes.push(Change { id, position, bytes });
         }
+        // The senders have counted the signals.
+        let added_bytes = bigint(added_bytes) - bigint(saga.signal_bytes_from(stored_changes));
+
         let pause = saga.next_attempt().map(|at| at.saturating_duration_since(now));
         let restored_at =
             if lease == Lease::Release { now + pause.unwrap_or_default() } else { now };
@@ -98,13 +105,13 @@ impl Batch {
     }
 
     /// Ends a saga. With `Outcome::Parked`, it is abandoned.
-    pub(super) fn finish(&mut self, id: SagaId, outcome: Outcome) {
+    pub(super) fn finish(&mut self, id: SagaId, outcome: Outcome, last_changes: Vec<u8>) {
         let (outcome, output) = match outcome {
             Outcome::Done(output) => ("done", output),
             Outcome::Undone(reason) => ("undone", reason),
             Outcome::Parked => ("abandoned", Bytes::new()),
         };
-        self.finished.push(Finished { id, outcome, output });
+        self.finished.push(Finished { id, outcome, output, last_changes });
     }
 
     pub(super) async fn write(&self, tx: &mut Session<'_>) -> sqlx::Result<()> {
@@ -117,6 +124,7 @@ impl Batch {
                 .bind(column(&self.finished, |row| row.outcome))
                 .bind(column(&self.finished, |row| &row.output[..]))
                 .bind(seconds(tx.database.config().saga_retention))
+                .bind(column(&self.finished, |row| &row.last_changes[..]))
                 .execute(tx.connection())
                 .await?;
         }
@@ -139,7 +147,7 @@ impl Batch {
             .bind(column(open, |row| row.lease == Lease::Release))
             .bind(column(open, delay_of))
             .bind(column(open, |row| bigint(row.change_count)))
-            .bind(column(open, |row| bigint(row.added_bytes)))
+            .bind(column(open, |row| row.added_bytes))
             .bind(column(open, |row| &row.encoded_attempts[..]))
             .bind(column(open, |row| row.is_suspect))
             .bind(column(open, |row| row.is_parked))
@@ -173,7 +181,7 @@ const WRITE: &str = "
         change_count = w.change_count, bytes = q.bytes + w.added_bytes,
         encoded_attempts = w.encoded_attempts, is_suspect = w.is_suspect,
         is_parked = w.is_parked, is_undoing = w.is_undoing,
-        step = w.step, attempts = w.attempts, last_error = nullif(w.last_error, '')
+        step = nullif(w.step, ''), attempts = w.attempts, last_error = nullif(w.last_error, '')
     from unnest($4::numeric[], $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, $15) w (
         id, releases, delay, change_count, added_bytes, encoded_attempts,
         is_suspect, is_parked, is_undoing, step, attempts, last_error)
@@ -185,7 +193,11 @@ const FINISH: &str = "
     ), changes as (
         delete from {schema}.saga_changes where saga = any($1::numeric[])
     )
+    --* , signals as (delete from {schema}.saga_signals where saga = any($1::numeric[]))
     update {schema}.sagas s set outcome = w.outcome, output = w.output,
+        --* history = case when s.key is not null then (
+        --*     select coalesce(string_agg(change, '' order by position), '') || w.last_changes
+        --*     from {schema}.saga_changes where saga = w.id) end,
         expires_at = statement_timestamp() + make_interval(secs => $4)
-    from unnest($1::numeric[], $2, $3) w (id, outcome, output)
+    from unnest($1::numeric[], $2, $3, $5) w (id, outcome, output, last_changes)
     where s.id between w.id and w.id";

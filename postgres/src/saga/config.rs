@@ -7,9 +7,10 @@ use quorate_transactions::saga::detached::Rules;
 use quorate_transactions::saga::{self as rules, Definition};
 
 use crate::Error;
+use crate::config::PAYLOAD_BYTES_MAX;
 
-/// Settings of [`Sagas`](super::Sagas). The lease and the retention are settings of the
-/// [database](crate::Config).
+/// Settings of [`Sagas`](super::Sagas) and of `Workflows`. The lease and the retention are settings
+/// of the [database](crate::Config).
 #[derive(Clone, Debug, Eq, PartialEq)]
 #[non_exhaustive]
 pub struct Config {
@@ -41,6 +42,14 @@ pub struct Config {
     /// The longest pause between two queries for due sagas. A replica that has submitted or
     /// finished a saga asks sooner. Default: 100 ms.
     pub poll_interval: Duration,
+    /// The maximum number of steps in a definition, and of steps and waits in the history of a
+    /// function. Default: 4,096.
+    pub max_steps: usize,
+    /// The length of the history of a function, with all inputs, outputs and signals, at which it
+    /// gets no further step or signal. It is read after each wait. At most 256 MiB. Default: 8 MiB.
+    pub max_history_bytes: usize,
+    /// The signals of one saga that its function has not consumed yet. Default: 256.
+    pub max_signals: usize,
 }
 
 impl Config {
@@ -53,11 +62,14 @@ impl Config {
             max_running: 128,
             step_attempts: defaults.step_attempts,
             undo_attempts: defaults.undo_attempts,
-            max_crashes: 5,
+            max_crashes: defaults.max_crashes,
             min_pause: defaults.min_pause,
             max_pause: defaults.max_pause,
             attempt_timeout: defaults.attempt_timeout,
             poll_interval: Duration::from_millis(100),
+            max_steps: defaults.max_steps,
+            max_history_bytes: defaults.max_history_bytes,
+            max_signals: defaults.max_signals,
         }
     }
 
@@ -65,14 +77,28 @@ impl Config {
         if self.poll_interval.is_zero() || self.max_crashes == 0 {
             return Err(Error::Invalid("`poll_interval` and `max_crashes` must be above 0"));
         }
+        if self.max_history_bytes > PAYLOAD_BYTES_MAX {
+            return Err(Error::Invalid("`max_history_bytes` must be at most 256 MiB"));
+        }
+
         let mut config = rules::Config::new(self.definitions.clone());
         config.step_attempts = self.step_attempts;
         config.undo_attempts = self.undo_attempts;
         config.min_pause = self.min_pause;
         config.max_pause = self.max_pause;
         config.attempt_timeout = self.attempt_timeout;
+        config.max_steps = self.max_steps;
+        config.max_history_bytes = self.max_history_bytes;
+        config.max_signals = self.max_signals;
         config.max_output_bytes = max_payload_bytes;
         Ok(Rules::new(config, self.max_crashes)?)
+    }
+}
+
+impl Default for Config {
+    /// Returns the settings without a definition, as `Workflows` takes them.
+    fn default() -> Self {
+        Self::new([])
     }
 }
 
@@ -92,6 +118,9 @@ quorate_core::serde_settings! {
         step_attempts: u32,
         undo_attempts: u32,
         max_crashes: u32,
+        max_steps: usize,
+        max_history_bytes: usize,
+        max_signals: usize,
     }
     skipped { definitions }
 }

@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_core::Instant;
-use quorate_transactions::saga::Failure;
 use quorate_transactions::saga::detached::Saga;
+use quorate_transactions::saga::flow::Reply;
 use tokio::task::JoinSet;
 
 use super::attempt::{self, Attempt};
@@ -32,6 +32,11 @@ pub(super) struct Held {
     pub(super) may_be_released: bool,
     /// The last time at which an attempt has begun.
     pub(super) launched_at: Instant,
+    /// Whether the next turn must be counted before it begins, because it may have killed the last
+    /// owner.
+    pub(super) counts_turn: bool,
+    /// Another transaction has the lock of the row, so no write is tried before this time.
+    pub(super) busy_until: Instant,
     /// The age of the saga at `claimed_at`.
     age: Duration,
     claimed_at: Instant,
@@ -59,6 +64,8 @@ impl Held {
             is_postponed: false,
             may_be_released: false,
             launched_at: claimed_at,
+            counts_turn: false,
+            busy_until: claimed_at,
             age,
             claimed_at,
             counted: Vec::new(),
@@ -66,26 +73,46 @@ impl Held {
         }
     }
 
-    /// Counts the attempts that are due.
-    pub(super) fn advance(&mut self, now: Instant) {
-        if self.saga.next_attempt().is_some_and(|at| at <= now) {
-            self.counted.extend(self.saga.advance(now));
-            self.write_at = self.write_at.min(now);
+    /// Counts the attempts that are due. Begins a turn at once, because it has no effect.
+    pub(super) fn advance(&mut self, now: Instant, context: &Arc<Context>) {
+        if self.next_attempt().is_none_or(|at| at > now) {
+            return;
+        }
+        self.counted.extend(self.saga.advance(now));
+        self.write_at = self.write_at.min(now);
+
+        if let Some(turn) = self.counted.pop_if(|task| task.is_turn() && !self.counts_turn) {
+            self.spawn(turn, now, context);
+            if self.counted.is_empty() {
+                // The turn usually ends sooner, and shares one write with the result before it.
+                self.write_at = now + TURN_WAIT_MAX;
+            }
         }
     }
 
+    pub(super) fn next_attempt(&self) -> Option<Instant> {
+        Some(self.saga.next_attempt()?.max(self.busy_until))
+    }
+
     pub(super) fn complete(&mut self, now: Instant, attempt: Attempt) {
-        // This replica may have lost the saga, and claimed it again.
-        if attempt.token == self.token {
-            if let Ok(bytes) | Err(Failure::Refused(bytes)) = &attempt.result {
-                self.unwritten_bytes += bytes.len();
+        if attempt.token != self.token {
+            // This replica has lost the saga, and claimed it again.
+            return;
+        }
+        self.unwritten_bytes += attempt.reply.bytes();
+        self.write_at = self.write_at.min(now);
+
+        match attempt.reply {
+            Reply::Attempt(_) if attempt.is_doubtful => {
+                self.saga.park_undo(&attempt.task, DOUBTFUL)
             }
-            if attempt.is_doubtful {
-                self.saga.park_undo(&attempt.task, DOUBTFUL);
-            } else {
-                self.saga.complete(now, &attempt.task, attempt.result, attempt.detail);
+            Reply::Attempt(result) => {
+                self.saga.complete(now, &attempt.task, result, attempt.detail)
             }
-            self.write_at = self.write_at.min(now);
+            Reply::Turn(result) => {
+                self.counts_turn = false;
+                self.saga.complete_turn(now, result);
+            }
         }
     }
 
@@ -105,22 +132,29 @@ impl Held {
         self.may_be_released = false;
         self.write_at = self.renewed_at + lease / 3;
         if self.saga.is_parked() && !self.is_parked {
-            event!(warn, "saga parked", saga = id.0, step = self.saga.summary().step);
+            let summary = self.saga.summary();
+            // The errors of steps are logged as they occur, and a refusal is a payload.
+            let reason = self.saga.is_parked_as_whole().then_some(summary.last_error);
+            event!(warn, "saga parked", saga = id.0, step = summary.step, reason = reason);
         }
         self.is_parked = self.saga.is_parked();
     }
 
     /// Begins the attempts that the last write has counted.
     pub(super) fn launch(&mut self, now: Instant, context: &Arc<Context>) {
+        for task in std::mem::take(&mut self.counted) {
+            self.spawn(task, now, context);
+        }
+    }
+
+    fn spawn(&mut self, task: Task, now: Instant, context: &Arc<Context>) {
         // The set keeps each ended task until it is joined.
         while self.running.try_join_next().is_some() {}
 
         let age = self.age + now.saturating_duration_since(self.claimed_at);
-        for task in self.counted.drain(..) {
-            let attempt = attempt::run(Arc::clone(context), task, self.token, age);
-            self.running.spawn_on(attempt, &context.runtime);
-            self.launched_at = now;
-        }
+        let attempt = attempt::run(Arc::clone(context), task, self.token, age);
+        self.running.spawn_on(attempt, &context.runtime);
+        self.launched_at = now;
     }
 
     /// Returns the effect of a write at `now` on the lease.
@@ -134,6 +168,9 @@ impl Held {
         }
     }
 }
+
+/// The time for which a write waits for a turn.
+const TURN_WAIT_MAX: Duration = Duration::from_millis(20);
 
 const DOUBTFUL: &str = "the undo has answered, but the saga is older than `barrier_retention`, so \
                         its service may have forgotten the step: check the effect, and then `skip`";

@@ -6,7 +6,7 @@ use sqlx::Row as _;
 
 use super::batch::{Batch, Lease, Update};
 use super::queue::{self, id_of};
-use super::submission::salted;
+use super::submission::stored_hashes;
 use super::{CommandError, Context, Outcome, Resolution, SagaId, Sagas};
 use crate::Error;
 use crate::events::event;
@@ -73,8 +73,7 @@ impl Sagas {
 /// Carries out one command from the view, and returns whether there was one.
 pub(super) async fn obey_view(link: &mut Link, context: &Context) -> sqlx::Result<bool> {
     let mut tx = link.begin().await?;
-    let hashes = context.rules.hashes().flat_map(|hash| [hash, salted(hash)]);
-    let definitions = Vec::from_iter(hashes.map(u128::to_be_bytes));
+    let definitions = stored_hashes(&context.rules);
     let Some(row) =
         tx.query(NEXT_COMMAND).bind(definitions).fetch_optional(tx.connection()).await?
     else {
@@ -119,7 +118,7 @@ impl Command {
         };
         let mut batch = Batch::default();
         if self == Self::Resume(Resolution::Abandon) {
-            batch.finish(id, Outcome::Parked);
+            batch.finish(id, Outcome::Parked, Vec::new());
             return batch.write(tx).await.map(Ok);
         }
         let now = Instant::default();
@@ -136,7 +135,10 @@ impl Command {
             // An attempt is running, which is all that the command asks for.
             Self::Resume(Resolution::Retry) if !saga.is_parked() && is_leased => return Ok(Ok(())),
             // The saga pauses, or its rows were repaired. The write below makes it due.
-            Self::Resume(Resolution::Retry) if !saga.is_parked() => Ok(()),
+            Self::Resume(Resolution::Retry) if !saga.is_parked() => {
+                saga.end_pauses();
+                Ok(())
+            }
             Self::Resume(to) => saga.resume(to),
         };
         if let Err(error) = verdict {

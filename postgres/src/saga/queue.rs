@@ -11,6 +11,7 @@ use sqlx::Row as _;
 use sqlx::postgres::PgRow;
 
 use super::SagaId;
+use super::signals::Inbox;
 use super::submission::salted;
 use crate::config::seconds;
 use crate::link::{Session, bigint};
@@ -28,6 +29,8 @@ pub(super) struct Claim {
     pub(super) token: i64,
     /// The length of its input and its changes.
     pub(super) bytes: usize,
+    /// Whether the lease of the last owner has expired.
+    pub(super) is_takeover: bool,
 }
 
 /// An open saga, as one snapshot shows it.
@@ -37,6 +40,7 @@ pub(super) struct Loaded {
     pub(super) definition: u128,
     /// The time since it was submitted.
     pub(super) age: Duration,
+    pub(super) inbox: Inbox,
     pub(super) saga: Result<Saga, RestoreError>,
 }
 
@@ -44,6 +48,7 @@ pub(super) struct Loaded {
 pub(super) struct Locked {
     pub(super) token: i64,
     pub(super) change_count: usize,
+    pub(super) inbox: Inbox,
 }
 
 /// Takes the lease of the sagas that have been due for the longest time. Small ones come first.
@@ -68,6 +73,7 @@ pub(super) async fn claim(
             id: id_of(row)?,
             token: row.try_get("token")?,
             bytes: count_of(row, "bytes")?,
+            is_takeover: row.try_get("is_takeover")?,
         });
     }
     claims.sort_by_key(|claim| claim.bytes);
@@ -111,6 +117,7 @@ pub(super) async fn load(
             token: row.try_get("token")?,
             definition,
             age: Duration::try_from_secs_f64(age.unwrap_or_default()).unwrap_or_default(),
+            inbox: Inbox::from_row(&row)?,
             saga,
         };
         sagas.insert(id, loaded);
@@ -128,7 +135,8 @@ pub(super) async fn lock(
     let mut locked = BTreeMap::new();
     for row in tx.query(LOCK).bind(decimals(ids)).bind(owner).fetch_all(tx.connection()).await? {
         let change_count = count_of(&row, "change_count")?;
-        locked.insert(id_of(&row)?, Locked { token: row.try_get("token")?, change_count });
+        let inbox = Inbox::from_row(&row)?;
+        locked.insert(id_of(&row)?, Locked { token: row.try_get("token")?, change_count, inbox });
     }
     Ok(locked)
 }
@@ -193,7 +201,7 @@ pub(super) fn id_of(row: &PgRow) -> sqlx::Result<SagaId> {
     row.try_get::<&str, _>("id")?.parse().map(SagaId).map_err(sqlx::Error::decode)
 }
 
-fn count_of(row: &PgRow, column: &str) -> sqlx::Result<usize> {
+pub(crate) fn count_of(row: &PgRow, column: &str) -> sqlx::Result<usize> {
     Ok(usize::try_from(row.try_get::<i64, _>(column)?).unwrap_or_default())
 }
 
@@ -203,8 +211,9 @@ pub(super) const BATCH_SAGAS_MAX: usize = 1024;
 /// The length of the payloads in one statement, so that it ends in time on a slow link.
 pub(super) const BATCH_BYTES_MAX: usize = 1 << 20;
 
+/// The subquery in `returning` sees the row from before the update.
 const CLAIM: &str = "
-    update {schema}.saga_queue
+    update {schema}.saga_queue q
     set owner = $4, token = token + 1, run_at = statement_timestamp() + make_interval(secs => $5)
     where id = any(array(
         select due.id from unnest($1, $6, $2, $3) room (plain, salted, is_suspect, sagas), lateral (
@@ -216,10 +225,14 @@ const CLAIM: &str = "
             ) of_kind
             order by of_kind.run_at limit room.sagas
         ) due))
-    returning id::text, token, bytes";
+    returning id::text, token, bytes,
+        (select owner from {schema}.saga_queue where id = q.id) is not null as is_takeover";
 
 const LOAD: &str = "
     select id::text, owner, token, definition, encoded_attempts, input, age, salt,
+        date_part('epoch', statement_timestamp()) as wall,
+        0::bigint --* + signal_count
+            as signal_count,
         coalesce(c.changes, '{}') as changes,
         c.count = change_count and coalesce(c.last + 1, 0) = change_count as is_complete
     from {schema}.saga_queue q left join lateral (
@@ -234,7 +247,11 @@ const LOAD: &str = "
     where id = any($1::numeric[])";
 
 const LOCK: &str = "
-    select id::text, token, change_count from {schema}.saga_queue
+    select id::text, token, change_count,
+        date_part('epoch', statement_timestamp()) as wall,
+        0::bigint --* + signal_count
+            as signal_count
+    from {schema}.saga_queue
     where id = any($1::numeric[]) and owner = $2 for no key update skip locked";
 
 const OWNED: &str = "

@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use quorate_core::{Instant, exponential_backoff};
 use quorate_transactions::saga::Failure;
+use quorate_transactions::saga::flow::{Clock, Reply};
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
@@ -20,7 +21,7 @@ use super::attempt::Attempt;
 use super::held::Held;
 use super::queue::{self, BATCH_BYTES_MAX, Claim};
 use super::waiters::{Caller, Waiters};
-use super::{Context, SagaId, operator};
+use super::{Context, SagaId, operator, orphans, signals};
 use crate::Error;
 use crate::events::event;
 use crate::link::{Link, Session};
@@ -52,6 +53,9 @@ pub(super) struct Runner {
     next_claim: Instant,
     claim_pause: Duration,
     next_command: Instant,
+    next_search: Instant,
+    /// Describes the sagas whose definition no replica has.
+    orphans: Option<String>,
     waiters: Waiters,
     /// Whether the last attempt has ended without an answer.
     is_failing: bool,
@@ -80,6 +84,8 @@ impl Runner {
             next_claim: Instant::default(),
             claim_pause: POLL_PAUSE_MIN,
             next_command: Instant::default(),
+            next_search: Instant::default(),
+            orphans: None,
             waiters: Waiters::default(),
             is_failing: false,
             probe: None,
@@ -106,7 +112,7 @@ impl Runner {
                 failures = failures.saturating_add(1);
                 self.postpone_large_writes();
             } else {
-                match self.obstacle() {
+                match self.obstacle().or(self.orphans.as_deref()) {
                     Some(obstacle) => database.note_problem(self.owner, "sagas", obstacle),
                     None => database.end_problem(self.owner),
                 }
@@ -135,15 +141,17 @@ impl Runner {
         }
         if !self.is_stopping {
             for held in self.held.values_mut() {
-                held.advance(now);
+                held.advance(now, &self.context);
             }
         }
     }
 
     /// Leaves the sagas to other replicas whose attempts no timeout can end.
     fn give_up_blocked(&mut self, now: Instant) {
-        let limit = blocking_limit(self.context.config.attempt_timeout, self.lease);
-        let is_blocked = |held: &Held| now.saturating_duration_since(held.launched_at) > limit;
+        let is_blocked = |held: &Held| {
+            let limit = blocking_limit(held.saga.longest_timeout(), self.lease);
+            now.saturating_duration_since(held.launched_at) > limit
+        };
         let blocked = self.held.iter().filter(|(_, held)| is_blocked(held));
         for id in Vec::from_iter(blocked.map(|(id, _)| *id)) {
             self.lose(id, "an attempt blocks its thread, or waits for one");
@@ -155,7 +163,9 @@ impl Runner {
         let now = self.now();
         match message {
             Message::Ended(attempt) => {
-                self.is_failing = !matches!(attempt.result, Ok(_) | Err(Failure::Refused(_)));
+                if let Reply::Attempt(result) = &attempt.reply {
+                    self.is_failing = !matches!(result, Ok(_) | Err(Failure::Refused(_)));
+                }
                 if let Some(held) = self.held.get_mut(&attempt.task.saga()) {
                     held.complete(now, attempt);
                 }
@@ -180,6 +190,10 @@ impl Runner {
             } else {
                 self.next_command = self.now() + COMMAND_INTERVAL;
             }
+        }
+        if self.now() >= self.next_search {
+            self.next_search = self.now() + SEARCH_INTERVAL.min(self.lease);
+            self.orphans = database.in_time(orphans::mark(link, &context)).await?;
         }
         Ok(())
     }
@@ -207,6 +221,13 @@ impl Runner {
         // A large saga may never load in time. It gets one try for each lease.
         let large = self.claims.pop_front_if(|claim| claim.bytes > BATCH_BYTES_MAX);
         let mut rows = queue::load(tx, &ids, &self.context.rules, self.now()).await?;
+        let read_at = self.now();
+        let behind = rows.iter_mut().filter_map(|(id, row)| {
+            let saga = row.saga.as_mut().ok()?;
+            (saga.signal_count() < row.inbox.signal_count).then_some((*id, saga))
+        });
+        signals::fetch(tx, behind.collect()).await?;
+
         let claims = match large {
             Some(claim) => vec![claim],
             None => self.claims.drain(..ids.len()).collect(),
@@ -218,8 +239,11 @@ impl Runner {
                 continue;
             }
             match row.saga {
-                Ok(saga) => {
-                    let held = Held::new(saga, row.definition, row.token, row.age, self.claimed_at);
+                Ok(mut saga) => {
+                    saga.set_clock(Clock { now: read_at, wall: row.inbox.wall });
+                    let mut held =
+                        Held::new(saga, row.definition, row.token, row.age, self.claimed_at);
+                    held.counts_turn = claim.is_takeover;
                     self.held.insert(claim.id, held);
                 }
                 Err(error) => {
@@ -266,7 +290,7 @@ impl Runner {
             return self.claimed_at;
         }
         let writes = self.held.values().map(|held| held.write_at);
-        let attempts = self.held.values().filter_map(|held| held.saga.next_attempt());
+        let attempts = self.held.values().filter_map(Held::next_attempt);
         writes
             .chain(attempts.filter(|_| !self.is_stopping))
             .chain(self.may_claim().then_some(self.next_claim))
@@ -307,5 +331,8 @@ impl Runner {
 
 /// The pause between two queries for commands from the view.
 const COMMAND_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The pause between two searches for sagas without a definition.
+const SEARCH_INTERVAL: Duration = Duration::from_secs(5);
 
 const ERROR_PAUSE_MAX: Duration = Duration::from_secs(1);

@@ -1,5 +1,6 @@
 //! Adds sagas to a transaction of the user.
 
+use quorate_transactions::saga::detached::Rules;
 use sqlx::{PgConnection, PgTransaction};
 
 use super::{Context, SagaId, Sagas};
@@ -111,7 +112,12 @@ pub(super) const fn salted(definition: u128) -> u128 {
     !definition
 }
 
-/// The salt is in `saga_changes` at position -1, because adding a column would lock a busy table.
+/// Returns all values of the column `definition` that a replica with `rules` can run.
+pub(super) fn stored_hashes(rules: &Rules) -> Vec<[u8; 16]> {
+    rules.hashes().flat_map(|hash| [hash, salted(hash)]).map(u128::to_be_bytes).collect()
+}
+
+/// The salt is in `saga_changes` at position -1, so that it needs no migration.
 const SUBMIT: &str = "
     with new as (
         insert into {schema}.sagas (id, name, input) values ($1::numeric, $2, $3)

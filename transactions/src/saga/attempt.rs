@@ -6,7 +6,9 @@ use bytes::Bytes;
 use quorate_core::Instant;
 
 use super::definition::Kind;
+use super::flow::Policy;
 use super::instance::Instance;
+use super::message::shortened;
 use super::record::{Change, End};
 use super::{CommandError, Config, Delivery, Executor, Failure, SagaId, StepId, Task};
 use crate::retry::pause;
@@ -48,6 +50,7 @@ impl Executor {
                 self.deadlines.set(StepId { id, number, index }, self.now + pause);
             }
         }
+        self.review_suspect(id);
         Ok(())
     }
 
@@ -66,10 +69,23 @@ impl Executor {
             // The saga has ended, and a later one has its id.
             return;
         }
+        if saga.needs_replay() || saga.halt.is_some() || self.suspects.is_waiting(id) {
+            saga.held_back.push(index);
+            return;
+        }
         match saga.launch(id, index) {
             Launch::Run(task) => self.outputs.deliver(Delivery::Run(task)),
             Launch::End(end) => self.end_step(id, index, end),
             Launch::Nothing => {}
+        }
+    }
+
+    /// Begins the attempts that were held back. Their records are durable already.
+    pub(super) fn launch_held_back(&mut self, id: SagaId) {
+        let Some(saga) = self.open.get_mut(&id) else { return };
+        let number = saga.number;
+        for index in std::mem::take(&mut saga.held_back) {
+            self.launch(StepId { id, number, index });
         }
     }
 }
@@ -83,7 +99,9 @@ impl Instance {
             // An operator has parked the step while it waited for a write, and may have resumed it.
             return Launch::Nothing;
         }
-        if is_stopped && step.attempts != 0 {
+        // A graph repeats a restored step once, so that its undo gets the output.
+        let may_have_run = step.attempts != 0 || (step.is_restored && self.graph.is_function);
+        if is_stopped && may_have_run {
             // The saga has turned back after an attempt with unknown effect, which needs an undo.
             Launch::End(End::Exhausted)
         } else if is_stopped && !step.is_restored {
@@ -104,10 +122,16 @@ impl Instance {
         result: Result<Bytes, Failure>,
     ) -> Sequel {
         let index = task.index;
-        let has_undo = self.graph.steps[index].kind == Kind::Undoable;
+        let has_undo = self.kind(index) == Kind::Undoable;
+        let is_function = self.graph.is_function;
         // A refusal proves that the step has had no effect only if no attempt came before.
         let is_first = task.attempt == 1 && !self.steps[index].is_restored;
-        let max_bytes = config.max_output_bytes;
+        let mut max_bytes = config.max_output_bytes;
+        if is_function && self.history_bytes / 2 > config.max_history_bytes {
+            // Many parallel steps have begun while the history had room.
+            max_bytes = max_bytes.min(MESSAGE_BYTES_MAX);
+        }
+
         let end_with = |end, bytes| Sequel::End(Change::Step { index, end, bytes });
         match result {
             // An undo has succeeded. No step needs its output.
@@ -115,8 +139,9 @@ impl Instance {
             // A step has succeeded, and its output fits into a record.
             Ok(bytes) if bytes.len() <= max_bytes => end_with(End::Done, bytes),
             // The output is too long. After its last attempt, the step is undone.
-            Ok(_) if has_undo => self.fail_attempt(config, task, Failure::TooLarge),
-            // A step without an undo would be repeated without end, so its saga is parked.
+            Ok(_) if has_undo && !is_function => self.fail_attempt(config, task, Failure::TooLarge),
+            // A step without an undo would be repeated without end, so its saga is parked. Any other
+            // step of a function fails at once.
             Ok(_) => end_with(End::TooLarge, Bytes::new()),
             // An undo must succeed in the end, so its refusal is only a failed attempt.
             Err(Failure::Refused(message)) if task.is_undo => {
@@ -135,17 +160,29 @@ impl Instance {
     /// Makes the step of `task` pause, or ends it if that was its last attempt.
     fn fail_attempt(&mut self, config: &Config, task: &Task, failure: Failure) -> Sequel {
         let &Task { number, index, attempt, .. } = task;
+        // A function gets the last error, so its history must have it.
+        let message = self.graph.is_function.then(|| shortened(&failure.to_string()));
         self.steps[index].last_error = Some(Box::new(failure));
+
+        let policy = if task.is_undo { Policy::default() } else { self.policy(index) };
         let limit = if task.is_undo { config.undo_attempts } else { config.step_attempts };
-        // The pivot and retryable steps are repeated without a limit.
-        let is_limited = self.graph.steps[index].kind == Kind::Undoable;
-        if self.is_stopped(index) || (is_limited && attempt >= limit) {
-            return Sequel::End(Change::Step { index, end: End::Exhausted, bytes: Bytes::new() });
+        // The pivot and retryable steps are repeated without a limit, unless they have their own.
+        let is_limited = self.kind(index) == Kind::Undoable;
+        let limit = policy.attempts.or_else(|| is_limited.then_some(limit));
+        let is_stopped = self.is_stopped(index);
+        if is_stopped || limit.is_some_and(|limit| attempt >= limit) {
+            // Only an operator may give up a pivot whose effect is unknown.
+            let end = if is_stopped || is_limited { End::Exhausted } else { End::Parked };
+            let bytes = message.map(Bytes::from).unwrap_or_default();
+            return Sequel::End(Change::Step { index, end, bytes });
         }
+
         self.steps[index].is_running = false;
         // Each step has its own jitter, so that repeats do not come in bursts.
         let seed = number.rotate_left(32) ^ index as u64;
-        Sequel::Repeat(pause(config.min_pause, config.max_pause, seed, attempt))
+        let min_pause = policy.min_pause.unwrap_or(config.min_pause);
+        let max_pause = policy.max_pause.unwrap_or(config.max_pause);
+        Sequel::Repeat(pause(min_pause, max_pause, seed, attempt))
     }
 }
 

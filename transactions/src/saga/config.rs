@@ -29,6 +29,10 @@ pub struct Config {
     pub step_attempts: u32,
     /// The attempts of an undo before its saga is parked. Default: 250, which last about an hour.
     pub undo_attempts: u32,
+    /// The restarts in a row during the attempts of a saga, after which `Sagas` parks it. The last
+    /// try runs apart from other such sagas, so that one crashing saga parks no other. An attempt
+    /// that lasts a minute ends the count. Values below 3 count as 3. Default: 5.
+    pub max_crashes: u32,
     /// The pause before the second attempt. Default: 100 ms.
     pub min_pause: Duration,
     /// The longest pause. Pauses are random, and their ceiling doubles. Default: 30 s.
@@ -54,8 +58,14 @@ pub struct Config {
     pub max_known: usize,
     /// The length of all inputs, outputs and outcomes above which no saga starts. Default: 256 MiB.
     pub max_bytes: usize,
-    /// The maximum number of steps in a definition. Default: 4,096.
+    /// The maximum number of steps in a definition, and of steps and waits in the history of a
+    /// function. Default: 4,096.
     pub max_steps: usize,
+    /// The length of the history of a function, with all inputs, outputs and signals, at which it
+    /// gets no further step or signal. It is replayed after each wait. Default: 8 MiB.
+    pub max_history_bytes: usize,
+    /// The signals of one saga that its function has not consumed yet. Default: 256.
+    pub max_signals: usize,
     /// The maximum length of an input, an output or the message of a refusal. It must fit into a
     /// record of the storage. A longer message is cut. A longer output parks the saga if its step
     /// has no undo, and otherwise counts as a failed attempt. Default: 1 MiB.
@@ -147,6 +157,7 @@ impl Config {
             owner: 1,
             step_attempts: 25,
             undo_attempts: 250,
+            max_crashes: 5,
             min_pause: Duration::from_millis(100),
             max_pause: Duration::from_secs(30),
             attempt_timeout: Duration::from_secs(60),
@@ -157,6 +168,8 @@ impl Config {
             max_known: 1_000_000,
             max_bytes: 256 << 20,
             max_steps: 4096,
+            max_history_bytes: 8 << 20,
+            max_signals: 256,
             max_output_bytes: 1 << 20,
             rewrite_after: 4096,
             rereads_log: true,
@@ -193,12 +206,15 @@ quorate_core::serde_settings! {
         owner: u64,
         step_attempts: u32,
         undo_attempts: u32,
+        max_crashes: u32,
         max_running: usize,
         max_running_per_step: usize,
         max_open: usize,
         max_known: usize,
         max_bytes: usize,
         max_steps: usize,
+        max_history_bytes: usize,
+        max_signals: usize,
         max_output_bytes: usize,
         rewrite_after: usize,
         rereads_log: bool,

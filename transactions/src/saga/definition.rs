@@ -33,6 +33,7 @@ use self::DefinitionError::{Misplaced, Repeated, Steps, Unknown};
 pub struct Definition {
     pub(super) name: String,
     steps: Vec<NamedStep>,
+    is_function: bool,
 }
 
 /// The first mistake of a [`Definition`]. The texts are names of steps.
@@ -79,6 +80,8 @@ pub(super) struct Graph {
     /// The position of each step, by its name.
     pub(super) positions: BTreeMap<String, usize>,
     pub(super) pivot: Option<usize>,
+    /// Whether a function supplies the steps. The graph then has none.
+    pub(super) is_function: bool,
 }
 
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -94,7 +97,13 @@ pub(super) struct Vertex {
 impl Definition {
     /// Makes a definition without steps.
     pub fn new(name: impl Into<String>) -> Self {
-        Self { name: name.into(), steps: Vec::new() }
+        Self { name: name.into(), steps: Vec::new(), is_function: false }
+    }
+
+    /// Makes the definition that stands for all versions of the function `name`.
+    #[doc(hidden)]
+    pub fn function(name: impl Into<String>) -> Self {
+        Self { is_function: true, ..Self::new(name) }
     }
 
     /// Adds a step that is undone if the saga turns back.
@@ -121,6 +130,9 @@ impl Definition {
 
     /// Checks the definition. Takes O((steps + edges) log steps) time.
     pub(super) fn graph(&self, max_steps: usize) -> Result<Graph, DefinitionError> {
+        if self.is_function {
+            return Ok(Graph::of_function(&self.name));
+        }
         if !(1..=max_steps).contains(&self.steps.len()) {
             return Err(Steps(max_steps));
         }
@@ -140,6 +152,11 @@ impl Definition {
 }
 
 impl Graph {
+    pub(super) fn of_function(name: &str) -> Self {
+        let hash = function_hash(name);
+        Self { name: name.to_owned(), hash, is_function: true, ..Self::default() }
+    }
+
     /// Adds a step with its edges, and includes it in the hash.
     fn push(&mut self, step: &NamedStep) -> Result<(), DefinitionError> {
         let index = self.steps.len();
@@ -179,6 +196,10 @@ impl Graph {
             Kind::Retryable => step.after.iter().any(|earlier| kind_of(earlier) != Kind::Undoable),
         }
     }
+}
+
+pub(super) fn function_hash(name: &str) -> u128 {
+    hash(&[b"function", name.as_bytes()])
 }
 
 /// Returns the FNV-1a hash with 128 bits of `parts`, each after its length in 8 little-endian

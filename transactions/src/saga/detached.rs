@@ -4,6 +4,7 @@
 //! The rules are those of [`Executor`](super::Executor), by the same code. In addition, attempts
 //! are stored before they begin, so that a step that crashes its process is parked.
 
+mod function;
 mod stored;
 
 use std::collections::BTreeMap;
@@ -12,10 +13,13 @@ use std::sync::Arc;
 use bytes::Bytes;
 use quorate_core::Instant;
 
-pub use self::stored::{RestoreError, Stored};
+use self::function::Turns;
+pub use self::stored::{Digest, RestoreError, Stored};
 use super::attempt::{Launch, Sequel};
 use super::definition::Graph;
+use super::flow::TURN_NAME;
 use super::instance::Instance;
+use super::message::shortened;
 use super::record::{Change, End};
 use super::{CommandError, Config, ConfigError, Failure, Outcome, Resolution, SagaId, Task};
 
@@ -33,6 +37,7 @@ pub struct Saga {
     salt: Option<u64>,
     instance: Instance,
     attempts: BTreeMap<usize, Attempts>,
+    turns: Turns,
 }
 
 /// Valid definitions and settings.
@@ -63,6 +68,7 @@ struct Attempts {
     unanswered: u32,
     /// Whether crashes have parked an undoable step. An `Instance` parks only the other kinds.
     is_halted: bool,
+    /// For a function, a wall time: signals make it load at any time within the pause.
     due_at: Instant,
     last_error: String,
 }
@@ -84,6 +90,11 @@ impl Rules {
         self.graphs.iter().rfind(|graph| graph.name == name).map(|graph| graph.hash)
     }
 
+    #[must_use]
+    pub const fn config(&self) -> &Config {
+        &self.config
+    }
+
     /// Returns the hashes of all definitions.
     pub fn hashes(&self) -> impl Iterator<Item = u128> {
         self.graphs.iter().map(|graph| graph.hash)
@@ -99,12 +110,18 @@ impl Saga {
 
     /// Begins the attempts that are due. Afterwards, none is due at `now`.
     pub fn advance(&mut self, now: Instant) -> Vec<Task> {
+        let now = self.clock().to_wall(now);
+        if self.instance.expires_at().is_some_and(|at| at <= now) && !self.is_parked_as_whole() {
+            self.change(Change::Expired);
+        }
+
         let mut tasks = Vec::new();
         loop {
             // The end of a step can make undos due.
             let is_due = |index: &usize| self.due_at(*index).is_some_and(|at| at <= now);
             let due: Vec<usize> = self.attempts.keys().copied().filter(is_due).collect();
             if due.is_empty() {
+                tasks.extend(self.launch_turn(now));
                 return tasks;
             }
             for index in due {
@@ -125,6 +142,7 @@ impl Saga {
         if !self.instance.is_running(task) {
             return;
         }
+        let now = self.clock().to_wall(now);
         let attempts = self.attempts.entry(task.index).or_default();
         attempts.unanswered = 0;
         match self.instance.end_attempt(&self.rules.config, task, result) {
@@ -138,7 +156,7 @@ impl Saga {
             && let Some(attempts) = self.attempts.get_mut(&task.index)
         {
             let text = detail.unwrap_or_else(|| failure.to_string());
-            attempts.last_error = text.chars().take(ERROR_CHARS_MAX).collect();
+            attempts.last_error = shortened(&text);
         }
     }
 
@@ -198,13 +216,14 @@ impl Saga {
     /// Returns the time at which [`advance`](Self::advance) has work next.
     #[must_use]
     pub fn next_attempt(&self) -> Option<Instant> {
-        self.attempts.keys().filter_map(|index| self.due_at(*index)).min()
+        let steps = self.attempts.keys().filter_map(|index| self.due_at(*index));
+        steps.chain(self.function_due_at()).min().map(|at| self.clock().to_local(at))
     }
 
     /// Returns whether a task of [`advance`](Self::advance) has no result yet.
     #[must_use]
     pub fn is_running(&self) -> bool {
-        self.attempts.keys().any(|index| self.instance.steps[*index].is_running)
+        self.is_turning() || self.attempts.keys().any(|it| self.instance.steps[*it].is_running)
     }
 
     /// Returns whether a step waits for an operator. Other steps may still run.
@@ -219,7 +238,7 @@ impl Saga {
     pub fn is_suspect(&self) -> bool {
         // One crash says nothing, because it hits all sagas of a process.
         let limit = self.rules.max_crashes.saturating_sub(ISOLATED_ATTEMPTS).max(2);
-        self.attempts.values().any(|attempts| attempts.unanswered >= limit)
+        self.attempts.values().chain([&self.turns.attempts]).any(|it| it.unanswered >= limit)
     }
 
     /// Returns the outcome, if nothing is left to do.
@@ -231,6 +250,12 @@ impl Saga {
     /// Describes a parked step, or else a failing one, or else the first active one.
     #[must_use]
     pub fn summary(&self) -> Summary<'_> {
+        let is_undoing = self.instance.is_closing();
+        let Turns { failures, attempts: Attempts { last_error, .. }, .. } = &self.turns;
+        if !last_error.is_empty() {
+            return Summary { step: TURN_NAME.into(), is_undoing, attempts: *failures, last_error };
+        }
+
         let steps = &self.instance.steps;
         let is_parked = |index: usize| steps[index].is_parked || self.attempts[&index].is_halted;
         // `true` is greater than `false`, and `max_by_key` returns the last of equal items.
@@ -238,25 +263,30 @@ impl Saga {
             self.attempts.iter().rev().max_by_key(|(index, attempts)| {
                 (is_parked(**index), !attempts.last_error.is_empty())
             });
-        let Some((&index, attempts)) = chosen else { return Summary::default() };
+        let Some((&index, attempts)) = chosen else {
+            return Summary {
+                step: self.instance.awaited().unwrap_or_default(),
+                ..Summary::default()
+            };
+        };
+
         let others = self.attempts.keys().copied().filter(|it| *it != index && is_parked(*it));
-        let names =
-            [index].into_iter().chain(others).map(|it| &*self.instance.graph.steps[it].name);
+        let names = [index].into_iter().chain(others).map(|it| self.instance.name(it));
         Summary {
             step: Vec::from_iter(names).join(", "),
-            is_undoing: self.instance.reason.is_some(),
+            is_undoing,
             attempts: steps[index].attempts,
             last_error: &attempts.last_error,
         }
     }
 
     fn is_halted(&self) -> bool {
-        self.instance.reason.is_none() && self.attempts.values().any(|it| it.is_halted)
+        !self.instance.is_closing() && self.attempts.values().any(|it| it.is_halted)
     }
 
     fn due_at(&self, index: usize) -> Option<Instant> {
         let step = &self.instance.steps[index];
-        if !step.is_active || step.is_running {
+        if !step.is_active || step.is_running || self.instance.needs_replay() {
             return None;
         }
         if self.instance.is_stopped(index) {
@@ -294,8 +324,12 @@ impl Saga {
     }
 
     fn command(&mut self, change: Change) -> Result<(), CommandError> {
-        self.instance.permits(&change)?;
-        self.change(change);
+        if let Some(change) = self.instance.accept(change)? {
+            self.change(change);
+        }
+        self.instance.halt = None;
+        self.turns.reset();
+
         let steps = &self.instance.steps;
         self.attempts.retain(|index, _| steps[*index].is_active || steps[*index].is_parked);
         Ok(())
@@ -321,8 +355,5 @@ impl Saga {
 
 /// The last attempts before the limit of crashes, which run apart from other suspects.
 const ISOLATED_ATTEMPTS: u32 = 2;
-
-/// The length to which the text of an error is cut.
-const ERROR_CHARS_MAX: usize = 512;
 
 const UNANSWERED: &str = "an attempt has no result: its process has died or lost the lease";

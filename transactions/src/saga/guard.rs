@@ -183,11 +183,11 @@ struct Replay {
 }
 
 /// Returns the cost of reading `record`: 1, and 1 for each 4 KiB of its payload.
-const fn cost(record: &Record) -> u64 {
+fn cost(record: &Record) -> u64 {
     let bytes = match &record.entry {
         Entry::Change { change, .. } => change.bytes(),
         Entry::Finished(finished) => finished.bytes(),
-        Entry::Owner | Entry::Uptime(_) => 0,
+        Entry::Owner | Entry::Uptime(_) | Entry::Crashes(_) => 0,
     };
     1 + bytes as u64 / 4096
 }

@@ -1,12 +1,17 @@
 //! One open saga. Its state follows from its changes, which are its records, so the running
 //! executor and recovery share all rules.
 
+mod function;
+mod turns;
+
 use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_core::{Instant, WriteId};
 
+use self::function::Function;
 use super::definition::{Graph, Kind, Vertex, hash};
+use super::flow::{CANCELLED, Cause, Halt, OperationKind, Start, TURN};
 use super::record::{Change, End, Finished};
 use super::{CommandError, Failure, Outcome, Resolution, SagaId, StepState, Task};
 
@@ -23,7 +28,11 @@ pub(super) struct Instance {
     /// The definition. It has only a name and a hash if the executor lacks it.
     pub(super) graph: Arc<Graph>,
     pub(super) history: Vec<Change>,
+    /// The length of the payloads in `history`.
+    pub(super) history_bytes: usize,
     pub(super) steps: Vec<Step>,
+    pub(super) function: Function,
+    pub(super) halt: Option<Halt>,
     input: Bytes,
     /// The hash by which a repeated start is told from another saga with the same id.
     pub(super) fingerprint: u128,
@@ -33,10 +42,14 @@ pub(super) struct Instance {
     is_abandoned: bool,
     /// Whether the history may be wrong. No step runs then, until an operator has decided.
     pub(super) is_corrupt: bool,
-    active_count: usize,
+    pub(super) active_count: usize,
     parked_count: usize,
     /// The last write that has parked a step.
     pub(super) parked_write: WriteId,
+    /// The number of changes that an executor has passed to its log.
+    pub(super) written: usize,
+    /// The steps whose attempts were due while an executor could begin none.
+    pub(super) held_back: Vec<usize>,
     /// The steps that the current change has made due.
     ready: Vec<usize>,
 }
@@ -82,12 +95,17 @@ impl Instance {
             Change::Started { name, input, .. } if self.history.is_empty() => {
                 self.fingerprint = hash(&[name.as_bytes(), input]);
                 self.input = input.clone();
+                if self.graph.is_function {
+                    let start = Start::decode(input.clone()).map_err(|_| InvalidChange)?;
+                    self.function.start = Some(Arc::new(start));
+                }
                 self.ready
                     .extend((0..self.steps.len()).filter(|index| self.steps[*index].blockers == 0));
             }
             // These two changes need no definition.
             Change::Resumed(Resolution::Abandon) => self.is_abandoned = true,
             Change::Corrupt => self.is_corrupt = true,
+            _ if self.graph.is_function => self.apply_to_function(&change)?,
             // Without its definition, a saga only keeps its changes.
             _ if self.steps.is_empty() => {}
             Change::Step { index, end, bytes } => self.end_step(*index, *end, bytes.clone())?,
@@ -96,12 +114,12 @@ impl Instance {
             Change::Resumed(Resolution::Undo) => self.undo_all(),
             Change::Resumed(_) if self.is_corrupt => self.trust_history(),
             Change::Resumed(resolution) => self.resume(*resolution),
-            // `permits` has refused a second start.
-            Change::Cancelled | Change::Started { .. } => self.reason = Some(CANCELLED.into()),
+            // `permits` has refused all other changes but a cancellation.
+            _ => self.reason = Some(CANCELLED.into()),
         }
         // A saga that has turned back begins its undos when its last step has ended.
         let is_idle = self.active_count == 0 && self.ready.is_empty();
-        if self.reason.is_some() && !self.is_undoing && is_idle {
+        if self.reason.is_some() && !self.is_undoing && is_idle && !self.graph.is_function {
             self.begin_undo();
         }
         for index in &self.ready {
@@ -113,12 +131,17 @@ impl Instance {
             step.attempts = 0;
         }
         self.active_count += self.ready.len();
+        self.history_bytes += change.bytes();
         self.history.push(change);
         Ok(std::mem::take(&mut self.ready))
     }
 
     /// Checks whether an operator may make `change`.
     pub(super) fn permits(&self, change: &Change) -> Result<(), CommandError> {
+        if self.graph.is_function {
+            return self.function_permits(change);
+        }
+
         let pivot = self.graph.pivot.map(|pivot| self.steps[pivot].state);
         // A pivot that has started may have had an effect, which nothing can undo.
         let may_turn_back = self.reason.is_none()
@@ -128,7 +151,7 @@ impl Instance {
             // Abandoning is the only command that works without the definition.
             Change::Resumed(Resolution::Abandon) if self.is_parked() => Ok(()),
             _ if self.steps.is_empty() => Err(CommandError::NoDefinition),
-            Change::Resumed(resolution) if self.is_parked() && self.suits(*resolution) => Ok(()),
+            Change::Resumed(resolution) if self.is_stuck() && self.suits(*resolution) => Ok(()),
             Change::Resumed(_) => Err(CommandError::NotParked),
             Change::Cancelled if may_turn_back => Ok(()),
             _ => Err(CommandError::TooLate),
@@ -150,8 +173,44 @@ impl Instance {
         }
     }
 
-    pub(super) const fn is_parked(&self) -> bool {
-        self.parked_count > 0 || self.is_corrupt || self.steps.is_empty()
+    pub(super) fn is_parked(&self) -> bool {
+        self.is_stuck() || self.halt.is_some()
+    }
+
+    /// Returns whether the history shows the saga as parked.
+    fn is_stuck(&self) -> bool {
+        let lacks_definition = self.steps.is_empty() && !self.graph.is_function;
+        self.parked_count > 0 || self.is_corrupt || lacks_definition
+    }
+
+    /// Returns why the saga is parked.
+    pub(super) fn cause(&self) -> Option<Cause> {
+        let is_too_large =
+            |step: &Step| step.is_parked && step.last_error.as_deref() == Some(&Failure::TooLarge);
+        match &self.halt {
+            Some(halt) => Some(halt.cause),
+            None if !self.is_stuck() => None,
+            None if self.is_corrupt || self.parked_count == 0 => Some(Cause::Corrupt),
+            None if self.steps.iter().any(is_too_large) => Some(Cause::TooLarge),
+            None => Some(Cause::Step),
+        }
+    }
+
+    pub(super) fn name(&self, index: usize) -> &str {
+        match self.function.operations.get(index) {
+            Some(planned) => &planned.operation.name,
+            None => &self.graph.steps[index].name,
+        }
+    }
+
+    /// Returns the kind by whose rules the attempts of a step are repeated.
+    pub(super) fn kind(&self, index: usize) -> Kind {
+        match self.function.operations.get(index).map(|planned| planned.operation.kind) {
+            None => self.graph.steps[index].kind,
+            Some(OperationKind::Persistent | OperationKind::Pivot) => Kind::Pivot,
+            Some(OperationKind::Retryable) => Kind::Retryable,
+            Some(_) => Kind::Undoable,
+        }
     }
 
     /// Returns the active steps that `cancel` cannot end: the pivot, retryable steps and undos.
@@ -161,7 +220,7 @@ impl Instance {
             return parkable;
         }
         for (index, step) in self.steps.iter().enumerate() {
-            let must_succeed = self.is_undoing || self.graph.steps[index].kind != Kind::Undoable;
+            let must_succeed = self.is_undoing || self.kind(index) != Kind::Undoable;
             if step.is_active && must_succeed {
                 parkable.push(index);
             }
@@ -172,16 +231,24 @@ impl Instance {
     /// Returns the name of the first of `steps` that waits for an operator.
     pub(super) fn parked_name(&self, steps: impl IntoIterator<Item = usize>) -> Option<String> {
         let index = steps.into_iter().find(|index| self.steps[*index].is_parked)?;
-        Some(self.graph.steps[index].name.clone())
+        Some(self.name(index).to_owned())
     }
 
-    /// Returns whether the step `index` was started before the saga turned back, and has no result.
+    /// Returns whether the step `index` has no result, and gets no further attempt.
     pub(super) fn is_stopped(&self, index: usize) -> bool {
-        self.reason.is_some() && self.steps[index].state == StepState::Started
+        let is_given_up = match self.function.operations.get(index) {
+            Some(planned) => planned.is_given_up,
+            None => self.reason.is_some(),
+        };
+        is_given_up && self.steps[index].state == StepState::Started
     }
 
     /// Returns the present attempt of a step or of its undo.
     pub(super) fn task(&self, id: SagaId, index: usize) -> Task {
+        if self.graph.is_function {
+            return self.function_task(id, index);
+        }
+
         // The task gets the outputs of the steps directly before it. An undo also gets its own.
         let mut outputs = Vec::new();
         for &source in self.graph.steps[index].after.iter().chain([&index]) {
@@ -199,11 +266,15 @@ impl Instance {
             input: self.input.clone(),
             outputs,
             salt: None,
+            assignment: None,
         }
     }
 
     /// Returns whether `task` is the running attempt of its step.
     pub(super) fn is_running(&self, task: &Task) -> bool {
+        if task.index == TURN {
+            return self.function.is_turning && self.number == task.number;
+        }
         let Some(step) = self.steps.get(task.index) else { return false };
         step.is_running
             && step.attempts == task.attempt
@@ -215,8 +286,9 @@ impl Instance {
     pub(super) fn finished(&self, at: Instant) -> Option<Finished> {
         let outcome = match &self.reason {
             _ if self.is_abandoned => Outcome::Parked,
-            _ if self.active_count > 0 || self.is_parked() => return None,
+            _ if self.active_count > 0 || self.is_stuck() => return None,
             Some(reason) => Outcome::Undone(reason.clone()),
+            None if self.graph.is_function => Outcome::Done(self.function.output.clone()?),
             None => Outcome::Done(self.steps.last()?.output.clone().unwrap_or_default()),
         };
         let states = self.steps.iter().map(|step| step.state).collect();
@@ -225,40 +297,44 @@ impl Instance {
 
     /// Applies the end of a step or of an undo.
     fn end_step(&mut self, index: usize, end: End, bytes: Bytes) -> Result<(), InvalidChange> {
-        let step = self.steps.get_mut(index).ok_or(InvalidChange)?;
-        if !step.is_active {
+        if !self.steps.get(index).is_some_and(|step| step.is_active) {
             return Err(InvalidChange);
         }
-        let Vertex { name, kind, .. } = &self.graph.steps[index];
+        let kind = self.kind(index);
+        let step = &mut self.steps[index];
         step.is_active = false;
         step.is_running = false;
         // The cases below replace this state unless the task has failed.
         step.state = if self.is_undoing { StepState::UndoFailed } else { StepState::Failed };
         step.note_end(end, &bytes);
         self.active_count -= 1;
-        let is_stuck = *kind != Kind::Undoable && matches!(end, End::TooLarge | End::Parked);
+        let is_stuck = kind != Kind::Undoable && matches!(end, End::TooLarge | End::Parked);
         match (end, kind) {
             // An undo has succeeded, which may unblock the undos of earlier steps.
             (End::Done, _) if self.is_undoing => self.succeed(index, StepState::Undone),
             // A step has succeeded, which may unblock later steps.
+            (End::Done, _) if self.graph.is_function => self.pass_to_function(index, end, bytes),
             (End::Done, _) => {
                 step.output = Some(bytes);
-                step.has_effect = *kind == Kind::Undoable;
+                step.has_effect = kind == Kind::Undoable;
                 self.succeed(index, StepState::Done);
             }
             // The saga can go neither forward nor back, so it waits for an operator.
-            _ if self.is_undoing || *kind == Kind::Retryable || is_stuck => {
+            _ if self.is_undoing || kind == Kind::Retryable || is_stuck => {
                 step.is_parked = true;
                 self.parked_count += 1;
             }
+            // A function decides itself whether a failure ends its saga.
+            _ if self.graph.is_function => self.pass_to_function(index, end, bytes),
             // The saga turns back. An earlier attempt of the refused step may have had an effect.
             (End::Refused | End::RefusedLate, _) => {
-                step.has_effect = end == End::RefusedLate && *kind == Kind::Undoable;
+                step.has_effect = end == End::RefusedLate && kind == Kind::Undoable;
                 self.reason.get_or_insert(bytes);
             }
             // The saga turns back, and the effect of this step is unknown.
             (End::Exhausted, Kind::Undoable) => {
                 step.has_effect = true;
+                let name = &self.graph.steps[index].name;
                 self.reason.get_or_insert_with(|| format!("no attempt is left for {name}").into());
             }
             // The saga has turned back before the first attempt of this step.
@@ -285,6 +361,9 @@ impl Instance {
     fn succeed(&mut self, index: usize, state: StepState) {
         self.steps[index].state = state;
         self.steps[index].last_error = None;
+        if self.graph.is_function {
+            return self.undo_before(index);
+        }
         if self.reason.is_some() && !self.is_undoing {
             // The saga has turned back, and awaits its running steps.
             return;
@@ -313,6 +392,9 @@ impl Instance {
             step.state = if step.output.is_some() { StepState::Done } else { StepState::Failed };
             match resolution {
                 Resolution::Skip => self.succeed(index, StepState::Skipped),
+                Resolution::Forward if self.graph.is_function => {
+                    self.pass_to_function(index, End::Done, Bytes::new());
+                }
                 Resolution::Forward => self.succeed(index, StepState::Done),
                 _ => self.ready.push(index),
             }
@@ -351,12 +433,12 @@ impl Step {
         let failure = match end {
             End::Refused | End::RefusedLate => Failure::Refused(bytes.clone()),
             End::TooLarge => Failure::TooLarge,
+            End::Exhausted | End::Parked if !bytes.is_empty() => {
+                Failure::Error(String::from_utf8_lossy(bytes).into())
+            }
             End::Exhausted if self.last_error.is_none() => Failure::Unknown,
             End::Exhausted | End::Done | End::NotRun | End::Parked => return,
         };
         self.last_error = Some(Box::new(failure));
     }
 }
-
-/// The message of a saga that a command has turned back.
-const CANCELLED: &str = "cancelled";

@@ -2,6 +2,7 @@
 
 use quorate_core::Instant;
 
+use super::instance::Instance;
 use super::record::{Change, End};
 use super::{CommandError, Executor, Resolution, SagaId, StepId};
 
@@ -56,11 +57,33 @@ impl Executor {
 
     /// Makes the `change` that an operator asks for, if the saga permits it.
     fn command(&mut self, now: Instant, id: SagaId, change: Change) -> Result<(), CommandError> {
-        let saga = self.open.get(&id).ok_or(CommandError::NotOpen)?;
-        saga.permits(&change)?;
+        let saga = self.open.get_mut(&id).ok_or(CommandError::NotOpen)?;
+        let change = saga.accept(change)?;
+        let was_halted = saga.halt.take().is_some();
         self.advance(now);
-        self.change(id, change);
+
+        if let Some(change) = change {
+            self.change(id, change);
+        }
+        if was_halted {
+            self.acquit(id);
+            self.proceed(id);
+        }
         self.report_recorded(id);
         Ok(())
+    }
+}
+
+impl Instance {
+    /// Checks a command. Returns the change to record, or `None` if the command only ends a halt.
+    pub(super) fn accept(&self, command: Change) -> Result<Option<Change>, CommandError> {
+        let Err(refusal) = self.permits(&command) else { return Ok(Some(command)) };
+        match command {
+            Change::Resumed(Resolution::Retry) if self.halt.is_some() => Ok(None),
+            Change::Resumed(Resolution::Undo) if self.halt.is_some() => {
+                self.accept(Change::Cancelled)
+            }
+            _ => Err(refusal),
+        }
     }
 }

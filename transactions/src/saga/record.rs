@@ -1,10 +1,13 @@
 //! The records of an executor, and their binary format.
 
 use std::fmt;
+use std::sync::Arc;
 
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use quorate_core::{DecodeError, Instant, Wire};
 
+use super::definition::function_hash;
+use super::flow::{Signal, Turn};
 use super::{Outcome, Resolution, SagaId, StepState};
 use crate::journal::Position;
 use crate::wire::{Field, Quoted, take_version};
@@ -17,23 +20,35 @@ use crate::wire::{Field, Quoted, take_version};
 /// version 1    1, owner, id, number, entry
 /// version 2    2, owner, sequence, sequence - first needed sequence, generation,
 ///                 sequence - last durable sequence, id, number, entry
+/// version 3    3, and the fields of version 2. Only entry 4 and the changes from 5 on have it.
 ///
 /// entry        0                                           the claim of a new generation
 ///              1, position, change
 ///              2, hash, fingerprint, at, states, outcome   the saga is finished
 ///              3, uptime
+///              4, count                                    crashes in a row
 /// change       0, name, hash, input                        started
 ///              1, step, end, bytes
 ///              2                                           cancelled
 ///              3, resolution
 ///              4                                           corrupt
+///              5, at, seen inputs, taken signals,          a turn of a function
+///                 operations, dropped steps, wake at?, awaited?, (is ok, result)?
+///              6, name, key, value, at                     a signal
+///              7                                           the deadline has passed
+///              8                                           a waiting cancellation takes effect
+/// operation    kind, name, input, has output, until?
+/// input        of a function: 1, id, salt, traceparent, tracestate, and the value as the rest
 /// outcome      0, output | 1, message | 2                  done, undone, parked
 ///
 /// end          0 to 6: done, refused, refused late, exhausted, not run, too large, parked
 /// resolution   0 to 4: retry, skip, forward, abandon, undo
 /// state        0 to 6: waiting, started, done, failed, undone, undo failed, skipped
+/// kind         0 to 9: step with an undo, with a limit, with neither, pivot, step after the pivot,
+///              sleep, signal, deadline, patch, retired patch
 /// ```
 ///
+/// A field with `?` is 0, or 1 and its value. The times of a function are nanoseconds since 1970.
 /// Versions and kinds are one byte. The id, the hash and the fingerprint are 16 bytes in
 /// little-endian order, and other numbers are varints. Bytes and lists begin with their length.
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -69,11 +84,13 @@ pub(super) enum Entry {
     Finished(Finished),
     /// The uptime of the executors. A rewrite begins and ends with one.
     Uptime(Instant),
+    /// The saga has had so many crashes in a row, if this is its last record.
+    Crashes(u32),
 }
 
 /// A change of an open saga.
 #[derive(Clone, Debug, Eq, PartialEq)]
-pub(super) enum Change {
+pub(crate) enum Change {
     /// The name and the hash are those of the definition.
     Started {
         name: String,
@@ -90,11 +107,17 @@ pub(super) enum Change {
     Resumed(Resolution),
     /// Recovery has found that the earlier changes may be incomplete or wrong.
     Corrupt,
+    Turn(Arc<Turn>),
+    Signal(Arc<Signal>),
+    /// The deadline of a function has passed.
+    Expired,
+    /// A cancellation that has waited for a step of a function takes effect.
+    TurnedBack,
 }
 
 /// How a step or its undo has ended.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(super) enum End {
+pub(crate) enum End {
     Done,
     /// The first attempt was refused, so the step has had no effect.
     Refused,
@@ -135,15 +158,36 @@ impl Record {
     pub fn sequence(&self) -> Option<u64> {
         self.header.map(|header| header.position.sequence)
     }
+
+    /// Returns the oldest version that can hold the record, so that 0.1.1 reads most logs.
+    const fn version(&self) -> u8 {
+        match &self.entry {
+            Entry::Crashes(_) => 3,
+            Entry::Change { change, .. } if change.is_of_function() => 3,
+            _ if self.header.is_some() => 2,
+            _ => 1,
+        }
+    }
 }
 
 impl Change {
     /// Returns the length that counts towards `max_bytes`.
-    pub(super) const fn bytes(&self) -> usize {
+    pub(super) fn bytes(&self) -> usize {
         match self {
+            Self::Turn(turn) => turn.bytes(),
+            Self::Signal(signal) => signal.bytes(),
             Self::Started { input: bytes, .. } | Self::Step { bytes, .. } => bytes.len(),
             _ => 0,
         }
+    }
+
+    pub(super) fn starts_function(&self) -> bool {
+        matches!(self, Self::Started { name, hash, .. } if *hash == function_hash(name))
+    }
+
+    /// Returns whether 0.1.1 lacks this kind of change.
+    pub(super) const fn is_of_function(&self) -> bool {
+        matches!(self, Self::Turn(_) | Self::Signal(_) | Self::Expired | Self::TurnedBack)
     }
 
     /// Returns the position of the step that this change ends.
@@ -162,7 +206,7 @@ impl Finished {
 
 impl Wire for Record {
     fn encode(&self, out: &mut BytesMut) {
-        out.put_u8(if self.header.is_some() { 2 } else { 1 });
+        out.put_u8(self.version());
         self.owner.put(out);
         if let Some(header) = &self.header {
             header.put(out);
@@ -173,13 +217,18 @@ impl Wire for Record {
     }
 
     fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
-        let version = take_version(input, 2)?;
+        let version = take_version(input, 3)?;
         let owner = u64::take(input)?;
         let header = if version == 1 { None } else { Some(Header::take(input)?) };
         let id = SagaId(u128::take(input)?);
         let number = u64::take(input)?;
         let entry = Entry::take(input)?;
-        Ok(Self { owner, header, id, number, entry })
+
+        let record = Self { owner, header, id, number, entry };
+        if record.version() != version {
+            return Err(DecodeError::UnknownKind { field: "version", found: version });
+        }
+        Ok(record)
     }
 }
 
@@ -217,6 +266,10 @@ impl Field for Entry {
                 out.put_u8(3);
                 uptime.put(out);
             }
+            Self::Crashes(count) => {
+                out.put_u8(4);
+                count.put(out);
+            }
         }
     }
 
@@ -226,6 +279,7 @@ impl Field for Entry {
             1 => Self::Change { position: Field::take(input)?, change: Field::take(input)? },
             2 => Self::Finished(Field::take(input)?),
             3 => Self::Uptime(Field::take(input)?),
+            4 => Self::Crashes(Field::take(input)?),
             found => return Err(DecodeError::UnknownKind { field: "Entry", found }),
         })
     }
@@ -252,6 +306,16 @@ impl Field for Change {
                 resolution.put(out);
             }
             Self::Corrupt => out.put_u8(4),
+            Self::Turn(turn) => {
+                out.put_u8(5);
+                turn.put(out);
+            }
+            Self::Signal(signal) => {
+                out.put_u8(6);
+                signal.put(out);
+            }
+            Self::Expired => out.put_u8(7),
+            Self::TurnedBack => out.put_u8(8),
         }
     }
 
@@ -270,6 +334,10 @@ impl Field for Change {
             2 => Self::Cancelled,
             3 => Self::Resumed(Resolution::take(input)?),
             4 => Self::Corrupt,
+            5 => Self::Turn(Arc::new(Field::take(input)?)),
+            6 => Self::Signal(Arc::new(Field::take(input)?)),
+            7 => Self::Expired,
+            8 => Self::TurnedBack,
             found => return Err(DecodeError::UnknownKind { field: "Change", found }),
         })
     }
@@ -398,6 +466,7 @@ impl fmt::Display for Record {
                 write!(f, "saga {id} finished at {at}: {outcome}")?;
             }
             Entry::Uptime(uptime) => write!(f, "uptime {uptime}")?,
+            Entry::Crashes(count) => write!(f, "saga {id} has {count} crashes in a row")?,
         }
         write!(f, " (owner={}", self.owner)?;
         if let Some(sequence) = self.sequence() {
@@ -424,6 +493,10 @@ impl fmt::Display for Change {
             Self::Cancelled => write!(f, "cancelled"),
             Self::Resumed(resolution) => write!(f, "resumed with {resolution}"),
             Self::Corrupt => write!(f, "marked as corrupt"),
+            Self::Turn(turn) => turn.fmt(f),
+            Self::Signal(signal) => write!(f, "signal {}", Quoted(signal.name.as_bytes())),
+            Self::Expired => write!(f, "the deadline has passed"),
+            Self::TurnedBack => write!(f, "turned back"),
         }
     }
 }

@@ -7,8 +7,10 @@ use bytes::Bytes;
 use quorate_core::{Deadlines, Instant, Outputs, WriteId};
 
 use super::definition::Graph;
+use super::flow::Clock;
 use super::instance::Instance;
 use super::record::{Change, Entry, Finished};
+use super::suspects::{Crashes, Suspects};
 use super::writers::{Verdict, Writers};
 use super::{Config, ConfigError, Delivery, Executor, Record, SagaId};
 use crate::journal::Journal;
@@ -36,39 +38,51 @@ impl Executor {
         records: impl IntoIterator<Item = Record>,
         now: Instant,
     ) -> Result<Self, ConfigError> {
-        Self::with_writer(config, None, records, now)
+        Self::with_writer(config, None, records, Clock { now, wall: now })
     }
 
     /// Starts an executor whose generation has the id `writer`. The default is its first sequence
     /// number, which is equal for two executors that start at the same time.
-    pub(super) fn with_writer(
+    ///
+    /// Only our own drivers pass a `writer`. Crashes are counted only for them, because another
+    /// driver may keep a task for days.
+    #[doc(hidden)]
+    pub fn with_writer(
         config: Config,
         writer: Option<u64>,
         records: impl IntoIterator<Item = Record>,
-        now: Instant,
+        clock: Clock,
     ) -> Result<Self, ConfigError> {
-        let mut executor = Self::empty(config, now)?;
-        let sagas = executor.read(records.into_iter())?;
+        let mut executor = Self::empty(config, clock)?;
+        let (sagas, claim_count) = executor.read(records.into_iter())?;
         executor.writer = writer.unwrap_or_else(|| executor.journal.sequence_of(WriteId(1)));
         executor.written_uptime = executor.uptime;
         let mut known = Vec::new();
         let mut open = Vec::new();
         for (id, mut saga) in sagas {
             match saga.finished.take() {
-                Some(finished) => known.push(StoredOutcome { id, number: saga.number, finished }),
+                Some(finished) => known.push(StoredOutcome { id, saga, finished }),
                 None => open.push((id, saga)),
             }
         }
         known.sort_by_key(|saga| saga.finished.at);
-        for StoredOutcome { id, number, finished } in known {
-            executor.remember(id, number, finished);
+        for StoredOutcome { id, saga, finished } in known {
+            executor.remember(id, saga.number, finished, saga.history);
         }
         // No task runs before this record is durable, so a replaced owner runs none.
         executor.persist(SagaId(0), executor.last_number, Entry::Owner);
         for (id, saga) in open {
+            let crashes = match saga.written_crashes {
+                0 => Crashes::Inferred(claim_count.saturating_add(1) - saga.earlier_claims),
+                count => Crashes::Written(count),
+            };
             executor.restore(id, saga);
+            if writer.is_some() {
+                executor.screen(id, crashes);
+            }
         }
-        executor.advance(now);
+        executor.admit_suspects();
+        executor.advance(clock.now);
         if executor.journal.missing().is_some() {
             // `salvage` has accepted a gap. After a rewrite, the next start needs no older record.
             executor.rewrite();
@@ -93,25 +107,30 @@ impl Executor {
         // Each map is taken out while it is written, because `persist` borrows the executor.
         let open = std::mem::take(&mut self.open);
         for (id, saga) in &open {
-            self.persist_history(*id, saga);
+            self.persist_history(*id, saga.number, &saga.history);
         }
         self.open = open;
+        for (id, count) in self.suspects.crashes.clone() {
+            self.persist_crashes(id, count);
+        }
+
         let known = std::mem::take(&mut self.known);
         for (id, saga) in &known {
             self.persist(*id, saga.number, Entry::Finished(saga.finished.clone()));
+            self.persist_history(*id, saga.number, &saga.history);
         }
         self.known = known;
         self.journal.cut_with_next_write(last);
         self.persist_uptime();
     }
 
-    fn persist_history(&mut self, id: SagaId, saga: &Instance) {
-        for (position, change) in saga.history.iter().cloned().enumerate() {
-            self.persist(id, saga.number, Entry::Change { position, change });
+    fn persist_history(&mut self, id: SagaId, number: u64, history: &[Change]) {
+        for (position, change) in history.iter().cloned().enumerate() {
+            self.persist(id, number, Entry::Change { position, change });
         }
     }
 
-    fn empty(config: Config, now: Instant) -> Result<Self, ConfigError> {
+    fn empty(config: Config, clock: Clock) -> Result<Self, ConfigError> {
         let mut graphs = BTreeMap::new();
         let mut newest_graphs = BTreeMap::new();
         for graph in config.graphs()? {
@@ -131,16 +150,24 @@ impl Executor {
             bytes: 0,
             change_count: 0,
             deadlines: Deadlines::new(),
+            timers: Deadlines::new(),
+            turn_limits: Deadlines::new(),
+            clock,
+            suspects: Suspects::default(),
             journal: Journal::new(),
             outputs: Outputs::default(),
             uptime: Instant::default(),
             written_uptime: Instant::default(),
-            now,
+            now: clock.now,
         })
     }
 
-    /// Returns the newest saga of each id in `records`.
-    fn read(&mut self, records: impl Iterator<Item = Record>) -> Result<StoredSagas, ConfigError> {
+    /// Returns the newest saga of each id in `records`, and the number of claims.
+    fn read(
+        &mut self,
+        records: impl Iterator<Item = Record>,
+    ) -> Result<(StoredSagas, u32), ConfigError> {
+        let mut claim_count = 0_u32;
         let mut sagas = StoredSagas::new();
         let mut writers = Writers::default();
         let mut replaced_writers = BTreeMap::<u64, ReplacedWriter>::new();
@@ -152,7 +179,10 @@ impl Executor {
                     if let Entry::Uptime(at) | Entry::Finished(Finished { at, .. }) = record.entry {
                         self.uptime = self.uptime.max(at);
                     }
-                    store(&mut sagas, record);
+                    if record.entry == Entry::Owner {
+                        claim_count = claim_count.saturating_add(1);
+                    }
+                    store(&mut sagas, record, claim_count);
                 }
                 // A lower owner has written this record after a takeover.
                 Verdict::Fenced => self.journal.note_replayed(None),
@@ -163,7 +193,7 @@ impl Executor {
                     let replaced = replaced_writers.entry(writer).or_default();
                     replaced.has_acted |= has_acted;
                     replaced.wrote_after = writers.last_sequence;
-                    store(&mut replaced.sagas, record);
+                    store(&mut replaced.sagas, record, claim_count);
                 }
             }
         }
@@ -185,7 +215,7 @@ impl Executor {
                 self.merge(replaced, &mut sagas);
             }
         }
-        Ok(sagas)
+        Ok((sagas, claim_count))
     }
 
     /// Adds the sagas of a replaced writer that has continued. The open ones will be parked.
@@ -217,7 +247,7 @@ impl Executor {
         }
         let Some(mut saga) = self.replay(&stored) else { return };
         if is_corrupt {
-            self.persist_history(id, &saga);
+            self.persist_history(id, saga.number, &saga.history);
         }
         let mut ready =
             Vec::from_iter((0..saga.steps.len()).filter(|it| saga.steps[*it].is_active));
@@ -233,7 +263,8 @@ impl Executor {
             let step = saga.parked_name(0..saga.steps.len()).filter(|_| !saga.is_corrupt);
             self.outputs.deliver(Delivery::Parked { id, step });
         }
-        self.bytes += saga.history.iter().map(Change::bytes).sum::<usize>();
+        saga.written = saga.history.len();
+        self.bytes += saga.history_bytes;
         self.change_count += saga.history.len();
         self.open.insert(id, saga);
         self.continue_saga(id, ready);
@@ -254,6 +285,12 @@ impl Executor {
         {
             return Some(saga);
         }
+        // The rules of a function need no code. Its next turn reports that the code is missing.
+        if stored.history[0].starts_function()
+            && let Some(saga) = replay_with(Arc::new(Graph::of_function(name)))
+        {
+            return Some(saga);
+        }
         // A graph without steps parks the saga, and keeps its changes for a later start.
         replay_with(Arc::new(Graph { name: name.clone(), hash: *hash, ..Graph::default() }))
     }
@@ -271,12 +308,16 @@ struct Stored {
     /// Whether records contradict each other, or one may be missing.
     is_disputed: bool,
     finished: Option<Finished>,
+    /// The number of claims before its last record.
+    earlier_claims: u32,
+    /// The count in its last record, or 0.
+    written_crashes: u32,
 }
 
 /// A finished saga from the log.
 struct StoredOutcome {
     id: SagaId,
-    number: u64,
+    saga: Stored,
     finished: Finished,
 }
 
@@ -291,7 +332,7 @@ struct ReplacedWriter {
 }
 
 /// Adds a record to its saga.
-fn store(sagas: &mut StoredSagas, record: Record) {
+fn store(sagas: &mut StoredSagas, record: Record, earlier_claims: u32) {
     let Record { id, number, entry, .. } = record;
     if matches!(entry, Entry::Owner | Entry::Uptime(_)) {
         return;
@@ -301,11 +342,15 @@ fn store(sagas: &mut StoredSagas, record: Record) {
         // The id is used again after its retention.
         *saga = Stored { number, ..Stored::default() };
     }
-    // Skip the records of an earlier saga with this id, and repeats after the end.
-    if number < saga.number || saga.finished.is_some() {
+    // Skip the records of an earlier saga with this id.
+    if number < saga.number {
         return;
     }
+
+    saga.earlier_claims = earlier_claims;
+    saga.written_crashes = 0;
     match entry {
+        Entry::Crashes(count) => saga.written_crashes = count,
         Entry::Change { position, change } => {
             saga.end = saga.end.max(position.saturating_add(1));
             if position == saga.history.len() {
@@ -316,9 +361,14 @@ fn store(sagas: &mut StoredSagas, record: Record) {
             }
         }
         Entry::Finished(finished) => {
-            *saga = Stored { number, finished: Some(finished), ..Stored::default() };
+            saga.finished.get_or_insert(finished);
         }
         Entry::Owner | Entry::Uptime(_) => {}
+    }
+
+    // Only a function keeps its history. A rewrite puts it after the outcome.
+    if saga.finished.is_some() && !saga.history.first().is_some_and(Change::starts_function) {
+        saga.history = Vec::new();
     }
 }
 

@@ -1,7 +1,7 @@
 //! The driver of an executor, which runs its tasks as futures.
 
 #[cfg(feature = "hosted")]
-mod part;
+pub(crate) mod part;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::convert::Infallible;
@@ -20,6 +20,7 @@ use quorate_transport::{
 };
 use thiserror::Error;
 
+use super::flow::{Clock, Reply};
 use super::guard::{Guarded, Identity};
 use super::slots::Slots;
 use super::{CommandError, Config, ConfigError, Delivery, Event, Executor, Failure, Outcome};
@@ -106,11 +107,11 @@ pub enum OpenError {
 #[derive(Clone)]
 struct Attempt {
     task: Task,
-    result: Result<Bytes, Failure>,
+    reply: Reply,
 }
 
 /// Passes tasks to the attempts, and outcomes to the callers that wait for them.
-struct Dispatcher {
+pub(crate) struct Dispatcher {
     slots: Slots,
     /// The tasks that have got a slot.
     tasks: mpsc::UnboundedSender<Task>,
@@ -163,7 +164,8 @@ impl Sagas {
         let link = Link::Driver(handle);
         let sagas = Self(link.clone());
         let running = async move {
-            let reported = run_attempts(queue, &link, &timer, attempt_timeout, &act).boxed();
+            let perform = |task| attempt(task, &timer, attempt_timeout, &act);
+            let reported = run_tasks(queue, &link, &timer, perform).boxed();
 
             // An executor sends no messages, so its transport is an empty network.
             let transport = Network::new().join(NodeId(0));
@@ -193,9 +195,18 @@ impl Sagas {
         #[cfg(feature = "hosted")]
         self.check_release().await?;
 
+        self.run_to_outcome(id, move |executor, now| executor.start(now, id, &name, input)).await
+    }
+
+    /// Runs a command that returns the outcome of `id` if it has one, and otherwise waits for it.
+    pub(crate) async fn run_to_outcome<E: Send + 'static>(
+        &self,
+        id: SagaId,
+        command: impl FnOnce(&mut Executor, Instant) -> Result<Option<Outcome>, E> + Send + 'static,
+    ) -> Result<Outcome, CallError<E>> {
         let (caller, outcome) = oneshot::channel();
         let call = self.0.with(move |executor, dispatcher, now| {
-            let known = executor.start(now, id, &name, input)?;
+            let known = command(executor, now)?;
             dispatcher.await_outcome(id, caller);
             if let Some(outcome) = known {
                 // A repeated start of a finished or parked saga. No delivery will follow.
@@ -299,10 +310,10 @@ impl Sagas {
     }
 
     /// Runs a command that causes [`Event::Recorded`], and waits for that event.
-    async fn run_durably<E: Send + 'static>(
+    pub(crate) async fn run_durably<T: Send + 'static, E: Send + 'static>(
         &self,
-        command: impl FnOnce(&mut Executor, Instant) -> Result<(), E> + Send + 'static,
-    ) -> Result<(), CallError<E>> {
+        command: impl FnOnce(&mut Executor, Instant) -> Result<T, E> + Send + 'static,
+    ) -> Result<T, CallError<E>> {
         #[cfg(feature = "hosted")]
         if let Link::Part(running) = &self.0
             && running.environment().rollback().is_some()
@@ -313,13 +324,13 @@ impl Sagas {
 
         let (caller, recorded) = oneshot::channel();
         let call = self.0.with(move |executor, dispatcher, now| {
-            command(executor, now)?;
+            let answer = command(executor, now)?;
             dispatcher.recorded.push_back(caller);
-            Ok(())
+            Ok(answer)
         });
-        let answer = call.await?;
-        answer.map_err(CallError::Refused)?;
-        recorded.await.map_err(|_| CallError::Ended)
+        let answer = call.await?.map_err(CallError::Refused)?;
+        recorded.await.map_err(|_| CallError::Ended)?;
+        Ok(answer)
     }
 }
 
@@ -390,6 +401,11 @@ impl Dispatcher {
 impl Application<Executor> for Dispatcher {
     fn deliver(&mut self, delivery: Delivery) {
         let (id, outcome) = match delivery {
+            // A turn needs no slot, so that slow steps delay no timer and no record.
+            Delivery::Run(task) if task.is_turn() => {
+                _ = self.tasks.unbounded_send(task);
+                return;
+            }
             Delivery::Run(task) => {
                 self.slots.push(task);
                 return;
@@ -404,6 +420,13 @@ impl Application<Executor> for Dispatcher {
     }
 
     fn deliver_to(&mut self, executor: &mut Executor, _: Instant, delivery: Delivery) {
+        #[cfg(feature = "tracing")]
+        if let Delivery::Parked { id, .. } = &delivery
+            && let Some(super::flow::Status { name, id, step, last_error, .. }) =
+                executor.status(*id)
+        {
+            tracing::warn!(definition = name, saga = id, step, reason = last_error, "saga parked");
+        }
         self.deliver(delivery);
         self.dispatch(executor);
     }
@@ -443,7 +466,7 @@ fn restore(
             None
         }
     });
-    let executor = Executor::with_writer(config, Some(writer), records, now);
+    let executor = Executor::with_writer(config, Some(writer), records, Clock { now, wall: now });
     if let Some(error) = failure {
         return Err(error.into());
     }
@@ -458,19 +481,14 @@ const fn writer_id(random: u64) -> u64 {
 }
 
 /// Runs the tasks of `queue` concurrently, and reports their results.
-async fn run_attempts<F: Future<Output = Result<Bytes, StepError>> + Send>(
+async fn run_tasks<F: Future<Output = Reply> + Send>(
     queue: mpsc::UnboundedReceiver<Task>,
     link: &Link,
     timer: &impl Timer,
-    attempt_timeout: Duration,
-    act: &(impl Fn(Task) -> F + Sync),
+    perform: impl Fn(Task) -> F + Send,
 ) {
-    // Each task that has got a slot becomes a future with a timeout.
-    let attempts = queue.map(|task: Task| {
-        let begun = std::panic::catch_unwind(AssertUnwindSafe(|| act(task.clone())));
-        let timeout = timer.sleep_until(timer.now() + attempt_timeout);
-        await_attempt(begun.ok(), timeout).map(|result| Attempt { task, result })
-    });
+    let attempts =
+        queue.map(move |task| perform(task.clone()).map(|reply| Attempt { task, reply }));
     // The slots limit the concurrency, so the buffer needs no limit of its own.
     let results = attempts.buffer_unordered(usize::MAX).ready_chunks(BATCH_MAX);
     results.for_each(|batch| report(batch, link, timer)).boxed().await;
@@ -480,16 +498,29 @@ async fn run_attempts<F: Future<Output = Result<Bytes, StepError>> + Send>(
 /// commands is full.
 async fn report(batch: Vec<Attempt>, link: &Link, timer: &impl Timer) {
     let command = move |executor: &mut Executor, dispatcher: &mut Dispatcher, now| {
-        for Attempt { task, result } in batch {
-            dispatcher.slots.release(&task);
+        for Attempt { task, reply } in batch {
+            if !task.is_turn() {
+                dispatcher.slots.release(&task);
+            }
             // An operator may have parked or ended the saga meanwhile.
-            _ = executor.end_attempt(now, &task, result);
+            _ = executor.reply(now, &task, reply);
         }
         dispatcher.dispatch(executor);
     };
     while let Err(QueueError::Full { .. }) = link.post(command.clone()) {
         timer.sleep_until(timer.now() + FULL_PAUSE).await;
     }
+}
+
+/// Begins an attempt of a graph, with a timeout.
+fn attempt<F: Future<Output = Result<Bytes, StepError>> + Send>(
+    task: Task,
+    timer: &impl Timer,
+    timeout: Duration,
+    act: &impl Fn(Task) -> F,
+) -> impl Future<Output = Reply> + Send {
+    let begun = std::panic::catch_unwind(AssertUnwindSafe(|| act(task)));
+    await_attempt(begun.ok(), timer.sleep_until(timer.now() + timeout)).map(Reply::Attempt)
 }
 
 /// Returns the result of one attempt. `begun` is `None` if `act` has panicked.

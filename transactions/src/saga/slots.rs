@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
+use super::definition::hash;
 use super::{Config, Task};
 
 /// The tasks that wait for a slot. Their number is bounded, because a step of a saga has at most
@@ -43,7 +44,7 @@ impl Slots {
             return None;
         }
         let id = self.turns.pop_front()?;
-        let lane = self.lanes.get_mut(&id).expect("lanes are never removed");
+        let lane = self.lanes.get_mut(&id).expect("a lane stays while it has tasks");
         let task = lane.waiting.pop_front().expect("a lane with a turn has a task");
         self.free -= 1;
         lane.running += 1;
@@ -56,13 +57,18 @@ impl Slots {
     /// Frees the slot of a task that [`pop`](Self::pop) has returned.
     pub(super) fn release(&mut self, task: &Task) {
         let id = LaneId::of(task);
-        let lane = self.lanes.get_mut(&id).expect("lanes are never removed");
+        let lane = self.lanes.get_mut(&id).expect("a lane stays while it has tasks");
         if !lane.waiting.is_empty() && lane.running == self.max_per_lane {
             self.turns.push_back(id);
         }
         debug_assert!(lane.running > 0, "a task without a slot is released");
         lane.running -= 1;
         self.free += 1;
+
+        // A function may name its steps after their data.
+        if task.graph.is_function && lane.running == 0 && lane.waiting.is_empty() {
+            self.lanes.remove(&id);
+        }
     }
 }
 
@@ -70,12 +76,18 @@ impl Slots {
 #[derive(Clone, Copy, Eq, Ord, PartialEq, PartialOrd)]
 struct LaneId {
     definition: u128,
-    step: usize,
+    /// The index of the step in a graph, or the hash of its name in a function.
+    step: u128,
 }
 
 impl LaneId {
     fn of(task: &Task) -> Self {
-        Self { definition: task.graph.hash, step: task.index }
+        let step = if task.graph.is_function {
+            hash(&[task.step().as_bytes()])
+        } else {
+            task.index as u128
+        };
+        Self { definition: task.graph.hash, step }
     }
 }
 

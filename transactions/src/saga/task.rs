@@ -2,12 +2,14 @@
 
 use std::fmt;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use thiserror::Error;
 
 use super::SagaId;
 use super::definition::{Graph, hash};
+use super::flow::{Assignment, Start, TURN, TURN_NAME, Work};
 
 /// One attempt of a step or of its undo.
 ///
@@ -21,14 +23,16 @@ pub struct Task {
     pub(super) number: u64,
     pub(super) graph: Arc<Graph>,
     /// The position of the step in `graph`.
-    pub(super) index: usize,
+    pub(crate) index: usize,
     pub(super) is_undo: bool,
     pub(super) attempt: u32,
     pub(super) input: Bytes,
     /// The positions and the outputs of steps, in ascending order.
-    pub(super) outputs: Vec<(usize, Bytes)>,
+    pub(crate) outputs: Vec<(usize, Bytes)>,
     /// A random part of the keys, for a saga whose id may be used again.
     pub(super) salt: Option<u64>,
+    /// `None` in a graph.
+    pub(crate) assignment: Option<Arc<Assignment>>,
 }
 
 /// Why an attempt has not succeeded. An undo is repeated after both.
@@ -67,6 +71,12 @@ pub enum Failure {
     /// The step has succeeded, but its output exceeds `max_output_bytes`.
     #[error("the output exceeds max_output_bytes: return a reference to the data")]
     TooLarge,
+    /// The process has died `max_crashes` times in a row before the attempt had a result.
+    #[error("the process has died max_crashes times in a row during the attempt")]
+    Crashed,
+    /// The step of a function has failed with this message, and its effect is unknown.
+    #[error("{0}")]
+    Error(String),
 }
 
 impl From<StepError> for Failure {
@@ -94,7 +104,11 @@ impl Task {
     /// Returns the name of the step.
     #[must_use]
     pub fn step(&self) -> &str {
-        &self.graph.steps[self.index].name
+        match self.work() {
+            None => &self.graph.steps[self.index].name,
+            Some(Work::Attempt { name, .. }) => name,
+            Some(Work::Turn(_)) => TURN_NAME,
+        }
     }
 
     /// Returns whether the effect of the step must be removed.
@@ -152,10 +166,39 @@ impl Task {
         Some(&self.outputs[found].1)
     }
 
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn is_turn(&self) -> bool {
+        self.index == TURN
+    }
+
+    /// Returns the call of the function, or `None` in a graph.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn start(&self) -> Option<&Start> {
+        Some(&self.assignment.as_ref()?.start)
+    }
+
+    /// Returns the timeout of the step, if it has one of its own.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn timeout(&self) -> Option<Duration> {
+        if let Work::Attempt { timeout, .. } = self.work()? { *timeout } else { None }
+    }
+
+    fn work(&self) -> Option<&Work> {
+        Some(&self.assignment.as_ref()?.work)
+    }
+
     fn key_of(&self, step: &str, is_undo: bool) -> String {
         let name = self.definition().as_bytes();
         let parts = [name, &self.id.0.to_le_bytes(), step.as_bytes(), &[is_undo.into()]];
-        let plain = hash(&parts);
+        let mut plain = hash(&parts);
+        // The index would not do: after a restore, parallel steps may get other indexes.
+        if let (Some(start), Some(Work::Attempt { occurrence, .. })) = (self.start(), self.work()) {
+            plain =
+                hash(&[&occurrence.to_le_bytes(), &start.salt.to_le_bytes(), &plain.to_le_bytes()]);
+        }
         let key =
             self.salt.map_or(plain, |salt| hash(&[&plain.to_le_bytes(), &salt.to_le_bytes()]));
         format!("{key:032x}")

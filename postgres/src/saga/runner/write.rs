@@ -3,14 +3,15 @@
 use std::collections::BTreeMap;
 
 use quorate_core::Instant;
+use quorate_transactions::saga::flow::Clock;
 
 use super::{ERROR_PAUSE_MAX, Runner};
 use crate::events::event;
 use crate::link::{Link, Session};
 use crate::meter::Count;
 use crate::saga::batch::{Batch, Lease, Update};
-use crate::saga::queue::{self, BATCH_BYTES_MAX, Room};
-use crate::saga::{Outcome, SagaId};
+use crate::saga::queue::{self, BATCH_BYTES_MAX, Locked, Room};
+use crate::saga::{Outcome, SagaId, signals};
 use crate::worker::{ERROR_PAUSE_MIN, POLL_PAUSE_MIN};
 
 impl Runner {
@@ -54,6 +55,8 @@ impl Runner {
         now: Instant,
     ) -> sqlx::Result<BTreeMap<SagaId, Lease>> {
         let locked = queue::lock(tx, self.owner, due).await?;
+        self.read_inboxes(tx, &locked).await?;
+
         let mut batch = Batch::default();
         let mut written = BTreeMap::new();
         let mut commanded = Vec::new();
@@ -85,7 +88,10 @@ impl Runner {
             let busy = queue::owned(tx, self.owner, &missing).await?;
             for id in missing {
                 match self.held.get_mut(&id) {
-                    Some(held) if busy.contains(&id) => held.write_at = now + ERROR_PAUSE_MIN,
+                    Some(held) if busy.contains(&id) => {
+                        held.busy_until = now + ERROR_PAUSE_MIN;
+                        held.write_at = held.busy_until;
+                    }
                     // The commit whose answer was lost has taken effect. Callers find its outcome.
                     Some(held) if held.may_be_released => drop(self.held.remove(&id)),
                     _ => self.lose(id, "the saga has another owner, or has ended"),
@@ -93,6 +99,28 @@ impl Runner {
             }
         }
         Ok(written)
+    }
+
+    /// Passes the new signals and the time to the locked sagas. No further signal can commit before
+    /// this transaction ends, so none is missed by a saga that goes to sleep.
+    async fn read_inboxes(
+        &mut self,
+        tx: &mut Session<'_>,
+        locked: &BTreeMap<SagaId, Locked>,
+    ) -> sqlx::Result<()> {
+        let now = self.now();
+        let behind = self.held.iter_mut().filter_map(|(id, held)| {
+            let stored_count = locked.get(id)?.inbox.signal_count;
+            (held.saga.signal_count() < stored_count).then_some((*id, &mut held.saga))
+        });
+        signals::fetch(tx, behind.collect()).await?;
+
+        for (id, row) in locked {
+            if let Some(held) = self.held.get_mut(id) {
+                held.saga.set_clock(Clock { now, wall: row.inbox.wall });
+            }
+        }
+        Ok(())
     }
 
     /// Keeps the leases of the sagas that wait for a later batch, and returns them.

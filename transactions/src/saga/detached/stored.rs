@@ -8,8 +8,9 @@ use bytes::{BufMut as _, Bytes, BytesMut};
 use quorate_core::{DecodeError, Instant};
 use thiserror::Error;
 
-use super::{Attempts, Rules, Saga};
+use super::{Attempts, Rules, Saga, Turns};
 use crate::fingerprint::fingerprint;
+use crate::saga::flow::{Cause, Halt};
 use crate::saga::instance::Instance;
 use crate::saga::record::Change;
 use crate::saga::{Resolution, SagaId};
@@ -23,9 +24,12 @@ use crate::wire::{Field, take_version};
 /// change     1, a change as in `Record`
 /// attempts   1, and for each active or parked step in ascending order:
 ///               step, attempts, unanswered attempts, halted (0 or 1), pause in ms, last error
+///            2, taken signals, cause of parking?, parked as a whole (0 or 1), the next turn like
+///               a step without its index, and the steps as above
 /// ```
 ///
-/// Pauses count from the time at which the saga is restored.
+/// Only functions have version 2, and the changes that `Record` has in version 3. Their pauses count
+/// from 1970, and those of a graph from the time at which it is restored.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Stored {
     /// The id of the saga.
@@ -38,6 +42,13 @@ pub struct Stored {
     pub changes: Vec<Bytes>,
     /// The last result of [`Saga::encode_attempts`].
     pub attempts: Bytes,
+}
+
+/// The beginning of the stored attempts of a function, which is readable without its history.
+#[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
+pub struct Digest {
+    pub taken_signals: usize,
+    pub cause: Option<Cause>,
 }
 
 /// Why a stored saga cannot continue.
@@ -53,6 +64,26 @@ pub enum RestoreError {
     /// The changes contradict each other or the attempts.
     #[error("its changes are incomplete or contradictory")]
     Contradictory,
+}
+
+impl Digest {
+    /// Returns the default for a saga that has not run, or is corrupt.
+    #[must_use]
+    pub fn of(mut attempts: Bytes) -> Self {
+        let digest = take_version(&mut attempts, 2).and_then(|_| Self::take(&mut attempts));
+        digest.unwrap_or_default()
+    }
+}
+
+impl Field for Digest {
+    fn put(&self, out: &mut BytesMut) {
+        self.taken_signals.put(out);
+        self.cause.put(out);
+    }
+
+    fn take(input: &mut Bytes) -> Result<Self, DecodeError> {
+        Ok(Self { taken_signals: Field::take(input)?, cause: Field::take(input)? })
+    }
 }
 
 impl Saga {
@@ -81,8 +112,14 @@ impl Saga {
             }
             instance.apply(change).map_err(|_| RestoreError::Contradictory)?;
         }
-        let mut saga =
-            Self { rules: Arc::clone(rules), id, salt: None, instance, attempts: BTreeMap::new() };
+        let mut saga = Self {
+            rules: Arc::clone(rules),
+            id,
+            salt: None,
+            instance,
+            attempts: BTreeMap::new(),
+            turns: Turns::default(),
+        };
         for (index, step) in saga.instance.steps.iter().enumerate() {
             if step.is_active || step.is_parked {
                 saga.attempts.insert(index, Attempts::default());
@@ -113,33 +150,72 @@ impl Saga {
     /// Returns the attempts of a saga that will be restored at `restored_at` or later.
     #[must_use]
     pub fn encode_attempts(&self, restored_at: Instant) -> Bytes {
+        let origin = if self.is_function() { Instant::default() } else { restored_at };
         let mut out = BytesMut::new();
-        out.put_u8(VERSION);
+        out.put_u8(self.attempts_version());
+        if self.is_function() {
+            let cause =
+                self.instance.cause().or_else(|| self.is_halted().then_some(Cause::Crashes));
+            Digest { taken_signals: self.instance.function.taken_signals(), cause }.put(&mut out);
+            self.is_parked_as_whole().put(&mut out);
+            self.turns.failures.put(&mut out);
+            self.turns.attempts.put(origin, &mut out);
+        }
+
         for (index, attempts) in &self.attempts {
             index.put(&mut out);
             self.instance.steps[*index].attempts.put(&mut out);
-            attempts.unanswered.put(&mut out);
-            u32::from(attempts.is_halted).put(&mut out);
-            let pause = attempts.due_at.saturating_duration_since(restored_at);
-            u64::try_from(pause.as_millis()).unwrap_or(u64::MAX).put(&mut out);
-            attempts.last_error.put(&mut out);
+            attempts.put(origin, &mut out);
         }
         out.freeze()
     }
 
     fn decode_attempts(&mut self, mut input: Bytes, now: Instant) -> Result<(), RestoreError> {
-        take_version(&mut input, VERSION)?;
+        let origin = if self.is_function() { Instant::default() } else { now };
+        if take_version(&mut input, self.attempts_version())? != self.attempts_version() {
+            return Err(RestoreError::Contradictory);
+        }
+        if self.is_function() {
+            let cause = Digest::take(&mut input)?.cause;
+            let is_parked_as_whole = bool::take(&mut input)?;
+            self.turns.failures = u32::take(&mut input)?;
+            self.turns.attempts = Attempts::take(origin, &mut input)?;
+
+            let halt = cause.map(|cause| Halt::new(cause, &self.turns.attempts.last_error));
+            self.instance.halt = halt.filter(|_| is_parked_as_whole);
+        }
+
         for (index, attempts) in &mut self.attempts {
             if usize::take(&mut input)? != *index {
                 return Err(RestoreError::Contradictory);
             }
             self.instance.steps[*index].attempts = u32::take(&mut input)?;
-            attempts.unanswered = u32::take(&mut input)?;
-            attempts.is_halted = u32::take(&mut input)? != 0;
-            attempts.due_at = now + Duration::from_millis(u64::take(&mut input)?);
-            attempts.last_error = String::take(&mut input)?;
+            *attempts = Attempts::take(origin, &mut input)?;
         }
         if input.is_empty() { Ok(()) } else { Err(RestoreError::Contradictory) }
+    }
+
+    fn attempts_version(&self) -> u8 {
+        if self.is_function() { 2 } else { VERSION }
+    }
+}
+
+impl Attempts {
+    fn put(&self, origin: Instant, out: &mut BytesMut) {
+        self.unanswered.put(out);
+        u32::from(self.is_halted).put(out);
+        let pause = self.due_at.saturating_duration_since(origin);
+        u64::try_from(pause.as_millis()).unwrap_or(u64::MAX).put(out);
+        self.last_error.put(out);
+    }
+
+    fn take(origin: Instant, input: &mut Bytes) -> Result<Self, DecodeError> {
+        Ok(Self {
+            unanswered: u32::take(input)?,
+            is_halted: u32::take(input)? != 0,
+            due_at: origin + Duration::from_millis(u64::take(input)?),
+            last_error: String::take(input)?,
+        })
     }
 }
 

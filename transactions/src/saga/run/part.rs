@@ -1,4 +1,4 @@
-//! Sagas as a part of a host.
+//! Sagas on a directory of `quorate-host`: as a part of a host, or for `Workflows`.
 
 use std::future::poll_fn;
 use std::pin::pin;
@@ -7,15 +7,21 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::channel::{mpsc, oneshot};
-use futures::future::{BoxFuture, FutureExt as _, join, select};
+use futures::future::{BoxFuture, join, select};
 use futures::lock::Mutex;
 use futures::{SinkExt as _, StreamExt as _};
-use quorate_host::internal::{Family, Kind, Members, POSTED_COMMANDS_MAX, Value, gauge};
+use quorate_core::{Instant, Timer as _};
+use quorate_host::internal::{
+    AnyRuntime, Family, Kind, Members, POSTED_COMMANDS_MAX, Part, Value, gauge,
+};
 use quorate_host::{Host, OnRollback, PartStatus, RequestError, Running, StartError};
 use quorate_transport::CallError;
 
-use super::{Dispatcher, Link, QueueError, Sagas, run_attempts, writer_id};
+use super::{Dispatcher, Link, QueueError, Sagas, attempt, run_tasks, writer_id};
+use crate::saga::flow::{Clock, Reply};
 use crate::saga::{self, Config, Executor, StepError, Task};
+
+pub(crate) type Hosted = Running<Executor, Dispatcher>;
 
 impl Sagas {
     /// Runs sagas as the part `name` of `host`. Each host has its own sagas and log, which no peer
@@ -29,7 +35,8 @@ impl Sagas {
     ///
     /// The table of the part has priority over `config`. It may have `attempt_timeout`,
     /// `min_pause`, `max_pause`, `retention`, `max_running`, `max_running_per_step`, `max_open`,
-    /// `max_known` and `max_bytes`. Its `accept_lost_records` also sets [`Config::salvage`].
+    /// `max_known`, `max_bytes`, `max_steps`, `max_history_bytes` and `max_signals`. Its
+    /// `accept_lost_records` also sets [`Config::salvage`].
     ///
     /// # Errors
     ///
@@ -41,50 +48,21 @@ impl Sagas {
         act: impl Fn(Task) -> F + Send + Sync + 'static,
     ) -> Result<Self, StartError> {
         let opening = host.open_part(name, KIND).await?;
-        let mut table = opening.part().settings();
-        let mut of_part = quorate_host::Config::of_part(opening.part(), &mut table)?;
-        // An old copy would repeat steps, or compensate those of sagas that have succeeded.
-        of_part.on_rollback = OnRollback::Refuse;
-
-        table.set("attempt_timeout", &mut config.attempt_timeout, Value::duration)?;
-        table.set("min_pause", &mut config.min_pause, Value::duration)?;
-        table.set("max_pause", &mut config.max_pause, Value::duration)?;
-        table.set("retention", &mut config.retention, Value::duration)?;
-        table.set("max_running", &mut config.max_running, Value::count)?;
-        table.set("max_running_per_step", &mut config.max_running_per_step, Value::count)?;
-        table.set("max_open", &mut config.max_open, Value::count)?;
-        table.set("max_known", &mut config.max_known, Value::count)?;
-        table.set("max_bytes", &mut config.max_bytes, Value::bytes)?;
-        table.check_rest()?;
-        if config.max_output_bytes > OUTPUT_BYTES_MAX {
-            let reason = format!("use at most {OUTPUT_BYTES_MAX} bytes");
-            return Err(StartError::Invalid { key: "max_output_bytes", reason });
-        }
-
-        let attempt_timeout = config.attempt_timeout;
-        let (dispatcher, queue) = Dispatcher::new(&config);
-        let running = Running::start_streaming(of_part, KIND.name, move |boot, records| {
-            config.salvage |= boot.has_lost_records;
-            let writer = Some(writer_id(boot.seed));
-            Ok((Executor::with_writer(config, writer, records, boot.now)?, dispatcher))
-        });
-        let running = running.await?;
+        let directory = read_settings(opening.part(), &mut config)?;
+        let timeout = config.attempt_timeout;
+        let (running, queue) = start_executor(directory, KIND.name, config).await?;
 
         let (pings, pinged) = mpsc::channel(0);
-        running.spawn_for_user(|running| {
-            let attempts = async move {
-                running.until_release().await;
-                let timer = running.runtime().clone();
-                let link = Link::Part(running.clone());
-                let attempts = run_attempts(queue, &link, &timer, attempt_timeout, &act);
-
-                // `select` polls the check first, so a known copy begins no attempt.
-                select(pin!(until_rollback(&running)), pin!(attempts)).await;
-                dismiss_callers(&running).await;
-            };
-            join(attempts, pinged.map(drop).collect::<()>()).map(drop)
+        running.spawn_for_user(|running| async move {
+            let perform = |task| attempt(task, running.runtime(), timeout, &act);
+            join(serve(&running, queue, perform), pinged.map(drop).collect::<()>()).await;
         })?;
-        Ok(Self(Link::Part(running.attach(opening, SagasPart { pings: Mutex::new(pings) }).await?)))
+        let part = SagasPart { pings: Some(Mutex::new(pings)) };
+        Ok(Self::hosted(running.attach(opening, part).await?))
+    }
+
+    pub(crate) const fn hosted(running: Hosted) -> Self {
+        Self(Link::Part(running))
     }
 
     pub(super) async fn check_release(&self) -> Result<(), CallError<saga::StartError>> {
@@ -100,8 +78,79 @@ impl Sagas {
     }
 }
 
+/// Applies the table of `part` to `config`, and returns the settings of its directory.
+pub(crate) fn read_settings(
+    part: &Part,
+    config: &mut Config,
+) -> Result<quorate_host::Config, StartError> {
+    let mut table = part.settings();
+    let mut of_part = quorate_host::Config::of_part(part, &mut table)?;
+    // An old copy would repeat steps, or compensate those of sagas that have succeeded.
+    of_part.on_rollback = OnRollback::Refuse;
+
+    table.set("attempt_timeout", &mut config.attempt_timeout, Value::duration)?;
+    table.set("min_pause", &mut config.min_pause, Value::duration)?;
+    table.set("max_pause", &mut config.max_pause, Value::duration)?;
+    table.set("retention", &mut config.retention, Value::duration)?;
+    table.set("max_running", &mut config.max_running, Value::count)?;
+    table.set("max_running_per_step", &mut config.max_running_per_step, Value::count)?;
+    table.set("max_open", &mut config.max_open, Value::count)?;
+    table.set("max_known", &mut config.max_known, Value::count)?;
+    table.set("max_bytes", &mut config.max_bytes, Value::bytes)?;
+    table.set("max_steps", &mut config.max_steps, Value::count)?;
+    table.set("max_history_bytes", &mut config.max_history_bytes, Value::bytes)?;
+    table.set("max_signals", &mut config.max_signals, Value::count)?;
+    table.check_rest()?;
+    Ok(of_part)
+}
+
+/// Restores an executor from its directory. Also returns the tasks for [`serve`].
+pub(crate) async fn start_executor(
+    directory: quorate_host::Config,
+    protocol: &str,
+    mut config: Config,
+) -> Result<(Hosted, mpsc::UnboundedReceiver<Task>), StartError> {
+    // One turn can fill a history, and is one record.
+    let limits = [
+        ("max_output_bytes", config.max_output_bytes),
+        ("max_history_bytes", config.max_history_bytes),
+    ];
+    if let Some((key, _)) = limits.into_iter().find(|(_, bytes)| *bytes > OUTPUT_BYTES_MAX) {
+        let reason = format!("use at most {OUTPUT_BYTES_MAX} bytes");
+        return Err(StartError::Invalid { key, reason });
+    }
+
+    let (dispatcher, queue) = Dispatcher::new(&config);
+    let running = Running::start_streaming(directory, protocol, move |boot, records| {
+        config.salvage |= boot.has_lost_records;
+        let writer = Some(writer_id(boot.seed));
+        let clock = read_clock(boot.environment.runtime());
+        Ok((Executor::with_writer(config, writer, records, clock)?, dispatcher))
+    });
+    Ok((running.await?, queue))
+}
+
+/// Runs the tasks of `queue`, unless the part is held or its directory is an old copy.
+pub(crate) async fn serve<F: Future<Output = Reply> + Send>(
+    running: &Hosted,
+    queue: mpsc::UnboundedReceiver<Task>,
+    perform: impl Fn(Task) -> F + Send,
+) {
+    running.until_release().await;
+    let link = Link::Part(running.clone());
+    let tasks = run_tasks(queue, &link, running.runtime(), perform);
+
+    // `select` polls the check first, so a known copy begins no attempt.
+    select(pin!(until_rollback(running)), pin!(tasks)).await;
+    dismiss_callers(running).await;
+}
+
+pub(crate) fn read_clock(runtime: &AnyRuntime) -> Clock {
+    Clock { now: runtime.now(), wall: Instant::default() + runtime.time_since_1970() }
+}
+
 /// Waits until the directory is known to be an old copy. Checks that at each poll.
-async fn until_rollback(running: &Running<Executor, Dispatcher>) {
+async fn until_rollback(running: &Hosted) {
     let check = poll_fn(|_| match running.environment().rollback() {
         Some(_) => Poll::Ready(()),
         None => Poll::Pending,
@@ -116,7 +165,7 @@ async fn until_rollback(running: &Running<Executor, Dispatcher>) {
 }
 
 /// Ends the waits for outcomes that will not come, also of callers that were still queued.
-async fn dismiss_callers(running: &Running<Executor, Dispatcher>) {
+async fn dismiss_callers(running: &Hosted) {
     while running.at_once(|_, dispatcher| dispatcher.outcomes.clear()).await.is_ok() {
         running.runtime().sleep(ROLLBACK_CHECK_INTERVAL).await;
     }
@@ -131,9 +180,11 @@ pub(super) fn queue_error(error: RequestError) -> QueueError {
     }
 }
 
-struct SagasPart {
-    /// The thread of the steps drops each ping, unless a step blocks it.
-    pings: Mutex<mpsc::Sender<oneshot::Sender<()>>>,
+#[derive(Default)]
+pub(crate) struct SagasPart {
+    /// The thread of the steps drops each ping, unless a step blocks it. Functions have no such
+    /// thread.
+    pings: Option<Mutex<mpsc::Sender<oneshot::Sender<()>>>>,
 }
 
 impl Family<Executor, Dispatcher> for SagasPart {
@@ -153,8 +204,9 @@ impl Family<Executor, Dispatcher> for SagasPart {
 
     fn ping(&self) -> BoxFuture<'_, ()> {
         Box::pin(async {
+            let Some(pings) = &self.pings else { return };
             let (ping, dropped) = oneshot::channel();
-            _ = self.pings.lock().await.send(ping).await;
+            _ = pings.lock().await.send(ping).await;
             _ = dropped.await;
         })
     }

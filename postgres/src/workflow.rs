@@ -1,0 +1,249 @@
+//! Sagas as async functions, which begin in your transaction, and run on any number of replicas.
+//!
+//! [`quorate_transactions::workflow`] explains the functions, which run here unchanged. They share
+//! the tables, the leases and the commands of [graphs](crate::saga). A saga that waits for a timer
+//! or a signal is only its rows.
+//!
+//! ```no_run
+//! use quorate_postgres::workflow::{Config, Failed, Functions, Saga, Workflows, days};
+//! use quorate_postgres::{BoxError, Database};
+//!
+//! async fn order(saga: Saga, cents: u64) -> Result<bool, Failed> {
+//!     let paid: u64 = saga.signal("paid").within(days(3)).await?;
+//!     Ok(paid == cents)
+//! }
+//!
+//! async fn serve(database: Database) -> Result<(), BoxError> {
+//!     let functions = Functions::new().with("order", order);
+//!     let sagas = Workflows::start(&database, Config::default(), functions).await?;
+//!
+//!     // The saga commits with your own rows, or not at all.
+//!     let mut tx = database.pool().begin().await?;
+//!     sagas.submit_in(&mut tx, "order", "order-17", 500).await?;
+//!     tx.commit().await?;
+//!
+//!     // Days later, at any replica.
+//!     let saga = sagas.saga("order", "order-17");
+//!     saga.signal("paid", 500).await?;
+//!     assert!(saga.result::<bool>().await?);
+//!
+//!     sagas.stop().await;
+//!     Ok(())
+//! }
+//! ```
+//!
+//! Timers follow the clock of the database. A signal wakes a waiting saga within `poll_interval`.
+//! While a step of that saga runs in parallel, it takes up to a third of the lease.
+
+mod handle;
+mod signal;
+mod status;
+
+use std::sync::Arc;
+
+use futures::FutureExt as _;
+use quorate_transactions::saga::flow::Start;
+use quorate_transactions::workflow::internal::{Registry, saga_id};
+pub use quorate_transactions::workflow::{
+    Cause, CrashTest, Entry, EntryKind, Error, Failed, Functions, Resolution, Run, Saga,
+    SignalWait, State, Status, Step, StepCall, StepError, TraceContext, Value, days,
+};
+use sqlx::{PgConnection, PgTransaction};
+
+pub use self::handle::Handle;
+use crate::Database;
+use crate::link::Session;
+pub use crate::saga::Config;
+use crate::saga::{SagaId, Sagas};
+use crate::worker::random_number;
+
+/// Runs functions in this replica, and starts and inspects the sagas of all replicas. It is a
+/// handle, and cheap to clone. Dropping the last one stops it. The [module](self) has an example.
+#[derive(Clone, Debug)]
+#[must_use = "this replica stops running sagas when its last handle is dropped"]
+pub struct Workflows {
+    sagas: Sagas,
+    registry: Arc<Registry>,
+    trace: Option<TraceContext>,
+}
+
+/// A start whose arguments are checked.
+struct Submission<'a> {
+    number: SagaId,
+    name: &'a str,
+    start: Start,
+}
+
+impl Workflows {
+    /// Starts a thread that keeps the leases. Functions and steps are tasks on the present tokio
+    /// runtime. The `definitions` of `config` are ignored.
+    ///
+    /// # Errors
+    ///
+    /// [`NoMigration`](crate::Error::NoMigration), and the errors of [`Sagas::start`].
+    pub async fn start<S: Send + Sync + 'static>(
+        database: &Database,
+        config: Config,
+        functions: Functions<S>,
+    ) -> Result<Self, crate::Error> {
+        if let Some(reason) = database.missing_migration() {
+            return Err(crate::Error::NoMigration { reason: reason.to_owned() });
+        }
+        let registry = functions.into_registry().map_err(crate::Error::Invalid)?;
+        let config = Config { definitions: registry.definitions(), ..config };
+
+        let shared = Arc::clone(&registry);
+        let act = move |task| {
+            let registry = Arc::clone(&shared);
+            async move { Ok(registry.perform(task).await) }.boxed()
+        };
+        let sagas = Sagas::launch(database, config, Box::new(act)).await?;
+        Ok(Self { sagas, registry, trace: None })
+    }
+
+    /// Returns a clone whose new sagas pass a W3C trace on to their [steps](Step::trace).
+    pub fn in_trace(&self, trace: TraceContext) -> Self {
+        Self { trace: Some(trace), ..self.clone() }
+    }
+
+    /// Starts the saga `id` of the function `name`, and waits for its output.
+    ///
+    /// A repeat within the retention starts nothing, and gets the same result. Each function has
+    /// its own ids, of 1 to 1,024 bytes. Dropping the future does not cancel the saga.
+    ///
+    /// # Errors
+    ///
+    /// The errors of [`submit`](Self::submit) and of [`Handle::result`].
+    pub async fn run<O: Value>(&self, name: &str, id: &str, input: impl Value) -> Result<O, Error> {
+        self.submit(name, id, input).await?.result().await
+    }
+
+    /// Starts a saga like [`run`](Self::run), but waits only until its start is committed.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::NoFunction`], [`Error::Invalid`], [`Error::Type`] or [`Error::TooLarge`] for a
+    /// wrong argument. [`Error::Mismatch`] if the id has another input, and [`Error::Unavailable`].
+    #[doc(alias = "enqueue")]
+    pub async fn submit(&self, name: &str, id: &str, input: impl Value) -> Result<Handle, Error> {
+        let submission = self.prepare(name, id, input)?;
+        let transaction = async {
+            let mut tx = Session::pooled(self.database()).await?;
+            let verdict = self.insert(tx.connection(), &submission).await?;
+            tx.commit().await?;
+            Ok(verdict)
+        };
+        self.database().in_time(transaction).await??;
+        self.wake();
+        Ok(self.saga(name, id))
+    }
+
+    /// Adds a saga to `tx`. After the commit, some replica runs it.
+    ///
+    /// # Errors
+    ///
+    /// The errors of [`submit`](Self::submit). Only [`Error::Unavailable`] makes `tx` unusable.
+    pub async fn submit_in(
+        &self,
+        tx: &mut PgTransaction<'_>,
+        name: &str,
+        id: &str,
+        input: impl Value,
+    ) -> Result<Handle, Error> {
+        let submission = self.prepare(name, id, input)?;
+        self.insert(tx, &submission).await.map_err(|error| self.database().explain(error))??;
+        self.wake();
+        Ok(self.saga(name, id))
+    }
+
+    /// Returns the handle of a saga, without checking that it exists.
+    #[must_use]
+    pub fn saga(&self, name: &str, id: &str) -> Handle {
+        Handle { workflows: self.clone(), name: name.to_owned(), id: id.to_owned() }
+    }
+
+    /// Waits for the running attempts, and hands their sagas over, as [`Sagas::stop`] does.
+    pub async fn stop(&self) {
+        self.sagas.stop().await;
+    }
+
+    fn prepare<'a>(
+        &self,
+        name: &'a str,
+        id: &str,
+        input: impl Value,
+    ) -> Result<Submission<'a>, Error> {
+        let number = saga_id(name, id)?;
+        let max_bytes = self.database().config().max_payload_bytes;
+        let input = self.registry.encode_input(name, input, max_bytes)?;
+        let start = Start::new(id, random_number().cast_unsigned(), input, self.trace.as_ref());
+        Ok(Submission { number, name, start })
+    }
+
+    /// The inner error is a refusal, which has written nothing.
+    async fn insert(
+        &self,
+        tx: &mut PgConnection,
+        submission: &Submission<'_>,
+    ) -> sqlx::Result<Result<(), Error>> {
+        let Submission { number, name, start } = submission;
+        let database = self.database();
+        let definition =
+            self.sagas.context.rules.newest(name).expect("`prepare` has found the name");
+        let input = start.encode();
+
+        loop {
+            let insert = sqlx::query(database.sql(SUBMIT))
+                .bind(number.to_string())
+                .bind(database.text(name))
+                .bind(database.text(&start.id))
+                .bind(&input[..])
+                .bind(definition.to_be_bytes());
+            if insert.execute(&mut *tx).await?.rows_affected() == 1 {
+                return Ok(Ok(()));
+            }
+
+            // No row is found if the cleanup has deleted it between the two statements.
+            let find = sqlx::query_scalar::<_, Vec<u8>>(database.sql(FIRST_INPUT));
+            if let Some(first) = find.bind(number.to_string()).fetch_optional(&mut *tx).await? {
+                return Ok(self.registry.check_repeat(name, first.into(), &start.input));
+            }
+        }
+    }
+
+    fn database(&self) -> &Database {
+        &self.sagas.context.database
+    }
+
+    /// Makes this replica ask for due sagas soon.
+    fn wake(&self) {
+        self.sagas.context.has_work.notify_one();
+    }
+}
+
+impl From<crate::Error> for Error {
+    fn from(error: crate::Error) -> Self {
+        match error {
+            crate::Error::UnknownSaga => Self::UnknownSaga,
+            crate::Error::Command(error) => Self::Command(error),
+            crate::Error::Corrupt(_) => {
+                Self::Parked { cause: Cause::Corrupt, reason: error.to_string() }
+            }
+            _ => Self::Unavailable(error.into()),
+        }
+    }
+}
+
+/// An earlier saga with this id has left its signals if a replica of 0.1.1 has abandoned it.
+const SUBMIT: &str = "
+    with new as (
+        insert into {schema}.sagas (id, name, key, input) values ($1::numeric, $2, $3, $4)
+        on conflict do nothing returning id
+    ), stale as (
+        delete from {schema}.saga_signals where saga = (select id from new)
+    )
+    insert into {schema}.saga_queue (id, definition, bytes)
+    select id, $5, octet_length($4) from new";
+
+/// `for key share` writes WAL, so the commit of a repeat also waits for a synchronous standby.
+const FIRST_INPUT: &str = "select input from {schema}.sagas where id = $1::numeric for key share";

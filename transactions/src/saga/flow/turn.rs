@@ -1,0 +1,301 @@
+//! The parts of a history that only functions have. `Record` documents their format.
+
+use std::fmt;
+use std::sync::Arc;
+
+use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
+use quorate_core::{DecodeError, Instant};
+
+use super::SignalError;
+use crate::saga::Config;
+use crate::wire::{Field, take_version};
+
+/// The call of a function. Encoded, it is the input of its saga.
+#[derive(Clone, Debug, Default, Eq, PartialEq)]
+pub struct Start {
+    pub id: String,
+    /// A random part of the keys of all steps, because an id may be used again.
+    pub salt: u64,
+    /// The W3C headers of the caller. Empty without a trace.
+    pub traceparent: String,
+    pub tracestate: String,
+    pub input: Bytes,
+}
+
+/// One run of a function, up to the point at which it waits or returns.
+#[derive(Clone, Debug, Default, Eq, PartialEq)]
+pub(crate) struct Turn {
+    /// The wall time.
+    pub(crate) at: Instant,
+    /// The inputs that the function has got, including those of earlier turns.
+    pub(crate) seen_inputs: usize,
+    /// The signals that it has consumed, including those of earlier turns.
+    pub(crate) taken_signals: usize,
+    /// Their indexes continue those of the earlier turns.
+    pub(crate) operations: Vec<Operation>,
+    /// The steps whose futures it has dropped without taking their results, in ascending order.
+    pub(crate) dropped: Vec<usize>,
+    /// The end of its earliest timer.
+    pub(crate) wake_at: Option<Instant>,
+    /// The index of a wait that is open, for the status.
+    pub(crate) awaited: Option<usize>,
+    /// Its output or its failure, if it has returned.
+    pub(crate) result: Option<Result<Bytes, Bytes>>,
+}
+
+/// A step, a wait or a marker that a function has asked for.
+#[derive(Clone, Debug, Eq, PartialEq)]
+pub(crate) struct Operation {
+    pub(crate) kind: OperationKind,
+    pub(crate) name: Arc<str>,
+    pub(crate) input: Bytes,
+    /// Whether the function needs an output of the step, which an operator cannot supply.
+    pub(crate) has_output: bool,
+    /// The wall time at which a wait or the saga ends.
+    pub(crate) until: Option<Instant>,
+}
+
+/// The numbers are stored.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(crate) enum OperationKind {
+    /// A step with a compensation.
+    Undoable = 0,
+    /// A step without a compensation that has a limit of attempts, and so may be given up.
+    Expendable = 1,
+    /// A step without a compensation, which is repeated until it is done or refused.
+    Persistent = 2,
+    Pivot = 3,
+    /// A step after the pivot.
+    Retryable = 4,
+    Sleep = 5,
+    Signal = 6,
+    Deadline = 7,
+    Patch = 8,
+    RetiredPatch = 9,
+}
+
+/// A message to a saga.
+#[derive(Clone, Debug, Eq, PartialEq)]
+pub struct Signal {
+    pub name: String,
+    /// A signal with the name and the key of an earlier one is its repeat.
+    pub key: String,
+    pub value: Bytes,
+    /// The wall time of its arrival, which decides whether it has beaten a timeout.
+    pub at: Instant,
+}
+
+impl Start {
+    #[must_use]
+    pub fn encode(&self) -> Bytes {
+        let mut out = BytesMut::with_capacity(OVERHEAD_BYTES + self.id.len() + self.input.len());
+        out.put_u8(1);
+        self.id.put(&mut out);
+        self.salt.put(&mut out);
+        self.traceparent.put(&mut out);
+        self.tracestate.put(&mut out);
+        out.put_slice(&self.input);
+        out.freeze()
+    }
+
+    /// # Errors
+    ///
+    /// [`DecodeError`] if the bytes are corrupt, or of a newer version.
+    pub fn decode(mut bytes: Bytes) -> Result<Self, DecodeError> {
+        take_version(&mut bytes, 1)?;
+        Ok(Self {
+            id: Field::take(&mut bytes)?,
+            salt: Field::take(&mut bytes)?,
+            traceparent: Field::take(&mut bytes)?,
+            tracestate: Field::take(&mut bytes)?,
+            input: bytes,
+        })
+    }
+
+    #[must_use]
+    pub fn trace_id(&self) -> Option<&str> {
+        self.traceparent.split('-').nth(1)
+    }
+
+    #[must_use]
+    pub fn parent_span_id(&self) -> Option<&str> {
+        self.traceparent.split('-').nth(2)
+    }
+}
+
+impl Turn {
+    /// Returns the length that counts towards the limits.
+    pub(crate) fn bytes(&self) -> usize {
+        let result = self.result.as_ref().map_or(0, |(Ok(bytes) | Err(bytes))| bytes.len());
+        OVERHEAD_BYTES + result + self.operations.iter().map(Operation::bytes).sum::<usize>()
+    }
+}
+
+impl Operation {
+    pub(crate) fn bytes(&self) -> usize {
+        OVERHEAD_BYTES + self.name.len() + self.input.len()
+    }
+}
+
+impl OperationKind {
+    pub(crate) const fn is_step(self) -> bool {
+        self.may_be_given_up() || matches!(self, Self::Persistent | Self::Pivot | Self::Retryable)
+    }
+
+    /// Returns whether this is a step that may end with an unknown effect.
+    pub(crate) const fn may_be_given_up(self) -> bool {
+        matches!(self, Self::Undoable | Self::Expendable)
+    }
+}
+
+impl Signal {
+    /// Returns the length that counts towards the limits.
+    #[must_use]
+    pub const fn bytes(&self) -> usize {
+        OVERHEAD_BYTES + self.name.len() + self.key.len() + self.value.len()
+    }
+
+    /// Checks that a saga has room for this signal.
+    ///
+    /// # Errors
+    ///
+    /// [`SignalError`] with the limit that is reached.
+    pub const fn check_room(
+        &self,
+        config: &Config,
+        waiting_signals: usize,
+        history_bytes: usize,
+    ) -> Result<(), SignalError> {
+        if waiting_signals >= config.max_signals {
+            return Err(SignalError::TooManySignals { max: config.max_signals });
+        }
+        if history_bytes.saturating_add(self.bytes()) > config.max_history_bytes {
+            return Err(SignalError::HistoryFull { max: config.max_history_bytes });
+        }
+        Ok(())
+    }
+}
+
+impl Field for Turn {
+    fn put(&self, out: &mut BytesMut) {
+        self.at.put(out);
+        self.seen_inputs.put(out);
+        self.taken_signals.put(out);
+        self.operations.put(out);
+        self.dropped.put(out);
+        self.wake_at.put(out);
+        self.awaited.put(out);
+        self.result.put(out);
+    }
+
+    fn take(input: &mut Bytes) -> Result<Self, DecodeError> {
+        Ok(Self {
+            at: Field::take(input)?,
+            seen_inputs: Field::take(input)?,
+            taken_signals: Field::take(input)?,
+            operations: Field::take(input)?,
+            dropped: Field::take(input)?,
+            wake_at: Field::take(input)?,
+            awaited: Field::take(input)?,
+            result: Field::take(input)?,
+        })
+    }
+}
+
+impl Field for Result<Bytes, Bytes> {
+    fn put(&self, out: &mut BytesMut) {
+        let (Ok(bytes) | Err(bytes)) = self;
+        self.is_ok().put(out);
+        bytes.put(out);
+    }
+
+    fn take(input: &mut Bytes) -> Result<Self, DecodeError> {
+        let is_ok = bool::take(input)?;
+        let bytes = Field::take(input)?;
+        Ok(if is_ok { Ok(bytes) } else { Err(bytes) })
+    }
+}
+
+impl Field for Operation {
+    fn put(&self, out: &mut BytesMut) {
+        out.put_u8(self.kind as u8);
+        self.name.len().put(out);
+        out.put_slice(self.name.as_bytes());
+        self.input.put(out);
+        self.has_output.put(out);
+        self.until.put(out);
+    }
+
+    fn take(input: &mut Bytes) -> Result<Self, DecodeError> {
+        let kind = match input.try_get_u8()? {
+            0 => OperationKind::Undoable,
+            1 => OperationKind::Expendable,
+            2 => OperationKind::Persistent,
+            3 => OperationKind::Pivot,
+            4 => OperationKind::Retryable,
+            5 => OperationKind::Sleep,
+            6 => OperationKind::Signal,
+            7 => OperationKind::Deadline,
+            8 => OperationKind::Patch,
+            9 => OperationKind::RetiredPatch,
+            found => return Err(DecodeError::UnknownKind { field: "Operation", found }),
+        };
+        Ok(Self {
+            kind,
+            name: String::take(input)?.into(),
+            input: Field::take(input)?,
+            has_output: Field::take(input)?,
+            until: Field::take(input)?,
+        })
+    }
+}
+
+impl Field for Signal {
+    fn put(&self, out: &mut BytesMut) {
+        self.name.put(out);
+        self.key.put(out);
+        self.value.put(out);
+        self.at.put(out);
+    }
+
+    fn take(input: &mut Bytes) -> Result<Self, DecodeError> {
+        Ok(Self {
+            name: Field::take(input)?,
+            key: Field::take(input)?,
+            value: Field::take(input)?,
+            at: Field::take(input)?,
+        })
+    }
+}
+
+impl fmt::Display for Operation {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let name = &self.name;
+        match self.kind {
+            OperationKind::Undoable => write!(f, "step {name} with a compensation"),
+            OperationKind::Pivot => write!(f, "pivot {name}"),
+            OperationKind::Sleep => write!(f, "sleep"),
+            OperationKind::Signal => write!(f, "signal {name}"),
+            OperationKind::Deadline => write!(f, "deadline"),
+            OperationKind::Patch | OperationKind::RetiredPatch => write!(f, "patch {name}"),
+            _ => write!(f, "step {name}"),
+        }
+    }
+}
+
+impl fmt::Display for Turn {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "turn after {} inputs", self.seen_inputs)?;
+        for operation in &self.operations {
+            write!(f, ", {operation}")?;
+        }
+        match self.result {
+            Some(Ok(_)) => write!(f, ", returns"),
+            Some(Err(_)) => write!(f, ", fails"),
+            None => Ok(()),
+        }
+    }
+}
+
+/// Counted for each part of a history, so that a limit of bytes also limits empty parts.
+const OVERHEAD_BYTES: usize = 32;

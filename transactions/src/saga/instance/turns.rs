@@ -1,0 +1,156 @@
+//! Decides when the function of a saga runs, and whether its turn is recorded.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use quorate_core::Instant;
+
+use super::Instance;
+use crate::saga::flow::{Assignment, Decision, Policy, TURN, TurnRequest, Work};
+use crate::saga::record::Change;
+use crate::saga::{Config, SagaId, Task};
+
+impl Instance {
+    /// Begins a turn at the wall time `wall`. The caller has asked [`turn_at`](Self::turn_at).
+    pub(in crate::saga) fn begin_turn(
+        &mut self,
+        config: &Config,
+        id: SagaId,
+        wall: Instant,
+    ) -> Task {
+        let advances = self.advance_at().is_some_and(|at| at <= wall);
+        let function = &mut self.function;
+        // The time of a function never goes back, even if the clock does.
+        let at = function.turns.last().map_or(wall, |last| last.at.max(wall));
+        let (recorded, first_input) = match function.memory {
+            Some(_) => (Vec::new(), function.seen_inputs()),
+            None => (function.turns.clone(), 0),
+        };
+
+        let request = TurnRequest {
+            recorded,
+            inputs: function.inputs[first_input..].to_vec(),
+            at: advances.then_some(at),
+            free_operations: config.max_steps.saturating_sub(function.operations.len()),
+            free_bytes: config.max_history_bytes.saturating_sub(self.history_bytes),
+            max_value_bytes: config.max_output_bytes,
+        };
+        function.is_turning = true;
+        function.memory.get_or_insert_default();
+        self.assign(id, TURN, Work::Turn(request))
+    }
+
+    /// Handles a function that has matched its history. Returns the change to record.
+    pub(in crate::saga) fn end_turn(&mut self, decision: Decision) -> Option<Change> {
+        self.halt = None;
+        self.function.is_turning = false;
+        self.function.is_verified = true;
+        self.function.policies.extend(decision.policies);
+
+        let turn = decision.turn?;
+        let is_cancelled = self.function.cancellation.is_some() && turn.result.is_none();
+        if self.may_advance() && !is_cancelled {
+            return Some(Change::Turn(turn));
+        }
+
+        // The turn is discarded, so the function in memory is ahead of its history.
+        self.forget_function();
+        // A cancellation has waited for a step, and that step was not the last one.
+        let has_seen_all = turn.seen_inputs == self.function.inputs.len();
+        (self.may_advance() && has_seen_all).then_some(Change::TurnedBack)
+    }
+
+    /// Drops the suspended function, after a failed turn or for a wait. No step begins until a
+    /// replay has matched the history.
+    pub(in crate::saga) fn forget_function(&mut self) {
+        self.function.is_turning = false;
+        self.function.is_verified = false;
+        self.function.memory = None;
+        self.function.policies.clear();
+    }
+
+    /// Returns the wall time of the next turn, which is 0 if it is due in any case.
+    pub(in crate::saga) fn turn_at(&self) -> Option<Instant> {
+        if !self.graph.is_function || self.function.is_turning || self.is_corrupt {
+            return None;
+        }
+        if self.needs_replay() && self.active_count > 0 {
+            return Some(Instant::default());
+        }
+        self.advance_at()
+    }
+
+    /// Returns the deadline, if it can still turn the saga back.
+    pub(in crate::saga) fn expires_at(&self) -> Option<Instant> {
+        self.function.deadline.filter(|_| self.may_cancel())
+    }
+
+    /// Returns the end of the earliest timer that the function waits for.
+    pub(in crate::saga) fn wake_at(&self) -> Option<Instant> {
+        self.function.turns.last()?.wake_at.filter(|_| self.may_advance())
+    }
+
+    /// Returns whether the steps must wait until the function has matched its history.
+    pub(in crate::saga) fn needs_replay(&self) -> bool {
+        self.graph.is_function && !self.function.is_verified
+    }
+
+    /// Names the timer or the signal that the function waits for.
+    pub(in crate::saga) fn awaited(&self) -> Option<String> {
+        let index = self.function.turns.last()?.awaited?;
+        Some(self.function.operations[index].operation.to_string())
+    }
+
+    pub(in crate::saga) fn policy(&self, index: usize) -> Policy {
+        self.function.policies.get(&index).copied().unwrap_or_default()
+    }
+
+    /// Returns the present attempt of a step or of its compensation.
+    pub(super) fn function_task(&self, id: SagaId, index: usize) -> Task {
+        let planned = &self.function.operations[index];
+        let step = &self.steps[index];
+        let work = Work::Attempt {
+            name: Arc::clone(&planned.operation.name),
+            occurrence: planned.occurrence,
+            // A step often fails because its timeout is too short. Its compensation must not.
+            timeout: self.policy(index).timeout.filter(|_| !self.is_undoing),
+        };
+        Task {
+            attempt: step.attempts,
+            input: planned.operation.input.clone(),
+            outputs: Vec::from_iter(step.output.clone().map(|output| (index, output))),
+            ..self.assign(id, index, work)
+        }
+    }
+
+    fn assign(&self, id: SagaId, index: usize, work: Work) -> Task {
+        let start = self.function.start.clone().expect("a history begins with its start");
+        let memory = self.function.memory.clone().expect("a turn precedes each attempt");
+        Task {
+            id,
+            number: self.number,
+            graph: Arc::clone(&self.graph),
+            index,
+            is_undo: self.is_undoing,
+            attempt: 0,
+            input: Bytes::new(),
+            outputs: Vec::new(),
+            salt: None,
+            assignment: Some(Arc::new(Assignment { start, memory, work })),
+        }
+    }
+
+    /// Returns the wall time from which the function has something new to see.
+    fn advance_at(&self) -> Option<Instant> {
+        let function = &self.function;
+        let has_news = function.turns.is_empty() || function.inputs.len() > function.seen_inputs();
+        if has_news && self.may_advance() { Some(Instant::default()) } else { self.wake_at() }
+    }
+
+    /// A function stands still while its cancellation waits for a step, so that it adds no more.
+    const fn may_advance(&self) -> bool {
+        let function = &self.function;
+        let is_cancelling = function.cancellation.is_some() && function.persistent_count > 0;
+        !self.is_closing() && !is_cancelling
+    }
+}

@@ -1,0 +1,228 @@
+//! The open operations of a running function, and the answers that they get.
+//!
+//! A replay must repeat each race between branches with the same winner. So no operation is ready
+//! at its first poll, and `Replay` polls the function after each single answer.
+
+mod recording;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::task::{Poll, Waker};
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::future::BoxFuture;
+use parking_lot::Mutex;
+use quorate_core::{Deadlines, Instant};
+
+pub(super) use self::recording::{Mode, Room};
+use super::value::Comparison;
+use super::{Cause, StepError};
+use crate::saga::Task;
+use crate::saga::flow::{Halt, Operation, OperationKind, Policy, Signal};
+use crate::saga::record::End;
+
+pub(super) type SharedTape = Arc<Mutex<Tape>>;
+
+/// The state that a function shares with its `Replay`.
+#[derive(Default)]
+pub(super) struct Tape {
+    /// The wall time of the present turn.
+    pub(super) now: Instant,
+    /// The first fault. No operation begins or ends afterwards.
+    pub(super) fault: Option<Halt>,
+    /// The settings of the steps that the core has not got yet.
+    pub(super) policies: Vec<(usize, Policy)>,
+    mode: Mode,
+    /// All operations, by their indexes.
+    slots: Vec<Slot>,
+    /// The index of the first operation of the present turn.
+    first_of_turn: usize,
+
+    /// The steps whose futures exist, and have not returned.
+    open_steps: BTreeSet<usize>,
+    /// The steps whose futures the present turn has dropped.
+    dropped: BTreeSet<usize>,
+    /// The pivot, unless the function has seen its refusal.
+    pivot: Option<usize>,
+
+    timers: Deadlines<usize>,
+    /// The unanswered waits for each name of a signal.
+    waits: BTreeMap<Arc<str>, BTreeSet<usize>>,
+    /// The signals that no wait has got, by their positions among the inputs.
+    mailbox: BTreeMap<usize, Arc<Signal>>,
+    taken_signals: usize,
+    patches: BTreeMap<Arc<str>, bool>,
+}
+
+struct Slot {
+    operation: Operation,
+    /// `None` while a replay has not reached the operation.
+    code: Option<Code>,
+    answer: Option<Answer>,
+    waker: Option<Waker>,
+}
+
+/// An operation as the function asks for it.
+pub(super) struct Request {
+    /// `Persistent` stands for each step but the pivot, because its settings decide the kind.
+    pub(super) kind: OperationKind,
+    pub(super) name: Arc<str>,
+    pub(super) input: Bytes,
+    pub(super) is_same_input: Comparison,
+    pub(super) has_output: bool,
+    pub(super) duration: Option<Duration>,
+    pub(super) policy: Policy,
+    pub(super) code: Code,
+}
+
+/// The code of a step. It is empty for other operations.
+#[derive(Default)]
+pub(super) struct Code {
+    pub(super) act: Option<Action>,
+    pub(super) undo: Option<Action>,
+}
+
+/// Decodes the input of a task, and begins the attempt.
+pub(super) type Action = Arc<dyn Fn(Task) -> Result<Acting, StepError> + Send + Sync>;
+type Acting = BoxFuture<'static, Result<Bytes, StepError>>;
+
+pub(super) enum Answer {
+    Step { end: End, bytes: Bytes },
+    Signal { position: usize, signal: Arc<Signal> },
+    Elapsed,
+}
+
+impl Request {
+    pub(super) fn new(kind: OperationKind, name: &str) -> Self {
+        Self {
+            kind,
+            name: name.into(),
+            input: Bytes::new(),
+            is_same_input: |_, _| true,
+            has_output: false,
+            duration: None,
+            policy: Policy::default(),
+            code: Code::default(),
+        }
+    }
+}
+
+impl Tape {
+    /// Opens an operation, and returns its index. Returns `None` after a fault.
+    pub(super) fn register(&mut self, request: Request) -> Option<usize> {
+        if self.fault.is_some() {
+            return None;
+        }
+        let index = self.place(&request).map_err(|halt| self.fault = Some(halt)).ok()?;
+        let slot = &mut self.slots[index];
+        slot.code = Some(request.code);
+
+        let Operation { kind, until, .. } = slot.operation;
+        if kind.is_step() {
+            self.open_steps.insert(index);
+        }
+        if kind == OperationKind::Pivot {
+            self.pivot = Some(index);
+        }
+        if kind == OperationKind::Signal {
+            self.waits.entry(request.name).or_default().insert(index);
+        }
+        if let (OperationKind::Sleep | OperationKind::Signal, Some(until)) = (kind, until) {
+            self.timers.set(index, until);
+        }
+        if request.policy != Policy::default() {
+            self.policies.push((index, request.policy));
+        }
+        Some(index)
+    }
+
+    pub(super) fn take_answer(&mut self, index: usize, waker: &Waker) -> Poll<Answer> {
+        let slot = &mut self.slots[index];
+        let Some(answer) = slot.answer.take_if(|_| self.fault.is_none()) else {
+            slot.waker = Some(waker.clone());
+            return Poll::Pending;
+        };
+
+        self.open_steps.remove(&index);
+        match answer {
+            Answer::Signal { .. } => self.taken_signals += 1,
+            Answer::Step { end, .. } if end != End::Done && self.pivot == Some(index) => {
+                self.pivot = None;
+            }
+            Answer::Step { .. } | Answer::Elapsed => {}
+        }
+        Poll::Ready(answer)
+    }
+
+    /// Ends an operation whose future is dropped.
+    pub(super) fn withdraw(&mut self, index: usize) {
+        self.end_wait(index);
+        if self.open_steps.remove(&index) {
+            self.dropped.insert(index);
+        }
+        if let Some(Answer::Signal { position, signal }) = self.slots[index].answer.take() {
+            self.mailbox.insert(position, signal);
+        }
+    }
+
+    pub(super) fn fail(&mut self, cause: Cause, reason: impl AsRef<str>) {
+        self.fault.get_or_insert_with(|| Halt::new(cause, reason));
+    }
+
+    pub(super) fn add_signal(&mut self, position: usize, signal: Arc<Signal>) {
+        self.mailbox.insert(position, signal);
+    }
+
+    /// Passes the end of a step to its future, and returns the waker of that future.
+    pub(super) fn answer_step(&mut self, index: usize, end: End, bytes: Bytes) -> Option<Waker> {
+        if !self.open_steps.contains(&index) {
+            // The function has dropped the step.
+            return None;
+        }
+        self.answer(index, Answer::Step { end, bytes })
+    }
+
+    /// Passes the oldest awaited signal to the oldest wait for it.
+    pub(super) fn answer_signal(&mut self) -> Option<Waker> {
+        let (position, index) = self.mailbox.iter().find_map(|(position, signal)| {
+            Some((*position, *self.waits.get(&*signal.name)?.first()?))
+        })?;
+        let signal = self.mailbox.remove(&position)?;
+        self.answer(index, Answer::Signal { position, signal })
+    }
+
+    /// Ends the earliest timer, if it is due at `time`.
+    pub(super) fn answer_timer(&mut self, time: Instant) -> Option<Waker> {
+        let index = self.timers.pop_due(time)?;
+        self.answer(index, Answer::Elapsed)
+    }
+
+    pub(super) fn action(&self, task: &Task) -> Option<Action> {
+        let code = self.slots.get(task.index)?.code.as_ref()?;
+        if task.is_undo() { code.undo.clone() } else { code.act.clone() }
+    }
+
+    /// Removes the code of all steps, which may own the `Saga`, and so this tape.
+    pub(super) fn take_code(&mut self) -> Vec<Code> {
+        self.slots.iter_mut().filter_map(|slot| slot.code.take()).collect()
+    }
+
+    fn answer(&mut self, index: usize, answer: Answer) -> Option<Waker> {
+        self.end_wait(index);
+        let slot = &mut self.slots[index];
+        slot.answer = Some(answer);
+        slot.waker.take()
+    }
+
+    fn end_wait(&mut self, index: usize) {
+        self.timers.remove(&index);
+        let name = &self.slots[index].operation.name;
+        if let Some(waits) = self.waits.get_mut(name) {
+            waits.remove(&index);
+            if waits.is_empty() {
+                self.waits.remove(name);
+            }
+        }
+    }
+}
