@@ -34,6 +34,7 @@ pub mod three_phase;
 mod transaction;
 pub mod two_phase;
 mod wire;
+pub mod xa;
 
 pub use barrier::{Barrier, Gate, Operation};
 pub use isolation::{Conflict, Isolation};
