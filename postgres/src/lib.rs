@@ -22,6 +22,7 @@ mod pool;
 pub mod saga;
 mod savepoint;
 mod worker;
+pub mod xa;
 
 pub use bytes::Bytes;
 pub use call::{Answer, Call};

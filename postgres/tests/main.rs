@@ -21,3 +21,4 @@ mod set_aside;
 mod settings;
 mod slow_code;
 mod takeover;
+mod xa;
