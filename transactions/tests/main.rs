@@ -22,3 +22,4 @@ mod simulation;
 mod sockets;
 mod solo;
 mod two_phase;
+mod xa;

@@ -15,6 +15,7 @@ mod percolator;
 mod sagas;
 mod slow_links;
 mod verdicts;
+mod xa;
 
 use std::marker::PhantomData;
 use std::time::Duration;

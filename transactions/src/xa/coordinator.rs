@@ -15,8 +15,8 @@ use crate::Decision;
 /// Commits work in several [resources](super::Resource), or in none. Cheap to clone.
 ///
 /// It has a log in a directory, and opens no port. Resources are called on a thread of its own,
-/// within the tokio runtime of [`start`](Self::start) if there is one. Dropping the last clone
-/// stops it. The [module](super) has the manual.
+/// within the tokio runtime of [`start`](Self::start) if there is one. That runtime needs timers,
+/// and must outlive it. Dropping the last clone stops it. The [module](super) has the manual.
 ///
 /// # Examples
 ///

@@ -132,6 +132,7 @@ const TARGETS: &[(&str, &str)] = &[
     ("transactions/src/three_phase.rs", "transactions_commits"),
     ("transactions/src/transaction.rs", "transactions_forms"),
     ("transactions/src/two_phase/wire.rs", "transactions_commits"),
+    ("transactions/src/xa/protocol/record.rs", "transactions_xa"),
     ("transport/src/frame/decoder.rs", "transport_frame"),
     ("transport/src/frame/hello.rs", "transport_hello"),
     ("transport/src/streams/packet.rs", "transport_streams"),
