@@ -245,6 +245,18 @@ fn a_resource_that_is_down_stops_neither_the_others_nor_the_compaction() {
 }
 
 #[test]
+fn a_decision_survives_a_crash_at_any_record_of_a_rewrite() {
+    let (original, _) = Rig::committing();
+    let mut rewritten = Rig::start(&original.log, |config| config.accept_lost_records = true);
+    rewritten.sync();
+    for length in original.log.len()..=rewritten.log.len() {
+        let mut rig = Rig::start(&rewritten.log[..length], |_| {});
+        rig.scan([&[], &[]]);
+        assert_eq!(rig.verbs(), [Finish(Commit); 2]);
+    }
+}
+
+#[test]
 fn a_missing_record_fails_the_start() {
     let (mut rig, _) = Rig::committing();
     rig.log.remove(1);

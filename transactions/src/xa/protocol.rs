@@ -8,6 +8,8 @@
 //!
 //! `log.rs` has the replay and the rewrite, `phases.rs` the steps of a transaction, `scans.rs` the
 //! lists of prepared branches, and `operator.rs` the problems and their remedies.
+//!
+//! Source: Joshi, "Patterns of Distributed Systems" (2023), "Two-Phase Commit".
 
 mod delivery;
 mod log;
