@@ -24,6 +24,7 @@ mod savepoint;
 mod worker;
 #[cfg(feature = "workflow")]
 pub mod workflow;
+pub mod xa;
 
 pub use bytes::Bytes;
 pub use call::{Answer, Call};

@@ -36,6 +36,7 @@ pub mod two_phase;
 mod wire;
 #[cfg(feature = "workflow")]
 pub mod workflow;
+pub mod xa;
 
 pub use barrier::{Barrier, Gate, Operation};
 pub use isolation::{Conflict, Isolation};
