@@ -21,4 +21,5 @@ mod set_aside;
 mod settings;
 mod slow_code;
 mod takeover;
+mod workflows;
 mod xa;

@@ -218,3 +218,24 @@ async fn a_panic_and_a_long_output_are_explained() {
     let errors = "select last_error from quorate.open_sagas order by id";
     lab.until(errors, &format!("panicked: on purpose {long}")).await;
 }
+
+#[tokio::test]
+async fn the_start_and_the_view_name_a_definition_that_no_replica_has() {
+    let Some(lab) = Lab::new().await else { return };
+    let (old, _) = sagas(&lab.database, |config| config.max_running = 0).await;
+    lab.submit(&old, [1]).await;
+    lab.run("update quorate.saga_queue set run_at = now() - interval '2 s'").await;
+
+    let longer = crate::script::trip().definitions.remove(0).retryable("mail", &["card"]);
+    let _new = sagas(&lab.database, |config| config.definitions = vec![longer]).await;
+    let named = "select last_error like '%`trip` with the hash ' || definition || '%'
+                 from quorate.open_sagas";
+    lab.until(named, "t").await;
+    assert!(
+        crate::lab::holds_soon(async || lab.database.problems().concat().contains("`trip`")).await
+    );
+
+    let (_back, mut steps) = sagas(&lab.database, |_| {}).await;
+    let _flight = steps.expect("1 step flight attempt=1").await;
+    assert_eq!(lab.show("select state from quorate.open_sagas").await, "running");
+}

@@ -90,8 +90,9 @@ fn reread<T: Wire + Debug>(format: &str, bytes: &Bytes) -> String {
     for length in 0..bytes.len() {
         assert!(T::decode(&mut bytes.slice(..length)).is_err(), "{length} bytes of {bytes:?}");
     }
-    let mut newer = Bytes::from([&[3], &bytes[1..]].concat());
-    let error = DecodeError::UnknownKind { field: "version", found: 3 };
+    let found = if format == "saga" { 4 } else { 3 };
+    let mut newer = Bytes::from([&[found], &bytes[1..]].concat());
+    let error = DecodeError::UnknownKind { field: "version", found };
     assert_eq!(T::decode(&mut newer).err(), Some(error));
     line(format, &decode::<T>(bytes.clone()))
 }

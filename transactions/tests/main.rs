@@ -22,4 +22,5 @@ mod simulation;
 mod sockets;
 mod solo;
 mod two_phase;
+mod workflows;
 mod xa;

@@ -31,6 +31,7 @@ pub fn run(root: &Path) -> Result<(), String> {
     let result = result.and_then(|()| outside.within("rooms").run_readme(&root.join("shards")));
     let result = result.and_then(|()| outside.within("orders").run_replication(root));
     let result = result.and_then(|()| outside.within("carts").run_host(root));
+    let result = result.and_then(|()| outside.within("flights").run_saga(root));
     let result = result.and_then(|()| outside.within("trips").run_postgres(root));
     // An error here only leaves files in the folder for temporary files.
     _ = fs::remove_dir_all(&outside.folder);
@@ -133,6 +134,13 @@ impl Outside {
             }
         }
         Ok(())
+    }
+
+    fn run_saga(&self, root: &Path) -> Result<(), String> {
+        self.create(&root.join("transactions"))?;
+        self.run_twice(|run| {
+            if run == 1 { "booking Oslo\nseat 14A\n" } else { "seat 14A\n" }.into()
+        })
     }
 
     fn run_postgres(&self, root: &Path) -> Result<(), String> {
@@ -255,6 +263,12 @@ fn expect(name: &str, mut command: impl std::borrow::BorrowMut<Command>) -> Resu
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_first_saga_has_at_most_25_lines() {
+        let program = Front::read(include_str!("../../transactions/README.md")).unwrap().program;
+        assert!(program.contains("Workflows::start") && program.lines().count() <= 25, "{program}");
+    }
 
     #[test]
     fn the_first_program_of_the_readme_is_found() {

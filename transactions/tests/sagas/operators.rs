@@ -88,3 +88,35 @@ fn a_task_that_waits_for_a_slot_does_not_run_after_its_saga_was_parked() {
     });
     assert_eq!(machine.take_tasks().matches("+card").count(), 2);
 }
+
+#[test]
+fn a_step_that_kills_its_process_is_parked_after_five_crashes() {
+    for (fatal, resolution) in [("flight", Resolution::Undo), ("card", Resolution::Forward)] {
+        let machine = Machine::default();
+        let act = |task: Task| async move {
+            if task.step() == fatal && !task.is_undo() {
+                futures::future::pending::<()>().await;
+            }
+            Ok(Bytes::new())
+        };
+        for _ in 0..20 {
+            machine.run(act, async |sagas| {
+                sagas.submit(ID, "trip", "").await.unwrap();
+                let timer = machine.time.timer();
+                timer.sleep_until(timer.now() + Duration::from_secs(1)).await;
+            });
+        }
+
+        let outcome = machine.run(act, async |sagas| {
+            assert_eq!(sagas.parked().await.unwrap(), [ID]);
+            sagas.resume(ID, resolution).await.unwrap();
+            sagas.start(ID, "trip", "").await.unwrap()
+        });
+        assert_eq!(matches!(outcome, Outcome::Done(_)), resolution == Resolution::Forward);
+        let count = |sign| {
+            machine.tasks.lock().iter().filter(|it| **it == format!("{sign}{fatal}")).count()
+        };
+        assert_eq!(count('+'), 5);
+        assert_eq!(count('-'), usize::from(resolution == Resolution::Undo));
+    }
+}
