@@ -5,15 +5,18 @@
 //! The README has the requests to try.
 #![expect(clippy::print_stdout, clippy::print_stderr, reason = "the output is the example")]
 
+mod checkout;
 mod routes;
 mod steps;
 
 use std::io::Write as _;
 use std::process::ExitCode;
+use std::time::Duration;
 use std::{env, io};
 
 use quorate_postgres::outbox::{self, Event, Relay};
 use quorate_postgres::saga::{self, Definition, Sagas};
+use quorate_postgres::workflow::{Functions, Workflows};
 use quorate_postgres::{BoxError, Config, Database};
 use sqlx::PgPool;
 use tokio::net::TcpListener;
@@ -33,7 +36,19 @@ async fn serve() -> Result<(), BoxError> {
         TcpListener::bind(&address).await.map_err(|error| format!("{address}: {error}"))?;
     let pool = PgPool::connect(&url).await.map_err(|error| format!("DATABASE_URL: {error}"))?;
     sqlx::raw_sql(include_str!("tables.sql")).execute(&pool).await?;
-    let database = Database::open(pool, Config::default()).await?;
+
+    let mut config = Config::default();
+    config.lease = Duration::from_secs(setting("LEASE_SECONDS", config.lease.as_secs())?);
+    let payment_time = Duration::from_secs(setting("PAYMENT_SECONDS", 60)?);
+    let database = Database::open(pool, config).await?;
+
+    let functions = Functions::with_state(database.clone());
+    let functions = match setting("CHECKOUT_VERSION", 1)? {
+        1 => functions.with("checkout", checkout::version_1),
+        2 => functions.with("checkout", checkout::version_2),
+        _ => return Err("set CHECKOUT_VERSION to 1 or 2".into()),
+    };
+    let workflows = Workflows::start(&database, saga::Config::default(), functions).await?;
 
     let order = Definition::new("order").step("reserve", &[]).pivot("pay", &["reserve"]);
     let services = database.clone();
@@ -43,11 +58,17 @@ async fn serve() -> Result<(), BoxError> {
 
     let stop = stop_signal()?;
     println!("listening on {}", listener.local_addr()?);
-    axum::serve(listener, routes::all(database, sagas.clone()))
-        .with_graceful_shutdown(stop)
-        .await?;
-    tokio::join!(sagas.stop(), relay.stop());
+    let shop =
+        routes::Shop { database, sagas: sagas.clone(), workflows: workflows.clone(), payment_time };
+    axum::serve(listener, routes::all(shop)).with_graceful_shutdown(stop).await?;
+    tokio::join!(sagas.stop(), workflows.stop(), relay.stop());
     Ok(())
+}
+
+/// Reads a number from the environment.
+fn setting(name: &str, default: u64) -> Result<u64, String> {
+    let Ok(text) = env::var(name) else { return Ok(default) };
+    text.trim().parse().map_err(|_| format!("set {name} to a whole number"))
 }
 
 /// The destination of the events is the output of the process.

@@ -11,6 +11,14 @@ create table if not exists orders (
     count bigint not null,
     state text not null default 'placed'
 );
+create table if not exists invoices (
+    id bigint primary key references orders,
+    payment text,
+    is_void boolean not null default false,
+    refund text
+);
+create table if not exists parcels (id bigint primary key references orders);
+create table if not exists shipments (id bigint not null references orders);
 
 insert into stock values ('tea', 5, 100) on conflict do nothing;
 insert into accounts values ('cafe', 100) on conflict do nothing;

@@ -226,7 +226,7 @@ async fn the_start_and_the_view_name_a_definition_that_no_replica_has() {
     lab.submit(&old, [1]).await;
     lab.run("update quorate.saga_queue set run_at = now() - interval '2 s'").await;
 
-    let longer = crate::script::trip().definitions.remove(0).retryable("mail", &["card"]);
+    let longer = trip().definitions.remove(0).retryable("mail", &["card"]);
     let _new = sagas(&lab.database, |config| config.definitions = vec![longer]).await;
     let named = "select last_error like '%`trip` with the hash ' || definition || '%'
                  from quorate.open_sagas";

@@ -205,3 +205,12 @@ async fn functions_name_the_migration_that_they_lack() {
     let started = Workflows::start(&database.await, Config::default(), Functions::new()).await;
     assert!(started.unwrap_err().to_string().contains("apply the new migration"));
 }
+
+#[tokio::test]
+async fn an_old_saga_trusts_the_compensation_of_a_recent_step() {
+    let Some(stage) = Stage::new().await else { return };
+    let saga = stage.caller().await.submit("trip", "1", 0).await.unwrap();
+    stage.lab.run("update quorate.sagas set submitted_at = now() - interval '1 year'").await;
+    let _worker = stage.start(functions(&Services::default(), trip)).await;
+    assert!(matches!(result(&saga).await, Err(Error::Failed(_))));
+}

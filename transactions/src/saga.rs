@@ -66,7 +66,7 @@ pub use self::config::{CommandError, Config, ConfigError, StartError};
 pub use self::definition::{Definition, DefinitionError};
 use self::definition::{Graph, hash};
 pub use self::delivery::{Delivery, Event, Outcome, Resolution};
-use self::flow::Clock;
+use self::flow::{AT_ONCE, Clock};
 use self::instance::Instance;
 pub use self::progress::{Progress, StepState};
 pub use self::record::Record;
@@ -346,7 +346,7 @@ impl Executor {
 
         // An input of a function is written with the turn that follows, which saves a sync.
         let is_input = matches!(change, Change::Started { .. } | Change::Step { .. });
-        let turn_follows = saga.turn_at() == Some(Instant::default()) && !saga.is_parked();
+        let turn_follows = saga.turn_at() == Some(AT_ONCE) && !saga.is_parked();
         if !(is_input && turn_follows && ready.is_empty()) {
             self.write_changes(id);
         }

@@ -66,13 +66,26 @@ fn a_partition_splits_the_decision_of_three_phase_commit() {
 
 #[test]
 fn each_effect_of_a_saga_is_there_once_or_not_at_all() {
-    let trips = Trips { attempt_timeout: Duration::from_millis(200) };
+    let trips = Trips { is_function: false, attempt_timeout: Duration::from_millis(200) };
     suite("each_effect_of_a_saga_is_there_once_or_not_at_all", trips)
         .nodes(3..=3)
         .workload(Request::draw)
         .law(AllOrNothing::default())
         .converges(Duration::from_secs(120), sagas::have_ended)
         .must_see(["crash", "power cut", "parked", "cancelled", "no attempt left", "late step"])
+        .run();
+}
+
+#[test]
+fn each_effect_of_a_function_is_there_once_or_not_at_all() {
+    let trips = Trips { is_function: true, attempt_timeout: Duration::from_millis(200) };
+    suite("each_effect_of_a_function_is_there_once_or_not_at_all", trips)
+        .nodes(3..=3)
+        .workload(Request::draw)
+        .law(AllOrNothing::default())
+        .converges(Duration::from_secs(120), sagas::have_ended)
+        .must_see(["crash", "power cut", "parked", "late step"])
+        .must_see(["done", "cancelled", "expired", "timed out", "exhausted"])
         .run();
 }
 

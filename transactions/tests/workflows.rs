@@ -1,5 +1,6 @@
 //! Sagas as functions, on a directory.
 
+mod detached;
 mod functions;
 mod log;
 mod services;

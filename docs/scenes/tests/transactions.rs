@@ -1,5 +1,6 @@
 //! The scenes of the chapter "Changing several services together", and their sagas and logs.
 
+mod durable_workflow;
 mod idempotent_receiver;
 mod outbox;
 pub(crate) mod percolator;

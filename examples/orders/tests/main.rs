@@ -1,6 +1,8 @@
 //! Runs two replicas as processes, and sends them the requests of the README with `curl`.
 #![cfg(test)]
 
+mod kills;
+
 use std::io::ErrorKind;
 use std::process::{Command, Stdio};
 
@@ -13,9 +15,10 @@ struct Replica {
 }
 
 impl Replica {
-    fn start(server: &Server) -> Self {
+    fn start(server: &Server, settings: &[(&str, &str)]) -> Self {
         let mut command = Command::new(env!("CARGO_BIN_EXE_orders"));
         command.arg("127.0.0.1:0").env("DATABASE_URL", server.url("postgres"));
+        command.envs(settings.iter().copied());
         let process = Process::spawn(command.stdout(Stdio::piped()).stderr(Stdio::null())).unwrap();
 
         let first_line = process.read_line().unwrap();
@@ -39,15 +42,22 @@ fn shell(commands: &str) -> String {
     String::from_utf8(output.stdout).unwrap()
 }
 
+fn query(server: &Server, sql: &str) -> String {
+    let mut psql = Command::new(server.program("psql"));
+    let output = psql.args(["-X", "-At", "-c", sql, &server.url("postgres")]).output().unwrap();
+    assert!(output.status.success(), "{sql}: {output:?}");
+    String::from_utf8(output.stdout).unwrap().trim().to_owned()
+}
+
 #[test]
 fn one_key_at_two_replicas_places_one_order() {
     let Some(server) = Server::start() else { return };
-    let first = Replica::start(&server);
+    let first = Replica::start(&server, &[]);
     // The first event shows that the first replica has the relay.
     let a = &first.port;
     assert_eq!(shell(&format!("order {a} sold-out 500")), "order 1\n202\n");
     assert_eq!(first.line(), "event 1: order 1 placed");
-    let second = Replica::start(&server);
+    let second = Replica::start(&server, &[]);
     let b = &second.port;
 
     let both = shell(&format!("order {a} k 2 & order {b} k 2; wait"));
@@ -76,10 +86,5 @@ fn one_key_at_two_replicas_places_one_order() {
     {
         assert_eq!(second.line(), line);
     }
-    let psql =
-        format!("'{}' -X -At '{}'", server.program("psql").display(), server.url("postgres"));
-    assert_eq!(
-        shell(&format!("{psql} -c 'select count, balance from stock, accounts'")),
-        "98|90\n"
-    );
+    assert_eq!(query(&server, "select count, balance from stock, accounts"), "98|90");
 }

@@ -32,7 +32,8 @@ pub(super) struct Attempt {
     pub(super) is_doubtful: bool,
 }
 
-/// Runs `task`, and sends the result to the background task. `age` is that of its saga.
+/// Runs `task`, and sends the result to the background task. `age` is that of the step of a
+/// function, and otherwise that of the saga.
 pub(super) async fn run(context: Arc<Context>, task: Task, token: i64, age: Duration) {
     let attempt = if task.is_turn() {
         let failed =

@@ -152,6 +152,7 @@ impl Held {
         while self.running.try_join_next().is_some() {}
 
         let age = self.age + now.saturating_duration_since(self.claimed_at);
+        let age = self.saga.age_of(&task, now).unwrap_or(age);
         let attempt = attempt::run(Arc::clone(context), task, self.token, age);
         self.running.spawn_on(attempt, &context.runtime);
         self.launched_at = now;

@@ -240,7 +240,7 @@ impl Runner {
             }
             match row.saga {
                 Ok(mut saga) => {
-                    saga.set_clock(Clock { now: read_at, wall: row.inbox.wall });
+                    saga.set_clock(Clock { now: read_at, wall: row.inbox.wall }, self.claimed_at);
                     let mut held =
                         Held::new(saga, row.definition, row.token, row.age, self.claimed_at);
                     held.counts_turn = claim.is_takeover;

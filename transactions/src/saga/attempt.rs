@@ -69,7 +69,8 @@ impl Executor {
             // The saga has ended, and a later one has its id.
             return;
         }
-        if saga.needs_replay() || saga.halt.is_some() || self.suspects.is_waiting(id) {
+        let must_wait = saga.needs_replay() || saga.halt.is_some() || self.suspects.is_waiting(id);
+        if must_wait && saga.steps[index].is_active {
             saga.held_back.push(index);
             return;
         }
@@ -140,8 +141,8 @@ impl Instance {
             Ok(bytes) if bytes.len() <= max_bytes => end_with(End::Done, bytes),
             // The output is too long. After its last attempt, the step is undone.
             Ok(_) if has_undo && !is_function => self.fail_attempt(config, task, Failure::TooLarge),
-            // A step without an undo would be repeated without end, so its saga is parked. Any other
-            // step of a function fails at once.
+            // A step without an undo would be repeated without end, so its saga is parked. Any
+            // other step of a function fails at once.
             Ok(_) => end_with(End::TooLarge, Bytes::new()),
             // An undo must succeed in the end, so its refusal is only a failed attempt.
             Err(Failure::Refused(message)) if task.is_undo => {

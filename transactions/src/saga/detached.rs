@@ -201,13 +201,14 @@ impl Saga {
     /// The errors of [`Executor::resume`](super::Executor::resume).
     pub fn resume(&mut self, to: Resolution) -> Result<(), CommandError> {
         match to {
-            Resolution::Undo if self.is_halted() => self.cancel(),
+            Resolution::Undo if self.is_halted() && !self.instance.is_parked() => self.cancel(),
             Resolution::Retry if self.is_halted() => {
                 // The number of attempts stays, because the earlier ones may have had an effect.
                 for attempts in self.attempts.values_mut() {
                     *attempts = Attempts::default();
                 }
-                Ok(())
+                // In a function, the same crashes may have parked a parallel step.
+                if self.instance.is_parked() { self.command(Change::Resumed(to)) } else { Ok(()) }
             }
             _ => self.command(Change::Resumed(to)),
         }

@@ -159,6 +159,9 @@ impl fmt::Debug for Memory {
     }
 }
 
+/// A wall time that has always passed.
+pub(crate) const AT_ONCE: Instant = Instant::from_nanos(0);
+
 /// Stands for the index of a step in the task of a turn.
 pub(crate) const TURN: usize = usize::MAX;
 

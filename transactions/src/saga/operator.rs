@@ -60,7 +60,12 @@ impl Executor {
         let saga = self.open.get_mut(&id).ok_or(CommandError::NotOpen)?;
         let change = saga.accept(change)?;
         let was_halted = saga.halt.take().is_some();
+        let is_turning = saga.function.is_turning;
         self.advance(now);
+        if was_halted && is_turning {
+            // The function still blocks, and must show as parked again.
+            self.turn_limits.set(id, self.now + self.config.attempt_timeout);
+        }
 
         if let Some(change) = change {
             self.change(id, change);

@@ -347,8 +347,11 @@ fn store(sagas: &mut StoredSagas, record: Record, earlier_claims: u32) {
         return;
     }
 
-    saga.earlier_claims = earlier_claims;
-    saga.written_crashes = 0;
+    // A signal comes from outside, and does not show that the saga has run.
+    if !matches!(entry, Entry::Change { change: Change::Signal(_), .. }) {
+        saga.earlier_claims = earlier_claims;
+        saga.written_crashes = 0;
+    }
     match entry {
         Entry::Crashes(count) => saga.written_crashes = count,
         Entry::Change { position, change } => {

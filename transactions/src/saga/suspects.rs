@@ -1,13 +1,16 @@
 //! Finds and parks a saga that kills its process at each start.
 //!
-//! Attempts are not written, but each start writes a claim. So the claims after the last record of
-//! a saga count its crashes, at no cost. A crash hits all running sagas, so that count only makes a
-//! saga a *suspect*. Suspects run a few at a time, and each of their tries is written first:
+//! Attempts are not written, but each start of the process writes one record, its claim. So the
+//! claims after the last record of a saga count its crashes, at no cost. A crash hits all running
+//! sagas, so that count only makes a saga a *suspect*. Each try of a suspect is written first. A
+//! suspect whose attempts return is *acquitted*: its count is 0 again. With `max_crashes` of 5:
 //!
-//! ```text
-//! crashes   1 and 2        3                                  4               5
-//!           runs at once   each acquittal admits two more     runs alone      is parked
-//! ```
+//! | crashes | the saga |
+//! |---|---|
+//! | 1 or 2 | runs at once |
+//! | 3 | waits for a place; there is one at first, and each acquittal adds one |
+//! | 4 | runs beside no other suspect |
+//! | 5 | is parked |
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -21,7 +24,7 @@ use super::{AfterWrite, Executor, Failure, SagaId};
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct Suspects {
-    /// The crashes of each suspect, and of each saga that they have parked.
+    /// The counts of the suspects, and of the sagas that are parked for their crashes.
     pub(super) crashes: BTreeMap<SagaId, u32>,
     /// The suspects that are not admitted yet, by their crashes.
     queue: BTreeSet<(u32, SagaId)>,
@@ -117,7 +120,7 @@ impl Executor {
 
     pub(super) fn acquit_survivors(&mut self) {
         for id in Vec::from_iter(self.suspects.admitted.due(self.now).copied()) {
-            // The steps are slow, so the other suspects would wait for many minutes.
+            // It has survived a minute. Admit all others, and not only a few in each minute.
             if self.suspects.crashes[&id] < self.max_crashes() {
                 self.suspects.extra_places += self.suspects.queue.len();
             }
@@ -132,7 +135,7 @@ impl Executor {
         self.suspects.waiting.remove(&id);
         if self.suspects.admitted.remove(&id).is_some() {
             self.suspects.admitted_count -= 1;
-            // Last tries come first, and each of them must run alone.
+            // Add no place after a last try, because the next suspect may have its last try too.
             if count < self.max_crashes() {
                 self.suspects.extra_places += 1;
             }
@@ -176,5 +179,5 @@ impl Executor {
 /// The last tries before the limit of crashes, which are written before they begin.
 const WRITTEN_TRIES: u32 = 2;
 
-/// An attempt may take hours, during which ordinary restarts must not add up.
+/// A suspect that runs this long is acquitted, so that deploys during a long step do not add up.
 const SURVIVAL: Duration = Duration::from_secs(60);

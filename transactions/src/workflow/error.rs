@@ -8,7 +8,7 @@ use super::{Cause, Failed};
 use crate::saga::flow::SignalError;
 use crate::saga::{CommandError, StartError};
 
-/// Why a saga has no output, or a call was refused. A directory and `PostgreSQL` share this type.
+/// Why a saga has no output, or a call was refused. A directory and PostgreSQL share this type.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 #[expect(missing_docs, reason = "the variants describe their fields")]
@@ -60,7 +60,7 @@ pub enum Error {
     #[error(transparent)]
     Command(#[from] CommandError),
     /// The directory or the database has failed or stopped. The call may have taken effect, and is
-    /// safe to repeat. On `PostgreSQL`, the box has a `quorate_postgres::Error`.
+    /// safe to repeat. On PostgreSQL, the box has a `quorate_postgres::Error`.
     #[error(transparent)]
     Unavailable(Box<dyn std::error::Error + Send + Sync>),
 }

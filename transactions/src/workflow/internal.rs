@@ -1,4 +1,4 @@
-//! The code that the handles for a directory and for `PostgreSQL` share. The names are not stable.
+//! The code that the handles for a directory and for PostgreSQL share. The names are not stable.
 
 use bytes::Bytes;
 use quorate_core::{DecodeError, Instant};

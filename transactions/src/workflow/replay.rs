@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use quorate_core::Instant;
 
 use super::Cause;
-use super::tape::{Room, SharedTape, Tape};
+use super::tape::{Room, SharedTape};
 use crate::saga::flow::{Decision, Halt, Input, TurnRequest};
 
 /// A call of a function, with its encoded output or failure.
@@ -20,7 +20,7 @@ pub(super) type Body = BoxFuture<'static, Result<Result<Bytes, Bytes>, Halt>>;
 /// A suspended function. It is the content of a `Memory`.
 pub(super) struct Replay {
     pub(super) tape: SharedTape,
-    /// Apart from the tape, so that attempts find their code during a slow turn.
+    /// Locked separately from the tape, so that attempts find their code during a slow turn.
     player: Mutex<Player>,
 }
 
@@ -94,7 +94,7 @@ impl Player {
     /// Passes the inputs of one turn to the function, and ends the timers that are due at `at`.
     fn play(&mut self, inputs: &[Input], at: Instant) -> Result<(), Halt> {
         if self.wakeup.take() {
-            // No replay could repeat a wakeup between two turns.
+            // Only a foreign future can wake the function between two turns.
             return Err(Halt::new(Cause::Function, FOREIGN_FUTURE));
         }
         if !self.has_begun {
@@ -103,35 +103,24 @@ impl Player {
         }
 
         for input in inputs {
-            match input {
-                Input::Step { index, end, bytes } => {
-                    self.answer(|tape| tape.answer_step(*index, *end, bytes.clone()))?;
-                }
-                Input::Signal(signal) => {
-                    // A timeout that has ended before the arrival wins, and any other one loses.
-                    let before = signal.at.min(at).as_nanos().saturating_sub(1);
-                    self.settle(Instant::from_nanos(before))?;
-                    self.tape.lock().add_signal(self.seen_inputs, Arc::clone(signal));
-                }
+            if let Input::Signal(signal) = input {
+                // First fire the timers that have ended before its arrival. The signal wins a tie.
+                let before = signal.at.min(at).as_nanos().saturating_sub(1);
+                self.settle(Instant::from_nanos(before))?;
             }
+            self.tape.lock().enqueue(input.clone());
             self.seen_inputs += 1;
-            while self.answer(Tape::answer_signal)? {}
         }
         self.settle(at)
     }
 
-    /// Answers waits until none has a signal, or a timer that is due at `time`.
+    /// Offers answers, including the timers that are due at `time`, while any has a recipient.
     fn settle(&mut self, time: Instant) -> Result<(), Halt> {
-        while self.answer(|tape| tape.answer_signal().or_else(|| tape.answer_timer(time)))? {}
-        Ok(())
-    }
-
-    /// Lets the function react to one answer. Returns `false` if `give` has none.
-    fn answer(&mut self, give: impl FnOnce(&mut Tape) -> Option<Waker>) -> Result<bool, Halt> {
-        let Some(waker) = give(&mut self.tape.lock()) else { return Ok(false) };
-        waker.wake();
-        self.poll()?;
-        Ok(true)
+        loop {
+            let Some(waker) = self.tape.lock().next_offer(time) else { return Ok(()) };
+            waker.wake();
+            self.poll()?;
+        }
     }
 
     /// Polls the function until it waits. Combinators such as `join_all` yield in between.

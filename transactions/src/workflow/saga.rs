@@ -115,7 +115,7 @@ impl<T: Value> Future for SignalWait<'_, T> {
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
         match ready!(self.pending.poll_unpin(cx)) {
-            Answer::Signal { signal, .. } => self.pending.decode("signal", &signal.value).map(Ok),
+            Answer::Signal(signal) => self.pending.decode("signal", &signal.value).map(Ok),
             _ => Poll::Ready(Err(Failed::TimedOut { signal: self.pending.name.to_string() })),
         }
     }

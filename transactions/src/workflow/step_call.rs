@@ -128,7 +128,7 @@ impl<S, I, O: Value> Future for StepCall<'_, S, I, O> {
     type Output = Result<O, Failed>;
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
-        let Answer::Step { end, bytes } = ready!(self.pending.poll_unpin(cx)) else {
+        let Answer::Step { end, bytes, .. } = ready!(self.pending.poll_unpin(cx)) else {
             unreachable!("a step has no timer, and gets no signal");
         };
         if end == End::Done {

@@ -1,11 +1,13 @@
 //! The open operations of a running function, and the answers that they get.
 //!
-//! A replay must repeat each race between branches with the same winner. So no operation is ready
-//! at its first poll, and `Replay` polls the function after each single answer.
+//! A replay must repeat each race with the same winner, in whichever order a `select!` polls. So at
+//! most one future is ever ready: `Replay` *offers* the oldest answer that a future waits for, and
+//! polls the function. If the function is busy with something else, the answer stays in the queue
+//! until that future is polled again.
 
 mod recording;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::task::{Poll, Waker};
 use std::time::Duration;
@@ -19,7 +21,7 @@ pub(super) use self::recording::{Mode, Room};
 use super::value::Comparison;
 use super::{Cause, StepError};
 use crate::saga::Task;
-use crate::saga::flow::{Halt, Operation, OperationKind, Policy, Signal};
+use crate::saga::flow::{Halt, Input, Operation, OperationKind, Policy, Signal};
 use crate::saga::record::End;
 
 pub(super) type SharedTape = Arc<Mutex<Tape>>;
@@ -49,8 +51,9 @@ pub(super) struct Tape {
     timers: Deadlines<usize>,
     /// The unanswered waits for each name of a signal.
     waits: BTreeMap<Arc<str>, BTreeSet<usize>>,
-    /// The signals that no wait has got, by their positions among the inputs.
-    mailbox: BTreeMap<usize, Arc<Signal>>,
+    /// The answers that the function has not taken, oldest first.
+    queue: VecDeque<Answer>,
+    offer: Option<Offer>,
     taken_signals: usize,
     patches: BTreeMap<Arc<str>, bool>,
 }
@@ -59,8 +62,17 @@ struct Slot {
     operation: Operation,
     /// `None` while a replay has not reached the operation.
     code: Option<Code>,
-    answer: Option<Answer>,
+    /// Set if the future exists, and was polled since its last offer.
     waker: Option<Waker>,
+}
+
+/// The one answer that is available in the present poll.
+#[derive(Clone, Copy)]
+struct Offer {
+    /// The operation that may take it.
+    index: usize,
+    /// Its position in the queue.
+    position: usize,
 }
 
 /// An operation as the function asks for it.
@@ -88,9 +100,9 @@ pub(super) type Action = Arc<dyn Fn(Task) -> Result<Acting, StepError> + Send + 
 type Acting = BoxFuture<'static, Result<Bytes, StepError>>;
 
 pub(super) enum Answer {
-    Step { end: End, bytes: Bytes },
-    Signal { position: usize, signal: Arc<Signal> },
-    Elapsed,
+    Step { index: usize, end: End, bytes: Bytes },
+    Signal(Arc<Signal>),
+    Elapsed { index: usize },
 }
 
 impl Request {
@@ -138,31 +150,29 @@ impl Tape {
     }
 
     pub(super) fn take_answer(&mut self, index: usize, waker: &Waker) -> Poll<Answer> {
-        let slot = &mut self.slots[index];
-        let Some(answer) = slot.answer.take_if(|_| self.fault.is_none()) else {
-            slot.waker = Some(waker.clone());
+        let offer = self.offer.take_if(|offer| offer.index == index && self.fault.is_none());
+        let Some(answer) = offer.and_then(|offer| self.queue.remove(offer.position)) else {
+            self.slots[index].waker = Some(waker.clone());
             return Poll::Pending;
         };
 
         self.open_steps.remove(&index);
+        self.close(index);
         match answer {
-            Answer::Signal { .. } => self.taken_signals += 1,
+            Answer::Signal(_) => self.taken_signals += 1,
             Answer::Step { end, .. } if end != End::Done && self.pivot == Some(index) => {
                 self.pivot = None;
             }
-            Answer::Step { .. } | Answer::Elapsed => {}
+            Answer::Step { .. } | Answer::Elapsed { .. } => {}
         }
         Poll::Ready(answer)
     }
 
     /// Ends an operation whose future is dropped.
     pub(super) fn withdraw(&mut self, index: usize) {
-        self.end_wait(index);
+        self.close(index);
         if self.open_steps.remove(&index) {
             self.dropped.insert(index);
-        }
-        if let Some(Answer::Signal { position, signal }) = self.slots[index].answer.take() {
-            self.mailbox.insert(position, signal);
         }
     }
 
@@ -170,32 +180,30 @@ impl Tape {
         self.fault.get_or_insert_with(|| Halt::new(cause, reason));
     }
 
-    pub(super) fn add_signal(&mut self, position: usize, signal: Arc<Signal>) {
-        self.mailbox.insert(position, signal);
-    }
-
-    /// Passes the end of a step to its future, and returns the waker of that future.
-    pub(super) fn answer_step(&mut self, index: usize, end: End, bytes: Bytes) -> Option<Waker> {
-        if !self.open_steps.contains(&index) {
+    pub(super) fn enqueue(&mut self, input: Input) {
+        match input {
+            Input::Signal(signal) => self.queue.push_back(Answer::Signal(signal)),
+            Input::Step { index, end, bytes } if self.open_steps.contains(&index) => {
+                self.queue.push_back(Answer::Step { index, end, bytes });
+            }
             // The function has dropped the step.
-            return None;
+            Input::Step { .. } => {}
         }
-        self.answer(index, Answer::Step { end, bytes })
     }
 
-    /// Passes the oldest awaited signal to the oldest wait for it.
-    pub(super) fn answer_signal(&mut self) -> Option<Waker> {
-        let (position, index) = self.mailbox.iter().find_map(|(position, signal)| {
-            Some((*position, *self.waits.get(&*signal.name)?.first()?))
-        })?;
-        let signal = self.mailbox.remove(&position)?;
-        self.answer(index, Answer::Signal { position, signal })
-    }
-
-    /// Ends the earliest timer, if it is due at `time`.
-    pub(super) fn answer_timer(&mut self, time: Instant) -> Option<Waker> {
-        let index = self.timers.pop_due(time)?;
-        self.answer(index, Answer::Elapsed)
+    /// Offers the oldest answer that a future waits for, and returns the waker of that future. If
+    /// there is none, ends the timers that are due at `time`.
+    pub(super) fn next_offer(&mut self, time: Instant) -> Option<Waker> {
+        loop {
+            let mut answers = self.queue.iter().enumerate();
+            self.offer = answers.find_map(|(position, answer)| {
+                Some(Offer { index: self.recipient(answer)?, position })
+            });
+            if let Some(offer) = self.offer {
+                return self.slots[offer.index].waker.take();
+            }
+            self.queue.push_back(Answer::Elapsed { index: self.timers.pop_due(time)? });
+        }
     }
 
     pub(super) fn action(&self, task: &Task) -> Option<Action> {
@@ -208,14 +216,21 @@ impl Tape {
         self.slots.iter_mut().filter_map(|slot| slot.code.take()).collect()
     }
 
-    fn answer(&mut self, index: usize, answer: Answer) -> Option<Waker> {
-        self.end_wait(index);
-        let slot = &mut self.slots[index];
-        slot.answer = Some(answer);
-        slot.waker.take()
+    fn recipient(&self, answer: &Answer) -> Option<usize> {
+        let is_polled = |index: &usize| self.slots[*index].waker.is_some();
+        match answer {
+            Answer::Step { index, .. } | Answer::Elapsed { index } => {
+                Some(*index).filter(is_polled)
+            }
+            Answer::Signal(signal) => {
+                self.waits.get(&*signal.name)?.iter().copied().find(is_polled)
+            }
+        }
     }
 
-    fn end_wait(&mut self, index: usize) {
+    /// Makes sure that an operation gets no further offer.
+    fn close(&mut self, index: usize) {
+        self.slots[index].waker = None;
         self.timers.remove(&index);
         let name = &self.slots[index].operation.name;
         if let Some(waits) = self.waits.get_mut(name) {

@@ -9,7 +9,7 @@ use super::Error;
 
 /// A type that a history can hold. Each owned type with `Serialize` and `Deserialize` is one.
 ///
-/// Values are stored as `MessagePack`, with the names of their fields. While sagas are open, a type
+/// Values are stored as MessagePack, with the names of their fields. While sagas are open, a type
 /// may gain fields that have a default, but must keep the others.
 pub trait Value: Serialize + DeserializeOwned + Send + 'static {}
 

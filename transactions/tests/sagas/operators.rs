@@ -1,8 +1,11 @@
 //! Handlers that answer "accepted", and operators who list and end sagas.
 
 use std::pin::pin;
+use std::time::Duration;
 
+use bytes::Bytes;
 use futures::future::{Either, join, pending, select};
+use quorate_core::Timer as _;
 use quorate_transactions::saga::{
     Failure, Outcome, Resolution, SagaId, StartError, StepError, Task,
 };
@@ -95,7 +98,7 @@ fn a_step_that_kills_its_process_is_parked_after_five_crashes() {
         let machine = Machine::default();
         let act = |task: Task| async move {
             if task.step() == fatal && !task.is_undo() {
-                futures::future::pending::<()>().await;
+                pending::<()>().await;
             }
             Ok(Bytes::new())
         };

@@ -1,6 +1,8 @@
 //! An executor at n1, whose steps are requests to services at n2 and n3. The services keep a
 //! `Barrier` for each step on their disks.
 
+mod function;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::fmt;
@@ -14,7 +16,11 @@ use quorate_transactions::saga::{
 };
 use quorate_transactions::{Barrier, Gate, Operation};
 
+use self::function::Function;
+
 pub(crate) struct Trips {
+    /// Whether the steps come from a function, and not from a graph.
+    pub(crate) is_function: bool,
     /// The time after which the effect of a request counts as unknown.
     pub(crate) attempt_timeout: Duration,
 }
@@ -36,6 +42,7 @@ pub(crate) enum Stored {
 #[derive(Default)]
 pub(crate) struct Member {
     pub(crate) executor: Option<Executor>,
+    function: Option<Function>,
     /// The running tasks, with the time at which their effect counts as unknown.
     calls: Vec<(Instant, Task)>,
     barriers: BTreeMap<(SagaId, String), Barrier>,
@@ -59,18 +66,20 @@ impl Member {
         if operation == Operation::Try && refused == Some(&task.step()) {
             return false;
         }
-        let barrier = self.barriers.entry((task.saga(), task.step().to_owned())).or_default();
+        let barrier = self.barriers.entry((task.saga(), task.barrier_key())).or_default();
         self.has_late_step |= barrier.enter(operation) == Gate::Suspended;
-        self.outputs.persist(Stored::Step(task.saga(), task.step().to_owned(), *barrier));
+        self.outputs.persist(Stored::Step(task.saga(), task.barrier_key(), *barrier));
         true
     }
 
     fn complete(&mut self, now: Instant, task: &Task, result: Result<(), StepError>) {
         self.calls.retain(|(_, running)| running != task);
-        if let Some(executor) = &mut self.executor {
-            // The answer may be late or repeated.
-            _ = executor.complete(now, task, result.map(|()| "".into()));
-        }
+        let Some(executor) = &mut self.executor else { return };
+        // The answer may be late or repeated.
+        _ = match &self.function {
+            Some(function) => executor.reply(now, task, function.perform(task, result)),
+            None => executor.complete(now, task, result.map(|()| "".into())),
+        };
     }
 }
 
@@ -152,7 +161,10 @@ impl System for Trips {
         (config.step_attempts, config.undo_attempts, config.rewrite_after) = (2, 2, 10);
         config.owner = boot.incarnation();
         config.max_open = if boot.tuning().is_some() { 2 } else { config.max_open };
-        if boot.id() == NodeId(1) {
+        if boot.id() == NodeId(1) && self.is_function {
+            let function = member.function.insert(Function::new(boot.incarnation()));
+            member.executor = Some(function.restore(config, records, boot)?);
+        } else if boot.id() == NodeId(1) {
             member.executor =
                 Some(Executor::new(config, records, boot.now()).map_err(Refused::new)?);
         }
@@ -170,7 +182,8 @@ impl System for Trips {
         let Some(executor) = &mut node.core.executor else {
             return Invoked::redirect(Some(NodeId(1)));
         };
-        match executor.start(now, saga, "trip", "") {
+        let input = if self.is_function { function::input(saga) } else { "".into() };
+        match executor.start(now, saga, "trip", input) {
             Ok(None | Some(Outcome::Parked)) => node.application.push((saga, id)),
             Ok(Some(outcome)) => done.ok(id, matches!(outcome, Outcome::Done(_))),
             Err(_) => return Invoked::BUSY,
@@ -178,6 +191,11 @@ impl System for Trips {
         // The cancellation hits an older saga, which may be at any step.
         if cancels {
             _ = executor.cancel(now, SagaId(saga.0 ^ 1));
+        }
+        if self.is_function {
+            // These signals come early, late, twice or never.
+            function::approve(executor, now, SagaId(saga.0 - saga.0 % 3));
+            function::approve(executor, now, SagaId(saga.0 | 1));
         }
         Invoked::Started
     }
@@ -189,6 +207,12 @@ impl System for Trips {
     fn deliver(&self, node: &mut Node<Self>, delivery: Delivery, done: &mut Done<bool>) {
         let now = node.now();
         match delivery {
+            // A turn takes a while, so results, signals and commands overtake it.
+            Delivery::Run(task) if task.is_turn() => {
+                let delay = Duration::from_millis(now.as_nanos() % 7 * 3);
+                node.core.calls.push((now + delay, task));
+                node.core.calls.sort_by_key(|(at, _)| *at);
+            }
             Delivery::Run(task) => {
                 let service = NodeId(2 + task.step().len() as u64 % 2);
                 node.core.calls.push((now + self.attempt_timeout, task.clone()));
@@ -221,15 +245,21 @@ impl Law<Trips> for AllOrNothing {
         "one outcome"
     }
 
-    fn delivered(&mut self, _: &Node<Trips>, delivery: &Delivery) -> Result<(), String> {
+    fn delivered(&mut self, node: &Node<Trips>, delivery: &Delivery) -> Result<(), String> {
         match delivery {
             Delivery::Run(task) if self.outcomes.contains_key(&task.saga()) => {
                 return Err(format!("{task:?} runs after the end of its saga"));
             }
             Delivery::Run(_) => {}
-            Delivery::Parked { .. } => _ = self.seen.insert("parked"),
+            Delivery::Parked { id, .. } => {
+                function::check_cause(node.core.executor.as_ref(), *id)?;
+                self.seen.insert("parked");
+            }
             Delivery::Finished { id, outcome } => {
+                self.seen.extend(matches!(outcome, Outcome::Done(_)).then_some("done"));
                 if let Outcome::Undone(reason) = outcome {
+                    let failures = ["expired", "timed out", "exhausted"].into_iter();
+                    self.seen.extend(failures.filter(|word| reason.starts_with(word.as_bytes())));
                     self.seen.extend((reason == "cancelled").then_some("cancelled"));
                     self.seen
                         .extend(reason.starts_with(b"no attempt").then_some("no attempt left"));

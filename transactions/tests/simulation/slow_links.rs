@@ -158,7 +158,7 @@ impl<P: Simulated> Measured for Commits<P> {
 
 impl Measured for Trips {
     fn measure(message: &sagas::Call) -> u64 {
-        Self { attempt_timeout: Duration::ZERO }.bytes(message)
+        Self { is_function: false, attempt_timeout: Duration::ZERO }.bytes(message)
     }
 }
 
@@ -221,7 +221,7 @@ fn count_commits<P: Simulated>(load: &Load, is_slow: bool) -> Outcome<(u64, Traf
 
 /// Runs sagas whose requests carry their input, with the default timeout.
 fn trips(load: &Load, is_slow: bool) -> Outcome<Traffic> {
-    let trips = Trips { attempt_timeout: Config::new([]).attempt_timeout };
+    let trips = Trips { is_function: false, attempt_timeout: Config::new([]).attempt_timeout };
     let mut world = load.world(trips, is_slow).with_law(AllOrNothing::default());
     let input = Bytes::from(vec![0; load.payload_bytes]);
     for number in 0..load.count.min(50) {

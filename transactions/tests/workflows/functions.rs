@@ -329,3 +329,23 @@ async fn a_crash_test_finds_a_step_that_is_not_idempotent() {
     let twice = runs.iter().find(|run| matches!(run.result, Ok(2))).unwrap().to_string();
     assert!(twice.starts_with("run with a crash after attempt 1 of the step card\n"), "{twice}");
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_timer_that_ends_during_a_step_comes_after_the_earlier_signals() {
+    let mut batch = test(async |saga| {
+        let mut end = saga.sleep(5 * SECOND);
+        let mut sum = 0;
+        loop {
+            tokio::select! {
+                () = &mut end => break,
+                item = saga.signal("item") => sum += saga.step("slow", act, &item?).await?,
+            }
+        }
+        saga.sleep(SECOND).await;
+        Ok(sum)
+    });
+    for second in [1, 2, 3, 6] {
+        batch = batch.signal_after(second * SECOND, "item", second);
+    }
+    check(batch, "12", "+slow +slow +slow").await;
+}

@@ -253,7 +253,7 @@ fn the_stored_bytes_ids_and_keys_of_functions_never_change() {
     process.submit(SagaId(2), 5);
     process.run();
     process.now = process.now + days(2);
-    process.run();
+    process.run_until(|_| false);
 
     let mut written = format!("{key} {}\n", saga_id("trip", "order-17").unwrap());
     for record in &process.log {
@@ -261,10 +261,51 @@ fn the_stored_bytes_ids_and_keys_of_functions_never_change() {
         record.encode(&mut bytes);
         written += &format!("{bytes:x} {record}\n");
     }
-    std::fs::write("/tmp/s/vector", &written).unwrap();
     let stored = include_str!("../vectors/functions.txt");
     assert_eq!(written, stored);
 
     let hex = stored.lines().skip(1).filter_map(|line| line.split(' ').next());
     assert!(hex.map(|hex| Record::decode(&mut from_hex(hex)).unwrap()).eq(process.log));
+}
+
+#[test]
+fn a_parked_function_is_not_undone_while_its_pivot_runs() {
+    let hasty = async |saga: Saga, _: u64| {
+        tokio::select! {
+            result = plain(&saga, "card").pivot() => result,
+            result = saga.signal("ok") => result,
+        }
+    };
+    let mut process = Process::new(functions(&Services::default(), hasty));
+    process.submit(ID, 0);
+    process.run_until(|task| task.step() == "card");
+    process.tasks.clear();
+    process.signal();
+
+    assert_eq!(process.run(), State::Parked(Cause::Function));
+    process.executor.resume(process.now, ID, Resolution::Undo).unwrap_err();
+}
+
+#[test]
+fn a_function_that_still_blocks_after_a_command_is_parked_again() {
+    let mut process = Process::new(functions(&Services::default(), trip));
+    process.submit(ID, 0);
+    process.tasks.clear();
+    for _ in 0..2 {
+        process.now = process.now + days(1);
+        assert_eq!(process.run(), State::Parked(Cause::Function));
+        process.executor.resume(process.now, ID, Resolution::Retry).unwrap();
+    }
+}
+
+#[test]
+fn a_signal_does_not_end_the_count_of_crashes() {
+    let mut process = Process::new(functions(&Services::default(), trip));
+    process.submit(ID, 0);
+    for _ in 0..5 {
+        process.restart();
+    }
+    process.signal();
+    process.restart();
+    assert_eq!(process.run(), State::Parked(Cause::Crashes));
 }

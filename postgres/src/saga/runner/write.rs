@@ -117,7 +117,7 @@ impl Runner {
 
         for (id, row) in locked {
             if let Some(held) = self.held.get_mut(id) {
-                held.saga.set_clock(Clock { now, wall: row.inbox.wall });
+                held.saga.set_clock(Clock { now, wall: row.inbox.wall }, now);
             }
         }
         Ok(())

@@ -31,11 +31,13 @@ impl Turns {
 }
 
 impl Saga {
-    /// Sets the clock of a function. The driver has passed all signals up to `clock.wall`.
-    pub fn set_clock(&mut self, clock: Clock) {
+    /// Sets the clock of a function. The driver has passed all signals up to its time `locked_at`.
+    pub fn set_clock(&mut self, clock: Clock, locked_at: Instant) {
         if self.is_function() {
+            let lag = clock.now.as_nanos().saturating_sub(locked_at.as_nanos());
             self.turns.clock = Some(clock);
-            self.turns.signals_until = clock.wall;
+            self.turns.signals_until =
+                Instant::from_nanos(clock.wall.as_nanos().saturating_sub(lag));
         }
     }
 
@@ -115,6 +117,13 @@ impl Saga {
         timeouts.fold(self.rules.config.attempt_timeout, Duration::max)
     }
 
+    /// Returns the time since a function has asked for the step of `task`.
+    #[must_use]
+    pub fn age_of(&self, task: &Task, now: Instant) -> Option<Duration> {
+        let planned_at = self.instance.planned_at(task.index)?;
+        Some(self.clock().to_wall(now).saturating_duration_since(planned_at))
+    }
+
     pub(super) fn clock(&self) -> Clock {
         self.turns.clock.unwrap_or_default()
     }
@@ -135,14 +144,16 @@ impl Saga {
         self.turn_due_at().into_iter().chain(deadline).min()
     }
 
-    pub(super) fn launch_turn(&mut self, wall: Instant) -> Option<Task> {
+    pub(super) fn launch_turn(&mut self, mut wall: Instant) -> Option<Task> {
         if self.turn_due_at()? > wall {
             return None;
         }
         // A timeout must not overtake a signal that has arrived in time. The next write fetches it.
-        let is_unchecked = |at| at <= wall && at > self.turns.signals_until;
-        if self.instance.wake_at().is_some_and(is_unchecked) {
-            return None;
+        if let Some(timer) = self.instance.wake_at().filter(|timer| *timer <= wall) {
+            wall = wall.min(self.turns.signals_until);
+            if timer > wall {
+                return None;
+            }
         }
 
         let attempts = &mut self.turns.attempts;

@@ -28,8 +28,8 @@ use crate::wire::{Field, take_version};
 ///               a step without its index, and the steps as above
 /// ```
 ///
-/// Only functions have version 2, and the changes that `Record` has in version 3. Their pauses count
-/// from 1970, and those of a graph from the time at which it is restored.
+/// Only functions have version 2, and the changes that `Record` has in version 3. Their pauses
+/// count from 1970, and those of a graph from the time at which it is restored.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Stored {
     /// The id of the saga.

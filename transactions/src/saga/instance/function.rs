@@ -14,7 +14,7 @@ use super::{Instance, InvalidChange, Step};
 use crate::saga::flow::{CANCELLED, EXPIRED, Input, Memory, Operation, OperationKind};
 use crate::saga::flow::{Policy, Signal, Start, Turn};
 use crate::saga::record::{Change, End};
-use crate::saga::{CommandError, Resolution, StepState};
+use crate::saga::{CommandError, Failure, Resolution, StepState};
 
 /// The state that a function adds to its `Instance`. It is empty for a graph.
 ///
@@ -34,11 +34,12 @@ pub(in crate::saga) struct Function {
     pub(super) deadline: Option<Instant>,
     /// The index of the pivot, unless it was refused.
     pivot: Option<usize>,
-    /// The active or parked steps that must not be given up.
+    /// The unfinished steps that a cancellation must await, because they may not be given up.
     pub(super) persistent_count: usize,
-    /// The number of inputs up to the last result of such a step.
+    /// The length of `inputs` after the last such step has ended. A cancellation also waits until
+    /// the function has seen so many.
     inputs_to_persistent: usize,
-    /// The message of a cancellation or of the deadline, which may wait for such a step.
+    /// Why the saga is to turn back. It stays pending while such a step is unfinished.
     pub(super) cancellation: Option<&'static str>,
     /// The value that the function has returned.
     pub(super) output: Option<Bytes>,
@@ -57,7 +58,9 @@ pub(super) struct Planned {
     pub(super) operation: Operation,
     /// The number of earlier steps with this name.
     pub(super) occurrence: u64,
-    /// Whether the function will never get the result, so that the effect must not stay.
+    /// The wall time of its turn.
+    pub(super) at: Instant,
+    /// Whether the function has dropped the future. Even a success then compensates the step.
     is_dropped: bool,
     /// Whether the step gets no further attempt.
     pub(super) is_given_up: bool,
@@ -103,7 +106,11 @@ impl Instance {
     pub(super) fn function_permits(&self, change: &Change) -> Result<(), CommandError> {
         match change {
             Change::Resumed(Resolution::Abandon) => Ok(()),
-            Change::Resumed(Resolution::Undo) if self.is_parked() && self.may_turn_back() => Ok(()),
+            Change::Resumed(Resolution::Undo)
+                if self.is_parked() && self.may_turn_back() && !self.is_pivot_succeeding() =>
+            {
+                Ok(())
+            }
             Change::Resumed(Resolution::Retry) if self.is_corrupt => Ok(()),
             Change::Resumed(resolution) if self.suits_parked_steps(*resolution) => Ok(()),
             Change::Resumed(_) => Err(CommandError::NotParked),
@@ -123,7 +130,7 @@ impl Instance {
         !self.is_closing() && !self.is_corrupt && pivot.is_none() && cancellation.is_none()
     }
 
-    /// Applies the end of a step that is neither a compensation nor parked.
+    /// Queues the final result of a step as an input of the function.
     pub(super) fn pass_to_function(&mut self, index: usize, end: End, bytes: Bytes) {
         let function = &mut self.function;
         let kind = function.operations[index].operation.kind;
@@ -147,15 +154,15 @@ impl Instance {
         }
     }
 
-    /// Makes the newest compensation before the step `end` due.
-    pub(super) fn undo_before(&mut self, end: usize) {
+    /// Makes the last needed compensation below the index `limit` due.
+    pub(super) fn undo_before(&mut self, limit: usize) {
         let needs_undo = |index: &usize| {
             let step = &self.steps[*index];
             // A saga that succeeds keeps only the effects that its function knows of.
             let is_known = step.output.is_some() && !self.function.operations[*index].is_dropped;
             step.has_effect && (self.reason.is_some() || !is_known)
         };
-        let next = (0..end).rfind(needs_undo);
+        let next = (0..limit).rfind(needs_undo);
         self.ready.extend(next);
     }
 
@@ -172,7 +179,7 @@ impl Instance {
         }
 
         for operation in &turn.operations {
-            self.plan(operation);
+            self.plan(operation, turn.at);
         }
         for &index in &turn.dropped {
             self.drop_step(index);
@@ -191,7 +198,7 @@ impl Instance {
         Ok(())
     }
 
-    fn plan(&mut self, operation: &Operation) {
+    fn plan(&mut self, operation: &Operation, at: Instant) {
         let function = &mut self.function;
         let mut occurrence = 0;
         if operation.kind.is_step() {
@@ -203,7 +210,7 @@ impl Instance {
         }
 
         let operation = operation.clone();
-        let planned = Planned { operation, occurrence, is_dropped: false, is_given_up: false };
+        let planned = Planned { operation, occurrence, at, is_dropped: false, is_given_up: false };
         function.operations.push(planned);
         self.steps.push(Step::default());
     }
@@ -239,8 +246,8 @@ impl Instance {
         let function = &mut self.function;
         function.cancellation = Some(message);
 
-        // A step without a compensation may be the last one, such as a payment. Then the saga must
-        // succeed, so the function gets that result first.
+        // Defer while a step without a compensation, such as a payment, may be the last one. The
+        // function then returns `Ok`, which beats the cancellation.
         let has_seen_results = function.inputs_to_persistent <= function.seen_inputs();
         if function.persistent_count == 0 && has_seen_results {
             self.turn_back();
@@ -265,6 +272,13 @@ impl Instance {
     fn may_turn_back(&self) -> bool {
         let is_done = |pivot: usize| self.steps[pivot].state == StepState::Done;
         !self.is_undoing && !self.function.pivot.is_some_and(is_done)
+    }
+
+    /// Returns whether the pivot still runs, or has succeeded with an output that is too long.
+    fn is_pivot_succeeding(&self) -> bool {
+        let Some(pivot) = self.function.pivot.map(|index| &self.steps[index]) else { return false };
+        let is_too_large = pivot.last_error.as_deref() == Some(&Failure::TooLarge);
+        is_too_large || (pivot.is_active && !self.is_corrupt)
     }
 
     fn suits_parked_steps(&self, resolution: Resolution) -> bool {

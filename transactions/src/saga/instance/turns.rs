@@ -6,7 +6,7 @@ use bytes::Bytes;
 use quorate_core::Instant;
 
 use super::Instance;
-use crate::saga::flow::{Assignment, Decision, Policy, TURN, TurnRequest, Work};
+use crate::saga::flow::{AT_ONCE, Assignment, Decision, Policy, TURN, TurnRequest, Work};
 use crate::saga::record::Change;
 use crate::saga::{Config, SagaId, Task};
 
@@ -18,7 +18,7 @@ impl Instance {
         id: SagaId,
         wall: Instant,
     ) -> Task {
-        let advances = self.advance_at().is_some_and(|at| at <= wall);
+        let is_new_turn = self.advance_at().is_some_and(|at| at <= wall);
         let function = &mut self.function;
         // The time of a function never goes back, even if the clock does.
         let at = function.turns.last().map_or(wall, |last| last.at.max(wall));
@@ -30,7 +30,7 @@ impl Instance {
         let request = TurnRequest {
             recorded,
             inputs: function.inputs[first_input..].to_vec(),
-            at: advances.then_some(at),
+            at: is_new_turn.then_some(at),
             free_operations: config.max_steps.saturating_sub(function.operations.len()),
             free_bytes: config.max_history_bytes.saturating_sub(self.history_bytes),
             max_value_bytes: config.max_output_bytes,
@@ -42,6 +42,10 @@ impl Instance {
 
     /// Handles a function that has matched its history. Returns the change to record.
     pub(in crate::saga) fn end_turn(&mut self, decision: Decision) -> Option<Change> {
+        if self.needs_replay() {
+            // Running steps have needed the old settings until here.
+            self.function.policies.clear();
+        }
         self.halt = None;
         self.function.is_turning = false;
         self.function.is_verified = true;
@@ -55,7 +59,7 @@ impl Instance {
 
         // The turn is discarded, so the function in memory is ahead of its history.
         self.forget_function();
-        // A cancellation has waited for a step, and that step was not the last one.
+        // If it has seen each result and has not returned, a deferred cancellation takes effect.
         let has_seen_all = turn.seen_inputs == self.function.inputs.len();
         (self.may_advance() && has_seen_all).then_some(Change::TurnedBack)
     }
@@ -66,16 +70,15 @@ impl Instance {
         self.function.is_turning = false;
         self.function.is_verified = false;
         self.function.memory = None;
-        self.function.policies.clear();
     }
 
-    /// Returns the wall time of the next turn, which is 0 if it is due in any case.
+    /// Returns the wall time of the next turn, which may be `AT_ONCE`.
     pub(in crate::saga) fn turn_at(&self) -> Option<Instant> {
         if !self.graph.is_function || self.function.is_turning || self.is_corrupt {
             return None;
         }
         if self.needs_replay() && self.active_count > 0 {
-            return Some(Instant::default());
+            return Some(AT_ONCE);
         }
         self.advance_at()
     }
@@ -101,6 +104,11 @@ impl Instance {
         Some(self.function.operations[index].operation.to_string())
     }
 
+    /// Returns the wall time at which a function has asked for a step.
+    pub(in crate::saga) fn planned_at(&self, index: usize) -> Option<Instant> {
+        Some(self.function.operations.get(index)?.at)
+    }
+
     pub(in crate::saga) fn policy(&self, index: usize) -> Policy {
         self.function.policies.get(&index).copied().unwrap_or_default()
     }
@@ -112,7 +120,7 @@ impl Instance {
         let work = Work::Attempt {
             name: Arc::clone(&planned.operation.name),
             occurrence: planned.occurrence,
-            // A step often fails because its timeout is too short. Its compensation must not.
+            // A compensation has the default timeout, because the step's own may be why it failed.
             timeout: self.policy(index).timeout.filter(|_| !self.is_undoing),
         };
         Task {
@@ -144,10 +152,10 @@ impl Instance {
     fn advance_at(&self) -> Option<Instant> {
         let function = &self.function;
         let has_news = function.turns.is_empty() || function.inputs.len() > function.seen_inputs();
-        if has_news && self.may_advance() { Some(Instant::default()) } else { self.wake_at() }
+        if has_news && self.may_advance() { Some(AT_ONCE) } else { self.wake_at() }
     }
 
-    /// A function stands still while its cancellation waits for a step, so that it adds no more.
+    /// There is no new turn while a cancellation is deferred, so that no new step begins.
     const fn may_advance(&self) -> bool {
         let function = &self.function;
         let is_cancelling = function.cancellation.is_some() && function.persistent_count > 0;

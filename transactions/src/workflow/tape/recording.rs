@@ -55,10 +55,10 @@ impl Tape {
             Some(Err(_)) => "fails",
             None => "waits",
         };
-        let then = describe(recorded.result.as_ref());
-        let now = describe(result);
-        if now != then {
-            return Err(mismatch(&format!("the function {now} where its history {then}")));
+        let recorded_end = describe(recorded.result.as_ref());
+        let end = describe(result);
+        if end != recorded_end {
+            return Err(mismatch(&format!("the function {end} where its history {recorded_end}")));
         }
 
         if self.take_dropped(result.is_some()) != recorded.dropped
@@ -85,8 +85,9 @@ impl Tape {
         self.mode = Mode::Suspended;
         let dropped = self.take_dropped(result.is_some());
         let signal = self.waits.values().find_map(BTreeSet::first);
-        let awaited = signal.or_else(|| self.timers.due(Instant::from_nanos(u64::MAX)).next());
-        let has_running_step = self.open_steps.iter().any(|it| self.slots[*it].answer.is_none());
+        let earliest_timer = self.timers.earliest().and_then(|at| self.timers.due(at).next());
+        let awaited = signal.or(earliest_timer);
+        let has_running_step = self.open_steps.iter().any(|it| self.slots[*it].waker.is_some());
 
         if self.pivot.is_some_and(|pivot| dropped.contains(&pivot)) {
             return Err(misuse("the function drops its pivot: await the result"));
@@ -112,7 +113,7 @@ impl Tape {
         })
     }
 
-    /// Returns whether the saga takes the new code of a patch. The first call decides for all.
+    /// Returns whether the saga takes the new code of a patch. Later calls get the same answer.
     pub(in crate::workflow) fn patch(&mut self, kind: OperationKind, name: &str) -> bool {
         if let Some(is_patched) = self.patches.get(name) {
             return *is_patched;
@@ -150,6 +151,7 @@ impl Tape {
     }
 
     fn operation_for(&self, request: &Request) -> Operation {
+        // In a request, `Persistent` stands for any step but the pivot.
         let kind = match request.kind {
             OperationKind::Persistent if request.code.undo.is_some() => OperationKind::Undoable,
             OperationKind::Persistent if self.pivot.is_some() => OperationKind::Retryable,
@@ -220,7 +222,7 @@ impl Tape {
 }
 
 impl Request {
-    /// Returns the index of the best record for this request, whose own form is `asked`.
+    /// Finds an unmatched operation that equals `asked`, or else one with an equivalent input.
     fn find(
         &self,
         asked: &Operation,
@@ -271,7 +273,7 @@ impl Room {
 
 impl Slot {
     const fn new(operation: Operation) -> Self {
-        Self { operation, code: None, answer: None, waker: None }
+        Self { operation, code: None, waker: None }
     }
 }
 
