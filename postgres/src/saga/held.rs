@@ -104,10 +104,10 @@ impl Held {
 
         match attempt.reply {
             Reply::Attempt(_) if attempt.is_doubtful => {
-                self.saga.park_undo(&attempt.task, DOUBTFUL)
+                self.saga.park_undo(&attempt.task, DOUBTFUL);
             }
             Reply::Attempt(result) => {
-                self.saga.complete(now, &attempt.task, result, attempt.detail)
+                self.saga.complete(now, &attempt.task, result, attempt.detail);
             }
             Reply::Turn(result) => {
                 self.counts_turn = false;

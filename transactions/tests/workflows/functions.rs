@@ -1,6 +1,5 @@
 //! The meaning of functions. Each case holds with a crash at each point.
 
-use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
@@ -294,14 +293,15 @@ async fn a_patch_adds_a_step_for_the_sagas_that_have_not_passed_it() {
 }
 
 #[tokio::test(start_paused = true)]
+#[expect(clippy::disallowed_types, reason = "its random order is the subject")]
 async fn an_input_may_gain_a_field_and_reorder_a_map_but_not_a_list() {
     #[derive(Deserialize, Serialize)]
     struct Old {
-        map: HashMap<u8, u8>,
+        map: std::collections::HashMap<u8, u8>,
     }
     #[derive(Deserialize, Serialize)]
     struct New {
-        map: HashMap<u8, u8>,
+        map: std::collections::HashMap<u8, u8>,
         note: Option<String>,
     }
     async fn pass(saga: Saga, input: impl workflow::Value + Sync) -> Result<u64, Failed> {
