@@ -52,6 +52,7 @@ use sqlx::{PgConnection, PgTransaction};
 
 pub use self::handle::Handle;
 use crate::Database;
+use crate::config::seconds;
 use crate::link::Session;
 pub use crate::saga::Config;
 use crate::saga::{SagaId, Sagas};
@@ -98,7 +99,11 @@ impl Workflows {
             async move { Ok(registry.perform(task).await) }.boxed()
         };
         let sagas = Sagas::launch(database, config, Box::new(act)).await?;
-        Ok(Self { sagas, registry, trace: None })
+        let workflows = Self { sagas, registry, trace: None };
+
+        // After an error, these sagas only wait for their next try.
+        _ = database.in_time(workflows.retry_parked()).await;
+        Ok(workflows)
     }
 
     /// Returns a clone whose new sagas pass a W3C trace on to their [steps](Step::trace).
@@ -165,6 +170,16 @@ impl Workflows {
     /// Waits for the running attempts, and hands their sagas over, as [`Sagas::stop`] does.
     pub async fn stop(&self) {
         self.sagas.stop().await;
+    }
+
+    /// Makes the sagas due that their function has parked, because this replica may have a new one.
+    async fn retry_parked(&self) -> sqlx::Result<()> {
+        let rules = &self.sagas.context.rules;
+        let hashes = Vec::from_iter(rules.hashes().map(u128::to_be_bytes));
+        let mut tx = Session::pooled(self.database()).await?;
+        let retry = tx.query(RETRY_PARKED).bind(hashes).bind(seconds(rules.max_turn_pause()));
+        retry.execute(tx.connection()).await?;
+        tx.commit().await
     }
 
     fn prepare<'a>(
@@ -247,3 +262,11 @@ const SUBMIT: &str = "
 
 /// `for key share` writes WAL, so the commit of a repeat also waits for a synchronous standby.
 const FIRST_INPUT: &str = "select input from {schema}.sagas where id = $1::numeric for key share";
+
+/// The range of `run_at` leaves out most sleeping sagas.
+const RETRY_PARKED: &str = "
+    update {schema}.saga_queue set run_at = statement_timestamp() where id = any(array(
+        select id from {schema}.saga_queue
+        where definition = any($1) and not is_suspect and is_parked and owner is null and run_at
+            between statement_timestamp() and statement_timestamp() + make_interval(secs => $2)
+        for no key update skip locked))";

@@ -214,3 +214,17 @@ async fn an_old_saga_trusts_the_compensation_of_a_recent_step() {
     let _worker = stage.start(functions(&Services::default(), trip)).await;
     assert!(matches!(result(&saga).await, Err(Error::Failed(_))));
 }
+
+#[tokio::test]
+async fn the_start_of_a_corrected_function_continues_its_parked_sagas() {
+    let Some(mut stage) = Stage::new().await else { return };
+    crate::script::long_pauses(&mut stage.config);
+    let wrong = async |saga: Saga, ()| plain(&saga, "").await;
+    let sagas = stage.start(functions(&Services::default(), wrong)).await;
+    assert!(matches!(sagas.run::<u64>("trip", "1", ()).await, Err(Error::Parked { .. })));
+    sagas.stop().await;
+
+    let right = async |saga: Saga, ()| plain(&saga, "a").await;
+    let sagas = stage.start(functions(&Services::default(), right)).await;
+    until(&sagas.saga("trip", "1"), ": done").await;
+}

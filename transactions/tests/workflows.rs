@@ -10,7 +10,9 @@ use std::sync::mpsc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use quorate_transactions::workflow::{Config, Error, Functions, Handle, StartError, Workflows};
+use quorate_transactions::workflow::{
+    Cause, Config, Error, Functions, Handle, StartError, Workflows,
+};
 use tempfile::TempDir;
 
 use self::services::{Saga, Services};
@@ -88,4 +90,42 @@ async fn a_function_that_blocks_is_reported_and_holds_up_no_other() {
     release.send(7).unwrap();
     until(&saga, ": done").await;
     assert_eq!(sagas.parked(1).await.unwrap(), []);
+}
+
+#[tokio::test]
+async fn an_accepted_copy_parks_its_open_sagas_even_if_no_record_is_missing() {
+    let mut stage = Stage::new().await.unwrap();
+    let services = Services::default();
+    let sagas = stage.start(functions(&services, trip)).await;
+    until(&sagas.submit("trip", "1", FOREVER).await.unwrap(), stories::ASLEEP).await;
+    sagas.stop().await;
+
+    for accepts in [true, false] {
+        stage.config.accept_lost_records = accepts;
+        let saga = stage.start(functions(&services, trip)).await.saga("trip", "1");
+        saga.signal("ok", 1).await.unwrap();
+        assert!(matches!(result(&saga).await, Err(Error::Parked { cause: Cause::Corrupt, .. })));
+    }
+    assert_eq!(services.effects(), "+flight");
+}
+
+#[tokio::test]
+async fn a_stop_is_no_crash_and_the_cause_of_parking_outlasts_restarts() {
+    let stage = Stage::new().await.unwrap();
+    let hanging = async |saga: Saga, ()| services::plain(&saga, "hanging").await;
+    for start in 1..=14 {
+        let sagas = stage.start(functions(&Services::default(), hanging)).await;
+        let saga = sagas.submit("trip", "1", ()).await.unwrap();
+        if start < 12 {
+            until(&saga, "running, at hanging, attempt 1").await;
+        } else {
+            assert!(matches!(
+                result(&saga).await,
+                Err(Error::Parked { cause: Cause::Crashes, .. })
+            ));
+        }
+        if start <= 7 {
+            sagas.stop().await;
+        }
+    }
 }

@@ -94,6 +94,7 @@ fn an_old_copy_runs_no_step_until_an_operator_accepts_it() {
     for id in [2, 3] {
         let accepted = Machine::start(&world, Steps::End);
         world.time.run(accepted.sagas.start(SagaId(id), "trip", "")).unwrap();
+        assert_eq!(world.time.run(accepted.sagas.parked()).unwrap(), [SagaId(1)]);
         world.crash(1);
     }
 }
@@ -185,4 +186,27 @@ fn a_restore_at_all_hosts_needs_no_further_consent() {
     let _peers = [2, 3].map(|id| world.start(config(id)));
     let restored = Machine::start(&world, Steps::End);
     world.time.run(restored.sagas.start(SagaId(2), "trip", "")).unwrap();
+}
+
+#[test]
+fn a_function_sleeps_across_a_crash_of_its_host() {
+    use quorate_transactions::workflow::{Functions, Saga, State, Workflows};
+
+    let world = World::new(7);
+    let _peers = [2, 3].map(|id| world.start(first_config(id)));
+    let nap = async |saga: Saga, seconds: u64| {
+        saga.sleep(std::time::Duration::from_secs(seconds)).await;
+        Ok(())
+    };
+    for state in [State::Waiting, State::Done] {
+        let host = world.start(config(1));
+        let opening = Workflows::on(&host, "sagas", Functions::new().with("nap", nap));
+        let sagas = world.time.run(opening).unwrap();
+        world.pass(12);
+
+        let saga = world.time.run(sagas.submit("nap", "1", 25)).unwrap();
+        world.pass(8);
+        assert_eq!(world.time.run(saga.status()).unwrap().state, state);
+        world.crash(1);
+    }
 }

@@ -79,6 +79,8 @@ pub struct Config {
     /// Whether the executor starts although a record is missing. It then parks all open sagas,
     /// because each may have lost a record. Set it for one start only. Default: `false`.
     pub salvage: bool,
+    /// Parks all open sagas, because the log may have lost its end, which leaves no gap.
+    pub(crate) may_be_old_copy: bool,
 }
 
 /// Why an executor cannot start. Nothing has run.
@@ -174,6 +176,7 @@ impl Config {
             rewrite_after: 4096,
             rereads_log: true,
             salvage: false,
+            may_be_old_copy: false,
         }
     }
 
@@ -220,5 +223,5 @@ quorate_core::serde_settings! {
         rereads_log: bool,
         salvage: bool,
     }
-    skipped { definitions }
+    skipped { definitions, may_be_old_copy }
 }

@@ -17,7 +17,7 @@ use self::function::Turns;
 pub use self::stored::{Digest, RestoreError, Stored};
 use super::attempt::{Launch, Sequel};
 use super::definition::Graph;
-use super::flow::TURN_NAME;
+use super::flow::{CRASHED, TURN_NAME};
 use super::instance::Instance;
 use super::message::shortened;
 use super::record::{Change, End};
@@ -307,7 +307,7 @@ impl Saga {
         if crashes >= self.rules.max_crashes && !self.instance.is_stopped(index) {
             attempts.unanswered = 0;
             if self.instance.parkable().contains(&index) {
-                self.end_step(index, End::Parked);
+                self.change(Change::Step { index, end: End::Parked, bytes: CRASHED.into() });
             } else {
                 attempts.is_halted = true;
             }

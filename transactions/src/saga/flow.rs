@@ -173,3 +173,6 @@ pub(crate) const CANCELLED: &str = "cancelled";
 
 /// The message of a saga that its deadline has turned back.
 pub(crate) const EXPIRED: &str = "expired";
+
+/// The message of a step that its crashes have parked.
+pub(crate) const CRASHED: &str = "max_crashes";

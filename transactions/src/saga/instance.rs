@@ -11,7 +11,7 @@ use quorate_core::{Instant, WriteId};
 
 use self::function::Function;
 use super::definition::{Graph, Kind, Vertex, hash};
-use super::flow::{CANCELLED, Cause, Halt, OperationKind, Start, TURN};
+use super::flow::{CANCELLED, CRASHED, Cause, Halt, OperationKind, Start, TURN};
 use super::record::{Change, End, Finished};
 use super::{CommandError, Failure, Outcome, Resolution, SagaId, StepState, Task};
 
@@ -185,13 +185,15 @@ impl Instance {
 
     /// Returns why the saga is parked.
     pub(super) fn cause(&self) -> Option<Cause> {
-        let is_too_large =
-            |step: &Step| step.is_parked && step.last_error.as_deref() == Some(&Failure::TooLarge);
+        let is_parked_for = |failure| {
+            self.steps.iter().any(|it| it.is_parked && it.last_error.as_deref() == Some(failure))
+        };
         match &self.halt {
             Some(halt) => Some(halt.cause),
             None if !self.is_stuck() => None,
             None if self.is_corrupt || self.parked_count == 0 => Some(Cause::Corrupt),
-            None if self.steps.iter().any(is_too_large) => Some(Cause::TooLarge),
+            None if is_parked_for(&Failure::Crashed) => Some(Cause::Crashes),
+            None if is_parked_for(&Failure::TooLarge) => Some(Cause::TooLarge),
             None => Some(Cause::Step),
         }
     }
@@ -433,6 +435,7 @@ impl Step {
         let failure = match end {
             End::Refused | End::RefusedLate => Failure::Refused(bytes.clone()),
             End::TooLarge => Failure::TooLarge,
+            End::Parked if bytes == CRASHED => Failure::Crashed,
             End::Exhausted | End::Parked if !bytes.is_empty() => {
                 Failure::Error(String::from_utf8_lossy(bytes).into())
             }

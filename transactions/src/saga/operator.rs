@@ -86,7 +86,7 @@ impl Instance {
         match command {
             Change::Resumed(Resolution::Retry) if self.halt.is_some() => Ok(None),
             Change::Resumed(Resolution::Undo) if self.halt.is_some() => {
-                self.accept(Change::Cancelled)
+                self.accept(Change::Cancelled).map_err(|_| refusal)
             }
             _ => Err(refusal),
         }

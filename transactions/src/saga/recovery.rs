@@ -200,10 +200,12 @@ impl Executor {
         if writers.owner > self.config.owner {
             return Err(ConfigError::Replaced(writers.owner));
         }
-        if let Some(sequence) = self.journal.missing() {
-            if !self.config.salvage {
-                return Err(ConfigError::Incomplete(sequence));
-            }
+        if let Some(sequence) = self.journal.missing()
+            && !self.config.salvage
+        {
+            return Err(ConfigError::Incomplete(sequence));
+        }
+        if self.journal.missing().is_some() || self.config.may_be_old_copy {
             for saga in sagas.values_mut() {
                 saga.is_disputed = true;
             }

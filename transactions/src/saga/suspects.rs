@@ -17,9 +17,9 @@ use std::time::Duration;
 
 use quorate_core::{Deadlines, Instant};
 
-use super::flow::{Cause, Halt};
+use super::flow::{CRASHED, Cause, Halt};
 use super::instance::Step;
-use super::record::{End, Entry};
+use super::record::{Change, End, Entry};
 use super::{AfterWrite, Executor, Failure, SagaId};
 
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -145,6 +145,19 @@ impl Executor {
         self.admit_suspects();
     }
 
+    /// Ends the count of each running saga, because this stop is no crash.
+    #[cfg(feature = "hosted")]
+    pub(crate) fn note_clean_stop(&mut self) {
+        let running = self.open.iter().filter(|(id, saga)| {
+            let has_work = saga.active_count > 0 || saga.function.is_turning;
+            has_work && saga.halt.is_none() && !self.suspects.is_waiting(**id)
+        });
+        for id in Vec::from_iter(running.map(|(id, _)| *id)) {
+            self.write_changes(id);
+            self.persist_crashes(id, 0);
+        }
+    }
+
     pub(super) fn persist_crashes(&mut self, id: SagaId, count: u32) {
         if let Some(saga) = self.open.get(&id) {
             self.persist(id, saga.number, Entry::Crashes(count));
@@ -164,7 +177,7 @@ impl Executor {
         self.halt(id, Halt::new(Cause::Crashes, Failure::Crashed.to_string()));
         // These steps then also take the resolutions `Forward` and `Skip`.
         for &index in &parkable {
-            self.end_step(id, index, End::Parked);
+            self.change(id, Change::Step { index, end: End::Parked, bytes: CRASHED.into() });
         }
         if !parkable.is_empty() {
             self.persist_crashes(id, count);

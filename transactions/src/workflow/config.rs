@@ -14,8 +14,8 @@ pub struct Config {
     /// Begins a new log if `data` is missing or empty. Turn it off after the first start, so that a
     /// mistyped path or an unmounted disk fails the start. Default: `true`.
     pub creates_directory: bool,
-    /// Starts on a log with corrupt or missing records. Set it for one start. All open sagas are
-    /// then parked as [`Corrupt`](super::Cause::Corrupt). Default: `false`.
+    /// Set it for one start on a restored backup, or on a log with corrupt records. All open sagas
+    /// are then parked as [`Corrupt`](super::Cause::Corrupt). Default: `false`.
     pub accept_lost_records: bool,
     /// The retries, the limits and the retention. Its `definitions` are ignored.
     ///

@@ -70,6 +70,7 @@ impl Error {
     pub(super) fn of_call<E: Into<Self> + std::error::Error>(error: CallError<E>) -> Self {
         match error {
             CallError::Refused(refusal) => refusal.into(),
+            CallError::Ended => Self::Unavailable("the sagas have stopped: see `problems`".into()),
             other => Self::Unavailable(other.to_string().into()),
         }
     }

@@ -6,7 +6,7 @@ use sha2::{Digest as _, Sha256};
 
 pub use super::functions::Registry;
 use super::value::{self, Comparison};
-use super::{Entry, Error, Failed, State, Status, Value, history};
+use super::{Cause, Entry, Error, Failed, State, Status, Value, history};
 use crate::saga::flow::Signal;
 use crate::saga::record::Change;
 use crate::saga::{Outcome, SagaId};
@@ -98,8 +98,9 @@ pub fn check_not_parked(status: Status) -> Result<(), Error> {
         State::Abandoned => Err(Error::Abandoned),
         State::Parked(cause) => {
             let error = status.last_error.unwrap_or_else(|| "it waits for an operator".to_owned());
+            let what = if status.is_undoing { "undoing step" } else { "step" };
             let reason = match status.step {
-                Some(step) if cause == super::Cause::Step => format!("step {step}: {error}"),
+                Some(step) if cause == Cause::Step => format!("{what} {step}: {error}"),
                 _ => error,
             };
             Err(Error::Parked { cause, reason })

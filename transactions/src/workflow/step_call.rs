@@ -29,8 +29,9 @@ use crate::saga::record::End;
 /// | neither | until it is done or refused | |
 /// | [`pivot`](Self::pivot), or follows one | without end, or `attempts` times | parks the saga |
 ///
-/// A cancellation, a deadline, or dropping this future ends the attempts in the first two rows. The
-/// saga always awaits any other step, because nothing could remove its effect.
+/// In the first two rows, no further attempt begins after a cancellation, a deadline, or the drop
+/// of this future. The compensations wait for a running attempt, up to its timeout; only a command
+/// on PostgreSQL drops it. Any other step is always repeated, because its effect could stay.
 #[must_use = "a step does nothing unless it is awaited"]
 pub struct StepCall<'a, S, I, O> {
     state: &'a Arc<S>,

@@ -37,7 +37,7 @@ impl Workflows {
     /// # Errors
     ///
     /// [`StartError`] if a setting or a name is invalid, or the directory is in use, damaged, or
-    /// has other data.
+    /// has another kind of log.
     pub async fn start<S: Send + Sync + 'static>(
         config: impl Into<Config>,
         functions: Functions<S>,
@@ -151,8 +151,9 @@ impl Workflows {
     }
 
     /// Drops the running attempts, and waits until the directory is free. The next start repeats
-    /// these attempts.
+    /// these attempts. Any other end counts towards `max_crashes`.
     pub async fn stop(&self) {
+        _ = self.running.at_once(|executor, _| executor.note_clean_stop()).await;
         self.running.stop().await;
     }
 

@@ -349,3 +349,12 @@ async fn a_timer_that_ends_during_a_step_comes_after_the_earlier_signals() {
     }
     check(batch, "12", "+slow +slow +slow").await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_some_around_nothing_stays_a_some() {
+    let echo = test(async |saga| {
+        let value = (Some(()), Some(None::<u8>));
+        Ok((saga.step("echo", async |_, value| Ok(value), &value).await? == value).into())
+    });
+    check(echo, "1", "").await;
+}

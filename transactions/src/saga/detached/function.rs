@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use quorate_core::Instant;
 
-use super::{Attempts, Saga};
+use super::{Attempts, Rules, Saga};
 use crate::retry::pause;
 use crate::saga::Task;
 use crate::saga::flow::{Cause, Clock, Decision, Halt, Signal};
@@ -27,6 +27,14 @@ impl Turns {
     pub(super) fn reset(&mut self) {
         self.attempts = Attempts::default();
         self.failures = 0;
+    }
+}
+
+impl Rules {
+    /// Returns the longest pause before a failed turn is repeated.
+    #[must_use]
+    pub const fn max_turn_pause(&self) -> Duration {
+        self.config.max_pause.saturating_mul(PARKED_PAUSE_FACTOR)
     }
 }
 
@@ -67,7 +75,7 @@ impl Saga {
 
         let failures = self.turns.failures.saturating_add(1);
         let config = &self.rules.config;
-        let max_pause = config.max_pause.saturating_mul(PARKED_PAUSE_FACTOR);
+        let max_pause = self.rules.max_turn_pause();
         let pause = pause(config.min_pause, max_pause, self.instance.number, failures);
         let due_at = self.clock().to_wall(now) + pause;
         self.turns.failures = failures;

@@ -179,7 +179,9 @@ impl Saga {
             let cause = Digest::take(&mut input)?.cause;
             let is_parked_as_whole = bool::take(&mut input)?;
             self.turns.failures = u32::take(&mut input)?;
-            self.turns.attempts = Attempts::take(origin, &mut input)?;
+            // A driver loads the saga before the end of this pause only if the code may be new.
+            self.turns.attempts =
+                Attempts { due_at: origin, ..Attempts::take(origin, &mut input)? };
 
             let halt = cause.map(|cause| Halt::new(cause, &self.turns.attempts.last_error));
             self.instance.halt = halt.filter(|_| is_parked_as_whole);

@@ -36,7 +36,7 @@ impl Sagas {
     /// The table of the part has priority over `config`. It may have `attempt_timeout`,
     /// `min_pause`, `max_pause`, `retention`, `max_running`, `max_running_per_step`, `max_open`,
     /// `max_known`, `max_bytes`, `max_steps`, `max_history_bytes` and `max_signals`. Its
-    /// `accept_lost_records` also sets [`Config::salvage`].
+    /// `accept_lost_records` parks all open sagas, and so does a restore or a recovery.
     ///
     /// # Errors
     ///
@@ -122,7 +122,8 @@ pub(crate) async fn start_executor(
 
     let (dispatcher, queue) = Dispatcher::new(&config);
     let running = Running::start_streaming(directory, protocol, move |boot, records| {
-        config.salvage |= boot.has_lost_records;
+        config.may_be_old_copy = boot.config.accept_lost_records;
+        config.salvage |= config.may_be_old_copy;
         let writer = Some(writer_id(boot.seed));
         let clock = read_clock(boot.environment.runtime());
         Ok((Executor::with_writer(config, writer, records, clock)?, dispatcher))
@@ -200,6 +201,10 @@ impl Family<Executor, Dispatcher> for SagasPart {
         let parked = executor.parked().count() as u64;
         gauge("sagas_open", "Sagas that run, or are parked", executor.open.len() as u64)
             + &gauge("sagas_parked", "Sagas that need an operator", parked)
+    }
+
+    fn prepare_stop(executor: &mut Executor, _: &mut Dispatcher) {
+        executor.note_clean_stop();
     }
 
     fn ping(&self) -> BoxFuture<'_, ()> {
