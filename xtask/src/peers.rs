@@ -28,6 +28,10 @@ pub fn run(root: &Path, names: &[&str], quick: bool, json: bool) -> Result<(), S
     if names.is_empty() || names.iter().any(|it| NEED_KCAT.contains(it)) {
         clients::install(root, "kcat", &["KCAT_BIN", "RDKAFKA_LIBRARY"], &mut cargo)?;
     }
+    let needs_dbos = names.is_empty() || names.iter().any(|it| NEED_DBOS.contains(it));
+    if needs_dbos && env::var_os("DBOS_MODULES").is_none() {
+        clients::install(root, "dbos", &["DBOS_MODULES"], &mut cargo)?;
+    }
     let needs_etcd = names.is_empty() || names.iter().any(|it| NEED_ETCD.contains(it));
     if needs_etcd && env::var_os("ETCD_BIN").is_none() {
         clients::install(root, "etcd", &["ETCD_BIN"], &mut cargo)
@@ -122,6 +126,7 @@ const README: &str = "README.md";
 const HEADLINE_CHART: &str = "benches/peers/headline.svg";
 
 const NEED_KCAT: &[&str] = &["kafka", "kafka-kcat"];
+const NEED_DBOS: &[&str] = &["postgres", "postgres-functions"];
 const NEED_ETCD: &[&str] = &[
     "coordination",
     "etcd",

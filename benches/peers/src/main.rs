@@ -20,7 +20,7 @@ mod coordination;
 #[cfg(feature = "libraries")]
 mod crdt;
 mod etcd;
-#[cfg(feature = "transactions")]
+#[cfg(any(feature = "postgres", feature = "transactions"))]
 mod folder;
 mod kafka;
 mod members;
@@ -200,6 +200,8 @@ const PARTS: &[(&str, Run)] = &[
     ("node-secured", node::run_secured),
     #[cfg(feature = "partitioning")]
     ("partitioning-ring", partitioning::run_ring),
+    #[cfg(feature = "postgres")]
+    ("postgres-functions", postgres::run_functions),
     ("replication-appends", replication::appends),
     ("replication-quorum", replication::quorum::run),
     ("replication-tree", replication::tree::run),

@@ -1,6 +1,9 @@
-//! Sagas, the outbox and guarded requests on one PostgreSQL server, against dtmrs, pgmq and
+//! Sagas, the outbox and guarded requests on one PostgreSQL server, against dtmrs, DBOS, pgmq and
 //! pgbench. `postgres/method.md` describes the rows.
 
+mod dbos;
+mod directory;
+mod functions;
 mod guard;
 mod load;
 mod outbox;
@@ -19,8 +22,22 @@ use quorate_postgres::BoxError;
 use self::queue::{Acknowledgment, Queue};
 use self::tables::Tables;
 use crate::report::{Peer, Results, Row, median, peer, short};
+use crate::rounds::Spread;
 
 pub fn run(is_quick: bool) -> io::Result<Results> {
+    let mut results = on_new_server(is_quick, compare)?;
+    results.add(run_functions(is_quick)?);
+    Ok(results)
+}
+
+pub fn run_functions(is_quick: bool) -> io::Result<Results> {
+    on_new_server(is_quick, functions::compare).map(Results::from)
+}
+
+fn on_new_server<T>(
+    is_quick: bool,
+    compare: impl AsyncFnOnce(&Server, Size) -> Result<T>,
+) -> io::Result<T> {
     let Some(server) = Server::with_settings(&[]) else {
         return Err(io::Error::other("the family `postgres` needs PostgreSQL and pgbench"));
     };
@@ -39,6 +56,9 @@ struct Size {
     sparse_events: usize,
     /// The number of finished sagas, of sent events and of keys in the filled tables.
     old_rows: i64,
+    sleepers: i64,
+    /// The time in which Node.js optimizes the code of DBOS.
+    warm_up_time: Duration,
 }
 
 async fn compare(server: &Server, size: Size) -> Result<Results> {
@@ -80,8 +100,8 @@ impl Comparison {
         let pool = self.empty.database.pool();
         let [filled, ours, inline, embedded] = self
             .medians([
-                &|| Box::pin(sagas::ours(&self.filled, time)),
-                &|| Box::pin(sagas::ours(&self.empty, time)),
+                &|| Box::pin(sagas::ours(&self.filled, sagas::CALLERS, time)),
+                &|| Box::pin(sagas::ours(&self.empty, sagas::CALLERS, time)),
                 &|| Box::pin(sagas::dtmrs_inline(url, pool, time)),
                 &|| Box::pin(sagas::dtmrs_embedded(url, pool, time)),
             ])
@@ -141,24 +161,7 @@ impl Comparison {
     }
 
     fn add_row(&mut self, row: String, goal: Goal, ours: f64, peer_value: f64) {
-        let Goal { peer: Peer { name: peer, version, target }, floor } = goal;
-        let verdict = if peer_value / ours >= floor { "met" } else { "missed" };
-        let rates = format!("{:.0} and {:.0} a second", 1e9 / ours, 1e9 / peer_value);
-        let note = format!("{rates} (floor {floor:?} {verdict})");
-        let family = "postgres";
-        let unit = "ns";
-        self.rows.push(Row {
-            family,
-            row,
-            peer,
-            version,
-            unit,
-            ours,
-            peer_value,
-            spread: None,
-            target,
-            note,
-        });
+        self.rows.push(goal.row(row, &[ours], &[peer_value]));
     }
 
     async fn latencies(&self) -> Result<String> {
@@ -171,24 +174,55 @@ impl Comparison {
         Ok(table)
     }
 
-    /// Returns the median of each side. Every other round runs the sides in reverse order.
+    /// Returns the median of each side.
     async fn medians<const N: usize>(&self, sides: [Side<'_, '_>; N]) -> Result<[f64; N]> {
-        let mut times = [const { Vec::new() }; N];
-        let mut order = Vec::from_iter(0..N);
-        for _ in 0..self.size.rounds {
-            for &side in &order {
-                times[side].push(sides[side]().await?);
-            }
-            order.reverse();
-        }
-        Ok(times.map(median))
+        Ok(in_turns(self.size.rounds, sides).await?.map(median))
     }
+}
+
+/// Returns the times of each side. Every other round runs the sides in reverse order.
+async fn in_turns<const N: usize>(
+    rounds: usize,
+    sides: [Side<'_, '_>; N],
+) -> Result<[Vec<f64>; N]> {
+    let mut times = [const { Vec::new() }; N];
+    let mut order = Vec::from_iter(0..N);
+    for _ in 0..rounds {
+        for &side in &order {
+            times[side].push(sides[side]().await?);
+        }
+        order.reverse();
+    }
+    Ok(times)
 }
 
 struct Goal {
     peer: Peer,
     /// The smallest acceptable ratio.
     floor: f64,
+}
+
+impl Goal {
+    /// Returns the row for the times of all rounds.
+    fn row(&self, name: String, our_times: &[f64], their_times: &[f64]) -> Row {
+        let Peer { name: peer, version, target } = self.peer;
+        let ours = median(our_times.to_vec());
+        let peer_value = median(their_times.to_vec());
+        let mut row = Row {
+            family: "postgres",
+            row: name,
+            peer,
+            version,
+            unit: "ns",
+            ours,
+            peer_value,
+            spread: Spread::of(our_times, their_times),
+            target,
+            note: format!("{:.0} and {:.0} a second", 1e9 / ours, 1e9 / peer_value),
+        };
+        row.note_floor(self.floor);
+        row
+    }
 }
 
 fn bounds_header(name: &str, value: &str) -> String {
@@ -212,6 +246,8 @@ const FULL: Size = Size {
     backlog_events: 50_000,
     sparse_events: 300,
     old_rows: 1_000_000,
+    sleepers: 1_000_000,
+    warm_up_time: Duration::from_secs(20),
 };
 
 const QUICK: Size = Size {
@@ -220,4 +256,6 @@ const QUICK: Size = Size {
     backlog_events: 20_000,
     sparse_events: 30,
     old_rows: 20_000,
+    sleepers: 20_000,
+    warm_up_time: Duration::from_secs(1),
 };

@@ -48,6 +48,9 @@ struct Arguments {
     /// Only installs etcd for a comparison of speed, and prints its path.
     #[arg(long, hide = true)]
     install_etcd: bool,
+    /// Only installs DBOS for a comparison of speed, and prints its path.
+    #[arg(long, hide = true)]
+    install_dbos: bool,
 }
 
 /// Selects the cases to run.
@@ -91,6 +94,11 @@ fn run(arguments: &Arguments) -> Result<(), String> {
         let kcat = kafka::Kcat::install(&installer)?;
         println!("KCAT_BIN={}", kcat.program.display());
         println!("RDKAFKA_LIBRARY={}", kcat.library.display());
+        return Ok(());
+    }
+    if arguments.install_dbos {
+        let modules = installer.npm("dbos", &["@dbos-inc/dbos-sdk@5.3.0"])?;
+        println!("DBOS_MODULES={}", modules.display());
         return Ok(());
     }
     if arguments.install_etcd {

@@ -1,4 +1,4 @@
-//! Sagas of three steps. The public functions return nanoseconds for a saga.
+//! Sagas of three steps. The public async functions return nanoseconds for a saga.
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicI64, Ordering};
@@ -18,19 +18,18 @@ use super::Result;
 use super::load::{nanoseconds_each, repeat, wait_until};
 use super::tables::{self, Tables};
 
-pub async fn ours(tables: &Tables, time: Duration) -> Result<f64> {
+pub async fn ours(tables: &Tables, callers: usize, time: Duration) -> Result<f64> {
     tables.reset().await?;
     let done_before = tables.count(OURS_DONE).await?;
-    let saga = Definition::new("saga").step("a", &[]).step("b", &["a"]).step("c", &["b"]);
     let act = |_| async {
-        STEPS.fetch_add(1, Ordering::Relaxed);
+        count_step();
         Ok(Answer::Done(Bytes::new()))
     };
-    let sagas = Sagas::start(&tables.database, Config::new([saga]), act).await?;
+    let sagas = Sagas::start(&tables.database, Config::new([definition()]), act).await?;
     let shared = sagas.clone();
     let pool = tables.database.pool().clone();
     let start = Instant::now();
-    let count = repeat(CALLERS, time, move |id| {
+    let count = repeat(callers, time, move |id| {
         let sagas = shared.clone();
         let pool = pool.clone();
         async move {
@@ -48,6 +47,10 @@ pub async fn ours(tables: &Tables, time: Duration) -> Result<f64> {
     assert_eq!(tables.count(OURS_DONE).await? - done_before, count);
     check_steps(count);
     Ok(each)
+}
+
+pub fn definition() -> Definition {
+    Definition::new("saga").step("a", &[]).step("b", &["a"]).step("c", &["b"])
 }
 
 /// Workers claim the sagas. The last step wakes the caller, because `wait_final` polls.
@@ -128,7 +131,7 @@ async fn prepare(store: &Store, pool: &PgPool) -> Result<()> {
 }
 
 async fn act(_: BranchCtx) -> BranchResult {
-    STEPS.fetch_add(1, Ordering::Relaxed);
+    count_step();
     BranchResult::Success
 }
 
@@ -136,8 +139,12 @@ async fn undo(_: BranchCtx) -> BranchResult {
     BranchResult::Success
 }
 
+pub fn count_step() {
+    STEPS.fetch_add(1, Ordering::Relaxed);
+}
+
 /// Checks and resets the number of steps. Each runs at least once.
-fn check_steps(sagas: i64) {
+pub fn check_steps(sagas: i64) {
     let steps = STEPS.swap(0, Ordering::Relaxed);
     assert!(steps >= 3 * sagas, "{sagas} sagas have run only {steps} steps");
 }
